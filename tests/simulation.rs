@@ -5,6 +5,8 @@
 //! command that replays it.
 #![cfg(feature = "sim")]
 
+#[path = "simulation/peer.rs"]
+mod peer;
 #[path = "simulation/mod.rs"]
 mod simulation;
 

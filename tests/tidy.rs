@@ -117,12 +117,14 @@ const IMPURE: [&str; 19] = [
 ];
 
 /// Where a test may wait by the clock, each with its reason.
-const SLEEPS: [(&str, &str); 5] = [
+const SLEEPS: [(&str, &str); 4] = [
     ("tests/simulation", "time is virtual there"),
-    ("tests/peer_sim.rs", "time is virtual there"),
-    ("tests/wal_driver.rs", "between two looks at another thread, never instead of looking"),
-    ("tests/cluster/", "between two looks at a real process, never instead of looking"),
-    ("tests/node_parts/", "between two looks at whole nodes, never instead of looking"),
+    (
+        "tests/storage/wal_driver.rs",
+        "between two looks at another thread, never instead of looking",
+    ),
+    ("tests/cluster/harness/", "between two looks at a real process, never instead of looking"),
+    ("tests/node/node_parts/", "between two looks at whole nodes, never instead of looking"),
 ];
 
 /// Keys of the configuration that nothing reads yet. A key without effect is a lie: this list stays

@@ -50,7 +50,8 @@ impl<'a> Ladder<'a> {
         voice.now("building");
         let built = Built::new(&suites)?;
         for test in built.tests() {
-            let climbed = RUNGS.iter().flat_map(|rung| rung.suites).any(|suite| suite.name == test);
+            let climbed =
+                RUNGS.iter().flat_map(|rung| rung.suites).any(|suite| suite.binary() == test);
             if !climbed && !APART.contains(&test) {
                 voice.say(&format!("no rung has the test `{test}`: add it to rungs.rs"));
             }

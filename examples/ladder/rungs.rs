@@ -13,11 +13,23 @@ pub(crate) enum Build {
     Partition,
 }
 
-/// A test binary.
+/// A test binary, or one module of it, named `binary::module`.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Suite {
     pub(crate) name: &'static str,
     pub(crate) build: Build,
+}
+
+impl Suite {
+    /// Returns the name of the test binary.
+    pub(crate) fn binary(self) -> &'static str {
+        self.name.split_once("::").map_or(self.name, |(binary, _)| binary)
+    }
+
+    /// Returns the filter that selects the suite's tests; `None` for a whole binary.
+    pub(crate) fn filter(self) -> Option<String> {
+        self.name.split_once("::").map(|(_, module)| format!("{module}::"))
+    }
 }
 
 /// A rung.
@@ -33,8 +45,7 @@ const fn test(name: &'static str) -> Suite {
 }
 
 /// Tests that say nothing about what a fault could break.
-pub(crate) const APART: [&str; 7] =
-    ["tidy", "config", "openapi", "doctor", "cli_verbs", "cli_with_ledger", "simulation"];
+pub(crate) const APART: [&str; 1] = ["tidy"];
 
 /// All rungs, from the lowest.
 pub(crate) const RUNGS: &[Rung] = &[
@@ -42,27 +53,27 @@ pub(crate) const RUNGS: &[Rung] = &[
         number: 1,
         name: "rules",
         suites: &[
-            test("golden"),
+            test("ledger::golden"),
             Suite { name: "holdfast", build: Build::Units },
-            test("ledger_laws"),
+            test("ledger::properties"),
         ],
     },
-    Rung { number: 2, name: "escrow model", suites: &[test("escrow_model")] },
+    Rung { number: 2, name: "escrow model", suites: &[test("ledger::escrow")] },
     Rung {
         number: 3,
         name: "files",
         suites: &[
-            test("wal_crash"),
-            test("wal_damage"),
-            test("wal_driver"),
-            test("checkpoint_cycle"),
-            test("checkpoint_faults"),
-            test("checkpoint_damage"),
-            test("checkpoint_space"),
-            test("checkpoint_power"),
-            test("identity"),
-            test("formats"),
-            test("node_start"),
+            test("storage::wal_crash"),
+            test("storage::wal_damage"),
+            test("storage::wal_driver"),
+            test("storage::checkpoint_cycle"),
+            test("storage::checkpoint_faults"),
+            test("storage::checkpoint_damage"),
+            test("storage::checkpoint_space"),
+            test("storage::checkpoint_power"),
+            test("storage::identity"),
+            test("cluster::formats"),
+            test("node::start"),
             test("fuzz"),
         ],
     },
@@ -75,35 +86,34 @@ pub(crate) const RUNGS: &[Rung] = &[
         number: 5,
         name: "faces",
         suites: &[
-            test("http_contract"),
-            test("http_bad_input"),
-            test("http_serve"),
-            test("client_outcomes"),
-            test("peer_sim"),
-            test("peer_tcp"),
-            test("node_health"),
+            test("http::contract"),
+            test("http::bad_input"),
+            test("http::serve"),
+            test("cli::client"),
+            test("node::peer_tcp"),
+            test("node::health"),
         ],
     },
     Rung {
         number: 6,
         name: "cluster",
         suites: &[
-            test("cluster_retry"),
-            test("cluster_stopped"),
-            test("cluster_quorum"),
-            test("cluster_restart"),
-            test("cluster_identity"),
-            test("cluster_disk"),
-            test("cluster_snapshot"),
-            test("cluster_race"),
-            test("cluster_expiry"),
-            test("cluster_handover"),
-            test("cluster_clients"),
-            test("cluster_clock"),
-            test("cluster_membership"),
-            test("cluster_recover"),
-            test("cluster_layout"),
-            test("cluster_spread"),
+            test("cluster::retry"),
+            test("cluster::stopped"),
+            test("cluster::quorum"),
+            test("cluster::restart"),
+            test("cluster::identity"),
+            test("cluster::disk"),
+            test("cluster::snapshot"),
+            test("cluster::race"),
+            test("cluster::expiry"),
+            test("cluster::handover"),
+            test("cluster::clients"),
+            test("cluster::clock"),
+            test("cluster::membership"),
+            test("cluster::recover"),
+            test("cluster::layout"),
+            test("cluster::spread"),
         ],
     },
     Rung {

@@ -119,7 +119,7 @@ impl Built {
         only: Option<&str>,
         within: Option<Duration>,
     ) -> Result<Ran, String> {
-        let key = (suite.build, suite.name.to_owned());
+        let key = (suite.build, suite.binary().to_owned());
         let path = self.tests.get(&key).ok_or_else(|| format!("{} was not built", suite.name))?;
         let mut command = Command::new(path);
         command.env("CARGO_MANIFEST_DIR", env!("CARGO_MANIFEST_DIR"));
@@ -133,9 +133,10 @@ impl Built {
             let binary = self.binary.as_deref().ok_or("the planted binary was not built")?;
             return judge_partitions(command, binary, fault, within);
         }
-        if let Some(test) = only {
-            command.args([test, "--exact"]);
-        }
+        match only {
+            Some(test) => command.args([test, "--exact"]),
+            None => command.args(suite.filter()),
+        };
         watch(command, within)
     }
 }

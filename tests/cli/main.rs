@@ -1,0 +1,6 @@
+//! The command line and the client library, against scripted servers and a real ledger.
+
+mod client;
+mod scripted;
+mod verbs;
+mod with_ledger;

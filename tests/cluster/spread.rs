@@ -1,0 +1,914 @@
+//! Real nodes, real sockets: one item over several buckets on several shards.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::Duration;
+
+use crate::harness::{
+    Answer, Caller, Fleet, Plan, SOON, holdfast, pass, rounds, try_again, wait_for,
+};
+use serde_json::{Value, json};
+use tokio::task::JoinSet;
+
+/// Makes an item over so many buckets.
+async fn put_spread(fleet: &Fleet, item: &str, total: u64, buckets: u64) {
+    let body = json!({"total": total, "buckets": buckets, "hold": {"ttl_ms": 600_000}});
+    fleet.put_item(item, &body).await;
+}
+
+async fn layout(fleet: &Fleet, item: &str) -> Answer {
+    let id = *fleet.running().first().expect("a node runs");
+    fleet.read(id, &format!("/v1/items/{item}/layout")).await
+}
+
+fn buckets_of(layout: &Answer) -> Vec<Value> {
+    layout.body["buckets"].as_array().cloned().unwrap_or_default()
+}
+
+/// Waits until the quotas have travelled to the buckets: every bucket has something.
+async fn wait_spread(fleet: &Fleet, item: &str) -> Answer {
+    wait_for("the stock is spread", SOON, async || {
+        let seen = layout(fleet, item).await;
+        let buckets = buckets_of(&seen);
+        // Nothing was sold yet: every bucket has its share of its region's quota.
+        let total: u64 = buckets.iter().filter_map(|one| one["available"].as_u64()).sum();
+        let is_even = |one: &Value| {
+            let region = &seen.body["regions"][one["region"].as_str().unwrap_or_default()];
+            let share = region["quota"].as_u64().zip(region["buckets"].as_u64());
+            let share = share.map_or(0, |(quota, buckets)| quota / buckets);
+            one["available"].as_u64().is_some_and(|units| units >= share)
+        };
+        let is_whole = seen.body["total"] == json!(total) && !buckets.is_empty();
+        if is_whole && buckets.iter().all(is_even) { Ok(seen) } else { Err(seen.text) }
+    })
+    .await
+}
+
+/// An item's audit by its leaders, once nothing is under way.
+async fn settled_audit(fleet: &Fleet, item: &str) -> Answer {
+    let path = format!("/v1/items/{item}/audit");
+    wait_for("an audit with nothing under way", SOON, async || {
+        let id = *fleet.running().first().expect("a node runs");
+        let audit = fleet.read(id, &path).await;
+        if audit.status != 200 {
+            return Err(audit.text);
+        }
+        assert_eq!(audit.body["conserved"], json!(true), "{}", audit.text);
+        if audit.body["in_transit"] == json!(0) { Ok(audit) } else { Err(audit.text) }
+    })
+    .await
+}
+
+type Told = BTreeMap<String, usize>;
+
+/// Lets `buyers` place one unit each, `at_once` at a time, and counts the answers.
+async fn race(fleet: &Fleet, item: &str, buyers: usize, at_once: usize) -> Told {
+    let next = Arc::new(AtomicUsize::new(0));
+    let nodes = fleet.all_http();
+    let mut tasks = JoinSet::new();
+    for task in 0..at_once {
+        let next = Arc::clone(&next);
+        let path = format!("/v1/items/{item}/holds");
+        let mut caller = Caller::new(nodes[task % nodes.len()]);
+        tasks.spawn(async move {
+            let mut told = Told::new();
+            loop {
+                let buyer = next.fetch_add(1, Ordering::AcqRel);
+                if buyer >= buyers {
+                    return told;
+                }
+                let body = json!({"quantity": 1, "buyer": format!("buyer-{buyer}")});
+                let key = format!("key-{buyer}");
+                let answer = caller.post(&path, &key, &body).await.expect("an answer");
+                *told.entry(format!("{} {}", answer.status, answer.slug())).or_default() += 1;
+            }
+        });
+    }
+    let mut told = Told::new();
+    while let Some(one) = tasks.join_next().await {
+        for (what, count) in one.expect("a buyer does not fall over") {
+            *told.entry(what).or_default() += count;
+        }
+    }
+    told
+}
+
+async fn place(fleet: &Fleet, id: usize, item: &str, key: &str, body: &Value) -> Answer {
+    fleet.insist(id, &format!("/v1/items/{item}/holds"), key, body).await
+}
+
+/// Places a hold for which stock has to be gathered; a busy machine may be told to retry.
+async fn gathered(fleet: &Fleet, item: &str, key: &str, body: &Value) -> Answer {
+    wait_for("stock is gathered", SOON, async || {
+        let placed = place(fleet, 2, item, key, body).await;
+        match (placed.status, placed.slug()) {
+            (201, _) => Ok(placed),
+            (409, "insufficient-stock") => Err(placed.text),
+            _ => panic!("{placed:?}"),
+        }
+    })
+    .await
+}
+
+/// Case L01.
+#[tokio::test]
+async fn ten_thousand_buyers_race_for_a_hundred_spread_units_and_none_is_left_behind() {
+    let fleet = Fleet::start(Plan::new(3, 4).calm()).await;
+    put_spread(&fleet, "ticket", 100, 4).await;
+    let buyers = rounds(10_000);
+    let from = std::time::Instant::now();
+    let told = race(&fleet, "ticket", buyers, 96).await;
+    println!("{buyers} buyers in {:?}: {told:?}", from.elapsed());
+    assert_eq!(told.get("201 "), Some(&100), "{told:?}");
+    let refused = |slug: &str| told.get(&format!("409 {slug}")).copied().unwrap_or(0);
+    let (sold_out, insufficient) = (refused("sold-out"), refused("insufficient-stock"));
+    assert_eq!(100 + sold_out + insufficient, buyers, "{told:?}");
+    // Less than one in a hundred on a machine of one's own: `bench tail` measures that.
+    assert!(insufficient * 10 < buyers, "few are told to retry: {told:?}");
+    let audit = settled_audit(&fleet, "ticket").await;
+    assert_eq!((audit.number_of("held"), audit.number_of("available")), (100, 0));
+}
+
+#[tokio::test]
+async fn holds_of_every_bucket_are_reached_by_their_ids_and_keys_through_every_node() {
+    let fleet = Fleet::start(Plan::new(3, 4).calm()).await;
+    put_spread(&fleet, "ticket", 400, 4).await;
+    wait_spread(&fleet, "ticket").await;
+    let mut ids = BTreeSet::new();
+    for n in 0..24_usize {
+        let id = 1 + n % 3;
+        let (key, body) = (format!("k{n}"), json!({"quantity": 2, "buyer": format!("b{n}")}));
+        let placed = place(&fleet, id, "ticket", &key, &body).await;
+        assert_eq!(placed.status, 201, "{placed:?}");
+        let hold = placed.text_of("id").to_owned();
+        for other in fleet.ids() {
+            let read = fleet.read(other, &format!("/v1/holds/{hold}")).await;
+            assert_eq!(read.text_of("state"), "held", "node {other}: {read:?}");
+            let again = place(&fleet, other, "ticket", &key, &body).await;
+            assert_eq!((again.status, again.text_of("id")), (200, hold.as_str()), "{again:?}");
+            let receipt = format!("/v1/receipts/{key}?item=ticket&buyer=b{n}");
+            let receipt = fleet.read(other, &receipt).await;
+            assert_eq!(receipt.text_of("state"), "committed", "node {other}: {receipt:?}");
+        }
+        let other = 1 + (n + 1) % 3;
+        let extended = format!("/v1/holds/{hold}/extend");
+        let extended = fleet.insist(other, &extended, "x", &json!({})).await;
+        assert_eq!(extended.status, 200, "{extended:?}");
+        let verb = if n % 2 == 0 { "confirm" } else { "release" };
+        let ended = fleet.insist(other, &format!("/v1/holds/{hold}/{verb}"), "e", &json!({})).await;
+        assert_eq!(ended.status, 200, "{ended:?}");
+        ids.insert(hold);
+    }
+    assert_eq!(ids.len(), 24);
+    let seen = layout(&fleet, "ticket").await;
+    let sold: Vec<u64> =
+        buckets_of(&seen).iter().map(|one| one["sold"].as_u64().unwrap_or(0)).collect();
+    assert!(sold.iter().filter(|sold| **sold > 0).count() >= 3, "buyers are spread: {sold:?}");
+    let shards: BTreeSet<String> =
+        buckets_of(&seen).iter().map(|one| one["shard"].to_string()).collect();
+    assert_eq!(shards.len(), 4, "one bucket a shard");
+    let audit = settled_audit(&fleet, "ticket").await;
+    assert_eq!((audit.number_of("held"), audit.number_of("sold")), (0, 24));
+    let listed = fleet.read(2, "/v1/holds?item=ticket&limit=1000").await;
+    assert_eq!(listed.body["holds"].as_array().map(Vec::len), Some(24), "{listed:?}");
+}
+
+/// A retry after its bucket has run dry must find its hold, and no other bucket's unit.
+#[tokio::test]
+async fn retry_after_exhaustion_takes_no_second_unit() {
+    let fleet = Fleet::start(Plan::new(3, 4).calm()).await;
+    put_spread(&fleet, "ticket", 40, 4).await;
+    let mut holds = BTreeMap::new();
+    for n in 0..40_usize {
+        let body = json!({"quantity": 1, "buyer": format!("b{n}")});
+        let placed = gathered(&fleet, "ticket", &format!("k{n}"), &body).await;
+        holds.insert(n, placed.text_of("id").to_owned());
+    }
+    let body = json!({"quantity": 1, "buyer": "late"});
+    let late = place(&fleet, 2, "ticket", "late", &body).await;
+    assert_eq!((late.status, late.slug()), (409, "sold-out"), "{late:?}");
+    assert_eq!(late.body["may_return"], json!(true), "{late:?}");
+    // One unit comes back: whoever asks again gets its own hold, and not that unit.
+    let freed = format!("/v1/holds/{}/release", holds[&7]);
+    assert_eq!(fleet.insist(3, &freed, "r", &json!({})).await.status, 200);
+    for n in (0..40_usize).filter(|n| *n != 7) {
+        let body = json!({"quantity": 1, "buyer": format!("b{n}")});
+        let again = place(&fleet, 1 + (n + 1) % 3, "ticket", &format!("k{n}"), &body).await;
+        assert_eq!((again.status, again.text_of("id")), (200, holds[&n].as_str()), "{again:?}");
+    }
+    // The late buyer's key was not consumed. The verdict may be a moment old.
+    let late = wait_for("the unit that came back is sold", SOON, async || {
+        let late = place(&fleet, 3, "ticket", "late", &body).await;
+        if late.status == 201 { Ok(late) } else { Err(late.text) }
+    })
+    .await;
+    assert!(!holds.values().any(|hold| hold == late.text_of("id")));
+    let audit = settled_audit(&fleet, "ticket").await;
+    assert_eq!((audit.number_of("held"), audit.number_of("available")), (40, 0));
+}
+
+#[tokio::test]
+async fn request_larger_than_any_buckets_rest_is_served_by_all_of_them_together() {
+    let fleet = Fleet::start(Plan::new(3, 4).calm()).await;
+    put_spread(&fleet, "ticket", 40, 4).await;
+    wait_spread(&fleet, "ticket").await;
+    // Ten lie in each of four buckets.
+    gathered(&fleet, "ticket", "all", &json!({"quantity": 39, "buyer": "b"})).await;
+    let two = place(&fleet, 2, "ticket", "two", &json!({"quantity": 2, "buyer": "c"})).await;
+    assert_eq!((two.status, two.slug()), (409, "insufficient-stock"), "{two:?}");
+    let one = place(&fleet, 3, "ticket", "one", &json!({"quantity": 1, "buyer": "d"})).await;
+    assert_eq!(one.status, 201, "{one:?}");
+    let audit = settled_audit(&fleet, "ticket").await;
+    assert_eq!((audit.number_of("held"), audit.number_of("available")), (40, 0));
+}
+
+/// The bucket of the default region that owns a buyer, as a caller finds it by the layout.
+fn owner_of(layout: &Answer, buyer: &str) -> Value {
+    let region = layout.text_of("default_region");
+    let seed = layout.body["regions"][region]["buyers_seed"].as_str().expect("a seed");
+    let seed = u64::from_str_radix(seed, 16).expect("hex");
+    let mut mine = buckets_of(layout);
+    mine.retain(|bucket| bucket["region"] == json!(region));
+    let hash = xxhash_rust::xxh3::xxh3_64_with_seed(buyer.as_bytes(), seed);
+    mine[usize::try_from(hash % mine.len() as u64).expect("a place")].clone()
+}
+
+/// Each command of a batch finds its bucket as it would alone: the items are so new that the node
+/// that is asked knows the layout of none, or of some.
+#[tokio::test]
+async fn every_command_of_a_mixed_batch_finds_its_bucket_whichever_item_it_is_of() {
+    let fleet = Fleet::start(Plan::new(3, 4).calm()).await;
+    for round in 0..4_usize {
+        let items: Vec<String> = (0..6).map(|n| format!("item-{round}-{n}")).collect();
+        for item in &items {
+            put_spread(&fleet, item, 80, 4).await;
+        }
+        let place = |n: usize| {
+            let item = &items[n % items.len()];
+            json!({"op": "place", "item": item, "key": format!("k{n}"), "buyer": format!("b{n}"),
+                "quantity": 1})
+        };
+        let mut operations: Vec<Value> = (0..60).map(place).collect();
+        operations.insert(7, json!({"op": "void", "item": items[5], "key": "v", "buyer": "v"}));
+        operations.insert(9, json!({"op": "place", "item": "none", "key": "k", "quantity": 1}));
+        let mars = json!({"op": "place", "item": items[3], "region": "mars", "key": "k",
+            "quantity": 1});
+        operations.insert(11, mars);
+        let id = 1 + round % 3;
+        let body = json!({"operations": operations});
+        let sent = fleet.caller(id).post("/v1/holds:batch", "batch", &body).await;
+        let results = sent.expect("an answer").body["results"].as_array().cloned();
+        let results = results.expect("results");
+        assert_eq!(results.len(), operations.len());
+        for (at, (asked, result)) in operations.iter().zip(&results).enumerate() {
+            // "Moving" is what a command is told whose bucket was not found.
+            let moving = result["problem"]["reason"] == json!("moving");
+            assert!(!moving, "round {round}, place {at}, {asked}: {result}");
+            let wanted = if at == 9 || at == 11 {
+                404
+            } else if at == 7 {
+                200
+            } else {
+                continue;
+            };
+            assert_eq!(result["status"], json!(wanted), "{asked}: {result}");
+        }
+        // What waited for its stock in vain was told so, and is there at the next try.
+        let places: Vec<Value> = (0..60).map(place).collect();
+        let placed = fleet.place_batch(1 + (round + 1) % 3, &places).await;
+        for item in &items {
+            let seen = layout(&fleet, item).await;
+            for (asked, result) in places.iter().zip(&placed) {
+                if asked["item"] == json!(item) {
+                    let buyer = asked["buyer"].as_str().expect("a buyer");
+                    let commit = result["commit"].as_str().expect("a commit");
+                    let owner = format!("{}:", owner_of(&seen, buyer)["shard"]);
+                    assert!(commit.starts_with(&owner), "{owner} owns {buyer}: {result}");
+                }
+            }
+        }
+        let ids = placed.iter().filter_map(|one| one["hold"]["id"].as_str());
+        let holds: BTreeSet<String> = ids.map(str::to_owned).collect();
+        assert_eq!(holds.len(), 60, "each has a hold of its own");
+        let release = |hold: &String| json!({"op": "release", "hold": hold, "key": "r"});
+        let releases: Vec<Value> = holds.iter().map(release).collect();
+        fleet.place_batch(1 + (round + 2) % 3, &releases).await;
+        for item in &items {
+            let audit = settled_audit(&fleet, item).await;
+            assert_eq!((audit.number_of("held"), audit.number_of("available")), (0, 80));
+        }
+    }
+}
+
+/// Buyers who never stop until they are told that nothing is left, each with a key of its own.
+async fn buy_until_sold_out(
+    nodes: Vec<std::net::SocketAddr>,
+    regions: &'static [&'static str],
+    task: usize,
+    stop: Arc<AtomicBool>,
+) -> BTreeSet<String> {
+    let mut granted = BTreeSet::new();
+    let mut caller = Caller::new(nodes[task % nodes.len()]);
+    for n in 0_usize.. {
+        let (key, buyer) = (format!("k-{task}-{n}"), format!("b-{task}-{n}"));
+        let mut body = json!({"quantity": 1, "buyer": buyer});
+        if !regions.is_empty() {
+            body["region"] = json!(regions[n % regions.len()]);
+        }
+        let mut turn = task;
+        loop {
+            if stop.load(Ordering::Acquire) {
+                return granted;
+            }
+            let within = Duration::from_millis(1_500);
+            let sent = caller.post_within("/v1/items/ticket/holds", &key, &body, within).await;
+            if try_again(&sent) {
+                // The same key, at another node.
+                turn += 1;
+                caller.turn_to(nodes[turn % nodes.len()]);
+                pass(Duration::from_millis(5)).await;
+                continue;
+            }
+            let answer = sent.expect("a definite answer");
+            match (answer.status, answer.slug()) {
+                (200 | 201, _) => {
+                    granted.insert(answer.text_of("id").to_owned());
+                    break;
+                }
+                (409, "sold-out") => return granted,
+                (409, "insufficient-stock") => pass(Duration::from_millis(5)).await,
+                _ => panic!("{answer:?}"),
+            }
+        }
+    }
+    granted
+}
+
+/// Lets buyers buy everything while each node is killed once, and counts what they got.
+async fn sell_out_while_nodes_are_killed(
+    fleet: &mut Fleet,
+    total: u64,
+    regions: &'static [&'static str],
+) {
+    let stop = Arc::new(AtomicBool::new(false));
+    let mut buyers = JoinSet::new();
+    for task in 0..12 {
+        buyers.spawn(buy_until_sold_out(fleet.all_http(), regions, task, Arc::clone(&stop)));
+    }
+    // Each node is killed once, while stock travels and buyers buy.
+    for id in 1..=3 {
+        pass(Duration::from_millis(600)).await;
+        fleet.kill(id);
+        pass(Duration::from_millis(300)).await;
+        fleet.start_node(id);
+        fleet.wait_ready().await;
+    }
+    let mut granted = BTreeSet::new();
+    let late = tokio::time::Instant::now() + Duration::from_secs(90);
+    while let Ok(Some(one)) = tokio::time::timeout_at(late, buyers.join_next()).await {
+        granted.extend(one.expect("a buyer does not fall over"));
+    }
+    stop.store(true, Ordering::Release);
+    while let Some(one) = buyers.join_next().await {
+        granted.extend(one.expect("a buyer does not fall over"));
+    }
+    let audit = settled_audit(fleet, "ticket").await;
+    println!("granted {}, audit {}", granted.len(), audit.text);
+    assert_eq!(audit.number_of("total"), total);
+    assert_eq!(audit.number_of("held"), granted.len() as u64, "every grant is one hold");
+    assert_eq!(granted.len() as u64, total, "none is left behind");
+    fleet.settle().await;
+}
+
+#[tokio::test]
+async fn leaders_killed_during_transfers_lose_no_unit_and_sell_none_twice() {
+    let mut fleet = Fleet::start(Plan::new(3, 4)).await;
+    put_spread(&fleet, "ticket", 3_000, 4).await;
+    sell_out_while_nodes_are_killed(&mut fleet, 3_000, &[]).await;
+}
+
+#[tokio::test]
+async fn leaders_of_eight_buckets_over_four_shards_are_killed_and_all_is_sold_once() {
+    let mut fleet = Fleet::start(Plan::new(3, 4)).await;
+    let regions = json!({
+        "eu": {"quota": 1_400, "buckets": 4},
+        "us": {"quota": 1_600, "buckets": 4},
+    });
+    let body = json!({"total": 3_000, "regions": regions, "hold": {"ttl_ms": 600_000}});
+    fleet.put_item("ticket", &body).await;
+    sell_out_while_nodes_are_killed(&mut fleet, 3_000, &["eu", "us"]).await;
+}
+
+#[tokio::test]
+async fn totals_modes_and_the_end_of_a_spread_item_are_the_same_on_all_its_shards() {
+    let fleet = Fleet::start(Plan::new(3, 4).calm()).await;
+    put_spread(&fleet, "ticket", 100, 4).await;
+    wait_spread(&fleet, "ticket").await;
+    let more = json!({"delta": 20, "reason": "more"});
+    let more = fleet.insist(1, "/v1/items/ticket/adjustments", "more", &more).await;
+    assert_eq!((more.status, more.number_of("total")), (200, 120), "{more:?}");
+    // More than any bucket has: it is gathered first.
+    let fewer = json!({"delta": -90, "reason": "fewer"});
+    let lowered = fleet.insist(2, "/v1/items/ticket/adjustments", "fewer", &fewer).await;
+    assert_eq!((lowered.status, lowered.number_of("total")), (200, 30), "{lowered:?}");
+    let again = fleet.insist(3, "/v1/items/ticket/adjustments", "fewer", &fewer).await;
+    assert_eq!((again.status, again.number_of("total")), (200, 30), "{again:?}");
+    let placed = gathered(&fleet, "ticket", "k", &json!({"quantity": 20, "buyer": "b"})).await;
+    let too_low = json!({"delta": -11, "reason": "too low"});
+    let too_low = fleet.insist(1, "/v1/items/ticket/adjustments", "low", &too_low).await;
+    assert_eq!((too_low.status, too_low.slug()), (409, "stock-committed"), "{too_low:?}");
+    let audit = settled_audit(&fleet, "ticket").await;
+    let figures = ["total", "held", "available", "written_off"].map(|name| audit.number_of(name));
+    assert_eq!(figures, [30, 20, 10, 90]);
+
+    let paused = fleet.insist(2, "/v1/items/ticket/pause", "p", &json!({})).await;
+    assert_eq!(paused.status, 200, "every shard has answered: {paused:?}");
+    for n in 0..12_usize {
+        let path = "/v1/items/ticket/holds";
+        let body = json!({"quantity": 1, "buyer": format!("p{n}")});
+        let refused = fleet.caller(1 + n % 3).post(path, &format!("p{n}"), &body).await;
+        let refused = refused.expect("an answer");
+        assert_eq!((refused.status, refused.text_of("reason")), (503, "operator"), "{refused:?}");
+    }
+    let resumed = fleet.insist(2, "/v1/items/ticket/resume", "p", &json!({})).await;
+    assert_eq!(resumed.status, 200, "{resumed:?}");
+
+    let delete = async |id: usize| {
+        let sent = fleet.caller(id).send("DELETE", "/v1/items/ticket", &[], None).await;
+        sent.expect("an answer")
+    };
+    let held = delete(3).await;
+    assert_eq!((held.status, held.slug()), (409, "stock-committed"), "{held:?}");
+    let hold = placed.text_of("id");
+    let sold = fleet.insist(1, &format!("/v1/holds/{hold}/confirm"), "c", &json!({})).await;
+    assert_eq!(sold.status, 200, "it was opened again: {sold:?}");
+    let gone = delete(1).await;
+    assert_eq!(gone.status, 200, "{gone:?}");
+    let none = place(&fleet, 2, "ticket", "z", &json!({"quantity": 1, "buyer": "z"})).await;
+    assert_eq!(none.status, 404, "{none:?}");
+    // Created again it is another item, and the old one's keys are forgotten with it.
+    put_spread(&fleet, "ticket", 8, 4).await;
+    let fresh = gathered(&fleet, "ticket", "k", &json!({"quantity": 8, "buyer": "b"})).await;
+    assert_ne!(fresh.text_of("id"), hold);
+}
+
+#[tokio::test]
+async fn regions_keep_their_floors_borrow_above_them_and_go_on_answering_when_closed() {
+    let fleet = Fleet::start(Plan::new(3, 4).calm()).await;
+    let regions = json!({
+        "eu": {"quota": 60, "floor": 10, "buckets": 2},
+        "us": {"quota": 40, "floor": 15, "buckets": 2},
+    });
+    let body = json!({"total": 100, "regions": regions, "hold": {"ttl_ms": 600_000}});
+    fleet.put_item("ticket", &body).await;
+    wait_spread(&fleet, "ticket").await;
+    // Europe buys all that it may: the other region keeps its floor.
+    let mut granted = 0;
+    for n in 0..100_usize {
+        let body = json!({"quantity": 1, "buyer": format!("b{n}"), "region": "eu"});
+        let placed = place(&fleet, 1 + n % 3, "ticket", &format!("k{n}"), &body).await;
+        match placed.status {
+            201 => granted += 1,
+            409 => break,
+            _ => panic!("{placed:?}"),
+        }
+    }
+    assert_eq!(granted, 85, "all but what the other region keeps");
+    let kept =
+        place(&fleet, 2, "ticket", "us", &json!({"quantity": 15, "buyer": "u", "region": "us"}))
+            .await;
+    assert_eq!(kept.status, 201, "{kept:?}");
+
+    // A closed region takes no more holds; what it had goes on.
+    let seen = layout(&fleet, "ticket").await;
+    let revision = seen.number_of("revision").to_string();
+    let closing = json!({"regions": {
+        "eu": {"quota": 100, "floor": 0, "buckets": 2},
+        "us": {"quota": 0, "floor": 0, "buckets": 2},
+    }});
+    let put = async |query: &str, revision: &str, body: &Value| {
+        let path = format!("/v1/items/ticket/layout{query}");
+        let headers = [("If-Match", revision)];
+        fleet.caller(1).send("PUT", &path, &headers, Some(body)).await.expect("an answer")
+    };
+    let dry = put("?dry_run=true", &revision, &closing).await;
+    assert_eq!(dry.status, 200, "{dry:?}");
+    let changes = dry.body["changes"].to_string();
+    assert!(changes.contains("us closes"), "{changes}");
+    assert_eq!(put("?dry_run=true", "999", &closing).await.status, 412);
+    let closed = put("", &revision, &closing).await;
+    assert_eq!(closed.status, 200, "every shard has answered: {closed:?}");
+    assert_eq!(closed.body["regions"]["us"]["closed"], json!(true), "{closed:?}");
+    let us = json!({"quantity": 1, "buyer": "u2", "region": "us"});
+    let refused = place(&fleet, 3, "ticket", "us2", &us).await;
+    assert_eq!((refused.status, refused.slug()), (409, "region-closed"), "{refused:?}");
+    let again =
+        place(&fleet, 1, "ticket", "us", &json!({"quantity": 15, "buyer": "u", "region": "us"}))
+            .await;
+    assert_eq!((again.status, again.text_of("id")), (200, kept.text_of("id")), "{again:?}");
+    let released = format!("/v1/holds/{}/release", kept.text_of("id"));
+    assert_eq!(fleet.insist(2, &released, "r", &json!({})).await.status, 200);
+    // What the closed region has is for the others now.
+    let body = json!({"quantity": 15, "buyer": "rest", "region": "eu"});
+    let rest = wait_for("what came back is sold", SOON, async || {
+        let rest = place(&fleet, 2, "ticket", "rest", &body).await;
+        if rest.status == 201 { Ok(rest) } else { Err(rest.text) }
+    })
+    .await;
+    assert_eq!(rest.status, 201);
+    let audit = settled_audit(&fleet, "ticket").await;
+    assert_eq!((audit.number_of("held"), audit.number_of("available")), (100, 0));
+}
+
+/// A region that gives quota up gives it from all its buckets, not from bucket 0 alone.
+#[tokio::test]
+async fn changed_quota_brings_stock_from_every_bucket_that_has_more_than_its_share() {
+    let fleet = Fleet::start(Plan::new(3, 4).calm()).await;
+    let regions = |eu: u64, us: u64| {
+        let region = |quota| json!({"quota": quota, "floor": 0, "buckets": 2});
+        json!({"regions": {"eu": region(eu), "us": region(us)}})
+    };
+    let mut body = regions(120, 40);
+    body["total"] = json!(160);
+    body["hold"] = json!({"ttl_ms": 600_000});
+    fleet.put_item("ticket", &body).await;
+    let seen = wait_spread(&fleet, "ticket").await;
+    let revision = seen.number_of("revision").to_string();
+    let headers = [("If-Match", revision.as_str())];
+    let path = "/v1/items/ticket/layout";
+    // Quotas alone: floors and buckets stay as they are.
+    let quotas = json!({"regions": {"eu": {"quota": 40}, "us": {"quota": 120}}});
+    let put = fleet.caller(2).send("PUT", path, &headers, Some(&quotas)).await;
+    let put = put.expect("an answer");
+    assert_eq!(put.status, 200, "every shard has answered: {put:?}");
+    // What it began can be followed, by whoever asks whichever node.
+    let operation = format!("{}-{}", put.number_of("number"), put.number_of("version"));
+    let path = format!("/v1/items/ticket/operations/{operation}");
+    let followed = fleet.read(3, &path).await;
+    assert_eq!((followed.status, followed.text_of("state")), (200, "done"), "{followed:?}");
+    assert_eq!(followed.body["steps"].as_array().map(Vec::len), Some(4), "{followed:?}");
+    for unknown in ["1-999999", "999999-1", "nonsense"] {
+        let path = format!("/v1/items/ticket/operations/{unknown}");
+        assert_eq!(fleet.read(1, &path).await.status, 404, "{unknown}");
+    }
+    wait_for("the stock lies by the new quotas", SOON, async || {
+        let seen = layout(&fleet, "ticket").await;
+        let of = |bucket: &Value| bucket["available"].as_u64().unwrap_or(0);
+        let available: Vec<u64> = buckets_of(&seen).iter().map(of).collect();
+        if available == [20, 20, 60, 60] { Ok(()) } else { Err(format!("{available:?}")) }
+    })
+    .await;
+    settled_audit(&fleet, "ticket").await;
+}
+
+/// What is earmarked for a lower total is sold to nobody; when it is too little it is all for sale
+/// again, and when it is enough it is gone, whoever races for it meanwhile.
+#[tokio::test]
+async fn units_earmarked_for_a_lower_total_are_sold_to_nobody_and_come_back_if_too_few() {
+    let fleet = Fleet::start(Plan::new(3, 4).calm()).await;
+    put_spread(&fleet, "ticket", 400, 4).await;
+    wait_spread(&fleet, "ticket").await;
+    let most = json!({"quantity": 280, "buyer": "most"});
+    gathered(&fleet, "ticket", "most", &most).await;
+    let path = "/v1/items/ticket/adjustments";
+    // 120 are free, in one bucket or another.
+    let too_many = json!({"delta": -121, "reason": "more than is free"});
+    let refused = fleet.insist(2, path, "too-many", &too_many).await;
+    assert_eq!((refused.status, refused.slug()), (409, "stock-committed"), "{refused:?}");
+    let audit = settled_audit(&fleet, "ticket").await;
+    assert_eq!((audit.number_of("total"), audit.number_of("held")), (400, 280));
+    assert_eq!(audit.number_of("available"), 120, "{}", audit.text);
+    let seen = layout(&fleet, "ticket").await;
+    let earmarked: u64 = buckets_of(&seen).iter().filter_map(|b| b["earmarked"].as_u64()).sum();
+    assert_eq!((earmarked, &seen.body["operation"]), (0, &Value::Null), "{}", seen.text);
+
+    // Buyers race with a lowering that needs half of what is free.
+    let lower = json!({"delta": -60, "reason": "half"});
+    let racing = race(&fleet, "ticket", 400, 24);
+    let lowering = fleet.insist(3, path, "half", &lower);
+    let (told, lowered) = tokio::join!(racing, lowering);
+    let granted = told.get("201 ").copied().unwrap_or(0) as u64;
+    let gone = match (lowered.status, lowered.slug()) {
+        (200, _) => 60,
+        (409, "stock-committed") => 0,
+        _ => panic!("{lowered:?}"),
+    };
+    println!("{granted} granted beside a lowering of {gone}: {told:?}");
+    let audit = settled_audit(&fleet, "ticket").await;
+    assert_eq!(audit.number_of("total"), 400 - gone, "{}", audit.text);
+    assert_eq!(audit.number_of("held"), 280 + granted, "{}", audit.text);
+    assert_eq!(audit.number_of("available"), 120 - gone - granted, "{}", audit.text);
+    // What is left is sold to the last unit, and nothing of what was written off.
+    let left = 120 - gone - granted;
+    for n in 0..left {
+        let body = json!({"quantity": 1, "buyer": format!("last-{n}")});
+        gathered(&fleet, "ticket", &format!("last-{n}"), &body).await;
+    }
+    let none = place(&fleet, 1, "ticket", "none", &json!({"quantity": 1, "buyer": "none"})).await;
+    assert_eq!((none.status, none.slug()), (409, "sold-out"), "{none:?}");
+    fleet.settle().await;
+}
+
+#[tokio::test]
+async fn operator_moves_stock_once_per_key_though_the_call_is_repeated() {
+    let fleet = Fleet::start(Plan::new(3, 4).calm()).await;
+    put_spread(&fleet, "ticket", 400, 4).await;
+    wait_spread(&fleet, "ticket").await;
+    let before = fleet.read(1, "/v1/items/ticket/transfers").await;
+    assert_eq!(before.number_of("bound"), 20);
+    let path = "/v1/items/ticket/transfers";
+    let body = json!({"from": 1, "to": 2, "quantity": 20});
+    let moved = fleet.insist(2, path, "m", &body).await;
+    assert_eq!((moved.status, moved.number_of("sent")), (200, 20), "{moved:?}");
+    assert_eq!(moved.header("idempotent-replayed"), None, "{moved:?}");
+    // Another move of the pair in between: the key still tells its own outcome.
+    let other = json!({"from": 1, "to": 2, "quantity": 5});
+    assert_eq!(fleet.insist(1, path, "n", &other).await.number_of("sent"), 25);
+    for id in [3, 1, 2] {
+        let again = fleet.insist(id, path, "m", &body).await;
+        assert_eq!((again.status, again.number_of("sent")), (200, 20), "{again:?}");
+        assert_eq!(again.header("idempotent-replayed"), Some("true"), "{again:?}");
+    }
+    for (field, of) in [("quantity", 19), ("to", 3), ("from", 0)] {
+        let mut other = body.clone();
+        other[field] = json!(of);
+        let reused = fleet.insist(3, path, "m", &other).await;
+        assert_eq!((reused.status, reused.slug()), (422, "idempotency-key-reused"), "{reused:?}");
+        assert_eq!(reused.text_of("field"), field, "{reused:?}");
+    }
+    let back = json!({"from": 2, "to": 1, "quantity": 5});
+    assert_eq!(fleet.insist(3, path, "back", &back).await.status, 200);
+    let too_much = json!({"from": 1, "to": 2, "quantity": 21});
+    let refused = fleet.insist(3, path, "much", &too_much).await;
+    assert_eq!((refused.status, refused.slug()), (409, "stock-committed"), "{refused:?}");
+    let keyless = fleet.caller(1).send("POST", path, &[], Some(&body)).await;
+    let keyless = keyless.expect("an answer");
+    assert_eq!((keyless.status, keyless.slug()), (400, "idempotency-key-missing"), "{keyless:?}");
+    let seen = layout(&fleet, "ticket").await;
+    let available: Vec<u64> =
+        buckets_of(&seen).iter().map(|one| one["available"].as_u64().unwrap_or(0)).collect();
+    assert_eq!(available, [100, 80, 120, 100]);
+    // The same from the command line.
+    let url = fleet.url(3);
+    let run = |line: &[&str]| {
+        let finished = holdfast(&[&["item"], line, &["--url", &url]].concat());
+        assert_eq!(finished.code, Some(0), "{line:?}: {}", finished.words());
+        finished.words()
+    };
+    let moved =
+        ["transfer", "ticket", "--from", "2", "--to", "3", "--quantity", "10", "--key", "c"];
+    for _ in 0..2 {
+        assert!(run(&moved).contains("accepted"), "{}", run(&["transfer", "ticket"]));
+    }
+    let moved = fleet.read(2, path).await;
+    let pairs = moved.body["transfers"].as_array().cloned().unwrap_or_default();
+    let pair = pairs.iter().find(|one| (&one["from"], &one["to"]) == (&json!(2), &json!(3)));
+    assert_eq!(pair.map(|pair| pair["sent"].clone()), Some(json!(10)), "{moved:?}");
+    let picture = run(&["layout", "ticket"]);
+    assert_eq!(picture.lines().filter(|line| line.contains("░░░")).count(), 4, "{picture}");
+    let dry = ["regions", "ticket", "--set", "default=300", "--set", "asia=100:0:2", "--dry-run"];
+    assert!(run(&dry).contains("asia is opened with 2 buckets"), "{}", run(&dry));
+    let opened = run(&["regions", "ticket", "--set", "default=300", "--set", "asia=100:0:2"]);
+    assert_eq!(opened.lines().filter(|line| line.contains("asia")).count(), 2, "{opened}");
+    assert!(run(&["regions", "ticket"]).contains("asia"));
+    let body = json!({"quantity": 30, "buyer": "a", "region": "asia"});
+    gathered(&fleet, "ticket", "asia", &body).await;
+    let audit = settled_audit(&fleet, "ticket").await;
+    assert_eq!((audit.number_of("available"), audit.number_of("held")), (370, 30));
+}
+
+/// Case L36.
+#[tokio::test]
+async fn last_unit_in_another_bucket_is_sold_to_exactly_one_of_fifty_at_once() {
+    let fleet = Fleet::start(Plan::new(3, 4).calm()).await;
+    for round in 0..rounds(4) {
+        let item = format!("last-{round}");
+        // The one unit lies in bucket 0; three of four buyers belong to others.
+        put_spread(&fleet, &item, 1, 4).await;
+        let told = race(&fleet, &item, 50, 50).await;
+        // On a machine that is busy with other things some may be told to ask again: a bucket did
+        // not answer in time.
+        let definite = ["201 ", "409 sold-out", "409 insufficient-stock"];
+        assert!(told.keys().all(|what| definite.contains(&what.as_str())), "{round}: {told:?}");
+        assert_eq!(told.get("201 "), Some(&1), "round {round}: {told:?}");
+        let mut winners = 0;
+        for buyer in 0..50 {
+            let body = json!({"quantity": 1, "buyer": format!("buyer-{buyer}")});
+            let again = wait_for("a buyer is told for good", SOON, async || {
+                let again = place(&fleet, 2, &item, &format!("key-{buyer}"), &body).await;
+                if again.slug() == "insufficient-stock" { Err(again.text) } else { Ok(again) }
+            })
+            .await;
+            match (again.status, again.slug()) {
+                (200, _) => winners += 1,
+                (409, "sold-out") => {}
+                _ => panic!("round {round}: {again:?}"),
+            }
+        }
+        assert_eq!(winners, 1, "round {round}: the one has its hold still");
+        let audit = settled_audit(&fleet, &item).await;
+        assert_eq!(audit.number_of("held"), 1);
+    }
+    // One unit in each of two buckets: a hold of two gathers them.
+    put_spread(&fleet, "pair", 2, 2).await;
+    wait_spread(&fleet, "pair").await;
+    gathered(&fleet, "pair", "both", &json!({"quantity": 2, "buyer": "b"})).await;
+}
+
+/// Sets the regions of an item of two: quotas, and the floor of the second one.
+async fn change_regions(fleet: &Fleet, eu: u64, us: u64, floor: u64) -> Answer {
+    wait_for("a change of the regions is answered", SOON, async || {
+        let revision = layout(fleet, "ticket").await.number_of("revision");
+        let regions = json!({
+            "eu": {"quota": eu, "buckets": 2},
+            "us": {"quota": us, "floor": floor, "buckets": 2},
+        });
+        let if_match = format!("\"{revision}\"");
+        let headers = [("If-Match", if_match.as_str())];
+        let body = json!({"regions": regions});
+        let path = "/v1/items/ticket/layout";
+        let sent = fleet.caller(3).send("PUT", path, &headers, Some(&body)).await;
+        if try_again(&sent) { Err(format!("{sent:?}")) } else { Ok(sent.expect("definite")) }
+    })
+    .await
+}
+
+/// Cases L41 and L43, of an item of regions: each kind of credit ends sold-out at every node, and a
+/// change of one region's quota leaves the other alone.
+#[tokio::test]
+async fn sold_out_of_a_region_ends_with_every_kind_of_credit_and_quotas_cover_what_is_taken() {
+    let fleet = Fleet::start(Plan::new(3, 4).calm()).await;
+    let regions = json!({
+        "eu": {"quota": 6, "buckets": 2},
+        "us": {"quota": 4, "floor": 4, "buckets": 2},
+    });
+    let hold = json!({"ttl_ms": 600_000});
+    let body = json!({"total": 10, "regions": regions, "hold": hold});
+    fleet.put_item("ticket", &body).await;
+    // The first bucket of us has the units that its floor keeps: the second one would lend them.
+    wait_for("the stock is spread", SOON, async || {
+        let seen = layout(&fleet, "ticket").await;
+        let of = |bucket: &Value| bucket["available"].as_u64().unwrap_or(0);
+        let available: Vec<u64> = buckets_of(&seen).iter().map(of).collect();
+        if available == [3, 3, 4, 0] { Ok(()) } else { Err(seen.text) }
+    })
+    .await;
+    let mut holds = Vec::new();
+    for n in 0..6 {
+        let body = json!({"quantity": 1, "buyer": format!("b{n}"), "region": "eu"});
+        let held = gathered(&fleet, "ticket", &format!("k{n}"), &body).await;
+        holds.push(held.text_of("id").to_owned());
+    }
+    let sold = format!("/v1/holds/{}/confirm", holds[0]);
+    assert_eq!(fleet.insist(1, &sold, "s", &json!({})).await.status, 200);
+
+    // Nothing is left for eu: the others keep their floor, in whichever bucket it is.
+    let buyer = json!({"quantity": 1, "buyer": "us", "region": "us"});
+    let theirs = gathered(&fleet, "ticket", "us", &buyer).await;
+    let none = async |key: &str| {
+        let body = json!({"quantity": 1, "buyer": key, "region": "eu"});
+        let none = wait_for("eu is sold out", SOON, async || {
+            let none = place(&fleet, 2, "ticket", key, &body).await;
+            if none.slug() == "insufficient-stock" { Err(none.text) } else { Ok(none) }
+        })
+        .await;
+        assert_eq!((none.status, none.slug()), (409, "sold-out"), "{none:?}");
+    };
+    none("first").await;
+    let released = format!("/v1/holds/{}/release", theirs.text_of("id"));
+    assert_eq!(fleet.insist(1, &released, "r", &json!({})).await.status, 200);
+    none("second").await;
+    // It has taken six: no quota below that.
+    let set = async |eu, us, floor| change_regions(&fleet, eu, us, floor).await;
+    let refused = set(5, 4, 4).await;
+    assert_eq!((refused.status, refused.slug()), (409, "stock-committed"), "{refused:?}");
+    let (held, sold) = (refused.number_of("held"), refused.number_of("sold"));
+    assert_eq!((held + sold, sold), (6, 1), "{refused:?}");
+    let us = |seen: &Answer| seen.body["regions"]["us"].clone();
+    let before = us(&layout(&fleet, "ticket").await);
+    let too_many = set(7, 4, 4).await;
+    assert_eq!(too_many.status, 422, "{too_many:?}");
+    assert_eq!(us(&layout(&fleet, "ticket").await), before);
+
+    let mut n = 0;
+    let mut granted_at_last = async |id: usize, ttl_ms: u64, why: &str| {
+        n += 1;
+        let buyer = format!("c{n}");
+        let body = json!({"quantity": 1, "buyer": buyer, "region": "eu", "ttl_ms": ttl_ms});
+        let key = format!("c{n}");
+        wait_for(why, SOON, async || {
+            let placed = place(&fleet, id, "ticket", &key, &body).await;
+            match (placed.status, placed.slug()) {
+                (201, _) => Ok(()),
+                (409, "sold-out" | "insufficient-stock") => Err(placed.text),
+                _ => panic!("{placed:?}"),
+            }
+        })
+        .await;
+    };
+    let released = format!("/v1/holds/{}/release", holds[1]);
+    assert_eq!(fleet.insist(2, &released, "r", &json!({})).await.status, 200);
+    granted_at_last(2, 1_000, "a unit that was released is held again").await;
+    granted_at_last(1, 600_000, "a unit whose hold expires is held again").await;
+    let more = json!({"delta": 1, "region": "eu", "reason": "more"});
+    let more = fleet.insist(1, "/v1/items/ticket/adjustments", "more", &more).await;
+    assert_eq!((more.status, more.number_of("total")), (200, 11), "{more:?}");
+    granted_at_last(3, 600_000, "a unit that came in is sold").await;
+    let lent = set(8, 3, 3).await;
+    assert!([200, 202].contains(&lent.status), "{lent:?}");
+    granted_at_last(1, 600_000, "a unit that another region keeps no more").await;
+
+    none("last").await;
+    let audit = settled_audit(&fleet, "ticket").await;
+    assert_eq!((audit.number_of("total"), audit.number_of("available")), (11, 3));
+}
+
+/// Case L35.
+#[tokio::test]
+async fn what_is_taken_in_one_bucket_is_not_given_again_from_another() {
+    let fleet = Fleet::start(Plan::new(3, 4).calm()).await;
+    put_spread(&fleet, "ticket", 25, 2).await;
+    wait_spread(&fleet, "ticket").await;
+    for (key, quantity) in [("a", 13), ("b", 12)] {
+        gathered(&fleet, "ticket", key, &json!({"quantity": quantity, "buyer": key})).await;
+    }
+    let last = place(&fleet, 2, "ticket", "c", &json!({"quantity": 1, "buyer": "c"})).await;
+    assert_eq!(last.slug(), "sold-out", "{last:?}");
+    settled_audit(&fleet, "ticket").await;
+}
+
+/// The buckets of the shards that the dead node did not lead go on selling before anybody has taken
+/// over from it, and the others say so at once.
+#[tokio::test]
+async fn other_buckets_sell_on_while_the_leader_of_one_is_dead() {
+    let mut fleet = Fleet::start(Plan::new(3, 4).calm()).await;
+    put_spread(&fleet, "ticket", 40_000, 4).await;
+    wait_spread(&fleet, "ticket").await;
+    let shard = buckets_of(&layout(&fleet, "ticket").await)[1]["shard"].as_u64().expect("a shard");
+    let (dead, _) = fleet.leader_of_shard(u16::try_from(shard).expect("a shard's number")).await;
+    fleet.kill(dead);
+    let alive = fleet.running();
+    let killed = tokio::time::Instant::now();
+    let (mut granted, mut paused) = (0, 0);
+    for n in 0..120_usize {
+        let body = json!({"quantity": 1, "buyer": format!("b{n}")});
+        let mut caller = fleet.caller(alive[n % alive.len()]);
+        let within = Duration::from_millis(500);
+        let key = format!("k{n}");
+        let sent = caller.post_within("/v1/items/ticket/holds", &key, &body, within).await;
+        let answer = sent.expect("a node that lives answers");
+        match answer.status {
+            201 => granted += 1,
+            503 | 504 => paused += 1,
+            _ => panic!("{answer:?}"),
+        }
+    }
+    // Elections begin after six seconds of silence; a slow machine may reach them.
+    println!("{granted} granted, {paused} not, in {:?}", killed.elapsed());
+    assert!(granted >= 20, "the others sell: {granted} of 120");
+    fleet.start_node(dead);
+    fleet.wait_ready().await;
+    let audit = settled_audit(&fleet, "ticket").await;
+    assert!(audit.number_of("held") >= granted);
+}
+
+#[tokio::test]
+async fn eight_buckets_of_two_regions_over_four_shards_sell_out_to_the_last_unit() {
+    let fleet = Fleet::start(Plan::new(3, 4).calm()).await;
+    let regions = json!({
+        "eu": {"quota": 150, "buckets": 4},
+        "us": {"quota": 50, "buckets": 4},
+    });
+    let body = json!({"total": 200, "regions": regions, "hold": {"ttl_ms": 600_000}});
+    fleet.put_item("ticket", &body).await;
+    let nodes = fleet.all_http();
+    let mut tasks = JoinSet::new();
+    for task in 0..16_usize {
+        let mut caller = Caller::new(nodes[task % nodes.len()]);
+        tasks.spawn(async move {
+            let mut granted = 0_u64;
+            for n in 0.. {
+                let region = if (task + n) % 2 == 0 { "eu" } else { "us" };
+                let (key, buyer) = (format!("k-{task}-{n}"), format!("b-{task}-{n}"));
+                let body = json!({"quantity": 1, "buyer": buyer, "region": region});
+                let sent = caller.post("/v1/items/ticket/holds", &key, &body).await;
+                let answer = sent.expect("an answer");
+                match (answer.status, answer.slug()) {
+                    (201, _) => granted += 1,
+                    (409, "sold-out") => return granted,
+                    (409 | 503, _) => {}
+                    _ => panic!("{answer:?}"),
+                }
+            }
+            granted
+        });
+    }
+    let mut granted = 0;
+    while let Some(one) = tasks.join_next().await {
+        granted += one.expect("a buyer does not fall over");
+    }
+    assert_eq!(granted, 200);
+    let audit = settled_audit(&fleet, "ticket").await;
+    assert_eq!((audit.number_of("held"), audit.number_of("available")), (200, 0));
+}

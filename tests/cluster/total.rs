@@ -1,0 +1,36 @@
+//! Real nodes: the total of an item of several buckets, set to a number.
+
+use crate::harness::{Fleet, Plan, SOON, wait_for};
+use serde_json::json;
+
+/// Such a total is lowered in steps. That it has begun changes the revision, and when it was given
+/// up the caller was told of that change, which was his own, and not of what is held.
+#[tokio::test]
+async fn total_set_below_what_is_held_in_several_buckets_is_refused_with_what_is_held() {
+    let fleet = Fleet::start(Plan::new(3, 4).calm()).await;
+    let body = json!({"total": 400, "buckets": 4, "hold": {"ttl_ms": 600_000}});
+    fleet.put_item("ticket", &body).await;
+    let hold = json!({"quantity": 280, "buyer": "b"});
+    wait_for("stock is gathered", SOON, async || {
+        let placed = fleet.insist(2, "/v1/items/ticket/holds", "k", &hold).await;
+        match (placed.status, placed.slug()) {
+            (200 | 201, _) => Ok(()),
+            (409, "insufficient-stock") => Err(placed.text),
+            _ => panic!("{placed:?}"),
+        }
+    })
+    .await;
+    let item = fleet.read(1, "/v1/items/ticket").await;
+    let revision = item.header("etag").expect("items have an ETag").to_owned();
+    let headers = [
+        ("Idempotency-Key", "set"),
+        ("If-Match", revision.as_str()),
+        ("Holdfast-Deadline-Ms", "20000"),
+    ];
+    let path = "/v1/items/ticket/adjustments";
+    let body = json!({"set_total": 200});
+    let refused = fleet.caller(1).send("POST", path, &headers, Some(&body)).await;
+    let refused = refused.expect("an answer");
+    assert_eq!((refused.status, refused.slug()), (409, "stock-committed"), "{refused:?}");
+    assert_eq!(refused.number_of("held"), 280, "{refused:?}");
+}

@@ -1,0 +1,7 @@
+//! The HTTP interface: its contract, bad input, sockets and the OpenAPI document.
+
+mod bad_input;
+mod contract;
+mod http_desk;
+mod openapi;
+mod serve;

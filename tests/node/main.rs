@@ -1,0 +1,8 @@
+//! Whole nodes inside this process: configuration, start, health and peer connections.
+
+mod config;
+mod health;
+mod node_parts;
+mod peer_tcp;
+mod promises;
+mod start;

@@ -1,0 +1,130 @@
+//! What the node's log waits for and what it keeps: the age of what waited for room on a full disk,
+//! and segments that nobody needs.
+
+#![cfg(not(feature = "sim"))]
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
+
+use crate::wal_world::{UUID, dir, entry, position, small};
+use holdfast::ledger::{LogIndex, ShardId};
+use holdfast::runtime::{self, Rt};
+use holdfast::storage::SimDisk;
+use holdfast::storage::log::{Done, NodeLog, ShardLog};
+use openraft_rt::AsyncRuntime;
+use tokio::sync::oneshot;
+
+fn create(disk: &SimDisk) -> NodeLog {
+    NodeLog::create(disk.mount(), &dir(), UUID, small()).expect("a healthy disk")
+}
+
+/// Waits for a condition that another thread or task brings about.
+async fn until(what: &str, condition: impl Fn() -> bool) {
+    let deadline = runtime::now() + Duration::from_secs(60);
+    while !condition() {
+        assert!(runtime::now() < deadline, "never came: {what}");
+        runtime::yield_now().await;
+    }
+}
+
+async fn append(log: &ShardLog, index: u64) {
+    let (sender, synced) = oneshot::channel();
+    let done: Done = Box::new(move |outcome| drop(sender.send(outcome)));
+    log.append(vec![entry(1, index, &[7; 100])], done).expect("accepted");
+    synced.await.expect("told").expect("durable");
+}
+
+/// A node whose disk had been full for longer than `log.dead_ms` ended itself when there was room:
+/// what had waited looked like a disk that hangs.
+#[test]
+fn an_append_that_waited_for_room_is_as_old_as_the_room() {
+    Rt::new(1).block_on(async {
+        let disk = SimDisk::new();
+        let node = create(&disk);
+        let log = node.shard(ShardId(0));
+        until("the spare", || node.health().spares == 1).await;
+        disk.set_capacity(Some(disk.used_bytes()));
+        // Whoever is told after the wait holds the log's thread, so that there is time to look.
+        let is_full = Arc::new(AtomicBool::new(false));
+        let (held, is_held) = mpsc::channel();
+        let mut holders = Vec::new();
+        let mut next = 0;
+        while node.health().waits_for_room.is_none() {
+            let (release, released) = mpsc::channel::<()>();
+            holders.push(release);
+            let (is_full, held) = (Arc::clone(&is_full), held.clone());
+            let done: Done = Box::new(move |_| {
+                if is_full.load(Ordering::Acquire) {
+                    held.send(()).ok();
+                    released.recv().ok();
+                }
+            });
+            log.append(vec![entry(1, next, &[7; 100])], done).expect("accepted");
+            next += 1;
+            until("an answer, or a full disk", || {
+                let health = node.health();
+                health.oldest_unsynced.is_none() || health.waits_for_room.is_some()
+            })
+            .await;
+        }
+        is_full.store(true, Ordering::Release);
+        let (sender, mut behind) = oneshot::channel();
+        let done: Done = Box::new(move |outcome| drop(sender.send(outcome)));
+        log.append(vec![entry(1, next, b"behind it")], done).expect("accepted");
+        until("a long wait", || {
+            node.health().oldest_unsynced.is_some_and(|age| age > Duration::from_millis(300))
+        })
+        .await;
+
+        let room_at = runtime::now();
+        disk.set_capacity(None);
+        until("room", || is_held.try_recv().is_ok()).await;
+        let health = node.health();
+        assert_eq!(health.waits_for_room, None);
+        let age = health.oldest_unsynced.expect("one is still behind it");
+        assert!(age <= runtime::now() - room_at, "{age:?} of which it waited for room");
+        assert!(behind.try_recv().is_err(), "not told yet");
+        drop(holders);
+        behind.await.expect("told").expect("durable");
+        node.close().await.expect("healthy");
+    });
+}
+
+/// A shard that lost a long tail to another leader and then fell silent would have kept the
+/// segments of that tail, and all behind them, until it was as long again.
+#[test]
+fn a_segment_is_not_kept_for_entries_that_were_truncated() {
+    let open = |disk: &SimDisk| NodeLog::open(disk.mount(), &dir(), UUID, small()).expect("whole");
+    for is_opened_anew in [false, true] {
+        Rt::new(1).block_on(async {
+            let disk = SimDisk::new();
+            let mut node = create(&disk);
+            let (busy, quiet) = (node.shard(ShardId(0)), node.shard(ShardId(1)));
+            for index in 0..5 {
+                append(&quiet, index).await;
+            }
+            for index in 0..100 {
+                append(&busy, index).await;
+            }
+            quiet.truncate_after(Some(LogIndex(1))).await.expect("durable");
+            append(&quiet, 2).await;
+            busy.purge(position(1, 99)).await.expect("durable");
+            assert!(node.health().segments > 5, "the quiet shard still needs the first");
+            if is_opened_anew {
+                node.close().await.expect("healthy");
+                node = open(&disk);
+            }
+            node.shard(ShardId(1)).purge(position(1, 2)).await.expect("durable");
+            until("removal", || node.health().segments == 1).await;
+            node.close().await.expect("healthy");
+
+            // The segment that is left tells of entries that were truncated and are in none.
+            let node = open(&disk);
+            let quiet = node.shard(ShardId(1));
+            assert_eq!(quiet.state().last, Some(position(1, 2)));
+            append(&quiet, 3).await;
+            node.close().await.expect("healthy");
+        });
+    }
+}
