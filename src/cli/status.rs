@@ -493,7 +493,7 @@ mod tests {
     }
 
     #[test]
-    fn settings_that_differ_between_nodes_are_told_of_and_those_that_are_not_told_are_not() {
+    fn differing_settings_are_reported_and_unknown_ones_are_not() {
         let node = |id: u64, ms: u64, bound: u64| {
             let timers = json!({"heartbeat_ms": ms, "pause_after_ms": 300});
             json!({"cluster_id": "c", "node": id, "timers": timers,

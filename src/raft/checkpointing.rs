@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_left_of_a_checkpoint_that_was_being_made_when_its_state_was_found_wrong() {
+    fn unfinished_checkpoint_of_a_wrong_state_is_discarded() {
         run(async {
             let alone = Alone::start().await;
             alone.apply(&[define(item(1), 10)]).await;

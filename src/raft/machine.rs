@@ -203,7 +203,7 @@ mod tests {
     /// Condemning the pages of a replica that was found wrong ended its Raft core, and a leader
     /// whose only good database was found damaged ended with it.
     #[test]
-    fn openraft_is_put_off_while_there_is_no_checkpoint_to_show_and_never_told_of_an_error() {
+    fn openraft_waits_without_an_error_until_a_checkpoint_exists() {
         run(async {
             let site = Site::simulated(NodeId(1), &SimDisk::new(), &SimPages::new(3));
             let opened = site.open().await.expect("the site opens");

@@ -367,7 +367,7 @@ mod tests {
 
     /// The last steps on the disk were taken in openraft's hands, which ends the core for an error.
     #[test]
-    fn a_disk_that_is_full_when_a_checkpoint_has_come_costs_the_transfer_and_not_the_shard() {
+    fn full_disk_fails_a_checkpoint_transfer_and_not_the_shard() {
         run(async {
             let site = Site::simulated(NodeId(2), &SimDisk::new(), &SimPages::new(2));
             let there = site.open().await.expect("the site opens");

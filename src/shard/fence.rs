@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn a_gate_opens_after_a_failed_transfer_only_with_an_acknowledgement_of_something_later() {
+    fn gate_needs_a_later_acknowledgement_after_a_failed_transfer() {
         crate::raft::trial::run(async {
             let at = runtime::now();
             let leads = |id, acked| Leadership { id, acked: Some(acked) };

@@ -219,7 +219,7 @@ fn many_questions_of_a_leadership_that_is_moving_go_to_the_next_leader() {
 }
 
 #[test]
-fn without_its_quorum_a_shard_says_so_at_once_and_what_was_proposed_is_unknown_at_its_deadline() {
+fn lost_quorum_refuses_new_calls_and_leaves_proposals_unknown() {
     run(async {
         let mut cluster = Cluster::open(5).await;
         let leader = cluster.leader().await;
@@ -298,7 +298,7 @@ fn who_cannot_learn_where_a_receipt_lives_does_not_say_that_there_is_none() {
 }
 
 #[test]
-fn a_retry_of_a_key_that_is_in_flight_without_a_quorum_waits_for_it_and_is_unknown_too() {
+fn retry_of_a_key_in_flight_without_quorum_is_unknown_too() {
     run(async {
         let mut cluster = Cluster::open(1).await;
         let leader = cluster.leader().await;

@@ -335,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn waiters_are_served_in_the_order_in_which_they_came_and_no_further_than_the_stock() {
+    fn waiters_are_served_in_order_while_stock_lasts() {
         crate::raft::trial::run(async {
             let thirst = thirst(9);
             let (mut one, mut two, mut three) =
@@ -368,7 +368,7 @@ mod tests {
     /// Trap "joining a running collect": a verdict says nothing to who came after its moment,
     /// unless it is young.
     #[test]
-    fn verdict_is_told_to_those_who_came_before_its_moment_and_to_others_only_while_young() {
+    fn verdict_answers_later_callers_only_while_fresh() {
         crate::raft::trial::run(async {
             let thirst = thirst(9);
             let came = runtime::now();

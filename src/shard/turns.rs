@@ -55,7 +55,7 @@ mod tests {
     /// A drain dealt whose turn it is anew for every shard, so that shards moved which the drained
     /// node did not lead, one there and back within 40 ms.
     #[test]
-    fn drain_changes_the_turns_of_the_drained_nodes_shards_only_and_its_end_brings_them_back() {
+    fn drain_moves_only_the_drained_nodes_shards_until_it_ends() {
         for count in 1..=6 {
             let all = Turns::of(nodes(count));
             for drained in 0..1_u64 << count {

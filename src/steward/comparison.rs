@@ -331,7 +331,7 @@ mod tests {
     /// index, which the others had forgotten, and was paused for ever.
     #[cfg(not(feature = "sim"))]
     #[test]
-    fn pause_without_a_majority_ends_with_the_leadership_and_the_next_one_compares_anew() {
+    fn pause_without_a_majority_ends_with_the_leadership() {
         use crate::ledger::UnixMs;
         use crate::raft::trial::{Three, run, until};
         use crate::shard::{ShardLimits, ThirstLimits, open_shard};

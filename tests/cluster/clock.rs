@@ -63,7 +63,7 @@ async fn leads_anything(fleet: &Fleet, node: usize) -> bool {
 
 /// Case C20 on real processes. Everywhere an operator looks it is said.
 #[tokio::test]
-async fn node_with_a_wild_clock_does_not_lead_and_says_so_in_readyz_status_metrics_and_log() {
+async fn node_with_a_wrong_clock_does_not_lead_and_reports_it() {
     let seed = seed();
     let plan = Plan::new(3, 2).set("clock.offset_ms_max", 1_500);
     let Some((fleet, clocks)) = fleet_with_clocks(plan).await else { return };

@@ -174,7 +174,7 @@ async fn until_led_by_another(fleet: &Fleet, node: usize) {
 
 /// Case S10.
 #[tokio::test]
-async fn node_whose_disk_is_full_says_so_hands_over_and_returns_by_itself_when_there_is_room() {
+async fn node_with_a_full_disk_hands_over_and_returns_with_room() {
     let seed = seed();
     let Some((mut fleet, disks)) = with_small_disks(&[3]).await else { return };
     let buying = Buying::start("ticket", fleet.all_http(), 12, seed);
@@ -306,7 +306,7 @@ impl Drop for LoopDisk {
 
 /// Case C17 on real processes: the leader's disk hangs.
 #[tokio::test]
-async fn leader_whose_disk_hangs_hands_over_answers_all_the_same_and_follows_when_it_is_well() {
+async fn leader_with_a_hung_disk_hands_over_and_still_answers() {
     let seed = seed();
     let plan = Plan::new(3, 1).set("log.hung_ms", 300);
     let mut fleet = Fleet::prepare(plan.set("log.dead_ms", 120_000));

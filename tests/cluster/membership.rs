@@ -122,7 +122,7 @@ async fn node_that_was_away_follows_a_leader_that_came_in_meanwhile() {
 /// The partition suite, seed 1: the command line of a node that came with `--join` stays as it was.
 /// Restarted with it after its removal, the node ended, or not, by who was first.
 #[tokio::test]
-async fn node_that_joined_says_why_after_its_removal_also_when_started_with_its_old_token() {
+async fn removed_node_explains_its_removal_even_with_its_old_token() {
     let mut fleet = Fleet::start(three_and(1)).await;
     fleet.put_units("ticket", 1_000).await;
     let (operation, token) = fleet.begin("POST", "/admin/v1/nodes").await;
@@ -408,7 +408,7 @@ async fn token_lets_one_machine_in_once_and_everything_else_is_refused_clearly()
 /// What would lose a quorum, or leave too few voters, is refused with the rule and the figures; a
 /// second operator is told of the first; a rehearsal changes nothing.
 #[tokio::test]
-async fn preflight_names_the_rule_and_the_figures_and_a_second_operator_is_told_of_the_first() {
+async fn preflight_names_rule_figures_and_the_running_operation() {
     let mut fleet = Fleet::start(three_and(1)).await;
     let refused = async |method: &str, path: &str, rule: &str, words: &str| {
         let answer = fleet.order(method, path, &json!({})).await;

@@ -216,7 +216,7 @@ async fn refusals_before_it_opens(fleet: &Fleet, id: usize) -> usize {
 /// Design §5: a node with a log has forgotten whom it promised what. It opens its peer port only
 /// when every lease has run out that it may have granted before it died.
 #[tokio::test]
-async fn peer_port_of_a_node_with_a_log_opens_no_sooner_than_the_longest_election_timeout() {
+async fn peer_port_with_a_log_waits_for_the_longest_election_timeout() {
     let longest = Duration::from_millis(1_500);
     let plan = Plan::new(3, 2).set("raft.election_max_ms", longest.as_millis());
     let mut fleet = Fleet::start(plan).await;

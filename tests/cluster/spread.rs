@@ -737,7 +737,7 @@ async fn change_regions(fleet: &Fleet, eu: u64, us: u64, floor: u64) -> Answer {
 /// Cases L41 and L43, of an item of regions: each kind of credit ends sold-out at every node, and a
 /// change of one region's quota leaves the other alone.
 #[tokio::test]
-async fn sold_out_of_a_region_ends_with_every_kind_of_credit_and_quotas_cover_what_is_taken() {
+async fn every_credit_ends_a_regions_sold_out_and_quotas_cover_holds() {
     let fleet = Fleet::start(Plan::new(3, 4).calm()).await;
     let regions = json!({
         "eu": {"quota": 6, "buckets": 2},

@@ -197,7 +197,7 @@ impl Drill {
 }
 
 #[tokio::test]
-async fn operation_cut_off_at_any_step_on_either_side_goes_on_to_its_end_and_nothing_is_lost() {
+async fn operation_interrupted_at_any_step_finishes_without_loss() {
     let seed = seed();
     let fleet = Fleet::start(Plan::new(3, 2).spares(2)).await;
     fleet.put_units("ticket", 1_000_000).await;

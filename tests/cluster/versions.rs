@@ -33,7 +33,7 @@ async fn refused(fleet: &Fleet, path: &str, body: &Value, rule: &str) -> String 
 }
 
 #[tokio::test]
-async fn nodes_are_brought_to_a_new_version_one_by_one_under_load_and_it_is_written_at_the_end() {
+async fn rolling_upgrade_under_load_ends_with_the_new_version_active() {
     let seed = seed();
     let mut fleet = Fleet::prepare(Plan::new(3, 2).spares(1));
     for id in 1..=4 {

@@ -261,7 +261,7 @@ async fn l32_the_same_definition_again_changes_nothing_and_another_total_is_refu
 }
 
 #[tokio::test]
-async fn l27_l28_totals_change_by_adjustments_once_a_key_and_absolutely_only_with_if_match() {
+async fn l27_l28_adjustments_apply_once_and_totals_need_if_match() {
     let shop = Shop::selling("shirt", 10).await;
     shop.placed("shirt", "a", r#"{"quantity":7}"#).await;
     let adjust = "/v1/items/shirt/adjustments";
@@ -1038,7 +1038,7 @@ async fn a_rule_of_the_ledger_reads_as_a_sentence() {
 }
 
 #[tokio::test]
-async fn readyz_and_metrics_tell_of_failing_checkpoints_a_failed_log_and_a_replica_far_behind() {
+async fn readyz_and_metrics_report_failed_checkpoints_log_and_lag() {
     let shop = Shop::new();
     shop.desk.set_status(|status| {
         let shard = &mut status.shards[0];

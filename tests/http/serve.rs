@@ -425,7 +425,7 @@ fn what_cannot_be_read_as_a_request_is_told_why_in_a_problem() {
 }
 
 #[test]
-fn the_connection_after_the_last_is_told_503_and_a_place_that_is_given_back_is_used_again() {
+fn connection_over_the_limit_gets_503_until_one_closes() {
     let server = Server::start(Limits { connections_max: 3, ..Limits::default() });
     server.until_open(0);
     let mut kept: Vec<Client> = (0..3).map(|_| server.connect()).collect();
@@ -620,7 +620,7 @@ fn h18_a_stop_is_over_in_bounded_time_even_when_a_request_never_ends() {
 }
 
 #[test]
-fn threads_share_one_socket_that_no_other_shares_and_the_empty_handler_has_its_own_router() {
+fn threads_share_one_socket_and_the_empty_handler_has_a_router() {
     let first = open().expect("a free port");
     let address = first.local_addr().expect("it is bound");
     let second = bind(address).expect_err("two nodes on one port");

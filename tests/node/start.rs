@@ -251,7 +251,7 @@ async fn refusals_before_it_opens(place: &Place) -> usize {
 /// It has forgotten whom it promised what, so it waits until every lease has run out that it may
 /// have granted before it stopped.
 #[tokio::test]
-async fn the_peer_port_of_a_node_with_a_log_opens_no_sooner_than_the_longest_election_timeout() {
+async fn peer_port_with_a_log_opens_after_the_election_timeout() {
     let mut place = Place::lived("c1").await;
     place.config.raft.election_max_ms = 1_500;
     let started = Instant::now();

@@ -333,7 +333,7 @@ fn a_purge_beyond_the_last_entry_leaves_an_empty_log_that_continues_behind_it() 
 }
 
 #[test]
-fn an_index_that_was_truncated_and_appended_again_while_both_wait_reads_as_the_second() {
+fn index_truncated_and_appended_in_one_queue_reads_as_the_second() {
     run(async {
         let disk = SimDisk::new();
         let node = create(&disk, LogOptions { tail_bytes_max: 0, ..small() });
@@ -438,7 +438,7 @@ fn a_closed_log_completes_what_it_took_and_takes_nothing_more() {
 }
 
 #[test]
-fn s07_the_log_lives_on_real_files_that_are_written_zeros_and_refuses_a_flipped_byte() {
+fn s07_log_on_real_files_is_zero_filled_and_refuses_a_flipped_byte() {
     use std::os::unix::fs::MetadataExt;
     run(async {
         let place = tempfile::tempdir().expect("a temporary directory");

@@ -199,7 +199,7 @@ mod over_the_wire {
     /// The copy that the first reading makes took longer than the receiver waits, and was made
     /// again for every attempt: a large checkpoint never arrived.
     #[test]
-    fn a_peer_is_told_of_a_checkpoint_when_its_first_pages_are_read_and_it_is_copied_once() {
+    fn checkpoint_is_offered_after_its_first_pages_and_copied_once() {
         run(async {
             let mut pair = Pair::start(PeerLimits::default()).await;
             let mut client = pair.client();

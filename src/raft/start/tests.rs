@@ -143,7 +143,7 @@ fn with_both_databases_deleted_and_nothing_purged_the_whole_log_is_replayed() {
 }
 
 #[test]
-fn without_a_checkpoint_behind_a_purged_log_and_without_a_member_the_shard_does_not_start() {
+fn purged_log_without_checkpoint_or_member_does_not_start() {
     for damage in [SimDamage::Deleted, SimDamage::Hidden] {
         run(async {
             let world = World::new();
@@ -398,7 +398,7 @@ mod with_members {
     }
 
     #[test]
-    fn with_both_databases_gone_and_a_purged_log_a_checkpoint_is_fetched_and_the_node_catches_up() {
+    fn node_without_databases_fetches_a_checkpoint_and_catches_up() {
         for damage in [SimDamage::Deleted, SimDamage::Silent] {
             run(async {
                 let mut three = purged().await;
@@ -420,7 +420,7 @@ mod with_members {
     }
 
     #[test]
-    fn a_member_makes_the_checkpoint_that_is_asked_for_when_its_own_ends_before_the_log_begins() {
+    fn member_makes_a_new_checkpoint_when_its_own_is_too_old() {
         run(async {
             let mut three = purged().await;
             let leader = three.led().await;
@@ -435,7 +435,7 @@ mod with_members {
     /// Seed 31530 of the simulator: the one that lags learns what is committed only with the vote
     /// of the other, which cannot start before it has a state that reaches its log.
     #[test]
-    fn a_member_without_state_starts_from_one_that_lags_and_its_log_when_nobody_else_is_there() {
+    fn member_without_state_starts_from_a_lagging_one_and_its_log() {
         run(async {
             let mut three = purged().await;
             let leader = three.led().await;

@@ -574,7 +574,7 @@ mod tests {
     }
 
     #[test]
-    fn second_operation_is_refused_unless_it_takes_out_the_node_that_holds_the_first_up() {
+    fn second_operation_is_refused_unless_it_unblocks_the_first() {
         let mut seen = sight(&VOTERS, &[1, 2, 3, 4, 5]);
         let running = crate::ledger::NodeOperation {
             kind: OperationKind::Add,

@@ -311,8 +311,7 @@ mod tests {
 
     /// The machine that was to replace node 3 died before every shard had given it its vote.
     #[test]
-    fn replacement_whose_machine_died_ends_with_its_removal_and_the_replaced_node_is_accounted_for()
-    {
+    fn removing_a_dead_replacement_accounts_for_the_replaced_node() {
         let mut seats = REMOVAL.to_vec();
         seats.push((4, SeatRole::Voter));
         let runs = (OperationKind::Replace, OperationStep::Promote, 4, Some(3));

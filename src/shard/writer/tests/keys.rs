@@ -125,7 +125,7 @@ fn a_key_stays_in_flight_when_its_client_goes_away_and_a_retry_joins_it() {
 }
 
 #[test]
-fn an_entry_that_was_not_appended_took_nothing_and_those_who_joined_it_are_judged_again() {
+fn unappended_entry_takes_nothing_and_joiners_are_judged_again() {
     run(async {
         let mut bench = Bench::open(limits(), 5).await;
         let first = bench.take(place("k", 1)).await;
@@ -181,7 +181,7 @@ fn an_entry_in_doubt_is_decided_by_a_greater_leader_of_its_term_and_not_by_its_o
 }
 
 #[test]
-fn a_key_that_another_leadership_gave_to_another_body_is_not_answered_with_that_hold() {
+fn key_taken_under_another_leader_refuses_a_different_body() {
     run(async {
         let mut bench = Bench::open(limits(), 5).await;
         let first = bench.take(place("k", 1)).await;

@@ -96,7 +96,7 @@ fn a_voter_alone_is_its_own_fresh_quorum() {
 
 /// Nobody drives the writer here, as if the shard's thread were stuck.
 #[test]
-fn what_waits_for_a_shard_that_is_stuck_and_without_a_quorum_is_told_so_by_the_watchdog() {
+fn watchdog_answers_callers_of_a_stuck_shard_without_quorum() {
     run(async {
         let none = ShardLimits { pause_after: Duration::ZERO, ..limits() };
         let bench = Bench::open(none, 1).await;
