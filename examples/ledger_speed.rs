@@ -105,7 +105,8 @@ fn define(item: &str, total: u64) -> Command {
             opens_at: None,
             closes_at: None,
             metadata: BTreeMap::new(),
-        },
+        }
+        .requiring_buyer(),
         if_revision: None,
     })
 }

@@ -129,7 +129,7 @@ keys! {
         /// The newest schema version that this node reads and writes. Below this build's own it is,
         /// in this respect, the older build: to keep the way back open for as long as it is set
         /// anywhere (`holdfast cluster upgrade` is refused), and for drills.
-        schema_max: u16 = 3, whole(1, 3);
+        schema_max: u16 = 4, whole(1, 4);
     }
 
     /// The listener for services and operators.

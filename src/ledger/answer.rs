@@ -309,7 +309,8 @@ pub struct HoldView {
     pub extends_left: u32,
     /// The log index of its last change.
     pub revision: u64,
-    /// The caller's reference.
+    /// The placement's reference. If the hold has a [`HoldView::note`], this field carries both
+    /// texts: read it with [`HoldView::placement_reference`].
     pub reference: Option<String>,
 }
 

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use super::cut::Pages;
 use super::digest::{self, Digest};
 use super::due::SWEPT_FOR_COMMANDS_MAX;
+use super::entry_rules::EntryBudget;
 use super::ids::{LogIndex, ShardId, UnixMs};
 use super::item::ItemKey;
 use super::lookahead::Seen;
@@ -47,6 +48,8 @@ pub(super) struct Books {
     pub(super) touched_buckets: Vec<BucketRef>,
     /// Items that this entry has changed.
     pub(super) touched_items: Vec<ItemKey>,
+    /// The budget of the entry being applied.
+    pub(super) budget: EntryBudget,
     /// Holds that this entry's commands may still sweep because they need the units.
     pub(super) sweeps_left: u32,
     /// Holds that this entry has swept.
@@ -83,6 +86,7 @@ impl Books {
             turns: BTreeSet::new(),
             touched_buckets: Vec::new(),
             touched_items: Vec::new(),
+            budget: EntryBudget::implied(0),
             sweeps_left: SWEPT_FOR_COMMANDS_MAX,
             swept: 0,
             expired: 0,

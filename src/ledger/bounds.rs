@@ -111,7 +111,7 @@ pub(super) fn definition(definition: &Definition) -> Decided<()> {
     if rules.ttl_ms == 0 || rules.ttl_ms > rules.ttl_ms_max {
         return invalid("hold.ttl_ms", "must be from 1 to max_ttl_ms");
     }
-    if let Some(limit) = definition.limit_per_buyer {
+    if let Some(limit) = definition.buyer_limit() {
         quantity("limit_per_buyer", limit)?;
     }
     if let (Some(opens), Some(closes)) = (definition.opens_at, definition.closes_at)

@@ -291,6 +291,18 @@ impl Bucket {
         books: &mut Books,
         change: impl FnOnce(&mut Record<'_>),
     ) {
+        self.restate_with_note(slot, sequence, None, books, change);
+    }
+
+    /// As [`Bucket::restate`], and stores `note` with the record if one is given.
+    pub(super) fn restate_with_note(
+        &mut self,
+        slot: u16,
+        sequence: u64,
+        note: Option<&str>,
+        books: &mut Books,
+        change: impl FnOnce(&mut Record<'_>),
+    ) {
         if self.slot(slot).is_none_or(|place| place.bytes(sequence).is_none()) {
             return;
         }
@@ -305,6 +317,7 @@ impl Bucket {
         let before = Weight::of(&record);
         let old = books.hash(name, |out| out.extend_from_slice(bytes));
         change(&mut record);
+        record.note = note.or(record.note);
         let after = Weight::of(&record);
         let new = books.hash(name, |out| record.encode(out));
         books.digest.exchange(old, new);

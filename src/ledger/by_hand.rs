@@ -133,7 +133,7 @@ impl Ledger {
         let key: ItemKey = (send.from.home, send.from.item);
         self.touch_item(key);
         let receipt = Adjust { key: remembered_as(&adjust.key), change, ..adjust.clone() };
-        self.remember_adjustment(key, &receipt);
+        self.remember_adjustment(key, &receipt, None);
     }
 
     /// Whether the receiver lives here too: all three steps are one entry then.

@@ -182,6 +182,7 @@ pub struct Definition {
     /// The rules for holds placed from now on.
     pub rules: HoldRules,
     /// How many units a buyer may have held and sold at once within a region; none when absent.
+    /// After [`Definition::requiring_buyer`], read it with [`Definition::buyer_limit`].
     pub limit_per_buyer: Option<u64>,
     /// No hold is placed before this moment.
     pub opens_at: Option<UnixMs>,

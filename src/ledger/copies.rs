@@ -197,6 +197,7 @@ impl Ledger {
     /// Deletes an item here: its name is free, its records are erased from now on, and what is left
     /// of it after `erase_after`.
     pub(super) fn retire_item(&mut self, key: ItemKey, erase_after: UnixMs) {
+        self.record_last_revision(key);
         self.touch_item(key);
         let Some(item) = self.items.get_mut(&key) else { return };
         item.record.retired = true;

@@ -14,7 +14,7 @@ use super::bounds::{self, Decided, invalid, refuse};
 use super::bucket::{Bucket, Counters};
 use super::command::{Adjust, Change, Define, Definition, Mode, RegionPlan, Retire, SetMode};
 use super::ids::{BucketId, QUANTITY_MAX, ShardId, UnixMs};
-use super::item::{self, ADJUSTMENTS_PER_PAGE, Adjustment, Home, Item, ItemKey, ItemRecord};
+use super::item::{ADJUSTMENTS_PER_PAGE, Adjustment, Home, Item, ItemKey, ItemRecord};
 use super::layout::NewRegion;
 use super::page::{Kind, PAGE_VERSION, PageId};
 use super::settle::law_holds;
@@ -25,8 +25,6 @@ pub(super) const DEFAULT_REGION: &str = "default";
 /// Items of a shard, deleted ones until they are forgotten and other shards' spread ones among
 /// them. Each is in memory, some kilobytes with its slots.
 pub(super) const ITEMS_MAX: usize = 65_536;
-/// Old receipts of adjustments that one adjustment forgets.
-const ADJUSTMENTS_FORGOTTEN: usize = 4;
 
 /// What a definition will do.
 #[derive(Debug, Clone)]
@@ -208,7 +206,7 @@ impl Ledger {
         let Some(home) = &item.record.home else { return refuse(Refusal::NotOwner) };
         let known = item.keys.get(&adjust.key).and_then(|number| item.adjustments.get(number));
         if let Some(known) = known {
-            return match adjustment_differs(adjust, known) {
+            return match self.adjustment_conflict(item, adjust, known) {
                 Some(field) => refuse(Refusal::KeyReused { field: field.to_owned() }),
                 None => Err(Box::new(self.answer_item(key, false, true))),
             };
@@ -235,7 +233,7 @@ impl Ledger {
         let Some(total) = raised.checked_sub(lower).filter(|_| lower <= free) else {
             return refuse(Refusal::StockCommitted {
                 needed: lower,
-                available: free,
+                available: self.reported_stock(bucket, free).min(raised.saturating_sub(taken)),
                 held: bucket.live(now),
                 sold: stock.sold,
             });
@@ -289,24 +287,21 @@ impl Ledger {
                 }
             }
         }
-        self.remember_adjustment(key, adjust);
+        let total_before = total.saturating_add(lower).saturating_sub(raise);
+        self.remember_adjustment(key, adjust, Some(total_before));
         self.answer_item(key, false, nothing)
     }
 
     /// Leaves the receipt of a change of the total, or of a move by hand.
-    pub(super) fn remember_adjustment(&mut self, key: ItemKey, adjust: &Adjust) {
-        let (now, retention) = (self.books.now, self.books.settings.receipt_retention_ms);
-        let Some(item) = self.items.get_mut(&key) else { return };
-        let keep_ms = item.record.lifetime_ms_ever.saturating_add(retention);
-        let over = |old: &&u64| {
-            let at = item.adjustments.get(old).map_or(0, |adjustment| adjustment.at.0);
-            at.saturating_add(keep_ms) <= now.0
-        };
-        let old: Vec<u64> =
-            item.adjustments.keys().take(ADJUSTMENTS_FORGOTTEN).filter(over).copied().collect();
-        for number in old {
-            self.set_adjustment(key, number, None);
-        }
+    pub(super) fn remember_adjustment(
+        &mut self,
+        key: ItemKey,
+        adjust: &Adjust,
+        total_before: Option<u64>,
+    ) {
+        self.forget_adjustments(key);
+        let is_set = matches!(adjust.change, Change::Set { .. });
+        let total_before = total_before.filter(|_| is_set && self.has_v4_rules());
         let Some(item) = self.items.get_mut(&key) else { return };
         let number = match &mut item.record.home {
             Some(home) => {
@@ -318,7 +313,8 @@ impl Ledger {
             None => item.adjustments.keys().next_back().map_or(0, |last| last.saturating_add(1)),
         };
         let Adjust { key: adjust_key, change, reason, .. } = adjust.clone();
-        let receipt = Adjustment { key: adjust_key, change, reason, at: now };
+        let receipt =
+            Adjustment { key: adjust_key, change, reason, at: self.books.now, total_before };
         self.set_adjustment(key, number, Some(receipt));
     }
 
@@ -336,18 +332,20 @@ impl Ledger {
         books.pages.touch(name, || item.encode_adjustments(page));
         let name = PageId::of_item(Kind::Adjustments, key, number);
         let new = match &receipt {
-            Some(receipt) => books.hash(name, |out| item::encode(receipt, out)),
+            Some(receipt) => books.hash(name, |out| receipt.encode(out)),
             None => 0,
         };
         let was = item.adjustments.remove(&number);
         if let Some(was) = was {
             item.keys.remove(&was.key);
-            let old = books.hash(name, |out| item::encode(&was, out));
+            let old = books.hash(name, |out| was.encode(out));
             books.digest.exchange(old, 0);
         }
         books.digest.exchange(0, new);
         if let Some(receipt) = receipt {
-            item.keys.insert(receipt.key.clone(), number);
+            if receipt.is_receipt() {
+                item.keys.insert(receipt.key.clone(), number);
+            }
             item.adjustments.insert(number, receipt);
         }
     }
@@ -390,13 +388,19 @@ impl Ledger {
         self.answer_item(plan.item, false, false)
     }
 
-    pub(super) fn judge_retire(&self, retire: &Retire) -> Decided<ItemKey> {
-        let (key, item) = self.item_at_home(&retire.name)?;
+    /// Refuses if the item has a live hold on this shard.
+    pub(super) fn no_open_holds(&self, key: ItemKey) -> Decided<()> {
         let now = self.books.now.0;
         let held = self.buckets_of(key).fold(0_u64, |sum, b| sum.saturating_add(b.live(now)));
         if held > 0 {
             return refuse(Refusal::OpenHolds { held });
         }
+        Ok(())
+    }
+
+    pub(super) fn judge_retire(&self, retire: &Retire) -> Decided<ItemKey> {
+        let (key, item) = self.item_at_home(&retire.name)?;
+        self.no_open_holds(key)?;
         let elsewhere = item.record.layout.len() != 1
             || self.buckets_of(key).any(|bucket| !bucket.pairs.is_empty());
         if elsewhere {
@@ -427,7 +431,7 @@ impl Item {
         let mut bytes = Vec::new();
         for (number, receipt) in self.adjustments.range(first..=last) {
             bytes.clear();
-            item::encode(receipt, &mut bytes);
+            receipt.encode(&mut bytes);
             encoding::put_u64(&mut out, number % ADJUSTMENTS_PER_PAGE);
             encoding::put_bytes(&mut out, &bytes);
         }

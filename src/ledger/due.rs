@@ -12,9 +12,8 @@ use super::receipts::Tracer;
 use super::record::Standing;
 use super::slot::Slot;
 
-/// The most holds that the commands of one entry sweep between them, because they need the units: a
-/// command that needs more is told that too little is available, and finds more at its retry. A
-/// sweep costs less than a microsecond, so such an entry stays within a few milliseconds.
+/// The most holds that the commands of an entry without a budget sweep to get their units. A
+/// command that needs more is refused and finds more at its retry. Part of the log format.
 pub(super) const SWEPT_FOR_COMMANDS_MAX: u32 = 2_048;
 
 impl Bucket {

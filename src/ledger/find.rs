@@ -87,6 +87,16 @@ impl Ledger {
         item.region(None).map(|region| &*region.name)
     }
 
+    /// Returns the available and held units of a region's buckets on this shard, and whether the
+    /// item has no other bucket. Returns `None` for an unknown item or region.
+    pub(crate) fn unsold(&self, name: NameRef<'_>, region: Option<&str>) -> Option<(u64, bool)> {
+        let (key, item) = self.named(name)?;
+        let region = item.region(region)?.ordinal;
+        let buckets = self.buckets_of(key).filter(|bucket| bucket.stock.region == region);
+        let units = buckets.map(|bucket| bucket.stock.available.saturating_add(bucket.stock.held));
+        Some((units.fold(0, u64::saturating_add), item.record.layout.len() == 1))
+    }
+
     fn named(&self, name: NameRef<'_>) -> Option<(ItemKey, &Item)> {
         let key = self.names.get(&name as &dyn Named)?;
         Some((*key, self.items.get(key)?))

@@ -116,6 +116,9 @@ pub(super) struct Adjustment {
     pub(super) change: Change,
     pub(super) reason: String,
     pub(super) at: UnixMs,
+    /// The total that a `Change::Set` replaced, from schema version 4 on.
+    #[serde(skip)]
+    pub(super) total_before: Option<u64>,
 }
 
 /// An item with what is derived from it.
@@ -254,7 +257,7 @@ impl Item {
 }
 
 fn rules_of(definition: &Definition) -> Arc<RuleSet> {
-    Arc::new(RuleSet::new(&definition.rules, definition.limit_per_buyer))
+    Arc::new(RuleSet::new(&definition.rules, definition.buyer_limit()))
 }
 
 fn options() -> impl Options {

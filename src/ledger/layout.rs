@@ -111,10 +111,11 @@ impl Ledger {
         self.next_item = self.next_item.saturating_add(1);
         let (regions, layout) = extended(&made, &[], &[]);
         let total = made.iter().fold(0_u64, |sum, new| sum.saturating_add(new.plan.quota));
+        let revision = self.first_revision(&define.name);
         let mut record = ItemRecord {
             name: define.name.clone(),
             definition: define.definition.clone(),
-            revision: 1,
+            revision,
             mode: Mode::Open,
             invariant_broken: false,
             retired: false,
@@ -126,7 +127,7 @@ impl Ledger {
             home: Some(Home {
                 total,
                 plans: made.into_iter().map(|new| (new.name, new.plan)).collect(),
-                config: 1,
+                config: revision,
                 copies: Vec::new(),
                 lowering: None,
                 deleting: None,

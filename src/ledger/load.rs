@@ -13,6 +13,7 @@ use super::ids::{RegionOrdinal, UnixMs};
 use super::item::{self, ADJUSTMENTS_PER_PAGE, Adjustment, Item, ItemKey, ItemRecord};
 use super::page::{Kind, PAGE_VERSION, PageId};
 use super::recoveries::Recoveries;
+use super::revisions::DeletedRevisions;
 use super::roster::{Roster, RosterPage};
 use super::schema::{SchemaPage, SchemaVersion};
 use super::{BucketRef, Ledger, LoadError, Meta, PageKey, Settings, ShardId};
@@ -46,7 +47,8 @@ pub(super) fn load(
             | Kind::Bucket
             | Kind::Roster
             | Kind::Schema
-            | Kind::Recoveries => loader.take(page, &bytes)?,
+            | Kind::Recoveries
+            | Kind::Revisions => loader.take(page, &bytes)?,
         }
     }
     for (page, bytes) in std::mem::take(&mut loader.later) {
@@ -75,6 +77,7 @@ impl Loader {
             Kind::Roster => self.take_roster(page, body),
             Kind::Schema => self.take_schema(page, body),
             Kind::Recoveries => self.take_recoveries(page, body),
+            Kind::Revisions => self.take_revisions(page, body),
         });
         taken.ok_or_else(|| LoadError(format!("the page {page:?} is not valid")))
     }
@@ -103,6 +106,15 @@ impl Loader {
         let ascend = moments.windows(2).all(|pair| pair[0] <= pair[1]);
         let moments = Some(moments).filter(|moments| ascend && !moments.is_empty())?;
         self.ledger.recoveries = Recoveries::load(moments, &mut self.ledger.books);
+        Some(())
+    }
+
+    fn take_revisions(&mut self, page: PageId, body: &[u8]) -> Option<()> {
+        let revisions: DeletedRevisions =
+            item::decode(body).filter(|_| page == PageId::REVISIONS)?;
+        let hash = revisions.hash(&mut self.ledger.books);
+        self.ledger.books.digest.exchange(0, hash);
+        self.ledger.revisions = Some(revisions);
         Some(())
     }
 
@@ -139,10 +151,10 @@ impl Loader {
             let place = reader.u64().filter(|place| *place < ADJUSTMENTS_PER_PAGE)?;
             let number = page.number.checked_mul(ADJUSTMENTS_PER_PAGE)?.checked_add(place)?;
             let bytes = reader.bytes()?;
-            let receipt: Adjustment = item::decode(bytes)?;
+            let receipt = Adjustment::decode(bytes)?;
             // The digest is of these bytes, and what is written next is encoded anew.
             let mut again = Vec::new();
-            item::encode(&receipt, &mut again);
+            receipt.encode(&mut again);
             if again != bytes {
                 return None;
             }
@@ -150,7 +162,9 @@ impl Loader {
             let hash = books.hash(name, |out| out.extend_from_slice(bytes));
             books.digest.exchange(0, hash);
             let beyond = next.is_some_and(|next| number >= next);
-            if beyond || item.keys.insert(receipt.key.clone(), number).is_some() {
+            let is_duplicate =
+                receipt.is_receipt() && item.keys.insert(receipt.key.clone(), number).is_some();
+            if beyond || is_duplicate {
                 return None;
             }
             if item.adjustments.insert(number, receipt).is_some() {
@@ -292,6 +306,7 @@ impl Loader {
             ledger.schedule_forgetting(key);
         }
         ledger.books.swept = 0;
+        ledger.expect_next_entry();
         Ok(self.ledger)
     }
 }

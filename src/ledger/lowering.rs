@@ -9,7 +9,7 @@ use super::answer::{Answer, Refusal};
 use super::bounds::{self, Decided, invalid, refuse};
 use super::bucket::Bucket;
 use super::command::{Adjust, Delete, LowerBegin, LowerEnd, Mode};
-use super::definition::{Shift, adjustment_differs, first_bucket, shift_of};
+use super::definition::{Shift, first_bucket, shift_of};
 use super::ids::{ItemNumber, UnixMs};
 use super::item::{Adjustment, Item, ItemKey, Lowering};
 use super::{Demand, Ledger};
@@ -36,7 +36,7 @@ impl Ledger {
             && lowering.begin.key == begin.key
         {
             let known = receipt_of(&lowering.begin);
-            return match adjustment_differs(&adjust_of(begin), &known) {
+            return match self.adjustment_conflict(item, &adjust_of(begin), &known) {
                 Some(field) => refuse(Refusal::KeyReused { field: field.to_owned() }),
                 None => self.answer_lowered(key),
             };
@@ -63,7 +63,7 @@ impl Ledger {
         if item.keys.contains_key(&adjust.key) {
             return Ok(());
         }
-        match adjustment_differs(adjust, &receipt_of(&lowering.begin)) {
+        match self.adjustment_conflict(item, adjust, &receipt_of(&lowering.begin)) {
             Some(field) => refuse(Refusal::KeyReused { field: field.to_owned() }),
             None => refuse(Refusal::LowerInSteps),
         }
@@ -72,7 +72,7 @@ impl Ledger {
     /// Answers a key that has changed the total already.
     fn lowered_before(&self, key: ItemKey, item: &Item, adjust: &Adjust) -> Decided<()> {
         let known = item.keys.get(&adjust.key).and_then(|number| item.adjustments.get(number));
-        match known.map(|known| adjustment_differs(adjust, known)) {
+        match known.map(|known| self.adjustment_conflict(item, adjust, known)) {
             None => Ok(()),
             Some(Some(field)) => refuse(Refusal::KeyReused { field: field.to_owned() }),
             Some(None) => self.answer_lowered(key),
@@ -149,13 +149,15 @@ impl Ledger {
             super::bucket::shift(&mut stock.available, 0, units, fault);
             stock.written_off = stock.written_off.saturating_add(units);
         }
+        let mut total_before = None;
         if let Some(home) = self.items.get_mut(&key).and_then(|item| item.record.home.as_mut()) {
+            total_before = Some(home.total);
             home.total = home.total.saturating_sub(units);
             if let Some(plan) = region.and_then(|region| home.plans.get_mut(&region)) {
                 plan.quota = plan.quota.saturating_sub(units);
             }
         }
-        self.remember_adjustment(key, &adjust_of(&begin));
+        self.remember_adjustment(key, &adjust_of(&begin), total_before);
         self.answer_item(key, false, false)
     }
 
@@ -276,5 +278,5 @@ fn adjust_of(begin: &LowerBegin) -> Adjust {
 /// A lowering as the receipt that it will leave.
 fn receipt_of(begin: &LowerBegin) -> Adjustment {
     let LowerBegin { key, change, reason, .. } = begin.clone();
-    Adjustment { key, change, reason, at: UnixMs(0) }
+    Adjustment { key, change, reason, at: UnixMs(0), total_before: None }
 }

@@ -4,6 +4,7 @@
 
 #![cfg_attr(not(test), deny(clippy::arithmetic_side_effects, clippy::float_arithmetic))]
 
+mod adjustments;
 mod answer;
 mod books;
 mod bounds;
@@ -16,11 +17,14 @@ mod command;
 mod copies;
 mod cut;
 mod deadline;
+mod defaults;
 mod definition;
 mod digest;
 mod due;
 mod encoding;
+mod entry_rules;
 mod escrow;
+mod extensions;
 mod find;
 mod gist;
 mod hold;
@@ -39,6 +43,7 @@ mod receipts;
 mod record;
 mod record_bytes;
 mod recoveries;
+mod revisions;
 mod roll;
 mod roster;
 mod row;
@@ -58,8 +63,10 @@ mod till;
 mod transitions;
 mod walk;
 
+pub(crate) use adjustments::AdjustmentView;
 pub use answer::*;
 pub use command::*;
+pub use entry_rules::EntryBudget;
 pub use hold::{HoldId, HoldIdText, NotAHoldId};
 pub use ids::*;
 pub use level::DutyCursor;
@@ -83,6 +90,7 @@ use item::{Item, ItemKey};
 use page::{Kind, PAGE_VERSION, PageId};
 use record::{Record, Standing};
 use recoveries::Recoveries;
+use revisions::DeletedRevisions;
 use roster::RosterPage;
 use schema::SchemaPage;
 use till::Answers;
@@ -122,6 +130,8 @@ pub struct Ledger {
     roster: RosterPage,
     schema: SchemaPage,
     recoveries: Recoveries,
+    /// `None` until the first entry of schema version 4.
+    revisions: Option<DeletedRevisions>,
 }
 
 /// What is written of the ledger itself.
@@ -198,6 +208,7 @@ impl Ledger {
             roster: RosterPage::default(),
             schema: SchemaPage::default(),
             recoveries: Recoveries::default(),
+            revisions: None,
         };
         ledger.books.pages.touch(PageId::META, || None);
         ledger.settle();
@@ -229,8 +240,9 @@ impl Ledger {
             self.books.now.max(batch.stamp())
         };
         self.books.swept = 0;
+        self.begin_entry(batch.budget(), batch.count());
         self.sweep_due();
-        self.forget_old(batch.count());
+        self.forget_old();
         self.take_all(batch, answers);
         self.settle();
     }
@@ -246,10 +258,14 @@ impl Ledger {
                 let place = place.asked();
                 self.place(place, self.trace(place.buyer, place.key))
             }
-            Command::Extend(extend) => self.change(self.judge_extend(extend)),
-            Command::Confirm(confirm) => self.change(self.judge_confirm(confirm)),
-            Command::Release(release) => self.change(self.judge_release(release)),
-            Command::Return(returned) => self.change(self.judge_return(returned)),
+            Command::Extend(extend) => self.change(self.judge_extend(extend), None),
+            Command::Confirm(confirm) => {
+                self.change(self.judge_confirm(confirm), confirm.reference.as_deref())
+            }
+            Command::Release(release) => {
+                self.change(self.judge_release(release), release.reason.as_deref())
+            }
+            Command::Return(returned) => self.change(self.judge_return(returned), None),
             Command::Void(void) => self.void(void),
             Command::Advance => Answer::Advanced { swept: self.books.swept },
             Command::OpenBucket(open) => self.open_bucket(open),
@@ -264,7 +280,7 @@ impl Ledger {
             Command::LowerBegin(begin) => self.lower_begin(begin),
             Command::LowerCommit(end) => self.lower_commit(end),
             Command::LowerAbort(end) => self.lower_abort(end),
-            Command::DeleteBegin(delete) => self.delete_begin(delete),
+            Command::DeleteBegin(delete) => self.start_deletion(delete),
             Command::DeleteAbort(delete) => self.delete_abort(delete),
             Command::DeleteCommit(delete) => self.delete_commit(delete),
             Command::MoveStock(send) => self.move_stock(send),
@@ -304,7 +320,7 @@ impl Ledger {
             Command::LowerBegin(begin) => self.judge_lower_begin(begin).map(|plan| plan.demand),
             Command::LowerCommit(end) => self.judge_lower_commit(end).map(|plan| plan.demand),
             Command::LowerAbort(end) => self.judge_lower_abort(end).map(nothing),
-            Command::DeleteBegin(delete) => self.judge_delete_begin(delete).map(nothing),
+            Command::DeleteBegin(delete) => self.judge_deletion(delete).map(nothing),
             Command::DeleteAbort(delete) => self.judge_delete_abort(delete).map(nothing),
             Command::DeleteCommit(delete) => self.judge_delete_commit(delete).map(nothing),
             Command::MoveStock(send) => self.judge_move(send).map(|plan| plan.demand),
@@ -463,6 +479,7 @@ impl Ledger {
             Kind::Roster => self.roster.encode(),
             Kind::Schema => self.schema.encode(),
             Kind::Recoveries => self.recoveries.encode(),
+            Kind::Revisions => self.revisions.as_ref().map(DeletedRevisions::encode),
         }
     }
 
@@ -497,7 +514,7 @@ impl Ledger {
             now: self.books.now,
             extends_left: record.rules.extends_max().saturating_sub(extends_used),
             revision: record.revision,
-            reference: record.reference().map(str::to_owned),
+            reference: extensions::join_texts(record.reference(), record.note),
         })
     }
 

@@ -36,6 +36,8 @@ pub(super) enum Kind {
     Schema = 8,
     /// When the ledger was recovered without all of its log.
     Recoveries = 9,
+    /// The last revisions of deleted items.
+    Revisions = 10,
 }
 
 /// A page's name, ordered by item, so that a walk over all of them finds the next one close by
@@ -72,6 +74,9 @@ impl PageId {
 
     /// The page, and the record, of the recoveries.
     pub(super) const RECOVERIES: PageId = PageId { kind: Kind::Recoveries, ..PageId::META };
+
+    /// The page, and the record, of the revisions of deleted items.
+    pub(super) const REVISIONS: PageId = PageId { kind: Kind::Revisions, ..PageId::META };
 
     /// A page, or record, of an item.
     pub(super) fn of_item(kind: Kind, item: (ShardId, ItemNumber), number: u64) -> PageId {
@@ -120,6 +125,7 @@ impl PageId {
             Kind::Roster,
             Kind::Schema,
             Kind::Recoveries,
+            Kind::Revisions,
         ];
         let u16_at =
             |at: usize| Some(u16::from_be_bytes(bytes.get(at..)?.get(..2)?.try_into().ok()?));

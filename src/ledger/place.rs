@@ -53,6 +53,14 @@ pub(super) fn new_hold<'a>(place: PlaceRef<'a>, item: &'a Item, books: &Books) -
     })
 }
 
+/// Refuses to take stock without a buyer if the item requires one.
+pub(super) fn check_buyer(item: &Item, buyer: Option<&str>) -> Decided<()> {
+    if buyer.is_none() && item.record.definition.buyer_required() {
+        return invalid("buyer", "must be given at placement: the item has `buyer_required`");
+    }
+    Ok(())
+}
+
 impl Ledger {
     /// The item of this name on this shard.
     pub(super) fn item_named(&self, name: NameRef<'_>) -> Decided<(ItemKey, &Item)> {
@@ -191,7 +199,7 @@ impl Ledger {
         if bucket.sellable(self.books.now.0) == 0 && alone {
             Refusal::SoldOut { may_return: bucket.live(self.books.now.0) > 0 }
         } else {
-            Refusal::InsufficientStock { available: free }
+            Refusal::InsufficientStock { available: self.reported_stock(bucket, free) }
         }
     }
 
@@ -215,6 +223,7 @@ impl Ledger {
         if place.ttl_ms.is_some_and(|ttl| ttl > ttl_ms_max) {
             return invalid("ttl_ms", &format!("must be at most {ttl_ms_max}"));
         }
+        check_buyer(item, buyer)?;
         self.granting(item, spot.region)?;
         self.selling(item)?;
         self.grant(spot, bucket, buyer, item.rules.limit, place.quantity)
@@ -236,7 +245,7 @@ impl Ledger {
         }
         let differs = if place.quantity != record.quantity {
             Some("quantity")
-        } else if place.ttl_ms.unwrap_or(0) != record.ttl_asked {
+        } else if !self.is_same_ttl(place.ttl_ms, record) {
             Some("ttl_ms")
         } else {
             (place.reference != record.reference()).then_some("reference")

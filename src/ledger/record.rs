@@ -151,6 +151,8 @@ pub(super) struct Record<'a> {
     key: &'a str,
     buyer: Option<&'a str>,
     reference: Option<&'a str>,
+    /// The reference of the confirm that sold it, or the reason of the release that ended it.
+    pub(super) note: Option<&'a str>,
     /// The rules it got.
     pub(super) rules: RuleSet,
     /// Receipts of operations.
@@ -227,6 +229,7 @@ impl<'a> Record<'a> {
             key: cut(key),
             buyer: buyer.map(cut).filter(|buyer| !buyer.is_empty()),
             reference: reference.map(cut),
+            note: None,
             rules,
             operations: Operations::NONE,
             quantity: 0,

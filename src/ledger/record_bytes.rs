@@ -3,14 +3,14 @@
 //! The form: a byte of standing and marks, the texts' lengths (one byte each; the reference's only
 //! under its mark), the texts, quantity, placement, life (deadline less placement), the lifetime
 //! asked for unless it is the life, revision, the rules, and unless the record is plain: units sold
-//! and confirmed, extensions, and the receipts of operations. Most records are plain and short,
-//! which is why the form has marks: it is what memory holds.
+//! and confirmed, extensions, a note, and the receipts of operations. Most records are plain and
+//! short, which is why the form has marks: it is what memory holds.
 //!
 //! Promises: one record has one spelling, of at most `RECORD_BYTES_MAX` bytes, and what is read is
 //! bounded by what is there. Never decides anything.
 
 use super::bounds::REFERENCE_BYTES_MAX;
-use super::encoding::{Reader, put_u64};
+use super::encoding::{Reader, put_bytes, put_u64};
 use super::record::{Asked, OPERATIONS_MAX, Operation, Record, RuleSet, Standing};
 
 /// The most bytes of a record; eight of them and their headers fit a page.
@@ -30,8 +30,8 @@ pub(super) const REFERENCE: u8 = 0x10;
 pub(super) const PLAIN: u8 = 0x20;
 /// The lifetime asked for is the life it has.
 pub(super) const AS_ASKED: u8 = 0x40;
-/// Of no meaning.
-const UNUSED: u8 = 0x80;
+/// A note precedes the receipts (schema version 4). Never set on a plain record.
+const NOTE: u8 = 0x80;
 
 /// The receipts of a record's operations, as they are written, and one that is not yet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -67,14 +67,16 @@ impl<'a> Record<'a> {
     /// Appends its bytes.
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
         let operations = self.operations();
-        let plain =
-            (self.sold, self.confirmed, self.extends_used) == (0, 0, 0) && operations.len() == 0;
+        let plain = (self.sold, self.confirmed, self.extends_used) == (0, 0, 0)
+            && operations.len() == 0
+            && self.note.is_none();
         let as_asked = self.ttl_asked == self.life();
         let mark = |mark: u8, is: bool| if is { mark } else { 0 };
         out.push(
             self.standing as u8
                 | mark(COMPACTED, self.compacted)
                 | mark(REFERENCE, self.reference().is_some())
+                | mark(NOTE, self.note.is_some())
                 | mark(PLAIN, plain)
                 | mark(AS_ASKED, as_asked),
         );
@@ -86,6 +88,9 @@ impl<'a> Record<'a> {
             put_u64(out, self.confirmed);
             put_u64(out, u64::from(self.extends_used));
             put_u64(out, operations.len() as u64);
+            if let Some(note) = self.note {
+                put_bytes(out, note.as_bytes());
+            }
             out.extend_from_slice(operations.written);
             if let Some(new) = &operations.new {
                 encode_operation(new, out);
@@ -126,7 +131,11 @@ impl<'a> Record<'a> {
         let (key_length, buyer_length) = (usize::from(reader.u8()?), usize::from(reader.u8()?));
         let has_reference = head & REFERENCE != 0;
         let reference_length = if has_reference { usize::from(reader.u8()?) } else { 0 };
-        if head & UNUSED != 0 || key_length == 0 || reference_length > REFERENCE_BYTES_MAX {
+        let has_note = head & NOTE != 0;
+        if (has_note && head & PLAIN != 0)
+            || key_length == 0
+            || reference_length > REFERENCE_BYTES_MAX
+        {
             return None;
         }
         let length = key_length.saturating_add(buyer_length).saturating_add(reference_length);
@@ -154,18 +163,21 @@ impl<'a> Record<'a> {
         record.revision = revision;
         record.compacted = head & COMPACTED != 0;
         if head & PLAIN == 0 {
-            record = record.decode_more(&mut reader)?;
+            record = record.decode_more(has_note, &mut reader)?;
         }
         reader.is_done().then_some(record)
     }
 
     /// Reads what a plain record does not have.
-    fn decode_more(mut self, reader: &mut Reader<'a>) -> Option<Record<'a>> {
+    fn decode_more(mut self, has_note: bool, reader: &mut Reader<'a>) -> Option<Record<'a>> {
         self.sold = reader.u64()?;
         self.confirmed = reader.u64()?;
         self.extends_used = u16::try_from(reader.u64()?).ok()?;
         let count = usize::try_from(reader.u64()?).ok().filter(|count| *count <= OPERATIONS_MAX)?;
-        if (self.sold, self.confirmed, self.extends_used, count) == (0, 0, 0, 0) {
+        if has_note {
+            let note = reader.bytes().filter(|note| note.len() <= REFERENCE_BYTES_MAX)?;
+            self.note = Some(std::str::from_utf8(note).ok()?);
+        } else if (self.sold, self.confirmed, self.extends_used, count) == (0, 0, 0, 0) {
             return None;
         }
         let written = reader.rest();
@@ -373,8 +385,8 @@ mod tests {
         record.standing = Standing::Sold;
         record.sold = 1;
         assert_eq!(written(&record)[0] & PLAIN, 0);
-        let unused = [&[bytes[0] | UNUSED], &bytes[1..]].concat();
-        assert_eq!(Record::decode(&unused), None);
+        let plain_with_note = [&[bytes[0] | NOTE], &bytes[1..]].concat();
+        assert_eq!(Record::decode(&plain_with_note), None);
     }
 
     #[test]

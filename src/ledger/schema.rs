@@ -14,6 +14,7 @@
 //! | 1 | everything before this table |
 //! | 2 | this entry and its page; invitations that are for one region; moves of stock by hand |
 //! | 3 | entries in which placements stand in rows |
+//! | 4 | budgets in entries (`entry_rules.rs`); `buyer_required`; deletion at a revision |
 
 use std::fmt;
 
@@ -21,7 +22,7 @@ use serde::{Deserialize, Serialize};
 
 use super::answer::{Answer, Refusal};
 use super::bounds::{Decided, invalid, refuse};
-use super::command::{Change, CommandOf};
+use super::command::{Change, CommandOf, DefineSpread};
 use super::item;
 use super::page::{PAGE_VERSION, PageId};
 use super::roster::{ROSTER_SHARD, SetRoster};
@@ -35,13 +36,19 @@ impl SchemaVersion {
     /// What a cluster writes whose ledger names no version.
     pub const FIRST: SchemaVersion = SchemaVersion(1);
     /// The newest that this build reads and writes.
-    pub const NEWEST: SchemaVersion = SchemaVersion(3);
+    pub const NEWEST: SchemaVersion = SchemaVersion(4);
     /// The first in which an invitation may be for one region.
     pub const REGION_INVITED: SchemaVersion = SchemaVersion(2);
     /// The first in which an operator moves stock by hand.
     pub const MOVE_BY_HAND: SchemaVersion = SchemaVersion(2);
     /// The first in which an entry's placements stand in rows.
     pub const PLACES_IN_ROWS: SchemaVersion = SchemaVersion(3);
+    /// The first in which an entry carries its [`super::EntryBudget`].
+    pub const BUDGET_IN_ENTRY: SchemaVersion = SchemaVersion(4);
+    /// The first in which an item may require a buyer.
+    pub const BUYER_REQUIRED: SchemaVersion = SchemaVersion(4);
+    /// The first in which a deletion may depend on a revision.
+    pub const DELETE_AT_REVISION: SchemaVersion = SchemaVersion(4);
 
     /// Says that something needs another version than this one, which the cluster writes, and what
     /// to do; `since` is what would come of it.
@@ -129,6 +136,14 @@ impl<P> CommandOf<P> {
                 | Change::RaiseIn { .. }
                 | Change::LowerIn { .. } => SchemaVersion::FIRST,
             },
+            CommandOf::Define(define) | CommandOf::DefineSpread(DefineSpread { define, .. })
+                if define.definition.buyer_required() =>
+            {
+                SchemaVersion::BUYER_REQUIRED
+            }
+            CommandOf::DeleteBegin(delete) if delete.if_revision().is_some() => {
+                SchemaVersion::DELETE_AT_REVISION
+            }
             // What raises the version is proposed when every node says that it reads the next.
             CommandOf::SetSchema(_)
             | CommandOf::Define(_)

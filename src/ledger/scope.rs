@@ -5,6 +5,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::command::{BatchOf, CommandOf, KeyScope, Place};
+use super::entry_rules::EntryBudget;
 use super::hold::HoldId;
 use super::ids::{NameRef, UnixMs};
 
@@ -74,6 +75,12 @@ pub trait Commands {
 
     /// Returns the ledger time that the leader proposes.
     fn stamp(&self) -> UnixMs;
+
+    /// Returns the budget that an entry of schema version 4 carries. The first entry with a budget
+    /// switches the ledger to the rules of that version.
+    fn budget(&self) -> Option<EntryBudget> {
+        None
+    }
 
     /// Returns how many commands there are.
     fn count(&self) -> usize;

@@ -1,7 +1,7 @@
 //! What time does by itself: due holds are swept, old receipts are forgotten, retired items erased.
 //!
 //! Promises: one entry does a bounded part of it, the oldest first, and which part depends on the
-//! state alone. Who asks about a hold or a stock never sees whether it was done yet, except that
+//! state and the entry alone. Reads of holds and stock do not depend on its progress, except that
 //! forgotten keys are unknown.
 
 use super::books::Books;
@@ -11,9 +11,6 @@ use super::page::{Kind, PageId};
 use super::record::Standing;
 use super::{BucketRef, Ledger};
 use crate::planted::{Fault, planted};
-
-/// Records that an entry forgets at most, unless it has more than half as many commands.
-const FORGET_MAX: usize = 512;
 
 /// How long an item's records are kept after the hour of their placement, in ms.
 #[derive(Debug, Clone, Copy)]
@@ -47,9 +44,9 @@ impl Ledger {
         }
     }
 
-    /// Forgets what is old, in proportion to what `commands` may bring.
-    pub(super) fn forget_old(&mut self, commands: usize) {
-        let mut budget = FORGET_MAX.max(commands.saturating_mul(2));
+    /// Forgets records past their retention, within the entry's budget.
+    pub(super) fn forget_old(&mut self) {
+        let mut budget = self.books.budget.forgotten_records as usize;
         while budget > 0 {
             let first = self.books.forget.first().copied();
             let Some((_, key)) = first.filter(|first| first.0 <= self.books.now.0) else { return };

@@ -102,6 +102,7 @@ struct Till<'a> {
     bucket: BucketRef,
     /// The buyer's limit.
     limit: Option<u64>,
+    buyer_required: bool,
     mould: Mould,
     /// An id of it: slot, sequence and tag are each one's own.
     id: HoldId,
@@ -278,6 +279,7 @@ impl Ledger {
             first,
             bucket: bucket.key,
             limit: item.rules.limit,
+            buyer_required: item.record.definition.buyer_required(),
             mould: Mould::of(&hold),
             id,
             terms: self.hold_terms(item, region.ordinal, hold.expires_at),
@@ -316,7 +318,7 @@ impl Bucket {
         let Line { buyer, key, quantity, trace, .. } = *line;
         let ((at, places), owner) = (self.stock.place, buyer.unwrap_or(key));
         let is_own = places <= 1 || place_of(self.key.item, self.stock.region, owner, places) == at;
-        if !is_own || quantity > till.available {
+        if !is_own || quantity > till.available || (till.buyer_required && buyer.is_none()) {
             return None;
         }
         let records = self.slot(trace.slot);

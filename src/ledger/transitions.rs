@@ -13,7 +13,7 @@ use super::command::{Confirm, Extend, Mode, Release, Return};
 use super::hold::HoldId;
 use super::ids::UnixMs;
 use super::item::{Item, ItemKey};
-use super::place::{Grant, Spot};
+use super::place::{Grant, Spot, check_buyer};
 use super::receipts::{operation_key, optional_text};
 use super::record::{
     Asked, EXTENSIONS_MAX, FOUND_DONE_MAX, OPERATIONS_MAX, Operation, Record, Standing,
@@ -127,7 +127,7 @@ impl Ledger {
         let key = operation_key(&self.books.settings.tag_key, key);
         let known = hold.record.operations().iter().find(|operation| operation.key == key);
         if let Some(known) = known {
-            return match asked.differs(&known.asked) {
+            return match self.operation_conflict(asked, &known, &hold.record) {
                 Some(field) => refuse(Refusal::KeyReused { field: field.to_owned() }),
                 None => self.replayed(&hold, &asked),
             };
@@ -253,7 +253,9 @@ impl Ledger {
             Standing::Expired => {
                 self.granting(hold.item, hold.spot.region)?;
                 self.selling(hold.item)?;
-                let (buyer, limit) = (record.buyer(), record.rules.limit);
+                check_buyer(hold.item, record.buyer())?;
+                let rules = if self.has_v4_rules() { *hold.item.rules } else { record.rules };
+                let (buyer, limit) = (record.buyer(), rules.limit);
                 Some(self.grant(hold.spot, hold.bucket, buyer, limit, units)?)
             }
         };
@@ -300,12 +302,13 @@ impl Ledger {
         Ok(hold.change(operation, Effect::Return { units }))
     }
 
-    /// Does what was judged.
-    pub(super) fn change(&mut self, decided: Decided<Change>) -> Answer {
+    /// Applies a judged operation. `note` is the caller's text of a confirm or release.
+    pub(super) fn change(&mut self, decided: Decided<Change>, note: Option<&str>) -> Answer {
         let change = match decided {
             Ok(change) => change,
             Err(answer) => return *answer,
         };
+        let note = note.filter(|_| self.has_v4_rules() && !change.replayed);
         let Ledger { buckets, books, .. } = self;
         let Change { spot, sequence, operation, effect, .. } = change;
         let Some(bucket) = buckets.get_mut(&spot.bucket) else {
@@ -328,7 +331,7 @@ impl Ledger {
             bucket.touch(books);
             bucket.stock.available = bucket.stock.available.saturating_add(units);
         }
-        bucket.restate(spot.slot, sequence, books, |record| {
+        bucket.restate_with_note(spot.slot, sequence, note, books, |record| {
             if effect.on(record) {
                 record.revision = revision;
             }

@@ -25,6 +25,9 @@ impl Ledger {
         if page < PageId::RECOVERIES && self.recoveries.is_written() {
             return Some(PageId::RECOVERIES);
         }
+        if page < PageId::REVISIONS && self.revisions.is_some() {
+            return Some(PageId::REVISIONS);
+        }
         let key = (page.home, page.item);
         self.page_in_item(key, page).or_else(|| {
             let next = self.items.range((Bound::Excluded(key), Bound::Unbounded)).next()?;
@@ -42,7 +45,7 @@ impl Ledger {
                 Kind::Adjustments => first_of_next(page.number, ADJUSTMENTS_PER_PAGE),
                 Kind::Meta | Kind::Item => 0,
                 Kind::Bucket | Kind::Pairs | Kind::Floors | Kind::Records => 0,
-                Kind::Roster | Kind::Schema | Kind::Recoveries => 0,
+                Kind::Roster | Kind::Schema | Kind::Recoveries | Kind::Revisions => 0,
             };
             if let Some((number, _)) = item.adjustments.range(first..).next() {
                 let number = number / ADJUSTMENTS_PER_PAGE;
@@ -108,7 +111,7 @@ impl Bucket {
         let next = after.map_or(0, |(_, number)| number.saturating_add(1));
         match kind {
             Kind::Meta | Kind::Item | Kind::Adjustments => None,
-            Kind::Roster | Kind::Schema | Kind::Recoveries => None,
+            Kind::Roster | Kind::Schema | Kind::Recoveries | Kind::Revisions => None,
             Kind::Bucket => after.is_none().then_some((0, 0)),
             Kind::Pairs => {
                 let first = u16::try_from(next.checked_mul(PAIRS_PER_PAGE.into())?).ok()?;

@@ -7,7 +7,7 @@ use futures_util::future::BoxFuture;
 use super::office::{Office, Phase};
 use super::room::{floor_bytes, log_status};
 use super::running::run_on;
-use crate::ledger::{ShardId, UnixMs};
+use crate::ledger::{Ledger, LogIndex, ShardId, UnixMs};
 use crate::runtime::{self, Instant};
 use crate::shard::{
     Admitted, Adopt, Adopted, Claim, Desk, MemberSpec, NodeStatus, Order, Ordered, Rejected, Reply,
@@ -121,6 +121,13 @@ impl Desk for Counter {
     fn shards(&self) -> Vec<ShardId> {
         let running = self.0.running();
         running.map(|own| own.shards.iter().map(|one| one.shard()).collect()).unwrap_or_default()
+    }
+
+    fn read_replica(&self, shard: ShardId, read: &mut dyn FnMut(&Ledger, LogIndex)) {
+        let Some(running) = self.0.running() else { return };
+        let Some(place) = running.router.place(shard) else { return };
+        let state = place.replica.read();
+        read(&state.ledger, state.applied.map_or(LogIndex(0), |at| at.index));
     }
 
     fn adopt(&self, offer: Adopt) -> BoxFuture<'static, Result<Adopted, String>> {

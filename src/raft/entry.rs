@@ -52,6 +52,7 @@ impl Payload {
         match self.0.split_first() {
             Some((&TAG_BATCH, bytes)) => unpacking::read_batch(bytes),
             Some((&TAG_ROWS, bytes)) => unpacking::read_rows(bytes),
+            Some((&TAG_BUDGETED, bytes)) => unpacking::read_budgeted(bytes),
             Some(_) | None => Err(CodecError::Envelope("not a command batch")),
         }
     }
@@ -87,6 +88,8 @@ pub(super) const TAG_BATCH: u8 = 1;
 const TAG_MEMBERSHIP: u8 = 2;
 /// A batch in the short form.
 pub(super) const TAG_ROWS: u8 = 3;
+/// A batch in the short form, followed by its budget.
+pub(super) const TAG_BUDGETED: u8 = 4;
 
 pub(crate) fn position_of(id: &LogIdOf<TypeConfig>) -> LogPosition {
     let leader = id.committed_leader_id();
@@ -122,7 +125,9 @@ pub(crate) fn to_log(entry: &EntryOf<TypeConfig>) -> Result<LogEntry, CodecError
 pub(crate) fn from_log(entry: LogEntry) -> Result<EntryOf<TypeConfig>, CodecError> {
     let payload = match entry.payload.first() {
         Some(&TAG_BLANK) if entry.payload.len() == 1 => EntryPayload::Blank,
-        Some(&(TAG_BATCH | TAG_ROWS)) => EntryPayload::Normal(Payload(entry.payload)),
+        Some(&(TAG_BATCH | TAG_ROWS | TAG_BUDGETED)) => {
+            EntryPayload::Normal(Payload(entry.payload))
+        }
         Some(&TAG_MEMBERSHIP) => EntryPayload::Membership(codec::decode(&entry.payload[1..])?),
         Some(_) | None => return Err(CodecError::Envelope("not a kind of entry this build knows")),
     };

@@ -4,16 +4,17 @@
 //! a [`BatchOf`]. The short one, which the cluster writes from schema version 3 on, has placements
 //! in rows: each says its buyer, key and quantity, and its item, region and lifetime only when they
 //! are not those of the placement before it. Promises: both are read to the same commands, from
-//! bytes that are bounded by what is there.
+//! bytes that are bounded by what is there. From schema version 4 on, the short form ends with the
+//! [`EntryBudget`] and has a first byte of its own.
 //!
 //! [`BatchOf`]: crate::ledger::BatchOf
 
 use bytes::Bytes;
 
-use super::entry::{Payload, TAG_BATCH, TAG_ROWS};
+use super::entry::{Payload, TAG_BATCH, TAG_BUDGETED, TAG_ROWS};
 use super::packed::{PackedCommand, PackedPlace};
 use crate::codec;
-use crate::ledger::{NameRef, PlaceRef, Placement, SchemaVersion, UnixMs};
+use crate::ledger::{EntryBudget, NameRef, PlaceRef, Placement, SchemaVersion, UnixMs};
 
 /// Builds a [`Payload`] command by command, up to a bound in bytes.
 #[derive(Debug)]
@@ -26,6 +27,7 @@ pub struct EntryBuilder {
     /// The placement whose terms the next one may share, in the short form.
     terms: Option<PackedPlace>,
     is_short: bool,
+    has_budget: bool,
 }
 
 /// Whether a placement is of the same item, region and lifetime as another.
@@ -42,6 +44,8 @@ pub(super) const PLACE_NUMBER: u32 = 4;
 pub(super) const NUMBER_BYTES: usize = 4;
 /// Tag, stamp and number of commands come before the first command.
 const BATCH_HEADER_BYTES: usize = 1 + 8 + 8;
+/// The encoded size of an [`EntryBudget`].
+pub(super) const BUDGET_BYTES: usize = 3 * 4;
 
 /// The first byte of a command in the short form: 0 when the long form follows, else a placement's
 /// marks.
@@ -69,7 +73,17 @@ impl EntryBuilder {
         let mut bytes = Vec::with_capacity(bytes_max.min(8 << 10));
         bytes.resize(BATCH_HEADER_BYTES, 0);
         let is_short = writes >= SchemaVersion::PLACES_IN_ROWS;
-        EntryBuilder { bytes, count: 0, last: BATCH_HEADER_BYTES, bytes_max, terms: None, is_short }
+        let has_budget = writes >= SchemaVersion::BUDGET_IN_ENTRY;
+        let bytes_max = bytes_max.saturating_sub(if has_budget { BUDGET_BYTES } else { 0 });
+        EntryBuilder {
+            bytes,
+            count: 0,
+            last: BATCH_HEADER_BYTES,
+            bytes_max,
+            terms: None,
+            is_short,
+            has_budget,
+        }
     }
 
     /// Adds a command, or says `false` when it does not fit any more.
@@ -128,6 +142,11 @@ impl EntryBuilder {
         self.bytes[0] = if self.is_short { TAG_ROWS } else { TAG_BATCH };
         self.bytes[1..9].copy_from_slice(&stamp.0.to_le_bytes());
         self.bytes[9..17].copy_from_slice(&self.count.to_le_bytes());
+        if self.has_budget {
+            self.bytes[0] = TAG_BUDGETED;
+            let budget = EntryBudget::proposed(usize::try_from(self.count).unwrap_or(usize::MAX));
+            codec::encode_into(&mut self.bytes, &budget).expect("three integers fit a record");
+        }
         Payload(Bytes::from(self.bytes))
     }
 

@@ -14,6 +14,7 @@ use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
+use super::active_schema::ActiveSchema;
 use super::checkpointing::Turns;
 use super::entry::{Applied, Member, TypeConfig};
 use super::heard::Heard;
@@ -90,6 +91,8 @@ pub struct Replica {
     /// What comes from the leader.
     pub(super) heard: Arc<Heard>,
     timer: OnceLock<EntryTimer>,
+    /// The schema version in which new entries are written.
+    pub(crate) schema: ActiveSchema,
     /// The schema versions that this node reads.
     reads: OnceLock<SchemaRange>,
     /// The version that the cluster went on to, when this node does not read it.
@@ -137,6 +140,7 @@ impl Replica {
             bytes: AtomicU64::new(0),
             heard: Arc::default(),
             timer: OnceLock::new(),
+            schema: ActiveSchema::default(),
             reads: OnceLock::new(),
             beyond: OnceLock::new(),
             suspect: AtomicBool::new(false),
@@ -200,6 +204,12 @@ impl Replica {
         }
         self.beyond.set(active).ok();
         Err(std::io::Error::other(self.reads().beyond(active)))
+    }
+
+    /// Returns whether the next entry may change an answer from `state`, because a deadline has
+    /// passed or the cluster has been upgraded.
+    pub(crate) fn is_outdated(&self, state: &AppliedState) -> bool {
+        state.is_behind() || self.schema.is_ahead_of(&state.ledger)
     }
 
     /// Says that the state in memory is not, or is again, what the log says.
@@ -315,6 +325,7 @@ impl Replica {
         if let Some(came_at) = self.heard.came_at(position.index) {
             state.stamped = Some((now, came_at));
         }
+        self.schema.raise(state.ledger.schema());
         state.digest_marks.note(position.index, batch, &state.ledger);
         #[cfg(feature = "sim")]
         super::witness::show(self.shard, position, &state.ledger);

@@ -5,15 +5,17 @@
 //! it said of item, region and lifetime.
 
 use super::packing::{
-    BUYER, LONG, NUMBER_BYTES, PLACE, PLACE_NUMBER, QUANTITY, REFERENCE, REGION, TERMS, TTL, UNUSED,
+    BUDGET_BYTES, BUYER, LONG, NUMBER_BYTES, PLACE, PLACE_NUMBER, QUANTITY, REFERENCE, REGION,
+    TERMS, TTL, UNUSED,
 };
 use crate::codec::{self, CodecError};
-use crate::ledger::{Command, Commands, NameRef, Place, PlaceRef, UnixMs};
+use crate::ledger::{Command, Commands, EntryBudget, NameRef, Place, PlaceRef, UnixMs};
 
 /// The commands of an entry.
 #[derive(Debug)]
 pub struct Unpacked<'a> {
     stamp: UnixMs,
+    budget: Option<EntryBudget>,
     terms: Vec<Terms<'a>>,
     commands: Vec<Read<'a>>,
 }
@@ -44,6 +46,10 @@ impl Commands for Unpacked<'_> {
 
     fn stamp(&self) -> UnixMs {
         self.stamp
+    }
+
+    fn budget(&self) -> Option<EntryBudget> {
+        self.budget
     }
 
     fn count(&self) -> usize {
@@ -219,6 +225,12 @@ pub(super) fn read_rows(bytes: &[u8]) -> Result<Unpacked<'_>, CodecError> {
     })
 }
 
+/// Reads a batch in the short form that ends with its budget.
+pub(super) fn read_budgeted(bytes: &[u8]) -> Result<Unpacked<'_>, CodecError> {
+    let (rows, budget) = bytes.split_last_chunk::<BUDGET_BYTES>().ok_or_else(cut_short)?;
+    Ok(Unpacked { budget: Some(codec::decode(budget)?), ..read_rows(rows)? })
+}
+
 /// Reads stamp, number and commands, each of which has so many bytes at least.
 fn read_all<'a>(
     bytes: &'a [u8],
@@ -231,7 +243,8 @@ fn read_all<'a>(
     // A count that is a lie allocates no more than there is.
     let count = usize::try_from(count).ok().filter(|count| *count <= rest.len() / bytes_min);
     let count = count.ok_or_else(cut_short)?;
-    let mut into = Unpacked { stamp, terms: Vec::new(), commands: Vec::with_capacity(count) };
+    let mut into =
+        Unpacked { stamp, budget: None, terms: Vec::new(), commands: Vec::with_capacity(count) };
     for _ in 0..count {
         read(&mut rest, &mut into)?;
     }

@@ -7,7 +7,9 @@ use serde::{Deserialize, Serialize};
 
 use super::nodes::{Admission, Claim, Order, Ordered, Rejected, Sight};
 use super::status::NodeStatus;
-use crate::ledger::{Answer, Command, CommitPoint, Found, NodeId, PauseReason, Query, ShardId};
+use crate::ledger::{
+    Answer, Command, CommitPoint, Found, Ledger, LogIndex, NodeId, PauseReason, Query, ShardId,
+};
 use crate::raft::{PackedCommand, packed};
 use crate::runtime::Instant;
 
@@ -127,6 +129,12 @@ pub trait Desk: Send + Sync + 'static {
     fn shards(&self) -> Vec<ShardId> {
         self.status().shards.iter().map(|shard| shard.shard).collect()
     }
+
+    /// Calls `read` once with this node's replica of a shard and its applied log index, or not at
+    /// all if the node has no such replica. `read` must be brief: the shard waits for it.
+    ///
+    /// Without this method adjustments cannot be listed, and every shortage counts as retryable.
+    fn read_replica(&self, _shard: ShardId, _read: &mut dyn FnMut(&Ledger, LogIndex)) {}
 
     /// First step of `cluster init` on an empty node: it takes the identity that it is given, makes
     /// its log, and tells the log's uuid. The same offer again gives the same answer.

@@ -225,8 +225,8 @@ impl Gate {
         }
         let applied = state.applied;
         match foreseen.unwrap_or_else(|| command.foreseen_by(&state.ledger)) {
-            // The next entry brings the time, and the answer.
-            Foreseen::Answer(_) if state.is_behind() => match may_propose {
+            // The next entry brings the time or the new rules, and the answer.
+            Foreseen::Answer(_) if self.replica.is_outdated(state) => match may_propose {
                 Ok(_) => Judged::Admit(Claim::new(key, &Demand::default())),
                 Err(reason) => Judged::Reply(reply(Outcome::Paused(reason))),
             },

@@ -18,7 +18,7 @@ use super::router::{Place, Router};
 use super::status::{DigestStatus, ShardStatus, StockTraffic};
 use super::supply::StockPolicy;
 use super::thirst::{Thirst, ThirstLimits};
-use super::writer::{AgreedClock, Writer, WriterLimits, Writes};
+use super::writer::{AgreedClock, Writer, WriterLimits};
 use crate::ledger::{Command, NodeId, PauseReason, SchemaVersion, ShardId, UnixMs};
 use crate::raft::{Group, Replica};
 use crate::runtime::{self, Instant};
@@ -70,7 +70,6 @@ pub struct ShardService {
     pub(crate) place: Place,
     limits: ShardLimits,
     preference: Arc<Preference>,
-    writes: Arc<Writes>,
 }
 
 /// Who is meant to lead a shard, and how often this node has handed it over to that one.
@@ -132,15 +131,14 @@ pub(super) fn assemble(
         entries_in_flight_max: limits.entries_in_flight_max,
         queue_age_max: limits.queue_age_max,
     };
-    let writes = Arc::new(Writes::default());
-    let writer = Writer::new(group.clone(), gate, writer_limits, clock, Arc::clone(&writes));
+    let writer = Writer::new(group.clone(), gate, writer_limits, clock);
     let lanes = LaneLimits { all_max: limits.queue_max, kept_for_finishes: limits.finish_lane };
     let door = Door { shard, deliveries, meter: Arc::clone(&meter), lanes };
     let applied = Arc::clone(&meter);
     replica.time_entries(Box::new(move |took| applied.applied(took)));
     let digests = Arc::default();
     let place = Place { group, replica, fence, meter, board, door, abstaining, digests };
-    (ShardService { place, limits, preference: Arc::default(), writes }, writer, receiver)
+    (ShardService { place, limits, preference: Arc::default() }, writer, receiver)
 }
 
 impl ShardService {
@@ -151,7 +149,7 @@ impl ShardService {
 
     /// Takes note of the schema version that the cluster writes now.
     pub fn write_as(&self, version: SchemaVersion) {
-        self.writes.set(version);
+        self.place.replica.schema.raise(version);
     }
 
     /// Returns its Raft group.

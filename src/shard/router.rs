@@ -102,6 +102,7 @@ impl Router {
         thirst: Arc<Thirst>,
         policy: Arc<dyn StockPolicy>,
     ) -> Router {
+        places.iter().for_each(|place| place.replica.schema.follow(&places[0].replica.schema));
         let turns = Turns::of(members.iter().map(|member| member.node));
         let members = members.into_iter().map(|member| (member.node, member)).collect();
         Router {
@@ -554,7 +555,7 @@ impl Place {
             return None;
         }
         let Foreseen::Answer(answer) = command.foreseen_by(&state.ledger) else { return None };
-        if state.is_behind() {
+        if self.replica.is_outdated(&state) {
             return None;
         }
         let applied = state.applied;

@@ -6,7 +6,6 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
 
 use futures_util::stream::FuturesUnordered;
@@ -21,7 +20,7 @@ use super::flight::Claim;
 use super::gate::{Admitted, Gate, receipt_of, stand_on};
 use super::home::reply;
 use super::ledger_time::StampSource;
-use crate::ledger::{Demand, LeaderId, PauseReason, SchemaVersion, UnixMs};
+use crate::ledger::{Demand, LeaderId, PauseReason, UnixMs};
 use crate::planted::{Fault, planted};
 use crate::raft::{Applied, EntryBuilder, Group, Payload, ProposeError};
 use crate::runtime::{self, Instant};
@@ -38,26 +37,6 @@ pub(crate) struct WriterLimits {
     pub(crate) entries_in_flight_max: usize,
     /// The longest that a question may wait in the queue before it is shed.
     pub(crate) queue_age_max: Duration,
-}
-
-/// The schema version that the cluster writes, as far as this node knows: it may lag, never lead.
-#[derive(Debug)]
-pub(crate) struct Writes(AtomicU16);
-
-impl Default for Writes {
-    fn default() -> Writes {
-        Writes(AtomicU16::new(SchemaVersion::FIRST.0))
-    }
-}
-
-impl Writes {
-    pub(crate) fn set(&self, version: SchemaVersion) {
-        self.0.store(version.0, Ordering::Relaxed);
-    }
-
-    fn get(&self) -> SchemaVersion {
-        SchemaVersion(self.0.load(Ordering::Relaxed))
-    }
 }
 
 /// An entry that was handed to Raft and is not decided.
@@ -85,7 +64,6 @@ pub(crate) struct Writer {
     gate: Gate,
     limits: WriterLimits,
     clock: AgreedClock,
-    writes: Arc<Writes>,
     stamps: StampSource,
     flying: VecDeque<Flying>,
     next_ticket: u64,
@@ -106,14 +84,12 @@ impl Writer {
         gate: Gate,
         limits: WriterLimits,
         clock: AgreedClock,
-        writes: Arc<Writes>,
     ) -> Writer {
         Writer {
             group,
             gate,
             limits,
             clock,
-            writes,
             stamps: StampSource::default(),
             flying: VecDeque::new(),
             next_ticket: 0,
@@ -245,7 +221,8 @@ impl Writer {
         }
         // Without a stamp they wait on: their age is bounded.
         let stamp = self.stamp(leader)?;
-        let mut builder = EntryBuilder::new(self.limits.entry_bytes_max, self.writes.get());
+        let schema = self.group.replica().schema.version();
+        let mut builder = EntryBuilder::new(self.limits.entry_bytes_max, schema);
         let mut commands = Vec::new();
         // Those that end or keep a hold go first; when both wait, places keep half of the entry.
         let half = self.limits.entry_bytes_max / 2;

@@ -2,6 +2,9 @@
 
 mod escrow;
 mod golden;
+mod log;
 mod model;
 mod properties;
+mod replay;
+mod version_4;
 mod words;
