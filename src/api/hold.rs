@@ -13,7 +13,7 @@ pub struct PlaceHold {
     /// Units.
     #[schema(minimum = 1, maximum = 9_007_199_254_740_991_i64)]
     pub quantity: u64,
-    /// Who buys; counted against the item's limit.
+    /// Who buys; counted against the item's limit. Required if the item has `buyer_required`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, min_length = 1, max_length = 128)]
     pub buyer: Option<String>,
@@ -52,7 +52,8 @@ pub struct ConfirmHold {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, minimum = 1, maximum = 9_007_199_254_740_991_i64)]
     pub quantity: Option<u64>,
-    /// Whether an expired hold may take stock again in the same step.
+    /// Whether an expired hold may take stock again in the same step, under the item's current
+    /// `limit_per_buyer` and `buyer_required`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub reacquire: Option<bool>,
@@ -127,7 +128,7 @@ pub struct Hold {
     pub extends_left: u32,
     /// The log index of its last change.
     pub revision: u64,
-    /// The caller's reference.
+    /// The `reference` of the placement or, if that had none, of the confirm.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub reference: Option<String>,

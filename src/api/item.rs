@@ -32,6 +32,9 @@ pub struct PutItem {
     pub hold: Option<HoldRules>,
     /// How many units a buyer may have held and sold at once within a region. A sale counts for as
     /// long as its record is kept: 90 days, unless the cluster was made otherwise.
+    ///
+    /// Warning: placements without `buyer` are not counted together, so they bypass the limit. Set
+    /// `buyer_required` to refuse them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, minimum = 1, maximum = 9_007_199_254_740_991_i64)]
     pub limit_per_buyer: Option<u64>,
@@ -154,7 +157,8 @@ pub struct Item {
     pub paused_reason: Option<String>,
     /// Units that exist.
     pub total: u64,
-    /// Changes with every definition, total or state; also its `ETag`.
+    /// Changes with every definition, total or state; also its `ETag`. From schema version 4 on, an
+    /// item that is created again starts above the revisions of its predecessors.
     pub revision: u64,
     /// The region of a hold that names none.
     pub default_region: String,

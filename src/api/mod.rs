@@ -4,6 +4,7 @@
 //! with its own strict reader (`http/`), which a test holds to these structs; the client writes and
 //! reads them with serde_json. The types never know the ledger: the conversions live in `http/`.
 
+mod adjustment;
 mod cluster;
 mod hold;
 mod index;
@@ -13,6 +14,7 @@ mod nodes;
 mod problem;
 mod time;
 
+pub use adjustment::*;
 pub use cluster::*;
 pub use hold::*;
 pub use index::*;

@@ -6,6 +6,7 @@
 use axum::http::StatusCode;
 use axum::response::Response;
 
+use super::bodies::WithHold;
 use super::call::Call;
 use super::fields::{Broken, Fields};
 use super::front::Front;
@@ -13,9 +14,10 @@ use super::grants::GrantWriter;
 use super::holds::{Placing, Verb, judge, transition_command};
 use super::json::Json;
 use super::problem::{Failure, Said, Stamp, not_found, said, validation};
+use super::shortage::{self, StockRequest};
 use super::{receipts, usual, wire};
 use crate::api::{BATCH_OPERATIONS_MAX, OperationResult, Problem, ProblemKind};
-use crate::ledger::{Answer, Command, NameRef};
+use crate::ledger::{Answer, Command, Confirm, NameRef};
 use crate::raft::{PackedCommand, PackedPlaces, Packer, packed};
 use crate::runtime::Instant;
 use crate::shard::{Consistency, Hop, Outcome, Question, Reply, Request};
@@ -77,7 +79,10 @@ async fn answer(
                 let place = next.next().expect("one was packed for each place");
                 (PackedCommand::Place(place), Asked::Place)
             }
-            Slot::Other(verb, command) => (packed(*command), Asked::Other(verb)),
+            Slot::Other(verb, command) => {
+                let asked = Asked::Other(verb, shortage::reacquire_of(&command));
+                (packed(*command), asked)
+            }
             Slot::Broken(problem) => {
                 asked.push(Asked::Broken(problem));
                 continue;
@@ -94,7 +99,8 @@ async fn answer(
     if replies.len() != count {
         return Err(Failure::mismatch(&replies.len()));
     }
-    Ok(wire::json_bytes(StatusCode::OK, results(asked, &places, replies), &Stamp::default()))
+    let body = results(front, asked, &places, replies, shortage::review_deadline(deadline)).await;
+    Ok(wire::json_bytes(StatusCode::OK, body, &Stamp::default()))
 }
 
 /// What an operation was read as.
@@ -108,12 +114,19 @@ pub(super) enum Slot {
 /// What is answered in an operation's place.
 enum Asked {
     Place,
-    Other(Verb),
+    /// Carries the command if it may take stock again.
+    Other(Verb, Option<Box<Confirm>>),
     Broken(Box<Problem>),
 }
 
 /// Writes [`crate::api::BatchResults`].
-fn results(asked: Vec<Asked>, places: &PackedPlaces, replies: Vec<Reply>) -> Vec<u8> {
+async fn results(
+    front: &Front,
+    asked: Vec<Asked>,
+    places: &PackedPlaces,
+    replies: Vec<Reply>,
+    deadline: Instant,
+) -> Vec<u8> {
     /// About what a grant takes.
     const GRANT_BYTES: usize = 384;
     let mut out = Vec::with_capacity(asked.len().saturating_mul(GRANT_BYTES).saturating_add(32));
@@ -133,9 +146,19 @@ fn results(asked: Vec<Asked>, places: &PackedPlaces, replies: Vec<Reply>) -> Vec
                     grants.write(place, placed, reply.commit.as_deref(), &mut out);
                     continue;
                 }
-                settle(Verb::Place, reply)
+                settle_reviewed(
+                    front,
+                    Verb::Place,
+                    Some(StockRequest::Place(place)),
+                    reply,
+                    deadline,
+                )
+                .await
             }
-            Asked::Other(verb) => settle(verb, reply()),
+            Asked::Other(verb, reacquire) => {
+                let request = reacquire.as_deref().map(StockRequest::Reacquire);
+                settle_reviewed(front, verb, request, reply(), deadline).await
+            }
             Asked::Broken(problem) => refused(problem, None),
         };
         serde_json::to_writer(&mut out, &result).expect("our own types serialise");
@@ -223,17 +246,38 @@ fn keyless_operation() -> Problem {
     )
 }
 
-fn settle(verb: Verb, reply: Reply) -> OperationResult {
+/// As [`settle`], and checks whether a request that lacked stock can ever succeed.
+async fn settle_reviewed(
+    front: &Front,
+    verb: Verb,
+    request: Option<StockRequest<'_>>,
+    reply: Reply,
+    deadline: Instant,
+) -> WithHold<OperationResult> {
+    let commit = Stamp::of(&reply).commit;
+    let mut result = settle(verb, reply);
+    if let (Some(request), Some(problem)) = (request, &mut result.body.problem)
+        && shortage::needs_review(request, problem)
+    {
+        shortage::review(front, request, problem, commit, deadline).await;
+    }
+    result
+}
+
+fn settle(verb: Verb, reply: Reply) -> WithHold<OperationResult> {
     let stamp = Stamp::of(&reply);
     match said(reply) {
         Ok((Said::Answer(answer), _)) => match judge(verb, answer) {
-            Ok(done) => OperationResult {
-                status: done.status.as_u16(),
-                hold: done.hold.map(|hold| wire::hold(*hold)),
-                problem: None,
-                commit: stamp.commit.map(|commit| commit.to_string()),
-                replayed: done.replayed,
-            },
+            Ok(done) => {
+                let result = OperationResult {
+                    status: done.status.as_u16(),
+                    hold: None,
+                    problem: None,
+                    commit: stamp.commit.map(|commit| commit.to_string()),
+                    replayed: done.replayed,
+                };
+                WithHold::new(result, done.hold)
+            }
             Err(problem) => refused(problem, Some(stamp)),
         },
         Ok((other @ (Said::Found(_) | Said::InFlight), _)) => {
@@ -243,12 +287,13 @@ fn settle(verb: Verb, reply: Reply) -> OperationResult {
     }
 }
 
-fn refused(problem: Box<Problem>, stamp: Option<Stamp>) -> OperationResult {
-    OperationResult {
+fn refused(problem: Box<Problem>, stamp: Option<Stamp>) -> WithHold<OperationResult> {
+    let result = OperationResult {
         status: problem.status,
         hold: None,
         problem: Some(problem),
         commit: stamp.and_then(|s| s.commit).map(|commit| commit.to_string()),
         replayed: false,
-    }
+    };
+    WithHold::new(result, None)
 }

@@ -18,8 +18,8 @@ use super::count::Counts;
 use super::problem::{Failure, Said, Stamp, said};
 use super::route::Route;
 use super::{
-    Limits, admin, batch, health, holds, items, layout, metrics, nodes, openapi, operation, pages,
-    receipts, stock,
+    Limits, adjustments, admin, batch, health, holds, items, layout, metrics, nodes, openapi,
+    operation, pages, receipts, stock,
 };
 use crate::api::{self, ProblemKind};
 use crate::ledger::{Answer, Command, Found, OperationKind, Query, SchemaVersion, ShardId};
@@ -143,6 +143,7 @@ impl Front {
             Route::ReadItem => items::read(self, call).await,
             Route::DeleteItem => items::delete(self, call).await,
             Route::AdjustItem => items::adjust(self, call).await,
+            Route::ListAdjustments => adjustments::list(self, call).await,
             Route::PauseItem | Route::ResumeItem | Route::CloseItem => {
                 items::set_mode(self, call, route).await
             }
@@ -227,14 +228,7 @@ impl Front {
         let since = command.since();
         // Nearly everything was there from the first version on.
         if since > SchemaVersion::FIRST {
-            let writes = self.desk.status().schema.active;
-            if writes < since {
-                let danger = "an older node would stop at the entry of it";
-                let words = writes.lacks("this change", since, danger);
-                let mut failure = Failure::new(ProblemKind::ClusterRefused, words);
-                failure.problem.reason = Some("schema-version".to_owned());
-                return Err(failure);
-            }
+            Box::pin(self.require_schema(call, "this change", since)).await?;
         }
         self.decide(call, Question::from(command)).await
     }

@@ -6,12 +6,14 @@ use axum::http::StatusCode;
 use axum::http::header::{self, HeaderValue};
 use axum::response::Response;
 
+use super::bodies::{HoldBody, HoldPage};
 use super::call::Call;
 use super::fields::{Broken, Fields};
 use super::front::Front;
 use super::problem::{Failure, Said, Stamp, ended, not_found, validation};
+use super::shortage::{self, StockRequest};
 use super::wire;
-use crate::api::{self, Problem};
+use crate::api::Problem;
 use crate::ledger::{
     Answer, Command, Confirm, Extend, Found, HoldId, HoldState, HoldView, ItemName, NameRef,
     PlaceRef, Query, Release, Return, ShardId,
@@ -167,7 +169,9 @@ pub(crate) async fn place(front: &Front, call: &Call) -> Result<Response, Failur
     let placing = sound(placing, broken)?;
     let place = placing.of(NameRef { tenant, item: &item }, key);
     let question = Question::Command(PackedCommand::Place(PackedPlace::of(place)));
-    let (answer, stamp) = front.decide(call, question).await?;
+    let decided = front.decide(call, question).await;
+    let (answer, stamp) =
+        shortage::reviewed(front, call, Some(StockRequest::Place(place)), decided).await?;
     respond(Verb::Place, answer.shown(place), &stamp)
 }
 
@@ -200,7 +204,10 @@ async fn transition(front: &Front, call: &Call, verb: Verb) -> Result<Response, 
     let command = transition_command(verb, &mut fields, hold, tenant, key, &mut broken);
     fields.end(&mut broken);
     let command = sound(Some(command), broken)?;
-    let (answer, stamp) = front.change(call, command).await?;
+    let reacquire = shortage::reacquire_of(&command);
+    let request = reacquire.as_deref().map(StockRequest::Reacquire);
+    let decided = front.change(call, command).await;
+    let (answer, stamp) = shortage::reviewed(front, call, request, decided).await?;
     respond(verb, answer, &stamp)
 }
 
@@ -215,10 +222,10 @@ pub(crate) fn sound<T>(read: Option<T>, broken: Broken) -> Result<T, Failure> {
 fn respond(verb: Verb, answer: Answer, stamp: &Stamp) -> Result<Response, Failure> {
     let done = judge(verb, answer).map_err(|p| Failure::from(p).stamped(*stamp))?;
     let Some(hold) = done.hold else { return Err(Failure::mismatch(&done)) };
-    let hold = wire::hold(*hold);
-    let mut response = wire::json(done.status, &hold, stamp);
+    let body = HoldBody::from(*hold);
+    let mut response = wire::json(done.status, &body, stamp);
     if done.status == StatusCode::CREATED {
-        let location = HeaderValue::try_from(format!("/v1/holds/{}", hold.id));
+        let location = HeaderValue::try_from(format!("/v1/holds/{}", body.hold.id));
         let location = location.expect("hold ids are plain ASCII");
         response.headers_mut().insert(header::LOCATION, location);
     }
@@ -233,7 +240,9 @@ pub(crate) async fn read(front: &Front, call: &Call) -> Result<Response, Failure
     let tenant = call.tenant()?.to_owned();
     let query = Query::Hold { id: call.hold()?, tenant };
     match front.find(call, query, consistency).await? {
-        (Found::Hold(hold), stamp) => Ok(wire::json(StatusCode::OK, &wire::hold(*hold), &stamp)),
+        (Found::Hold(hold), stamp) => {
+            Ok(wire::json(StatusCode::OK, &HoldBody::from(*hold), &stamp))
+        }
         (Found::NotFound, stamp) => Err(Failure::from(not_found("hold")).stamped(stamp)),
         (other, _) => Err(Failure::mismatch(&other)),
     }
@@ -270,7 +279,7 @@ pub(crate) async fn list(front: &Front, call: &Call) -> Result<Response, Failure
     all.sort_by_key(|hold| hold.id);
     any_more |= wire::cut_page(&mut all, limit);
     let next_cursor = all.last().filter(|_| any_more).map(|hold| hold.id.to_string());
-    let page = api::HoldList { holds: all.into_iter().map(wire::hold).collect(), next_cursor };
+    let page = HoldPage { holds: all.into_iter().map(HoldBody::from).collect(), next_cursor };
     if shards.len() > 1 {
         last_stamp = Stamp::default();
     }

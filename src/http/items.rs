@@ -6,6 +6,7 @@ use axum::http::StatusCode;
 use axum::http::header::{self, HeaderValue};
 use axum::response::Response;
 
+use super::bodies::{ItemBody, ItemPage};
 use super::call::{Call, percent_encode};
 use super::fields::{Broken, Fields};
 use super::front::Front;
@@ -18,7 +19,7 @@ use super::wire;
 use crate::api::{self, ProblemKind, TTL_MS_MAX, UNITS_MAX};
 use crate::ledger::{
     Adjust, Answer, Change, Command, Define, Definition, Found, HoldRules, ItemView, Mode, Query,
-    RegionPlan, SetMode, UnixMs,
+    RegionPlan, SchemaVersion, SetMode, UnixMs,
 };
 use crate::shard::Consistency;
 
@@ -65,6 +66,9 @@ pub(crate) async fn put(front: &Front, call: &Call) -> Result<Response, Failure>
     let definition = read_definition(&mut fields, &mut broken);
     fields.end(&mut broken);
     let definition = sound(Some(definition), broken)?;
+    if definition.buyer_required() {
+        front.require_schema(call, "`buyer_required`", SchemaVersion::BUYER_REQUIRED).await?;
+    }
     let define = Define { name, total, regions, definition, if_revision };
     let (item, created, stamp) = loop {
         // What is said of an item that is being deleted is gone with it; then this makes it anew.
@@ -125,6 +129,7 @@ fn read_regions(fields: &mut Fields<'_>, broken: &mut Broken) -> BTreeMap<String
 
 fn read_definition(fields: &mut Fields<'_>, broken: &mut Broken) -> Definition {
     let limit_per_buyer = fields.units("limit_per_buyer", broken);
+    let buyer_required = fields.flag("buyer_required", broken).unwrap_or(false);
     let mut rules = HoldRules::default();
     if let Some(mut hold) = fields.object("hold", broken) {
         rules = read_rules(&mut hold, broken);
@@ -142,13 +147,14 @@ fn read_definition(fields: &mut Fields<'_>, broken: &mut Broken) -> Definition {
         }
     }
     let metadata = fields.texts("metadata", METADATA_BYTES_MAX, broken).unwrap_or_default();
-    Definition {
+    let definition = Definition {
         rules,
         limit_per_buyer,
         opens_at: opens_at.map(|at| UnixMs(at.0)),
         closes_at: closes_at.map(|at| UnixMs(at.0)),
         metadata,
-    }
+    };
+    if buyer_required { definition.requiring_buyer() } else { definition }
 }
 
 /// Reads the rules for holds. A default never breaks a rule that the caller did not name.
@@ -182,9 +188,9 @@ fn read_rules(hold: &mut Fields<'_>, broken: &mut Broken) -> HoldRules {
 }
 
 fn item_response(status: StatusCode, item: ItemView, stamp: &Stamp) -> Response {
-    let item = wire::item(item);
-    let mut response = wire::json(status, &item, stamp);
-    response.headers_mut().insert(header::ETAG, wire::etag(item.revision));
+    let etag = wire::etag(item.revision);
+    let mut response = wire::json(status, &ItemBody::from(item), stamp);
+    response.headers_mut().insert(header::ETAG, etag);
     response
 }
 
@@ -239,7 +245,7 @@ pub(crate) async fn list(front: &Front, call: &Call) -> Result<Response, Failure
     }
     let more = wire::cut_page(&mut items, limit);
     let next_cursor = items.last().filter(|_| more).map(|item| item.name.item.clone());
-    let page = api::ItemList { items: items.into_iter().map(wire::item).collect(), next_cursor };
+    let page = ItemPage { items: items.into_iter().map(ItemBody::from).collect(), next_cursor };
     Ok(wire::json(StatusCode::OK, &page, &Stamp::default()))
 }
 
@@ -331,7 +337,10 @@ pub(crate) async fn delete(front: &Front, call: &Call) -> Result<Response, Failu
     nothing_in_the_body(call)?;
     let name = call.item()?;
     let item = name.item.clone();
-    let (number, stamp) = steps::delete(front, call, name).await?;
+    let (number, stamp) = match call.if_match()? {
+        Some(revision) => steps::delete_at(front, call, name, revision).await?,
+        None => steps::delete(front, call, name).await?,
+    };
     let gone = api::DeletedItem { item, number: number.0 };
     Ok(wire::json(StatusCode::OK, &gone, &stamp))
 }

@@ -5,8 +5,10 @@
 //! use no timers or sockets but [`crate::runtime`]'s, so the [`router`] also runs in the simulator
 //! through `Router::oneshot`; only `serve` knows tokio's.
 
+mod adjustments;
 mod admin;
 mod batch;
+mod bodies;
 mod call;
 mod count;
 mod fields;
@@ -19,6 +21,7 @@ mod json;
 mod last;
 mod layout;
 mod listen;
+mod local_replica;
 mod metrics;
 mod nodes;
 mod openapi;
@@ -29,6 +32,7 @@ mod receipts;
 mod region_change;
 mod route;
 mod serve;
+mod shortage;
 mod spread;
 mod steps;
 mod stock;

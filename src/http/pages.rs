@@ -118,7 +118,8 @@ const WORDS: [(ProblemKind, &str); 33] = [
     (
         ProblemKind::InsufficientStock,
         "Fewer units are left than were asked for (`available_hint`), or stock is on its way. \
-         Nothing was taken.",
+         Nothing was taken. `retryable` is false if the request would not fit even after every \
+         hold has ended.",
     ),
     (
         ProblemKind::BuyerLimit,

@@ -204,10 +204,8 @@ fn redirect(address: &str, uri: &Uri) -> Response {
 /// Seconds after which a retry makes sense, where waiting helps.
 fn retry_after(problem: &Problem) -> Option<u64> {
     match ProblemKind::by_slug(problem.slug())? {
-        ProblemKind::InsufficientStock
-        | ProblemKind::ItemPaused
-        | ProblemKind::Overloaded
-        | ProblemKind::OutcomeUnknown => Some(1),
+        ProblemKind::InsufficientStock => problem.retryable.then_some(1),
+        ProblemKind::ItemPaused | ProblemKind::Overloaded | ProblemKind::OutcomeUnknown => Some(1),
         ProblemKind::NotServing => Some(5),
         ProblemKind::Malformed
         | ProblemKind::KeyMissing

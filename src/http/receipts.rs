@@ -3,6 +3,7 @@
 use axum::http::StatusCode;
 use axum::response::Response;
 
+use super::bodies::WithHold;
 use super::call::Call;
 use super::fields::{Broken, Fields};
 use super::front::Front;
@@ -37,7 +38,7 @@ pub(crate) async fn read(front: &Front, call: &Call) -> Result<Response, Failure
         }
         (other, _) => return Err(Failure::mismatch(&other)),
     };
-    let receipt = api::Receipt { state, hold: hold.map(|hold| wire::hold(*hold)) };
+    let receipt = WithHold::new(api::Receipt { state, hold: None }, hold);
     Ok(wire::json(StatusCode::OK, &receipt, &stamp))
 }
 
@@ -72,12 +73,8 @@ pub(crate) async fn void(front: &Front, call: &Call) -> Result<Response, Failure
     Ok(response)
 }
 
-fn voided(answer: Answer, stamp: Stamp) -> Result<api::Receipt, Failure> {
+fn voided(answer: Answer, stamp: Stamp) -> Result<WithHold<api::Receipt>, Failure> {
     let done = judge(Verb::Void, answer).map_err(|p| Failure::from(p).stamped(stamp))?;
-    Ok(match done.hold {
-        Some(hold) => {
-            api::Receipt { state: ReceiptState::Committed, hold: Some(wire::hold(*hold)) }
-        }
-        None => api::Receipt { state: ReceiptState::Voided, hold: None },
-    })
+    let state = if done.hold.is_some() { ReceiptState::Committed } else { ReceiptState::Voided };
+    Ok(WithHold::new(api::Receipt { state, hold: None }, done.hold))
 }

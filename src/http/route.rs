@@ -90,6 +90,7 @@ routes! {
     ProblemIndex GET "/problems/" "list_problems";
     ProblemPage GET "/problems/{slug}" "read_problem";
     OpenApi GET "/openapi.json" "openapi";
+    ListAdjustments GET "/v1/items/{item}/adjustments" "list_adjustments";
 }
 
 impl Route {

@@ -9,7 +9,7 @@ use super::problem::{Failure, Said, Stamp, not_found, refusal};
 use super::spread;
 use crate::ledger::{
     Adjust, Answer, Change, Command, Delete, Found, ItemName, ItemNumber, ItemView, LowerBegin,
-    Query, Refusal, Retire, UnixMs,
+    Query, Refusal, Retire, SchemaVersion, UnixMs,
 };
 use crate::runtime;
 use crate::shard::{Consistency, Outcome, Question, Request};
@@ -196,9 +196,37 @@ pub(super) async fn delete(
         return Err(not_found("item").into());
     };
     let delete = Delete { name: name.clone(), item: item.number };
-    let begun = ask(front, call, Command::DeleteBegin(delete)).await?;
-    let stamp = match begun {
-        (Ok(Answer::Item { .. }), stamp) => stamp,
+    run_deletion(front, call, delete).await
+}
+
+/// Deletes an item only if it has this revision.
+pub(super) async fn delete_at(
+    front: &Front,
+    call: &Call,
+    name: ItemName,
+    revision: u64,
+) -> Result<(ItemNumber, Stamp), Failure> {
+    let since = SchemaVersion::DELETE_AT_REVISION;
+    if front.schema_for(call, since).await? >= since {
+        return run_deletion(front, call, Delete::at_revision(name, revision)).await;
+    }
+    // An older schema cannot carry the condition in the entry, so it is checked just before.
+    match spread::read(front, call, &name).await? {
+        None => Err(not_found("item").into()),
+        Some(item) if item.revision == revision => delete(front, call, name).await,
+        Some(item) => Err(refusal(Refusal::RevisionMismatch { revision: item.revision }).into()),
+    }
+}
+
+/// Proposes `DeleteBegin` and waits for the end of the deletion.
+async fn run_deletion(
+    front: &Front,
+    call: &Call,
+    delete: Delete,
+) -> Result<(ItemNumber, Stamp), Failure> {
+    let (item, stamp) = match ask(front, call, Command::DeleteBegin(delete)).await? {
+        (Ok(Answer::Retired { item }), stamp) => return Ok((item, stamp)),
+        (Ok(Answer::Item { item, .. }), stamp) => (item, stamp),
         (Ok(other), _) => return Err(Failure::mismatch(&other)),
         (Err(why), stamp) => return Err(refused(why, stamp)),
     };

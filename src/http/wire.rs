@@ -81,6 +81,13 @@ pub(crate) fn hold(view: HoldView) -> api::Hold {
         HoldState::Held => view.expires_at.0.saturating_sub(view.now.0),
         HoldState::Sold | HoldState::Released | HoldState::Expired | HoldState::Returned => 0,
     };
+    let reference = match view.note() {
+        Some(note) => {
+            let of_confirm = (view.state != HoldState::Released).then_some(note);
+            view.placement_reference().or(of_confirm).map(str::to_owned)
+        }
+        None => view.reference,
+    };
     api::Hold {
         id: view.id.to_string(),
         item: view.name.item,
@@ -94,7 +101,7 @@ pub(crate) fn hold(view: HoldView) -> api::Hold {
         expires_in_ms,
         extends_left: view.extends_left,
         revision: view.revision,
-        reference: view.reference,
+        reference,
     }
 }
 
@@ -142,7 +149,7 @@ pub(crate) fn item(view: ItemView) -> api::Item {
             max_extends: Some(definition.rules.extends_max),
             max_lifetime_ms: Some(definition.rules.lifetime_ms_max),
         },
-        limit_per_buyer: definition.limit_per_buyer,
+        limit_per_buyer: definition.buyer_limit(),
         sale,
         metadata: definition.metadata,
         layout: api::Layout {

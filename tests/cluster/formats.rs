@@ -13,7 +13,7 @@ use crate::harness::{Fleet, Plan, SOON, holdfast, wait_for};
 use serde_json::{Value, json};
 
 /// The newest schema version of this build.
-const NEWEST: u16 = 3;
+const NEWEST: u16 = 4;
 /// Zeros are left out in blocks of so many bytes.
 const BLOCK: usize = 64;
 
@@ -188,13 +188,16 @@ async fn make(name: &str) {
         let operations: Vec<Value> = (1..=3).map(place).collect();
         ask(&fleet, "/v1/holds:batch", "k", &json!({"operations": operations})).await;
         ask(&fleet, &path(0, "extend"), &format!("e{round}"), &json!({})).await;
-        ask(&fleet, &path(1, "confirm"), &format!("c{round}"), &json!({})).await;
+        ask(&fleet, &path(1, "confirm"), &format!("c{round}"), &json!({"reference": "paid"})).await;
         ask(&fleet, &path(2, "release"), &format!("r{round}"), &json!({})).await;
         ask(&fleet, &path(3, "confirm"), &format!("d{round}"), &json!({})).await;
         ask(&fleet, &path(3, "return"), &format!("t{round}"), &json!({})).await;
         sold.push(holds[1].clone());
         let raise = json!({"delta": 5, "reason": "more"});
         ask(&fleet, "/v1/items/ticket/adjustments", &format!("a{round}"), &raise).await;
+        if version >= 4 {
+            add_version_4_records(&fleet, round).await;
+        }
         if round == 0 {
             wait_for("a purged log", SOON, async || {
                 let key = format!("more-{:x}", rand::random::<u32>());
@@ -220,6 +223,21 @@ async fn make(name: &str) {
     fs::write(formats().join(format!("{name}.json")), text).expect("written");
 }
 
+/// Writes a conditional deletion, a required buyer and a total that was set.
+async fn add_version_4_records(fleet: &Fleet, round: u32) {
+    let item = format!("named-{round}");
+    let path = format!("/v1/items/{item}");
+    let definition = json!({"total": 5, "limit_per_buyer": 2, "buyer_required": true});
+    fleet.put_item(&item, &definition).await;
+    let deleted = fleet.caller(1).send("DELETE", &path, &[("If-Match", "1")], None).await;
+    assert_eq!(deleted.expect("an answer").status, 200);
+    fleet.put_item(&item, &definition).await;
+    let (path, body) = (format!("{path}/adjustments"), json!({"set_total": 7}));
+    let headers = [("If-Match", "2"), ("Idempotency-Key", "set")];
+    let set = fleet.caller(1).send("POST", &path, &headers, Some(&body)).await;
+    assert_eq!(set.expect("an answer").status, 200);
+}
+
 /// The data of a version, unpacked, and what was in it.
 fn kept(name: &str) -> (tempfile::TempDir, Value) {
     let dir = tempfile::tempdir().expect("a directory");
@@ -236,7 +254,7 @@ async fn data_of_each_version_is_read_to_its_known_contents_and_goes_on_in_this_
     if let Some(name) = std::env::var_os("HOLDFAST_MAKE_FORMATS") {
         make(&name.into_string().expect("a name")).await;
     }
-    for (name, schema) in [("v1", 1), ("v2", 2), ("v3", 3)] {
+    for (name, schema) in [("v1", 1), ("v2", 2), ("v3", 3), ("v4", 4)] {
         goes_on(name, schema).await;
     }
 }

@@ -8,7 +8,7 @@ use crate::harness::{Buying, Fleet, Plan, SOON, holdfast, seed, wait_for};
 use serde_json::{Value, json};
 
 /// The newest schema version of this build.
-const NEWEST: u64 = 3;
+const NEWEST: u64 = 4;
 const UPGRADE: &str = "/admin/v1/cluster/upgrade";
 
 /// Waits until every running node says that the cluster writes this version.
@@ -132,7 +132,7 @@ async fn older_build_stops_at_the_entry_and_at_the_page_of_the_new_version() {
     assert_eq!(done.status, 200, "{done:?}");
     wait_active(&fleet, NEWEST).await;
     let again = fleet.order("POST", UPGRADE, &json!({})).await;
-    assert!(again.text_of("done").contains("is 3, the newest"), "{again:?}");
+    assert!(again.text_of("done").contains("is 4, the newest"), "{again:?}");
     for checkpoint in [false, true] {
         if checkpoint {
             fleet.set_on(3, "checkpoint.interval_ms", 100);
@@ -156,7 +156,7 @@ async fn older_build_stops_at_the_entry_and_at_the_page_of_the_new_version() {
         if checkpoint {
             let (status, words) = fleet.start_refused(3).await;
             assert!(!status.success(), "{words}");
-            assert!(words.contains("schema version is 3, and this node reads 1 to 1"), "{words}");
+            assert!(words.contains("schema version is 4, and this node reads 1 to 1"), "{words}");
         } else {
             fleet.start_node(3);
             fleet.wait_up(3).await;
@@ -172,4 +172,32 @@ async fn older_build_stops_at_the_entry_and_at_the_page_of_the_new_version() {
     fleet.start_node(3);
     fleet.wait_ready().await;
     fleet.settle().await;
+}
+
+/// The gate must not answer by the old rules while a shard has no entry of the new version.
+#[tokio::test]
+async fn rules_of_version_4_reach_every_shard_with_the_upgrade() {
+    let mut fleet = Fleet::start(Plan::new(1, 2).set("node.schema_max", 3)).await;
+    fleet.put_item("gig", &json!({"total": 100, "buckets": 2})).await;
+    let holds = "/v1/items/gig/holds";
+    let keys: Vec<String> = (0..8).map(|n| format!("k{n}")).collect();
+    for key in &keys {
+        let placed = fleet.insist(1, holds, key, &json!({"quantity": 1})).await;
+        assert_eq!(placed.status / 100, 2, "{placed:?}");
+    }
+    fleet.kill(1);
+    fleet.set_on(1, "node.schema_max", 4);
+    fleet.start_node(1);
+    fleet.wait_ready().await;
+    fleet.order("POST", UPGRADE, &json!({})).await;
+    wait_active(&fleet, 4).await;
+    for key in &keys {
+        let retry = fleet.insist(1, holds, key, &json!({"quantity": 1, "ttl_ms": 600_000})).await;
+        assert_eq!(retry.status, 200, "{retry:?}");
+    }
+    fleet.put_item("gig", &json!({"buyer_required": true})).await;
+    for key in &keys {
+        let refused = fleet.insist(1, holds, &format!("new-{key}"), &json!({"quantity": 1})).await;
+        assert_eq!(refused.status, 422, "{refused:?}");
+    }
 }

@@ -238,8 +238,8 @@ async fn l25_the_refusal_says_which_rule_stood_in_the_way() {
     let short = shop.place("cap", "c", r#"{"quantity":4}"#).await;
     assert_eq!(short.slug(), "insufficient-stock");
     assert_eq!(short.json()["available_hint"], 3);
-    assert_eq!(short.header("retry-after"), Some("1"));
-    assert_eq!(short.json()["retryable"], true);
+    assert_eq!(short.header("retry-after"), None);
+    assert_eq!(short.json()["retryable"], false);
 }
 
 #[tokio::test]

@@ -3,5 +3,6 @@
 mod bad_input;
 mod contract;
 mod http_desk;
+mod item_rules;
 mod openapi;
 mod serve;

@@ -99,6 +99,7 @@ impl Book {
             Route::ReadItem => self.read_item(),
             Route::DeleteItem => self.delete_item(),
             Route::AdjustItem => self.adjust_item(),
+            Route::ListAdjustments => self.list_adjustments(),
             Route::PauseItem => self.mode("Pauses an item: nothing is granted"),
             Route::ResumeItem => self.mode("Opens an item again"),
             Route::CloseItem => self.mode("Closes an item, for good: it takes no more holds"),
@@ -195,12 +196,14 @@ impl Book {
              has its default again (the total stays)";
         Entry::new("items", summary)
             .body(body, Required::False)
-            .like(json!({"total": 100, "limit_per_buyer": 2, "hold": {"ttl_ms": 600_000}}))
+            .like(json!({"total": 100, "limit_per_buyer": 2, "buyer_required": true,
+                "hold": {"ttl_ms": 600_000}}))
             .says(200, "Configured, or as it was.", item.clone())
             .says(201, "Created.", item.clone())
             .says(202, "Done at its home; some shards of its buckets have not answered.", item)
             .changing()
             .or(&[K::UseAdjustments, K::RevisionMismatch, K::NotFound, K::NotImplemented])
+            .or(&[K::ClusterRefused])
     }
 
     fn list_items(&mut self) -> Entry {
@@ -226,7 +229,7 @@ impl Book {
         Entry::new("items", "Deletes an item that has no open holds")
             .says(200, "Deleted.", schema)
             .changing()
-            .or(&[K::NotFound, K::StockCommitted, K::Validation])
+            .or(&[K::NotFound, K::StockCommitted, K::RevisionMismatch, K::Validation])
     }
 
     fn adjust_item(&mut self) -> Entry {
@@ -239,6 +242,15 @@ impl Book {
             .changing()
             .or(&[K::NotFound, K::StockCommitted, K::RevisionMismatch])
             .or(&[K::PreconditionRequired, K::NotImplemented])
+    }
+
+    fn list_adjustments(&mut self) -> Entry {
+        let schema = self.add::<api::AdjustmentList>();
+        Entry::new("items", "Lists the changes of an item's total, newest first")
+            .asks(vec![limit(), cursor(), consistency()])
+            .says(200, "A page.", schema)
+            .reading()
+            .or(&[K::NotFound])
     }
 
     fn mode(&mut self, summary: &'static str) -> Entry {

@@ -6,6 +6,7 @@
 
 mod entry;
 mod layouts;
+mod members;
 mod nodes;
 mod parameter;
 
@@ -66,6 +67,7 @@ pub fn document() -> OpenApi {
     for (path, item) in items {
         paths = paths.path(path, item.build());
     }
+    book.add_members();
     let mut components = ComponentsBuilder::new();
     for (name, schema) in book.schemas {
         components = components.schema(name, schema);
@@ -223,7 +225,7 @@ fn headers(mut operation: OperationBuilder, route: Route) -> OperationBuilder {
             "Time the caller still has, in ms; 2,000 when absent. Past it nothing is proposed.",
         ));
     let if_match = "The revision that the caller has read, as its ETag gave it.";
-    if matches!(route, Route::PutItem | Route::AdjustItem | Route::PutLayout) {
+    if matches!(route, Route::PutItem | Route::DeleteItem | Route::AdjustItem | Route::PutLayout) {
         operation = operation.parameter(header("If-Match", text(), if_match));
     }
     operation

@@ -11,9 +11,10 @@ use axum::{Router, http};
 use futures_util::future::BoxFuture;
 use holdfast::http::{Front, Limits, router};
 use holdfast::ledger::{
-    Answer, BatchOf, CommandOf, CommitPoint, LeaderId, Ledger, LogIndex, NodeId, Place, Placement,
-    SchemaVersion, Settings, ShardId, UnixMs,
+    Answer, Command, CommitPoint, LeaderId, Ledger, LogIndex, NodeId, SchemaVersion, Settings,
+    ShardId, UnixMs,
 };
+use holdfast::raft::{EntryBuilder, PackedCommand, packed};
 use holdfast::shard::{
     Adopt, Adopted, ClockStatus, Consistency, Desk, Hop, MemberSpec, NodeStatus, Outcome, Question,
     Reply, Request, Role, SchemaStatus, ShardStatus,
@@ -108,7 +109,7 @@ impl LedgerDesk {
     pub fn pass(&self, ms: u64) {
         let mut state = self.state();
         state.now = UnixMs(state.now.0 + ms);
-        state.apply(CommandOf::<Place>::Advance);
+        state.apply(&packed(Command::Advance));
     }
 
     /// The next question gets this answer, and nothing is done.
@@ -155,9 +156,12 @@ impl LedgerDesk {
 }
 
 impl State {
-    fn apply<P: Placement>(&mut self, command: CommandOf<P>) -> Answer {
+    fn apply(&mut self, command: &PackedCommand) -> Answer {
         self.index += 1;
-        let batch = BatchOf { stamp: self.now, commands: vec![command] };
+        let mut entry = EntryBuilder::new(usize::MAX, self.status.schema.active);
+        assert!(entry.push(command));
+        let payload = entry.finish(self.now);
+        let batch = payload.batch().expect("a batch");
         let mut answers = self.ledger.apply(LogIndex(self.index), &batch);
         assert_eq!(answers.len(), 1, "one answer for each command");
         answers.remove(0)
@@ -168,7 +172,7 @@ impl State {
         let leader = LeaderId { term: 7, node: NodeId(2) };
         let outcome = match (self.forced.take(), request.question) {
             (Some(forced), _) => forced,
-            (None, Question::Command(command)) => Outcome::Answered(self.apply(command.into())),
+            (None, Question::Command(command)) => Outcome::Answered(self.apply(&command)),
             (None, Question::Query { query, .. }) => Outcome::Found(self.ledger.query(&query)),
         };
         let commit = match outcome {
@@ -214,6 +218,11 @@ impl Desk for LedgerDesk {
 
     fn status(&self) -> NodeStatus {
         self.state().status.clone()
+    }
+
+    fn read_replica(&self, _: ShardId, read: &mut dyn FnMut(&Ledger, LogIndex)) {
+        let state = self.state();
+        read(&state.ledger, LogIndex(state.index));
     }
 
     fn adopt(&self, offer: Adopt) -> BoxFuture<'static, Result<Adopted, String>> {

@@ -1,0 +1,44 @@
+//! The history of an item's total on the wire.
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::time::Timestamp;
+
+/// One change of an item's total.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct ItemAdjustment {
+    /// When the change took effect.
+    pub at: Timestamp,
+    /// Units added (positive) or removed (negative). Absent only for a `set_total` from before
+    /// schema version 4.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub delta: Option<i64>,
+    /// The new total, if the request set it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub set_total: Option<u64>,
+    /// The region, if the request named one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub region: Option<String>,
+    /// The reason given in the request; empty if there was none.
+    pub reason: String,
+}
+
+/// A page of an item's adjustments (`GET /v1/items/{item}/adjustments`).
+///
+/// An adjustment is listed at least as long as its key is remembered. From schema version 4 on,
+/// the newest 1,000 stay until the item is deleted; manual transfers count towards that number.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct AdjustmentList {
+    /// The adjustments, newest first.
+    pub adjustments: Vec<ItemAdjustment>,
+    /// The cursor of the next page; absent on the last.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub next_cursor: Option<String>,
+}
