@@ -1,5 +1,6 @@
 //! `holdfast item …`: what is sold.
 
+mod adjustments;
 mod create;
 mod rules;
 
@@ -46,7 +47,7 @@ pub(super) enum Item {
     /// own, for buyers who name it.
     #[command(after_help = "Examples:
   holdfast item create ticket-1 --total 100
-  holdfast item create ticket-1 --total 100 --limit-per-buyer 2 --ttl-ms 600000
+  holdfast item create ticket-1 --total 100 --limit-per-buyer 2 --buyer-required --ttl-ms 600000
   holdfast item create ticket-1 --total 10000 --buckets 4
   holdfast item create ticket-1 --total 100 --region eu=60:10:2 --region us=40:15:2")]
     Create {
@@ -70,7 +71,7 @@ pub(super) enum Item {
     },
     /// Change an item's rules; what is not named stays as it is.
     #[command(after_help = "Example:
-  holdfast item set ticket-1 --limit-per-buyer 4")]
+  holdfast item set ticket-1 --limit-per-buyer 4 --buyer-required")]
     Set {
         /// The item's id.
         item: String,
@@ -115,13 +116,17 @@ pub(super) enum Item {
         /// The item's revision as you read it; only with --set-total, which needs it.
         #[arg(long, value_name = "REVISION", alias = "if-revision", conflicts_with = "delta")]
         if_match: Option<u64>,
-        /// Why, for the record.
+        /// Why; `item adjustments` shows it.
         #[arg(long, default_value = "operator")]
         reason: String,
         /// The idempotency key; made when absent.
         #[arg(long)]
         key: Option<String>,
     },
+    /// List the changes of an item's total, newest first: time, delta and reason.
+    #[command(after_help = "Example:
+  holdfast item adjustments ticket-1")]
+    Adjustments(adjustments::ListAdjustments),
     /// Stop granting holds until `resume`.
     #[command(after_help = "Example:
   holdfast item pause ticket-1")]
@@ -139,7 +144,13 @@ pub(super) enum Item {
     /// Delete an item without open holds.
     #[command(after_help = "Example:
   holdfast item delete ticket-1")]
-    Delete(Named),
+    Delete {
+        /// The item's id.
+        item: String,
+        /// Delete only if the item still has this revision (from `item get`).
+        #[arg(long, value_name = "REVISION")]
+        if_match: Option<u64>,
+    },
     /// Show what is left.
     #[command(after_help = "Examples:
   holdfast item availability ticket-1
@@ -181,7 +192,7 @@ pub(super) fn pair(text: &str) -> Result<(String, String), String> {
 }
 
 /// The members of an item's definition that `PUT` takes.
-const DEFINITION: [&str; 4] = ["hold", "limit_per_buyer", "sale", "metadata"];
+const DEFINITION: [&str; 5] = ["hold", "limit_per_buyer", "buyer_required", "sale", "metadata"];
 
 impl Item {
     pub(super) async fn run(self, reach: Reach) -> Result<(), Failure> {
@@ -198,7 +209,9 @@ impl Item {
                     body.insert("regions".to_owned(), Value::Object(region.into_iter().collect()));
                 }
                 rules.write_into(&mut body);
-                create::create(&client, voice, &item, body).await?
+                let created = create::create(&client, voice, &item, body).await?;
+                rules.warn_of_open_limit(&created, voice);
+                created
             }
             Item::Set { item, total: Some(total), .. } => {
                 return Err(Failure::Usage(format!(
@@ -207,7 +220,11 @@ impl Item {
                      sets it"
                 )));
             }
-            Item::Set { item, total: None, rules } => set(&client, &item, &rules).await?,
+            Item::Set { item, total: None, rules } => {
+                let changed = set(&client, &item, &rules).await?;
+                rules.warn_of_open_limit(&changed, voice);
+                changed
+            }
             Item::Get { item } => client.get(&path(&item, "")).await?.body,
             Item::List => {
                 let list = client.get("/v1/items").await?.body;
@@ -221,10 +238,15 @@ impl Item {
                 let change = Adjustment { delta, region, set_total, if_match, reason };
                 change.send(&client, &item, key).await?
             }
+            Item::Adjustments(list) => return list.run(&client, voice).await,
             Item::Pause(named) => named.post(&client, "/pause").await?,
             Item::Resume(named) => named.post(&client, "/resume").await?,
             Item::Close(named) => named.post(&client, "/close").await?,
-            Item::Delete(Named { item }) => {
+            Item::Delete { item, if_match: Some(revision) } => {
+                let path = path(&item, "");
+                repeatable(client.delete_if_match(&path, revision, client.deadline())).await??.body
+            }
+            Item::Delete { item, if_match: None } => {
                 send(&client, Method::DELETE, &path(&item, ""), None).await?
             }
             Item::Availability { item, linearizable, buckets } => {

@@ -153,7 +153,7 @@ enum Verb {
     #[command(
         subcommand,
         after_help = "Examples:
-  holdfast item create ticket-1 --total 100 --limit-per-buyer 2
+  holdfast item create ticket-1 --total 100 --limit-per-buyer 2 --buyer-required
   holdfast item availability ticket-1
   holdfast item adjust ticket-1 --delta 50 --reason 'second batch'"
     )]

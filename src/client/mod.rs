@@ -282,6 +282,22 @@ impl Client {
         self.finish(ask, deadline).await
     }
 
+    /// Deletes a resource only if it still has this revision (`If-Match`).
+    ///
+    /// # Errors
+    ///
+    /// [`CallError`] as [`Client::send`].
+    pub async fn delete_if_match(
+        &self,
+        path: &str,
+        revision: u64,
+        deadline: Instant,
+    ) -> Result<Answered, CallError> {
+        let mut ask = Ask::new(Method::DELETE, path, None, Bytes::new());
+        ask.if_match = Some(revision);
+        self.finish(ask, deadline).await
+    }
+
     async fn finish(&self, ask: Ask, deadline: Instant) -> Result<Answered, CallError> {
         let safe = ask.method == Method::GET;
         let driven = self.drive(&ask, deadline).await;

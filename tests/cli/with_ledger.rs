@@ -8,10 +8,12 @@ use std::sync::{Arc, Mutex};
 use futures_util::future::BoxFuture;
 use holdfast::http::{Connections, Front, Limits, router, serve};
 use holdfast::ledger::{
-    BatchOf, CommandOf, CommitPoint, LeaderId, Ledger, LogIndex, NodeId, Settings, ShardId, UnixMs,
+    BatchOf, CommandOf, CommitPoint, LeaderId, Ledger, LogIndex, NodeId, SchemaVersion, Settings,
+    ShardId, UnixMs,
 };
 use holdfast::shard::{
-    Adopt, Adopted, Desk, MemberSpec, NodeStatus, Outcome, Question, Reply, Request, ShardStatus,
+    Adopt, Adopted, Desk, MemberSpec, NodeStatus, Outcome, Question, Reply, Request, SchemaStatus,
+    ShardStatus,
 };
 use serde_json::Value;
 
@@ -53,8 +55,14 @@ impl Desk for LedgerDesk {
             cluster_id: Some("c0".repeat(16)),
             node: LEADER.node,
             shards: vec![ShardStatus { leader: Some(LEADER), ..ShardStatus::default() }],
+            schema: SchemaStatus { active: SchemaVersion::NEWEST, ..SchemaStatus::default() },
             ..NodeStatus::default()
         }
+    }
+
+    fn read_replica(&self, _: ShardId, read: &mut dyn FnMut(&Ledger, LogIndex)) {
+        let state = self.0.lock().expect("nobody panics while it answers");
+        read(&state.0, LogIndex(state.1));
     }
 
     fn adopt(&self, _: Adopt) -> BoxFuture<'static, Result<Adopted, String>> {
@@ -153,6 +161,30 @@ fn an_item_lives_and_ends_through_the_verbs() {
     json(&url, "item close x", 0);
     json(&url, "item delete x", 0);
     json(&url, "item get x", 1);
+}
+
+#[test]
+fn limit_without_a_required_buyer_warns_and_item_set_keeps_the_rule() {
+    let url = shop();
+    let warns = |line| String::from_utf8_lossy(&holdfast(&url, line).stderr).contains("warning");
+    assert!(warns("item create x --total 3 --limit-per-buyer 2"));
+    json(&url, "item create x --total 3 --buyer-required", 1);
+    json(&url, "item set --buyer-required x", 0);
+    assert!(!warns("item set x --limit-per-buyer 1"));
+    assert_eq!(json(&url, "hold place x", 1)["problem"]["errors"][0]["field"], "buyer");
+    json(&url, "item set x --buyer-required=false", 0);
+    json(&url, "hold place x", 0);
+}
+
+#[test]
+fn item_lists_its_adjustments_and_is_deleted_at_a_revision() {
+    let url = shop();
+    json(&url, "item create x --total 3", 0);
+    json(&url, "item adjust x --delta -2 --reason damaged", 0);
+    let table = String::from_utf8(holdfast(&url, "item adjustments x").stdout).expect("UTF-8");
+    assert!(table.contains(" -2 ") && table.contains("damaged"), "{table}");
+    json(&url, "item delete x --if-match 1", 1);
+    json(&url, "item delete x --if-match 2", 0);
 }
 
 #[test]

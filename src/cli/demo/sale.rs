@@ -149,6 +149,7 @@ impl Sale {
         let body = json!({
             "total": self.units,
             "limit_per_buyer": 1,
+            "buyer_required": true,
             "hold": {
                 "ttl_ms": TTL_MS,
                 "max_ttl_ms": TTL_MS,

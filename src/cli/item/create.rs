@@ -91,6 +91,11 @@ fn difference(item: &str, asked: &Value, found: &Value) -> Option<String> {
             set.push_str(&format!(" {flag} {}", plain(asked)));
         }
     }
+    let is_required = found["buyer_required"] == true;
+    if let Some(asked) = asked["buyer_required"].as_bool().filter(|asked| *asked != is_required) {
+        all.add("--buyer-required", &asked.to_string(), Some(&json!(is_required)));
+        set.push_str(&format!(" --buyer-required={asked}"));
+    }
     for (name, asked) in asked["metadata"].as_object().into_iter().flatten() {
         let is = found["metadata"].get(name);
         if is != Some(asked) {

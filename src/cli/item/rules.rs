@@ -3,6 +3,7 @@
 use clap::Args;
 use serde_json::{Map, Value, json};
 
+use super::super::output::Voice;
 use super::{pair, quantity, whole_ms};
 use crate::api::Timestamp;
 
@@ -22,9 +23,13 @@ pub(in crate::cli) struct Rules {
     #[arg(long, value_name = "MS", value_parser = whole_ms)]
     max_lifetime_ms: Option<u64>,
     /// Units that one buyer may have, held and sold, in each region. A hold without --buyer is not
-    /// counted: name the buyer of every hold.
+    /// counted: add --buyer-required to refuse such holds.
     #[arg(long, value_name = "UNITS", value_parser = quantity)]
     limit_per_buyer: Option<u64>,
+    /// Refuse holds that name no buyer; --buyer-required=false allows them again.
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
+        default_missing_value = "true")]
+    buyer_required: Option<bool>,
     /// No hold before this moment: a time of any time zone, like 2026-12-23T10:00:00+01:00.
     #[arg(long, value_name = "TIME", value_parser = moment)]
     opens_at: Option<Timestamp>,
@@ -67,6 +72,20 @@ impl Rules {
         if let Some(limit) = self.limit_per_buyer {
             definition.insert("limit_per_buyer".to_owned(), json!(limit));
         }
+        if let Some(required) = self.buyer_required {
+            definition.insert("buyer_required".to_owned(), json!(required));
+        }
+    }
+
+    /// Warns if these rules set a limit that holds without a buyer can bypass.
+    pub(super) fn warn_of_open_limit(&self, item: &Value, voice: Voice) {
+        let is_decided = self.buyer_required.is_some() || item["buyer_required"] == true;
+        if self.limit_per_buyer.is_some() && !is_decided {
+            voice.say(
+                "warning: holds without a buyer bypass --limit-per-buyer. To refuse them, run \
+                 `holdfast item set` with --buyer-required",
+            );
+        }
     }
 }
 
@@ -99,6 +118,7 @@ mod tests {
             max_extends: None,
             max_lifetime_ms: None,
             limit_per_buyer: None,
+            buyer_required: None,
             opens_at: None,
             closes_at: None,
             metadata: vec![("a".into(), "b".into())],
