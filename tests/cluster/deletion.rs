@@ -116,3 +116,14 @@ async fn an_item_that_is_being_deleted_is_made_anew_when_that_has_ended() {
     assert_eq!((made.status, made.number_of("total")), (201, 7), "{made:?}");
     assert_ne!(made.body["number"], seen.body["number"]);
 }
+
+#[tokio::test]
+async fn repeated_conditional_deletion_spares_the_successor_of_a_spread_item() {
+    let fleet = Fleet::start(Plan::new(1, 2)).await;
+    for status in [200, 412] {
+        fleet.put_item("gig", &json!({"total": 10, "buckets": 2})).await;
+        let headers = [("If-Match", "\"1\""), ("Holdfast-Deadline-Ms", "10000")];
+        let answer = fleet.caller(1).send("DELETE", "/v1/items/gig", &headers, None).await;
+        assert_eq!(answer.expect("an answer").status, status);
+    }
+}
