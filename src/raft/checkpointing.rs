@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use openraft::type_config::alias::{SnapshotMetaOf, SnapshotOf};
 
 use super::entry::{TypeConfig, position_of};
+use super::group::Group;
 use super::pace::Pace;
 use super::replica::Replica;
 use super::snapshot::{
@@ -22,6 +23,25 @@ use crate::storage::pages::STEP_PAGES_MAX;
 use crate::storage::{
     CheckpointError, CheckpointState, CheckpointWriter, Checkpoints, LogPosition, PinnedCheckpoint,
 };
+
+/// The most entries of an idle shard that a start replays: about a day's time stamps.
+const IDLE_ENTRIES_MAX: u64 = 20_000;
+
+impl Group {
+    /// Returns whether a checkpoint would save a change, free a log segment or shorten a long
+    /// replay. Entries that only advance ledger time are not worth one.
+    pub(crate) fn gains_from_checkpoint(&self) -> bool {
+        let index = |position: Option<LogPosition>| position.map(|at| at.index.0);
+        let covered = index(self.checkpoints.purge_limit());
+        let (applied, changed) = {
+            let state = self.replica.read();
+            (index(state.applied), index(state.changed))
+        };
+        changed > covered
+            || applied > covered.map(|at| at.saturating_add(IDLE_ENTRIES_MAX))
+            || (applied > covered && self.origin.log.segments_of_node() > 1)
+    }
+}
 
 /// Whose turn it is to write a replica's pages: one at a time, and nobody rests while others wait.
 #[derive(Debug, Default)]

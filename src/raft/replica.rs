@@ -39,6 +39,8 @@ pub struct AppliedState {
     /// Entries that were in the log before this node started leave none, nor do those that were
     /// stamped long before they came.
     pub stamped: Option<(UnixMs, Instant)>,
+    /// The last entry that did more than advance ledger time.
+    pub(super) changed: Option<LogPosition>,
     digest_marks: DigestMarks,
     membership: StoredMembershipOf<TypeConfig>,
     /// Counts the ledgers that were here: a received checkpoint brings another.
@@ -127,6 +129,7 @@ impl Replica {
             ledger,
             applied,
             stamped: None,
+            changed: applied,
             digest_marks: DigestMarks::default(),
             membership,
             generation: 0,
@@ -314,6 +317,7 @@ impl Replica {
         let began = runtime::now();
         let mut guard = self.state.write();
         let state = &mut *guard;
+        let due = state.ledger.next_due();
         let answers = if answered {
             state.ledger.apply(position.index, batch)
         } else {
@@ -322,6 +326,10 @@ impl Replica {
         };
         let now = state.ledger.now();
         state.applied = Some(position);
+        let is_advance = |at| matches!(batch.other(at), Some(CommandOf::Advance));
+        if !(0..batch.count()).all(is_advance) || due.is_some_and(|due| due <= now) {
+            state.changed = Some(position);
+        }
         if let Some(came_at) = self.heard.came_at(position.index) {
             state.stamped = Some((now, came_at));
         }
@@ -341,6 +349,7 @@ impl Replica {
     pub(super) fn apply_blank(&self, position: LogPosition) -> Applied {
         let mut state = self.state.write();
         state.applied = Some(position);
+        state.changed = Some(position);
         #[cfg(feature = "sim")]
         super::witness::show(self.shard, position, &state.ledger);
         Applied { position, now: state.ledger.now(), answers: Vec::new() }
@@ -353,6 +362,7 @@ impl Replica {
     ) -> Applied {
         let mut state = self.state.write();
         state.applied = Some(position);
+        state.changed = Some(position);
         state.membership = membership;
         #[cfg(feature = "sim")]
         super::witness::show(self.shard, position, &state.ledger);
@@ -374,6 +384,7 @@ impl Replica {
         let mut state = self.state.write();
         state.ledger = ledger;
         state.applied = applied;
+        state.changed = applied;
         state.membership = membership;
         state.generation += 1;
         state.stamped = None;

@@ -295,7 +295,7 @@ pub(crate) async fn checkpoint(opened: &Opened, replica: &Replica) -> LogPositio
 /// A group with one replica, on models.
 pub(crate) struct Alone {
     pub(crate) group: Group,
-    _log: NodeLog,
+    pub(crate) log: NodeLog,
 }
 
 impl Alone {
@@ -315,7 +315,7 @@ impl Alone {
             group.leadership().is_some_and(|own| own.acked.is_some() && applied == Some(own.id))
         };
         until("leadership", is_led).await;
-        Alone { group, _log: opened.log }
+        Alone { group, log: opened.log }
     }
 
     /// Puts commands into the log past every gate.

@@ -5,6 +5,7 @@
 //!
 //! A node has one log for all its shards, and a segment goes when none of them needs it. So a shard
 //! that hardly changes is kept too, until both of its checkpoints cover everything: then it rests.
+//! Entries that only advance ledger time do not end that rest until they pin a log segment.
 
 use std::time::Duration;
 
@@ -66,8 +67,7 @@ impl Keeping {
         }
     }
 
-    /// Makes a checkpoint if one is due: after so much, or after so long while the log must keep
-    /// anything for this shard.
+    /// Makes a checkpoint if one is due: by volume, or by time unless the shard is idle.
     async fn look(&mut self, now: Instant) {
         if now < self.rest_until {
             return;
@@ -77,7 +77,7 @@ impl Keeping {
         if !has_grown && now < self.due_at {
             return;
         }
-        if has_grown || self.group.holds_log_back() {
+        if has_grown || self.group.gains_from_checkpoint() {
             self.checkpoint((commands, bytes)).await;
         } else {
             self.purge().await;
@@ -123,8 +123,10 @@ mod tests {
     use tokio::sync::oneshot;
 
     use super::*;
-    use crate::ledger::{NodeId, ShardId};
-    use crate::raft::trial::{Site, member, network, options, position, run, until};
+    use crate::ledger::{Command, NodeId, ShardId};
+    use crate::raft::trial::{
+        Alone, Site, define, item, member, network, options, position, run, until,
+    };
     use crate::raft::{PeerBook, start_group};
     use crate::storage::{LogEntry, ShardLog};
 
@@ -214,6 +216,36 @@ mod tests {
             assert_eq!(busy.frames_of_node(), frames, "nothing more is written");
             group.shutdown().await;
             opened.close().await;
+        });
+    }
+
+    #[test]
+    fn passing_time_causes_no_checkpoint_until_it_pins_a_segment() {
+        run(async {
+            let alone = Alone::start().await;
+            let every = Duration::from_secs(3_600);
+            let rules = StewardRules {
+                checkpoint_log_bytes: u64::MAX,
+                checkpoint_commands: u64::MAX,
+                checkpoint_every: every,
+                compare_every: every,
+                prefer_every: every,
+                own: NodeId(1),
+            };
+            let (_stop, stopped) = watch::channel(false);
+            let mut keeping = Keeping::new(alone.group.clone(), rules, stopped);
+            let mut checkpoints_after_idling = async || {
+                for _ in 0..5 {
+                    alone.apply(&[Command::Advance]).await;
+                    keeping.look(runtime::now() + every).await;
+                }
+                alone.group.checkpoints().current().map(|(_, header)| header.sequence)
+            };
+            assert_eq!(checkpoints_after_idling().await, Some(2), "one in each database");
+            alone.apply(&[Command::Advance, define(item(1), 10)]).await;
+            assert_eq!(checkpoints_after_idling().await, Some(4), "the change is saved in both");
+            write_and_purge(&alone.log.shard(ShardId(1)), 8).await;
+            assert!(checkpoints_after_idling().await > Some(4), "the log has moved on");
         });
     }
 }

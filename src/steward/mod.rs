@@ -38,7 +38,7 @@ pub struct StewardRules {
     pub checkpoint_log_bytes: u64,
     /// A checkpoint is due after so many commands.
     pub checkpoint_commands: u64,
-    /// A checkpoint is due after so long with anything that not both of the last two cover.
+    /// A checkpoint is due after so long with a change that not both of the last two cover.
     pub checkpoint_every: Duration,
     /// Replicas are compared this often while anything changes.
     pub compare_every: Duration,

@@ -151,6 +151,11 @@ impl ShardLog {
         self.shared.frames()
     }
 
+    /// Returns the number of segments in the node's log, which all shards share.
+    pub(crate) fn segments_of_node(&self) -> usize {
+        self.shared.files.count()
+    }
+
     /// Returns the last vote asked to be saved.
     pub fn vote(&self) -> Option<Bytes> {
         self.index.lock().state().vote
