@@ -36,7 +36,7 @@ pub use receiver::{CheckpointReceiver, ReceivedCheckpoint};
 pub use writer::{CheckpointWriter, Progress};
 
 use super::log::LogPosition;
-use super::pages::{AtRest, PageError, PageStore, StoredPage};
+use super::pages::{AtRest, NOT_CLOSED, PageError, PageStore, StoredPage};
 use crate::ledger::Turn;
 use crate::planted::{Fault, planted};
 use pinned::Pin;
@@ -247,7 +247,11 @@ impl Checkpoints {
             let place = shared.judge(turn, found)?;
             if let Place::Damaged(reason) = &place {
                 let shard = shared.origin.shard.0;
-                tracing::warn!(shard, ?turn, reason, "a page database is damaged");
+                if reason.ends_with(NOT_CLOSED) {
+                    tracing::info!(shard, ?turn, "an unfinished checkpoint will be written again");
+                } else {
+                    tracing::warn!(shard, ?turn, reason, "a page database is damaged");
+                }
             }
             shared.state.lock().set(turn, place);
         }

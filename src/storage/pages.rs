@@ -39,6 +39,10 @@ pub const STEP_PAGES_MAX: usize = 512;
 /// The largest header, in bytes.
 pub const HEADER_BYTES_MAX: usize = 1 << 20;
 
+/// Ends the reason in [`AtRest::Damaged`] for a database without a seal. Every stop in the middle
+/// of a checkpoint leaves one.
+pub(crate) const NOT_CLOSED: &str = "it was not closed";
+
 /// A page to put, or (`None`) to delete.
 pub type PageChange = (PageKey, Option<Vec<u8>>);
 /// A page as it is stored.

@@ -16,8 +16,8 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::{
-    AtRest, HEADER_BYTES_MAX, PageChange, PageError, PageReader, PageStore, PageWriter, StepSum,
-    StoredPage, check_changes, count_change,
+    AtRest, HEADER_BYTES_MAX, NOT_CLOSED, PageChange, PageError, PageReader, PageStore, PageWriter,
+    StepSum, StoredPage, check_changes, count_change,
 };
 use crate::ledger::{PageKey, Turn};
 
@@ -164,9 +164,7 @@ impl State {
     fn closed(&mut self, turn: Turn) -> Result<(Vec<u8>, Arc<Pages>), PageError> {
         self.step()?;
         match self.place(turn) {
-            Place::Empty | Place::Writing { .. } => {
-                Err(PageError::Damaged("it was not closed".into()))
-            }
+            Place::Empty | Place::Writing { .. } => Err(PageError::Damaged(NOT_CLOSED.into())),
             Place::Damaged(reason) => Err(PageError::Damaged((*reason).into())),
             Place::Closed { pages, .. } if pages.contains_key(&PageKey(Vec::new())) => {
                 Err(PageError::Damaged("db has other bytes".into()))
@@ -217,7 +215,7 @@ impl PageStore for SimPages {
             0 if whole => None,
             1 => Some("its seal: checksum mismatch"),
             2 => Some("its directory is missing"),
-            _ => Some("it was not closed"),
+            _ => Some(NOT_CLOSED),
         };
         *state.place(turn) = Place::Writing { writer, after_crash };
         Ok(Box::new(SimWriter { state: Arc::clone(&self.state), turn, writer, pages }))
@@ -234,7 +232,7 @@ impl PageStore for SimPages {
         match place {
             Place::Empty | Place::Damaged(_) => {}
             Place::Closed { .. } | Place::Writing { .. } => {
-                *place = Place::Damaged("it was not closed");
+                *place = Place::Damaged(NOT_CLOSED);
             }
         }
         Ok(())

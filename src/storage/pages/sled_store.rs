@@ -26,8 +26,8 @@ use std::time::{Duration, Instant};
 
 use super::seal::{Seal, sync_all, sync_parent};
 use super::{
-    AtRest, HEADER_BYTES_MAX, PageChange, PageError, PageReader, PageStore, PageWriter, StepSum,
-    StoredPage, check_changes, count_change,
+    AtRest, HEADER_BYTES_MAX, NOT_CLOSED, PageChange, PageError, PageReader, PageStore, PageWriter,
+    StepSum, StoredPage, check_changes, count_change,
 };
 use crate::ledger::{PageKey, Turn};
 use crate::planted::{Fault, planted};
@@ -99,7 +99,7 @@ impl SledPages {
 
     fn sealed(&self, turn: Turn) -> Result<Seal, PageError> {
         let seal = Seal::read(&self.seal(turn))?;
-        seal.ok_or_else(|| PageError::Damaged("it was not closed".into()))
+        seal.ok_or_else(|| PageError::Damaged(NOT_CLOSED.into()))
     }
 
     fn unseal(&self, turn: Turn) -> Result<(), PageError> {
@@ -149,7 +149,7 @@ impl PageStore for SledPages {
         let database = self.database(turn);
         let looked = match (Seal::read(&self.seal(turn)), database.exists()) {
             (Ok(None), false) => return Ok(AtRest::Empty),
-            (Ok(None), true) => Err(PageError::Damaged("it was not closed".into())),
+            (Ok(None), true) => Err(PageError::Damaged(NOT_CLOSED.into())),
             (Ok(Some(_)), false) => Err(PageError::Damaged("its directory is missing".into())),
             (Ok(Some(seal)), true) => seal.compare_lengths(&database).map(|()| seal.header),
             (Err(error), _) => Err(error),
