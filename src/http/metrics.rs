@@ -27,7 +27,7 @@ use crate::shard::{Histogram, NodeStatus, Role, ShardStatus};
 /// `GET /metrics`
 pub(crate) fn answer(front: &Front, call: &Call) -> Result<Response, Failure> {
     call.query(&[])?;
-    let text = text(front.desk.status(), &front.counts)
+    let text = text(front.desk.status(), front.desk.log_sync_seconds(), &front.counts)
         .map_err(|_| Failure::new(ProblemKind::Internal, "The metrics could not be written."))?;
     let mut response = wire::text(StatusCode::OK, text);
     let kind = HeaderValue::from_static(prometheus_text::CONTENT_TYPE);
@@ -35,9 +35,9 @@ pub(crate) fn answer(front: &Front, call: &Call) -> Result<Response, Failure> {
     Ok(response)
 }
 
-fn text(status: NodeStatus, counts: &Counts) -> Result<String, Error> {
+fn text(status: NodeStatus, syncs: Option<Histogram>, counts: &Counts) -> Result<String, Error> {
     let mut registry = Registry::default();
-    registry.register_collector(Box::new(Sample { status, http: HttpSample::of(counts) }));
+    registry.register_collector(Box::new(Sample { status, syncs, http: HttpSample::of(counts) }));
     let mut text = String::new();
     prometheus_text::encode(&mut text, &registry)?;
     Ok(text)
@@ -49,6 +49,7 @@ type Labels = Vec<(&'static str, String)>;
 #[derive(Debug)]
 struct Sample {
     status: NodeStatus,
+    syncs: Option<Histogram>,
     http: HttpSample,
 }
 
@@ -261,6 +262,11 @@ impl Sample {
                 quantile("0.99", log.sync_p99_us),
                 quantile("1", log.sync_max_us),
             ],
+        )?;
+        w.histograms(
+            "holdfast_log_sync_seconds",
+            "Time that a sync of the log took",
+            self.syncs.iter().map(|syncs| (none(), syncs)),
         )?;
         self.health(w)
     }

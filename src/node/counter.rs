@@ -5,13 +5,13 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 
 use super::office::{Office, Phase};
-use super::room::{floor_bytes, log_status};
+use super::room::{floor_bytes, log_status, sync_seconds};
 use super::running::run_on;
 use crate::ledger::{Ledger, LogIndex, ShardId, UnixMs};
 use crate::runtime::{self, Instant};
 use crate::shard::{
-    Admitted, Adopt, Adopted, Claim, Desk, MemberSpec, NodeStatus, Order, Ordered, Rejected, Reply,
-    Request, SchemaStatus, Sight, Timers, uuid_hex,
+    Admitted, Adopt, Adopted, Claim, Desk, Histogram, MemberSpec, NodeStatus, Order, Ordered,
+    Rejected, Reply, Request, SchemaStatus, Sight, Timers, uuid_hex,
 };
 
 /// A handle to a node's desk, as HTTP holds it.
@@ -128,6 +128,10 @@ impl Desk for Counter {
         let Some(place) = running.router.place(shard) else { return };
         let state = place.replica.read();
         read(&state.ledger, state.applied.map_or(LogIndex(0), |at| at.index));
+    }
+
+    fn log_sync_seconds(&self) -> Option<Histogram> {
+        self.0.running().map(|running| sync_seconds(&running))
     }
 
     fn adopt(&self, offer: Adopt) -> BoxFuture<'static, Result<Adopted, String>> {

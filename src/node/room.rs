@@ -7,8 +7,9 @@ use std::time::Duration;
 use super::parts::Parts;
 use super::running::Running;
 use crate::config::Config;
-use crate::shard::LogStatus;
+use crate::shard::{Histogram, LogStatus};
 use crate::storage::Ballast;
+use crate::storage::log::SyncBuckets;
 
 /// The free bytes below which new places are shed: two segments and the ballast.
 pub(super) fn floor_bytes(config: &Config) -> u64 {
@@ -46,4 +47,12 @@ pub(super) fn log_status(running: &Running) -> LogStatus {
         ballast_released: running.ballast_released.load(Ordering::Relaxed),
         ..LogStatus::default()
     }
+}
+
+/// Returns the durations of the log's syncs, in seconds.
+pub(super) fn sync_seconds(running: &Running) -> Histogram {
+    let SyncBuckets { counts, sum_us } = running.log.sync_buckets();
+    let seconds = |us| Duration::from_micros(us).as_secs_f64();
+    let bounds = SyncBuckets::BOUNDS_US.map(seconds).to_vec();
+    Histogram { bounds, counts: counts.to_vec(), sum: seconds(sum_us) }
 }

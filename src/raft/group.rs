@@ -376,6 +376,7 @@ impl Group {
 
     /// Returns the group's state for those who watch it.
     pub fn state(&self) -> GroupState {
+        let acked = self.leadership().and_then(|leadership| leadership.acked);
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let membership = metrics.membership_config.membership();
@@ -412,8 +413,7 @@ impl Group {
             last_log: LogIndex(metrics.last_log_index.unwrap_or_default()),
             applied: index(&metrics.last_applied),
             purged: index(&metrics.purged),
-            quorum_age_ms: metrics
-                .last_quorum_acked
+            quorum_age_ms: acked
                 .map(|at| u64::try_from(at.elapsed().as_millis()).unwrap_or(u64::MAX)),
             failed: metrics.running_state.as_ref().err().map(ToString::to_string),
         }

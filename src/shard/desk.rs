@@ -6,7 +6,7 @@ use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 
 use super::nodes::{Admission, Claim, Order, Ordered, Rejected, Sight};
-use super::status::NodeStatus;
+use super::status::{Histogram, NodeStatus};
 use crate::ledger::{
     Answer, Command, CommitPoint, Found, Ledger, LogIndex, NodeId, PauseReason, Query, ShardId,
 };
@@ -135,6 +135,11 @@ pub trait Desk: Send + Sync + 'static {
     ///
     /// Without this method adjustments cannot be listed, and every shortage counts as retryable.
     fn read_replica(&self, _shard: ShardId, _read: &mut dyn FnMut(&Ledger, LogIndex)) {}
+
+    /// Returns the durations of the log's syncs since the start, in seconds; `None` without a log.
+    fn log_sync_seconds(&self) -> Option<Histogram> {
+        None
+    }
 
     /// First step of `cluster init` on an empty node: it takes the identity that it is given, makes
     /// its log, and tells the log's uuid. The same offer again gives the same answer.

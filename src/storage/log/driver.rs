@@ -10,7 +10,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use hdrhistogram::Histogram;
 #[cfg(not(feature = "sim"))]
 use parking_lot::Condvar;
 use parking_lot::Mutex;
@@ -18,6 +17,7 @@ use tokio::sync::{Notify, oneshot};
 
 use super::index::ShardIndex;
 use super::segment::{Location, SegmentFiles, Spares};
+use super::sync_times::{SyncBuckets, SyncTimes};
 use super::{Log, LogHealth, Record};
 use crate::ledger::ShardId;
 use crate::runtime::{self, Instant};
@@ -220,7 +220,7 @@ struct Gauges {
     bytes: u64,
     frames: u64,
     syncs: u64,
-    sync_us: Histogram<u64>,
+    sync_us: SyncTimes,
     /// Since when the driver has been waiting for room on the disk.
     roomless_since: Option<Instant>,
     /// When the last such wait was over. What waited with the driver was not late before.
@@ -232,6 +232,10 @@ impl Shared {
     /// Returns how many frames were written in the log's life.
     pub(super) fn frames(&self) -> u64 {
         self.gauges.lock().frames
+    }
+
+    pub(super) fn sync_buckets(&self) -> SyncBuckets {
+        self.gauges.lock().sync_us.buckets
     }
 
     pub(super) fn health(&self) -> LogHealth {
@@ -254,9 +258,9 @@ impl Shared {
             bytes: gauges.bytes,
             syncs: gauges.syncs,
             frames: gauges.frames,
-            sync_p50_us: gauges.sync_us.value_at_quantile(0.5),
-            sync_p99_us: gauges.sync_us.value_at_quantile(0.99),
-            sync_max_us: gauges.sync_us.max(),
+            sync_p50_us: gauges.sync_us.quantiles.value_at_quantile(0.5),
+            sync_p99_us: gauges.sync_us.quantiles.value_at_quantile(0.99),
+            sync_max_us: gauges.sync_us.quantiles.max(),
         }
     }
 }
@@ -276,9 +280,6 @@ pub(super) fn start(
     queue_bytes_max: usize,
     queue_requests_max: usize,
 ) -> io::Result<(Arc<Shared>, oneshot::Receiver<io::Result<()>>)> {
-    /// The longest sync that the histogram tells from longer ones, in µs: a minute.
-    const SYNC_US_MAX: u64 = 60_000_000;
-    let sync_us = Histogram::new_with_bounds(1, SYNC_US_MAX, 2).map_err(io::Error::other)?;
     let shared = Arc::new(Shared {
         queue: Queue::new(queue_bytes_max, queue_requests_max),
         shards: Mutex::new(
@@ -290,7 +291,7 @@ pub(super) fn start(
             bytes: log.bytes(),
             frames: log.sequence(),
             syncs: 0,
-            sync_us,
+            sync_us: SyncTimes::new()?,
             roomless_since: None,
             room_since: None,
             removal_error: None,
@@ -450,7 +451,7 @@ impl Driver {
         let took = u64::try_from((runtime::now() - begun).as_micros()).unwrap_or(u64::MAX);
         let mut gauges = self.shared.gauges.lock();
         gauges.syncs += 1;
-        gauges.sync_us.saturating_record(took.max(1));
+        gauges.sync_us.record(took);
         gauges.frames = self.log.sequence();
         Ok(())
     }

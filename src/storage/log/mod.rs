@@ -60,6 +60,7 @@ mod node;
 mod recovery;
 mod segment;
 mod stream;
+mod sync_times;
 mod synced;
 
 use std::io;
@@ -74,6 +75,7 @@ pub use index::ShardIndex;
 pub use look::ReadLog;
 pub use node::{NodeLog, ShardLog};
 pub use stream::{Log, Record};
+pub(crate) use sync_times::SyncBuckets;
 
 use crate::ledger::{LeaderId, LogIndex};
 

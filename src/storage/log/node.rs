@@ -101,6 +101,11 @@ impl NodeLog {
         self.shared.health()
     }
 
+    /// Returns the syncs since the start, counted by duration.
+    pub(crate) fn sync_buckets(&self) -> super::SyncBuckets {
+        self.shared.sync_buckets()
+    }
+
     /// Takes nothing more, completes what was asked, and ends the driver. A hung disk hangs it:
     /// give it a deadline.
     ///
