@@ -262,6 +262,9 @@ impl Opening {
         {
             return Err(NodeError::Twin { node, addr: addr.clone() });
         }
+        if twin::has_own_address(network, &self.config.peer).await {
+            return Err(NodeError::Twin { node, addr: self.config.peer.advertised() });
+        }
         runtime::sleep_until(began + ms(self.config.raft.election_max_ms)).await;
         Ok(known)
     }

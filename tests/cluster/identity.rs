@@ -340,3 +340,20 @@ async fn new_cluster_is_led_without_waiting_for_an_election_timeout() {
     fleet.put_item("ticket", &json!({"total": 9})).await;
     sell(&fleet, 1, 1).await;
 }
+
+/// A cloned machine has the original's configuration, so it advertises the original's address.
+#[tokio::test]
+async fn copy_that_advertises_the_address_of_its_original_does_not_start() {
+    let mut fleet = Fleet::start(Plan::new(1, 1).spares(1)).await;
+    fleet.kill(1);
+    let copy = [fleet.data_dir(1), fleet.data_dir(2)];
+    fs::create_dir_all(copy[1].parent().expect("a directory")).expect("a place for it");
+    let copied = std::process::Command::new("cp").arg("-r").args(&copy).status();
+    assert!(copied.expect("cp runs").success());
+    fleet.start_node(1);
+    fleet.wait_ready().await;
+    let original = fleet.peer(1);
+    fleet.set_on(2, "peer.advertise", original);
+    let (status, words) = fleet.start_refused(2).await;
+    assert!(!status.success() && words.contains("node 1 runs already"), "{words}");
+}
