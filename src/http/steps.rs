@@ -8,8 +8,8 @@ use super::front::Front;
 use super::problem::{Failure, Said, Stamp, not_found, refusal};
 use super::spread;
 use crate::ledger::{
-    Adjust, Answer, Change, Command, Delete, Found, ItemName, ItemNumber, ItemView, LowerBegin,
-    Query, Refusal, Retire, SchemaVersion, UnixMs,
+    Adjust, Answer, Change, Command, Delete, Found, ItemName, ItemNumber, ItemRef, ItemView,
+    LowerBegin, Query, Refusal, Retire, SchemaVersion, UnixMs,
 };
 use crate::runtime;
 use crate::shard::{Consistency, Outcome, Question, Request};
@@ -253,16 +253,26 @@ pub(super) async fn outlast_deletion(
     let deadline = call.deadline()?;
     loop {
         match spread::read(front, call, &item.name).await {
-            Ok(None) => return Ok(None),
-            Ok(Some(now)) if now.number != item.number => return Ok(None),
-            Ok(Some(now)) if !now.deleting => return Ok(Some(now)),
-            // It has begun: an error of the read is none of the deletion.
-            Ok(Some(_)) | Err(_) => {
-                if runtime::now() + ANSWER_WITHIN >= deadline {
-                    return Err(unknown());
+            Ok(Some(now)) if now.number == item.number => {
+                if !now.deleting {
+                    return Ok(Some(now));
                 }
-                runtime::sleep(LOOK_EVERY).await;
             }
+            Ok(_) if is_erased_everywhere(front, call, item).await => return Ok(None),
+            // It has begun: an error of the read is none of the deletion.
+            Ok(_) | Err(_) => {}
         }
+        if runtime::now() + ANSWER_WITHIN >= deadline {
+            return Err(unknown());
+        }
+        runtime::sleep(LOOK_EVERY).await;
     }
+}
+
+/// Returns whether every shard has erased a deleted item. Until then a node with the old layout
+/// routes the keys of a new item of that name to the old item's receipts.
+async fn is_erased_everywhere(front: &Front, call: &Call, item: &ItemView) -> bool {
+    let query = Query::Levels(ItemRef { home: item.home, item: item.number });
+    let found = front.find_in(call, &spread::shards_of(item), &query, Consistency::Leader).await;
+    found.is_ok_and(|all| all.iter().all(|(_, found, _)| matches!(found, Found::NotFound)))
 }

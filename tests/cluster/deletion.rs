@@ -127,3 +127,21 @@ async fn repeated_conditional_deletion_spares_the_successor_of_a_spread_item() {
         assert_eq!(answer.expect("an answer").status, status);
     }
 }
+
+#[tokio::test]
+async fn old_key_makes_a_new_hold_as_soon_as_the_item_is_made_again() {
+    let fleet = Fleet::start(Plan::new(3, 4).calm()).await;
+    for round in 0..3 {
+        let item = format!("ticket-{round}");
+        let away = make_known(&fleet, &item).await;
+        let gone = delete(&fleet, 1, &item, "20000").await;
+        assert_eq!(gone.status, 200, "{gone:?}");
+        fleet.put_item(&item, &json!({"total": 20})).await;
+        for (at, (buyer, _)) in away.iter().enumerate() {
+            let (path, key) = (format!("/v1/items/{item}/holds"), format!("first-{buyer}"));
+            let body = json!({"quantity": 1, "buyer": buyer});
+            let placed = fleet.insist(2 + at % 2, &path, &key, &body).await;
+            assert_eq!(placed.body["state"], "held", "round {round}: {placed:?}");
+        }
+    }
+}
