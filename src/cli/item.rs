@@ -8,8 +8,8 @@ use clap::{ArgGroup, Args, Subcommand};
 use http::Method;
 use serde_json::{Map, Value, json};
 
-use super::output::{list_in, members, rows};
-use super::{Failure, Reach, layout, repeatable, under_key};
+use super::output::{Voice, list_in, members, rows};
+use super::{Failure, Reach, layout, prompt, repeatable, under_key};
 use crate::client::{CallError, Client, Problem, path_segment};
 use crate::ledger::QUANTITY_MAX;
 use rules::Rules;
@@ -140,7 +140,13 @@ pub(super) enum Item {
     /// Closing is final: a closed item cannot be opened again. To stop for a while, `pause` it.
     #[command(after_help = "Example:
   holdfast item close ticket-1")]
-    Close(Named),
+    Close {
+        #[command(flatten)]
+        named: Named,
+        /// Do not ask. Without a terminal, or with --json, it never asks.
+        #[arg(long, short)]
+        yes: bool,
+    },
     /// Delete an item without open holds.
     #[command(after_help = "Example:
   holdfast item delete ticket-1")]
@@ -195,6 +201,16 @@ pub(super) fn pair(text: &str) -> Result<(String, String), String> {
 const DEFINITION: [&str; 5] = ["hold", "limit_per_buyer", "buyer_required", "sale", "metadata"];
 
 impl Item {
+    /// Asks a person at a terminal before an item is closed.
+    pub(super) fn confirm(&self, voice: Voice) -> Result<(), Failure> {
+        let Item::Close { named: Named { item }, yes: false } = self else { return Ok(()) };
+        let question = format!(
+            "Closing is final: the item never takes a hold again.\n\
+             To stop selling for a while, use `holdfast item pause`.\nClose {item:?}?"
+        );
+        prompt::confirm(voice, &question)
+    }
+
     pub(super) async fn run(self, reach: Reach) -> Result<(), Failure> {
         let client = reach.client()?;
         let voice = reach.voice();
@@ -241,7 +257,7 @@ impl Item {
             Item::Adjustments(list) => return list.run(&client, voice).await,
             Item::Pause(named) => named.post(&client, "/pause").await?,
             Item::Resume(named) => named.post(&client, "/resume").await?,
-            Item::Close(named) => named.post(&client, "/close").await?,
+            Item::Close { named, .. } => named.post(&client, "/close").await?,
             Item::Delete { item, if_match: Some(revision) } => {
                 let path = path(&item, "");
                 repeatable(client.delete_if_match(&path, revision, client.deadline())).await??.body

@@ -19,6 +19,7 @@ mod node;
 mod output;
 mod picture;
 mod progress;
+mod prompt;
 mod recover;
 mod serve;
 mod shard;
@@ -294,7 +295,9 @@ fn run_verb(line: CommandLine) -> ExitCode {
         Verb::Serve(serve) => serve.run(),
         Verb::Demo(demo) => block_on(demo.run(reach)),
         Verb::Cluster(cluster) => block_on(cluster.run(reach)),
-        Verb::Item(item) => block_on(patiently(voice, item.run(reach))),
+        Verb::Item(item) => {
+            item.confirm(voice).and_then(|()| block_on(patiently(voice, item.run(reach))))
+        }
         Verb::Hold(hold) => block_on(patiently(voice, hold.run(reach))),
         Verb::Node(node) => block_on(node.run(reach)),
         Verb::Shard(shard) => block_on(patiently(voice, shard.run(reach))),

@@ -1,0 +1,28 @@
+//! Asks a person to confirm a step that cannot be undone. Never asks a program.
+
+use std::io::{BufRead, IsTerminal, Read, Write};
+
+use super::Failure;
+use super::output::{Voice, people_watch};
+
+/// The longest answer that is read, in bytes: a terminal's line.
+const ANSWER_BYTES_MAX: u64 = 4_096;
+
+/// Asks for a yes if stdin and stderr are terminals and the output is not JSON.
+///
+/// # Errors
+///
+/// [`Failure::Usage`] for any other answer, and for the end of the input.
+pub(super) fn confirm(voice: Voice, question: &str) -> Result<(), Failure> {
+    let input = std::io::stdin();
+    if voice.is_json() || !input.is_terminal() || !people_watch() {
+        return Ok(());
+    }
+    write!(std::io::stderr(), "{question} [y/N] ")?;
+    let mut answer = String::new();
+    input.lock().take(ANSWER_BYTES_MAX).read_line(&mut answer)?;
+    if ["y", "yes"].iter().any(|yes| answer.trim().eq_ignore_ascii_case(yes)) {
+        return Ok(());
+    }
+    Err(Failure::Usage("not confirmed: nothing was changed (--yes skips the question)".to_owned()))
+}
