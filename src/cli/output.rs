@@ -118,6 +118,19 @@ pub(super) fn people_watch() -> bool {
     std::io::stderr().is_terminal()
 }
 
+/// Escapes control characters other than line ends, so that a terminal shows them as text.
+pub(super) fn plain(text: &str) -> String {
+    let mut shown = String::with_capacity(text.len());
+    for character in text.chars() {
+        if character.is_control() && character != '\n' {
+            shown.extend(character.escape_default());
+        } else {
+            shown.push(character);
+        }
+    }
+    shown
+}
+
 /// Makes an empty table of the house style.
 pub(super) fn table(header: &[&str]) -> Table {
     let mut table = Table::new();

@@ -1,12 +1,15 @@
 //! `holdfast recover`: the way back from a lost quorum, offline and explicit.
 
+mod survey;
+
 use std::fmt::Write;
 use std::path::PathBuf;
 
 use clap::Args;
 use serde_json::json;
 
-use super::{Failure, Reach};
+use self::survey::Survey;
+use super::{Failure, Reach, prompt};
 use crate::clock::WallClock;
 use crate::node::salvage::{Consent, Left, Salvage, SalvageError, Voters};
 
@@ -20,6 +23,9 @@ without it. Stop every node that is left first, and never start one of the old c
 Without --to it says what is left and writes nothing. With it, a new cluster of one node is written,
 every item paused: start it, audit it, and resume item by item.
 
+It first asks every address that the directories know, and refuses while the old cluster has or can
+form a majority. Nodes that are only cut off look the same as nodes that are gone: check yourself.
+
 Name all directories that are left. When they are a majority, it says so: start those nodes instead.
 It is done once: directories that were given up for a new cluster are refused from then on.")]
 pub(super) struct Recover {
@@ -32,6 +38,10 @@ pub(super) struct Recover {
     /// Say that what is not in these directories may be lost.
     #[arg(long)]
     accept_loss: bool,
+    /// Do not ask whether the other nodes are gone. Without a terminal, or with --json, it never
+    /// asks.
+    #[arg(long, short, requires = "to")]
+    yes: bool,
     /// Also take logs that are damaged, up to the damage: what was written behind it is lost.
     #[arg(long)]
     damaged_log: bool,
@@ -64,17 +74,35 @@ impl Recover {
         let scratch = self.scratch.unwrap_or_else(std::env::temp_dir);
         let salvage = Salvage::read(&self.dirs, &scratch, self.damaged_log)?;
         let left = salvage.left().clone();
-        voice.say(&words(&left, self.despite_majority));
+        let survey = Survey::take(&salvage, &reach).await;
+        let consent = Consent { again: self.again, despite_majority: self.despite_majority };
+        let objection = survey.objection(&left, consent);
+        let would_write = objection.is_none()
+            && (consent.again || left.given_up.is_empty())
+            && (consent.despite_majority || !left.voters.is_majority);
+        if objection.is_none() {
+            voice.say(&words(&left, self.despite_majority));
+        }
+        voice.say(&survey.report());
+        if would_write {
+            voice.say(&survey.condition());
+        }
         let Some(to) = self.to else {
             if voice.is_json() {
-                voice.line(&json!({"left": left}).to_string());
+                voice.line(&json!({"left": left, "survey": survey}).to_string());
             }
-            return Err(Failure::Attention(format!("nothing was written. {}", next_step(&left))));
+            let next = objection.as_deref().unwrap_or_else(|| next_step(&left));
+            return Err(Failure::Attention(format!("nothing was written. {next}")));
         };
-        let consent = Consent { again: self.again, despite_majority: self.despite_majority };
+        if let Some(objection) = objection {
+            return Err(Failure::Usage(format!("nothing was written. {objection}")));
+        }
+        if would_write && !self.yes {
+            prompt::confirm(voice, "Are all other nodes gone for good?")?;
+        }
         let made = salvage.write(&to, &WallClock::system(), consent).await?;
         if voice.is_json() {
-            voice.line(&json!({"left": left, "made": made}).to_string());
+            voice.line(&json!({"left": left, "survey": survey, "made": made}).to_string());
         } else {
             voice.line(&format!(
                 "cluster {} with node {} is in {}. Next:\n  \
@@ -97,7 +125,7 @@ fn next_step(left: &Left) -> &'static str {
     } else if left.voters.is_majority {
         "Start the nodes that are here, as they are"
     } else {
-        "To go on: the same command with --to NEW_DIR --accept-loss"
+        "If that is so: the same command with --to NEW_DIR --accept-loss"
     }
 }
 

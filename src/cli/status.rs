@@ -6,6 +6,7 @@
 //! tell each other how they are once a second, so that one which has just come back is still
 //! missed.
 
+pub(super) mod discovery;
 pub(super) mod strays;
 
 use std::collections::BTreeMap;

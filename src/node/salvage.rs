@@ -14,6 +14,7 @@
 //! starting in them again; the new directory is there whole or not at all, and only once all the
 //! old ones are marked.
 
+mod addresses;
 mod majority;
 mod marks;
 mod pairs;
@@ -29,6 +30,7 @@ use std::sync::Arc;
 
 use serde::Serialize;
 
+pub(crate) use self::addresses::members_in;
 pub use self::majority::Voters;
 pub use self::marks::GivenUp;
 use super::running::{log_options, member_of};

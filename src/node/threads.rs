@@ -234,13 +234,13 @@ impl Node {
 
 /// The kernel's sockets.
 #[cfg(not(feature = "sim"))]
-fn wire(limits: PeerLimits) -> NetworkOf {
+pub(super) fn wire(limits: PeerLimits) -> NetworkOf {
     Arc::new(move |local| Network::tcp(local, limits.clone()))
 }
 
 /// A wire with nobody on it: [`Node::start`] refuses to run in a simulated build.
 #[cfg(feature = "sim")]
-fn wire(limits: PeerLimits) -> NetworkOf {
+pub(super) fn wire(limits: PeerLimits) -> NetworkOf {
     let nobody = SimNetwork::new(0, SimDefaults::default());
     Arc::new(move |local| Network::sim(&nobody, local, limits.clone()))
 }

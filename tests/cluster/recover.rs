@@ -196,3 +196,45 @@ async fn damaged_log_is_taken_up_to_the_damage_when_the_operator_says_so() {
     let audit = holdfast(&["audit", "--url", &fleet.url(3)]);
     assert_eq!(audit.code, Some(0), "{}", audit.words());
 }
+
+#[tokio::test]
+async fn recovery_is_refused_until_the_old_cluster_is_really_lost() {
+    let mut fleet = Fleet::start(Plan::new(3, 1)).await;
+    fleet.put_units("plain", 100).await;
+    fleet.settle().await;
+    let [first, second] = [1, 2].map(|id| fleet.data_dir(id).display().to_string());
+    let [new, other] = ["new", "other"].map(|name| fleet.dir().join(name).display().to_string());
+    let refusal = |dir: &str| {
+        let refused = holdfast(&["recover", dir, "--to", &other, "--accept-loss"]);
+        assert_eq!(refused.code, Some(2), "{}", refused.words());
+        assert!(!fs::exists(&other).expect("looked at"));
+        assert!(!fs::exists(format!("{dir}/retired")).expect("looked at"));
+        refused.stderr
+    };
+    fleet.kill(1);
+    let words = refusal(&first);
+    assert!(words.contains("is alive"), "{words}");
+    for address in [fleet.http(2), fleet.peer(2)] {
+        assert!(words.contains(&format!("{address}: node 2 runs")), "{words}");
+    }
+    let dry = holdfast(&["recover", &first]);
+    assert!(dry.code == Some(4) && !dry.words().contains("--accept-loss"), "{}", dry.words());
+
+    fleet.kill(3);
+    wait_for("node 2 has lost its quorum", SOON, async || {
+        let words = refusal(&first);
+        if words.contains("can form a majority") { Ok(()) } else { Err(words) }
+    })
+    .await;
+
+    fleet.kill(2);
+    let made = holdfast(&["recover", &first, "--to", &new, "--accept-loss"]);
+    assert_eq!(made.code, Some(0), "{}", made.words());
+    assert!(made.stderr.contains("all other nodes are gone for good"), "{}", made.words());
+
+    // Another directory of the old cluster turns up later.
+    fleet.set_on(1, "node.data_dir", &new);
+    serve_recovered(&mut fleet, 1).await;
+    let words = refusal(&second);
+    assert!(words.contains("recovered from this one already"), "{words}");
+}

@@ -12,6 +12,7 @@ use clap::Parser;
 use serde_json::{Value, json};
 
 use super::super::{CommandLine, Reach};
+use super::discovery::local_siblings;
 use super::{OTHERS_WITHIN, is_absent, list, number};
 use crate::client::Client;
 
@@ -74,13 +75,13 @@ fn is_local(place: &str) -> bool {
     ["127.", "localhost:", "[::1]:"].iter().any(|local| place.starts_with(local))
 }
 
-/// The nodes that are known here beyond these: those of `--url`, and those that a command without
-/// it asks.
+/// The nodes that are known here beyond these: those of `--url`, those that a command without
+/// it asks, and the rest of the documented local cluster.
 pub(in crate::cli) fn others_known(reach: &Reach, but: &[String]) -> Vec<String> {
     let usual = CommandLine::try_parse_from(["holdfast", "status"]);
     let usual = usual.map(|line| line.reach.url).unwrap_or_default();
     let mut others: Vec<String> = Vec::new();
-    for url in reach.url.iter().chain(&usual) {
+    for url in reach.url.iter().chain(&usual).chain(&local_siblings(but)) {
         let known = but.iter().chain(&others).any(|one| place_of(one) == place_of(url));
         if !known {
             others.push(url.clone());

@@ -14,7 +14,7 @@ mod upgrade;
 
 pub use admit::{Admission, Claim};
 pub(crate) use admit::{expire, forget_the_gone};
-pub(crate) use errand::{ERRAND_FRAME, removed_words};
+pub(crate) use errand::{ERRAND_FRAME, Errand, removed_words};
 pub use errand::{Lobby, Standing, spec, standing};
 pub use order::{Order, Ordered, Rejected, Ruling};
 pub(crate) use preflight::may_take_its_turn;

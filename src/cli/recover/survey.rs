@@ -1,0 +1,229 @@
+//! Asks the old cluster's addresses before a recovery, and decides whether the cluster is lost.
+//!
+//! An answer can prove that a cluster is alive. Silence proves nothing: the operator has to know
+//! that the silent nodes are gone.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use futures_util::future::{join, join_all};
+use serde::{Deserialize, Serialize};
+
+use crate::cli::Reach;
+use crate::cli::output::plain;
+use crate::cli::status::discovery;
+use crate::ledger::NodeId;
+use crate::node::salvage::{Consent, Left, Salvage};
+
+/// How long a peer port may take to answer.
+const PEER_WITHIN: Duration = Duration::from_secs(2);
+
+/// The parts of `GET /admin/v1/cluster` that decide about a recovery.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+struct NodeAnswer {
+    cluster_id: Option<String>,
+    node: NodeId,
+    stopped: Option<String>,
+    shards: Vec<ShardAnswer>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+struct ShardAnswer {
+    leader: Option<NodeId>,
+    paused: Option<String>,
+    voters: BTreeSet<NodeId>,
+}
+
+/// The answers of the old cluster's addresses.
+#[derive(Debug, Default, Serialize)]
+pub(super) struct Survey {
+    /// The answer of each address, for people.
+    answers: BTreeMap<String, String>,
+    /// The old cluster's nodes that run.
+    running: BTreeSet<NodeId>,
+    /// Whether one of them reports a shard that grants.
+    is_selling: bool,
+    /// The voters that they report, which may be newer than the directories' own.
+    #[serde(skip)]
+    voters: BTreeSet<BTreeSet<NodeId>>,
+    /// An address where a cluster runs that looks recovered from the same old one.
+    successor: Option<String>,
+}
+
+impl Survey {
+    /// Asks both ports of every member on record, and the members that those name.
+    pub(super) async fn take(salvage: &Salvage, reach: &Reach) -> Survey {
+        let (members, left) = (salvage.members(), salvage.left());
+        let urls = members.iter().map(|member| format!("http://{}", member.http_addr)).collect();
+        let http = discovery::ask_members(reach, Some(&left.cluster_id), urls, &[], Duration::ZERO);
+        let peers = members.iter().map(|member| salvage.peer_answers(member, PEER_WITHIN));
+        let (http, peers) = join(http, join_all(peers)).await;
+        let mut survey = Survey::default();
+        for (member, answers) in members.iter().zip(peers) {
+            let node = member.node;
+            let answer = if answers { "runs" } else { "does not answer" };
+            survey.running.extend(answers.then_some(node));
+            survey.answers.insert(member.peer_addr.clone(), format!("node {node} {answer}"));
+            survey.answers.insert(member.http_addr.clone(), format!("node {node} does not answer"));
+        }
+        for one in http {
+            survey.note(left, one.at, serde_json::from_value(one.view).unwrap_or_default());
+        }
+        survey
+    }
+
+    fn note(&mut self, left: &Left, address: String, answer: NodeAnswer) {
+        let NodeAnswer { cluster_id, node, stopped, shards } = answer;
+        let text = match (cluster_id, stopped) {
+            (_, Some(why)) => format!("a node that takes no part: {why}"),
+            (None, None) => "an empty node".to_owned(),
+            (Some(id), None) if id == left.cluster_id => {
+                let grants =
+                    |shard: &&ShardAnswer| shard.leader.is_some() && shard.paused.is_none();
+                let (granting, all) = (shards.iter().filter(grants).count(), shards.len());
+                self.is_selling |= granting > 0;
+                self.running.insert(node);
+                let voters = shards.into_iter().map(|shard| shard.voters);
+                self.voters.extend(voters.filter(|voters| !voters.is_empty()));
+                format!("node {node} runs; {granting} of {all} shards grant")
+            }
+            (Some(id), None) => {
+                // A recovery keeps the shards and numbers its nodes above the old ones.
+                let is_later = |voter: &NodeId| left.members.iter().all(|old| *old < voter.0);
+                let mut voters = shards.iter().flat_map(|shard| &shard.voters).chain([&node]);
+                if shards.len() == left.shards.len() && voters.all(is_later) {
+                    self.successor = Some(address.clone());
+                }
+                format!("node {node} of another cluster, {id}")
+            }
+        };
+        self.answers.insert(address, text);
+    }
+
+    /// Lists the answers, for people.
+    pub(super) fn report(&self) -> String {
+        let line = |(at, answer)| format!("\n  {}", plain(&format!("{at}: {answer}")));
+        let lines: String = self.answers.iter().map(line).collect();
+        format!("The old cluster's addresses:{}", if lines.is_empty() { " none" } else { &lines })
+    }
+
+    /// Returns why no new cluster may be made, if an answer speaks against it.
+    pub(super) fn objection(&self, left: &Left, consent: Consent) -> Option<String> {
+        let running = listed(self.running.iter().map(|node| node.0));
+        if self.is_selling || self.is_majority(left, &self.running) {
+            return Some(format!(
+                "The old cluster is alive (running nodes: {running}), and a second one would sell \
+                 the same stock twice. Start a stopped node as it is, or replace it: `holdfast \
+                 node replace ID`"
+            ));
+        }
+        let reachable = self.running.union(&left.voters.sound).copied().collect();
+        if !self.running.is_empty()
+            && !consent.despite_majority
+            && self.is_majority(left, &reachable)
+        {
+            return Some(format!(
+                "The old cluster can form a majority of its running nodes ({running}) and these \
+                 directories. Start their nodes as they are, and nothing is lost"
+            ));
+        }
+        // Marked directories have a refusal of their own, which names the new directory.
+        let at = self.successor.as_ref().filter(|_| !consent.again && left.given_up.is_empty())?;
+        Some(format!(
+            "The cluster at {at} seems to be recovered from this one already, and a second one \
+             would sell the same stock twice. Join it with `holdfast node add`. Only if it is \
+             unrelated, pass --again"
+        ))
+    }
+
+    /// Returns whether these nodes are a majority in any shard: one shard is enough to oversell.
+    fn is_majority(&self, left: &Left, nodes: &BTreeSet<NodeId>) -> bool {
+        let on_record = self.voters.is_empty().then_some(&left.voters.all);
+        let mut sets = self.voters.iter().chain(on_record);
+        sets.any(|voters| 2 * voters.intersection(nodes).count() > voters.len())
+    }
+
+    /// States the condition that the operator has to check.
+    pub(super) fn condition(&self) -> String {
+        let condition = "Go on only if all other nodes are gone for good. Silence does not prove \
+                         it: nodes that are cut off, or come back later, would sell the same \
+                         stock twice.";
+        if self.running.is_empty() {
+            return condition.to_owned();
+        }
+        let running = listed(self.running.iter().map(|node| node.0));
+        format!(
+            "Nodes that still run: {running}. Stop them and name their directories too: their \
+             logs may be longer.\n{condition}"
+        )
+    }
+}
+
+fn listed(nodes: impl Iterator<Item = u64>) -> String {
+    nodes.map(|node| node.to_string()).collect::<Vec<_>>().join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::node::salvage::Voters;
+
+    fn nodes(ids: &[u64]) -> BTreeSet<NodeId> {
+        ids.iter().copied().map(NodeId).collect()
+    }
+
+    /// Node 1's directory, of a cluster of five.
+    fn left() -> Left {
+        Left {
+            cluster_id: "old".to_owned(),
+            members: vec![1, 2, 3, 4, 5],
+            given: vec![1],
+            shards: Vec::new(),
+            paused: 0,
+            doubts: Vec::new(),
+            given_up: Vec::new(),
+            voters: Voters { all: nodes(&[1, 2, 3, 4, 5]), sound: nodes(&[1]), is_majority: false },
+        }
+    }
+
+    #[test]
+    fn running_majority_forbids_a_recovery_whatever_the_flags() {
+        let every_flag = Consent { again: true, despite_majority: true };
+        for (running, refused, refused_with_flags) in [
+            (&[][..], false, false),
+            (&[2], false, false),
+            (&[1, 2], false, false),
+            (&[2, 8, 9], false, false),
+            (&[2, 3], true, false),
+            (&[2, 3, 4], true, true),
+        ] {
+            let survey = Survey { running: nodes(running), ..Survey::default() };
+            let found = [Consent::default(), every_flag]
+                .map(|consent| survey.objection(&left(), consent).is_some());
+            assert_eq!(found, [refused, refused_with_flags], "{running:?}");
+        }
+    }
+
+    #[test]
+    fn single_answer_counts_only_when_it_shows_a_living_cluster() {
+        let shard = |leader: Option<u64>, voters: &[u64]| {
+            vec![ShardAnswer { leader: leader.map(NodeId), paused: None, voters: nodes(voters) }]
+        };
+        for (cluster, node, shards, refused) in [
+            (Some("old"), 2, shard(Some(3), &[1, 2, 3, 4, 5]), true),
+            (Some("old"), 2, shard(None, &[1, 2, 3, 4, 5]), false),
+            (Some("old"), 2, shard(None, &[1, 2, 3]), true),
+            (Some("recovered"), 6, Vec::new(), true),
+            (Some("unrelated"), 2, Vec::new(), false),
+            (None, 0, Vec::new(), false),
+        ] {
+            let (mut survey, cluster_id) = (Survey::default(), cluster.map(str::to_owned));
+            let answer = NodeAnswer { cluster_id, node: NodeId(node), stopped: None, shards };
+            survey.note(&left(), "h:2".to_owned(), answer);
+            let objection = survey.objection(&left(), Consent::default());
+            assert_eq!(objection.is_some(), refused, "{survey:?}");
+        }
+    }
+}

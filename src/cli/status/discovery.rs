@@ -1,0 +1,67 @@
+//! Finds the members of a cluster by asking the nodes that are known so far.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use serde_json::Value;
+
+use super::list;
+use super::strays::{Told, place_of};
+use crate::cli::Reach;
+
+/// The most addresses that one search asks: several times the largest cluster.
+const ADDRESSES_MAX: usize = 256;
+
+/// The nodes of `holdfast demo` and of `config/cluster/`. The first is the default of `--url`.
+const LOCAL_CLUSTER: [&str; 3] = ["127.0.0.1:7101", "127.0.0.1:7102", "127.0.0.1:7103"];
+
+/// Returns the URLs of the documented local cluster's other nodes, if `urls` names one of them.
+pub(super) fn local_siblings(urls: &[String]) -> Vec<String> {
+    let is_named = |address: &&str| urls.iter().any(|url| place_of(url) == *address);
+    if !LOCAL_CLUSTER.iter().any(is_named) {
+        return Vec::new();
+    }
+    let others = LOCAL_CLUSTER.into_iter().filter(|address| !is_named(address));
+    others.map(|address| format!("http://{address}")).collect()
+}
+
+/// Returns the URLs of the other members in a node's view.
+pub(super) fn members_of(view: &Value) -> Vec<String> {
+    let others = list(view, "nodes").iter().filter(|node| node["id"] != view["node"]);
+    others.filter_map(|node| Some(format!("http://{}", node["http_addr"].as_str()?))).collect()
+}
+
+/// Asks `urls`, then every further member that a node of this cluster names. Each address is asked
+/// once, and none of `skipped`. A closed port is retried for as long as `patience` lasts.
+pub(in crate::cli) async fn ask_members(
+    reach: &Reach,
+    cluster_id: Option<&str>,
+    mut urls: Vec<String>,
+    skipped: &[&str],
+    patience: Duration,
+) -> Vec<Told> {
+    let mut asked: BTreeSet<String> = skipped.iter().map(|at| (*at).to_owned()).collect();
+    let mut answers = Vec::new();
+    while !urls.is_empty() {
+        urls.retain(|url| asked.len() < ADDRESSES_MAX && asked.insert(place_of(url).to_owned()));
+        let round = Told::by_all(reach, &urls, patience).await;
+        let ours = round.iter().filter(|one| one.view["cluster_id"].as_str() == cluster_id);
+        urls = ours.flat_map(|one| members_of(&one.view)).collect();
+        answers.extend(round);
+    }
+    answers
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_documented_local_addresses_have_siblings() {
+        let siblings = |url: &str| local_siblings(&[url.to_owned()]);
+        let expected = ["http://127.0.0.1:7102", "http://127.0.0.1:7103"];
+        assert_eq!(siblings("http://127.0.0.1:7101/"), expected);
+        assert!(siblings("http://n1:7101").is_empty());
+        assert!(siblings("http://127.0.0.1:8101").is_empty());
+    }
+}
