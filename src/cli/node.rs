@@ -312,7 +312,7 @@ async fn list(client: &Client, voice: Voice) -> Result<(), Failure> {
     let shown: Vec<Value> = nodes.iter().map(with_schema).collect();
     let columns =
         ["id", "state", "answers", "http_addr", "peer_addr", "region", "leads", "lag", "schema"];
-    voice.line(&rows(&shown, &columns).to_string());
+    voice.table(rows(&shown, &columns));
     let newest = nodes.iter().filter_map(|node| node["reads_schema"]["newest"].as_u64()).min();
     let active = told["schema_version"].as_u64().unwrap_or(1);
     voice.line(&match newest.filter(|newest| *newest > active) {
@@ -326,7 +326,7 @@ async fn list(client: &Client, voice: Voice) -> Result<(), Failure> {
     if !operations.is_empty() {
         let shown: Vec<Value> = operations.iter().map(with_step).collect();
         let columns = ["id", "kind", "node", "replaces", "state", "step", "note"];
-        voice.line(&rows(&shown, &columns).to_string());
+        voice.table(rows(&shown, &columns));
     }
     if people_watch() && nodes.iter().any(|node| node["answers"] == json!(false)) {
         voice.say("a node that does not answer and will not come back: `holdfast node replace ID`");

@@ -2,6 +2,8 @@
 //!
 //! Never panics because the reader of a pipe has gone.
 
+pub(super) mod width;
+
 use std::io::{IsTerminal, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -14,7 +16,7 @@ use super::Failure;
 /// Whether this process has put anything on stdout: a failure that comes after data adds nothing.
 static HAS_SPOKEN: AtomicBool = AtomicBool::new(false);
 
-/// Tables are no wider than this, in columns; what does not fit is broken within its cell.
+/// Long cells wrap between words to keep a table this narrow, in columns.
 const WIDTH_MAX: u16 = 118;
 
 /// Members that people look for first, in this order; the others follow as they come.
@@ -66,8 +68,13 @@ impl Voice {
         if self.json {
             self.line(&value.to_string());
         } else {
-            self.line(&table().to_string());
+            self.table(table());
         }
+    }
+
+    /// Prints a table, fitted to the terminal.
+    pub(super) fn table(self, table: Table) {
+        self.line(&width::fit(table, width::of_terminal()));
     }
 
     /// Prints data that is a text in both cases.

@@ -1,5 +1,7 @@
 //! Small pictures in text: bars, sizes, and the three lines of what is wrong.
 
+use super::output::width;
+
 /// Draws how much of a whole is taken: `████░░░░` for a half, in `width` columns.
 pub(super) fn bar(part: u64, whole: u64, width: usize) -> String {
     let (part, whole) = (u128::from(part.min(whole)), u128::from(whole.max(1)));
@@ -33,7 +35,10 @@ pub(super) fn span(ms: u64) -> String {
 
 /// Writes one thing that is wrong: what, why it matters, what to do about it.
 pub(super) fn trouble(mark: &str, what: &str, why: &str, act: &str) -> String {
-    format!("{mark} {what}\n    why  {why}\n    do   {act}")
+    let terminal = width::of_terminal();
+    let head = width::wrap(&format!("{mark} {what}"), 2, terminal);
+    let advice = width::wrap(&format!("    why  {why}\n    do   {act}"), 9, terminal);
+    format!("{head}\n{advice}")
 }
 
 #[cfg(test)]

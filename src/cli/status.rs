@@ -7,31 +7,41 @@
 //! missed.
 
 pub(super) mod discovery;
+mod seen;
 pub(super) mod strays;
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
 use comfy_table::Table;
 use serde_json::{Value, json};
 
-use super::output::{Voice, schema_range, table};
+use super::output::{Voice, schema_range, table, width};
 use super::picture::{bar, size, span, trouble};
 use super::{Failure, Reach};
+use crate::node::salvage::members_in;
 use crate::runtime::sleep;
-use strays::{Told, others_known, place_of};
+use seen::{Seen, is_stale, stale_trouble};
+use strays::place_of;
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   holdfast status
   holdfast status --json | jq '.shards[] | select(.paused)'
+  holdfast status --data-dir /var/lib/holdfast
   watch -n 2 holdfast status
 
-Exits 3 when a shard has no leader or is paused, and when the node belongs to no cluster; 4 when all
-serve and there is something to act on. `DOWN` is a node that does not answer this command, `EMPTY`
-one that has lost its data, `OTHER` one of another cluster.")]
-pub(super) struct Status {}
+Exits 3 when a shard has no leader or is paused, and when no node of --url serves; 4 when all
+serve and there is something to act on. `DOWN` is a node that does not answer this command, `STALE`
+one that has lost touch with leaders, `EMPTY` one that has lost its data, `OTHER` one of another
+cluster.")]
+pub(super) struct Status {
+    /// Ask the members that this data directory lists, instead of --url. Its node may be down.
+    #[arg(long, value_name = "DIR")]
+    data_dir: Option<PathBuf>,
+}
 
 /// How long each of the other nodes may take for its own view.
 const OTHERS_WITHIN: Duration = Duration::from_millis(1_500);
@@ -41,12 +51,17 @@ const AGAIN_AFTER: Duration = Duration::from_millis(1_200);
 const BAR: usize = 8;
 
 impl Status {
-    pub(super) async fn run(self, reach: Reach) -> Result<(), Failure> {
+    pub(super) async fn run(self, mut reach: Reach) -> Result<(), Failure> {
+        if let Some(dir) = self.data_dir {
+            let wrong = |error| Failure::Usage(format!("{}: {error}", dir.display()));
+            let members = members_in(&dir).map_err(wrong)?;
+            reach.url = members.iter().map(|one| format!("http://{}", one.http_addr)).collect();
+        }
         let voice = reach.voice();
         let mut seen = Seen::now(&reach).await?;
         if seen.is_worth_another_look() {
             sleep(AGAIN_AFTER).await;
-            // Who does not answer any more is told of by what he said before.
+            // If the second poll fails, keep the first result.
             seen = Seen::now(&reach).await.unwrap_or(seen);
         }
         let Seen { mut cluster, views, troubles, told_by_another } = seen;
@@ -63,7 +78,7 @@ impl Status {
         }
         if told_by_another {
             let asked = reach.url.iter().map(|url| place_of(url)).collect::<Vec<_>>().join(", ");
-            let words = format!("{asked} serves nothing: the above is what its cluster tells");
+            let words = format!("{asked} does not serve: the above is from other members");
             return Err(Failure::Unavailable(words));
         }
         let ill = ill_shards(&cluster);
@@ -81,67 +96,6 @@ impl Status {
             more => Err(Failure::Attention(format!("{more} things to act on"))),
         }
     }
-}
-
-/// How everything is at one moment.
-struct Seen {
-    /// The view of the node that was asked.
-    cluster: Value,
-    /// That one, and those of the others that answer.
-    views: Vec<Value>,
-    troubles: Vec<Value>,
-    /// None of the nodes that were named is of the cluster: they are empty, and it misses one.
-    told_by_another: bool,
-}
-
-impl Seen {
-    async fn now(reach: &Reach) -> Result<Seen, Failure> {
-        let mut named = match reach.url.as_slice() {
-            [_] => Vec::new(),
-            several => Told::by_all(reach, several, OTHERS_WITHIN).await,
-        };
-        if named.is_empty() {
-            // With the patience of a command that has nobody else to ask.
-            let view = reach.impatient_client()?.get("/admin/v1/cluster").await?.body;
-            let at = reach.url.first().map(|url| place_of(url)).unwrap_or_default().to_owned();
-            named.push(Told { at, view });
-        }
-        // One that takes no part tells less than any other that was named.
-        let best = named.iter().find(|one| takes_part(&one.view)).or(named.first());
-        let mut cluster = best.map(|one| one.view.clone()).unwrap_or_default();
-        let missing = if is_absent(cluster.get("cluster_id")) {
-            who_misses(reach, &named).await
-        } else {
-            None
-        };
-        let told_by_another = missing.is_some();
-        cluster = missing.unwrap_or(cluster);
-        let own = number(&cluster, "node");
-        let others = list(&cluster, "nodes").iter().filter(|node| number(node, "id") != own);
-        let others = others.filter_map(|node| node.get("http_addr").and_then(Value::as_str));
-        let others: Vec<String> = others.map(|place| format!("http://{place}")).collect();
-        let answered = Told::by_all(reach, &others, OTHERS_WITHIN).await;
-        let (others, strays) = strays::part(&cluster, answered, &named);
-        if let Some(members) = cluster.as_object_mut().filter(|_| !strays.is_empty()) {
-            members.insert("strays".to_owned(), Value::Array(strays));
-        }
-        let views = std::iter::once(cluster.clone()).chain(others).collect::<Vec<_>>();
-        let troubles = all_troubles(&cluster, &views);
-        Ok(Seen { cluster, views, troubles, told_by_another })
-    }
-
-    fn is_worth_another_look(&self) -> bool {
-        takes_part(&self.cluster)
-            && !(self.troubles.is_empty() && ill_shards(&self.cluster).is_empty())
-    }
-}
-
-/// Looks for a cluster that has one of these empty nodes as a member, where this command would look
-/// if no node had been named.
-async fn who_misses(reach: &Reach, empty: &[Told]) -> Option<Value> {
-    let others = Told::by_all(reach, &others_known(reach, &reach.url), Duration::ZERO).await;
-    let misses = |other: &Told| empty.iter().any(|one| one.member_of(&other.view).is_some());
-    others.into_iter().find(|other| takes_part(&other.view) && misses(other)).map(|one| one.view)
 }
 
 /// What is wrong by the word of all nodes, each thing once, the worst first. A node that does not
@@ -165,8 +119,17 @@ fn all_troubles(cluster: &Value, views: &[Value]) -> Vec<Value> {
             ),
         }));
     }
+    told.extend(views.iter().filter(|view| is_stale(cluster, view)).map(stale_trouble));
     told.extend(uneven_settings(views));
-    for one in views.iter().flat_map(|view| list(view, "troubles")) {
+    let reported = views.iter().flat_map(|view| {
+        // A stale node takes its own isolation for the cluster's loss of quorum.
+        let is_mistaken = move |one: &&Value| {
+            is_stale(cluster, view)
+                && one["what"].as_str().is_some_and(|what| what.ends_with("paused (quorum-lost)"))
+        };
+        list(view, "troubles").iter().filter(move |one| !is_mistaken(one))
+    });
+    for one in reported {
         // "node 2 (…) does not answer node 1" of a node that answers nobody.
         let what = one.get("what").and_then(Value::as_str).unwrap_or_default();
         if down.iter().any(|known| what.starts_with(known.as_str())) {
@@ -219,12 +182,12 @@ fn show(voice: Voice, cluster: &Value, views: &[Value], troubles: &[Value]) {
         voice.line(&cluster.to_string());
         return;
     }
-    voice.line(&head(cluster, views));
+    voice.line(&width::wrap(&head(cluster, views), 0, width::of_terminal()));
     if !list(cluster, "nodes").is_empty() {
-        voice.line(&nodes(cluster, views).to_string());
+        voice.table(nodes(cluster, views));
     }
     if !list(cluster, "shards").is_empty() {
-        voice.line(&shards(cluster, views).to_string());
+        voice.table(shards(cluster, views));
     }
     for one in troubles {
         let text = |name: &str| one.get(name).and_then(Value::as_str).unwrap_or_default();
@@ -271,7 +234,10 @@ fn head(cluster: &Value, views: &[Value]) -> String {
 fn may_fail(cluster: &Value, views: &[Value]) -> usize {
     let has_no = |view: &Value, what: &str| is_absent(view.pointer(&format!("/disk/{what}")));
     let writes = |view: &&Value| {
-        takes_part(view) && has_no(view, "log_failed") && has_no(view, "waits_for_room_ms")
+        takes_part(view)
+            && !is_stale(cluster, view)
+            && has_no(view, "log_failed")
+            && has_no(view, "waits_for_room_ms")
     };
     let more = |shard: &Value| {
         let voters = list(shard, "voters");
@@ -298,6 +264,7 @@ fn stray_at<'a>(cluster: &'a Value, node: &Value) -> Option<&'a Value> {
 fn nodes(cluster: &Value, views: &[Value]) -> Table {
     let mut rows = table(&[
         "node",
+        "name",
         "state",
         "version",
         "schema",
@@ -318,6 +285,7 @@ fn nodes(cluster: &Value, views: &[Value]) -> Table {
                 None => "DOWN",
             },
             Some(false) => "STOPPED",
+            Some(true) if view.is_some_and(|view| is_stale(cluster, view)) => "STALE",
             Some(true) => "up",
         };
         let text = |name: &str| node.get(name).and_then(Value::as_str).unwrap_or_default();
@@ -330,6 +298,7 @@ fn nodes(cluster: &Value, views: &[Value]) -> Table {
         });
         rows.add_row([
             node.get("id").map(Value::to_string).unwrap_or_default(),
+            view.and_then(|view| view["name"].as_str()).unwrap_or_default().to_owned(),
             state.to_owned(),
             version.unwrap_or_default().to_owned(),
             schema_range(view.and_then(|view| view.pointer("/schema/reads"))),
@@ -403,7 +372,7 @@ fn shards(cluster: &Value, views: &[Value]) -> Table {
             leader.map_or_else(|| "NONE".to_owned(), |leader| leader.to_string()),
             preferred(leader, number(seen, "preferred")),
             age.unwrap_or_default(),
-            shard.get("applied").map(Value::to_string).unwrap_or_default(),
+            seen.get("applied").map(Value::to_string).unwrap_or_default(),
             checkpoint.unwrap_or_default(),
             ill(shard).unwrap_or_else(|| "grants".to_owned()),
         ]);
