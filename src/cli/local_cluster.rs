@@ -1,8 +1,8 @@
 //! A whole cluster on this machine: N `holdfast serve` child processes of this very executable.
 //!
-//! Real processes, so that a kill is a real kill. Promises: ports that are taken are replaced by
-//! free ones, and that is said; the children die with their parent, however it dies (their stdin
-//! ends); a directory that holds a cluster is started again as it was.
+//! Real processes, so that a kill is a real kill. Promises: a taken port is named, and replaced by
+//! a free one unless it was asked for; the children die with their parent, however it dies (their
+//! stdin ends); a directory that holds a cluster is started again as it was.
 
 use std::fmt::Write as _;
 use std::fs::{self, File};
@@ -22,8 +22,8 @@ use crate::runtime::{now, sleep};
 
 /// Where the HTTP ports begin; node n wants this + n − 1.
 const HTTP_PORT_FIRST: u16 = 7101;
-/// Where the peer ports begin.
-const PEER_PORT_FIRST: u16 = 7201;
+/// A node's peer port is this far above its HTTP port.
+const PEER_PORT_OFFSET: u16 = 100;
 /// How long a node may take until it answers.
 const UP_WITHIN: Duration = Duration::from_secs(60);
 /// How long a node may take to stop before it is killed.
@@ -41,6 +41,8 @@ pub(super) struct Wanted {
     pub(super) shards: u16,
     /// Where the data goes; a directory of its own, removed at the end, when absent.
     pub(super) data: Option<PathBuf>,
+    /// The first HTTP port; the documented ports, or free ones, when absent.
+    pub(super) http_port: Option<u16>,
     /// More configuration of every node, `section.key` and value.
     pub(super) set: Vec<(String, String)>,
 }
@@ -78,15 +80,16 @@ impl LocalCluster {
         let data = wanted.data.unwrap_or_else(|| {
             std::env::temp_dir().join(format!("holdfast-{:08x}", rand::random::<u32>()))
         });
-        fs::create_dir_all(&data)
-            .map_err(|e| Failure::Usage(format!("{}: {e}", data.display())))?;
         let layout = match Layout::read(&data)? {
             Some(layout) => {
+                layout.check_first_port(wanted.http_port)?;
                 voice.say(&format!("starting the cluster in {} again", data.display()));
                 layout
             }
             None => {
-                let layout = Layout::choose(wanted.nodes, wanted.shards, voice)?;
+                let layout = Layout::choose(wanted.nodes, wanted.shards, wanted.http_port, voice)?;
+                fs::create_dir_all(&data)
+                    .map_err(|e| Failure::Usage(format!("{}: {e}", data.display())))?;
                 layout.write(&data)?;
                 layout
             }
@@ -294,13 +297,35 @@ impl Layout {
         Ok(fs::write(data.join(LAYOUT_FILE), text)?)
     }
 
-    /// Chooses ports: the documented ones, or free ones where those are taken.
-    fn choose(nodes: u16, shards: u16, voice: Voice) -> Result<Layout, Failure> {
+    /// Refuses to move a stored cluster: its nodes know each other by their ports.
+    fn check_first_port(&self, asked: Option<u16>) -> Result<(), Failure> {
+        match asked.zip(self.nodes.first().map(|node| node.http.port())) {
+            Some((asked, stored)) if asked != stored => Err(Failure::Usage(format!(
+                "the cluster in this directory begins at port {stored}, not {asked}: leave \
+                 --http-port out, or name another --data"
+            ))),
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    /// Chooses ports. A taken one is replaced by a free one, unless it is an HTTP port that was
+    /// asked for.
+    fn choose(
+        nodes: u16,
+        shards: u16,
+        http_port: Option<u16>,
+        voice: Voice,
+    ) -> Result<Layout, Failure> {
         // All are kept open until all are chosen, so that no two get the same.
         let mut open = Vec::new();
-        let mut choose = |wanted: u16| -> Result<SocketAddr, Failure> {
+        let mut choose = |wanted: u16, is_fixed: bool| -> Result<SocketAddr, Failure> {
             let listener = match TcpListener::bind((Ipv4Addr::LOCALHOST, wanted)) {
                 Ok(listener) => listener,
+                Err(e) if is_fixed => {
+                    return Err(Failure::Usage(format!(
+                        "port {wanted} cannot be used ({e}): choose another --http-port"
+                    )));
+                }
                 Err(e) => {
                     let free = free_listener()?;
                     let port = free.local_addr()?.port();
@@ -314,7 +339,9 @@ impl Layout {
         };
         let nodes = (0..nodes)
             .map(|n| {
-                Ok(Place { http: choose(HTTP_PORT_FIRST + n)?, peer: choose(PEER_PORT_FIRST + n)? })
+                let port = http_port.unwrap_or(HTTP_PORT_FIRST) + n;
+                let http = choose(port, http_port.is_some())?;
+                Ok(Place { http, peer: choose(port + PEER_PORT_OFFSET, false)? })
             })
             .collect::<Result<Vec<_>, Failure>>()?;
         Ok(Layout { shards, nodes })
@@ -355,7 +382,7 @@ mod tests {
     fn a_taken_port_is_replaced_by_a_free_one_and_no_two_are_the_same() {
         // Whether or not another cluster runs here, this one is taken now.
         let _taken = TcpListener::bind((Ipv4Addr::LOCALHOST, HTTP_PORT_FIRST));
-        let layout = Layout::choose(5, 4, Voice::new(true)).expect("free ports");
+        let layout = Layout::choose(5, 4, None, Voice::new(true)).expect("free ports");
         assert_ne!(layout.nodes[0].http.port(), HTTP_PORT_FIRST);
         let mut ports: Vec<_> =
             layout.nodes.iter().flat_map(|place| [place.http.port(), place.peer.port()]).collect();
@@ -380,7 +407,7 @@ mod tests {
     fn a_directory_remembers_its_cluster() {
         let dir = tempfile::tempdir().expect("a directory");
         assert_eq!(Layout::read(dir.path()).expect("empty"), None);
-        let layout = Layout::choose(3, 4, Voice::new(true)).expect("free ports");
+        let layout = Layout::choose(3, 4, None, Voice::new(true)).expect("free ports");
         layout.write(dir.path()).expect("written");
         assert_eq!(Layout::read(dir.path()).expect("read"), Some(layout));
     }

@@ -50,6 +50,7 @@ impl Field {
                     nodes,
                     shards: bench.shards.max(bench.buckets),
                     data: bench.data.clone(),
+                    http_port: None,
                     set: std::mem::take(&mut bench.set),
                 };
                 Some(LocalCluster::start(wanted, reach, reach.voice()).await?)

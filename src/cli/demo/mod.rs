@@ -18,6 +18,7 @@ pub(super) use sale::leader_of_commit;
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   holdfast demo                    # stays until Ctrl-C, so that you can try it with curl
+  holdfast demo --http-port 8101   # on ports 8101 to 8103
   holdfast demo --once --json      # for scripts: sells, audits, exits 0
 
 The leader is killed (kill -9) in the middle of the sale unless --no-kill is given.")]
@@ -31,6 +32,10 @@ pub(super) struct Demo {
     /// Keep the data here; otherwise it is removed at the end.
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
+    /// The first node's HTTP port, at most 65000; the others count up, and peer ports lie 100
+    /// above. Without it: 7101, or free ports in place of those that are taken.
+    #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..=65_000))]
+    http_port: Option<u16>,
     /// How many shards.
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u16).range(1..=64))]
     shards: u16,
@@ -61,8 +66,13 @@ impl Demo {
     }
 
     async fn show(self, reach: &Reach, voice: Voice) -> Result<(), Failure> {
-        let wanted =
-            Wanted { nodes: self.nodes, shards: self.shards, data: self.data, set: Vec::new() };
+        let wanted = Wanted {
+            nodes: self.nodes,
+            shards: self.shards,
+            data: self.data,
+            http_port: self.http_port,
+            set: Vec::new(),
+        };
         let mut cluster = LocalCluster::start(wanted, reach, voice).await?;
         voice.say(&format!(
             "{} nodes at {}\ndata in {}",
