@@ -1,6 +1,7 @@
 //! The command line and the client library, against scripted servers and a real ledger.
 
 mod client;
+mod operator;
 mod scripted;
 mod verbs;
 mod with_ledger;

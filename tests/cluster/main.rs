@@ -12,6 +12,7 @@ mod harness;
 mod identity;
 mod layout;
 mod membership;
+mod monitoring;
 mod quorum;
 mod race;
 mod recover;

@@ -1,0 +1,55 @@
+//! The status command, the metrics and the log of real nodes.
+
+use std::time::Duration;
+
+use crate::harness::{Fleet, Plan, SOON, holdfast, pass, wait_for};
+
+#[tokio::test]
+async fn status_finds_the_members_in_a_directory_and_compares_their_timings() {
+    let mut fleet = Fleet::start(Plan::new(3, 1)).await;
+    fleet.kill_all(&[1, 3]);
+    fleet.set_on(3, "raft.heartbeat_ms", 41);
+    fleet.start_node(3);
+    let alone = holdfast(&["status", "--url", &fleet.url(1)]);
+    assert!(alone.code == Some(3) && alone.stderr.contains("--data-dir"), "{}", alone.words());
+    fleet.wait_ready().await;
+    let dir = fleet.data_dir(1).display().to_string();
+    let text = holdfast(&["status", "--data-dir", &dir]).words();
+    for expected in ["2 of 3 nodes answer", "DOWN", "raft.heartbeat_ms", "41 on node 3"] {
+        assert!(text.contains(expected), "{expected}: {text}");
+    }
+}
+
+#[tokio::test]
+async fn single_node_has_a_fresh_quorum_and_a_histogram_of_syncs() {
+    let fleet = Fleet::start(Plan::new(1, 1)).await;
+    pass(Duration::from_millis(300)).await;
+    wait_for("the quorum is fresh and every sync is counted", SOON, async || {
+        let metrics = fleet.metrics(1).await;
+        let syncs = metrics.sum("holdfast_log_syncs_total", &[]);
+        let is_right = metrics.sum("holdfast_shard_quorum_age_seconds", &[]) == 0.0
+            && metrics.sum("holdfast_log_sync_seconds_bucket", &["le=\"+Inf\""]) == syncs
+            && metrics.sum("holdfast_log_sync_seconds_sum", &[]) > 0.0
+            && metrics.sum("holdfast_log_sync_duration_seconds", &["quantile=\"1\""]) > 0.0;
+        if is_right { Ok(()) } else { Err(metrics.0) }
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn start_calls_a_checkpoint_damaged_only_when_it_was_finished() {
+    let mut fleet = Fleet::start(Plan::new(1, 1).set("checkpoint.interval_ms", 3_600_000)).await;
+    let shard = fleet.data_dir(1).join("shard-0");
+    for is_sealed in [false, true] {
+        fleet.kill(1);
+        std::fs::create_dir_all(shard.join("a")).expect("a database");
+        if is_sealed {
+            std::fs::write(shard.join("a.seal"), "garbage").expect("a seal");
+        }
+        fleet.start_node(1);
+        fleet.wait_ready().await;
+        let log = fleet.words(1);
+        assert_eq!(log.contains("damaged"), is_sealed, "{log}");
+        assert!(is_sealed || log.contains("unfinished checkpoint"), "{log}");
+    }
+}
