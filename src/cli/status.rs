@@ -124,8 +124,9 @@ fn all_troubles(cluster: &Value, views: &[Value]) -> Vec<Value> {
     let reported = views.iter().flat_map(|view| {
         // A stale node takes its own isolation for the cluster's loss of quorum.
         let is_mistaken = move |one: &&Value| {
+            let what = one["what"].as_str().unwrap_or_default();
             is_stale(cluster, view)
-                && one["what"].as_str().is_some_and(|what| what.ends_with("paused (quorum-lost)"))
+                && (what.ends_with("paused (quorum-lost)") || what.contains("no leader is known"))
         };
         list(view, "troubles").iter().filter(move |one| !is_mistaken(one))
     });

@@ -63,8 +63,10 @@ fn status_through_a_stale_node_shows_the_view_of_the_others() {
     let node = |id: u64, shard: Value, known: Option<&Scripted>| {
         let mut nodes: Vec<Value> = (1..=id).map(|id| json!({"id": id})).collect();
         nodes.extend(known.map(|next| json!({"id": id + 1, "http_addr": next.address})));
+        let troubles =
+            Vec::from_iter((id == 1).then(|| json!({"what": "shard 0: no leader is known"})));
         let view = json!({"cluster_id": "c", "node": id, "name": format!("rack-{id}"),
-            "nodes": nodes, "shards": [shard]});
+            "nodes": nodes, "shards": [shard], "troubles": troubles});
         Scripted::start((0..2).map(|_| json(200, &view.to_string())).collect())
     };
     let third = node(3, json!({"shard": 0, "leader": 3}), None);
@@ -75,6 +77,7 @@ fn status_through_a_stale_node_shows_the_view_of_the_others() {
     for expected in ["3 of 3 nodes answer", "STALE", "rack-3", "grants", "readyz?verbose"] {
         assert!(text.contains(expected), "{expected}: {text}");
     }
+    assert!(!text.contains("no leader"), "{text}");
     assert!(text.lines().all(|line| line.chars().count() <= 80), "{text}");
 }
 

@@ -105,7 +105,7 @@ pub(super) fn stale_trouble(view: &Value) -> Value {
     let (node, at) = (&view["node"], view["http_addr"].as_str().unwrap_or_default());
     json!({
         "severity": "warning",
-        "what": format!("node {node} ({at}) is stale: shards that serve elsewhere do not there"),
+        "what": format!("node {node} ({at}) is stale: it has lost touch with shards that serve"),
         "why": "requests that reach this node fail, and its local reads may be old",
         "act": format!("check its peer connections: curl 'http://{at}/readyz?verbose'"),
     })
