@@ -30,6 +30,7 @@ mod told;
 #[cfg(test)]
 pub(crate) mod trial;
 mod unpacking;
+mod wire;
 #[cfg(feature = "sim")]
 mod witness;
 

@@ -28,6 +28,7 @@ use super::appended::Appended;
 use super::entry::{Member, TypeConfig};
 use super::pace::{Approach, Pace, Stride};
 use super::snapshot::{SnapshotHandle, WHOLE_MAX, WirePage, chunk_bytes, header_of};
+use super::wire::{WireAppendResult, WireVoteRequest, WireVoteResponse};
 use crate::codec;
 use crate::ledger::{LogIndex, NodeId, ShardId};
 use crate::peer::{Address, Lane, Link, Network, PeerError, PeerId, Pending};
@@ -221,9 +222,9 @@ impl RaftNetworkV2<TypeConfig> for Client {
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
     ) -> RpcResult<AppendEntriesResponse<TypeConfig>> {
-        let result: StreamAppendResult<TypeConfig> =
+        let result: WireAppendResult =
             call(&self.appends, kind::APPEND, &rpc, option.hard_ttl()).await?;
-        Ok(result.into())
+        Ok(result.into_raft().into())
     }
 
     fn stream_append<'s, S>(
@@ -257,7 +258,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> RpcResult<VoteResponse<TypeConfig>> {
-        call(&self.votes, kind::VOTE, &rpc, option.hard_ttl()).await
+        self.request_vote(kind::VOTE, rpc, option.hard_ttl()).await
     }
 
     async fn pre_vote(
@@ -265,7 +266,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> RpcResult<VoteResponse<TypeConfig>> {
-        call(&self.votes, kind::PRE_VOTE, &rpc, option.hard_ttl()).await
+        self.request_vote(kind::PRE_VOTE, rpc, option.hard_ttl()).await
     }
 
     async fn transfer_leader(
@@ -316,6 +317,17 @@ impl RaftNetworkV2<TypeConfig> for Client {
 }
 
 impl Client {
+    async fn request_vote(
+        &self,
+        kind: u16,
+        request: VoteRequest<TypeConfig>,
+        limit: Duration,
+    ) -> RpcResult<VoteResponse<TypeConfig>> {
+        let request = WireVoteRequest::from(request);
+        let response: WireVoteResponse = call(&self.votes, kind, &request, limit).await?;
+        Ok(response.into())
+    }
+
     /// Sends a checkpoint page by page, each message within the lane's bound, while it is pinned,
     /// and rests in between. A message of pages may take as long as `limit`.
     async fn send_checkpoint(
@@ -400,7 +412,8 @@ where
         let Poll::Ready(answer) = Pin::new(&mut request.answer).poll(cx) else {
             return Poll::Pending;
         };
-        match answer.map_err(rpc_error).and_then(|bytes| decode(&bytes)) {
+        let result = answer.map_err(rpc_error).and_then(|bytes| decode(&bytes));
+        match result.map(WireAppendResult::into_raft) {
             Ok(Ok(matching)) => request.result = Some(Ok(matching)),
             ended => return Poll::Ready(ended),
         }

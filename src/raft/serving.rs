@@ -8,7 +8,6 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesOrdered;
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, StreamAppendResult, TransferLeaderRequest,
-    VoteRequest,
 };
 use openraft::type_config::alias::{LogIdOf, SnapshotOf, VoteOf};
 use serde::Serialize;
@@ -23,6 +22,7 @@ use super::replica::Accusation;
 use super::snapshot::{
     Incoming, SnapshotHandle, WireEntry, WirePage, chunk_bytes, header_of, meta_of,
 };
+use super::wire::{WireAppendResult, WireVoteRequest, WireVoteResponse};
 use crate::codec;
 use crate::ledger::{LogIndex, PageKey};
 use crate::peer::{Conversation, ReplyTo};
@@ -102,7 +102,7 @@ async fn serve_appends(
                 let reply: ReplyTo = reply;
                 let result: Result<StreamAppendResult<TypeConfig>, String> = result;
                 match result {
-                    Ok(result) => answer(reply, &result),
+                    Ok(result) => answer(reply, &WireAppendResult::from(result)),
                     Err(error) => reply.refuse(error),
                 }
             }
@@ -143,16 +143,16 @@ impl Conversation for RaftConversation {
                 }
             }
             kind::VOTE | kind::PRE_VOTE => {
-                let Some((request, reply)) = parsed::<VoteRequest<TypeConfig>>(&body, reply) else {
+                let Some((request, reply)) = parsed::<WireVoteRequest>(&body, reply) else {
                     return;
                 };
                 runtime::spawn(async move {
                     let response = match kind {
-                        kind::VOTE => raft.vote(request).await,
-                        _ => raft.pre_vote(request).await,
+                        kind::VOTE => raft.vote(request.into()).await,
+                        _ => raft.pre_vote(request.into()).await,
                     };
                     match response {
-                        Ok(response) => answer(reply, &response),
+                        Ok(response) => answer(reply, &WireVoteResponse::from(response)),
                         Err(error) => reply.refuse(error.to_string()),
                     }
                 });
