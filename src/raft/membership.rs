@@ -5,6 +5,10 @@
 //! leader that slept, is refused by openraft instead of undoing what others did meanwhile. A change
 //! of voters goes through a joint membership; one whose leader died in between stays joint until
 //! the next leader is asked for the same voters again.
+//!
+//! A change also waits until an entry of its leadership is applied. Before that, an uncommitted
+//! change of an earlier leader can still win, and the two memberships may have disjoint majorities.
+//! openraft does not check this.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -128,11 +132,20 @@ impl Group {
             Precondition::CommittedLeaderId { committed_leader_id: raft_leader(leader) },
             Precondition::LastMembershipLogId { last_membership_log_id: at.map(log_id_of) },
         ];
+        let deadline = runtime::now() + within;
+        let mut progress = self.replica.progress();
+        // An entry of a later leader ends the wait too: the first guard then refuses the change.
+        let established = async {
+            progress.wait_for(|at| at.is_some_and(|at| at.leader >= leader)).await.is_ok()
+        };
+        if runtime::timeout_at(deadline, established).await != Ok(true) {
+            return Err("refused: no entry of this leadership is applied yet".to_owned());
+        }
         let changed = Box::pin(async {
             let _turn = self.turn.lock().await;
             self.raft.change_membership_if(change, retain, guards).await
         });
-        match runtime::timeout(within, changed).await {
+        match runtime::timeout_at(deadline, changed).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(RaftError::APIError(
                 error @ (ClientWriteError::ForwardToLeader(_)
@@ -142,5 +155,33 @@ impl Group {
             Ok(Err(error)) => Err(error.to_string()),
             Err(_) => Err("not committed in time".to_owned()),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::raft::trial::{Alone, member, position, run};
+
+    #[test]
+    fn membership_change_waits_for_an_applied_entry_of_its_leadership() {
+        run(async {
+            let alone = Alone::start().await;
+            let group = &alone.group;
+            let own = group.replica.read().applied.expect("the leader's first entry");
+            let before = group.membership().at;
+            let add = |within| {
+                let learners = BTreeMap::from([(NodeId(2), member(NodeId(2), ""))]);
+                group.change_members(MemberChange::Learners(learners), own.leader, before, within)
+            };
+            group.replica.announce(position(0, 0));
+            let refusal = add(Duration::from_millis(100)).await.expect_err("it is too early");
+            assert!(refusal.starts_with("refused: no entry"), "{refusal}");
+            assert_eq!(group.membership().at, before);
+
+            let apply = async { group.replica.announce(own) };
+            let (added, ()) = futures_util::future::join(add(Duration::from_secs(30)), apply).await;
+            assert_eq!(added, Ok(()));
+        });
     }
 }
