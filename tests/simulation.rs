@@ -131,7 +131,11 @@ fn failing_run_is_shrunk_to_what_it_needs() {
 
 /// Plays a scene under some seeds; `simulate scene` replays one.
 fn play(name: &str) {
-    for seed in 1..=24 {
+    play_seeds(name, 24);
+}
+
+fn play_seeds(name: &str, seeds: u64) {
+    for seed in 1..=seeds {
         let verdict = stage::scene(name, seed, Trace::new(false)).expect("there is such a scene");
         let (tail, broken) = (verdict.tail.join("\n"), verdict.broken.join("\n  "));
         assert!(verdict.is_clean(), "{tail}\nseed {seed} of {name} breaks:\n  {broken}");
@@ -166,6 +170,16 @@ fn leader_that_is_cut_off_answers_nothing_by_an_acknowledgement_that_comes_late(
 #[test]
 fn machine_that_takes_the_place_of_a_lost_node_serves_and_votes() {
     play("another-machine");
+}
+
+#[test]
+fn sale_resumes_after_two_disks_were_full_for_30_seconds() {
+    play_seeds("long-full-disk", 4);
+}
+
+#[test]
+fn sale_resumes_after_two_disks_were_full_for_15_minutes() {
+    play_seeds("very-long-full-disk", 1);
 }
 
 /// The judges judge: units that no entry made are seen at the next entry, whether one replica has

@@ -149,7 +149,8 @@ impl Disk {
         if self.medium == Medium::Plain {
             return Err("the node's disk is a directory of this machine's own".to_owned());
         }
-        let mut file = std::fs::File::create(self.ballast()).map_err(|e| e.to_string())?;
+        let file = std::fs::File::options().create(true).append(true).open(self.ballast());
+        let mut file = file.map_err(|e| e.to_string())?;
         let (mut block, mut written) = (1 << 20, 0_u64);
         let zeros = vec![0_u8; block];
         loop {

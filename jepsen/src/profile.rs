@@ -75,7 +75,7 @@ fn rooms(times: u64) -> Vec<(Workload, u64)> {
 pub(crate) fn all() -> Vec<Profile> {
     let usual = Profile {
         name: "fast",
-        what: "3 nodes, every kind of fault, under 5 minutes: for every change",
+        what: "3 nodes, every short fault, under 5 minutes: for every change",
         nodes: 3,
         shards: 3,
         faults_for: Duration::from_secs(205),

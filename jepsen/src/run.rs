@@ -315,7 +315,11 @@ async fn faults(
     prober: &mut Prober,
     skipped: &mut Vec<String>,
 ) {
-    let wanted = |fault: &Fault| order.faults.is_empty() || order.faults.contains(fault);
+    /// A shorter run draws the long full disk only when it is named: it would crowd out the rest.
+    const LONG_RUN: Duration = Duration::from_secs(600);
+    let fits = |fault| fault != Fault::DiskFullLong || order.profile.faults_for >= LONG_RUN;
+    let wanted =
+        |fault: &Fault| (order.faults.is_empty() && fits(*fault)) || order.faults.contains(fault);
     let mut possible = Vec::new();
     for fault in Fault::ALL.iter().copied().filter(wanted) {
         match fault.lacks(cluster) {

@@ -34,7 +34,7 @@ pub(crate) type Raft = openraft::Raft<TypeConfig, Machine>;
 /// One shard's Raft group on this node. Clones share it.
 #[derive(Clone)]
 pub struct Group {
-    pub(super) raft: Raft,
+    pub(super) raft: Arc<Raft>,
     pub(super) replica: Arc<Replica>,
     pub(super) checkpoints: Arc<Checkpoints>,
     pub(super) cut_pages: usize,

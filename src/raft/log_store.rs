@@ -12,6 +12,7 @@ use openraft::{LogState, OptionalSend, RaftLogReader};
 use super::appended::Appended;
 use super::entry::{TypeConfig, from_log, log_id_of, position_of, to_log};
 use super::heard::Heard;
+use super::ticks::TickSwitch;
 use crate::codec;
 use crate::ledger::{LogIndex, NodeId};
 use crate::storage::{LogEntry, LogPosition, ShardLog};
@@ -25,6 +26,7 @@ pub(crate) struct LogStore {
     heard: Arc<Heard>,
     /// The most bytes of entries that one read for replication returns.
     read_bytes_max: usize,
+    pub(super) ticks: TickSwitch,
 }
 
 impl LogStore {
@@ -35,7 +37,14 @@ impl LogStore {
         node: NodeId,
         heard: Arc<Heard>,
     ) -> LogStore {
-        LogStore { log, appended: Appended::default(), node, heard, read_bytes_max }
+        LogStore {
+            log,
+            appended: Appended::default(),
+            node,
+            heard,
+            read_bytes_max,
+            ticks: TickSwitch::default(),
+        }
     }
 
     /// Returns how far the log goes, for those who send it on.
@@ -112,7 +121,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn save_vote(&mut self, vote: &VoteOf<TypeConfig>) -> io::Result<()> {
         let bytes = codec::encode(vote).map_err(io::Error::other)?;
-        self.log.save_vote(bytes.into()).await
+        self.ticks.pause_during(self.log.save_vote(bytes.into())).await
     }
 
     async fn append<I>(&mut self, entries: I, callback: IOFlushed<TypeConfig>) -> io::Result<()>
@@ -125,7 +134,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         self.note_arrival(&entries);
         let done = Box::new(move |result| callback.io_completed(result));
         let last = entries.last().map(|entry| entry.position.index.0);
-        self.log.append_when_room(entries, done).await?;
+        self.ticks.pause_during(self.log.append_when_room(entries, done)).await?;
         if let Some(last) = last {
             self.appended.note(last);
         }
@@ -133,10 +142,10 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn truncate_after(&mut self, last: Option<LogIdOf<TypeConfig>>) -> io::Result<()> {
-        self.log.truncate_after(last.map(|id| LogIndex(id.index()))).await
+        self.ticks.pause_during(self.log.truncate_after(last.map(|id| LogIndex(id.index())))).await
     }
 
     async fn purge(&mut self, upto: LogIdOf<TypeConfig>) -> io::Result<()> {
-        self.log.purge(position_of(&upto)).await
+        self.ticks.pause_during(self.log.purge(position_of(&upto))).await
     }
 }

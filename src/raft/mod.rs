@@ -26,6 +26,7 @@ mod salvage;
 mod serving;
 mod snapshot;
 mod start;
+mod ticks;
 mod told;
 #[cfg(test)]
 pub(crate) mod trial;

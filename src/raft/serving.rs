@@ -69,7 +69,7 @@ impl RaftConversation {
     pub fn new(group: &Group) -> RaftConversation {
         RaftConversation {
             group: group.clone(),
-            raft: group.raft.clone(),
+            raft: Raft::clone(&group.raft),
             heard: Arc::clone(&group.heard),
             appends: None,
         }

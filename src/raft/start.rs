@@ -163,9 +163,12 @@ pub async fn start_group(
     let store = LogStore::new(log, options.append_bytes_max, options.node, heard);
     let peers = Peers::new(network, shard, store.appended(), pace.clone());
     let config = config(&options).map_err(|error| StartError::Raft { shard, why: error })?;
+    let ticks = store.ticks.clone();
     let raft = openraft::Raft::new(options.node.0, Arc::new(config), peers, store, machine)
         .await
         .map_err(|fatal| StartError::Raft { shard, why: fatal.to_string() })?;
+    let raft = Arc::new(raft);
+    ticks.connect(&raft);
     let (heard, cut_pages, origin) =
         (Arc::clone(&replica.heard), options.cut_pages, Arc::new(origin));
     let group =
@@ -192,7 +195,6 @@ fn config(options: &StartOptions) -> Result<Config, String> {
         broadcast_submitted_on_append: Some(true),
         enable_leader_restore: Some(false),
         api_channel_size: Some(1024),
-        notification_channel_size: Some(1024),
         state_machine_channel_size: Some(1024),
         ..Config::default()
     };

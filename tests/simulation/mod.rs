@@ -12,6 +12,7 @@ pub(crate) mod buyers;
 pub(crate) mod call;
 pub(crate) mod cut;
 pub(crate) mod finale;
+pub(crate) mod full_disk;
 pub(crate) mod judge;
 pub(crate) mod machine;
 pub(crate) mod nemesis;

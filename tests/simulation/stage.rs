@@ -28,13 +28,15 @@ use super::world::World;
 pub(crate) type Scene = fn(u64, Trace) -> Verdict;
 
 /// Every scene by its name.
-pub(crate) const SCENES: [(&str, Scene); 6] = [
+pub(crate) const SCENES: [(&str, Scene); 8] = [
     ("retry-after-exhaustion", retry_after_exhaustion),
     ("stopped-leader", stopped_leader),
     ("attempt-after-its-void", attempt_after_its_void),
     ("newest-on-the-drained", newest_on_the_drained),
     ("late-acknowledgement", late_acknowledgement),
     ("another-machine", another_machine),
+    ("long-full-disk", super::full_disk::for_half_a_minute),
+    ("very-long-full-disk", super::full_disk::for_a_quarter_of_an_hour),
 ];
 
 /// Plays a scene by its name.
@@ -46,7 +48,7 @@ pub(crate) fn scene(name: &str, seed: u64, trace: Trace) -> Option<Verdict> {
 /// The name of the only item.
 const ITEM: &str = "ticket";
 
-fn ticket(total: u64, buckets: u16) -> ItemPlan {
+pub(super) fn ticket(total: u64, buckets: u16) -> ItemPlan {
     ItemPlan {
         name: ITEM.to_owned(),
         total,
@@ -68,7 +70,19 @@ fn play<F>(
 where
     F: Future<Output = Result<(), String>>,
 {
-    let mut plan = Plan::bare(seed, shards, vec![item]);
+    play_plan(Plan::bare(seed, shards, vec![item]), trace, scene)
+}
+
+/// Plays a scene as [`play`] does, under a plan that the scene has adjusted.
+pub(super) fn play_plan<F>(
+    mut plan: Plan,
+    trace: Trace,
+    scene: impl FnOnce(Arc<World>) -> F,
+) -> Verdict
+where
+    F: Future<Output = Result<(), String>>,
+{
+    let seed = plan.seed;
     // As near to the lease as a configuration may bring it.
     plan.pause_after_ms = if seed.is_multiple_of(4) { 399 } else { 300 };
     plan.unrest_per_thousand = u32::try_from(seed % 3 * 200).unwrap_or(0);
@@ -101,7 +115,7 @@ where
     verdict
 }
 
-fn place(key: &str, buyer: &str, deadline_ms: u64) -> Ask {
+pub(super) fn place(key: &str, buyer: &str, deadline_ms: u64) -> Ask {
     let body = json!({"quantity": 1, "buyer": buyer, "reference": key});
     let ask = Ask::post(format!("/v1/items/{ITEM}/holds"), key, body);
     Ask { deadline_ms, ..ask }
@@ -118,7 +132,7 @@ fn hold_in(told: &Told) -> Option<Hold> {
 }
 
 /// Asks one node after the other until there is this status; 60 s at most.
-async fn until(world: &Arc<World>, ask: &Ask, status: u16) -> Result<Told, String> {
+pub(super) async fn until(world: &Arc<World>, ask: &Ask, status: u16) -> Result<Told, String> {
     let mut last = Told::Refused;
     for attempt in 0..600 {
         last = world.call(attempt % NODES, ask.clone()).await;
@@ -130,7 +144,7 @@ async fn until(world: &Arc<World>, ask: &Ask, status: u16) -> Result<Told, Strin
     Err(format!("no {status} to {ask:?}: {last:?}"))
 }
 
-async fn leader(world: &Arc<World>) -> Result<usize, String> {
+pub(super) async fn leader(world: &Arc<World>) -> Result<usize, String> {
     for _ in 0..200 {
         if let Some(at) = (0..NODES).find(|at| world.leads(*at) > 0) {
             return Ok(at);

@@ -45,6 +45,10 @@ impl Nemesis {
                 let proof = disk.fill().inspect_err(|_| disk.free())?;
                 Ok(Strike::proven(vec![node], proof, Undo::Full(node)))
             }
+            Fault::DiskFullLong => {
+                let leader = self.leader_or_any(cluster).await;
+                super::full_disk::strike(cluster, leader).await
+            }
             Fault::PowerCut => power_cut(cluster, vec![node]).await,
             Fault::PowerCutAll => power_cut(cluster, cluster.ids()).await,
             other => Err(format!("{} is no fault of a disk", other.name())),
@@ -89,7 +93,7 @@ async fn trace(
     Ok(Strike::new(vec![node], proof, injected > 0, undo))
 }
 
-/// Takes the tracer away. A node whose log has failed takes no part until it is started anew.
+/// Takes the tracer away. A node whose log has failed exits and must be started again.
 pub(super) async fn untrace(
     cluster: &mut Cluster,
     mut tracer: Tracer,

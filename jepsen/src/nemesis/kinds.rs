@@ -74,6 +74,7 @@ faults! {
     SyncError "sync-error" Disk "syncs of a node fail (EIO)";
     WriteError "write-error" Disk "writes of a node fail (EIO)";
     DiskFull "disk-full" Disk "a node's disk is full";
+    DiskFullLong "disk-full-long" Disk "a majority's disks are full for 30 s during an election";
     PowerCut "power-cut" Disk "a node loses power, and what it had not synced";
     PowerCutAll "power-cut-all" Disk "all nodes lose power at once";
     FlipPages "flip-pages" Rest "bytes of a stopped node's pages are flipped";
@@ -103,7 +104,7 @@ impl Fault {
             Fault::PowerCut | Fault::PowerCutAll if !images => {
                 no("needs loop-mounted images, which cannot be made here")
             }
-            Fault::DiskFull if plain => no("needs a disk of the node's own"),
+            Fault::DiskFull | Fault::DiskFullLong if plain => no("needs a disk of the node's own"),
             Fault::SlowDisk | Fault::SlowDiskLeader | Fault::SyncError | Fault::WriteError
                 if !tool::is_there("strace") =>
             {
@@ -124,7 +125,7 @@ impl Fault {
     /// Whether a node that it hits may end by itself and do right: its disk fails, hangs or is
     /// damaged.
     pub(crate) fn may_end_nodes(self) -> bool {
-        matches!(self.family(), Family::Disk | Family::Rest)
+        matches!(self.family(), Family::Disk | Family::Rest) && self != Fault::DiskFullLong
     }
 
     /// Whether another fault may go on at the same time.
@@ -134,7 +135,7 @@ impl Fault {
             fault.family() == Family::Rest
                 || (fault.family() == Family::Members && !with_others)
                 || matches!(fault, Fault::PowerCut | Fault::PowerCutAll | Fault::KillAll)
-                || fault == Fault::RollingRestart
+                || matches!(fault, Fault::RollingRestart | Fault::DiskFullLong)
         };
         // A tracer and a signal on one process would wait for each other.
         let entangled =

@@ -6,6 +6,7 @@
 
 mod clock;
 mod disk;
+mod full_disk;
 mod kinds;
 mod members;
 mod partition;
@@ -51,6 +52,8 @@ pub(crate) enum Undo {
     Trace(disk::Tracer, u64, bool),
     /// This one's disk is full.
     Full(u64),
+    /// The disks of these nodes are full, and the nodes must resume without a restart.
+    Free(Vec<u64>),
     /// This one's data was put aside and damaged.
     Damage(u64, rest::Damage),
     /// This one is drained.
@@ -174,7 +177,8 @@ impl Nemesis {
             }
         }
         if standing.iter().any(|s| s.strike.effective) {
-            tokio::time::sleep(lasts).await;
+            let is_long = faults.contains(&Fault::DiskFullLong);
+            tokio::time::sleep(if is_long { full_disk::FULL_FOR } else { lasts }).await;
         }
         self.tell("healing");
         for fault in standing.into_iter().rev() {
@@ -276,6 +280,10 @@ impl Nemesis {
                 disk::untrace(cluster, tracer, node, restart).await
             }
             Undo::Full(node) => disk::make_room(cluster, node).await,
+            Undo::Free(nodes) => {
+                full_disk::free(cluster, &nodes);
+                Ok(String::new())
+            }
             Undo::Damage(node, damage) => rest::mend(cluster, node, damage).await,
             Undo::Drained(node) => self.undrain(cluster, node).await,
             Undo::Demoted(node) => self.promote(cluster, node).await,

@@ -1,0 +1,69 @@
+//! The long full disk: a majority's logs wait for room while the leader restarts.
+//!
+//! The nodes then wait in the middle of saving a vote. They must resume without a restart.
+
+use std::time::{Duration, Instant};
+
+use serde_json::json;
+
+use super::{Strike, Undo};
+use crate::client::{Caller, Patience, Request};
+use crate::cluster::Cluster;
+
+/// How long the disks stay full after the leader's restart.
+pub(super) const FULL_FOR: Duration = Duration::from_secs(30);
+/// How long it may take to use up the segments that the logs have prepared.
+const FILLS_WITHIN: Duration = Duration::from_secs(60);
+/// Writes between two polls of the nodes.
+const WRITES_PER_POLL: u32 = 20;
+
+/// Fills the disks of a majority that excludes `leader`, then restarts `leader`.
+pub(super) async fn strike(cluster: &mut Cluster, leader: u64) -> Result<Strike, String> {
+    let mut nodes = cluster.ids();
+    let majority = nodes.len() / 2 + 1;
+    nodes.retain(|node| *node != leader);
+    nodes.truncate(majority);
+    let struck = async {
+        fill_logs(cluster, leader, &nodes).await?;
+        cluster.node_mut(leader).stop().await?;
+        cluster.start(leader)
+    };
+    if let Err(why) = struck.await {
+        free(cluster, &nodes);
+        return Err(why);
+    }
+    let proof = format!("the logs of {nodes:?} wait for room; node {leader} was restarted");
+    Ok(Strike::proven(nodes.clone(), proof, Undo::Free(nodes)))
+}
+
+/// Frees the disks and restarts nothing.
+pub(super) fn free(cluster: &Cluster, nodes: &[u64]) {
+    nodes.iter().for_each(|node| cluster.node(*node).disk.free());
+}
+
+/// Redefines an item until every log waits. Definitions lengthen the log but not the ledger.
+async fn fill_logs(cluster: &mut Cluster, leader: u64, nodes: &[u64]) -> Result<(), String> {
+    let mut caller = Caller::new(&cluster.roll);
+    let began = Instant::now();
+    while began.elapsed() < FILLS_WITHIN {
+        let mut all_wait = true;
+        for node in nodes {
+            // A node frees its ballast and old segments: take that room too.
+            cluster.node(*node).disk.fill()?;
+            all_wait &= cluster.ready(*node).await.is_err_and(|why| why.contains("waits for room"));
+        }
+        if all_wait {
+            return Ok(());
+        }
+        for _ in 0..WRITES_PER_POLL {
+            let padding = format!("{:04000}", began.elapsed().as_nanos());
+            let body = Some(json!({"total": 1, "metadata": {"padding": padding}}));
+            let request = Request { method: "PUT", body, ..Request::get("/v1/items/log-filler") };
+            let answer = caller.ask(leader, &request, Patience::of_ms(200)).await;
+            if !answer.is_ok_and(|answer| answer.status < 300) {
+                break;
+            }
+        }
+    }
+    Err(format!("the logs of {nodes:?} do not all wait for room within {FILLS_WITHIN:?}"))
+}

@@ -1,0 +1,59 @@
+//! Two disks of three stay full during an election, so both nodes wait to save a vote.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdfast::runtime;
+
+use super::plan::{NODES, Plan};
+use super::stage::{leader, place, play_plan, ticket, until};
+use super::trace::Trace;
+use super::verdict::Verdict;
+use super::world::World;
+
+/// Placements that fill the current segment and its spare several times over.
+const FILLERS_MAX: u32 = 3_000;
+
+pub(super) fn for_half_a_minute(seed: u64, trace: Trace) -> Verdict {
+    drill(seed, trace, Duration::from_secs(30))
+}
+
+/// Lasts longer than openraft's ticks need to fill a channel of the default size.
+pub(super) fn for_a_quarter_of_an_hour(seed: u64, trace: Trace) -> Verdict {
+    drill(seed, trace, Duration::from_secs(900))
+}
+
+fn drill(seed: u64, trace: Trace, full_for: Duration) -> Verdict {
+    let mut plan = Plan::bare(seed, 1, vec![ticket(10_000, 1)]);
+    plan.segment_bytes = 64 << 10;
+    play_plan(plan, trace, async |world: Arc<World>| {
+        let leader = leader(&world).await?;
+        let followers = [(leader + 1) % NODES, (leader + 2) % NODES];
+        let limit =
+            |bytes| followers.iter().for_each(|at| world.machines[*at].disk.set_capacity(bytes));
+        limit(Some(0));
+        fill_logs(&world, leader, followers).await?;
+        world.stop_in_order(leader).await;
+        world.start(leader);
+        runtime::sleep(full_for).await;
+        limit(None);
+        until(&world, &place("after", "after", 500), 201).await?;
+        match (0..NODES).find_map(|at| world.failure(at)) {
+            Some(why) => Err(format!("a node needs a restart after a full disk: {why}")),
+            None => Ok(()),
+        }
+    })
+}
+
+/// Places holds until the logs of both followers wait for room.
+async fn fill_logs(world: &Arc<World>, leader: usize, followers: [usize; 2]) -> Result<(), String> {
+    let waits = |at| world.status(at).is_some_and(|node| node.log.waits_for_room_ms.is_some());
+    for number in 0..FILLERS_MAX {
+        if followers.into_iter().all(waits) {
+            return Ok(());
+        }
+        let key = format!("{number:0120}");
+        world.call(leader, place(&key, &key, 200)).await;
+    }
+    Err("the logs of the followers never wait for room".to_owned())
+}
