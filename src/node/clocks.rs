@@ -23,7 +23,7 @@ use crate::clock::WallClock;
 use crate::codec;
 use crate::ledger::{NodeId, UnixMs};
 use crate::peer::{Address, Conversation, Lane, Link, Network, ReplyTo};
-use crate::runtime::{self, Instant};
+use crate::runtime::{self, Instant, suspend};
 use crate::shard::{Abstaining, ClockStatus, ForwardConversation, MemberSpec, uuid_bytes};
 
 /// The frame kind of the question for the time. The body is empty.
@@ -128,7 +128,7 @@ impl Clocks {
     /// Returns the wall clock if a majority of all members' clocks agrees with it now.
     pub(super) fn agreed(&self) -> Option<UnixMs> {
         let wall = self.wall.now();
-        judge(&self.offsets(wall, runtime::now()), self.offset_ms_max).agrees.then_some(wall)
+        judge(&self.offsets(wall, suspend::now()), self.offset_ms_max).agrees.then_some(wall)
     }
 
     /// Tells whether this node's clock is more than the tolerance from a majority of all members.
@@ -171,7 +171,7 @@ impl Clocks {
     /// Returns, for each other member, its clock minus this node's in ms, if it is known.
     fn offsets(&self, wall: UnixMs, now: Instant) -> Vec<Option<i64>> {
         let own = signed(wall).saturating_sub(self.monotonic_ms(now));
-        let fresh = |sample: &&Sample| now <= sample.at || now - sample.at <= SAMPLE_AGE_MAX;
+        let fresh = |sample: &&Sample| suspend::elapsed(sample.at, now) <= SAMPLE_AGE_MAX;
         let seen = self.seen.lock();
         let best = seen
             .others
@@ -224,7 +224,7 @@ impl Clocks {
     }
 
     fn rejudge(&self) {
-        let offsets = self.offsets(self.wall.now(), runtime::now());
+        let offsets = self.offsets(self.wall.now(), suspend::now());
         let Verdict { agrees, wild } = judge(&offsets, self.offset_ms_max);
         let was = self.is_wild();
         if wild && !was {

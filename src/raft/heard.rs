@@ -14,7 +14,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use crate::ledger::LogIndex;
-use crate::runtime::{self, Instant};
+use crate::runtime::{Instant, suspend};
 
 /// A silence that is longer begins a new contact.
 const SILENCE: Duration = Duration::from_secs(1);
@@ -59,7 +59,7 @@ impl Heard {
         }
         contact.sent = contact.sent.max(sent);
         if committed <= contact.sent {
-            let lasts = |(_, at): &(Instant, Instant)| came_at <= *at || came_at - *at <= SILENCE;
+            let lasts = |(_, at): &(Instant, Instant)| suspend::elapsed(*at, came_at) <= SILENCE;
             let since = contact.level.filter(lasts).map_or(came_at, |(since, _)| since);
             contact.level = Some((since, came_at));
         }
@@ -68,16 +68,13 @@ impl Heard {
     /// Tells whether something came within this time.
     pub(crate) fn within(&self, time: Duration) -> bool {
         let last = self.contact.lock().last;
-        last.is_some_and(|at| {
-            let now = runtime::now();
-            now <= at || now - at < time
-        })
+        last.is_some_and(|at| suspend::elapsed(at, suspend::now()) < time)
     }
 
     /// Tells whether what is committed comes here as it happens.
     pub(crate) fn keeps_up(&self) -> bool {
-        let (level, now) = (self.contact.lock().level, runtime::now());
-        let age = |at: Instant| if now > at { now - at } else { Duration::ZERO };
+        let (level, now) = (self.contact.lock().level, suspend::now());
+        let age = |at: Instant| suspend::elapsed(at, now);
         level.is_some_and(|(since, at)| age(since) >= NEW_FOR && age(at) <= SILENCE)
     }
 
@@ -92,7 +89,7 @@ impl Heard {
             if arrivals.len() == ARRIVALS_MAX {
                 arrivals.pop_front();
             }
-            arrivals.push_back(Arrival { new, at: runtime::now() });
+            arrivals.push_back(Arrival { new, at: suspend::now() });
         }
     }
 
@@ -110,6 +107,16 @@ impl Heard {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::runtime;
+
+    #[test]
+    fn suspension_breaks_the_contact_with_the_leader() {
+        let heard = Heard::default();
+        heard.note(suspend::now() - NEW_FOR, LogIndex(7), LogIndex(7));
+        suspend::tests::suspend_for_an_hour();
+        assert!(!heard.within(Duration::from_secs(600)));
+        assert!(!heard.keeps_up(), "entries that arrive now may be an hour old");
+    }
 
     #[test]
     fn entry_is_as_old_as_its_last_arrival() {

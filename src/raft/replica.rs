@@ -22,7 +22,7 @@ use crate::ledger::{
     CommandOf, Commands, Ledger, LogIndex, NodeId, PageKey, SchemaRange, SchemaVersion, Settings,
     ShardId, Turn, UnixMs,
 };
-use crate::runtime::{self, Instant};
+use crate::runtime::{self, Instant, suspend};
 use crate::storage::{CheckpointState, LogPosition};
 
 /// How many digest marks are kept for comparison with the other replicas.
@@ -422,8 +422,7 @@ impl AppliedState {
     /// Estimates ledger time now, as an entry would be stamped; `None` without a base.
     pub fn time(&self) -> Option<UnixMs> {
         let (base, at) = self.stamped?;
-        let now = runtime::now();
-        let since = if now > at { (now - at).as_millis() } else { 0 };
+        let since = suspend::elapsed(at, suspend::now()).as_millis();
         Some(UnixMs(base.0.saturating_add(u64::try_from(since).unwrap_or(u64::MAX))))
     }
 

@@ -26,7 +26,7 @@ use super::wire::{WireAppendResult, WireVoteRequest, WireVoteResponse};
 use crate::codec;
 use crate::ledger::{LogIndex, PageKey};
 use crate::peer::{Conversation, ReplyTo};
-use crate::runtime;
+use crate::runtime::{self, suspend};
 use crate::storage::{CheckpointHeader, LogPosition, PageDesk, PinnedCheckpoint};
 
 /// Appends of one connection that wait for the Raft core.
@@ -108,7 +108,7 @@ async fn serve_appends(
             }
             request = requests.recv() => {
                 let Some((request, reply)) = request else { return };
-                let (raft, heard, came_at) = (raft.clone(), Arc::clone(&heard), runtime::now());
+                let (raft, heard, came_at) = (raft.clone(), Arc::clone(&heard), suspend::now());
                 under_way.push_back(async move {
                     let previous = request.prev_log_id;
                     let last = request.entries.last().map(|entry| entry.log_id).or(previous);

@@ -7,7 +7,7 @@
 //! not show: a later one is elected only by a quorum that has not heard this one for the length of
 //! a lease, and the acknowledgement is dated by when its message was *sent*. A process that was
 //! stopped for three seconds reads its memory, looks at the clock, and finds the acknowledgement
-//! too old.
+//! too old. So does a process whose machine was suspended.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use crate::ledger::{LeaderId, PauseReason};
 use crate::planted::{Fault, planted};
 use crate::raft::{Group, Leadership};
-use crate::runtime::{self, Instant};
+use crate::runtime::{self, Instant, suspend};
 use crate::storage::LogPosition;
 
 /// One shard's fence.
@@ -208,9 +208,9 @@ impl Fence {
         if planted(Fault::NeverStale) {
             return true;
         }
-        let now = runtime::now();
+        let now = suspend::now();
         let mut pause = self.pause.lock();
-        if now > acked && now - acked >= self.pause_after {
+        if now > acked && suspend::elapsed(acked, now) >= self.pause_after {
             *pause = Some(Pause { leadership: leadership.id, seen: acked, fresh: 0 });
             return false;
         }

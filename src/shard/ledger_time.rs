@@ -7,13 +7,13 @@
 //! towards the wall clock by at most 1 %. So no jump of one clock expires everybody's holds or
 //! freezes expiry. The wall clock is followed at once only when there is no monotonic base (nothing
 //! was stamped since the start, as after a stop of the whole cluster), and only when a majority of
-//! the members' clocks agrees.
+//! the members' clocks agrees. Monotonic time here includes suspensions of the machine.
 
 use std::time::Duration;
 
 use crate::ledger::{LeaderId, UnixMs};
 use crate::planted::{Fault, planted};
-use crate::runtime::Instant;
+use crate::runtime::{Instant, suspend};
 
 /// Time is slewed by one part in so many.
 const SLEW_PART: u64 = 100;
@@ -93,7 +93,7 @@ fn found(anchor: Anchor, wall: Option<UnixMs>) -> Anchor {
 }
 
 fn slewed(anchor: Anchor, now: Instant, wall: Option<UnixMs>) -> Anchor {
-    let since = if now > anchor.at { now - anchor.at } else { Duration::ZERO };
+    let since = suspend::elapsed(anchor.at, now);
     let since = u64::try_from(since.as_micros()).unwrap_or(u64::MAX);
     let plain = anchor.us.saturating_add(since);
     let slack = since / SLEW_PART;
@@ -170,6 +170,19 @@ mod tests {
             }
             assert_eq!(applied, at(2_497));
         });
+    }
+
+    #[test]
+    fn suspended_time_counts_as_ledger_time_once() {
+        let base = Some((at(0), suspend::now()));
+        let mut source = StampSource::default();
+        let mut hours = |leader| {
+            let stamp = source.stamp(leader, suspend::now(), at(0), base, None).expect("a base");
+            (stamp.0 - at(0).0) / 3_600_000
+        };
+        assert_eq!(hours(OWN), 0);
+        suspend::tests::suspend_for_an_hour();
+        assert_eq!([hours(OWN), hours(OWN), hours(NEXT)], [1, 1, 1]);
     }
 
     #[test]

@@ -205,10 +205,7 @@ impl Router {
     pub(super) fn ledger_time(&self, shard: ShardId) -> UnixMs {
         let Some(place) = self.place(shard) else { return UnixMs(0) };
         let state = place.replica.read();
-        let Some((base, at)) = state.stamped else { return state.ledger.now() };
-        let now = runtime::now();
-        let since = if now > at { (now - at).as_millis() } else { 0 };
-        UnixMs(base.0.saturating_add(u64::try_from(since).unwrap_or(u64::MAX)))
+        state.time().unwrap_or_else(|| state.ledger.now())
     }
 
     /// Pulls stock to a bucket here until nobody waits there.

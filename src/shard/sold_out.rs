@@ -16,7 +16,7 @@ use super::double_collect::{Finding, Reading, Round, after_first, judge};
 use super::parley::{Parley, Told};
 use super::router::Router;
 use crate::ledger::{BucketId, ItemRef, ItemView, RegionOrdinal, ShardId};
-use crate::runtime::{self, Instant};
+use crate::runtime::{self, Instant, suspend};
 
 /// Items whose collects are remembered; beyond it the memory begins anew.
 const ITEMS_MAX: usize = 4_096;
@@ -52,9 +52,13 @@ impl Collects {
 }
 
 impl Judged {
+    fn age(&self, now: Instant) -> Duration {
+        let awake = if now > self.first_ended { now - self.first_ended } else { Duration::ZERO };
+        awake + suspend::since(self.first_ended)
+    }
+
     fn told(&self, now: Instant) -> Told {
-        let age = if now > self.first_ended { now - self.first_ended } else { Duration::ZERO };
-        let age_us = u64::try_from(age.as_micros()).unwrap_or(u64::MAX).saturating_add(1);
+        let age_us = u64::try_from(self.age(now).as_micros()).unwrap_or(u64::MAX).saturating_add(1);
         Told::Verdict { finding: self.finding, age_us, credits: self.credits.clone() }
     }
 
@@ -64,7 +68,7 @@ impl Judged {
             return true;
         }
         match self.finding {
-            Finding::SoldOut { .. } => now - self.first_ended <= age_max / 2,
+            Finding::SoldOut { .. } => self.age(now) <= age_max / 2,
             // It claims nothing; it only keeps collects apart.
             Finding::SomeLeft { .. } | Finding::Unclear => now - self.began < every,
         }

@@ -355,3 +355,16 @@ fn a_thread_whose_runtime_ended_gets_a_home_that_is_heard() {
         assert_eq!(replies[0].outcome, Outcome::Paused(PauseReason::Restoring));
     });
 }
+
+#[test]
+fn leader_that_was_suspended_answers_nothing_from_memory() {
+    run(async {
+        let cluster = Cluster::open(1).await;
+        let leader = &cluster.shards[cluster.three.led().await];
+        let may_answer = || leader.place.fence.may_answer(leader.replica().read().applied);
+        until("a fresh quorum", || may_answer().is_ok()).await;
+        runtime::suspend::tests::suspend_for_an_hour();
+        assert_eq!(may_answer(), Err(PauseReason::QuorumLost));
+        until("a fresh quorum again", || cluster.shards.iter().any(ShardService::leads)).await;
+    });
+}

@@ -14,7 +14,7 @@ use tokio::sync::oneshot;
 use super::supply::Rank;
 use crate::ledger::{BucketRef, UnixMs};
 use crate::planted::{Fault, planted};
-use crate::runtime::Instant;
+use crate::runtime::{Instant, suspend};
 
 /// Bounds of the waiting, and of what is said when it was in vain.
 #[derive(Debug, Clone, Copy)]
@@ -86,7 +86,7 @@ pub(crate) struct Told {
 impl Told {
     fn age(&self, now: Instant) -> Duration {
         let since = if now > self.asked_at { now - self.asked_at } else { Duration::ZERO };
-        self.age + since
+        self.age + since + suspend::since(self.asked_at)
     }
 
     /// Tells whether nothing was free at some moment after `arrived`.

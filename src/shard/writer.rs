@@ -23,7 +23,7 @@ use super::ledger_time::StampSource;
 use crate::ledger::{Demand, LeaderId, PauseReason, UnixMs};
 use crate::planted::{Fault, planted};
 use crate::raft::{Applied, EntryBuilder, Group, Payload, ProposeError};
-use crate::runtime::{self, Instant};
+use crate::runtime::{self, Instant, suspend};
 
 /// The wall clock as this node may use it: `None` while no majority of the members' clocks agrees.
 pub type AgreedClock = Arc<dyn Fn() -> Option<UnixMs> + Send + Sync>;
@@ -272,7 +272,7 @@ impl Writer {
         let state = self.group.replica().read();
         let (applied, stamped) = (state.ledger.now(), state.stamped);
         drop(state);
-        self.stamps.stamp(leader, runtime::now(), applied, stamped, (self.clock)())
+        self.stamps.stamp(leader, suspend::now(), applied, stamped, (self.clock)())
     }
 
     fn decided(&mut self, ticket: u64, result: Result<Applied, ProposeError>) {
