@@ -18,6 +18,7 @@ mod room;
 mod running;
 pub mod salvage;
 mod schema;
+mod supervision;
 mod threads;
 mod twin;
 mod watch;
@@ -27,6 +28,7 @@ use crate::storage::is_full;
 pub use counter::Counter;
 pub use office::{Ended, Office};
 pub use parts::{NetworkOf, PagesOf, Parts, PlaceOf, Random, sled_pages};
+pub(crate) use supervision::watch_panics;
 pub use threads::Node;
 
 /// What an error adds that comes of a full disk.

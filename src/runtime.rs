@@ -13,6 +13,7 @@ use openraft_rt::{AsyncRuntime, Instant as _};
 #[cfg(feature = "sim")]
 pub mod life;
 pub(crate) mod suspend;
+pub(crate) mod vital;
 
 /// The runtime that every task of a node runs on.
 #[cfg(not(feature = "sim"))]

@@ -16,6 +16,7 @@ use super::roll;
 use super::room::{floor_bytes, log_status, make_room};
 use super::running::{Opening, Running, log_options};
 use super::schema;
+use super::supervision;
 use super::watch::{self as node_watch, WatchRules};
 use crate::config::Config;
 use crate::ledger::{SchemaVersion, ShardId};
@@ -25,6 +26,9 @@ use crate::shard::{
     Adopt, Adopted, LogStatus, MemberSpec, Outcome, Rejected, Reply, uuid_bytes, uuid_hex,
 };
 use crate::storage::{Disk, Identity, IdentityError, NodeLog, ShardLogState, create_dir_durably};
+
+/// How long a failed node stays up, so that `/readyz` and the metrics can show the reason.
+const REPORT_FAILURE_FOR: Duration = Duration::from_secs(2);
 
 /// What the node is now.
 pub(super) enum Phase {
@@ -60,7 +64,8 @@ impl Stopped {
 pub struct Ended {
     /// In words.
     pub why: String,
-    /// The process can do nothing any more and should end: its disk hangs.
+    /// The process can do nothing any more and should end at once, as when its disk hangs.
+    /// [`Office::failed`] also reports the failures after which it should end a moment later.
     pub is_fatal: bool,
 }
 
@@ -74,6 +79,8 @@ pub struct Office {
     /// One change of phase at a time.
     pub(super) changing: AsyncMutex<()>,
     ended: watch::Sender<Option<Ended>>,
+    /// An end that a restart may mend.
+    failure: watch::Sender<Option<Ended>>,
 }
 
 impl std::fmt::Debug for Office {
@@ -133,6 +140,7 @@ impl Office {
             phase: Mutex::new(phase),
             changing: AsyncMutex::new(()),
             ended: watch::Sender::new(None),
+            failure: watch::Sender::new(None),
         });
         let members = members::read(office.parts.disk.as_ref(), &office.dir())
             .map_err(|error| NodeError::io("the members", error))?;
@@ -210,10 +218,12 @@ impl Office {
                 *self.phase.lock() = Phase::Running(Arc::clone(&running));
                 node_watch::start(self, &running, self.watch_rules());
                 roll::start(self, &running);
+                supervision::start(self, &running);
                 Ok(running)
             }
             Err(error) => {
                 *self.phase.lock() = Stopped::because(error.to_string());
+                self.failure.send_replace(Some(Ended { why: error.to_string(), is_fatal: false }));
                 Err(error)
             }
         }
@@ -242,16 +252,38 @@ impl Office {
         self.ended.subscribe()
     }
 
+    /// Waits until the process should exit and be started again: the log, the disk or a replica has
+    /// failed. Unless the disk hangs, this returns two seconds after the failure. It never returns
+    /// for an end that a restart cannot mend, such as the node's removal.
+    pub async fn failed(&self) -> Ended {
+        let mut failure = self.failure.subscribe();
+        let end = failure.wait_for(Option::is_some).await.ok().and_then(|end| end.clone());
+        // The sender lives as long as `self`.
+        let Some(end) = end else { return std::future::pending().await };
+        if !end.is_fatal {
+            runtime::sleep(REPORT_FAILURE_FOR).await;
+        }
+        Ended { is_fatal: true, ..end }
+    }
+
+    /// Ends the node's part and asks the process to exit. Does nothing if the part has ended.
+    pub(super) async fn fail(&self, why: String, is_fatal: bool) {
+        if self.end_part(why.clone(), is_fatal, false).await {
+            self.failure.send_replace(Some(Ended { why, is_fatal }));
+        }
+    }
+
     /// Ends the node's part, since it cannot keep its promises: nothing is answered any more, and
     /// `/readyz` says why. Nothing that was acknowledged is lost by it.
     pub(super) async fn end(&self, why: String, is_fatal: bool) {
         self.end_part(why, is_fatal, false).await;
     }
 
-    async fn end_part(&self, why: String, is_fatal: bool, for_good: bool) {
+    /// Returns whether the part was running.
+    async fn end_part(&self, why: String, is_fatal: bool, for_good: bool) -> bool {
         let running = {
             let mut phase = self.phase.lock();
-            let Phase::Running(running) = &*phase else { return };
+            let Phase::Running(running) = &*phase else { return false };
             let running = Arc::clone(running);
             node_watch::bar_all(&running);
             *phase = Phase::Stopped(Box::new(Stopped {
@@ -267,6 +299,7 @@ impl Office {
         // The log stays as it is until the process ends: closing a log that failed says nothing
         // new.
         self.ended.send_replace(Some(Ended { why, is_fatal }));
+        true
     }
 
     /// Ends the node's part because it belongs to the cluster no more: also after a restart.

@@ -26,7 +26,7 @@ use super::{NodeError, twin};
 use crate::codec;
 use crate::ledger::{NodeId, OperationKind, Roster, SchemaVersion, Seat, SeatRole};
 use crate::raft::Member;
-use crate::runtime;
+use crate::runtime::{self, vital};
 use crate::shard::{MemberSpec, Turns, spec};
 use crate::storage::{Disk, read_if_there, write_durably};
 
@@ -142,9 +142,12 @@ fn said(roster: &Roster) -> Said {
 pub(super) fn start(office: &Arc<Office>, running: &Arc<Running>) {
     let front = running.front();
     let taken = Arc::new(Mutex::new(0));
-    front(Box::pin(follow(Arc::downgrade(office), Arc::downgrade(running), Arc::clone(&taken))));
-    front(Box::pin(ask_standing(Arc::downgrade(office), Arc::downgrade(running), taken)));
-    front(Box::pin(tell_addresses(Arc::downgrade(office), Arc::downgrade(running))));
+    let (office, running) = (Arc::downgrade(office), Arc::downgrade(running));
+    let following = follow(office.clone(), running.clone(), Arc::clone(&taken));
+    front(Box::pin(vital::task("the roster watch", following)));
+    let asking = ask_standing(office.clone(), running.clone(), taken);
+    front(Box::pin(vital::task("the membership poll", asking)));
+    front(Box::pin(vital::task("the address watch", tell_addresses(office, running))));
 }
 
 /// Tells the cluster where this node is, when that is not where its roster or `cluster init` has

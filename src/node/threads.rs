@@ -29,7 +29,7 @@ use crate::ledger::ShardId;
 use crate::peer::{LaneBytes, Network, PeerLimits, Spawner};
 #[cfg(feature = "sim")]
 use crate::peer::{SimDefaults, SimNetwork};
-use crate::runtime;
+use crate::runtime::{self, vital};
 use crate::storage::visit::RETIRED_FILE;
 use crate::storage::{Ballast, DataDir, PageDesk, RealDisk};
 
@@ -174,13 +174,13 @@ impl Node {
                     stopped.wait_for(|stop| *stop).await.ok();
                 };
                 if let Err(error) = http::serve(socket, router, limits, connections, stop).await {
-                    tracing::error!(%error, "an HTTP thread ended");
+                    vital::report(format!("an HTTP thread ended: {error}"));
                 }
             };
             let spawned = std::thread::Builder::new().name(format!("http-{at}")).spawn(move || {
                 match event_loop() {
-                    Ok(runtime) => runtime.block_on(work),
-                    Err(error) => tracing::error!(%error, "an HTTP thread did not start"),
+                    Ok(runtime) => runtime.block_on(vital::task("an HTTP thread", work)),
+                    Err(error) => vital::report(format!("an HTTP thread did not start: {error}")),
                 }
             });
             threads.push(spawned.map_err(|e| NodeError::io("an HTTP thread", e))?);
@@ -196,12 +196,9 @@ impl Node {
 
     /// Waits until the node can do nothing any more for its cluster and its process should end.
     pub async fn failed(&self) -> Ended {
-        let mut ended = self.office.ended();
-        let fatal = ended.wait_for(|end| end.as_ref().is_some_and(|end| end.is_fatal)).await;
-        match fatal.ok().and_then(|end| end.clone()) {
-            Some(end) => end,
-            // The office lives as long as this node.
-            None => std::future::pending().await,
+        tokio::select! {
+            end = self.office.failed() => end,
+            why = vital::lost() => Ended { why, is_fatal: true },
         }
     }
 

@@ -2,9 +2,9 @@
 //!
 //! Every 50 ms it decides whether this node may lead: a disk that hangs or a wild clock hands every
 //! leadership over and keeps the node from standing, and so does a log that waits for room on a
-//! full disk, which goes on by itself. A log that failed, or hangs for too long, ends the node's
-//! part. A drained node, or one with a wild clock, stands all the same for a shard that nobody has
-//! led for long: perhaps it alone has all of the log. It hands over what it wins at once.
+//! full disk, which goes on by itself. A log that failed, or hangs for too long, ends the
+//! process. A drained node, or one with a wild clock, stands all the same for a shard that nobody
+//! has led for long: perhaps it alone has all of the log. It hands over what it wins at once.
 //!
 //! Once a second it looks at the room on the disk: when that runs out, the ballast is given up,
 //! every shard makes a checkpoint so that the log can be purged, new places are shed until there is
@@ -17,7 +17,7 @@ use std::time::Duration;
 use super::clocks::{ASK_AGAIN, ASK_EVERY};
 use super::office::Office;
 use super::running::{Running, run_on};
-use crate::runtime::{self, Instant};
+use crate::runtime::{self, Instant, vital};
 use crate::shard::Bar;
 
 /// How often log and clock are looked at.
@@ -113,9 +113,12 @@ fn judge_space(free: u64, full: bool, holds_ballast: bool, rules: &WatchRules) -
 pub(super) fn start(office: &Arc<Office>, running: &Arc<Running>, rules: WatchRules) {
     let front = running.front();
     let part = Arc::downgrade(running);
-    front(Box::pin(watch_health(Arc::downgrade(office), part.clone(), rules)));
-    front(Box::pin(watch_space(part.clone(), rules)));
-    front(Box::pin(watch_clocks(part)));
+    front(Box::pin(vital::task(
+        "the health watch",
+        watch_health(Arc::downgrade(office), part.clone(), rules),
+    )));
+    front(Box::pin(vital::task("the disk watch", watch_space(part.clone(), rules))));
+    front(Box::pin(vital::task("the clock watch", watch_clocks(part))));
 }
 
 async fn watch_clocks(running: Weak<Running>) {
@@ -144,8 +147,8 @@ async fn watch_health(office: Weak<Office>, running: Weak<Running>, rules: Watch
         let is_dead = hang.is_for_good(too_old, health.syncs);
         let end = if let Some(why) = health.failed {
             let words = format!(
-                "the write-ahead log takes nothing any more: {why}. Free space, or mend the disk, \
-                 and restart this node; nothing that was acknowledged is lost"
+                "the write-ahead log takes nothing any more: {why}. The process exits: mend the \
+                 disk and restart this node; nothing that was acknowledged is lost"
             );
             Some((words, false))
         } else if is_dead {
@@ -157,7 +160,7 @@ async fn watch_health(office: Weak<Office>, running: Weak<Running>, rules: Watch
         if let Some((why, is_fatal)) = end {
             drop(part);
             if let Some(office) = office.upgrade() {
-                office.end(why, is_fatal).await;
+                office.fail(why, is_fatal).await;
             }
             return;
         }

@@ -136,7 +136,7 @@ impl Link {
         };
         if start {
             let driver = Driver::new(Arc::clone(shared));
-            drop(runtime::spawn(driver.run()));
+            drop(runtime::spawn(runtime::vital::task("a link to a peer", driver.run())));
         } else {
             shared.waker.wake();
         }

@@ -75,7 +75,10 @@ impl Listener {
             release: Notify::new(),
             refused: Mutex::default(),
         });
-        drop(runtime::spawn(accept(Arc::clone(&door), acceptor)));
+        drop(runtime::spawn(runtime::vital::task(
+            "the peer listener",
+            accept(Arc::clone(&door), acceptor),
+        )));
         Ok(Listener { door, local })
     }
 

@@ -367,6 +367,15 @@ impl Group {
         self.checkpoint().await
     }
 
+    /// Waits until the Raft core has handled a message.
+    ///
+    /// # Errors
+    ///
+    /// The reason why the core has stopped.
+    pub(crate) async fn probe(&self) -> Result<(), String> {
+        self.raft.with_raft_state(|_| ()).await.map_err(|fatal| fatal.to_string())
+    }
+
     /// Stops the group.
     pub async fn shutdown(&self) {
         if let Err(error) = self.raft.shutdown().await {

@@ -120,8 +120,14 @@ impl Home {
             doors,
             links: Mutex::default(),
         });
-        runtime::spawn(Home::receive(Arc::downgrade(&home), answers));
-        runtime::spawn(Home::watch(Arc::downgrade(&home), stale));
+        runtime::spawn(runtime::vital::task(
+            "the reply task",
+            Home::receive(Arc::downgrade(&home), answers),
+        ));
+        runtime::spawn(runtime::vital::task(
+            "the deadline watch",
+            Home::watch(Arc::downgrade(&home), stale),
+        ));
         home
     }
 

@@ -18,9 +18,12 @@ use holdfast::ledger::{
     Place, Query,
 };
 use holdfast::node::{Counter, Office};
+use holdfast::runtime::timeout;
 use holdfast::shard::{Consistency, Desk, Hop, NodeStatus, Outcome, Question, Request, Role};
 use holdfast::storage::{Disk, Fault, RealDisk, SimDisk};
 use tempfile::TempDir;
+
+const EXITS_WITHIN: Duration = Duration::from_secs(60);
 
 struct TestNode {
     desk: Counter,
@@ -341,6 +344,21 @@ async fn a_failed_sync_ends_the_nodes_part_and_loses_nothing_that_was_acknowledg
         assert_eq!(cluster.hold(other, hold).await.state, HoldState::Held);
     }
     cluster.place(other, "after", 600_000).await;
+    let failed = timeout(EXITS_WITHIN, cluster.nodes[leader].desk.0.failed()).await;
+    assert_eq!(failed.expect("the process is asked to exit").why, why);
+}
+
+#[tokio::test]
+async fn node_that_cannot_open_its_shards_at_init_asks_the_process_to_exit() {
+    let dir = TempDir::new().expect("a directory");
+    let mut parts = parts(Arc::new(RealDisk), &Arc::default());
+    parts.pages = Arc::new(|_, _| Err(std::io::Error::other("no pages")));
+    let office = Office::open(Config::for_test(dir.path()), parts, spawner()).await;
+    let desk = Counter(office.expect("an empty node opens"));
+    let members = vec![adopt(&desk, "c0", 1).await];
+    desk.begin(members).await.expect_err("its shard does not open");
+    let end = timeout(EXITS_WITHIN, desk.0.failed()).await.expect("the process is asked to exit");
+    assert!(end.is_fatal && end.why.contains("no pages"), "{end:?}");
 }
 
 #[tokio::test]

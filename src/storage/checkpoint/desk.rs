@@ -112,7 +112,9 @@ mod real {
                 return Ok(());
             }
             if seat.stuck == STUCK_MAX {
-                return Err(io::Error::other("the page databases are stuck again and again"));
+                let why = "the page databases are stuck again and again";
+                runtime::vital::report(why.to_owned());
+                return Err(io::Error::other(why));
             }
             tracing::error!("work on a page database is stuck: its thread is replaced");
             seat.stuck += 1;

@@ -179,7 +179,8 @@ impl PageStore for SledPages {
         }
         let open = OpenPages::open(&database, Some(FLUSH_EVERY_MS))
             .map_err(|error| self.named(turn, error))?;
-        Ok(Box::new(SledWriter { open, store: self.clone(), turn }))
+        let file = File::open(database.join("db"))?;
+        Ok(Box::new(SledWriter { open, file, store: self.clone(), turn }))
     }
 
     fn read(&self, turn: Turn) -> Result<Box<dyn PageReader>, PageError> {
@@ -371,6 +372,9 @@ fn guarded<T>(work: impl FnOnce() -> sled::Result<T>) -> Result<T, PageError> {
 #[derive(Debug)]
 struct SledWriter {
     open: OpenPages,
+    /// Open for the whole checkpoint. sled's background thread ignores a failed sync, and Linux
+    /// reports that failure only to descriptors that were open at the time.
+    file: File,
     store: SledPages,
     turn: Turn,
 }
@@ -409,6 +413,7 @@ impl PageWriter for SledWriter {
         self.open.close()?;
         let database = self.store.database(self.turn);
         if !planted(Fault::CheckpointNotSynced) {
+            self.file.sync_all()?;
             sync_all(&database)?;
         }
         Seal::take(&database, header)?.write(&self.store.seal(self.turn))
