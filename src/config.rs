@@ -32,8 +32,14 @@ use rule::{Rule, Value};
 pub const ENV_PREFIX: &str = "HOLDFAST_";
 
 /// Variables with our prefix that are not keys of a node: the command line's own.
-const ENV_OF_OTHERS: [&str; 4] =
-    ["HOLDFAST_URL", "HOLDFAST_CONFIG", "HOLDFAST_TENANT", "HOLDFAST_SEED"];
+const ENV_OF_OTHERS: [&str; 6] = [
+    "HOLDFAST_URL",
+    "HOLDFAST_CONFIG",
+    "HOLDFAST_TENANT",
+    "HOLDFAST_SEED",
+    "HOLDFAST_JOIN_TOKEN",
+    "HOLDFAST_STOP_DELAY_MS",
+];
 
 /// Returns the process's variables that begin with [`ENV_PREFIX`], for [`Config::from_parts`]. What
 /// is not Unicode in them is replaced, so that its key is refused by its rule; variables of others

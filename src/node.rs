@@ -7,6 +7,7 @@ mod adoption;
 mod announcement;
 mod clocks;
 mod counter;
+mod descriptors;
 pub mod inspection;
 mod joining;
 mod members;

@@ -237,7 +237,11 @@ async fn views(clients: &[(&str, Client)]) -> Result<Vec<Option<View>>, Failure>
             })?),
             // An empty node may have nothing to tell yet.
             Err(CallError::Refused(problem)) if problem.status == 404 => None,
-            Err(CallError::Unavailable(last)) if last.contains("not-serving") => None,
+            Err(CallError::Unavailable(last))
+                if last.contains("not-serving") && !last.contains(crate::http::LOADING) =>
+            {
+                None
+            }
             Err(e) => return Err(Failure::Unavailable(format!("{url} cannot be asked: {e}"))),
         });
     }

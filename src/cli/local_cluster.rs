@@ -204,7 +204,8 @@ impl LocalCluster {
                     log_end(&self.dir(id))
                 )));
             }
-            if client.get_text("/livez").await.is_ok() {
+            // `/livez` would answer before the data is loaded.
+            if client.get_text("/").await.is_ok() {
                 return Ok(());
             }
             sleep(LOOK_AGAIN).await;

@@ -1,6 +1,7 @@
 //! `holdfast serve`: runs one node until it is told to stop.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::Args;
 
@@ -16,6 +17,11 @@ use super::{Failure, allocator};
 use crate::config::{Config, LogFormat, LogLevel};
 use crate::node::Node;
 
+/// The longest `--stop-delay-ms`: ten minutes, as for `http.drain_ms`.
+const STOP_DELAY_MS_MAX: u64 = 600_000;
+/// The only reason to stop that is delayed: supervisors send it, people press Ctrl-C.
+const SIGTERM: &str = "SIGTERM";
+
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   holdfast serve --config config/cluster/n1.toml
@@ -26,7 +32,8 @@ use crate::node::Node;
 A new node is empty until `holdfast cluster init` makes it part of a cluster, or --join brings it
 into one that runs (`holdfast node add` prints the token).
 SIGTERM and Ctrl-C hand leadership over and answer what is under way, then stop.
-A second one stops at once, with exit code 130.")]
+A second one stops at once, with exit code 130.
+A node whose log or replica fails exits with code 3: run it under a supervisor that restarts it.")]
 pub(super) struct Serve {
     /// The TOML file; defaults and the environment alone when absent.
     #[arg(long, value_name = "FILE", env = "HOLDFAST_CONFIG")]
@@ -46,6 +53,11 @@ pub(super) struct Serve {
         requires = "join"
     )]
     token: Option<String>,
+    /// After SIGTERM, go on serving for so many ms (at most 600000) while /readyz answers 503, so
+    /// that load balancers take the node out before its port closes.
+    #[arg(long, value_name = "MS", env = "HOLDFAST_STOP_DELAY_MS", default_value_t = 0,
+        value_parser = clap::value_parser!(u64).range(..=STOP_DELAY_MS_MAX))]
+    stop_delay_ms: u64,
     /// Also stop when stdin ends: a node that `demo` or `bench` started dies with its parent.
     #[arg(long, hide = true)]
     stop_with_stdin: bool,
@@ -59,7 +71,7 @@ impl Serve {
         speak(&config)?;
         crate::node::watch_panics();
         let join = self.token.filter(|_| !self.join.is_empty()).map(|token| (self.join, token));
-        run_node(config, join, self.stop_with_stdin)
+        run_node(config, join, self.stop_with_stdin, Duration::from_millis(self.stop_delay_ms))
     }
 }
 
@@ -97,6 +109,7 @@ fn run_node(
     mut config: Config,
     join: Option<(Vec<String>, String)>,
     stop_with_stdin: bool,
+    stop_delay: Duration,
 ) -> Result<(), Failure> {
     super::block_on(async {
         if let Some(confession) = crate::planted::confession() {
@@ -106,8 +119,17 @@ fn run_node(
         config.node.data_dir = std::path::absolute(&config.node.data_dir)?;
         let (version, data_dir) = (super::version(), config.node.data_dir.display());
         tracing::info!("holdfast {version}, data in {data_dir}");
-        let node = Node::start(config).await.map_err(|e| Failure::Unavailable(e.to_string()))?;
         let mut orders = Orders::listen()?;
+        let mut starting = Box::pin(Node::start(config));
+        let node = tokio::select! {
+            started = &mut starting => started.map_err(|e| Failure::Unavailable(e.to_string()))?,
+            why = orders.next(false) => {
+                // A start may be cut at any point. Exiting here keeps the directory locked for as
+                // long as any thread writes to it.
+                tracing::info!(why, "stopped while loading");
+                std::process::exit(0);
+            }
+        };
         let office = std::sync::Arc::clone(node.office());
         // Ends only when it failed: a node that has joined goes on.
         let refused = async move {
@@ -127,8 +149,9 @@ fn run_node(
             Ok(why) => tracing::info!(why, "stopping"),
             Err(why) => tracing::error!(why, "stopping: this node can do nothing any more"),
         }
+        let delay = if why == Ok(SIGTERM) { stop_delay } else { Duration::ZERO };
         tokio::select! {
-            () = node.shutdown() => {}
+            () = stop_after(delay, node) => {}
             again = orders.next(false) => {
                 tracing::warn!(again, "stopping at once");
                 std::process::exit(AT_ONCE);
@@ -137,6 +160,18 @@ fn run_node(
         tracing::info!("stopped");
         why.map(|_| ()).map_err(Failure::Unavailable)
     })
+}
+
+/// Serves for `delay` with `/readyz` at 503, then stops the node. A failure ends the delay early.
+async fn stop_after(delay: Duration, node: Node) {
+    if !delay.is_zero() {
+        node.announce_shutdown();
+        tracing::info!(?delay, "serving on while balancers take this node out");
+        if let Ok(end) = crate::runtime::timeout(delay, node.failed()).await {
+            tracing::error!(why = end.why, "the node failed while it was stopping");
+        }
+    }
+    node.shutdown().await;
 }
 
 /// What tells this process to stop. A signal that comes between two looks is not lost.
@@ -170,7 +205,7 @@ impl Orders {
             }
         };
         tokio::select! {
-            _ = self.terminate.recv() => "SIGTERM",
+            _ = self.terminate.recv() => SIGTERM,
             _ = self.interrupt.recv() => "Ctrl-C",
             () = stdin_ended => "the end of its stdin",
         }

@@ -148,9 +148,11 @@ keys! {
         header_timeout_ms: u64 = 5_000, whole(100, 10 * MINUTE_MS);
         /// How long a client may take to send a request's body.
         body_timeout_ms: u64 = 10_000, whole(100, 10 * MINUTE_MS);
-        /// How long a connection may stay silent between two requests.
-        idle_timeout_ms: u64 = MINUTE_MS, whole(100, 60 * MINUTE_MS);
-        /// Connections at once; more are closed at once.
+        /// How long a connection may stay silent between two requests. Keep it above the idle
+        /// time of balancers and client pools, which is commonly 60 s.
+        idle_timeout_ms: u64 = 75_000, whole(100, 60 * MINUTE_MS);
+        /// Connections at once; more are answered 503 and closed. The node takes fewer if its
+        /// limit of open files is too low, and warns of that at its start.
         connections_max: usize = 10_000, whole(1, 1_000_000);
         /// How long a stopping node waits for requests that it has begun.
         drain_ms: u64 = 5_000, whole(0, 10 * MINUTE_MS);

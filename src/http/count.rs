@@ -100,6 +100,10 @@ pub struct Connections {
 struct Open {
     now: AtomicUsize,
     refused: AtomicU64,
+    /// The most connections that the file descriptors allow; 0 when they set no bound.
+    ceiling: AtomicUsize,
+    /// Connections that are being answered 503.
+    turned_away: Arc<AtomicUsize>,
 }
 
 impl Connections {
@@ -113,11 +117,22 @@ impl Connections {
         self.inner.refused.load(Ordering::Relaxed)
     }
 
+    /// Admits at most so many connections from now on. Open connections stay.
+    pub(crate) fn set_ceiling(&self, ceiling: usize) {
+        self.inner.ceiling.store(ceiling, Ordering::Relaxed);
+    }
+
+    /// Returns the count of connections that are being answered 503.
+    pub(super) fn turned_away(&self) -> Arc<AtomicUsize> {
+        Arc::clone(&self.inner.turned_away)
+    }
+
     /// Takes a place among at most `max`; `None` when all are taken.
     pub(crate) fn enter(&self, max: usize) -> Option<Place> {
         let taken = self.inner.now.fetch_add(1, Ordering::Relaxed);
         let place = Place { connections: self.clone() };
-        if taken >= max {
+        let ceiling = self.inner.ceiling.load(Ordering::Relaxed);
+        if taken >= max || (ceiling > 0 && taken >= ceiling) {
             self.inner.refused.fetch_add(1, Ordering::Relaxed);
             return None;
         }

@@ -15,6 +15,7 @@ use http_body_util::BodyExt;
 
 use super::call::Call;
 use super::count::Counts;
+use super::lifecycle::Lifecycle;
 use super::problem::{Failure, Said, Stamp, said};
 use super::route::Route;
 use super::{
@@ -34,6 +35,7 @@ pub struct Front {
     pub(crate) desk: Arc<dyn Desk>,
     pub(crate) limits: Limits,
     pub(crate) counts: Counts,
+    pub(crate) lifecycle: Lifecycle,
 }
 
 impl std::fmt::Debug for Front {
@@ -98,7 +100,7 @@ pub fn empty_handler_router() -> Router {
 impl Front {
     /// Makes the front of a node.
     pub fn new(desk: Arc<dyn Desk>, limits: Limits) -> Arc<Front> {
-        Arc::new(Front { desk, limits, counts: Counts::default() })
+        Arc::new(Front { desk, limits, counts: Counts::default(), lifecycle: Lifecycle::default() })
     }
 
     /// Returns the connections of the node, which its HTTP threads share.
@@ -123,10 +125,15 @@ impl Front {
             Err(failure) => failure.into_response(&parts.uri),
         };
         counted.end(answered.status());
-        answered
+        self.lifecycle.finish(answered)
     }
 
     async fn dispatch(&self, route: Route, call: &Call) -> Result<Response, Failure> {
+        if self.lifecycle.in_transition()
+            && let Some(response) = self.lifecycle.intercept(route, call).await
+        {
+            return Ok(response);
+        }
         match route {
             Route::PlaceHold => holds::place(self, call).await,
             Route::BatchHolds => batch::run(self, call).await,

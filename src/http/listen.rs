@@ -8,9 +8,8 @@ use socket2::{Domain, Protocol, Socket, Type};
 /// How many connections the kernel keeps for us until they are accepted.
 const BACKLOG: i32 = 4_096;
 
-/// Takes an address for the HTTP threads, and does not listen there yet: whoever calls a node that
-/// is still reading its data is refused at once, and asks another. A restart need not wait for
-/// connections of the process before it (SO_REUSEADDR).
+/// Takes an address for the HTTP threads, and does not listen there yet. A restart need not wait
+/// for connections of the process before it (SO_REUSEADDR).
 ///
 /// # Errors
 ///

@@ -20,6 +20,7 @@ mod items;
 mod json;
 mod last;
 mod layout;
+mod lifecycle;
 mod listen;
 mod local_replica;
 mod metrics;
@@ -43,10 +44,12 @@ mod wire;
 
 pub use front::{Front, empty_handler_router, router};
 pub(crate) use health::reasons as unready;
+pub(crate) use lifecycle::{LOADING, ServiceStage};
 pub use listen::{bind, listen};
 pub use openapi::{document, document_json};
 pub use pages::page;
 pub use route::Route;
+pub(crate) use serve::TURNED_AWAY_MAX;
 pub use serve::{Connections, serve};
 
 use std::time::Duration;

@@ -16,7 +16,7 @@ use std::io;
 use std::net::TcpListener;
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
 use axum::Router;
@@ -40,7 +40,7 @@ use crate::api::{Problem, ProblemKind};
 use crate::runtime::{self, Instant};
 
 /// Connections that are told 503 at the same time; more are closed without a word.
-const TURNED_AWAY_MAX: usize = 64;
+pub(crate) const TURNED_AWAY_MAX: usize = 64;
 /// How long a connection that is turned away may take to read why.
 const TURN_AWAY_TIMEOUT: Duration = Duration::from_secs(1);
 /// Pause after an error of `accept` that is the machine's (no file descriptors left).
@@ -73,7 +73,7 @@ pub async fn serve(
     listener.set_nonblocking(true)?;
     let listener = tokio::net::TcpListener::from_std(listener)?;
     let limits = Arc::new(limits);
-    let turned_away = Arc::new(AtomicUsize::new(0));
+    let turned_away = connections.turned_away();
     let (phase, _) = watch::channel(Phase::Serving);
     let mut shutdown = pin!(shutdown);
     loop {

@@ -103,6 +103,20 @@ impl Office {
         parts: Parts,
         front: Spawner,
     ) -> Result<Arc<Office>, NodeError> {
+        let (office, members) = Office::prepare(config, parts, front)?;
+        if let Some(members) = members {
+            office.start(members).await?;
+        }
+        Ok(office)
+    }
+
+    /// Checks the directory without loading the shards. Returns the members to pass to
+    /// [`Office::start`] if the node belongs to a cluster.
+    pub(super) fn prepare(
+        config: Config,
+        parts: Parts,
+        front: Spawner,
+    ) -> Result<(Arc<Office>, Option<Vec<MemberSpec>>), NodeError> {
         let dir = config.node.data_dir.clone();
         create_dir_durably(parts.disk.as_ref(), &dir)
             .map_err(|error| NodeError::io(dir.display().to_string(), error))?;
@@ -144,14 +158,12 @@ impl Office {
         });
         let members = members::read(office.parts.disk.as_ref(), &office.dir())
             .map_err(|error| NodeError::io("the members", error))?;
-        match members.filter(|_| has_part) {
-            Some(members) => {
-                office.start(members).await?;
-            }
+        let members = members.filter(|_| has_part);
+        if members.is_none() {
             // Adopted and not begun: the log must be sound all the same, and empty.
-            None => office.check_log()?,
+            office.check_log()?;
         }
-        Ok(office)
+        Ok((office, members))
     }
 
     pub(super) fn dir(&self) -> PathBuf {

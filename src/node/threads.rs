@@ -19,12 +19,13 @@ use tokio::sync::watch;
 use super::NodeError;
 use super::announcement::announce;
 use super::counter::Counter;
+use super::descriptors::DescriptorBudget;
 use super::memory::warm;
 use super::office::{Ended, Office};
 use super::parts::{NetworkOf, Parts, sled_pages};
 use crate::clock::WallClock;
 use crate::config::Config;
-use crate::http;
+use crate::http::{self, ServiceStage};
 use crate::ledger::ShardId;
 use crate::peer::{LaneBytes, Network, PeerLimits, Spawner};
 #[cfg(feature = "sim")]
@@ -36,6 +37,7 @@ use crate::storage::{Ballast, DataDir, PageDesk, RealDisk};
 /// A running node of this process.
 pub struct Node {
     office: Arc<Office>,
+    front: Arc<http::Front>,
     /// Says that HTTP ends.
     stop: watch::Sender<bool>,
     http: Vec<std::thread::JoinHandle<()>>,
@@ -116,6 +118,9 @@ impl Node {
     /// Starts a node on threads of its own. Must be called on a tokio runtime, which keeps the
     /// node's house: the peer port, the changes of what the node is.
     ///
+    /// Raises the process's soft limit of open files. Returns once the data is loaded; `/livez`
+    /// answers before that.
+    ///
     /// # Errors
     ///
     /// [`NodeError`], in words that say what mends it.
@@ -124,6 +129,8 @@ impl Node {
             let words = "this binary was built for the simulator, which runs no real node";
             return Err(NodeError::Mismatch(words.to_owned()));
         }
+        let threads = seats_for(config.node.shard_threads, config.cluster.shards);
+        let budget = DescriptorBudget::claim(&config, threads)?;
         let data_dir = DataDir::lock(config.node.data_dir.clone())?;
         if data_dir.path().join(RETIRED_FILE).exists() {
             return Err(NodeError::Retired { dir: data_dir.path().to_path_buf() });
@@ -140,7 +147,6 @@ impl Node {
         }
         let desk = PageDesk::start().map_err(|e| NodeError::io("the pages' thread", e))?;
         let limits = peer_limits(&config);
-        let threads = seats_for(config.node.shard_threads, config.cluster.shards);
         let warm_bytes = config.memory.warm_bytes / u64::from(threads);
         let seats = Seats { threads, warm_bytes, taken: Mutex::default() };
         let parts = Parts {
@@ -154,39 +160,33 @@ impl Node {
         };
         let (stop, stopped) = watch::channel(false);
         let house = spawner(Handle::current());
-        let office = Office::open(config.clone(), parts, Arc::clone(&house)).await?;
-        house(Box::pin(announce(Arc::downgrade(&office))));
-        let http = config.http.listen;
-        let listener = http::listen(socket).map_err(|e| unusable("http.listen", http, e))?;
-        if let Ok(bound) = listener.local_addr() {
-            tracing::info!("HTTP on {bound}, told to others as {}", config.http.advertised());
-        }
+        let (office, members) = Office::prepare(config.clone(), parts, Arc::clone(&house))?;
         let front = http::Front::new(Arc::new(Counter(Arc::clone(&office))), http_limits(&config));
-        let mut threads = Vec::new();
-        let connections = front.connections();
-        for at in 0..config.http.thread_count() {
-            let socket = listener.try_clone().map_err(|e| NodeError::io("the HTTP socket", e))?;
-            let router = http::router(&front);
-            let (limits, connections) = (http_limits(&config), connections.clone());
-            let mut stopped = stopped.clone();
-            let work = async move {
-                let stop = async move {
-                    stopped.wait_for(|stop| *stop).await.ok();
-                };
-                if let Err(error) = http::serve(socket, router, limits, connections, stop).await {
-                    vital::report(format!("an HTTP thread ended: {error}"));
-                }
-            };
-            let spawned = std::thread::Builder::new().name(format!("http-{at}")).spawn(move || {
-                match event_loop() {
-                    Ok(runtime) => runtime.block_on(vital::task("an HTTP thread", work)),
-                    Err(error) => vital::report(format!("an HTTP thread did not start: {error}")),
-                }
-            });
-            threads.push(spawned.map_err(|e| NodeError::io("an HTTP thread", e))?);
+        front.connections().set_ceiling(budget.clients());
+        if members.is_some() {
+            front.lifecycle.enter(ServiceStage::Loading);
         }
+        let http = serve_http(&config, socket, &front, &stopped)?;
         let drain_max = Duration::from_millis(config.http.drain_ms);
-        Ok(Node { office, stop, http: threads, drain_max, _data_dir: data_dir })
+        let node = Node { office, front, stop, http, drain_max, _data_dir: data_dir };
+        let loaded = match members {
+            Some(members) => node.office.start(members).await.map(drop),
+            None => Ok(()),
+        };
+        node.front.lifecycle.enter(ServiceStage::Serving);
+        if let Err(error) = loaded {
+            node.shutdown().await;
+            return Err(error);
+        }
+        house(Box::pin(announce(Arc::downgrade(&node.office))));
+        house(Box::pin(budget.enforce(Arc::downgrade(&node.office), node.front.connections())));
+        Ok(node)
+    }
+
+    /// Makes `/readyz` answer 503 and every response close its connection, while the node goes on
+    /// serving. Call it some seconds before [`Node::shutdown`], so that balancers can react.
+    pub fn announce_shutdown(&self) {
+        self.front.lifecycle.enter(ServiceStage::Stopping);
     }
 
     /// Returns the node's desk.
@@ -227,6 +227,45 @@ impl Node {
             tracing::warn!("the node's part did not stop in time");
         }
     }
+}
+
+/// Listens on `socket` and starts the HTTP threads.
+fn serve_http(
+    config: &Config,
+    socket: Socket,
+    front: &Arc<http::Front>,
+    stopped: &watch::Receiver<bool>,
+) -> Result<Vec<std::thread::JoinHandle<()>>, NodeError> {
+    let listener =
+        http::listen(socket).map_err(|e| unusable("http.listen", config.http.listen, e))?;
+    if let Ok(bound) = listener.local_addr() {
+        tracing::info!("HTTP on {bound}, told to others as {}", config.http.advertised());
+    }
+    let mut threads = Vec::new();
+    let connections = front.connections();
+    for at in 0..config.http.thread_count() {
+        let socket = listener.try_clone().map_err(|e| NodeError::io("the HTTP socket", e))?;
+        let router = http::router(front);
+        let (limits, connections) = (http_limits(config), connections.clone());
+        let mut stopped = stopped.clone();
+        let work = async move {
+            let stop = async move {
+                stopped.wait_for(|stop| *stop).await.ok();
+            };
+            if let Err(error) = http::serve(socket, router, limits, connections, stop).await {
+                vital::report(format!("an HTTP thread ended: {error}"));
+            }
+        };
+        let spawned =
+            std::thread::Builder::new().name(format!("http-{at}")).spawn(
+                move || match event_loop() {
+                    Ok(runtime) => runtime.block_on(vital::task("an HTTP thread", work)),
+                    Err(error) => vital::report(format!("an HTTP thread did not start: {error}")),
+                },
+            );
+        threads.push(spawned.map_err(|e| NodeError::io("an HTTP thread", e))?);
+    }
+    Ok(threads)
 }
 
 /// The kernel's sockets.

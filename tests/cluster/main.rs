@@ -11,6 +11,7 @@ mod handover;
 mod harness;
 mod identity;
 mod layout;
+mod lifecycle;
 mod membership;
 mod monitoring;
 mod quorum;

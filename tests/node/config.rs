@@ -364,3 +364,15 @@ fn environment_of_the_process_holds_only_what_is_ours() {
     let environment = holdfast::config::environment();
     assert!(environment.iter().all(|(name, _)| name.starts_with("HOLDFAST_")));
 }
+
+#[test]
+fn idle_connections_outlast_the_60_seconds_of_common_balancers() {
+    assert_eq!(Config::default().http.idle_timeout_ms, 75_000);
+}
+
+#[test]
+fn variables_of_the_serve_command_are_not_taken_for_keys() {
+    let env = ["HOLDFAST_JOIN_TOKEN", "HOLDFAST_STOP_DELAY_MS"];
+    let env = env.map(|name| (name.to_owned(), "1".to_owned()));
+    assert_eq!(Config::from_parts(None, env, []), Ok(Config::default()));
+}

@@ -39,3 +39,17 @@ pub(crate) fn holdfast(arguments: &[&str]) -> Finished {
         stderr: String::from_utf8_lossy(&output.stderr).into_owned(),
     }
 }
+
+/// Wraps a [`command`] so that it runs under a soft and a hard limit of open files.
+pub(super) fn with_open_files(inner: &Command, (soft, hard): (u32, u32)) -> Command {
+    let mut shell = Command::new("sh");
+    shell.args(["-c", &format!("ulimit -Sn {soft} && ulimit -Hn {hard} && exec \"$@\""), "sh"]);
+    shell.arg(inner.get_program()).args(inner.get_args());
+    for (name, value) in inner.get_envs() {
+        match value {
+            Some(value) => shell.env(name, value),
+            None => shell.env_remove(name),
+        };
+    }
+    shell
+}

@@ -71,6 +71,8 @@ struct Place {
     set: Vec<(String, String)>,
     /// Environment of this node alone.
     environment: Vec<(String, String)>,
+    /// The soft and the hard limit of open files.
+    open_files: Option<(u32, u32)>,
 }
 
 /// A cluster of processes. All end when it is dropped.
@@ -157,6 +159,7 @@ impl Fleet {
             child: None,
             set: Vec::new(),
             environment: Vec::new(),
+            open_files: None,
         });
         Fleet { places: places.collect(), plan, dir, _turn: turn }
     }
@@ -207,6 +210,11 @@ impl Fleet {
     /// Sets a variable of one node's environment, for its next start.
     pub(crate) fn environment_on(&mut self, id: usize, name: &str, value: impl ToString) {
         self.places[id - 1].environment.push((name.to_owned(), value.to_string()));
+    }
+
+    /// Sets a node's soft and hard limit of open files, for its next start.
+    pub(crate) fn limit_open_files(&mut self, id: usize, limits: (u32, u32)) {
+        self.places[id - 1].open_files = Some(limits);
     }
 
     /// Gives a node other addresses, for its next start.
@@ -263,7 +271,11 @@ impl Fleet {
         fs::create_dir_all(&place.dir).expect("a directory for a node");
         let log = File::options().create(true).append(true).open(place.dir.join("node.log"));
         let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
-        let child = command(&arguments)
+        let mut serve = command(&arguments);
+        if let Some(limits) = place.open_files {
+            serve = super::command::with_open_files(&serve, limits);
+        }
+        let child = serve
             .arg("--stop-with-stdin")
             .envs(place.environment.iter().cloned())
             .stdin(Stdio::piped())
@@ -290,12 +302,12 @@ impl Fleet {
         String::from_utf8_lossy(&bytes).into_owned()
     }
 
-    /// Waits until a node answers at all.
+    /// Waits until a node has loaded its data and answers.
     pub(crate) async fn wait_up(&mut self, id: usize) {
         let deadline = Instant::now() + SOON;
         loop {
-            let up = self.caller(id).get("/livez").await;
-            if up.is_ok() {
+            let up = self.caller(id).get("/").await;
+            if up.as_ref().is_ok_and(|answer| answer.status == 200) {
                 return;
             }
             let child = self.places[id - 1].child.as_mut().expect("it was started");
