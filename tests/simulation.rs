@@ -177,11 +177,6 @@ fn sale_resumes_after_two_disks_were_full_for_30_seconds() {
     play_seeds("long-full-disk", 4);
 }
 
-#[test]
-fn sale_resumes_after_two_disks_were_full_for_15_minutes() {
-    play_seeds("very-long-full-disk", 1);
-}
-
 /// The judges judge: units that no entry made are seen at the next entry, whether one replica has
 /// them, which another digest tells, or all, where the sums do not add up.
 #[test]

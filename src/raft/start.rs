@@ -195,6 +195,9 @@ fn config(options: &StartOptions) -> Result<Config, String> {
         broadcast_submitted_on_append: Some(true),
         enable_leader_restore: Some(false),
         api_channel_size: Some(1024),
+        // Ticks fill the default size in 11 minutes. The simulator's fills in 10 s, so that its
+        // full-disk drill fails if the ticks do not pause.
+        notification_channel_size: cfg!(feature = "sim").then_some(1024),
         state_machine_channel_size: Some(1024),
         ..Config::default()
     };

@@ -13,17 +13,9 @@ use super::world::World;
 
 /// Placements that fill the current segment and its spare several times over.
 const FILLERS_MAX: u32 = 3_000;
+const FULL_FOR: Duration = Duration::from_secs(30);
 
-pub(super) fn for_half_a_minute(seed: u64, trace: Trace) -> Verdict {
-    drill(seed, trace, Duration::from_secs(30))
-}
-
-/// Lasts longer than openraft's ticks need to fill a channel of the default size.
-pub(super) fn for_a_quarter_of_an_hour(seed: u64, trace: Trace) -> Verdict {
-    drill(seed, trace, Duration::from_secs(900))
-}
-
-fn drill(seed: u64, trace: Trace, full_for: Duration) -> Verdict {
+pub(super) fn drill(seed: u64, trace: Trace) -> Verdict {
     let mut plan = Plan::bare(seed, 1, vec![ticket(10_000, 1)]);
     plan.segment_bytes = 64 << 10;
     play_plan(plan, trace, async |world: Arc<World>| {
@@ -35,7 +27,7 @@ fn drill(seed: u64, trace: Trace, full_for: Duration) -> Verdict {
         fill_logs(&world, leader, followers).await?;
         world.stop_in_order(leader).await;
         world.start(leader);
-        runtime::sleep(full_for).await;
+        runtime::sleep(FULL_FOR).await;
         limit(None);
         until(&world, &place("after", "after", 500), 201).await?;
         match (0..NODES).find_map(|at| world.failure(at)) {

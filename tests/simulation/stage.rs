@@ -28,15 +28,14 @@ use super::world::World;
 pub(crate) type Scene = fn(u64, Trace) -> Verdict;
 
 /// Every scene by its name.
-pub(crate) const SCENES: [(&str, Scene); 8] = [
+pub(crate) const SCENES: [(&str, Scene); 7] = [
     ("retry-after-exhaustion", retry_after_exhaustion),
     ("stopped-leader", stopped_leader),
     ("attempt-after-its-void", attempt_after_its_void),
     ("newest-on-the-drained", newest_on_the_drained),
     ("late-acknowledgement", late_acknowledgement),
     ("another-machine", another_machine),
-    ("long-full-disk", super::full_disk::for_half_a_minute),
-    ("very-long-full-disk", super::full_disk::for_a_quarter_of_an_hour),
+    ("long-full-disk", super::full_disk::drill),
 ];
 
 /// Plays a scene by its name.
