@@ -171,7 +171,11 @@ impl Clocks {
     /// Returns, for each other member, its clock minus this node's in ms, if it is known.
     fn offsets(&self, wall: UnixMs, now: Instant) -> Vec<Option<i64>> {
         let own = signed(wall).saturating_sub(self.monotonic_ms(now));
-        let fresh = |sample: &&Sample| suspend::elapsed(sample.at, now) <= SAMPLE_AGE_MAX;
+        // A suspension shifts every wall clock against the monotonic one.
+        let fresh = |sample: &&Sample| {
+            (now <= sample.at || now - sample.at <= SAMPLE_AGE_MAX)
+                && !suspend::spans(sample.at, now)
+        };
         let seen = self.seen.lock();
         let best = seen
             .others
@@ -256,6 +260,10 @@ impl Clocks {
 
     fn hear(&self, node: NodeId, told: Told, sent_at: Instant, now: Instant) {
         self.abstaining.note(node, told.stands);
+        if !suspend::since(sent_at).is_zero() {
+            // The member may have read its clock before or after the suspension.
+            return;
+        }
         let round_trip = now - sent_at;
         let half = i64::try_from(round_trip.as_millis() / 2).unwrap_or(0);
         let against_monotonic =
@@ -398,6 +406,18 @@ mod tests {
         clocks.hear(NodeId(2), told(wall.now(), 90_000), now, later(300));
         let offset = clocks.status().offset_ms[0].1;
         assert!((89_000..=91_000).contains(&offset), "{offset}");
+    }
+
+    #[test]
+    fn clock_samples_from_before_or_across_a_suspension_are_ignored() {
+        let wall = WallClock::system();
+        let clocks =
+            Clocks::new(NodeId(1), wall.clone(), BOUND, &members(3), Abstaining::default());
+        let (sent_at, stale) = (suspend::now(), told(wall.now(), -3_600_000));
+        clocks.hear(NodeId(2), stale, sent_at, sent_at);
+        suspend::tests::suspend_for_an_hour();
+        clocks.hear(NodeId(3), stale, sent_at, suspend::now());
+        assert_eq!(clocks.status().offset_ms, []);
     }
 
     #[test]

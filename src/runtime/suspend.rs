@@ -35,6 +35,11 @@ pub(crate) fn elapsed(from: Instant, to: Instant) -> Duration {
     to - from + with_history(|history| history.between(from, to)).unwrap_or_default()
 }
 
+/// Returns whether the machine was suspended between two moments. `to` must come from [`now`].
+pub(crate) fn spans(from: Instant, to: Instant) -> bool {
+    with_history(|history| !history.between(from, to).is_zero()).unwrap_or_default()
+}
+
 /// Returns how long the machine has been suspended since `from`.
 pub(crate) fn since(from: Instant) -> Duration {
     with_history(|history| history.between(from, history.now())).unwrap_or_default()
