@@ -18,6 +18,7 @@
 use std::fmt;
 use std::fs::{self, File};
 use std::io;
+use std::mem::ManuallyDrop;
 use std::ops::Bound::{Excluded, Unbounded};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
@@ -300,7 +301,7 @@ impl OpenPages {
     }
 
     /// Calls sled; an error or a panic in there ends this database. One that has failed is never
-    /// dropped: sled's drop may wait for a thread that is gone.
+    /// dropped on this thread: sled's drop may wait for a thread that is gone.
     fn call<T>(
         &mut self,
         work: impl FnOnce(&sled::Db, &sled::Tree) -> sled::Result<T>,
@@ -309,8 +310,10 @@ impl OpenPages {
             return Err(PageError::Damaged("it failed before".into()));
         };
         let done = guarded(|| work(db, pages));
-        if done.is_err() {
-            std::mem::forget(self.trees.take());
+        match &done {
+            Ok(_) => {}
+            Err(PageError::Io(_)) => drop_in_background(self.trees.take()),
+            Err(PageError::Damaged(_) | PageError::Bound(_)) => std::mem::forget(self.trees.take()),
         }
         done
     }
@@ -352,6 +355,16 @@ impl Drop for OpenPages {
         if let Err(error) = self.close() {
             tracing::warn!(dir = %self.dir.display(), %error, "a page database was not closed");
         }
+    }
+}
+
+/// Releases the file, thread and buffers of a database after a disk error. A full disk fails one
+/// checkpoint after another, and leaking each would use up the node's descriptors and memory.
+fn drop_in_background(trees: Option<(sled::Db, sled::Tree)>) {
+    let trees = ManuallyDrop::new(trees);
+    let thread = std::thread::Builder::new().name("pages-close".into());
+    if let Err(error) = thread.spawn(move || drop(ManuallyDrop::into_inner(trees))) {
+        tracing::warn!(%error, "a failed page database stays open");
     }
 }
 
@@ -460,5 +473,22 @@ impl PageReader for SledReader {
             }
             Ok(chunk)
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn database_releases_its_file_after_a_disk_error() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let mut open = OpenPages::open(dir.path(), Some(FLUSH_EVERY_MS)).expect("it opens");
+        let full = sled::Error::Io(io::ErrorKind::StorageFull.into());
+        assert!(open.call::<()>(|_, _| Err(full)).is_err());
+        let file = File::open(dir.path().join("db")).expect("sled's file");
+        let (locked, released) = std::sync::mpsc::sync_channel(1);
+        std::thread::spawn(move || locked.send(file.lock().is_ok()));
+        assert_eq!(released.recv_timeout(CLOSE_WAIT), Ok(true));
     }
 }
