@@ -5,7 +5,7 @@ use std::fs;
 use serde_json::json;
 use tokio::net::TcpStream;
 
-use crate::harness::{Answer, Caller, Fleet, Plan, SOON, wait_for};
+use crate::harness::{Answer, Caller, Fleet, Plan, SOON, holdfast, wait_for};
 
 const HOLDS: &str = "/v1/items/ticket/holds";
 
@@ -96,6 +96,21 @@ async fn loading_node_is_alive_but_not_ready_and_stops_on_sigterm() {
     assert_eq!((refused.status, refused.slug()), (503, "not-serving"));
     fleet.terminate(1);
     assert!(fleet.wait_exit(1, SOON).await.success());
+}
+
+#[tokio::test]
+async fn recovery_counts_a_loading_node_as_running() {
+    let mut fleet = Fleet::start(Plan::new(3, 1)).await;
+    fleet.settle().await;
+    fleet.kill_all(&[1, 2, 3]);
+    fleet.set_on(1, "raft.election_max_ms", 60_000);
+    fleet.start_node(1);
+    until_status(&fleet, "/livez", 200).await;
+    let [from, to] =
+        [fleet.data_dir(2), fleet.dir().join("new")].map(|dir| dir.display().to_string());
+    let refused = holdfast(&["recover", &from, "--to", &to, "--accept-loss"]);
+    assert_eq!(refused.code, Some(2), "{}", refused.words());
+    assert!(refused.stderr.contains("is loading its data"), "{}", refused.words());
 }
 
 #[tokio::test]

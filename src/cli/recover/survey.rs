@@ -6,12 +6,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use futures_util::future::{join, join_all};
+use futures_util::future::{join_all, join3};
 use serde::{Deserialize, Serialize};
 
 use crate::cli::Reach;
 use crate::cli::output::plain;
 use crate::cli::status::discovery;
+use crate::client::{Outgoing, Tcp, Transport};
+use crate::http::LOADING;
 use crate::ledger::NodeId;
 use crate::node::salvage::{Consent, Left, Salvage};
 
@@ -59,7 +61,8 @@ impl Survey {
         let urls = members.iter().map(|member| format!("http://{}", member.http_addr)).collect();
         let http = discovery::ask_members(reach, Some(&left.cluster_id), urls, &[], Duration::ZERO);
         let peers = members.iter().map(|member| salvage.peer_answers(member, PEER_WITHIN));
-        let (http, peers) = join(http, join_all(peers)).await;
+        let loading = join_all(members.iter().map(|member| is_loading(&member.http_addr)));
+        let (http, peers, loading) = join3(http, join_all(peers), loading).await;
         let mut survey = Survey::default();
         for (member, answers) in members.iter().zip(peers) {
             let node = member.node;
@@ -67,6 +70,10 @@ impl Survey {
             survey.running.extend(answers.then_some(node));
             survey.answers.insert(member.peer_addr.clone(), format!("node {node} {answer}"));
             survey.answers.insert(member.http_addr.clone(), format!("node {node} does not answer"));
+        }
+        for (member, _) in members.iter().zip(loading).filter(|(_, loading)| *loading) {
+            survey.running.insert(member.node);
+            survey.answers.insert(member.http_addr.clone(), format!("a node {LOADING}"));
         }
         for one in http {
             survey.note(left, one.at, serde_json::from_value(one.view).unwrap_or_default());
@@ -159,6 +166,19 @@ impl Survey {
              logs may be longer.\n{condition}"
         )
     }
+}
+
+/// Returns whether a node is starting at this address. It answers only probes until it has loaded.
+async fn is_loading(http_addr: &str) -> bool {
+    let request = Outgoing {
+        method: http::Method::GET,
+        node: format!("http://{http_addr}"),
+        path: "/readyz".to_owned(),
+        headers: http::HeaderMap::new(),
+        body: bytes::Bytes::new(),
+    };
+    let answer = Tcp::new().send(request, crate::runtime::now() + PEER_WITHIN).await;
+    answer.is_ok_and(|answer| String::from_utf8_lossy(&answer.body).contains(LOADING))
 }
 
 fn listed(nodes: impl Iterator<Item = u64>) -> String {
