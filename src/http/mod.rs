@@ -12,6 +12,7 @@ mod bodies;
 mod call;
 mod count;
 mod fields;
+mod framing;
 mod front;
 mod grants;
 mod health;

@@ -16,7 +16,7 @@ use std::io;
 use std::net::TcpListener;
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
 use axum::Router;
@@ -34,6 +34,7 @@ use tower::Service;
 use super::Limits;
 pub use super::count::Connections;
 use super::count::Place;
+use super::framing::Framing;
 use super::problem::Failure;
 use super::watched::Watched;
 use crate::api::{Problem, ProblemKind};
@@ -229,7 +230,7 @@ async fn answer(
     request: hyper::Request<Incoming>,
 ) -> io::Result<Response> {
     let chunked = request.headers().contains_key(header::TRANSFER_ENCODING);
-    if pulse.begin() && chunked {
+    if pulse.begin(chunked) {
         let failure = Failure::malformed(
             "The length is ambiguous: send Content-Length or Transfer-Encoding, not both.",
         );
@@ -293,9 +294,7 @@ pub(super) struct Pulse {
     head_since: AtomicU64,
     idle_since: AtomicU64,
     write_blocked_since: AtomicU64,
-    /// Whether a `Content-Length` was seen since the last request began. hyper takes a head with
-    /// both lengths, drops this one and tells nobody, so we look for it ourselves.
-    saw_length: AtomicBool,
+    framing: parking_lot::Mutex<Framing>,
 }
 
 impl Pulse {
@@ -307,7 +306,7 @@ impl Pulse {
             head_since: AtomicU64::new(0),
             idle_since: AtomicU64::new(0),
             write_blocked_since: AtomicU64::new(0),
-            saw_length: AtomicBool::new(false),
+            framing: parking_lot::Mutex::default(),
         }
     }
 
@@ -322,17 +321,15 @@ impl Pulse {
         {
             self.head_since.store(self.now(), Ordering::Relaxed);
         }
-        if names_a_length(bytes) {
-            self.saw_length.store(true, Ordering::Relaxed);
-        }
+        self.framing.lock().read(bytes);
     }
 
-    /// A request begins; tells whether a `Content-Length` came with it.
-    fn begin(&self) -> bool {
+    /// A request begins; tells whether its length is ambiguous.
+    fn begin(&self, chunked: bool) -> bool {
         self.in_flight.store(1, Ordering::Relaxed);
         self.head_since.store(0, Ordering::Relaxed);
-        self.requests.fetch_add(1, Ordering::Relaxed);
-        self.saw_length.swap(false, Ordering::Relaxed)
+        let request = self.requests.fetch_add(1, Ordering::Relaxed);
+        chunked && self.framing.lock().is_ambiguous(request)
     }
 
     fn end(&self) {
@@ -385,15 +382,4 @@ impl Pulse {
 /// How long a connection goes without being judged: what it may break soonest.
 fn step(limits: &Limits) -> Duration {
     limits.header_timeout.min(limits.write_timeout).max(Duration::from_millis(1))
-}
-
-/// Whether the bytes have the name of the header `Content-Length`, in any case.
-fn names_a_length(bytes: &[u8]) -> bool {
-    const NAME: &[u8] = b"content-length";
-    const DASH: usize = 7;
-    memchr::memchr_iter(b'-', bytes).any(|at| {
-        at.checked_sub(DASH)
-            .and_then(|from| bytes.get(from..from + NAME.len()))
-            .is_some_and(|name| name.eq_ignore_ascii_case(NAME))
-    })
 }

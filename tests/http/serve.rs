@@ -289,6 +289,22 @@ fn h17_a_message_whose_length_is_ambiguous_is_400_and_the_inner_request_never_ru
 }
 
 #[test]
+fn chunked_request_may_contain_the_text_content_length() {
+    let server = Server::start(Limits::default());
+    let mut client = server.connect();
+    let body = r#"{"quantity":1,"reference":"content-length: 5"}"#;
+    for key in ["content-length", "next"] {
+        let answer = client.ask(&format!(
+            "POST /v1/items/shirt/holds HTTP/1.1\r\nhost: h\r\ncontent-type: application/json\r\n\
+             idempotency-key: {key}\r\nx-amz-decoded-content-length: 5\r\n\
+             transfer-encoding: chunked\r\n\r\n{:x}\r\n{body}\r\n0\r\n\r\n",
+            body.len()
+        ));
+        assert!(answer.starts_with("HTTP/1.1 201"), "{answer}");
+    }
+}
+
+#[test]
 fn a_request_that_does_not_name_its_host_once_and_rightly_is_400_and_nothing_runs() {
     let server = Server::start(Limits::default());
     let before = server.desk.entries();
