@@ -65,9 +65,8 @@ pub(crate) async fn forward(
 /// node certainly has not got it.
 fn of_failure(error: &PeerError) -> Outcome {
     match error {
-        PeerError::NotSent(_) | PeerError::Refused(_) | PeerError::Deadline { sent: false } => {
-            Outcome::Paused(PauseReason::QuorumLost)
-        }
+        PeerError::NotSent(_) | PeerError::Refused(_) => Outcome::Paused(PauseReason::QuorumLost),
+        PeerError::Deadline { sent: false } => Outcome::Late,
         PeerError::TooLarge { .. } => Outcome::Overloaded,
         PeerError::Unknown(_) | PeerError::Deadline { sent: true } => Outcome::Unknown,
     }

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::future::join_all;
 
@@ -18,7 +19,7 @@ use crate::ledger::{
     Answer, BucketRef, Found, ItemCursor, ItemName, ItemRef, NameRef, PauseReason, Query, Scope,
     ShardId, home_shard,
 };
-use crate::runtime::Instant;
+use crate::runtime::{self, Instant};
 
 /// What could not be learned.
 #[derive(Debug, Default)]
@@ -27,6 +28,8 @@ pub(super) struct Lost {
     none: Vec<BucketRef>,
     /// Items whose homes say nothing now.
     silent: BTreeSet<ItemName>,
+    /// Whether the caller's deadline ended a lookup.
+    is_late: bool,
 }
 
 impl Lost {
@@ -67,10 +70,12 @@ impl Router {
             if Box::pin(self.is_nowhere(bucket, deadline)).await {
                 lost.none.push(bucket);
             }
+            lost.is_late = has_run_out(deadline);
         }
         for name in fates {
             if !Box::pin(self.learn(name.borrowed(), deadline)).await {
                 lost.silent.insert(name);
+                lost.is_late = has_run_out(deadline);
             }
         }
         lost
@@ -101,12 +106,12 @@ impl Router {
     /// The answer to a question that could not be routed.
     pub(super) fn nowhere(&self, question: &Question, lost: &Lost) -> Reply {
         if lost.has_fate_of(question) {
-            return reply(Outcome::Paused(PauseReason::QuorumLost));
+            return late_or_paused(lost.is_late, PauseReason::QuorumLost);
         }
         match missing(question, &self.directory) {
             // Where it lives is not known now. Nothing was taken.
             Some(bucket) if !lost.none.contains(&bucket) => {
-                reply(Outcome::Paused(PauseReason::QuorumLost))
+                late_or_paused(lost.is_late, PauseReason::QuorumLost)
             }
             Some(_) | None => no_such_shard(),
         }
@@ -155,7 +160,7 @@ impl Router {
                 group.push(Addressed { shard, ..asked });
             } else if silent.contains(&name.owned()) {
                 // That shard does not have it, and nobody says which one does: that is no answer.
-                unknown.push((at, reply(Outcome::Paused(PauseReason::Moving))));
+                unknown.push((at, late_or_paused(has_run_out(deadline), PauseReason::Moving)));
             }
         }
         let groups = by_shard.into_iter().map(|(shard, (order, asked))| async move {
@@ -233,6 +238,16 @@ impl Router {
             self.directory.learn(item);
         }
     }
+}
+
+/// Tells whether a deadline has passed. Peers get it in whole ms, and give up that much earlier.
+pub(super) fn has_run_out(deadline: Instant) -> bool {
+    runtime::now() + Duration::from_millis(1) >= deadline
+}
+
+/// Answers a question whose lookup failed. A caller's short deadline is no fault of the shard.
+pub(super) fn late_or_paused(is_late: bool, reason: PauseReason) -> Reply {
+    reply(if is_late { Outcome::Late } else { Outcome::Paused(reason) })
 }
 
 /// Whether it changes a hold that it names.

@@ -19,7 +19,7 @@ use super::forward::forward;
 use super::gate::{flight_key, read, stand_on};
 use super::handover::Abstaining;
 use super::home::{Door, Home, reply};
-use super::learning::no_such_shard;
+use super::learning::{has_run_out, late_or_paused, no_such_shard};
 use super::meter::Meter;
 use super::placement::{Homes, shard_of};
 use super::replies::{Answered, Here, Replies, is_misrouted, is_moving, those};
@@ -582,7 +582,8 @@ impl Place {
             && let Err(why) = self.group.read_index(deadline).await
         {
             tracing::debug!(%why, "no read index");
-            return Some(reply(Outcome::Paused(PauseReason::QuorumLost)));
+            let is_late = has_run_out(deadline) && self.fence.may_propose().is_ok();
+            return Some(late_or_paused(is_late, PauseReason::QuorumLost));
         }
         match question {
             Question::Command(_) => None,

@@ -156,6 +156,30 @@ fn a_question_goes_to_the_leader_in_one_hop_and_a_read_index_shows_its_effect() 
 }
 
 #[test]
+fn short_deadline_in_a_healthy_shard_is_late_and_no_lost_quorum() {
+    run(async {
+        let cluster = Cluster::open(5).await;
+        // The leader's read index, then a follower's forward. Either may also win its race, and a
+        // busy machine may really lose the quorum for a moment.
+        for offset in [0, 1] {
+            let until = runtime::now() + LONG;
+            loop {
+                let at = (cluster.leader().await + offset) % 3;
+                let deadline = runtime::now() - Duration::from_millis(5);
+                let (question, consistency) = (availability(), Consistency::Linearizable);
+                let request = Request { question, deadline, consistency, hop: Hop::Forward };
+                let reply = Arc::clone(&cluster.routers[at]).answer(request).await;
+                if reply.outcome == Outcome::Late {
+                    break;
+                }
+                assert!(runtime::now() < until, "{reply:?}");
+                cluster.ask_as(at, availability(), LONG, consistency).await;
+            }
+        }
+    });
+}
+
+#[test]
 fn a_transferred_leadership_answers_nothing_and_its_questions_move_on() {
     run(async {
         let cluster = Cluster::open(1).await;
