@@ -1,8 +1,10 @@
-//! Moments on the wire: RFC 3339, UTC, milliseconds. Reading is strict, writing is exact.
+//! Moments on the wire: read as any RFC 3339 time, written in UTC with milliseconds.
 
+use std::borrow::Cow;
 use std::fmt;
 use std::str::FromStr;
 
+use jiff::fmt::temporal::Pieces;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use utoipa::openapi::RefOr;
 use utoipa::openapi::schema::{KnownFormat, ObjectBuilder, Schema, SchemaFormat, Type};
@@ -15,9 +17,9 @@ pub struct Timestamp(pub u64);
 /// The last moment that has a four-digit year: 9999-12-31T23:59:59.999Z.
 pub const TIMESTAMP_MAX: Timestamp = Timestamp(253_402_300_799_999);
 
-/// The text is not a moment as this API writes them.
+/// The text is not an RFC 3339 time in the years 1970 to 9999.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("is a time like 2026-05-01T09:30:00.000Z (RFC 3339, UTC, at most milliseconds)")]
+#[error("must be an RFC 3339 time with its zone, like 2026-05-01T09:30:00Z")]
 pub struct NotATimestamp;
 
 const DAY_MS: u64 = 86_400_000;
@@ -43,65 +45,44 @@ impl FromStr for Timestamp {
     type Err = NotATimestamp;
 
     fn from_str(text: &str) -> Result<Timestamp, NotATimestamp> {
-        let bytes = text.as_bytes();
-        let shape = b"0000-00-00T00:00:00";
-        if bytes.len() < shape.len() + 1 || bytes.last() != Some(&b'Z') {
-            return Err(NotATimestamp);
-        }
-        for (byte, wanted) in bytes.iter().zip(shape) {
-            if (*wanted == b'0' && !byte.is_ascii_digit()) || (*wanted != b'0' && byte != wanted) {
-                return Err(NotATimestamp);
-            }
-        }
-        let number = |from: usize, to: usize| {
-            bytes[from..to].iter().fold(0u64, |n, b| n * 10 + u64::from(b - b'0'))
-        };
-        let (year, month, day) = (number(0, 4), number(5, 7), number(8, 10));
-        let (hour, minute, second) = (number(11, 13), number(14, 16), number(17, 19));
-        let fraction = &bytes[19..bytes.len() - 1];
-        let ms = match fraction {
-            [] => 0,
-            [b'.', digits @ ..]
-                if (1..=3).contains(&digits.len()) && digits.iter().all(u8::is_ascii_digit) =>
-            {
-                let scale = [100, 10, 1][digits.len() - 1];
-                digits.iter().fold(0u64, |n, b| n * 10 + u64::from(b - b'0')) * scale
-            }
-            [..] => return Err(NotATimestamp),
-        };
-        let real = year >= 1970
-            && (1..=12).contains(&month)
-            && (1..=days_in(year, month)).contains(&day)
-            && hour < 24
-            && minute < 60
-            && second < 60;
-        if !real {
-            return Err(NotATimestamp);
-        }
-        let clock = ((hour * 60 + minute) * 60 + second) * 1_000 + ms;
-        Ok(Timestamp(days_since_1970(year, month, day) * DAY_MS + clock))
+        Timestamp::read(text).map_err(|_| NotATimestamp)
     }
 }
 
-fn leap(year: u64) -> bool {
-    year.is_multiple_of(4) && (!year.is_multiple_of(100) || year.is_multiple_of(400))
-}
-
-fn days_in(year: u64, month: u64) -> u64 {
-    match month {
-        2 => 28 + u64::from(leap(year)),
-        4 | 6 | 9 | 11 => 30,
-        _ => 31,
+impl Timestamp {
+    /// Reads a time with its zone and cuts it to milliseconds. A leap second is second 59.
+    ///
+    /// # Errors
+    ///
+    /// The broken rule, as a sentence without its subject.
+    pub(crate) fn read(text: &str) -> Result<Timestamp, &'static str> {
+        const FORM: &str = "must be a date and a time with its time zone (RFC 3339), like \
+                            2026-12-23T10:00:00+01:00";
+        const ZONE: &str = "must be a time with its time zone, and the zone is missing: add Z \
+                            (UTC) or an offset, as in 2026-12-23T10:00:00+01:00";
+        let text = cut_fraction(text);
+        let pieces = Pieces::parse(text.as_bytes()).map_err(|_| FORM)?;
+        let time = pieces.time().ok_or(FORM)?;
+        let offset_ms = i128::from(pieces.to_numeric_offset().ok_or(ZONE)?.seconds()) * 1_000;
+        if offset_ms.abs() >= i128::from(DAY_MS) {
+            return Err(FORM);
+        }
+        // `jiff::Timestamp` ends a day before `TIMESTAMP_MAX`, which callers use for "never".
+        let epoch = jiff::civil::date(1970, 1, 1).at(0, 0, 0, 0);
+        let local_ms = pieces.date().to_datetime(time).duration_since(epoch).as_millis();
+        let at = u64::try_from(local_ms - offset_ms).ok().map(Timestamp);
+        at.filter(|at| *at <= TIMESTAMP_MAX)
+            .ok_or("must be in the years 1970 to 9999, like 2026-12-23T10:00:00+01:00")
     }
 }
 
-/// Days from 1970-01-01 to a day of the proleptic Gregorian calendar from 1970 on.
-fn days_since_1970(year: u64, month: u64, day: u64) -> u64 {
-    // Years begin in March, so that the leap day is the last: (H. Hinnant, days_from_civil).
-    let y = if month <= 2 { year - 1 } else { year };
-    let of_year = (153 * ((month + 9) % 12) + 2) / 5 + day - 1;
-    let of_era = y % 400 * 365 + y % 400 / 4 - y % 400 / 100 + of_year;
-    y / 400 * 146_097 + of_era - 719_468
+/// Keeps three digits of a fraction: RFC 3339 allows any number, jiff only nine.
+fn cut_fraction(text: &str) -> Cow<'_, str> {
+    let Some((whole, rest)) = text.split_once('.') else { return text.into() };
+    match rest.bytes().take_while(u8::is_ascii_digit).count() {
+        ..=3 => text.into(),
+        digits => format!("{whole}.{}{}", &rest[..3], &rest[digits..]).into(),
+    }
 }
 
 /// The day that lies `days` after 1970-01-01, as year, month, day.
@@ -124,7 +105,7 @@ impl Serialize for Timestamp {
 
 impl<'de> Deserialize<'de> for Timestamp {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Timestamp, D::Error> {
-        let text = std::borrow::Cow::<'de, str>::deserialize(deserializer)?;
+        let text = Cow::<'de, str>::deserialize(deserializer)?;
         text.parse().map_err(serde::de::Error::custom)
     }
 }
@@ -134,7 +115,7 @@ impl PartialSchema for Timestamp {
         ObjectBuilder::new()
             .schema_type(Type::String)
             .format(Some(SchemaFormat::KnownFormat(KnownFormat::DateTime)))
-            .description(Some("RFC 3339, UTC, at most milliseconds"))
+            .description(Some("RFC 3339 with any offset, cut to milliseconds; answers use UTC"))
             .build()
             .into()
     }
@@ -159,6 +140,26 @@ mod tests {
     }
 
     #[test]
+    fn every_rfc_3339_spelling_is_read_and_cut_to_milliseconds() {
+        for (text, utc) in [
+            ("2027-03-04T10:00:00+00:00", "2027-03-04T10:00:00.000Z"),
+            ("2027-03-04T10:00:00-00:00", "2027-03-04T10:00:00.000Z"),
+            ("2027-03-04T01:00:00+05:30", "2027-03-03T19:30:00.000Z"),
+            ("2027-03-04T10:00:00.1234567+01:00", "2027-03-04T09:00:00.123Z"),
+            ("2027-03-04T10:00:00.999999999999Z", "2027-03-04T10:00:00.999Z"),
+            ("2027-03-04 10:00:00-08", "2027-03-04T18:00:00.000Z"),
+            ("2027-03-04t10:00:00z", "2027-03-04T10:00:00.000Z"),
+            ("2027-03-04T10:00+01:00[Europe/Paris]", "2027-03-04T09:00:00.000Z"),
+            ("2016-12-31T23:59:60Z", "2016-12-31T23:59:59.000Z"),
+            ("9999-12-31T23:59:59.9999999Z", "9999-12-31T23:59:59.999Z"),
+        ] {
+            assert_eq!(Timestamp::read(text).map(|at| at.to_string()), Ok(utc.to_owned()));
+        }
+        let local = Timestamp::read("2027-03-04T10:00:00").expect_err("no zone");
+        assert!(local.contains("the zone is missing"), "{local}");
+    }
+
+    #[test]
     fn known_moments_are_written_as_calendars_write_them() {
         assert_eq!(Timestamp(0).to_string(), "1970-01-01T00:00:00.000Z");
         assert_eq!(Timestamp(1_709_164_799_999).to_string(), "2024-02-28T23:59:59.999Z");
@@ -178,12 +179,9 @@ mod tests {
             "2024-04-31T00:00:00Z",
             "2024-04-30T24:00:00Z",
             "2024-04-30T23:60:00Z",
-            "2024-04-30T23:59:60Z",
-            "2024-04-30 23:59:00Z",
-            "2024-04-30t23:59:00z",
-            "2024-04-30T23:59:00+00:00",
             "2024-04-30T23:59:00.Z",
-            "2024-04-30T23:59:00.0000Z",
+            "2024-04-30T23:59:00+24:00",
+            "9999-12-31T23:59:59-01:00",
             "2024-04-30T23:59:00",
             "1969-12-31T23:59:59Z",
             "+2024-04-30T23:59:0Z",

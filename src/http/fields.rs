@@ -211,16 +211,11 @@ impl<'a> Fields<'a> {
 
     /// Reads a moment.
     pub(crate) fn time(&mut self, name: &str, broken: &mut Broken) -> Option<Timestamp> {
-        let read = match self.take(name)? {
-            Json::Text(text) => text.parse::<Timestamp>(),
-            Json::Null | Json::Bool(_) | Json::Number(_) | Json::List(_) | Json::Object(_) => {
-                Err(api::NotATimestamp)
-            }
-        };
+        let read = Timestamp::read(self.take(name)?.text().unwrap_or_default());
         match read {
             Ok(at) => Some(at),
             Err(rule) => {
-                broken.add(self.name(name), rule.to_string());
+                broken.add(self.name(name), rule);
                 None
             }
         }

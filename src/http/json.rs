@@ -26,6 +26,13 @@ pub(crate) enum Json<'a> {
     Object(Members<'a>),
 }
 
+impl Json<'_> {
+    /// Returns the text of a string.
+    pub(crate) fn text(&self) -> Option<&str> {
+        if let Json::Text(text) = self { Some(text) } else { None }
+    }
+}
+
 /// The members of an object, in their order, each name once.
 pub(crate) type Members<'a> = Vec<(Cow<'a, str>, Json<'a>)>;
 

@@ -210,7 +210,7 @@ async fn unknown_fields_and_null_and_wrong_kinds_are_refused_by_name() {
         (r#"{"total":1,"hold":{"max_extends":4294967296}}"#, "hold.max_extends"),
         (r#"{"total":1,"sale":{"opens_at":1}}"#, "sale.opens_at"),
         (r#"{"total":1,"sale":{"opens_at":"2026-02-30T00:00:00Z"}}"#, "sale.opens_at"),
-        (r#"{"total":1,"sale":{"opens_at":"2026-02-03 00:00:00Z"}}"#, "sale.opens_at"),
+        (r#"{"total":1,"sale":{"opens_at":"2026-02-03 00:00:00"}}"#, "sale.opens_at"),
         (
             r#"{"total":1,"sale":{"opens_at":"2026-02-03T00:00:00Z",
                 "closes_at":"2026-02-03T00:00:00Z"}}"#,

@@ -41,15 +41,9 @@ pub(in crate::cli) struct Rules {
     metadata: Vec<(String, String)>,
 }
 
-/// Any RFC 3339 time. The API takes UTC alone.
+/// Reads a time as the API does.
 fn moment(text: &str) -> Result<Timestamp, String> {
-    let read = text.parse::<jiff::Timestamp>().ok();
-    let ms = read.and_then(|at| u64::try_from(at.as_millisecond()).ok());
-    ms.map(Timestamp).ok_or_else(|| {
-        "must be a date and a time with its time zone (RFC 3339), like 2026-12-23T10:00:00+01:00, \
-         or 2026-12-23T09:00:00Z in UTC"
-            .to_owned()
-    })
+    Timestamp::read(text).map_err(str::to_owned)
 }
 
 impl Rules {
