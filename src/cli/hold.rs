@@ -358,7 +358,8 @@ async fn batch(client: &Client, voice: Voice, file: &PathBuf) -> Result<(), Fail
         Box::new(open.map_err(|e| Failure::Usage(format!("{}: {e}", file.display())))?)
     };
     source.by_ref().take(BATCH_BYTES_MAX).read_to_string(&mut text)?;
-    let body: Value = serde_json::from_str(&text)
+    // Windows editors begin a UTF-8 file with a byte order mark.
+    let body: Value = serde_json::from_str(text.trim_start_matches('\u{feff}'))
         .map_err(|e| Failure::Usage(format!("the operations are not JSON: {e}")))?;
     let answered =
         client.send(Method::POST, "/v1/holds:batch", Some(&body), None, client.deadline()).await?;

@@ -325,7 +325,7 @@ impl Adjustment {
 /// Says what helps when fewer units would not cover what the regions were given.
 fn with_a_way_out(problem: Problem, item: &str, has_region: bool) -> Problem {
     let rules = problem.broken_rules();
-    if !rules.iter().any(|rule| rule.starts_with("delta: the quotas")) {
+    if !rules.iter().any(|rule| rule.contains("the quotas, and their floors")) {
         return problem;
     }
     let way = if has_region {

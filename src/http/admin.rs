@@ -237,7 +237,7 @@ pub(crate) async fn begin(front: &Front, call: &Call) -> Result<Response, Failur
     let listed = fields.require("members", listed, &mut broken).unwrap_or_default();
     fields.end(&mut broken);
     if listed.len() > MEMBERS_MAX || (listed.is_empty() && broken.0.is_empty()) {
-        broken.add("members", format!("has 1 to {MEMBERS_MAX} entries"));
+        broken.add("members", format!("must be a list of 1 to {MEMBERS_MAX} entries"));
     }
     let mut members: Vec<MemberSpec> = Vec::new();
     for (at, member) in listed.into_iter().take(MEMBERS_MAX).enumerate() {
@@ -246,7 +246,7 @@ pub(crate) async fn begin(front: &Front, call: &Call) -> Result<Response, Failur
         };
         if let Some(member) = read_member(fields, &mut broken) {
             if members.iter().any(|known| known.node == member.node) {
-                broken.add(format!("members.{at}.node"), "is another node's already");
+                broken.add(format!("members.{at}.node"), "must be unique among the members");
             }
             members.push(member);
         }

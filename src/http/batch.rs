@@ -15,7 +15,7 @@ use super::holds::{Placing, Verb, judge, transition_command};
 use super::json::Json;
 use super::problem::{Failure, Said, Stamp, not_found, said, validation};
 use super::shortage::{self, StockRequest};
-use super::{receipts, usual, wire};
+use super::{explain, receipts, usual, wire};
 use crate::api::{BATCH_OPERATIONS_MAX, OperationResult, Problem, ProblemKind};
 use crate::ledger::{Answer, Command, Confirm, NameRef};
 use crate::raft::{PackedCommand, PackedPlaces, Packer, packed};
@@ -31,11 +31,11 @@ pub(crate) async fn run(front: &Front, call: &Call) -> Result<Response, Failure>
         && let Some(packer) = usual::read(&call.body, tenant)
     {
         let slots = std::iter::repeat_with(|| Slot::Place).take(packer.len()).collect();
-        return answer(front, slots, packer, deadline).await;
+        return answer(front, call, slots, packer, deadline).await;
     }
     let mut broken = Broken::default();
     if call.body.trim_ascii_start().first() == Some(&b'[') {
-        broken.add("body", "is an object, as in {\"operations\": [...]}");
+        broken.add("body", "must be an object, as in {\"operations\": [...]}");
         return Err(validation(broken.0).into());
     }
     let mut fields = call.fields(false)?;
@@ -51,7 +51,7 @@ pub(crate) async fn run(front: &Front, call: &Call) -> Result<Response, Failure>
         return Err(Failure::new(ProblemKind::TooLarge, words));
     }
     let (slots, packer) = read_all(operations, tenant);
-    answer(front, slots, packer, deadline).await
+    answer(front, call, slots, packer, deadline).await
 }
 
 /// Reads operations one by one: what each is, and the placements among them.
@@ -66,6 +66,7 @@ pub(super) fn read_all(operations: Vec<Json<'_>>, tenant: &str) -> (Vec<Slot>, P
 /// Asks what was read, and writes the results.
 async fn answer(
     front: &Front,
+    call: &Call,
     slots: Vec<Slot>,
     packer: Packer,
     deadline: Instant,
@@ -99,7 +100,9 @@ async fn answer(
     if replies.len() != count {
         return Err(Failure::mismatch(&replies.len()));
     }
-    let body = results(front, asked, &places, replies, shortage::review_deadline(deadline)).await;
+    let body =
+        results(front, asked, &places, replies, &call.body, shortage::review_deadline(deadline))
+            .await;
     Ok(wire::json_bytes(StatusCode::OK, body, &Stamp::default()))
 }
 
@@ -125,6 +128,7 @@ async fn results(
     asked: Vec<Asked>,
     places: &PackedPlaces,
     replies: Vec<Reply>,
+    body: &[u8],
     deadline: Instant,
 ) -> Vec<u8> {
     /// About what a grant takes.
@@ -132,13 +136,14 @@ async fn results(
     let mut out = Vec::with_capacity(asked.len().saturating_mul(GRANT_BYTES).saturating_add(32));
     let (mut grants, mut replies) = (GrantWriter::default(), replies.into_iter());
     let mut places = places.asked();
+    let mut sent = explain::Operations::of(body);
     out.extend_from_slice(b"{\"results\":[");
     for (at, asked) in asked.into_iter().enumerate() {
         if at > 0 {
             out.push(b',');
         }
         let mut reply = || replies.next().expect("one reply for each question, counted");
-        let result = match asked {
+        let mut result = match asked {
             Asked::Place => {
                 let reply = reply();
                 let place = places.next().expect("one was packed for each place");
@@ -161,6 +166,9 @@ async fn results(
             }
             Asked::Broken(problem) => refused(problem, None),
         };
+        if let Some(problem) = &mut result.body.problem {
+            sent.complete(problem, at);
+        }
         serde_json::to_writer(&mut out, &result).expect("our own types serialise");
     }
     out.extend_from_slice(b"]}");
@@ -172,7 +180,7 @@ fn read(operation: Json<'_>, tenant: &str, packer: &mut Packer) -> Result<Slot, 
     let mut broken = Broken::default();
     let Some(mut fields) = Fields::of(operation, String::new(), &mut broken) else {
         broken.0.clear();
-        broken.add("operation", "is an object");
+        broken.add("operation", "must be an object");
         return Err(Box::new(validation(broken.0)));
     };
     let verb = match fields.text("op", 16, &mut broken).as_deref() {
@@ -184,7 +192,7 @@ fn read(operation: Json<'_>, tenant: &str, packer: &mut Packer) -> Result<Slot, 
         Some("void") => Verb::Void,
         Some(_) | None => {
             broken.0.clear();
-            broken.add("op", "is place, extend, confirm, release, return or void");
+            broken.add("op", "must be place, extend, confirm, release, return or void");
             return Err(Box::new(validation(broken.0)));
         }
     };

@@ -11,6 +11,7 @@ use axum::body::Bytes;
 use axum::http::header::{self, HeaderName};
 use axum::http::request::Parts;
 
+use super::explain;
 use super::fields::{Broken, Fields};
 use super::json::{self, Json};
 use super::problem::{Failure, not_found, validation};
@@ -106,10 +107,8 @@ impl Call {
             Some(value) => digits(value)
                 .filter(|ms| (1..=api::DEADLINE_MS_MAX).contains(ms))
                 .ok_or_else(|| {
-                    Failure::malformed(format!(
-                        "The header Holdfast-Deadline-Ms is an integer from 1 to {}.",
-                        api::DEADLINE_MS_MAX
-                    ))
+                    let rule = format!("an integer from 1 to {}", api::DEADLINE_MS_MAX);
+                    explain::wrong("Holdfast-Deadline-Ms", &rule, value)
                 })?,
         };
         Ok(self.arrived + Duration::from_millis(ms))
@@ -213,7 +212,13 @@ impl Call {
     fn json(&self) -> Result<Json<'_>, Failure> {
         if !self.says_json()? {
             return Err(Failure::malformed(
-                "The body is JSON: send it with `Content-Type: application/json`.",
+                "The body must be JSON: send it with `Content-Type: application/json`.",
+            ));
+        }
+        if let [0xef, 0xbb, 0xbf, ..] | [0xff, 0xfe, ..] | [0xfe, 0xff, ..] = self.body[..] {
+            return Err(Failure::malformed(
+                "The body begins with a byte order mark (BOM), which JSON must not have. Send it \
+                 as UTF-8 without the mark.",
             ));
         }
         json::parse(&self.body).map_err(|e| {
@@ -231,6 +236,11 @@ pub(crate) struct Parameters(Vec<(&'static str, String)>);
 impl Parameters {
     pub(crate) fn text(&self, name: &str) -> Option<&str> {
         self.0.iter().find(|(known, _)| *known == name).map(|(_, value)| value.as_str())
+    }
+
+    /// Refuses the value of a parameter.
+    pub(crate) fn wrong(&self, name: &str, must_be: &str) -> Failure {
+        explain::wrong(name, must_be, self.text(name).unwrap_or_default().as_bytes())
     }
 
     /// Returns an id.
@@ -260,9 +270,7 @@ impl Parameters {
             Some(text) => digits(text.as_bytes())
                 .and_then(|n| u32::try_from(n).ok())
                 .filter(|n| (1..=max).contains(n))
-                .ok_or_else(|| {
-                    Failure::malformed(format!("`limit` is an integer from 1 to {max}."))
-                }),
+                .ok_or_else(|| self.wrong("limit", &format!("an integer from 1 to {max}"))),
         }
     }
 
@@ -273,9 +281,7 @@ impl Parameters {
             Some("local") => Ok(Consistency::Local),
             Some("leader") => Ok(Consistency::Leader),
             Some("linearizable") => Ok(Consistency::Linearizable),
-            Some(_) => {
-                Err(Failure::malformed("`consistency` is `local`, `leader` or `linearizable`."))
-            }
+            Some(_) => Err(self.wrong("consistency", "`local`, `leader` or `linearizable`")),
         }
     }
 }

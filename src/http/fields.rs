@@ -1,8 +1,8 @@
 //! Reads the members of an object field by field, and gathers every rule that is broken.
 //!
-//! Numbers are JSON integers, nothing else: `1.0`, `1e0`, `"1"`, `null`, `true` and anything out of
-//! its range are refused with the field's name. `null` never means absent. A member that nobody
-//! asked for is unknown, and refused. What is read is never changed or clipped.
+//! An integer may have any spelling of its exact value (`2`, `2.0`, `2e0`); strings, fractions and
+//! values out of range are refused with the field's name. `null` means absent. An unknown member is
+//! refused. Rules say what a field must be; `explain.rs` adds the value that came.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -44,7 +44,7 @@ impl<'a> Fields<'a> {
             Json::Object(members) => Some(Fields { members, path }),
             Json::Null | Json::Bool(_) | Json::Number(_) | Json::Text(_) | Json::List(_) => {
                 let name = if path.is_empty() { "body" } else { path.trim_end_matches('.') };
-                broken.add(name, "is an object");
+                broken.add(name, "must be an object");
                 None
             }
         }
@@ -55,14 +55,14 @@ impl<'a> Fields<'a> {
         Fields { members: Vec::new(), path: String::new() }
     }
 
-    /// Whether a member of that name is there and not taken.
+    /// Whether a member of that name is present, not `null`, and not taken.
     pub(crate) fn has(&self, name: &str) -> bool {
-        self.members.iter().any(|(known, _)| known == name)
+        self.members.iter().any(|(known, value)| known == name && !matches!(value, Json::Null))
     }
 
     fn take(&mut self, name: &str) -> Option<Json<'a>> {
         let at = self.members.iter().position(|(known, _)| known == name)?;
-        Some(self.members.swap_remove(at).1)
+        Some(self.members.swap_remove(at).1).filter(|value| !matches!(value, Json::Null))
     }
 
     fn name(&self, name: &str) -> String {
@@ -79,18 +79,13 @@ impl<'a> Fields<'a> {
     ) -> Option<u64> {
         let json = self.take(name)?;
         let value = match &json {
-            Json::Number(spelling) if plain_digits(spelling) => spelling.parse().ok(),
-            Json::Null
-            | Json::Bool(_)
-            | Json::Number(_)
-            | Json::Text(_)
-            | Json::List(_)
-            | Json::Object(_) => None,
+            Json::Number(spelling) => whole_number(spelling),
+            Json::Null | Json::Bool(_) | Json::Text(_) | Json::List(_) | Json::Object(_) => None,
         };
         match value {
             Some(value) if (min..=max).contains(&value) => Some(value),
             Some(_) | None => {
-                broken.add(self.name(name), format!("is an integer from {min} to {max}"));
+                broken.add(self.name(name), format!("must be an integer from {min} to {max}"));
                 None
             }
         }
@@ -100,22 +95,16 @@ impl<'a> Fields<'a> {
     pub(crate) fn delta(&mut self, name: &str, broken: &mut Broken) -> Option<i64> {
         let json = self.take(name)?;
         let value = match &json {
-            Json::Number(spelling)
-                if plain_digits(spelling.strip_prefix('-').unwrap_or(spelling)) =>
-            {
-                spelling.parse::<i64>().ok()
-            }
-            Json::Null
-            | Json::Bool(_)
-            | Json::Number(_)
-            | Json::Text(_)
-            | Json::List(_)
-            | Json::Object(_) => None,
+            Json::Number(spelling) => match spelling.strip_prefix('-') {
+                Some(digits) => whole_number(digits).and_then(|n| 0_i64.checked_sub_unsigned(n)),
+                None => whole_number(spelling).and_then(|n| i64::try_from(n).ok()),
+            },
+            Json::Null | Json::Bool(_) | Json::Text(_) | Json::List(_) | Json::Object(_) => None,
         };
         match value {
             Some(value) if value != 0 && value.unsigned_abs() <= UNITS_MAX => Some(value),
             Some(_) | None => {
-                let rule = format!("is an integer from -{UNITS_MAX} to {UNITS_MAX} and not 0");
+                let rule = format!("must be an integer from -{UNITS_MAX} to {UNITS_MAX} and not 0");
                 broken.add(self.name(name), rule);
                 None
             }
@@ -137,7 +126,7 @@ impl<'a> Fields<'a> {
         match self.take(name)? {
             Json::Bool(value) => Some(value),
             Json::Null | Json::Number(_) | Json::Text(_) | Json::List(_) | Json::Object(_) => {
-                broken.add(self.name(name), "is true or false");
+                broken.add(self.name(name), "must be true or false");
                 None
             }
         }
@@ -159,7 +148,7 @@ impl<'a> Fields<'a> {
                 }
             },
             Json::Null | Json::Bool(_) | Json::Number(_) | Json::List(_) | Json::Object(_) => {
-                broken.add(self.name(name), "is a string");
+                broken.add(self.name(name), "must be a string");
                 None
             }
         }
@@ -184,7 +173,8 @@ impl<'a> Fields<'a> {
             | Json::Text(_)
             | Json::List(_)
             | Json::Object(_) => {
-                let rule = format!("is a text of 1 to {bytes_max} bytes, no control characters");
+                let rule =
+                    format!("must be a string of 1 to {bytes_max} bytes, no control characters");
                 broken.add(self.name(name), rule);
                 None
             }
@@ -204,7 +194,7 @@ impl<'a> Fields<'a> {
         .then(|| u128::from_str_radix(&text, 16).ok())
         .flatten();
         if value.is_none() {
-            broken.add(self.name(name), "is 32 lower-case hexadecimal digits");
+            broken.add(self.name(name), "must be 32 lower-case hexadecimal digits");
         }
         value.map(u128::to_be_bytes)
     }
@@ -232,7 +222,7 @@ impl<'a> Fields<'a> {
         match self.take(name)? {
             Json::List(values) => Some(values),
             Json::Null | Json::Bool(_) | Json::Number(_) | Json::Text(_) | Json::Object(_) => {
-                broken.add(self.name(name), "is a list");
+                broken.add(self.name(name), "must be a list");
                 None
             }
         }
@@ -276,12 +266,15 @@ impl<'a> Fields<'a> {
                     read.insert(key.into_owned(), text.into_owned());
                 }
                 Json::Null | Json::Bool(_) | Json::Number(_) | Json::List(_) | Json::Object(_) => {
-                    broken.add(format!("{}{key}", outer.path), "is a string");
+                    broken.add(format!("{}{key}", outer.path), "must be a string");
                 }
             }
         }
         if bytes > bytes_max {
-            broken.add(self.name(name), format!("is at most {bytes_max} bytes in all"));
+            broken.add(
+                self.name(name),
+                format!("must be at most {bytes_max} bytes in all; got {bytes}"),
+            );
         }
         Some(read)
     }
@@ -296,7 +289,7 @@ impl<'a> Fields<'a> {
         let read = self.text(name, max, broken);
         let address = self.require(name, read, broken)?;
         if !crate::config::is_authority(&address) {
-            broken.add(self.name(name), "is host:port, as others reach it");
+            broken.add(self.name(name), "must be host:port, as others reach it");
             return None;
         }
         Some(address.into_owned())
@@ -323,6 +316,19 @@ impl<'a> Fields<'a> {
     }
 }
 
-fn plain_digits(spelling: &str) -> bool {
-    !spelling.is_empty() && spelling.bytes().all(|b| b.is_ascii_digit())
+/// Returns the exact value of a JSON number if it is a `u64`. Floats would round `1.0…01` to 1.
+fn whole_number(spelling: &str) -> Option<u64> {
+    if let Ok(plain) = spelling.parse() {
+        return Some(plain);
+    }
+    let (mantissa, exponent) = spelling.split_once(['e', 'E']).unwrap_or((spelling, "0"));
+    let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
+    let digits = [whole, fraction].concat();
+    let significant = digits.trim_end_matches('0');
+    if significant.is_empty() {
+        return Some(0);
+    }
+    let length = whole.len().checked_add_signed(exponent.parse().ok()?)?;
+    let zeros = u32::try_from(length.checked_sub(significant.len())?).ok()?;
+    significant.parse::<u64>().ok()?.checked_mul(10_u64.checked_pow(zeros)?)
 }

@@ -15,6 +15,7 @@ use http_body_util::BodyExt;
 
 use super::call::Call;
 use super::count::Counts;
+use super::explain;
 use super::lifecycle::Lifecycle;
 use super::problem::{Failure, Said, Stamp, said};
 use super::route::Route;
@@ -71,7 +72,13 @@ pub fn router(front: &Arc<Front>) -> Router {
     router
         .fallback(move |request: Request| {
             lost.counts.unrouted(404);
-            let words = "There is no such path. All calls are in /openapi.json.";
+            let words = if request.uri().path().ends_with('/') {
+                "There is no such path: it ends with a trailing slash. Remove the slash, or add \
+                 the name that is missing after it. All calls are in /openapi.json."
+            } else {
+                "There is no such path. A slash within a name or key must be written %2F. All \
+                 calls are in /openapi.json."
+            };
             let failure = Failure::new(ProblemKind::NotFound, words);
             std::future::ready(failure.into_response(request.uri()))
         })
@@ -117,7 +124,8 @@ impl Front {
             Ok(body) => {
                 let call = Call { parts, body, arrived };
                 let answered = self.dispatch(route, &call).await;
-                answered.unwrap_or_else(|failure| {
+                answered.unwrap_or_else(|mut failure| {
+                    explain::request(&mut failure.problem, &call.body);
                     let failure = if route.has_keys() { failure } else { failure.of_keyless() };
                     failure.into_response(&call.parts.uri)
                 })

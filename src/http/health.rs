@@ -58,7 +58,10 @@ pub(crate) fn readyz(front: &Front, call: &Call) -> Result<Response, Failure> {
     let verbose = match call.query(&["verbose"])?.text("verbose") {
         None | Some("false") => false,
         Some("" | "true" | "1") => true,
-        Some(_) => return Err(Failure::malformed("`verbose` is true, false, or without a value.")),
+        Some(other) => {
+            let rule = "true, false, or without a value";
+            return Err(super::explain::wrong("verbose", rule, other.as_bytes()));
+        }
     };
     let status = front.desk.status();
     let reasons = reasons(&status);

@@ -12,7 +12,7 @@ use super::fields::{Broken, Fields};
 use super::front::Front;
 use super::problem::{Failure, Said, Stamp, ended, not_found, validation};
 use super::shortage::{self, StockRequest};
-use super::wire;
+use super::{explain, wire};
 use crate::api::Problem;
 use crate::ledger::{
     Answer, Command, Confirm, Extend, Found, HoldId, HoldState, HoldView, ItemName, NameRef,
@@ -259,7 +259,7 @@ pub(crate) async fn list(front: &Front, call: &Call) -> Result<Response, Failure
         .text("cursor")
         .map(|text| text.parse())
         .transpose()
-        .map_err(|_| Failure::malformed("`cursor` is the `next_cursor` of the page before."))?;
+        .map_err(|_| parameters.wrong("cursor", "the `next_cursor` of the page before"))?;
     let consistency = parameters.consistency(Consistency::Leader)?;
     let buyer = parameters.id("buyer")?;
     let (shards, _) = layout(front, call, &name, consistency).await?;
@@ -294,10 +294,9 @@ fn state_of(word: &str) -> Result<HoldState, Failure> {
         HoldState::Expired,
         HoldState::Returned,
     ];
-    STATES
-        .into_iter()
-        .find(|state| state.word() == word)
-        .ok_or_else(|| Failure::malformed("`state` is held, sold, released, expired or returned."))
+    STATES.into_iter().find(|state| state.word() == word).ok_or_else(|| {
+        explain::wrong("state", "held, sold, released, expired or returned", word.as_bytes())
+    })
 }
 
 /// Returns the shards on which an item has buckets, the home shard first, and its home shard.

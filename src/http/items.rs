@@ -54,7 +54,7 @@ pub(crate) async fn put(front: &Front, call: &Call) -> Result<Response, Failure>
     let buckets = fields.integer("buckets", 1, u64::from(u16::MAX), &mut broken);
     let mut regions = read_regions(&mut fields, &mut broken);
     if buckets.is_some() && !regions.is_empty() {
-        broken.add("buckets", "is given for each region when there are `regions`");
+        broken.add("buckets", "must be given for each region when there are `regions`");
     }
     if let Some(buckets) = buckets.and_then(|n| u16::try_from(n).ok()).filter(|n| *n > 1)
         && regions.is_empty()
@@ -103,7 +103,7 @@ pub(crate) async fn put(front: &Front, call: &Call) -> Result<Response, Failure>
 
 /// The quota of an item's only region.
 fn quota_of(total: Option<u64>, broken: &mut Broken) -> u64 {
-    if total.is_none() {
+    if total.is_none() && !broken.0.iter().any(|error| error.field == "total") {
         broken.add("total", "is required with `buckets`");
     }
     total.unwrap_or_default()
@@ -143,7 +143,7 @@ fn read_definition(fields: &mut Fields<'_>, broken: &mut Broken) -> Definition {
         if let (Some(from), Some(to)) = (opens_at, closes_at)
             && from >= to
         {
-            broken.add("sale.closes_at", "is after `opens_at`");
+            broken.add("sale.closes_at", "must be after `opens_at`");
         }
     }
     let metadata = fields.texts("metadata", METADATA_BYTES_MAX, broken).unwrap_or_default();
@@ -173,10 +173,11 @@ fn read_rules(hold: &mut Fields<'_>, broken: &mut Broken) -> HoldRules {
     let ttl_ms = ttl.unwrap_or(given.ttl_ms.min(ttl_ms_max));
     let lifetime_ms_max = lifetime.unwrap_or(given.lifetime_ms_max.max(ttl_ms_max));
     if ttl_ms > ttl_ms_max {
-        broken.add("hold.ttl_ms", format!("is at most `max_ttl_ms` ({ttl_ms_max})"));
+        broken.add("hold.ttl_ms", format!("must be at most `max_ttl_ms` ({ttl_ms_max})"));
     }
     if ttl_ms_max > lifetime_ms_max {
-        broken.add("hold.max_lifetime_ms", format!("is at least `max_ttl_ms` ({ttl_ms_max})"));
+        let bound = if ttl_max.is_some() { "max_ttl_ms" } else { "ttl_ms" };
+        broken.add("hold.max_lifetime_ms", format!("must be at least `{bound}` ({ttl_ms_max})"));
     }
     let extends = extends.and_then(|n| u32::try_from(n).ok());
     HoldRules {
@@ -258,15 +259,15 @@ pub(crate) async fn adjust(front: &Front, call: &Call) -> Result<Response, Failu
     let mut broken = Broken::default();
     let mut fields = call.fields(false)?;
     let region = fields.id("region", &mut broken);
-    let both = fields.has("delta") == fields.has("set_total");
-    if both {
-        broken.add("delta", "is given, or `set_total` is; exactly one of them");
+    let (has_delta, has_total) = (fields.has("delta"), fields.has("set_total"));
+    if has_delta == has_total {
+        broken.add("delta", "must be given, or else `set_total`, but not both");
     }
     let delta = fields.delta("delta", &mut broken);
     let set_total = fields.integer("set_total", 0, UNITS_MAX, &mut broken);
     let reason = fields.text("reason", REASON_BYTES_MAX, &mut broken);
-    if region.is_some() && delta.is_none() {
-        broken.add("region", "goes with `delta`");
+    if region.is_some() && has_total && !has_delta {
+        broken.add("region", "must be left out with `set_total`: it goes with `delta`");
     }
     if delta.is_some() {
         fields.require("reason", reason.as_ref(), &mut broken);

@@ -3,7 +3,7 @@
 //! It promises: RFC 8259 to the letter, UTF-8 only, no byte-order mark, no member twice in one
 //! object however it is spelled (`"quantity"` and `"\u0071uantity"` are one name), nesting of at
 //! most [`DEPTH_MAX`], a cost that is linear (objects with many members: n log n). Numbers keep
-//! their spelling, so that the reader of a field can refuse `1.0` and 2^64 by name. It never
+//! their spelling, so that the reader of a field can refuse `1.5` and 2^64 by name. It never
 //! recurses deeper than [`DEPTH_MAX`] and never copies a string without escapes.
 
 use std::borrow::Cow;

@@ -206,7 +206,7 @@ pub(crate) async fn put(front: &Front, call: &Call) -> Result<Response, Failure>
     let dry_run = match parameters.text("dry_run") {
         None | Some("false") => false,
         Some("true") => true,
-        Some(_) => return Err(Failure::malformed("`dry_run` is true or false.")),
+        Some(_) => return Err(parameters.wrong("dry_run", "true or false")),
     };
     let name = call.item()?;
     let if_revision = call.if_match()?.ok_or_else(|| {
@@ -303,13 +303,13 @@ fn plan(
         let closed = item.region_list.iter().any(|info| info.name == *name && info.closed);
         match regions.get(name) {
             None if !closed => {
-                broken.add(format!("regions.{name}"), "is not removed: close it with quota 0");
+                broken.add(format!("regions.{name}"), "must be kept: close it with quota 0");
             }
             None => {}
             Some(plan) => {
                 if plan.buckets != was.buckets {
                     let field = format!("regions.{name}.buckets");
-                    broken.add(field, format!("cannot be changed: it is {}", was.buckets));
+                    broken.add(field, format!("must be {}, and cannot be changed", was.buckets));
                 }
                 if plan.floor > plan.quota {
                     let (floor, quota) = (plan.floor, plan.quota);
@@ -395,13 +395,13 @@ pub(crate) async fn transfer(front: &Front, call: &Call) -> Result<Response, Fai
     let quantity = fields.require("quantity", quantity, &mut broken);
     fields.end(&mut broken);
     if from == to && broken.0.is_empty() {
-        broken.add("to", "is another bucket than `from`");
+        broken.add("to", "must be another bucket than `from`");
     }
     let quantity = sound(quantity, broken)?;
     let seen = Seen::read(front, call, &name, Consistency::Leader).await?;
     let place = |bucket: BucketId, field: &str| {
         let found = seen.item.buckets.iter().find(|place| place.bucket == bucket).copied();
-        let rule = format!("is one of the item's {} buckets", seen.item.buckets.len());
+        let rule = format!("must be one of the item's {} buckets", seen.item.buckets.len());
         let error = api::FieldError { field: field.to_owned(), rule };
         found.ok_or_else(|| Failure::from(validation(vec![error])))
     };

@@ -11,6 +11,7 @@ mod batch;
 mod bodies;
 mod call;
 mod count;
+mod explain;
 mod fields;
 mod framing;
 mod front;

@@ -66,7 +66,7 @@ fn flag(parameters: &Parameters, name: &str) -> Result<bool, Failure> {
     match parameters.text(name) {
         None | Some("false") => Ok(false),
         Some("true") => Ok(true),
-        Some(_) => Err(Failure::malformed(format!("`{name}` is true or false."))),
+        Some(other) => Err(super::explain::wrong(name, "true or false", other.as_bytes())),
     }
 }
 

@@ -186,10 +186,10 @@ const WORDS: [(ProblemKind, &str); 33] = [
     ),
     (
         ProblemKind::Validation,
-        "Fields break rules; `errors` names each field and its rule. Unknown fields are \
-         refused, and `null` never means absent. Numbers are JSON integers in their plain \
-         spelling: `1.0`, `1e0`, `\"1\"`, negative ones and those above 2^53 - 1 are refused, \
-         everywhere alike. Nothing was done.",
+        "Fields break rules; `errors` names each field, what it must be, and what came. Unknown \
+         fields are refused. `null` for an optional field means absent. Integers are JSON numbers \
+         with a whole value up to 2^53 - 1: `2.0` is 2, but `2.5` and `\"2\"` are refused. Times \
+         are RFC 3339 with a zone. Nothing was done.",
     ),
     (
         ProblemKind::KeyReused,

@@ -24,7 +24,7 @@ pub(crate) async fn availability(front: &Front, call: &Call) -> Result<Response,
     let detail = match parameters.text("detail") {
         None => false,
         Some("buckets") => true,
-        Some(_) => return Err(Failure::malformed("`detail` is `buckets`.")),
+        Some(_) => return Err(parameters.wrong("detail", "`buckets`")),
     };
     let name = call.item()?;
     let (shards, home) = layout(front, call, &name, consistency).await?;

@@ -1031,10 +1031,13 @@ async fn a_rule_of_the_ledger_reads_as_a_sentence() {
     shop.post(&format!("/v1/holds/{id}/confirm"), "c", "").await;
     let path = format!("/v1/holds/{id}/return");
     let read = shop.post(&path, "r", r#"{"quantity":3}"#).await.json();
-    assert_eq!(read["detail"], "`quantity`: only 2 units are sold.");
+    assert_eq!(
+        read["detail"],
+        "`quantity` must be at most the units sold; got 3, but only 2 units are sold."
+    );
     let read = shop.post(&path, "s", r#"{"quantity":0}"#).await.json();
     let detail = read["detail"].as_str().expect("words");
-    assert!(detail.starts_with("`quantity` is an integer"), "{detail}");
+    assert!(detail.starts_with("`quantity` must be an integer"), "{detail}");
 }
 
 #[tokio::test]

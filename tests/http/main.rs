@@ -6,3 +6,4 @@ mod http_desk;
 mod item_rules;
 mod openapi;
 mod serve;
+mod spellings;

@@ -161,3 +161,31 @@ async fn the_served_document_is_the_checked_in_one_and_every_problem_has_its_pag
     }
     assert_eq!(shop.get("/problems/none").await.slug(), "not-found");
 }
+
+#[test]
+fn batch_operations_have_named_schemas_and_a_discriminator() {
+    let document = document();
+    let operation = &document["components"]["schemas"]["Operation"];
+    for (at, verb) in ["Place", "Extend", "Confirm", "Release", "Return", "Void"].iter().enumerate()
+    {
+        let name = format!("#/components/schemas/{verb}Operation");
+        assert_eq!(operation["oneOf"][at]["$ref"], name);
+        assert_eq!(operation["discriminator"]["mapping"][verb.to_lowercase()], name);
+    }
+}
+
+#[test]
+fn only_optional_fields_of_requests_allow_null() {
+    let document = document();
+    for (schema, field, nullable) in [
+        ("PlaceHold", "buyer", true),
+        ("PlaceOperation", "ttl_ms", true),
+        ("SaleWindow", "opens_at", true),
+        ("RegionSpec", "floor", true),
+        ("PlaceHold", "quantity", false),
+        ("Hold", "buyer", false),
+    ] {
+        let shown = document["components"]["schemas"][schema]["properties"][field].to_string();
+        assert_eq!(shown.contains("\"null\""), nullable, "{schema}.{field}: {shown}");
+    }
+}

@@ -9,6 +9,7 @@ mod layouts;
 mod members;
 mod nodes;
 mod parameter;
+mod schemas;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -68,6 +69,7 @@ pub fn document() -> OpenApi {
         paths = paths.path(path, item.build());
     }
     book.add_members();
+    book.name_operations();
     let mut components = ComponentsBuilder::new();
     for (name, schema) in book.schemas {
         components = components.schema(name, schema);
@@ -115,6 +117,8 @@ fn method(route: Route) -> HttpMethod {
 #[derive(Default)]
 struct Book {
     schemas: BTreeMap<String, RefOr<Schema>>,
+    /// The schemas whose optional fields already allow `null`.
+    nullable: BTreeSet<String>,
 }
 
 impl Book {
@@ -168,7 +172,8 @@ impl Book {
         if v1 {
             operation = headers(operation, route);
         }
-        if let Some((schema, required)) = entry.body {
+        if let Some((mut schema, required)) = entry.body {
+            self.allow_null(&mut schema);
             let body = RequestBodyBuilder::new()
                 .content(
                     "application/json",
