@@ -133,18 +133,6 @@ impl Call {
         Call { parts, body: self.body.clone(), arrived: self.arrived }
     }
 
-    /// Returns the revision that the caller has read.
-    pub(crate) fn if_match(&self) -> Result<Option<u64>, Failure> {
-        let Some(value) = self.header(&header::IF_MATCH)? else { return Ok(None) };
-        let quoted = value.strip_prefix(b"\"").and_then(|v| v.strip_suffix(b"\""));
-        match digits(quoted.unwrap_or(value)) {
-            Some(revision) => Ok(Some(revision)),
-            None => Err(Failure::malformed(
-                "If-Match is one revision, as the ETag of the item gave it, like \"17\".",
-            )),
-        }
-    }
-
     /// Whether the caller has what carries this entity tag.
     pub(crate) fn has_already(&self, etag: &[u8]) -> bool {
         self.values(&header::IF_NONE_MATCH).any(|value| {
@@ -293,7 +281,7 @@ fn id_of(id: &[u8], what: impl FnOnce() -> String) -> Result<&str, Failure> {
     }
 }
 
-fn digits(text: &[u8]) -> Option<u64> {
+pub(super) fn digits(text: &[u8]) -> Option<u64> {
     if text.is_empty() || !text.iter().all(u8::is_ascii_digit) {
         return None;
     }

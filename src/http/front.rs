@@ -15,13 +15,12 @@ use http_body_util::BodyExt;
 
 use super::call::Call;
 use super::count::Counts;
-use super::explain;
 use super::lifecycle::Lifecycle;
 use super::problem::{Failure, Said, Stamp, said};
 use super::route::Route;
 use super::{
-    Limits, adjustments, admin, batch, health, holds, items, layout, metrics, nodes, openapi,
-    operation, pages, receipts, stock,
+    Limits, adjustments, admin, batch, conditions, explain, health, holds, items, layout, metrics,
+    nodes, openapi, operation, pages, receipts, stock,
 };
 use crate::api::{self, ProblemKind};
 use crate::ledger::{Answer, Command, Found, OperationKind, Query, SchemaVersion, ShardId};
@@ -123,7 +122,12 @@ impl Front {
         let answered = match self.read_body(&parts, body).await {
             Ok(body) => {
                 let call = Call { parts, body, arrived };
-                let answered = self.dispatch(route, &call).await;
+                let answered = loop {
+                    match self.dispatch(route, &call).await {
+                        Err(failure) if conditions::lost_a_race(&call, &failure) => {}
+                        answered => break answered,
+                    }
+                };
                 answered.unwrap_or_else(|mut failure| {
                     explain::request(&mut failure.problem, &call.body);
                     let failure = if route.has_keys() { failure } else { failure.of_keyless() };

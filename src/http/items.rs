@@ -8,6 +8,7 @@ use axum::response::Response;
 
 use super::bodies::{ItemBody, ItemPage};
 use super::call::{Call, percent_encode};
+use super::conditions::{self, IfMatch};
 use super::fields::{Broken, Fields};
 use super::front::Front;
 use super::holds::sound;
@@ -37,7 +38,7 @@ const EXTENDS_MAX: u64 = 10_000;
 pub(crate) async fn put(front: &Front, call: &Call) -> Result<Response, Failure> {
     call.query(&[])?;
     let name = call.item()?;
-    let if_revision = call.if_match()?;
+    let if_revision = conditions::revision(front, call).await?;
     if call.parts.headers.contains_key(header::IF_NONE_MATCH) {
         // Passed over, it would replace the definition that it was to protect.
         return Err(Failure::malformed(
@@ -255,7 +256,11 @@ pub(crate) async fn adjust(front: &Front, call: &Call) -> Result<Response, Failu
     call.query(&[])?;
     let name = call.item()?;
     let key = call.key()?.to_owned();
-    let if_match = call.if_match()?;
+    // `*` adds nothing to `delta`, and does not protect `set_total` from a change in between.
+    let if_match = match IfMatch::of(call)? {
+        None | Some(IfMatch::Any) => None,
+        Some(IfMatch::OneOf(_)) => conditions::revision(front, call).await?,
+    };
     let mut broken = Broken::default();
     let mut fields = call.fields(false)?;
     let region = fields.id("region", &mut broken);
@@ -288,7 +293,7 @@ pub(crate) async fn adjust(front: &Front, call: &Call) -> Result<Response, Failu
             return Err(Failure::new(
                 ProblemKind::PreconditionRequired,
                 "`set_total` needs If-Match with the ETag of the item as you read it, so that a \
-                 change in between is not overwritten.",
+                 change in between is not overwritten. `*` is not enough.",
             ));
         }
         (None, None, _) => return Err(Failure::mismatch(&"neither delta nor set_total")),
@@ -338,7 +343,7 @@ pub(crate) async fn delete(front: &Front, call: &Call) -> Result<Response, Failu
     nothing_in_the_body(call)?;
     let name = call.item()?;
     let item = name.item.clone();
-    let (number, stamp) = match call.if_match()? {
+    let (number, stamp) = match conditions::revision(front, call).await? {
         Some(revision) => steps::delete_at(front, call, name, revision).await?,
         None => steps::delete(front, call, name).await?,
     };

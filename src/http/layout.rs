@@ -209,7 +209,7 @@ pub(crate) async fn put(front: &Front, call: &Call) -> Result<Response, Failure>
         Some(_) => return Err(parameters.wrong("dry_run", "true or false")),
     };
     let name = call.item()?;
-    let if_revision = call.if_match()?.ok_or_else(|| {
+    let if_revision = super::conditions::revision(front, call).await?.ok_or_else(|| {
         Failure::new(
             ProblemKind::PreconditionRequired,
             "The layout needs If-Match with the ETag of the layout as you read it, so that a \

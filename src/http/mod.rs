@@ -10,6 +10,7 @@ mod admin;
 mod batch;
 mod bodies;
 mod call;
+mod conditions;
 mod count;
 mod explain;
 mod fields;

@@ -363,7 +363,7 @@ async fn h12_the_key_header_is_exact_after_trimming_and_bounded() {
         let read = shop.call("GET", "/v1/items", &[("Holdfast-Deadline-Ms", wrong)], "").await;
         assert_eq!(read.slug(), "malformed", "deadline {wrong}");
     }
-    for wrong in ["*", "W/\"1\"", "\"x\"", "\"1\", \"2\"", ""] {
+    for wrong in ["*, \"1\"", "W/1", "x", "\"1", ",", ""] {
         let headers = [JSON, ("If-Match", wrong)];
         let read = shop.call("PUT", "/v1/items/shirt", &headers, "{}").await;
         assert_eq!(read.slug(), "malformed", "If-Match {wrong}");

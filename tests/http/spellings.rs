@@ -116,3 +116,47 @@ async fn trailing_slash_and_byte_order_mark_are_named() {
         assert!(read.text.contains("byte order mark"), "{read:?}");
     }
 }
+
+#[tokio::test]
+async fn if_match_takes_a_star_lists_and_foreign_tags() {
+    let shop = Shop::selling("gig", 9).await;
+    let etag = shop.get("/v1/items/gig").await.header("etag").expect("an item").to_owned();
+    for (item, tags, status) in [
+        ("gig", "*".to_owned(), 200),
+        ("gig", format!(r#""a,b", "999", {etag}"#), 200),
+        ("gig", r#""998", "999""#.to_owned(), 412),
+        ("gig", r#""xyzzy""#.to_owned(), 412),
+        ("gig", format!("W/{etag}"), 412),
+        ("new", "*".to_owned(), 412),
+    ] {
+        let (path, headers) = (format!("/v1/items/{item}"), [JSON, ("If-Match", &tags)]);
+        assert_eq!(
+            shop.call("PUT", &path, &headers, r#"{"total":9}"#).await.status,
+            status,
+            "{tags}"
+        );
+    }
+    for (tags, status) in [("*", 304), (&format!(r#""x", W/{etag}"#), 304), (r#""x""#, 200)] {
+        let read = shop.call("GET", "/v1/items/gig", &[("If-None-Match", tags)], "").await;
+        assert_eq!(read.status, status, "{tags}");
+    }
+    let list = format!(r#""999", {etag}"#);
+    for (tags, status) in [("*", 428), (&list, 200), (&list, 200)] {
+        let headers = [JSON, ("Idempotency-Key", "k"), ("If-Match", tags)];
+        let set = shop.call("POST", "/v1/items/gig/adjustments", &headers, r#"{"set_total":5}"#);
+        assert_eq!(set.await.status, status, "{tags}");
+    }
+}
+
+#[tokio::test]
+async fn if_match_star_holds_when_the_item_changes_meanwhile() {
+    let shop = Shop::selling("gig", 9).await;
+    let (release, headers) = (shop.desk.hold_back(), [JSON, ("If-Match", "*")]);
+    let put = shop.call("PUT", "/v1/items/gig", &headers, r#"{"limit_per_buyer":2}"#);
+    let other = async {
+        shop.put("gig", r#"{"limit_per_buyer":1}"#).await;
+        drop(release);
+    };
+    let (put, ()) = futures_util::future::join(put, other).await;
+    assert_eq!(put.json()["limit_per_buyer"], 2, "{put:?}");
+}

@@ -229,7 +229,7 @@ fn headers(mut operation: OperationBuilder, route: Route) -> OperationBuilder {
             integer(1, api::DEADLINE_MS_MAX),
             "Time the caller still has, in ms; 2,000 when absent. Past it nothing is proposed.",
         ));
-    let if_match = "The revision that the caller has read, as its ETag gave it.";
+    let if_match = "The ETag that the caller has read, a list of ETags, or `*` for any revision.";
     if matches!(route, Route::PutItem | Route::DeleteItem | Route::AdjustItem | Route::PutLayout) {
         operation = operation.parameter(header("If-Match", text(), if_match));
     }
