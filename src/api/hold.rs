@@ -286,6 +286,10 @@ fn is_false(flag: &bool) -> bool {
     !flag
 }
 
+/// The `detail` of a receipt whose state is `voided`.
+pub(crate) const VOIDED_MEANS: &str = "No placement with this key has made or will make a hold. A \
+    void concerns placing keys only: it neither stops nor undoes a confirm.";
+
 /// What became of a placing key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
@@ -311,7 +315,9 @@ pub struct Receipt {
     pub hold: Option<Hold>,
 }
 
-/// Gives up on a placing key for good (`POST /v1/receipts/{key}/void`).
+/// Gives up on a placing key for good (`POST /v1/receipts/{key}/void`). A void neither stops nor
+/// undoes any other operation. The key of one that was done answers `422 idempotency-key-reused`
+/// with `reason: not-a-placing-key`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct VoidKey {

@@ -58,7 +58,8 @@ pub const SOLD_OUT_LIMIT_MAX: u32 = 10_000;
 /// Entries on a page when the caller names no limit.
 pub const LIST_LIMIT_DEFAULT: u32 = 100;
 
-/// Checks an id of a caller (tenant, item, buyer, region, key); returns the rule that it breaks.
+/// Checks that an id is valid as a tenant, item, buyer, region and key in every schema version.
+/// From version 4 on, the server also takes `/` in keys, and `/` and Unicode in items and buyers.
 ///
 /// # Errors
 ///

@@ -34,7 +34,8 @@ pub struct Problem {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub field: Option<String>,
-    /// Why the item or its shard grants nothing.
+    /// The cause in one word: why nothing is granted (`quorum-lost`), which rule refuses
+    /// (`not-a-placing-key`), or which operation has an unknown outcome (`confirm-unanswered`).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub reason: Option<String>,

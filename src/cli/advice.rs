@@ -12,6 +12,14 @@ pub(super) fn spoken(problem: &Problem) -> String {
     if words.is_empty() { problem.to_string() } else { format!("{}: {words}", problem.slug) }
 }
 
+/// Quotes a name for a command line that the user may paste into a shell.
+pub(super) fn shell_word(name: &str) -> String {
+    if name.chars().all(|c| c.is_alphanumeric() || "-_.,:/@+%".contains(c)) {
+        return name.to_owned();
+    }
+    format!("'{}'", name.replace('\'', r"'\''"))
+}
+
 /// The words for problems whose detail speaks of HTTP.
 fn in_own_words(problem: &Problem) -> Option<String> {
     let number = |name: &str| problem.members.get(name).and_then(Value::as_u64);
@@ -50,7 +58,7 @@ fn in_own_words(problem: &Problem) -> Option<String> {
             }
             format!("{} fields break a rule:\n  {}", rules.len(), rules.join("\n  "))
         }
-        "idempotency-key-reused" => format!(
+        "idempotency-key-reused" if text("reason").is_none() => format!(
             "the key was used before with another `{}`. Say the same as then, or leave --key out.",
             text("field")?
         ),
@@ -79,6 +87,12 @@ mod tests {
         assert!(words.contains("7") && words.contains("item adjust"), "{words}");
         let words = spoken(&problem("hold-expired", json!({"expired_at": "then"})));
         assert!(words.contains("--reacquire") && words.contains("then"), "{words}");
+    }
+
+    #[test]
+    fn name_in_a_suggested_command_is_one_shell_word() {
+        assert_eq!(shell_word("Größe-M/1"), "Größe-M/1");
+        assert_eq!(shell_word("it's $5"), r"'it'\''s $5'");
     }
 
     #[test]

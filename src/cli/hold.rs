@@ -135,7 +135,7 @@ pub(super) enum HoldVerb {
     #[command(after_help = "Example:
   holdfast hold receipt 7c9e --item ticket-1 --buyer ann")]
     Receipt(Scope),
-    /// Give up on a placing key for good.
+    /// Give up on a placing key for good; never undoes a confirm.
     #[command(after_help = "Example:
   holdfast hold void 7c9e --item ticket-1 --buyer ann")]
     Void(Scope),
@@ -273,6 +273,7 @@ pub(super) fn placed(placing: Placing) -> Result<(Hold, bool), Failure> {
         ))),
         Placing::Unresolved { key, by_this_call: true, last } => Err(Failure::unknown(&key, &last)),
         Placing::Unresolved { key, by_this_call: false, last } => {
+            let key = super::advice::shell_word(&key);
             Err(Failure::Unavailable(format!(
                 "no node could act in time, and this run took nothing: {last}\nRun the same \
                  command again with --key {key}: it also finds the hold of an earlier run with \
@@ -310,6 +311,12 @@ async fn change(
         Changed::Unavailable(last) => Err(Failure::Unavailable(format!(
             "no node could act in time, and nothing was changed: {last}\nRun the same command again"
         ))),
+        Changed::Unresolved { key, last } if matches!(step, Step::Confirm { .. }) => {
+            Err(Failure::unknown(
+                &key,
+                &format!("{last}\nRefund nothing until this confirm is answered."),
+            ))
+        }
         Changed::Unresolved { key, last } => Err(Failure::unknown(&key, &last)),
         Changed::Invalid(words) => Err(Failure::Usage(words)),
     }
@@ -333,6 +340,7 @@ async fn void(client: &Client, voice: Voice, scope: &Scope) -> Result<(), Failur
         Voiding::Voided => {
             let shown = serde_json::json!({ "key": scope.key, "state": "voided" });
             voice.data(&shown, || members(&shown));
+            voice.say(crate::api::VOIDED_MEANS);
         }
         Voiding::Made(hold) => {
             show(voice, &hold);
@@ -376,7 +384,8 @@ async fn batch(client: &Client, voice: Voice, file: &PathBuf) -> Result<(), Fail
     if unknown > 0 {
         return Err(Failure::Unavailable(format!(
             "{unknown} operations were not decided or are unknown: run the same file again, and \
-             void the keys that you give up (`holdfast hold void`)"
+             void the keys of placements that you give up (`holdfast hold void`). Other operations \
+             cannot be given up: refund nothing until a confirm is answered"
         )));
     }
     if refused > 0 {

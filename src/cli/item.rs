@@ -230,6 +230,7 @@ impl Item {
                 created
             }
             Item::Set { item, total: Some(total), .. } => {
+                let item = super::advice::shell_word(&item);
                 return Err(Failure::Usage(format!(
                     "the total is none of an item's rules: `holdfast item adjust {item} --delta \
                      UNITS` adds or takes units, and `--set-total {total} --if-match REVISION` \
@@ -328,6 +329,7 @@ fn with_a_way_out(problem: Problem, item: &str, has_region: bool) -> Problem {
     if !rules.iter().any(|rule| rule.contains("the quotas, and their floors")) {
         return problem;
     }
+    let item = super::advice::shell_word(item);
     let way = if has_region {
         "A region keeps its floor: take fewer, or lower the floor first"
     } else {

@@ -250,6 +250,7 @@ impl From<std::io::Error> for Failure {
 
 impl Failure {
     fn unknown(key: &str, last: &str) -> Failure {
+        let key = advice::shell_word(key);
         Failure::Unavailable(format!(
             "the outcome is unknown: {last}\nIt may still take effect. \
              Run the same command again with --key {key}"

@@ -143,7 +143,8 @@ pub enum Changed {
     Refused(Problem),
     /// No node could act in time: nothing was changed.
     Unavailable(String),
-    /// A copy may still take effect. Retry with this key.
+    /// A copy may still take effect. Retry with this key until the change is done or refused. A
+    /// void does not stop it: after a confirm the hold may be sold, so refund nothing yet.
     Unresolved {
         /// The key.
         key: String,
@@ -261,6 +262,8 @@ impl Client {
                     Placing::GaveUp { key: key.to_owned(), last }
                 }
             },
+            // The caller also used the key for another operation. As a placing key it is void now.
+            Err(CallError::Refused(problem)) if problem.slug == "idempotency-key-reused" => voided,
             Err(CallError::Refused(problem)) if ended_for_good(&problem) => {
                 Placing::Refused(problem)
             }
@@ -276,11 +279,13 @@ impl Client {
         }
     }
 
-    /// Gives up on a key for good, retrying until the deadline.
+    /// Gives up on a placing key for good, retrying until the deadline. A void neither stops nor
+    /// undoes a [`Client::change`].
     ///
     /// # Errors
     ///
     /// [`CallError`]; while it is `Unavailable` or `Unknown` the key may still make a hold.
+    /// `Refused` with the reason `not-a-placing-key` if another operation was done under the key.
     pub async fn void(
         &self,
         item: &str,

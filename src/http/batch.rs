@@ -3,8 +3,11 @@
 //! A batch as a whole fails only when its body is not a list of operations, or too long. An
 //! operation that breaks a rule is answered 400 or 422 in its place, and the others go on.
 
+use std::collections::BTreeMap;
+
 use axum::http::StatusCode;
 use axum::response::Response;
+use futures_util::future::join_all;
 
 use super::bodies::WithHold;
 use super::call::Call;
@@ -15,9 +18,9 @@ use super::holds::{Placing, Verb, judge, transition_command};
 use super::json::Json;
 use super::problem::{Failure, Said, Stamp, not_found, said, validation};
 use super::shortage::{self, StockRequest};
-use super::{explain, receipts, usual, wire};
+use super::{explain, keys, receipts, unanswered, usual, wire};
 use crate::api::{BATCH_OPERATIONS_MAX, OperationResult, Problem, ProblemKind};
-use crate::ledger::{Answer, Command, Confirm, NameRef};
+use crate::ledger::{Answer, Command, Confirm, KeyScope, NameRef, Void};
 use crate::raft::{PackedCommand, PackedPlaces, Packer, packed};
 use crate::runtime::Instant;
 use crate::shard::{Consistency, Hop, Outcome, Question, Reply, Request};
@@ -31,7 +34,7 @@ pub(crate) async fn run(front: &Front, call: &Call) -> Result<Response, Failure>
         && let Some(packer) = usual::read(&call.body, tenant)
     {
         let slots = std::iter::repeat_with(|| Slot::Place).take(packer.len()).collect();
-        return answer(front, call, slots, packer, deadline).await;
+        return answer(front, call, slots, packer, true, deadline).await;
     }
     let mut broken = Broken::default();
     if call.body.trim_ascii_start().first() == Some(&b'[') {
@@ -51,7 +54,7 @@ pub(crate) async fn run(front: &Front, call: &Call) -> Result<Response, Failure>
         return Err(Failure::new(ProblemKind::TooLarge, words));
     }
     let (slots, packer) = read_all(operations, tenant);
-    answer(front, call, slots, packer, deadline).await
+    answer(front, call, slots, packer, false, deadline).await
 }
 
 /// Reads operations one by one: what each is, and the placements among them.
@@ -63,17 +66,19 @@ pub(super) fn read_all(operations: Vec<Json<'_>>, tenant: &str) -> (Vec<Slot>, P
     (slots.collect(), packer)
 }
 
-/// Asks what was read, and writes the results.
+/// Asks what was read, and writes the results. A plain batch has plain names and no quoted keys.
 async fn answer(
     front: &Front,
     call: &Call,
     slots: Vec<Slot>,
     packer: Packer,
+    is_plain: bool,
     deadline: Instant,
 ) -> Result<Response, Failure> {
     let places = packer.finish();
     let mut next = places.iter();
     let (mut asks, mut asked) = (Vec::with_capacity(slots.len()), Vec::with_capacity(slots.len()));
+    let mut voids = Vec::new();
     for slot in slots {
         let (command, what) = match slot {
             Slot::Place => {
@@ -81,6 +86,9 @@ async fn answer(
                 (PackedCommand::Place(place), Asked::Place)
             }
             Slot::Other(verb, command) => {
+                if let Command::Void(void) = &*command {
+                    voids.push((asks.len(), void.scope.clone()));
+                }
                 let asked = Asked::Other(verb, shortage::reacquire_of(&command));
                 (packed(*command), asked)
             }
@@ -94,16 +102,79 @@ async fn answer(
         asks.push(Request { question, deadline, consistency, hop: Hop::Forward });
         asked.push(what);
     }
+    let mut failed = if is_plain { Failed::new() } else { prepare(front, &mut asks).await };
     let count = asks.len();
-    let replies: Vec<Reply> =
+    let mut replies: Vec<Reply> =
         if asks.is_empty() { Vec::new() } else { front.desk.ask_many(asks).await };
     if replies.len() != count {
         return Err(Failure::mismatch(&replies.len()));
+    }
+    // Placeholders keep the indexes of the other replies.
+    for at in failed.keys() {
+        replies.insert(*at, Reply { outcome: Outcome::Late, commit: None, leader: None });
+    }
+    complete_voids(front, voids, &mut replies, &mut failed, deadline).await;
+    if !failed.is_empty() {
+        let sent = asked.iter_mut().filter(|one| !matches!(one, Asked::Broken(_)));
+        for (at, one) in sent.enumerate() {
+            if let Some(failure) = failed.remove(&at) {
+                let verb = if let Asked::Other(verb, _) = one { *verb } else { Verb::Place };
+                *one = Asked::Failed(verb, Box::new(failure));
+            }
+        }
     }
     let body =
         results(front, asked, &places, replies, &call.body, shortage::review_deadline(deadline))
             .await;
     Ok(wire::json_bytes(StatusCode::OK, body, &Stamp::default()))
+}
+
+/// Failures that replace replies, by the index of their request.
+type Failed = BTreeMap<usize, Failure>;
+
+/// Runs [`keys::prepare`] for the requests that need it, and removes the ones that fail.
+async fn prepare(front: &Front, asks: &mut Vec<Request>) -> Failed {
+    let mut work = Vec::new();
+    for (at, Request { question, deadline, .. }) in asks.iter_mut().enumerate() {
+        if let Question::Command(command) = question
+            && !keys::is_ready(front, command)
+        {
+            work.push(
+                async move { Some((at, keys::prepare(front, command, *deadline).await.err()?)) },
+            );
+        }
+    }
+    let failed: Failed = join_all(work).await.into_iter().flatten().collect();
+    for at in failed.keys().rev() {
+        asks.remove(*at);
+    }
+    failed
+}
+
+/// Runs [`keys::complete_void`] for each void that found no hold.
+async fn complete_voids(
+    front: &Front,
+    voids: Vec<(usize, KeyScope)>,
+    replies: &mut [Reply],
+    failed: &mut Failed,
+    deadline: Instant,
+) {
+    let mut work = Vec::new();
+    for (at, scope) in voids {
+        if let Outcome::Answered(Answer::Voided { replayed }) = replies[at].outcome {
+            let stamp = Stamp::of(&replies[at]);
+            work.push(async move {
+                (at, keys::complete_void(front, &scope, &stamp, replayed, deadline).await)
+            });
+        }
+    }
+    for (at, completed) in join_all(work).await {
+        match completed {
+            Ok(None) => {}
+            Ok(Some(reply)) => replies[at] = reply,
+            Err(failure) => drop(failed.insert(at, failure)),
+        }
+    }
 }
 
 /// What an operation was read as.
@@ -119,6 +190,8 @@ enum Asked {
     Place,
     /// Carries the command if it may take stock again.
     Other(Verb, Option<Box<Confirm>>),
+    /// The failure replaces the reply.
+    Failed(Verb, Box<Failure>),
     Broken(Box<Problem>),
 }
 
@@ -163,6 +236,13 @@ async fn results(
             Asked::Other(verb, reacquire) => {
                 let request = reacquire.as_deref().map(StockRequest::Reacquire);
                 settle_reviewed(front, verb, request, reply(), deadline).await
+            }
+            Asked::Failed(verb, failure) => {
+                reply();
+                if verb == Verb::Place {
+                    places.next();
+                }
+                failed(verb, *failure)
             }
             Asked::Broken(problem) => refused(problem, None),
         };
@@ -209,7 +289,8 @@ fn read(operation: Json<'_>, tenant: &str, packer: &mut Packer) -> Result<Slot, 
     }
     let (tenant, key) = (tenant.to_owned(), key.into_owned());
     let command = match verb {
-        Verb::Void => receipts::void_command(&mut fields, tenant, key, &mut broken),
+        Verb::Void => receipts::void_scope(&mut fields, tenant, key, &mut broken)
+            .map(|scope| Command::Void(Void { scope })),
         Verb::Place | Verb::Extend | Verb::Confirm | Verb::Release | Verb::Return => {
             // A text that is no hold id names no hold, as in the path of the single call.
             let text = fields.text("hold", 256, &mut broken);
@@ -291,8 +372,13 @@ fn settle(verb: Verb, reply: Reply) -> WithHold<OperationResult> {
         Ok((other @ (Said::Found(_) | Said::InFlight), _)) => {
             refused(Failure::mismatch(&other).problem, Some(stamp))
         }
-        Err(failure) => refused(failure.problem, Some(failure.stamp)),
+        Err(failure) => failed(verb, failure),
     }
+}
+
+fn failed(verb: Verb, mut failure: Failure) -> WithHold<OperationResult> {
+    unanswered::advise(&mut failure.problem, verb);
+    refused(failure.problem, Some(failure.stamp))
 }
 
 fn refused(problem: Box<Problem>, stamp: Option<Stamp>) -> WithHold<OperationResult> {

@@ -1,7 +1,7 @@
 //! One request as it was read: its names, headers, query and body, each checked once.
 //!
-//! Names in the path are percent-decoded exactly once, from the raw path: `%2F` is a byte of the
-//! name and is refused there, `%252F` is the name `%2F`. A query parameter that is unknown or given
+//! Names in the path are percent-decoded exactly once, from the raw path: `%2F` is a slash
+//! within the name, `%252F` is the name `%2F`. A query parameter that is unknown or given
 //! twice is refused, and so are two different values of a header that may be there once.
 
 use std::borrow::Cow;
@@ -14,6 +14,7 @@ use axum::http::request::Parts;
 use super::explain;
 use super::fields::{Broken, Fields};
 use super::json::{self, Json};
+use super::names::NameRule;
 use super::problem::{Failure, not_found, validation};
 use crate::api::{self, ProblemKind};
 use crate::ledger::{HoldId, ItemName};
@@ -45,7 +46,7 @@ impl Call {
     /// Returns an id of the caller in the path.
     pub(crate) fn id_in_path(&self, at: usize, what: &str) -> Result<String, Failure> {
         let id = self.segment(at)?;
-        id_of(&id, || format!("The {what} in the path")).map(str::to_owned)
+        id_of(NameRule::of(what), &id, || format!("The {what} in the path")).map(Cow::into_owned)
     }
 
     /// Returns the item that the path names (`/v1/items/{item}…`).
@@ -83,15 +84,18 @@ impl Call {
     /// Returns the tenant.
     pub(crate) fn tenant(&self) -> Result<&str, Failure> {
         match self.header(&TENANT)? {
-            Some(tenant) => id_of(tenant, || "The header Holdfast-Tenant".to_owned()),
+            Some(tenant) => {
+                id_of(NameRule::Plain, tenant, || "The header Holdfast-Tenant".to_owned())?;
+                Ok(std::str::from_utf8(tenant).expect("a plain name is ASCII"))
+            }
             None => Ok("default"),
         }
     }
 
     /// Returns the idempotency key.
-    pub(crate) fn key(&self) -> Result<&str, Failure> {
+    pub(crate) fn key(&self) -> Result<Cow<'_, str>, Failure> {
         match self.header(&KEY)? {
-            Some(key) => id_of(key, || "The header Idempotency-Key".to_owned()),
+            Some(key) => id_of(NameRule::Key, key, || "The header Idempotency-Key".to_owned()),
             None => Err(Failure::new(
                 ProblemKind::KeyMissing,
                 "This call needs the header Idempotency-Key: a fresh one for each decision, the \
@@ -143,10 +147,23 @@ impl Call {
         })
     }
 
-    /// Reads the query: each parameter of `known` at most once, and no other.
+    /// Reads the query: each parameter of `known` at most once, and no other. `+` is a space.
     pub(crate) fn query(&self, known: &[&'static str]) -> Result<Parameters, Failure> {
+        match self.parts.uri.query() {
+            None => Ok(Parameters(Vec::new())),
+            Some(query) => Call::parameters(&query.replace('+', " "), known),
+        }
+    }
+
+    /// Reads a query with each raw `+` as a plus; `None` if it has none. Callers who do not encode
+    /// `ann+shop@example.com` rely on this reading, so it counts whenever it finds something.
+    pub(crate) fn literal_query(&self, known: &[&'static str]) -> Option<Parameters> {
+        Call::parameters(self.parts.uri.query().filter(|query| query.contains('+'))?, known).ok()
+    }
+
+    fn parameters(query: &str, known: &[&'static str]) -> Result<Parameters, Failure> {
         let mut read: Vec<(&'static str, String)> = Vec::new();
-        for pair in self.parts.uri.query().unwrap_or_default().split('&') {
+        for pair in query.split('&') {
             if pair.is_empty() {
                 continue;
             }
@@ -234,9 +251,13 @@ impl Parameters {
     /// Returns an id.
     pub(crate) fn id(&self, name: &str) -> Result<Option<String>, Failure> {
         self.text(name)
-            .map(|value| id_of(value.as_bytes(), || format!("The query parameter `{name}`")))
+            .map(|value| {
+                id_of(NameRule::of(name), value.as_bytes(), || {
+                    format!("The query parameter `{name}`")
+                })
+            })
             .transpose()
-            .map(|id| id.map(str::to_owned))
+            .map(|id| id.map(Cow::into_owned))
     }
 
     /// Returns an id that must be there.
@@ -274,11 +295,15 @@ impl Parameters {
     }
 }
 
-fn id_of(id: &[u8], what: impl FnOnce() -> String) -> Result<&str, Failure> {
-    match api::check_id(id) {
-        Ok(()) => Ok(std::str::from_utf8(id).expect("check_id lets only ASCII pass")),
-        Err(rule) => Err(Failure::malformed(format!("{} {rule}.", what()))),
-    }
+fn id_of(
+    rule: NameRule,
+    id: &[u8],
+    what: impl FnOnce() -> String,
+) -> Result<Cow<'_, str>, Failure> {
+    let text = std::str::from_utf8(id).map_err(|_| "must be UTF-8");
+    text.and_then(|text| rule.read(text.into())).map_err(|rule| {
+        Failure::malformed(format!("{} {rule}; got {}.", what(), explain::quoted(id)))
+    })
 }
 
 pub(super) fn digits(text: &[u8]) -> Option<u64> {

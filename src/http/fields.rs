@@ -8,6 +8,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use super::json::{Json, Members};
+use super::names::NameRule;
 use crate::api::{self, FieldError, Timestamp, UNITS_MAX};
 
 /// The rules that were broken so far.
@@ -132,7 +133,7 @@ impl<'a> Fields<'a> {
         }
     }
 
-    /// Reads an id: 1–128 bytes of printable ASCII without `/`.
+    /// Reads an id by the [`NameRule`] of its field.
     pub(crate) fn id(&mut self, name: &str, broken: &mut Broken) -> Option<String> {
         self.id_text(name, broken).map(Cow::into_owned)
     }
@@ -140,8 +141,8 @@ impl<'a> Fields<'a> {
     /// Reads an id where it stands.
     pub(crate) fn id_text(&mut self, name: &str, broken: &mut Broken) -> Option<Cow<'a, str>> {
         match self.take(name)? {
-            Json::Text(text) => match api::check_id(text.as_bytes()) {
-                Ok(()) => Some(text),
+            Json::Text(text) => match NameRule::of(name).read(text) {
+                Ok(text) => Some(text),
                 Err(rule) => {
                     broken.add(self.name(name), rule);
                     None
@@ -237,7 +238,7 @@ impl<'a> Fields<'a> {
         let outer = self.object(name, broken)?;
         let mut read = Vec::new();
         for (key, value) in outer.members {
-            if let Err(rule) = api::check_id(key.as_bytes()) {
+            if let Err(rule) = NameRule::Plain.read(Cow::Borrowed(&key)) {
                 broken.add(format!("{}{key}", outer.path), format!("its name {rule}"));
                 continue;
             }

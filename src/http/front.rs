@@ -2,6 +2,8 @@
 //! a failure becomes a problem, and it is counted.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::time::Duration;
 
 use axum::body::{Body, Bytes};
 use axum::extract::Request;
@@ -19,16 +21,18 @@ use super::lifecycle::Lifecycle;
 use super::problem::{Failure, Said, Stamp, said};
 use super::route::Route;
 use super::{
-    Limits, adjustments, admin, batch, conditions, explain, health, holds, items, layout, metrics,
-    nodes, openapi, operation, pages, receipts, stock,
+    Limits, adjustments, admin, batch, conditions, explain, health, holds, items, keys, layout,
+    metrics, nodes, openapi, operation, pages, receipts, stock, unanswered,
 };
 use crate::api::{self, ProblemKind};
 use crate::ledger::{Answer, Command, Found, OperationKind, Query, SchemaVersion, ShardId};
-use crate::runtime;
+use crate::runtime::{self, Instant};
 use crate::shard::{Consistency, Desk, Hop, Question, Reply, Request as Ask};
 
 /// A body above its limit is read on up to so many times the limit, and thrown away.
 const DRAIN_FACTOR: usize = 4;
+/// How long a call waits for this node's replica. After that, another node serves it sooner.
+const CATCH_UP_MAX: Duration = Duration::from_millis(500);
 
 /// What the calls of one node share.
 pub struct Front {
@@ -36,6 +40,8 @@ pub struct Front {
     pub(crate) limits: Limits,
     pub(crate) counts: Counts,
     pub(crate) lifecycle: Lifecycle,
+    /// Caches that [`SchemaVersion::WIDE_NAMES`] is active.
+    pub(super) wide_names: AtomicBool,
 }
 
 impl std::fmt::Debug for Front {
@@ -106,7 +112,13 @@ pub fn empty_handler_router() -> Router {
 impl Front {
     /// Makes the front of a node.
     pub fn new(desk: Arc<dyn Desk>, limits: Limits) -> Arc<Front> {
-        Arc::new(Front { desk, limits, counts: Counts::default(), lifecycle: Lifecycle::default() })
+        Arc::new(Front {
+            desk,
+            limits,
+            counts: Counts::default(),
+            lifecycle: Lifecycle::default(),
+            wide_names: AtomicBool::new(false),
+        })
     }
 
     /// Returns the connections of the node, which its HTTP threads share.
@@ -130,6 +142,9 @@ impl Front {
                 };
                 answered.unwrap_or_else(|mut failure| {
                     explain::request(&mut failure.problem, &call.body);
+                    if let Some(verb) = unanswered::verb_of(route) {
+                        unanswered::advise(&mut failure.problem, verb);
+                    }
                     let failure = if route.has_keys() { failure } else { failure.of_keyless() };
                     failure.into_response(&call.parts.uri)
                 })
@@ -154,9 +169,9 @@ impl Front {
             Route::ConfirmHold => holds::confirm(self, call).await,
             Route::ReleaseHold => holds::release(self, call).await,
             Route::ReturnHold => holds::bring_back(self, call).await,
-            Route::ListHolds => holds::list(self, call).await,
-            Route::ReadReceipt => receipts::read(self, call).await,
-            Route::VoidKey => receipts::void(self, call).await,
+            Route::ListHolds => Box::pin(holds::list(self, call)).await,
+            Route::ReadReceipt => Box::pin(receipts::read(self, call)).await,
+            Route::VoidKey => Box::pin(receipts::void(self, call)).await,
             Route::PutItem => items::put(self, call).await,
             Route::ListItems => items::list(self, call).await,
             Route::ReadItem => items::read(self, call).await,
@@ -256,12 +271,34 @@ impl Front {
     pub(crate) async fn decide(
         &self,
         call: &Call,
-        question: Question,
+        mut question: Question,
     ) -> Result<(Answer, Stamp), Failure> {
+        if let Question::Command(command) = &mut question
+            && !keys::is_ready(self, command)
+        {
+            Box::pin(keys::prepare(self, command, call.deadline()?)).await?;
+        }
         match self.ask(call, question, Consistency::Leader).await? {
             (Said::Answer(answer), stamp) => Ok((answer, stamp)),
             (other @ (Said::Found(_) | Said::InFlight), _) => Err(Failure::mismatch(&other)),
         }
+    }
+
+    /// Asks one of several questions of a call. It is forwarded, never redirected.
+    pub(super) async fn forward(
+        &self,
+        question: Question,
+        consistency: Consistency,
+        deadline: Instant,
+    ) -> Reply {
+        self.desk.ask(Ask { question, deadline, consistency, hop: Hop::Forward }).await
+    }
+
+    /// Waits briefly for this node's replica to reach an answer. Returns whether it still lags.
+    pub(super) async fn lags(&self, stamp: &Stamp, deadline: Instant) -> bool {
+        let Some(commit) = stamp.commit else { return false };
+        let until = deadline.min(runtime::now() + CATCH_UP_MAX);
+        !self.catch_up(commit, until).await && self.read_local(commit.shard, |_| ()).is_some()
     }
 
     /// Asks the shard that the query routes itself to.

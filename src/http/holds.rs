@@ -7,7 +7,7 @@ use axum::http::header::{self, HeaderValue};
 use axum::response::Response;
 
 use super::bodies::{HoldBody, HoldPage};
-use super::call::Call;
+use super::call::{Call, Parameters};
 use super::fields::{Broken, Fields};
 use super::front::Front;
 use super::problem::{Failure, Said, Stamp, ended, not_found, validation};
@@ -167,7 +167,7 @@ pub(crate) async fn place(front: &Front, call: &Call) -> Result<Response, Failur
     let placing = Placing::read(&mut fields, &mut broken);
     fields.end(&mut broken);
     let placing = sound(placing, broken)?;
-    let place = placing.of(NameRef { tenant, item: &item }, key);
+    let place = placing.of(NameRef { tenant, item: &item }, &key);
     let question = Question::Command(PackedCommand::Place(PackedPlace::of(place)));
     let decided = front.decide(call, question).await;
     let (answer, stamp) =
@@ -197,7 +197,7 @@ pub(crate) async fn bring_back(front: &Front, call: &Call) -> Result<Response, F
 
 async fn transition(front: &Front, call: &Call, verb: Verb) -> Result<Response, Failure> {
     call.query(&[])?;
-    let (tenant, key) = (call.tenant()?.to_owned(), call.key()?.to_owned());
+    let (tenant, key) = (call.tenant()?.to_owned(), call.key()?.into_owned());
     let mut broken = Broken::default();
     let mut fields = call.fields(true)?;
     let hold = call.hold()?;
@@ -250,7 +250,31 @@ pub(crate) async fn read(front: &Front, call: &Call) -> Result<Response, Failure
 
 /// `GET /v1/holds?item=…`
 pub(crate) async fn list(front: &Front, call: &Call) -> Result<Response, Failure> {
-    let parameters = call.query(&["item", "buyer", "state", "limit", "cursor", "consistency"])?;
+    let known = ["item", "buyer", "state", "limit", "cursor", "consistency"];
+    let parameters = call.query(&known)?;
+    let (page, stamp) = match call.literal_query(&known) {
+        None => page(front, call, &parameters).await?,
+        Some(literal) => {
+            // The two readings may name items with different leaders.
+            let call = &call.staying();
+            match page(front, call, &literal).await {
+                Ok(found) if !found.0.holds.is_empty() => found,
+                Err(failure) if failure.problem.status >= 500 => return Err(failure),
+                nothing => match page(front, call, &parameters).await {
+                    Err(failure) if failure.problem.status < 500 => nothing?,
+                    spaced => spaced?,
+                },
+            }
+        }
+    };
+    Ok(wire::json(StatusCode::OK, &page, &stamp))
+}
+
+async fn page(
+    front: &Front,
+    call: &Call,
+    parameters: &Parameters,
+) -> Result<(HoldPage, Stamp), Failure> {
     let name =
         ItemName { tenant: call.tenant()?.to_owned(), item: parameters.required_id("item")? };
     let limit = parameters.limit()?;
@@ -283,7 +307,7 @@ pub(crate) async fn list(front: &Front, call: &Call) -> Result<Response, Failure
     if shards.len() > 1 {
         last_stamp = Stamp::default();
     }
-    Ok(wire::json(StatusCode::OK, &page, &last_stamp))
+    Ok((page, last_stamp))
 }
 
 fn state_of(word: &str) -> Result<HoldState, Failure> {

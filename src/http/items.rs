@@ -7,7 +7,7 @@ use axum::http::header::{self, HeaderValue};
 use axum::response::Response;
 
 use super::bodies::{ItemBody, ItemPage};
-use super::call::{Call, percent_encode};
+use super::call::{Call, Parameters, percent_encode};
 use super::conditions::{self, IfMatch};
 use super::fields::{Broken, Fields};
 use super::front::Front;
@@ -19,8 +19,8 @@ use super::steps;
 use super::wire;
 use crate::api::{self, ProblemKind, TTL_MS_MAX, UNITS_MAX};
 use crate::ledger::{
-    Adjust, Answer, Change, Command, Define, Definition, Found, HoldRules, ItemView, Mode, Query,
-    RegionPlan, SchemaVersion, SetMode, UnixMs,
+    Adjust, Answer, Change, Command, Define, Definition, Found, HoldRules, ItemName, ItemView,
+    Mode, Query, RegionPlan, SchemaVersion, SetMode, UnixMs,
 };
 use crate::shard::Consistency;
 
@@ -70,6 +70,7 @@ pub(crate) async fn put(front: &Front, call: &Call) -> Result<Response, Failure>
     if definition.buyer_required() {
         front.require_schema(call, "`buyer_required`", SchemaVersion::BUYER_REQUIRED).await?;
     }
+    front.admit(&[&name.item], call.deadline()?).await?;
     let define = Define { name, total, regions, definition, if_revision };
     let (item, created, stamp) = loop {
         // What is said of an item that is being deleted is gone with it; then this makes it anew.
@@ -217,12 +218,30 @@ pub(crate) async fn read(front: &Front, call: &Call) -> Result<Response, Failure
     }
 }
 
+/// Reads a cursor that is an item's name. A raw `+` in it is a plus if such an item exists. A
+/// space sorts first, so the other reading can repeat items but never skips one.
+pub(super) async fn cursor(
+    front: &Front,
+    call: &Call,
+    parameters: &Parameters,
+    consistency: Consistency,
+) -> Result<Option<String>, Failure> {
+    let spaced = parameters.id("cursor");
+    let Some(literal) = call.literal_query(&["limit", "cursor", "consistency"]) else {
+        return spaced;
+    };
+    let Some(item) = literal.id("cursor")? else { return spaced };
+    let name = ItemName { tenant: call.tenant()?.to_owned(), item: item.clone() };
+    let (found, _) = front.find(&call.staying(), Query::Item(name), consistency).await?;
+    if found == Found::NotFound && spaced.is_ok() { spaced } else { Ok(Some(item)) }
+}
+
 /// `GET /v1/items`: every shard is asked, and the pages are merged by name.
 pub(crate) async fn list(front: &Front, call: &Call) -> Result<Response, Failure> {
     let parameters = call.query(&["limit", "cursor", "consistency"])?;
     let limit = parameters.limit()?;
-    let after = parameters.id("cursor")?;
     let consistency = parameters.consistency(Consistency::Leader)?;
+    let after = cursor(front, call, &parameters, consistency).await?;
     let shards = front.all_shards()?;
     let mut items: Vec<ItemView> = Vec::new();
     let (mut after, mut is_last) = (after, false);
@@ -255,7 +274,7 @@ pub(crate) async fn list(front: &Front, call: &Call) -> Result<Response, Failure
 pub(crate) async fn adjust(front: &Front, call: &Call) -> Result<Response, Failure> {
     call.query(&[])?;
     let name = call.item()?;
-    let key = call.key()?.to_owned();
+    let key = call.key()?.into_owned();
     // `*` adds nothing to `delta`, and does not protect `set_total` from a change in between.
     let if_match = match IfMatch::of(call)? {
         None | Some(IfMatch::Any) => None,
@@ -302,6 +321,7 @@ pub(crate) async fn adjust(front: &Front, call: &Call) -> Result<Response, Failu
         Some(region) => steps::in_region(front, call, &name, change, &region).await?,
         None => change,
     };
+    front.admit(&[&name.item, &key], call.deadline()?).await?;
     let adjust = Adjust { name, key, change, reason: reason.unwrap_or_default().into_owned() };
     let (item, replayed, stamp) = steps::adjust(front, call, adjust).await?;
     let mut response = item_response(StatusCode::OK, *item, &stamp);

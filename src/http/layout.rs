@@ -382,7 +382,7 @@ pub(crate) async fn transfers(front: &Front, call: &Call) -> Result<Response, Fa
 pub(crate) async fn transfer(front: &Front, call: &Call) -> Result<Response, Failure> {
     let call = &call.staying();
     call.query(&[])?;
-    let (name, key) = (call.item()?, call.key()?.to_owned());
+    let (name, key) = (call.item()?, call.key()?.into_owned());
     let mut broken = Broken::default();
     let mut fields = call.fields(false)?;
     let mut bucket = |name: &str| {

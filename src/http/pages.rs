@@ -71,8 +71,9 @@ const WORDS: [(ProblemKind, &str); 33] = [
     (
         ProblemKind::Malformed,
         "The request cannot be read: a header, the path, the query or the body breaks a rule \
-         that `detail` names. Nothing was done. Ids are 1 to 128 bytes of printable ASCII \
-         without `/`, with no space at either end. Bodies are JSON in UTF-8 (`Content-Type: \
+         that `detail` names. Nothing was done. Names and keys are 1 to 128 bytes, with no control \
+         characters and no space at either end. Items and buyers are UTF-8, keys ASCII, tenants \
+         and regions ASCII without `/`. Bodies are JSON in UTF-8 (`Content-Type: \
          application/json`, not compressed), with each member once and nesting of at most 16; \
          query parameters are given once.",
     ),
@@ -194,7 +195,9 @@ const WORDS: [(ProblemKind, &str); 33] = [
     (
         ProblemKind::KeyReused,
         "The key was used before for another request (`field` differs). The first request \
-         stands and can be replayed as it was; nothing was done for this one.",
+         stands and can be replayed as it was; nothing was done for this one. A void with \
+         `reason` not-a-placing-key named the key of another operation, such as a confirm: that \
+         operation stands, and `hold` shows its hold.",
     ),
     (
         ProblemKind::ExtendBudgetSpent,
@@ -244,8 +247,10 @@ const WORDS: [(ProblemKind, &str); 33] = [
     (
         ProblemKind::OutcomeUnknown,
         "The change was proposed and its outcome did not come in time: it may be committed. \
-         Retry with the same key until a hold or a void answers. A refusal of a retry does not \
-         speak for the first attempt, which may still be on its way.",
+         Repeat a placement with the same key until a hold answers, or void its key: a refusal of \
+         a retry does not speak for the first attempt. Repeat a confirm with the same key until \
+         the answer is 200, 409 or 410, and refund nothing before that. Repeat every other keyed \
+         change until it is answered. A void concerns placing keys only.",
     ),
 ];
 

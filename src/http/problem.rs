@@ -121,6 +121,8 @@ impl Failure {
                 problem.detail = "It may have been done, and it may still be: look at what it was \
                                   to change before you send it again."
                     .into();
+            } else {
+                problem.detail = problem.detail.replace(" with the same key", "").into();
             }
         }
         self
@@ -256,12 +258,7 @@ pub(crate) fn said(reply: Reply) -> Result<(Said, Stamp), Failure> {
             "The deadline came before anything was proposed; nothing was taken. Retry with the \
              same key, with a longer Holdfast-Deadline-Ms if this happens often.",
         ),
-        Outcome::Unknown => Problem::new(
-            ProblemKind::OutcomeUnknown,
-            "It was proposed and not answered in time: it may be done. Retry with the same key \
-             until you see a hold, or void the key; a refusal of a retry does not speak for this \
-             attempt.",
-        ),
+        Outcome::Unknown => Problem::new(ProblemKind::OutcomeUnknown, super::unanswered::REPEAT),
         Outcome::NotServing(why) => Problem::new(ProblemKind::NotServing, why),
         Outcome::Elsewhere { node, http } => {
             let words = format!("Node {node} leads; ask it at {http}.");

@@ -339,7 +339,7 @@ impl AuditSums {
 pub(crate) async fn sold_out(front: &Front, call: &Call) -> Result<Response, Failure> {
     let parameters = call.query(&["limit", "cursor"])?;
     let limit = parameters.limit_to(api::SOLD_OUT_LIMIT_MAX, api::SOLD_OUT_LIMIT_MAX)?;
-    let after = parameters.id("cursor")?;
+    let after = super::items::cursor(front, call, &parameters, Consistency::Local).await?;
     let shards = front.all_shards()?;
     // One more than asked for tells whether there is a next page.
     let query = Query::SoldOut { tenant: call.tenant()?.to_owned(), after, limit: limit + 1 };

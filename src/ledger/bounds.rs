@@ -40,14 +40,45 @@ pub(super) fn name(field: &str, text: &str) -> Decided<()> {
 }
 
 /// As [`name`].
-pub(super) fn is_name(text: &str) -> bool {
+fn is_name(text: &str) -> bool {
     (1..=NAME_BYTES_MAX).contains(&text.len()) && is_printable(text.as_bytes())
+}
+
+/// An item or buyer: 1–128 bytes without control characters.
+///
+/// Before [`super::SchemaVersion::WIDE_NAMES`] every build refuses a name beyond [`name`] at the
+/// HTTP edge, so older logs have none and replay as before. The edge also normalises: Unicode
+/// tables differ between builds and must not decide an entry.
+fn wide_name(field: &str, text: &str) -> Decided<()> {
+    if is_wide_name(text) {
+        return Ok(());
+    }
+    invalid(field, "must be 1-128 bytes without control characters")
+}
+
+/// As [`wide_name`].
+pub(super) fn is_wide_name(text: &str) -> bool {
+    (1..=NAME_BYTES_MAX).contains(&text.len())
+        && (is_printable(text.as_bytes()) || !text.contains(char::is_control))
+}
+
+/// An idempotency key: 1–128 bytes of printable ASCII.
+pub(super) fn key(text: &str) -> Decided<()> {
+    if is_key(text) {
+        return Ok(());
+    }
+    invalid("key", "must be 1-128 bytes of printable ASCII")
+}
+
+/// As [`key`].
+pub(super) fn is_key(text: &str) -> bool {
+    is_name(text) || (text.is_ascii() && is_wide_name(text))
 }
 
 /// An item's two names.
 pub(super) fn item_name(item: NameRef<'_>) -> Decided<()> {
     name("tenant", item.tenant)?;
-    name("item", item.item)
+    wide_name("item", item.item)
 }
 
 /// A key and all that it is scoped by.
@@ -62,9 +93,9 @@ pub(super) fn placing(region: Option<&str>, buyer: Option<&str>, key: &str) -> D
         name("region", region)?;
     }
     if let Some(buyer) = buyer {
-        name("buyer", buyer)?;
+        wide_name("buyer", buyer)?;
     }
-    name("key", key)
+    self::key(key)
 }
 
 /// A caller's own words about a hold.

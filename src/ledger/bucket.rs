@@ -15,6 +15,7 @@ use super::buyers::Share;
 use super::chunk::{self, chunk_of};
 use super::deadline::Deadlines;
 use super::ids::RegionOrdinal;
+use super::key_use::OperationKeys;
 use super::page::{Kind, PageId};
 use super::receipts::Trace;
 use super::record::{Record, Standing};
@@ -111,6 +112,8 @@ pub(super) struct Bucket {
     pub(super) hashed: u128,
     /// Whether this entry has changed it.
     pub(super) touched: bool,
+    /// Whether a record may have a key in quotes. Only saves lookups.
+    pub(super) has_quoted_keys: bool,
     /// The cut for which the books know that its records may be marked. Only saves steps.
     looked_into: u32,
 }
@@ -171,6 +174,7 @@ impl Bucket {
             forget_at: None,
             hashed: 0,
             touched: false,
+            has_quoted_keys: false,
             looked_into: 0,
         }
     }
@@ -280,6 +284,8 @@ impl Bucket {
         };
         place.next = place.next.max(sequence.saturating_add(1));
         place.index.insert(fragment, sequence);
+        OperationKeys::default().replace(&OperationKeys::of(record), sequence, place);
+        self.has_quoted_keys |= record.key().starts_with('"');
         self.follow(slot, sequence, buyer, Weight::default(), weight, books);
     }
 
@@ -316,12 +322,14 @@ impl Bucket {
         let Some(mut record) = Record::decode(bytes) else { return };
         let before = Weight::of(&record);
         let old = books.hash(name, |out| out.extend_from_slice(bytes));
+        let keys = OperationKeys::of(&record);
         change(&mut record);
         record.note = note.or(record.note);
         let after = Weight::of(&record);
         let new = books.hash(name, |out| record.encode(out));
         books.digest.exchange(old, new);
         let Trace { buyer, .. } = books.tracer.trace(record.buyer(), record.key());
+        keys.replace(&OperationKeys::of(&record), sequence, place);
         place.rewrite(sequence, books.hashed());
         self.account(before, after);
         self.follow(slot, sequence, buyer, before, after, books);
@@ -345,6 +353,7 @@ impl Bucket {
         let (compacted, hour) = (record.compacted, record.placed_at / HOUR_MS);
         let old = books.hash(name, |out| out.extend_from_slice(bytes));
         books.digest.exchange(old, 0);
+        OperationKeys::of(&record).replace(&OperationKeys::default(), sequence, place);
         place.index.remove(fragment, sequence);
         let newest = place.next == sequence.saturating_add(1);
         self.stock.sold_forgotten = self.stock.sold_forgotten.saturating_add(weight.sold);

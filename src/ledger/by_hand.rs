@@ -14,8 +14,20 @@ use super::escrow::SendPlan;
 use super::item::{Adjustment, Item, ItemKey};
 use super::{BucketRef, Demand, Ledger};
 
-/// Before the keys of moves, which are no keys of adjustments: a caller's key has no `/`.
+/// The prefix of a move's key in its stored receipt.
 const MOVES: &str = "move/";
+/// Its prefix in the index of keys. An adjustment's key may begin with [`MOVES`], but not with NUL.
+pub(super) const MOVES_INDEXED: &str = "\0move/";
+
+impl Adjustment {
+    /// Returns the key under which its item finds it in memory.
+    pub(super) fn index_key(&self) -> String {
+        match move_of(&self.change).and(self.key.strip_prefix(MOVES)) {
+            Some(key) => [MOVES_INDEXED, key].concat(),
+            None => self.key.clone(),
+        }
+    }
+}
 
 /// What a move's key is remembered as.
 fn remembered_as(key: &str) -> String {
@@ -48,12 +60,12 @@ fn differs(send: &SendStock, known: &Adjustment) -> Option<&'static str> {
 impl Ledger {
     /// What is known of a move's key here: `None` nothing; its receipt when it is the same move.
     fn known_move<'a>(
+        &self,
         item: &'a Item,
         key: &str,
         send: &SendStock,
     ) -> Decided<Option<&'a Adjustment>> {
-        let known = item.keys.get(&remembered_as(key));
-        let Some(known) = known.and_then(|number| item.adjustments.get(number)) else {
+        let Some(known) = self.known_adjustment(item, MOVES_INDEXED, key) else {
             return Ok(None);
         };
         match differs(send, known) {
@@ -63,13 +75,13 @@ impl Ledger {
     }
 
     pub(super) fn judge_claim(&self, adjust: &Adjust, send: &SendStock) -> Decided<()> {
-        bounds::name("key", &adjust.key)?;
+        bounds::key(&adjust.key)?;
         bounds::quantity("quantity", send.quantity)?;
         let (key, item) = self.item_at_home(&adjust.name)?;
         if (send.from.home, send.from.item) != key || item.placement(send.from.bucket).is_none() {
             return refuse(Refusal::ItemNotFound);
         }
-        match Self::known_move(item, &adjust.key, send)? {
+        match self.known_move(item, &adjust.key, send)? {
             Some(_) => Err(Box::new(Answer::Noted)),
             None => Ok(()),
         }
@@ -91,7 +103,7 @@ impl Ledger {
         adjust: &Adjust,
         send: &SendStock,
     ) -> Decided<(SendStock, SendPlan)> {
-        bounds::name("key", &adjust.key)?;
+        bounds::key(&adjust.key)?;
         bounds::quantity("quantity", send.quantity)?;
         let Some(bucket) = self.buckets.get(&send.from) else { return refuse(Refusal::NotOwner) };
         let key: ItemKey = (send.from.home, send.from.item);
@@ -100,7 +112,7 @@ impl Ledger {
             return refuse(Refusal::NotOwner);
         };
         let pair = bucket.pairs.get(&send.to.0).copied().unwrap_or_default();
-        let known = Self::known_move(item, &adjust.key, send)?;
+        let known = self.known_move(item, &adjust.key, send)?;
         if let Some(Adjustment { change: Change::Move(was), .. }) = known {
             return Err(Box::new(Answer::Moved {
                 sent: was.if_sent.saturating_add(was.quantity),

@@ -3,7 +3,7 @@
 //! Commands are numbered by their place in [`CommandOf`]: the list is append-only, a published
 //! struct is never edited, and a command that this build does not know stops the node.
 //! Names (tenant, item, region, buyer, key) are checked at the edge (`http/`, `client`): in here
-//! they are 1–128 bytes of printable ASCII without `/`. The ledger is total all the same: any
+//! they are 1–128 bytes without control characters. The ledger is total all the same: any
 //! value of these types is answered, none panics.
 //!
 //! # Items of several buckets: who proposes what, in which order, and what may be repeated

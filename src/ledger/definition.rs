@@ -192,7 +192,7 @@ impl Ledger {
     }
 
     pub(super) fn judge_adjust(&self, adjust: &Adjust) -> Decided<AdjustPlan> {
-        bounds::name("key", &adjust.key)?;
+        bounds::key(&adjust.key)?;
         bounds::reason(&adjust.reason)?;
         match adjust.change {
             Change::Raise(units)
@@ -204,7 +204,7 @@ impl Ledger {
         }
         let (key, item) = self.item_at_home(&adjust.name)?;
         let Some(home) = &item.record.home else { return refuse(Refusal::NotOwner) };
-        let known = item.keys.get(&adjust.key).and_then(|number| item.adjustments.get(number));
+        let known = self.known_adjustment(item, "", &adjust.key);
         if let Some(known) = known {
             return match self.adjustment_conflict(item, adjust, known) {
                 Some(field) => refuse(Refusal::KeyReused { field: field.to_owned() }),
@@ -337,14 +337,14 @@ impl Ledger {
         };
         let was = item.adjustments.remove(&number);
         if let Some(was) = was {
-            item.keys.remove(&was.key);
+            item.keys.remove(&was.index_key());
             let old = books.hash(name, |out| was.encode(out));
             books.digest.exchange(old, 0);
         }
         books.digest.exchange(0, new);
         if let Some(receipt) = receipt {
             if receipt.is_receipt() {
-                item.keys.insert(receipt.key.clone(), number);
+                item.keys.insert(receipt.index_key(), number);
             }
             item.adjustments.insert(number, receipt);
         }

@@ -8,6 +8,7 @@
 //! | buyer limit of `reacquire` | the limit at placement | the item's current limit |
 //! | first revision of an item | 1 | above every earlier revision of the name |
 //! | a retry that spells out a default | `KeyReused` | a replay |
+//! | the keys `"k"` and `k` | two keys | one key |
 //! | text of a confirm or release | only hashed | stored with the hold |
 //! | expired receipt of an adjustment | removed | kept as history, without its key |
 //! | stock figure of a refusal | units that the entry can sweep | all free units |

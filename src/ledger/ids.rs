@@ -95,7 +95,7 @@ impl fmt::Display for CommitPoint {
 pub struct ItemName {
     /// The tenant, 1–128 bytes of printable ASCII without `/`.
     pub tenant: String,
-    /// The tenant's name for the item, under the same rule.
+    /// The tenant's name for the item, 1–128 bytes without control characters.
     pub item: String,
 }
 

@@ -163,7 +163,7 @@ impl Loader {
             books.digest.exchange(0, hash);
             let beyond = next.is_some_and(|next| number >= next);
             let is_duplicate =
-                receipt.is_receipt() && item.keys.insert(receipt.key.clone(), number).is_some();
+                receipt.is_receipt() && item.keys.insert(receipt.index_key(), number).is_some();
             if beyond || is_duplicate {
                 return None;
             }

@@ -28,7 +28,7 @@ impl Ledger {
     }
 
     pub(super) fn judge_lower_begin(&self, begin: &LowerBegin) -> Decided<LowerPlan> {
-        bounds::name("key", &begin.key)?;
+        bounds::key(&begin.key)?;
         bounds::reason(&begin.reason)?;
         let (key, item, home) = self.item_of_number(&begin.name, begin.item)?;
         self.lowered_before(key, item, &adjust_of(begin))?;
@@ -71,7 +71,7 @@ impl Ledger {
 
     /// Answers a key that has changed the total already.
     fn lowered_before(&self, key: ItemKey, item: &Item, adjust: &Adjust) -> Decided<()> {
-        let known = item.keys.get(&adjust.key).and_then(|number| item.adjustments.get(number));
+        let known = self.known_adjustment(item, "", &adjust.key);
         match known.map(|known| self.adjustment_conflict(item, adjust, known)) {
             None => Ok(()),
             Some(Some(field)) => refuse(Refusal::KeyReused { field: field.to_owned() }),

@@ -124,8 +124,8 @@ impl Ledger {
                     || planted(Fault::ForeignBuyer))
         });
         let Some(bucket) = bucket else { return refuse(Refusal::NotOwner) };
-        let slot = trace.slot;
-        let sequence = bucket.slot(slot).and_then(|slot| slot.find(trace.fragment, buyer, key));
+        let known = self.known_placement(bucket, trace, buyer, key);
+        let (slot, sequence) = known.map_or((trace.slot, None), |(slot, at)| (slot, Some(at)));
         Ok((Spot { item: item_key, bucket: bucket.key, region, slot, sequence }, item, bucket))
     }
 

@@ -37,6 +37,8 @@ impl SchemaVersion {
     pub const FIRST: SchemaVersion = SchemaVersion(1);
     /// The newest that this build reads and writes.
     pub const NEWEST: SchemaVersion = SchemaVersion(4);
+    /// The first with Unicode and `/` in items and buyers, `/` in keys, and optional key quotes.
+    pub const WIDE_NAMES: SchemaVersion = SchemaVersion(4);
     /// The first in which an invitation may be for one region.
     pub const REGION_INVITED: SchemaVersion = SchemaVersion(2);
     /// The first in which an operator moves stock by hand.

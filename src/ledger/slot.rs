@@ -34,6 +34,8 @@ pub(super) struct Slot {
     pub(super) units: (u64, u64),
     /// Records by buyer and key.
     pub(super) index: KeyIndex,
+    /// Records by the keys of their operations.
+    pub(super) operations: KeyIndex,
     /// Units by buyer.
     pub(super) buyers: Buyers,
     /// Live holds, due ones included, by deadline and sequence.
@@ -51,6 +53,7 @@ impl Default for Slot {
             spare: Vec::new(),
             units: (0, 0),
             index: KeyIndex::default(),
+            operations: KeyIndex::default(),
             buyers: Buyers::default(),
             lapse: Lapse::default(),
             forget_from: 1,

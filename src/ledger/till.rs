@@ -248,7 +248,7 @@ impl Ledger {
     /// What a placement would take that is granted without a doubt.
     fn demand_at(&self, till: &Till<'_>, bucket: &Bucket, line: &Line<'_>) -> Option<Demand> {
         let Line { buyer, quantity, .. } = *line;
-        let left = bucket.allowance(till, line, self.books.now.0)?;
+        let left = bucket.allowance(till, line, &self.books)?;
         let name = |buyer| {
             let (secret, key) = (&self.books.settings.tag_key, till.bucket.item);
             buyer_in_region(secret, key, till.id.region, buyer)
@@ -297,8 +297,9 @@ impl Till<'_> {
         let PlaceRef { name, region, buyer, key, quantity, ttl_ms, reference } = *place;
         name.is(&self.first.name)
             && (region, ttl_ms) == (self.first.region, self.first.ttl_ms)
-            && buyer.is_none_or(bounds::is_name)
-            && bounds::is_name(key)
+            && buyer.is_none_or(bounds::is_wide_name)
+            && bounds::is_key(key)
+            && !key.starts_with('"')
             && (1..=QUANTITY_MAX).contains(&quantity)
             && bounds::reference("reference", reference).is_ok()
     }
@@ -314,7 +315,7 @@ impl Till<'_> {
 impl Bucket {
     /// How many units the buyer may have, if there is a limit, when this is a buyer of its own who
     /// has no receipt under that key yet and may have as many as he asks for, and they are there.
-    fn allowance(&self, till: &Till<'_>, line: &Line<'_>, now: u64) -> Option<Option<u64>> {
+    fn allowance(&self, till: &Till<'_>, line: &Line<'_>, books: &Books) -> Option<Option<u64>> {
         let Line { buyer, key, quantity, trace, .. } = *line;
         let ((at, places), owner) = (self.stock.place, buyer.unwrap_or(key));
         let is_own = places <= 1 || place_of(self.key.item, self.stock.region, owner, places) == at;
@@ -322,12 +323,14 @@ impl Bucket {
             return None;
         }
         let records = self.slot(trace.slot);
-        if records.is_some_and(|records| records.find(trace.fragment, buyer, key).is_some()) {
+        if records.is_some_and(|records| records.find(trace.fragment, buyer, key).is_some())
+            || self.find_respelled(buyer, key, books).is_some()
+        {
             return None;
         }
         let Some(limit) = till.limit else { return Some(None) };
         let buyer = trace.buyer.zip(buyer).zip(records);
-        let usage = buyer.map(|((hash, buyer), records)| records.usage(hash, buyer, now));
+        let usage = buyer.map(|((hash, buyer), records)| records.usage(hash, buyer, books.now.0));
         let (held, sold) = usage.unwrap_or_default();
         let left = limit.saturating_sub(held.saturating_add(sold));
         (quantity <= left).then_some(Some(left))
@@ -336,7 +339,7 @@ impl Bucket {
     /// Sells what [`Bucket::allowance`] allows and returns the hold's sequence. The counters wait
     /// for [`Bucket::take_sum`].
     fn sell(&mut self, till: &mut Till<'_>, line: &Line<'_>, books: &mut Books) -> Option<u64> {
-        self.allowance(till, line, books.now.0)?;
+        self.allowance(till, line, books)?;
         let Trace { slot, fragment, buyer, .. } = line.trace;
         let sequence = self.slots.get_mut(usize::from(slot))?.get_or_insert_default().next;
         self.touch(books);

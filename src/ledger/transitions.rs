@@ -14,7 +14,7 @@ use super::hold::HoldId;
 use super::ids::UnixMs;
 use super::item::{Item, ItemKey};
 use super::place::{Grant, Spot, check_buyer};
-use super::receipts::{operation_key, optional_text};
+use super::receipts::optional_text;
 use super::record::{
     Asked, EXTENSIONS_MAX, FOUND_DONE_MAX, OPERATIONS_MAX, Operation, Record, Standing,
 };
@@ -122,10 +122,9 @@ impl Ledger {
         asked: Asked,
     ) -> Decided<(Hold<'a>, Operation)> {
         bounds::name("tenant", tenant)?;
-        bounds::name("key", key)?;
+        bounds::key(key)?;
         let hold = self.hold(id, tenant)?;
-        let key = operation_key(&self.books.settings.tag_key, key);
-        let known = hold.record.operations().iter().find(|operation| operation.key == key);
+        let (key, known) = self.known_operation(&hold.record, key);
         if let Some(known) = known {
             return match self.operation_conflict(asked, &known, &hold.record) {
                 Some(field) => refuse(Refusal::KeyReused { field: field.to_owned() }),

@@ -7,7 +7,7 @@ use futures_util::future::BoxFuture;
 use super::office::{Office, Phase};
 use super::room::{floor_bytes, log_status, sync_seconds};
 use super::running::run_on;
-use crate::ledger::{Ledger, LogIndex, ShardId, UnixMs};
+use crate::ledger::{Ledger, LogIndex, SchemaVersion, ShardId, UnixMs};
 use crate::runtime::{self, Instant};
 use crate::shard::{
     Admitted, Adopt, Adopted, Claim, Desk, Histogram, MemberSpec, NodeStatus, Order, Ordered,
@@ -132,6 +132,10 @@ impl Desk for Counter {
 
     fn log_sync_seconds(&self) -> Option<Histogram> {
         self.0.running().map(|running| sync_seconds(&running))
+    }
+
+    fn schema(&self) -> SchemaVersion {
+        self.0.running().map(|own| own.router.schema_here().0).unwrap_or_default()
     }
 
     fn adopt(&self, offer: Adopt) -> BoxFuture<'static, Result<Adopted, String>> {

@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 use super::nodes::{Admission, Claim, Order, Ordered, Rejected, Sight};
 use super::status::{Histogram, NodeStatus};
 use crate::ledger::{
-    Answer, Command, CommitPoint, Found, Ledger, LogIndex, NodeId, PauseReason, Query, ShardId,
+    Answer, Command, CommitPoint, Found, Ledger, LogIndex, NodeId, PauseReason, Query,
+    SchemaVersion, ShardId,
 };
 use crate::raft::{PackedCommand, packed};
 use crate::runtime::Instant;
@@ -139,6 +140,11 @@ pub trait Desk: Send + Sync + 'static {
     /// Returns the durations of the log's syncs since the start, in seconds; `None` without a log.
     fn log_sync_seconds(&self) -> Option<Histogram> {
         None
+    }
+
+    /// Returns the active schema version as this node has applied it.
+    fn schema(&self) -> SchemaVersion {
+        self.status().schema.active
     }
 
     /// First step of `cluster init` on an empty node: it takes the identity that it is given, makes

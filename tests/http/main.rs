@@ -4,6 +4,7 @@ mod bad_input;
 mod contract;
 mod http_desk;
 mod item_rules;
+mod names_and_keys;
 mod openapi;
 mod serve;
 mod spellings;

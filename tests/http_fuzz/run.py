@@ -161,6 +161,7 @@ def make_items(url):
         },
         "seasons": {"total": 50, "sale": window},
         "gone": {"total": 1},
+        urllib.parse.quote("Größe 12/B", safe=""): {"total": 10},
     }
     for name, body in items.items():
         status, text = call(f"{url}/v1/items/{name}", "PUT", body)

@@ -6,7 +6,7 @@ use utoipa::openapi::schema::{ObjectBuilder, Schema, Type};
 use utoipa::openapi::{RefOr, Required};
 
 use super::Book;
-use super::parameter::{Query, consistency, cursor, id, integer, limit, text, words};
+use super::parameter::{Query, consistency, cursor, id, integer, limit, text, unicode_name, words};
 use crate::api::{self, ProblemKind as K};
 use crate::http::route::Route;
 
@@ -80,7 +80,7 @@ impl Entry {
 
     /// It has the problems of every change.
     pub(super) fn changing(self) -> Entry {
-        self.reading().or(&[K::BodyTimeout, K::TooLarge, K::OutcomeUnknown])
+        self.reading().or(&[K::BodyTimeout, K::TooLarge, K::OutcomeUnknown, K::ClusterRefused])
     }
 }
 
@@ -310,8 +310,8 @@ impl Book {
         let states = words(&["held", "sold", "released", "expired", "returned"]);
         Entry::new("holds", "Lists an item's holds")
             .asks(vec![
-                ("item", true, id(), "The item."),
-                ("buyer", false, id(), "Only this buyer's."),
+                ("item", true, unicode_name(), "The item."),
+                ("buyer", false, unicode_name(), "Only this buyer's."),
                 ("state", false, states, "Only in this state."),
                 limit(),
                 cursor(),
@@ -357,8 +357,8 @@ impl Book {
         let schema = self.add::<api::Receipt>();
         Entry::new("holds", "Tells what became of a placing key")
             .asks(vec![
-                ("item", true, id(), "The item."),
-                ("buyer", false, id(), "The buyer that the placement named."),
+                ("item", true, unicode_name(), "The item."),
+                ("buyer", false, unicode_name(), "The buyer that the placement named."),
                 ("region", false, id(), "The region that the placement named."),
             ])
             .says(200, "The receipt.", schema)
@@ -373,7 +373,7 @@ impl Book {
             .like(json!({"item": "ticket", "buyer": "ann"}))
             .says(200, "Voided, or the hold that the key had made.", receipt)
             .changing()
-            .or(&[K::NotFound])
+            .or(&[K::NotFound, K::KeyReused])
     }
 
     fn founding<B: ToSchema, S: ToSchema>(&mut self, summary: &'static str) -> Entry {

@@ -6,7 +6,8 @@ use utoipa::openapi::schema::{ObjectBuilder, Schema, Type};
 use super::Book;
 
 /// Schema, member, type and description.
-const MEMBERS: [(&str, &str, Type, &str); 4] = [
+const MEMBERS: [(&str, &str, Type, &str); 5] = [
+    ("Receipt", "detail", Type::String, "With `voided`: a sentence on the limits of a void."),
     (
         "PutItem",
         "buyer_required",

@@ -25,12 +25,12 @@ use utoipa::openapi::{
     OpenApiBuilder, PathsBuilder, Ref, RefOr, ResponseBuilder,
 };
 
-use self::parameter::{id, integer, parameter, text};
+use self::parameter::{id, integer, key, parameter, text, unicode_name};
 
 use super::call::Call;
 use super::problem::Failure;
 use super::route::Route;
-use super::wire;
+use super::{unanswered, wire};
 use crate::api::{self, ProblemKind as K};
 
 /// One answer or another, as the caller asked for: what is done, or the plan of a dry run.
@@ -69,6 +69,9 @@ pub fn document() -> OpenApi {
         paths = paths.path(path, item.build());
     }
     book.add_members();
+    for mut body in std::mem::take(&mut book.bodies) {
+        book.allow_null(&mut body);
+    }
     book.name_operations();
     let mut components = ComponentsBuilder::new();
     for (name, schema) in book.schemas {
@@ -89,17 +92,20 @@ pub fn document() -> OpenApi {
 }
 
 const CONVENTIONS: &str = "Sells the last unit exactly once.\n\n\
-Ids of the caller (tenant, item, buyer, region, key) are 1 to 128 bytes of printable ASCII \
-without `/` and without a space at either end, compared byte for byte. In paths and queries \
-they are percent-decoded exactly once; `+` stands for itself. Quantities are JSON integers \
-from 1 to 2^53 - 1 in their plain spelling. Times are RFC 3339, UTC, milliseconds; durations \
-are integers of milliseconds. Unknown fields, unknown query parameters, and anything given \
-twice are refused.\n\n\
+Names and keys are 1 to 128 bytes, without control characters and without a space at either \
+end. Items and buyers are UTF-8, normalised to NFC; keys are ASCII, and one pair of double quotes \
+around a key does not count; tenants and regions are ASCII without `/`. Unicode and `/` need \
+schema version 4. Paths and queries are percent-decoded exactly once. In a query `+` is a space \
+and `%2B` a plus; a raw `+` still finds a name that has a plus there. Quantities are whole JSON \
+numbers from 1 to 2^53 - 1 (`2.0` is 2). `null` for an optional field means absent. Times are \
+RFC 3339 with any offset, cut to milliseconds; durations are integers of milliseconds. Unknown \
+fields, unknown query parameters, and anything given twice are refused.\n\n\
 Every change of holds or stock carries an idempotency key: the same one on every retry of a \
 decision. The key of a placement counts within (tenant, item, region, buyer), any other within \
 (tenant, resource). A replay carries `Idempotent-Replayed: true`; the key of a hold that has \
-ended answers 409 or 410. After `504 outcome-unknown` retry with the same key until a hold or \
-a void answers.\n\n\
+ended answers 409 or 410. After `504 outcome-unknown` repeat the call with the same key. Only a \
+placement can be given up, by a void. Repeat a confirm until 200, 409 or 410, and refund nothing \
+before that.\n\n\
 Every answer that comes from one shard carries `Holdfast-Commit: shard:term.node:index` and \
 `Holdfast-Leader`. Any node takes any call and forwards it once; `Prefer: redirect` asks for a \
 307 to the leader instead (not for batches and lists). Errors are RFC 9457 \
@@ -117,6 +123,8 @@ fn method(route: Route) -> HttpMethod {
 #[derive(Default)]
 struct Book {
     schemas: BTreeMap<String, RefOr<Schema>>,
+    /// The schemas of request bodies.
+    bodies: Vec<RefOr<Schema>>,
     /// The schemas whose optional fields already allow `null`.
     nullable: BTreeSet<String>,
 }
@@ -132,10 +140,12 @@ impl Book {
 
     fn operation(&mut self, route: Route) -> Operation {
         let entry = self.entry(route);
+        let advice = unanswered::verb_of(route).map(|verb| unanswered::advice(verb).1);
         let v1 = route.path().starts_with("/v1/");
         let mut operation = OperationBuilder::new()
             .operation_id(Some(route.word()))
             .summary(Some(entry.summary))
+            .description(advice.map(|advice| format!("After `504 outcome-unknown`: {advice}")))
             .tag(entry.tag);
         for name in route
             .path()
@@ -151,7 +161,12 @@ impl Book {
                 "operation" => "The operation, as the `Location` of a 202 named it.",
                 _ => "The item's name.",
             };
-            let schema = if name == "slug" || name == "id" { text() } else { id() };
+            let schema = match name {
+                "slug" | "id" => text(),
+                "item" => unicode_name(),
+                "key" => key(),
+                _ => id(),
+            };
             let parameter = parameter(name, ParameterIn::Path, true, schema, words);
             operation = operation.parameter(parameter);
         }
@@ -165,15 +180,15 @@ impl Book {
                 "Idempotency-Key",
                 ParameterIn::Header,
                 true,
-                id(),
+                key(),
                 words,
             ));
         }
         if v1 {
             operation = headers(operation, route);
         }
-        if let Some((mut schema, required)) = entry.body {
-            self.allow_null(&mut schema);
+        if let Some((schema, required)) = entry.body {
+            self.bodies.push(schema.clone());
             let body = RequestBodyBuilder::new()
                 .content(
                     "application/json",

@@ -28,11 +28,23 @@ pub(super) fn text() -> RefOr<Schema> {
 }
 
 pub(super) fn id() -> RefOr<Schema> {
+    name("^[!-.0-~]([ -.0-~]*[!-.0-~])?$")
+}
+
+pub(super) fn key() -> RefOr<Schema> {
+    name("^[!-~]([ -~]*[!-~])?$")
+}
+
+pub(super) fn unicode_name() -> RefOr<Schema> {
+    name(r"^[^\x00-\x20\x7f-\x9f]([^\x00-\x1f\x7f-\x9f]*[^\x00-\x20\x7f-\x9f])?$")
+}
+
+fn name(pattern: &str) -> RefOr<Schema> {
     ObjectBuilder::new()
         .schema_type(SchemaType::Type(Type::String))
         .min_length(Some(1))
         .max_length(Some(api::ID_BYTES_MAX))
-        .pattern(Some("^[!-.0-~]([ -.0-~]*[!-.0-~])?$"))
+        .pattern(Some(pattern))
         .build()
         .into()
 }

@@ -24,7 +24,8 @@ fn command(random: &mut Random, holds: &[HoldId], limited: bool) -> Command {
     let some = |random: &mut Random, of: u64| random.below(of) == 0;
     let buyer = some(random, 12).then(|| format!("b{}", random.below(9)));
     let key = match random.below(40) {
-        0 => "a/b".to_owned(),
+        0 => "a\nb".to_owned(),
+        2 => format!("\"k{}\"", random.below(20)),
         1 => format!("k{}", random.below(20)),
         _ => format!("k{}", random.below(1 << 40)),
     };
