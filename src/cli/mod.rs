@@ -417,10 +417,10 @@ mod tests {
     fn version_tells_the_commit_where_it_is_known_and_the_schema_versions_always() {
         let package = env!("CARGO_PKG_VERSION");
         let known = version_of("0123456789ab");
-        let told = format!("{package} (commit 0123456789ab, schema versions 1 to 3)");
+        let told = format!("{package} (commit 0123456789ab, schema versions 1 to 4)");
         assert!(known.starts_with(&told), "{known}");
         let unknown = version_of("");
-        let told = format!("{package} (schema versions 1 to 3)");
+        let told = format!("{package} (schema versions 1 to 4)");
         assert!(unknown.starts_with(&told), "{unknown}");
         let shown = CommandLine::command().render_version();
         assert_eq!(shown.trim(), format!("holdfast {}", version()));
