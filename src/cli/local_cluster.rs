@@ -172,6 +172,7 @@ impl LocalCluster {
         let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
         let threads = (cores / self.layout.nodes.len().max(1)).max(1);
         command.arg("--set").arg(format!("node.shard_threads={threads}"));
+        command.arg("--set").arg(format!("node.name=n{id}"));
         for (key, value) in &self.set {
             command.arg("--set").arg(format!("{key}={value}"));
         }
