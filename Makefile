@@ -1,9 +1,17 @@
-# Everything that this project does, by name. Needs a Rust toolchain and make, nothing else.
+# Everything that this project does, by name. Needs a Rust toolchain, a C compiler and make.
 # CARGO_TARGET_DIR, CARGO and the like are respected as cargo respects them.
 
 CARGO ?= cargo
 .DEFAULT_GOAL := help
-.PHONY: help build fmt fix lint test sim jepsen-fast ladder fuzz fuzz-bytes tidy docs verify demo bench generated
+.PHONY: help build fmt fix lint test test-long test-all sim jepsen-fast ladder fuzz fuzz-bytes tidy docs verify demo bench generated
+.NOTPARALLEL:
+
+# Filters on test names. `make test` skips the tests that match, and `make test-long` runs them.
+LONG = escrow:: checkpoint_power:: campaigns:: \
+	clients:: disk:: membership:: shards:: snapshot:: spread:: steps:: stopped::
+# Many tests wait for timers or for other processes, so twice as many run as there are cores.
+RUST_TEST_THREADS ?= $(shell echo $$((2 * $$(nproc))))
+TEST = $(CARGO) test --workspace --no-fail-fast -- --test-threads $(RUST_TEST_THREADS)
 
 help: ## say what can be made
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
@@ -23,18 +31,19 @@ lint: ## clippy, for the real and for the simulated build
 	$(CARGO) clippy --workspace --all-targets -- -D warnings
 	$(CARGO) clippy --workspace --features holdfast/sim --lib --examples --test simulation -- -D warnings
 
-test: ## run every test: units, files, real processes on the loopback, and the simulator
-	$(CARGO) test --workspace
-	$(MAKE) --no-print-directory sim
+test: ## the everyday tests: every law, and real clusters whose leader is killed
+	$(TEST) $(addprefix --skip ,$(LONG))
+
+test-long: ## exhaustive models, byte fuzzers and long drills
+	$(TEST) $(LONG)
 
 # A build of its own: the feature puts every node on the simulator's runtime. Optimised a little:
 # the tests take a quarter of the time then. More seeds: examples/simulate.
-sim: ## run the simulator's tests only
-ifneq ($(wildcard tests/simulation.rs),)
-	CARGO_PROFILE_DEV_OPT_LEVEL=1 $(CARGO) test --workspace --features holdfast/sim --test simulation
-else
-	@echo "tests/simulation.rs is not there yet: nothing to simulate"
-endif
+sim: ## the simulator's tests; ARGS="…" is passed on
+	$(CARGO) test --workspace --features holdfast/sim --test simulation \
+		--config profile.dev.package.holdfast.opt-level=1 $(ARGS)
+
+test-all: test test-long sim ## every test
 
 # Real processes, partitions, power cuts: see jepsen/README.md for what the machine must have.
 jepsen-fast: ## break a cluster on purpose for four minutes and judge it; ARGS="…" is passed on
@@ -60,7 +69,7 @@ tidy: ## check the house rules only: imports, names, sizes, banned calls
 docs: ## build the API documentation; warnings are errors
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --workspace --no-deps --document-private-items
 
-verify: fmt lint test docs ## all that a commit must pass
+verify: fmt lint test-all docs ## all that a commit must pass
 
 demo: ## start three nodes on this machine and run a small sale; ARGS="…" is passed on
 	$(CARGO) run --release -- demo $(ARGS)

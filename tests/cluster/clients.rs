@@ -105,6 +105,7 @@ async fn silent_and_slow_clients_are_closed_in_time_and_disturb_nobody() {
     many_descriptors();
     let plan = Plan::new(3, 2)
         .calm()
+        .undisturbed()
         .set("http.header_timeout_ms", PATIENCE_MS)
         .set("http.body_timeout_ms", PATIENCE_MS)
         .set("http.idle_timeout_ms", PATIENCE_MS);

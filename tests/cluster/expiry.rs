@@ -137,7 +137,7 @@ async fn judge(fleet: &Fleet, total: u64, told: &BTreeMap<String, Answer>) -> Ve
 #[tokio::test]
 async fn confirm_and_expire_of_one_hold_never_both_happen() {
     let mut dice = Dice(seed());
-    let fleet = Fleet::start(Plan::new(3, 2).calm()).await;
+    let fleet = Fleet::start(Plan::new(3, 2).calm().undisturbed()).await;
     let count = rounds(2_000);
     let rules = json!({"ttl_ms": 5_000, "max_ttl_ms": 600_000});
     fleet.put_item("ticket", &json!({"total": count, "hold": rules})).await;
@@ -204,7 +204,7 @@ async fn leader_killed_among_the_deadlines_leaves_each_hold_one_end() {
 #[tokio::test]
 async fn holds_lapse_on_time_under_load() {
     let seed = seed();
-    let fleet = Fleet::start(Plan::new(3, 1).calm()).await;
+    let fleet = Fleet::start(Plan::new(3, 1).calm().undisturbed()).await;
     fleet.put_units("load", 1_000_000).await;
     let rules = json!({"ttl_ms": 2_000, "max_ttl_ms": 600_000});
     fleet.put_item("ticket", &json!({"total": 100, "hold": rules})).await;

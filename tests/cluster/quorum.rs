@@ -39,7 +39,7 @@ async fn sells_again(fleet: &Fleet, keys: &[String]) {
 /// Case I11.
 #[tokio::test]
 async fn without_a_quorum_nothing_is_granted_and_every_answer_comes_at_once() {
-    let mut fleet = Fleet::start(Plan::new(3, 1)).await;
+    let mut fleet = Fleet::start(Plan::new(3, 1).undisturbed()).await;
     fleet.put_units("ticket", 1_000).await;
     let mut granted = 0;
     for round in 0..rounds(2) {
@@ -106,7 +106,7 @@ async fn stale_reads_go_on(fleet: &Fleet, node: usize, held: u64) {
 /// unknown at its deadline, what comes later is refused at once.
 #[tokio::test]
 async fn leader_cut_off_from_silent_followers_answers_at_once_and_unknown_keys_resolve() {
-    let fleet = Fleet::start(Plan::new(3, 1)).await;
+    let fleet = Fleet::start(Plan::new(3, 1).undisturbed()).await;
     fleet.put_units("ticket", 1_000).await;
     let leader = fleet.leader_of("ticket").await;
     let others = fleet.others(leader);
@@ -171,7 +171,7 @@ async fn leader_cut_off_from_silent_followers_answers_at_once_and_unknown_keys_r
 /// A follower that hears nobody does not send its callers into the void until their deadline.
 #[tokio::test]
 async fn lone_follower_says_paused_rather_than_waiting_for_a_silent_leader() {
-    let fleet = Fleet::start(Plan::new(3, 1)).await;
+    let fleet = Fleet::start(Plan::new(3, 1).undisturbed()).await;
     fleet.put_units("ticket", 10).await;
     let leader = fleet.leader_of("ticket").await;
     let others = fleet.others(leader);

@@ -27,6 +27,7 @@ pub(crate) struct Plan {
     pub(crate) spares: usize,
     /// More configuration of every node.
     pub(crate) set: Vec<(String, String)>,
+    undisturbed: bool,
 }
 
 impl Plan {
@@ -34,7 +35,7 @@ impl Plan {
         // Small files: these nodes live for seconds.
         let set = [("log.segment_bytes", "4194304"), ("log.ballast_bytes", "0")];
         let set = set.map(|(key, value)| (key.to_owned(), value.to_owned()));
-        Plan { nodes, shards, spares: 0, set: set.into() }
+        Plan { nodes, shards, spares: 0, set: set.into(), undisturbed: false }
     }
 
     /// Chooses places for more nodes, which are not started.
@@ -48,6 +49,11 @@ impl Plan {
     pub(crate) fn set(mut self, key: &str, value: impl ToString) -> Plan {
         self.set.push((key.to_owned(), value.to_string()));
         self
+    }
+
+    /// Gives the cluster two cores of its own, for tests of the node's timers.
+    pub(crate) fn undisturbed(self) -> Plan {
+        Plan { undisturbed: true, ..self }
     }
 
     /// Timers with room for a machine that is busy with other things, for tests that say nothing
@@ -88,9 +94,8 @@ pub(crate) struct Fleet {
 fn own_address() -> IpAddr {
     static NEXT: AtomicU32 = AtomicU32::new(1);
     let next = NEXT.fetch_add(1, Ordering::Relaxed);
-    let mixed = std::process::id().wrapping_mul(64).wrapping_add(next);
-    let [_, b, c, d] = mixed.to_be_bytes();
-    let own = IpAddr::V4(Ipv4Addr::new(127, b, c, d.clamp(2, 250)));
+    let [_, b, c, d] = (std::process::id() << 8 | (2 + next % 250)).to_be_bytes();
+    let own = IpAddr::V4(Ipv4Addr::new(127, b, c, d));
     // Where only 127.0.0.1 is the loopback, that has to do.
     match TcpListener::bind((own, 0)) {
         Ok(_) => own,
@@ -144,7 +149,7 @@ impl Fleet {
 
     /// Chooses directories and ports, and starts nothing.
     pub(crate) fn prepare(plan: Plan) -> Fleet {
-        let turn = Turn::wait();
+        let turn = Turn::wait(plan.undisturbed);
         let dir = tempfile::Builder::new().prefix("holdfast-cluster-").tempdir();
         let dir = dir.expect("a temporary directory");
         let own = own_address();

@@ -43,8 +43,8 @@ pub(crate) fn parts(disk: Arc<dyn Disk>, offset: &Arc<AtomicI64>) -> Parts {
 pub(crate) fn free_address() -> SocketAddr {
     static NEXT: AtomicU32 = AtomicU32::new(1);
     let next = NEXT.fetch_add(1, Ordering::Relaxed);
-    let [_, b, c, d] = std::process::id().wrapping_mul(64).wrapping_add(next).to_be_bytes();
-    let own = TcpListener::bind((Ipv4Addr::new(127, b, c, d.clamp(2, 250)), 0));
+    let [_, b, c, d] = (std::process::id() << 8 | (2 + next % 250)).to_be_bytes();
+    let own = TcpListener::bind((Ipv4Addr::new(127, b, c, d), 0));
     // Where only 127.0.0.1 is the loopback, that has to do.
     let bound = own.or_else(|_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)));
     bound.expect("a free port").local_addr().expect("bound")
