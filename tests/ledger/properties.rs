@@ -7,10 +7,14 @@
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use holdfast::ledger::SchemaVersion;
 use proptest::strategy::Strategy;
 use proptest::test_runner::{Config, RngAlgorithm, TestError, TestRng, TestRunner};
 
 use crate::model::{buckets, crowds, exchange, hostile, sequences, spreads};
+
+/// One schema version for each set of ledger rules. Old logs replay by the first.
+const RULE_SETS: [SchemaVersion; 2] = [SchemaVersion(3), SchemaVersion(4)];
 
 fn number_from_environment(name: &str, otherwise: u64) -> u64 {
     std::env::var(name).map_or(otherwise, |text| text.parse().expect("a number"))
@@ -114,7 +118,15 @@ const MUST_HAVE_HAPPENED: [&str; 40] = [
 
 #[test]
 fn random_sequences_are_answered_as_the_model_answers_case_l10() {
-    prove_all_kinds(320, 60_000, sequences::sequences(400), sequences::run, &MUST_HAVE_HAPPENED);
+    for schema in RULE_SETS {
+        prove_all_kinds(
+            320,
+            60_000,
+            sequences::sequences(400),
+            |steps| sequences::run(steps, schema),
+            &MUST_HAVE_HAPPENED,
+        );
+    }
 }
 
 #[test]
@@ -164,22 +176,36 @@ const OF_SEVERAL_BUCKETS: [&str; 36] = [
 
 #[test]
 fn items_of_several_buckets_are_answered_as_the_model_answers() {
-    prove_all_kinds(300, 50_000, spreads::sequences(400), spreads::run, &OF_SEVERAL_BUCKETS);
+    for schema in RULE_SETS {
+        prove_all_kinds(
+            300,
+            50_000,
+            spreads::sequences(400),
+            |steps| spreads::run(steps, schema),
+            &OF_SEVERAL_BUCKETS,
+        );
+    }
 }
 
 #[test]
 fn any_command_is_answered_and_breaks_no_law_case_c22() {
-    prove(560, 100_000, hostile::sequences(400), |shots| hostile::run(shots, false, 1));
+    for schema in RULE_SETS {
+        prove(560, 100_000, hostile::sequences(400), |shots| hostile::run(shots, false, 1, schema));
+    }
 }
 
 #[test]
 fn any_command_to_a_shard_of_several_breaks_no_law_case_c22() {
-    prove(200, 35_000, hostile::sequences(400), |shots| hostile::run(shots, false, 3));
+    for schema in RULE_SETS {
+        prove(200, 35_000, hostile::sequences(400), |shots| hostile::run(shots, false, 3, schema));
+    }
 }
 
 #[test]
 fn stock_that_nobody_sent_breaks_no_bucket_case_c22() {
-    prove(150, 25_000, hostile::sequences(400), |shots| hostile::run(shots, true, 1));
+    for schema in RULE_SETS {
+        prove(150, 25_000, hostile::sequences(400), |shots| hostile::run(shots, true, 1, schema));
+    }
 }
 
 #[test]

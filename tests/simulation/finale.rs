@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use holdfast::api::{Adopted, Audit, Digests, Hold, HoldList, HoldState};
-use holdfast::ledger::{ItemName, home_shard};
+use holdfast::ledger::{ItemName, SchemaVersion, home_shard};
 use holdfast::runtime::{self, now};
 use serde_json::json;
 
@@ -80,6 +80,13 @@ pub(crate) async fn found(world: &Arc<World>) -> Result<(), String> {
     for at in 0..NODES {
         let ask = Ask::post("/admin/v1/begin", "begin", json!({ "members": members }));
         ask_until(world, at, ask, &[200]).await?;
+    }
+    // Half of the seeds begin at the newest schema version; operators upgrade the others.
+    let newest = SchemaVersion::NEWEST.0;
+    let schema = [1, newest - 1, newest, newest][(world.plan.seed / 4 % 4) as usize];
+    for _ in 1..schema {
+        ask_until(world, 0, Ask::new("POST", "/admin/v1/cluster/upgrade".to_owned()), &[200])
+            .await?;
     }
     for item in &world.plan.items {
         let mut body = json!({

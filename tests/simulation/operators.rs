@@ -26,11 +26,12 @@ fn is_done(outcome: &Outcome) -> bool {
 impl Client {
     /// Does what an operator does.
     pub(super) async fn operate(&mut self) {
-        match self.rng.random_range(0..14) {
+        match self.rng.random_range(0..15) {
             0..4 => self.adjust().await,
             4 => self.pause().await,
             5..8 => self.change_regions().await,
             8..10 => self.move_stock().await,
+            10 => self.upgrade().await,
             _ => self.change_nodes().await,
         }
     }
@@ -169,12 +170,17 @@ impl Client {
         if let Outcome::Answer(answer, _) = &outcome
             && answer.body["reason"] == "schema-version"
         {
-            let raise = Ask::post("/admin/v1/cluster/upgrade", &self.fresh_key(), json!({}));
-            let raised = self.insist(&raise).await;
-            self.world.ordered("upgrade", is_done(&raised));
+            self.upgrade().await;
             outcome = self.insist(&ask).await;
         }
         self.world.ordered("transfer", is_done(&outcome));
+    }
+
+    /// Raises the schema version by one, if there is a next one.
+    async fn upgrade(&mut self) {
+        let raise = Ask::post("/admin/v1/cluster/upgrade", &self.fresh_key(), json!({}));
+        let raised = self.insist(&raise).await;
+        self.world.ordered("upgrade", is_done(&raised));
     }
 
     async fn adjust(&mut self) {

@@ -305,10 +305,10 @@ fn aim(command: &mut Command, guess: &Guess, holds: &[HoldId]) {
 /// that nobody sent are fired too: they make units from nothing, so only each bucket's own sums can
 /// be asked for then.
 /// The ledger is shard 0's of so many.
-pub(crate) fn run(shots: &[Shot], forged: bool, shards: u16) -> u64 {
+pub(crate) fn run(shots: &[Shot], forged: bool, shards: u16, schema: SchemaVersion) -> u64 {
     let shard = ShardId(0);
     let settings = Settings { sweep_max: 1, ..laws::settings(shards) };
-    let mut ledger = Ledger::new(shard, settings.clone());
+    let mut ledger = laws::ledger_of(shard, &settings, schema);
     let (mut holds, mut names) = (Vec::new(), Vec::<ItemName>::new());
     for (at, shot) in shots.iter().enumerate() {
         let mut command = shot.command.clone();

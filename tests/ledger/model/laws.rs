@@ -4,8 +4,8 @@
 //! when a law is broken. Never changes the ledger it looks at, except to cut its pages.
 
 use holdfast::ledger::{
-    Answer, Audit, BucketAudit, Command, Found, ItemName, ItemView, Ledger, Levels, PageKey, Query,
-    Refusal, Settings, ShardId, Turn,
+    Answer, Audit, BucketAudit, Command, Found, ItemName, ItemView, Ledger, Levels, LogIndex,
+    PageKey, Query, Refusal, SchemaVersion, Settings, ShardId, Turn, UnixMs,
 };
 
 /// Settings that every test ledger shares unless it says otherwise.
@@ -155,4 +155,12 @@ pub(crate) fn floors_add_up(item: &ItemView, levels: &[Levels]) {
         let floor = i128::from(region.floor);
         assert_eq!(shares + travels, floor, "the floor of {}: {levels:?}", region.name);
     }
+}
+
+/// Returns an empty ledger that follows the rules of this schema version.
+pub(crate) fn ledger_of(shard: ShardId, settings: &Settings, schema: SchemaVersion) -> Ledger {
+    let mut ledger = Ledger::new(shard, settings.clone());
+    let empty = holdfast::raft::EntryBuilder::new(usize::MAX, schema).finish(UnixMs(0));
+    ledger.apply(LogIndex(0), &empty.batch().expect("a batch"));
+    ledger
 }

@@ -37,7 +37,8 @@ struct Hold {
     deadline: u64,
     extends: u32,
     rules: HoldRules,
-    keys: Vec<(&'static str, String, Option<u64>)>,
+    /// Verb, key, the number that was sent, and its default at that time.
+    keys: Vec<(&'static str, String, Option<u64>, u64)>,
 }
 
 struct Item {
@@ -54,6 +55,7 @@ struct Item {
 /// The model: everything that ever was, in order.
 #[derive(Default)]
 pub(crate) struct Model {
+    is_version_4: bool,
     now: u64,
     items: Vec<Item>,
     holds: Vec<Hold>,
@@ -269,7 +271,7 @@ impl Model {
         let deadline = hold.deadline.max(self.now + ttl);
         let hold = &mut self.holds[at];
         (hold.deadline, hold.extends) = (deadline, hold.extends + u32::from(moves));
-        hold.keys.push(("extend", extend.key.clone(), extend.ttl_ms));
+        hold.keys.push(("extend", extend.key.clone(), extend.ttl_ms, hold.rules.ttl_ms));
         Ok(self.view(at))
     }
 
@@ -277,14 +279,15 @@ impl Model {
         let at = self.hold(&confirm.hold)?;
         let known = self.known(at, "confirm", &confirm.key, confirm.quantity)?;
         let hold = &self.holds[at];
-        let units = confirm.quantity.unwrap_or(hold.placed.quantity);
+        let all = hold.placed.quantity;
+        let units = confirm.quantity.unwrap_or(all);
         if hold.state == State::Sold {
             let same = known || confirm.quantity.is_none_or(|units| units == hold.confirmed);
             if !same {
                 return no("invalid field=quantity");
             }
             if !known {
-                self.holds[at].keys.push(("confirm", confirm.key.clone(), confirm.quantity));
+                self.holds[at].keys.push(("confirm", confirm.key.clone(), confirm.quantity, all));
             }
             return Ok(self.view(at) + " replayed");
         }
@@ -302,7 +305,7 @@ impl Model {
         }
         let hold = &mut self.holds[at];
         (hold.state, hold.sold, hold.confirmed) = (State::Sold, units, units);
-        hold.keys.push(("confirm", confirm.key.clone(), confirm.quantity));
+        hold.keys.push(("confirm", confirm.key.clone(), confirm.quantity, all));
         Ok(self.view(at))
     }
 
@@ -336,7 +339,7 @@ impl Model {
         if hold.sold == 0 {
             hold.state = State::Returned;
         }
-        hold.keys.push(("return", back.key.clone(), back.quantity));
+        hold.keys.push(("return", back.key.clone(), back.quantity, hold.sold + units));
         Ok(self.view(at))
     }
 }

@@ -63,12 +63,12 @@ struct World {
 }
 
 /// Runs one sequence and returns how often each kind of answer was given.
-pub(crate) fn run(steps: &[Turn]) -> BTreeMap<String, u64> {
+pub(crate) fn run(steps: &[Turn], schema: SchemaVersion) -> BTreeMap<String, u64> {
     let settings = Settings { sweep_max: 4, ..laws::settings(SHARDS as u16) };
     let name = ItemName { tenant: "t".into(), item: "x".into() };
     let home = home_shard(name.borrowed(), SHARDS as u16).0;
     let shard = |at: usize| ShardId((home + at as u16) % SHARDS as u16);
-    let shards = (0..SHARDS).map(|at| Ledger::new(shard(at), settings.clone())).collect();
+    let shards = (0..SHARDS).map(|at| laws::ledger_of(shard(at), &settings, schema)).collect();
     let mut world = World {
         settings,
         name,

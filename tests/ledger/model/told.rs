@@ -94,10 +94,15 @@ impl Model {
         key: &str,
         said: Option<u64>,
     ) -> Result<bool, String> {
-        let known = self.holds[at].keys.iter().find(|(v, k, _)| *v == verb && k == key);
+        let known = self.holds[at].keys.iter().find(|(v, k, ..)| *v == verb && k == key);
         let field = if verb == "extend" { "ttl_ms" } else { "quantity" };
         match known {
-            Some((_, _, before)) if *before != said => no(&format!("key-reused field={field}")),
+            Some((.., before, default))
+                if self.is_version_4 && before.unwrap_or(*default) == said.unwrap_or(*default) =>
+            {
+                Ok(true)
+            }
+            Some((.., before, _)) if *before != said => no(&format!("key-reused field={field}")),
             Some(_) => Ok(true),
             None => Ok(false),
         }
