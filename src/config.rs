@@ -15,6 +15,7 @@
 mod keys;
 mod rule;
 
+use crate::collect::CollectTree;
 use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
 use std::num::NonZeroUsize;
@@ -398,7 +399,7 @@ fn read_environment(
     let ours: BTreeMap<String, String> = env
         .into_iter()
         .filter(|(name, text)| name.starts_with(ENV_PREFIX) && !is_of_others(name, text))
-        .collect();
+        .collect_tree();
     let mut seen = Vec::new();
     for (variable, text) in ours {
         let Some(key) = KEYS.iter().find(|key| key.is_named_by(&variable)) else {

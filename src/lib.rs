@@ -46,13 +46,14 @@
 //! The rooms, from the top floor down (imports point down only; `tests/tidy.rs` enforces it):
 //! [`cli`] · [`node`] · [`http`], [`steward`] · [`shard`] · [`raft`] · [`storage`], [`peer`],
 //! [`client`] · [`ledger`], [`api`], [`codec`], [`config`], [`clock`], [`runtime`] · [`planted`],
-//! [`printable`].
+//! [`printable`], `collect`.
 
 pub mod api;
 pub mod cli;
 pub mod client;
 pub mod clock;
 pub mod codec;
+mod collect;
 pub mod config;
 pub mod http;
 pub mod ledger;

@@ -8,6 +8,7 @@
 use std::future::Future;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use openraft_rt::{AsyncRuntime, Instant as _};
 
 #[cfg(feature = "sim")]
@@ -43,6 +44,8 @@ where
     F: Future + Send + 'static,
     F::Output: Send + 'static,
 {
+    // Boxed, so that tokio's task machinery is compiled once for each output type, not each task.
+    let future: BoxFuture<'static, F::Output> = Box::pin(future);
     <Rt as AsyncRuntime>::spawn(future)
 }
 

@@ -16,7 +16,7 @@ use source::{Source, closing, functions, line_of, names_under, test_modules, wor
 // The tables.
 
 /// The rooms of `src/` and their floors: a room imports only from lower ones.
-const FLOORS: [(&str, u8); 19] = [
+const FLOORS: [(&str, u8); 20] = [
     ("main", 8),
     ("lib", 8),
     ("cli", 7),
@@ -38,6 +38,7 @@ const FLOORS: [(&str, u8); 19] = [
     ("planted", 0),
     // The rule for names, which the ledger and the wire types share.
     ("printable", 0),
+    ("collect", 0),
 ];
 
 /// Imports between two rooms of one floor, each with its reason.

@@ -25,6 +25,7 @@ use super::progress::spinner;
 use super::{Failure, Reach};
 use crate::api::{Adopt, Adopted, Begin, ClusterSettings, Member};
 use crate::client::{CallError, Client, Problem};
+use crate::collect::CollectTree;
 use crate::config::{self, Config};
 use crate::runtime::{now, sleep};
 
@@ -156,7 +157,7 @@ pub(super) async fn found(
     plan_file: &Path,
 ) -> Result<Founded, Failure> {
     let Wanted { nodes, shards, settings } = wanted;
-    let distinct: BTreeSet<_> = nodes.iter().map(|url| url.trim_end_matches('/')).collect();
+    let distinct: BTreeSet<_> = nodes.iter().map(|url| url.trim_end_matches('/')).collect_tree();
     if distinct.len() != nodes.len() {
         return Err(Failure::Usage("a node is named twice".into()));
     }
@@ -255,7 +256,7 @@ async fn views(clients: &[(&str, Client)]) -> Result<Vec<Option<View>>, Failure>
 ///
 /// [`Failure::Usage`] naming the difference, [`Failure::Unavailable`] when no node takes part.
 fn same_cluster(views: &[&View], shards: Option<u16>) -> Result<(), Failure> {
-    let named: BTreeSet<u64> = views.iter().map(|view| view.node).collect();
+    let named: BTreeSet<u64> = views.iter().map(|view| view.node).collect_tree();
     let Some(view) = views.iter().find(|view| view.stopped.is_none() && !view.nodes.is_empty())
     else {
         let why = views.iter().find_map(|view| view.stopped.clone()).unwrap_or_default();
@@ -263,7 +264,7 @@ fn same_cluster(views: &[&View], shards: Option<u16>) -> Result<(), Failure> {
         return Err(Failure::Unavailable(words));
     };
     let members: BTreeMap<u64, &str> =
-        view.nodes.iter().map(|node| (node.id, node.http_addr.as_str())).collect();
+        view.nodes.iter().map(|node| (node.id, node.http_addr.as_str())).collect_tree();
     let mut differences: Vec<String> = members
         .iter()
         .filter(|(id, _)| !named.contains(id))
@@ -290,7 +291,7 @@ fn same_cluster(views: &[&View], shards: Option<u16>) -> Result<(), Failure> {
 ///
 /// [`Failure::Usage`] when some belong to a cluster that no plan of ours has offered.
 fn already_founded(known: &[Option<String>], offered: bool) -> Result<Option<String>, Failure> {
-    let named: BTreeSet<_> = known.iter().flatten().collect();
+    let named: BTreeSet<_> = known.iter().flatten().collect_tree();
     let all = known.iter().all(Option::is_some);
     match (named.len(), all) {
         (0, _) => Ok(None),

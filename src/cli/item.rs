@@ -11,6 +11,7 @@ use serde_json::{Map, Value, json};
 use super::output::{Voice, list_in, members, rows};
 use super::{Failure, Reach, layout, prompt, repeatable, under_key};
 use crate::client::{CallError, Client, Problem, path_segment};
+use crate::collect::CollectTree;
 use crate::ledger::QUANTITY_MAX;
 use rules::Rules;
 
@@ -222,7 +223,10 @@ impl Item {
                     body.insert("buckets".to_owned(), json!(buckets));
                 }
                 if !region.is_empty() {
-                    body.insert("regions".to_owned(), Value::Object(region.into_iter().collect()));
+                    body.insert(
+                        "regions".to_owned(),
+                        Value::Object(region.into_iter().collect_tree()),
+                    );
                 }
                 rules.write_into(&mut body);
                 let created = create::create(&client, voice, &item, body).await?;

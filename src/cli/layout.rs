@@ -13,6 +13,7 @@ use super::output::{Voice, members, table};
 use super::progress::spinner;
 use super::{Failure, under_key};
 use crate::client::Client;
+use crate::collect::CollectTree;
 use crate::runtime::{now, sleep};
 
 /// How often a change under way is looked at.
@@ -158,7 +159,7 @@ async fn change(
     let revision = if_match
         .or(read)
         .ok_or_else(|| Failure::Usage("the node's answer has no revision".to_owned()))?;
-    let regions: Map<String, Value> = set.into_iter().collect();
+    let regions: Map<String, Value> = set.into_iter().collect_tree();
     let body = json!({ "regions": regions });
     let tail = if dry_run { "/layout?dry_run=true" } else { "/layout" };
     let path = path(item, tail);

@@ -366,7 +366,8 @@ fn block_on(verb: impl Future<Output = Result<(), Failure>>) -> Result<(), Failu
         .enable_all()
         .build()
         .map_err(|e| Failure::Unavailable(format!("cannot start an event loop: {e}")))?;
-    runtime.block_on(verb)
+    // Boxed, so that the event loop is compiled once for all verbs.
+    runtime.block_on(futures_util::FutureExt::boxed_local(verb))
 }
 
 #[cfg(test)]

@@ -21,6 +21,7 @@ use serde_json::{Value, json};
 use super::output::{Voice, schema_range, table, width};
 use super::picture::{bar, size, span, trouble};
 use super::{Failure, Reach};
+use crate::collect::CollectTree;
 use crate::node::salvage::members_in;
 use crate::runtime::sleep;
 use seen::{Seen, is_stale, stale_trouble};
@@ -150,7 +151,7 @@ fn uneven_settings(views: &[Value]) -> Option<Value> {
         // A node of an older version tells no timers.
         let timers = view["timers"].as_object().into_iter().flatten();
         let mut all: BTreeMap<_, _> =
-            timers.map(|(name, ms)| (format!("raft.{name}"), ms.clone())).collect();
+            timers.map(|(name, ms)| (format!("raft.{name}"), ms.clone())).collect_tree();
         let bound = view["clock"].get("offset_ms_max").cloned();
         all.extend(bound.map(|ms| ("clock.offset_ms_max".to_owned(), ms)));
         all

@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use parking_lot::Mutex;
 
 use super::CallError;
+use crate::collect::CollectTree;
 
 /// How many routes (items) are remembered; all are forgotten when one more comes.
 const HINTS_MAX: usize = 4_096;
@@ -62,7 +63,7 @@ impl Addresses {
     /// Remembers where each node of the cluster is, so that a hint may be a node id.
     pub(super) fn learn_nodes(&self, nodes: impl IntoIterator<Item = (u64, String)>) {
         let known = nodes.into_iter().filter_map(|(id, at)| Some((id, base_url(&at).ok()?)));
-        *self.by_id.lock() = known.collect();
+        *self.by_id.lock() = known.collect_tree();
     }
 
     /// Remembers who leads a route, by address or by node id. An id that is not known is ignored.

@@ -20,6 +20,7 @@ use super::problem::{Failure, Said, Stamp, not_found, said, validation};
 use super::shortage::{self, StockRequest};
 use super::{explain, keys, receipts, unanswered, usual, wire};
 use crate::api::{BATCH_OPERATIONS_MAX, OperationResult, Problem, ProblemKind};
+use crate::collect::CollectTree;
 use crate::ledger::{Answer, Command, Confirm, KeyScope, NameRef, Void};
 use crate::raft::{PackedCommand, PackedPlaces, Packer, packed};
 use crate::runtime::Instant;
@@ -144,7 +145,7 @@ async fn prepare(front: &Front, asks: &mut Vec<Request>) -> Failed {
             );
         }
     }
-    let failed: Failed = join_all(work).await.into_iter().flatten().collect();
+    let failed: Failed = join_all(work).await.into_iter().flatten().collect_tree();
     for at in failed.keys().rev() {
         asks.remove(*at);
     }

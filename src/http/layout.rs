@@ -17,6 +17,7 @@ use super::spread::{self, Standing, choose_shards, places_of};
 use super::steps;
 use super::wire;
 use crate::api::{self, ProblemKind};
+use crate::collect::CollectTree;
 use crate::ledger::{
     AcceptStock, Adjust, Answer, BucketId, BucketRef, Change, Command, Found, ItemName, ItemRef,
     ItemView, Level, Levels, Query, Refusal, RegionOrdinal, RegionPlan, SendStock, SetLayout,
@@ -267,8 +268,11 @@ fn new_shards(
     regions: &BTreeMap<String, RegionPlan>,
 ) -> Result<BTreeMap<String, Vec<ShardId>>, Failure> {
     let is_new = |name: &&String| !item.regions.contains_key(*name);
-    let new: BTreeMap<String, RegionPlan> =
-        regions.iter().filter(|(name, _)| is_new(name)).map(|(n, p)| (n.clone(), *p)).collect();
+    let new: BTreeMap<String, RegionPlan> = regions
+        .iter()
+        .filter(|(name, _)| is_new(name))
+        .map(|(n, p)| (n.clone(), *p))
+        .collect_tree();
     if new.is_empty() {
         return Ok(BTreeMap::new());
     }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::call::Call;
 use super::front::Front;
 use super::problem::Failure;
+use crate::collect::CollectTree;
 use crate::ledger::{
     Command, Define, DefineSpread, Found, ItemName, ItemView, Query, RegionPlan, ShardId,
     home_shard,
@@ -161,7 +162,7 @@ pub(crate) async fn read(
 
 /// The shards on which an item has buckets, the home first.
 pub(crate) fn shards_of(item: &ItemView) -> Vec<ShardId> {
-    let others: BTreeSet<ShardId> = item.buckets.iter().map(|place| place.shard).collect();
+    let others: BTreeSet<ShardId> = item.buckets.iter().map(|place| place.shard).collect_tree();
     let others = others.into_iter().filter(|shard| *shard != item.home);
     std::iter::once(item.home).chain(others).collect()
 }

@@ -10,6 +10,7 @@ use serde::Serialize;
 
 use super::problem::{REPLAYED, Stamp};
 use crate::api::{self, Timestamp};
+use crate::collect::CollectTree;
 use crate::ledger::{HoldState, HoldView, ItemView, Mode, UnixMs};
 
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
@@ -127,7 +128,7 @@ pub(crate) fn item(view: ItemView) -> api::Item {
                 api::RegionSpec { quota: plan.quota, floor: plan.floor, buckets: plan.buckets };
             (name, spec)
         })
-        .collect();
+        .collect_tree();
     let sale = (definition.opens_at.is_some() || definition.closes_at.is_some()).then(|| {
         api::SaleWindow {
             opens_at: definition.opens_at.map(time),

@@ -16,6 +16,7 @@ use super::layout::{BUCKETS_MAX, REGIONS_MAX};
 use super::receipts::home_of;
 use super::settle::law_holds;
 use super::{BucketRef, Ledger};
+use crate::collect::CollectTree;
 
 impl Ledger {
     /// What another shard's copy must be now. `None` unless the item is at home here and has a
@@ -234,9 +235,9 @@ fn bounds_of_layout(configure: &Configure, shards: u16) -> Decided<()> {
         bounds::name("region", &region.name)?;
         bounds::stock("floor", region.floor)?;
     }
-    let ordinals: BTreeSet<_> = regions.iter().map(|region| region.ordinal).collect();
-    let names: BTreeSet<_> = regions.iter().map(|region| &region.name).collect();
-    let buckets: BTreeSet<_> = layout.iter().map(|placement| placement.bucket).collect();
+    let ordinals: BTreeSet<_> = regions.iter().map(|region| region.ordinal).collect_tree();
+    let names: BTreeSet<_> = regions.iter().map(|region| &region.name).collect_tree();
+    let buckets: BTreeSet<_> = layout.iter().map(|placement| placement.bucket).collect_tree();
     let mut places = std::collections::BTreeMap::new();
     for placement in layout {
         let count: &mut u16 = places.entry(placement.region).or_default();

@@ -17,6 +17,7 @@ use super::definition::{DEFAULT_REGION, DefinePlan, first_bucket};
 use super::ids::{BucketId, ItemNumber, RegionOrdinal, ShardId, UnixMs};
 use super::item::{Home, Item, ItemKey, ItemRecord, Region};
 use super::{BucketRef, Ledger};
+use crate::collect::CollectTree;
 
 /// The most regions that an item ever has; an item's record stays within a page.
 pub(super) const REGIONS_MAX: usize = 16;
@@ -94,7 +95,7 @@ impl Ledger {
             return invalid(&field("floor"), "must be at most the quota");
         }
         let shards = shards.get(name).cloned().unwrap_or_default();
-        let distinct: BTreeSet<ShardId> = shards.iter().copied().collect();
+        let distinct: BTreeSet<ShardId> = shards.iter().copied().collect_tree();
         let right = shards.len() == usize::from(plan.buckets)
             && distinct.len() == shards.len()
             && distinct.last().is_some_and(|shard| shard.0 < most);
@@ -126,7 +127,7 @@ impl Ledger {
             created_at: self.books.now,
             home: Some(Home {
                 total,
-                plans: made.into_iter().map(|new| (new.name, new.plan)).collect(),
+                plans: made.into_iter().map(|new| (new.name, new.plan)).collect_tree(),
                 config: revision,
                 copies: Vec::new(),
                 lowering: None,
@@ -230,9 +231,9 @@ impl Ledger {
         let Some(item) = self.items.get_mut(&key) else { return };
         item.record.layout = layout;
         if let Some(home) = &mut item.record.home {
-            let known: BTreeSet<ShardId> = home.copies.iter().map(|copy| copy.shard).collect();
+            let known: BTreeSet<ShardId> = home.copies.iter().map(|copy| copy.shard).collect_tree();
             let all: BTreeSet<ShardId> =
-                item.record.layout.iter().map(|bucket| bucket.shard).collect();
+                item.record.layout.iter().map(|bucket| bucket.shard).collect_tree();
             let new = all.into_iter().filter(|other| *other != shard && !known.contains(other));
             let copy = |shard| CopyView { shard, revision: 0, held: 0, broken: false };
             home.copies.extend(new.map(copy));

@@ -21,6 +21,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::clock::WallClock;
 use crate::codec;
+use crate::collect::CollectTree;
 use crate::ledger::{NodeId, UnixMs};
 use crate::peer::{Address, Conversation, Lane, Link, Network, ReplyTo};
 use crate::runtime::{self, Instant, suspend};
@@ -110,7 +111,7 @@ impl Clocks {
         abstaining: Abstaining,
     ) -> Clocks {
         let others = members.iter().filter(|member| member.node != own);
-        let others = others.map(|member| (member.node, VecDeque::new())).collect();
+        let others = others.map(|member| (member.node, VecDeque::new())).collect_tree();
         Clocks {
             own,
             wall,

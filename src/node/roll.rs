@@ -24,6 +24,7 @@ use super::office::Office;
 use super::running::Running;
 use super::{NodeError, twin};
 use crate::codec;
+use crate::collect::CollectTree;
 use crate::ledger::{NodeId, OperationKind, Roster, SchemaVersion, Seat, SeatRole};
 use crate::raft::Member;
 use crate::runtime::{self, vital};
@@ -243,7 +244,7 @@ async fn take(office: &Arc<Office>, part: &Arc<Running>, said: Said, roster: &Ro
         Some(SeatRole::Learner | SeatRole::Voter | SeatRole::Leaving) => {}
     }
     let book: BTreeMap<NodeId, Member> =
-        said.members.iter().filter_map(super::running::member_of).collect();
+        said.members.iter().filter_map(super::running::member_of).collect_tree();
     part.book.replace(book);
     part.router.follow_members(said.members.clone(), said.turns.clone());
     part.set_drained(said.barred.get(&own).map(|why| why.words().to_owned()));

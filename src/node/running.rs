@@ -14,6 +14,7 @@ use super::NodeError;
 use super::clocks::{Clocks, NodeConversation};
 use super::parts::Parts;
 use super::twin;
+use crate::collect::CollectTree;
 use crate::config::Config;
 use crate::ledger::{NodeId, ShardId};
 use crate::peer::{
@@ -156,7 +157,8 @@ impl Opening {
             id: PeerId { node: self.identity.node, log_uuid: self.identity.log_uuid },
         };
         let network = (self.parts.network)(local);
-        let peers: BTreeMap<NodeId, Member> = self.members.iter().filter_map(member_of).collect();
+        let peers: BTreeMap<NodeId, Member> =
+            self.members.iter().filter_map(member_of).collect_tree();
         let book = PeerBook::new(peers);
         let abstaining = Abstaining::default();
         let (node, wall) = (self.identity.node, self.parts.clock.clone());
@@ -376,7 +378,7 @@ impl Opening {
 impl Running {
     /// Founds the shards whose preferred node this is. Founding them again changes nothing.
     pub(super) async fn found(&self, members: &[MemberSpec]) -> Result<(), String> {
-        let voters: BTreeMap<NodeId, Member> = members.iter().filter_map(member_of).collect();
+        let voters: BTreeMap<NodeId, Member> = members.iter().filter_map(member_of).collect_tree();
         for shard in &self.shards {
             if preferred(members, shard.shard()) == self.identity.node {
                 let (group, voters) = (shard.group().clone(), voters.clone());

@@ -36,6 +36,7 @@ pub use self::marks::GivenUp;
 use super::running::{log_options, member_of};
 use super::{members, roll};
 use crate::clock::WallClock;
+use crate::collect::CollectTree;
 use crate::config::Config;
 use crate::ledger::{
     ItemName, LeaderId, Ledger, LogIndex, NodeId, SchemaRange, SchemaVersion, Settings, ShardId,
@@ -233,7 +234,7 @@ impl Salvage {
         let roster = ledgers.first().map(|ledger| ledger.roster().clone()).unwrap_or_default();
         let members = sources.iter().flat_map(|source| &source.members);
         let members: BTreeMap<NodeId, MemberSpec> =
-            members.map(|member| (member.node, member.clone())).collect();
+            members.map(|member| (member.node, member.clone())).collect_tree();
         let first = &sources[0];
         let given = sources.iter().map(|source| source.identity.node.0);
         // Ids are never used again, also not by another cluster: it is easier to tell apart.

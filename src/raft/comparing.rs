@@ -12,6 +12,7 @@ use super::group::Group;
 use super::network::kind;
 use super::replica::Accusation;
 use crate::codec;
+use crate::collect::CollectTree;
 use crate::ledger::{LogIndex, NodeId};
 use crate::peer::{Address, Lane, Link};
 use crate::runtime::{self, Instant};
@@ -56,7 +57,7 @@ impl Group {
             };
             Some((voter, digest?))
         });
-        futures_util::future::join_all(asked).await.into_iter().flatten().collect()
+        futures_util::future::join_all(asked).await.into_iter().flatten().collect_tree()
     }
 
     async fn digest_of(&self, node: NodeId, index: LogIndex, deadline: Instant) -> Option<u128> {

@@ -24,6 +24,7 @@ use super::machine::Machine;
 use super::pace::Pace;
 use super::replica::Replica;
 use super::start::StartOptions;
+use crate::collect::CollectTree;
 use crate::ledger::{LeaderId, LogIndex, NodeId, ShardId};
 use crate::peer::{Link, Network};
 use crate::runtime::{self, Instant};
@@ -278,7 +279,7 @@ impl Group {
     /// Words, when the members do not make a group or the core has stopped.
     pub async fn found(&self, members: BTreeMap<NodeId, Member>) -> Result<(), String> {
         let members: BTreeMap<u64, Member> =
-            members.into_iter().map(|(node, member)| (node.0, member)).collect();
+            members.into_iter().map(|(node, member)| (node.0, member)).collect_tree();
         match self.raft.initialize(members).await {
             Ok(()) => {
                 runtime::spawn(self.clone().ask_for_the_first_votes());
@@ -412,13 +413,13 @@ impl Group {
             leader,
             voters: membership.voter_ids().map(NodeId).collect(),
             learners: membership.learner_ids().map(NodeId).collect(),
-            matched: matched.map(|(node, id)| (NodeId(*node), index(id))).collect(),
+            matched: matched.map(|(node, id)| (NodeId(*node), index(id))).collect_tree(),
             heard_ms: heard
                 .filter_map(|(node, at)| {
                     let age = at.as_ref()?.elapsed();
                     Some((NodeId(*node), u64::try_from(age.as_millis()).unwrap_or(u64::MAX)))
                 })
-                .collect(),
+                .collect_tree(),
             last_log: LogIndex(metrics.last_log_index.unwrap_or_default()),
             applied: index(&metrics.last_applied),
             purged: index(&metrics.purged),

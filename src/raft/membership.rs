@@ -20,6 +20,7 @@ use openraft::{ChangeMembers, raft::Precondition};
 
 use super::entry::{Member, TypeConfig, log_id_of, position_of, raft_leader};
 use super::group::Group;
+use crate::collect::CollectTree;
 use crate::ledger::{LeaderId, LogIndex, NodeId};
 use crate::runtime;
 use crate::storage::LogPosition;
@@ -45,7 +46,7 @@ impl Membership {
 
     /// Returns those who vote in either set.
     pub fn all_voters(&self) -> BTreeSet<NodeId> {
-        self.voters.iter().flatten().copied().collect()
+        self.voters.iter().flatten().copied().collect_tree()
     }
 }
 
@@ -63,7 +64,7 @@ pub enum MemberChange {
 }
 
 fn ids(nodes: BTreeSet<NodeId>) -> BTreeSet<u64> {
-    nodes.into_iter().map(|node| node.0).collect()
+    nodes.into_iter().map(|node| node.0).collect_tree()
 }
 
 impl Group {
@@ -76,8 +77,11 @@ impl Group {
         Membership {
             at: stored.log_id().as_ref().map(position_of),
             committed: stored.log_id() == metrics.committed_membership_config.log_id(),
-            voters: voters.map(|set| set.iter().copied().map(NodeId).collect()).collect(),
-            members: stored.nodes().map(|(id, member)| (NodeId(*id), member.clone())).collect(),
+            voters: voters.map(|set| set.iter().copied().map(NodeId).collect_tree()).collect(),
+            members: stored
+                .nodes()
+                .map(|(id, member)| (NodeId(*id), member.clone()))
+                .collect_tree(),
         }
     }
 
@@ -119,11 +123,11 @@ impl Group {
         let (change, retain) = match change {
             MemberChange::Learners(members) => {
                 let members = members.into_iter().map(|(node, member)| (node.0, member));
-                (ChangeMembers::AddNodes(members.collect()), true)
+                (ChangeMembers::AddNodes(members.collect_tree()), true)
             }
             MemberChange::Addresses(members) => {
                 let members = members.into_iter().map(|(node, member)| (node.0, member));
-                (ChangeMembers::SetNodes(members.collect()), true)
+                (ChangeMembers::SetNodes(members.collect_tree()), true)
             }
             MemberChange::Voters(voters) => (ChangeMembers::ReplaceAllVoters(ids(voters)), true),
             MemberChange::Forget(nodes) => (ChangeMembers::RemoveNodes(ids(nodes)), true),

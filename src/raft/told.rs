@@ -10,6 +10,7 @@ use serde::Serialize;
 use super::entry::{Member, TypeConfig};
 use super::snapshot::membership_of;
 use crate::codec::{self, CodecError};
+use crate::collect::CollectTree;
 use crate::ledger::{LeaderId, NodeId};
 use crate::storage::CheckpointHeader;
 
@@ -55,8 +56,8 @@ impl MembersTold {
         let membership = membership_of(header)?;
         let members = membership.nodes().map(|(id, member)| (NodeId(*id), member.clone()));
         Ok(MembersTold {
-            voters: membership.voter_ids().map(NodeId).collect(),
-            members: members.collect(),
+            voters: membership.voter_ids().map(NodeId).collect_tree(),
+            members: members.collect_tree(),
         })
     }
 }

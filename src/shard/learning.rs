@@ -15,6 +15,7 @@ use super::home::reply;
 use super::parley::{Parley, Told};
 use super::placement::{fate_asked, laid_out, missing};
 use super::router::Router;
+use crate::collect::CollectTree;
 use crate::ledger::{
     Answer, BucketRef, Found, ItemCursor, ItemName, ItemRef, NameRef, PauseReason, Query, Scope,
     ShardId, home_shard,
@@ -133,7 +134,7 @@ impl Router {
         };
         let lost = astray.iter().filter(|(_, asked)| instead(asked).is_none());
         let lost = lost.filter_map(|(_, asked)| laid_out(&asked.question)).map(|name| name.owned());
-        let lost: BTreeSet<ItemName> = lost.collect();
+        let lost: BTreeSet<ItemName> = lost.collect_tree();
         let learning = lost.iter().map(|name| self.learn(name.borrowed(), deadline));
         let learned = Box::pin(join_all(learning)).await;
         let silent: BTreeSet<_> = lost
@@ -141,7 +142,7 @@ impl Router {
             .zip(learned)
             .filter(|(_, learned)| !learned)
             .map(|(name, _)| name)
-            .collect();
+            .collect_tree();
         let mut by_shard: BTreeMap<ShardId, (Vec<usize>, Vec<Addressed>)> = BTreeMap::new();
         let mut unknown = Vec::new();
         for (at, asked) in astray {

@@ -30,6 +30,7 @@ use super::stock_meter::StockMeter;
 use super::supply::StockPolicy;
 use super::thirst::Thirst;
 use super::turns::Turns;
+use crate::collect::CollectTree;
 use crate::ledger::{Foreseen, NodeId, PauseReason, Query, ShardId};
 use crate::peer::{Address, Lane, Link, Network};
 use crate::planted::{Fault, planted};
@@ -104,7 +105,7 @@ impl Router {
     ) -> Router {
         places.iter().for_each(|place| place.replica.schema.follow(&places[0].replica.schema));
         let turns = Turns::of(members.iter().map(|member| member.node));
-        let members = members.into_iter().map(|member| (member.node, member)).collect();
+        let members = members.into_iter().map(|member| (member.node, member)).collect_tree();
         Router {
             turns: RwLock::new(turns),
             dismissed: watch::Sender::new(None),
@@ -131,7 +132,7 @@ impl Router {
     /// Knows these members from now on, and whose turn it is to lead.
     pub fn follow_members(&self, members: Vec<MemberSpec>, turns: Turns) {
         let members: BTreeMap<NodeId, MemberSpec> =
-            members.into_iter().map(|one| (one.node, one)).collect();
+            members.into_iter().map(|one| (one.node, one)).collect_tree();
         // Connections to those who went, or are elsewhere now, go with them.
         for home in self.homes.lock().iter() {
             home.links.lock().retain(|node, link| {

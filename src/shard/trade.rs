@@ -12,6 +12,7 @@ use super::parley::pair_of;
 use super::router::Router;
 use super::slake::level_in;
 use super::supply::{Asked, Rank, Supply};
+use crate::collect::CollectTree;
 use crate::ledger::{
     AcceptStock, Answer, BucketId, BucketRef, Command, Duty, Found, ItemRef, Level, Query,
     SendStock, SettleStock, ShardId, UnixMs,
@@ -94,7 +95,7 @@ impl Router {
                     | Duty::Lower { .. }
                     | Duty::Delete { .. } => None,
                 })
-                .collect();
+                .collect_tree();
             for item in owing {
                 if let Found::Levels(levels) = state.ledger.query(&Query::Levels(item)) {
                     let under_way = levels.buckets.iter().map(|level| level.in_transit);

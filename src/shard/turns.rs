@@ -6,6 +6,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::collect::CollectTree;
 use crate::ledger::{NodeId, ShardId};
 
 /// The voters, and which of them may lead.
@@ -20,7 +21,7 @@ pub struct Turns {
 impl Turns {
     /// Makes the turns of voters of which each may lead.
     pub fn of(voters: impl IntoIterator<Item = NodeId>) -> Turns {
-        Turns { voters: voters.into_iter().collect(), drained: BTreeSet::new() }
+        Turns { voters: voters.into_iter().collect_tree(), drained: BTreeSet::new() }
     }
 
     /// Names the node that is to lead a shard; `None` when none may.

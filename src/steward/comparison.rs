@@ -15,6 +15,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 use super::StewardRules;
+use crate::collect::CollectTree;
 use crate::ledger::{Command, LeaderId, LogIndex, NodeId, PauseReason};
 use crate::planted::{Fault, planted};
 use crate::raft::Accusation;
@@ -65,7 +66,7 @@ pub(super) fn judge(voters: usize, told: &BTreeMap<NodeId, u128>) -> Verdict {
         Some(_) if counts.len() == 1 => Verdict::Alike,
         Some(digest) => {
             let differ = told.iter().filter(|(_, other)| **other != digest);
-            Verdict::Differ { digest, wrong: differ.map(|(node, _)| *node).collect() }
+            Verdict::Differ { digest, wrong: differ.map(|(node, _)| *node).collect_tree() }
         }
         None if counts.len() <= 1 => Verdict::TooFew,
         None => Verdict::NoMajority,
@@ -223,7 +224,7 @@ impl Comparison {
         match judge(group.state().voters.len(), &told) {
             Verdict::Differ { digest, wrong } if wrong.contains(&self.rules.own) => {
                 let right = told.into_iter().filter(|(_, other)| *other == digest);
-                let right: BTreeSet<NodeId> = right.map(|(node, _)| node).collect();
+                let right: BTreeSet<NodeId> = right.map(|(node, _)| node).collect_tree();
                 self.heal(index, digest, &right).await;
             }
             Verdict::Differ { .. } | Verdict::Alike | Verdict::TooFew | Verdict::NoMajority => {

@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
+use crate::collect::CollectTree;
 use crate::ledger::{
     LeaderId, NodeId, OperationState, OperationStep, ROSTER_SHARD, Roster, Seat, SeatRole, UnixMs,
 };
@@ -109,17 +110,17 @@ fn due(roster: &Roster, now: &Membership) -> Due {
         .iter()
         .filter(|(_, seat)| stays(seat))
         .map(|(node, seat)| (*node, member(seat)))
-        .collect();
-    let voters: BTreeSet<NodeId> = roster.seated(SeatRole::Voter).collect();
+        .collect_tree();
+    let voters: BTreeSet<NodeId> = roster.seated(SeatRole::Voter).collect_tree();
     let missing: BTreeMap<NodeId, Member> = wanted
         .iter()
         .filter(|(node, _)| !now.members.contains_key(node))
         .map(|(node, member)| (*node, member.clone()))
-        .collect();
+        .collect_tree();
     if now.is_joint() {
         // Whoever is wanted but not in the group yet comes in afterwards.
         let target: BTreeSet<NodeId> =
-            voters.iter().filter(|node| now.members.contains_key(node)).copied().collect();
+            voters.iter().filter(|node| now.members.contains_key(node)).copied().collect_tree();
         return if target.is_empty() {
             Due::Nothing
         } else {
@@ -137,7 +138,7 @@ fn due(roster: &Roster, now: &Membership) -> Due {
             known.is_some_and(|known| known != *member && known.log_uuid == member.log_uuid)
         })
         .map(|(node, member)| (*node, member.clone()))
-        .collect();
+        .collect_tree();
     if !moved.is_empty() {
         return Due::Change(MemberChange::Addresses(moved));
     }
@@ -145,7 +146,7 @@ fn due(roster: &Roster, now: &Membership) -> Due {
         return Due::Change(MemberChange::Voters(voters));
     }
     let gone: BTreeSet<NodeId> =
-        now.members.keys().filter(|node| !wanted.contains_key(node)).copied().collect();
+        now.members.keys().filter(|node| !wanted.contains_key(node)).copied().collect_tree();
     if gone.is_empty() { Due::Nothing } else { Due::Change(MemberChange::Forget(gone)) }
 }
 

@@ -23,6 +23,7 @@ use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
 use super::disk::{Disk, DiskFile};
+use crate::collect::CollectTree;
 
 mod mounted;
 mod sectors;
@@ -410,7 +411,7 @@ impl State {
                 Node::File(id) => Some(*id),
                 Node::Dir => None,
             })
-            .collect();
+            .collect_tree();
         ids.iter().filter_map(|id| self.files.get(id)).map(|file| file.length).sum()
     }
 

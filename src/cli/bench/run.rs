@@ -25,6 +25,7 @@ use super::tally::{IDS_MAX, Tally};
 use super::wire::address_in;
 use super::{Bench, Mode, empty, verdict};
 use crate::client::{Client, NewHold, path_segment};
+use crate::collect::CollectTree;
 use crate::runtime::{now, sleep};
 
 /// Lifetime of the bench's holds, in ms: none may expire before the audit.
@@ -150,7 +151,7 @@ fn regions(total: u64, count: u16, buckets: u16) -> serde_json::Value {
         let quota = total / count + u64::from(at < total % count);
         (format!("r{at}"), json!({"quota": quota, "buckets": buckets}))
     };
-    (0..count).map(plan).collect::<serde_json::Map<_, _>>().into()
+    (0..count).map(plan).collect_tree::<serde_json::Map<_, _>>().into()
 }
 
 /// Measures one of the modes that sell.

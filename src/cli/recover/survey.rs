@@ -13,6 +13,7 @@ use crate::cli::Reach;
 use crate::cli::output::plain;
 use crate::cli::status::discovery;
 use crate::client::{Outgoing, Tcp, Transport};
+use crate::collect::CollectTree;
 use crate::http::LOADING;
 use crate::ledger::NodeId;
 use crate::node::salvage::{Consent, Left, Salvage};
@@ -126,7 +127,7 @@ impl Survey {
                  node replace ID`"
             ));
         }
-        let reachable = self.running.union(&left.voters.sound).copied().collect();
+        let reachable = self.running.union(&left.voters.sound).copied().collect_tree();
         if !self.running.is_empty()
             && !consent.despite_majority
             && self.is_majority(left, &reachable)

@@ -8,6 +8,7 @@ use serde_json::Value;
 use super::list;
 use super::strays::{Told, place_of};
 use crate::cli::Reach;
+use crate::collect::CollectTree;
 
 /// The most addresses that one search asks: several times the largest cluster.
 const ADDRESSES_MAX: usize = 256;
@@ -40,7 +41,7 @@ pub(in crate::cli) async fn ask_members(
     skipped: &[&str],
     patience: Duration,
 ) -> Vec<Told> {
-    let mut asked: BTreeSet<String> = skipped.iter().map(|at| (*at).to_owned()).collect();
+    let mut asked: BTreeSet<String> = skipped.iter().map(|at| (*at).to_owned()).collect_tree();
     let mut answers = Vec::new();
     while !urls.is_empty() {
         urls.retain(|url| asked.len() < ADDRESSES_MAX && asked.insert(place_of(url).to_owned()));

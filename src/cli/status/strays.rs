@@ -15,6 +15,7 @@ use super::super::{CommandLine, Reach};
 use super::discovery::local_siblings;
 use super::{OTHERS_WITHIN, is_absent, list, number};
 use crate::client::Client;
+use crate::collect::CollectTree;
 
 /// What a node told of itself and its cluster.
 #[derive(Debug, Clone)]
@@ -110,7 +111,7 @@ pub(super) fn part(
         });
         (one.at.as_str(), stray)
     });
-    let strays: BTreeMap<&str, Value> = strays.collect();
+    let strays: BTreeMap<&str, Value> = strays.collect_tree();
     let strays = strays.into_values().collect();
     // One that stopped before it knew its cluster tells why.
     let ours = members.into_iter().map(|one| one.view);

@@ -32,6 +32,7 @@ use super::problem::Failure;
 use super::route::Route;
 use super::{unanswered, wire};
 use crate::api::{self, ProblemKind as K};
+use crate::collect::CollectTree;
 
 /// One answer or another, as the caller asked for: what is done, or the plan of a dry run.
 fn either(one: RefOr<Schema>, other: RefOr<Schema>) -> RefOr<Schema> {
@@ -232,7 +233,7 @@ fn problem_responses(kinds: &[K]) -> BTreeMap<u16, utoipa::openapi::Response> {
                 .build();
             (status, response)
         })
-        .collect()
+        .collect_tree()
 }
 
 fn headers(mut operation: OperationBuilder, route: Route) -> OperationBuilder {

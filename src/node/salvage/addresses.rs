@@ -5,6 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use super::Salvage;
+use crate::collect::CollectTree;
 use crate::ledger::SeatRole;
 use crate::node::{members, threads};
 use crate::peer::{Address, Lane, LocalIdentity, PeerId, PeerLimits};
@@ -29,7 +30,7 @@ impl Salvage {
         let seats = self.ledgers.first().into_iter().flat_map(|ledger| &ledger.roster().nodes);
         let seats =
             seats.filter(|(_, seat)| !matches!(seat.role, SeatRole::Invited | SeatRole::Removed));
-        listed.chain(seats.map(|(node, seat)| spec(*node, seat))).collect()
+        listed.chain(seats.map(|(node, seat)| spec(*node, seat))).collect_tree()
     }
 
     /// Returns whether a member answers on its peer port. The request changes nothing, and is

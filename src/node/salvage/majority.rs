@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use serde::Serialize;
 
 use super::Source;
+use crate::collect::CollectTree;
 use crate::ledger::{NodeId, Roster, SeatRole};
 
 /// The nodes that decide, and those of them that are here and can be started as they are.
@@ -22,16 +23,16 @@ impl Voters {
     /// Counts the nodes whose directories are here.
     pub(super) fn count(sources: &[Source], roster: &Roster) -> Voters {
         let sound = sources.iter().filter(|source| source.can_start);
-        let sound = sound.map(|source| source.identity.node).collect();
+        let sound = sound.map(|source| source.identity.node).collect_tree();
         // Nobody has changed the membership: all that `cluster init` named vote.
         let founders = sources.iter().flat_map(|source| &source.members).map(|one| one.node);
         if roster.revision == 0 {
-            return judge(founders.collect(), &[], &sound);
+            return judge(founders.collect_tree(), &[], &sound);
         }
         let running = roster.running().map(|(_, one)| one);
         let moving = running.into_iter().flat_map(|one| [Some(one.node), one.replaces]);
         let moving: Vec<NodeId> = moving.flatten().collect();
-        judge(roster.seated(SeatRole::Voter).collect(), &moving, &sound)
+        judge(roster.seated(SeatRole::Voter).collect_tree(), &moving, &sound)
     }
 }
 
@@ -43,7 +44,7 @@ fn judge(all: BTreeSet<NodeId>, moving: &[NodeId], here: &BTreeSet<NodeId>) -> V
         sure.partition(|node| here.contains(node));
     let missing = usize::from(moving.iter().any(|node| !here.contains(node)));
     let is_majority = present.len() > absent.len() + missing;
-    let sound = here.intersection(&all).copied().collect();
+    let sound = here.intersection(&all).copied().collect_tree();
     Voters { all, sound, is_majority }
 }
 

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::report::{NodeReport, ReplicaReport, Sight};
 use crate::codec;
+use crate::collect::CollectTree;
 use crate::ledger::{NodeId, ROSTER_SHARD, Roster, SchemaRange, SeatRole, ShardId};
 use crate::peer::{Conversation, PeerId, ReplyTo};
 use crate::runtime::{self, Instant};
@@ -235,7 +236,7 @@ impl Router {
                         shard: place.door.shard,
                         leads: place.fence.may_propose().ok(),
                         settled: membership.committed,
-                        members: membership.members.keys().copied().collect(),
+                        members: membership.members.keys().copied().collect_tree(),
                         voters: membership.voters,
                         last_log: state.last_log,
                         committed: place.group.committed(),
@@ -284,7 +285,7 @@ impl Router {
                 Some((member.node, take(told)?))
             }
         });
-        futures_util::future::join_all(asked).await.into_iter().flatten().collect()
+        futures_util::future::join_all(asked).await.into_iter().flatten().collect_tree()
     }
 
     async fn ask_reports(

@@ -6,6 +6,7 @@ use super::progress::{enter, steps_of};
 use super::report::Sight;
 use super::retreat::give_way;
 use super::token::print_of;
+use crate::collect::CollectTree;
 use crate::ledger::{
     NodeId, NodeOperation, OperationKind, OperationState, OperationStep, Roster, Seat, SeatRole,
     Ticket, UnixMs,
@@ -29,7 +30,7 @@ pub(crate) fn first_roster(members: &[MemberSpec], now: UnixMs) -> Roster {
         revision: 0,
         next_node: last.saturating_add(1),
         next_operation: 1,
-        nodes: members.iter().map(|member| (member.node, seat(member))).collect(),
+        nodes: members.iter().map(|member| (member.node, seat(member))).collect_tree(),
         operations: Default::default(),
     }
 }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use crate::collect::CollectTree;
 use crate::ledger::{
     LeaderId, LogIndex, NodeId, Roster, SchemaRange, SchemaVersion, SeatRole, ShardId,
 };
@@ -84,7 +85,7 @@ impl Sight {
 
     /// Returns the nodes that are to vote.
     pub fn voters(&self) -> BTreeSet<NodeId> {
-        self.roster.seated(SeatRole::Voter).collect()
+        self.roster.seated(SeatRole::Voter).collect_tree()
     }
 
     /// Returns how many entries a node's replica lacks of what its leader had committed; `None`

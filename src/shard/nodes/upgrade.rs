@@ -10,6 +10,7 @@ use std::time::Duration;
 use super::order::{Ordered, Rejected};
 use super::preflight::{Plan, Rule, broken, every_shard_is_led};
 use super::report::Sight;
+use crate::collect::CollectTree;
 use crate::ledger::{
     Command, NodeId, ROSTER_SHARD, Roster, SchemaRange, SchemaVersion, SetRoster, SetSchema,
 };
@@ -30,7 +31,7 @@ const TRIES: usize = 8;
 pub(super) fn next_version(sight: &Sight) -> Result<Option<SchemaVersion>, Rule> {
     let next = sight.schema.next();
     every_shard_is_led(sight)?;
-    let mut members: BTreeSet<NodeId> = sight.roster.present().map(|(node, _)| node).collect();
+    let mut members: BTreeSet<NodeId> = sight.roster.present().map(|(node, _)| node).collect_tree();
     for shard in sight.all_shards() {
         if let Some((_, leader)) = sight.leader(shard) {
             members.extend(&leader.members);

@@ -13,6 +13,7 @@ use super::recovery::{Scanned, scan, scan_to_the_damage};
 use super::segment::{SegmentFiles, SegmentStart, segment_number, segment_path};
 use super::{LogEntry, LogError, LogOptions, ShardLogState};
 use crate::codec;
+use crate::collect::CollectTree;
 use crate::ledger::ShardId;
 use crate::storage::disk::{Disk, DiskFile, ZERO_CHUNK_BYTES};
 
@@ -116,7 +117,7 @@ impl ReadLog {
 
     /// Returns each shard's vote, purge mark and last entry.
     pub fn shards(&self) -> BTreeMap<ShardId, ShardLogState> {
-        self.scanned.shards.iter().map(|(shard, index)| (*shard, index.state())).collect()
+        self.scanned.shards.iter().map(|(shard, index)| (*shard, index.state())).collect_tree()
     }
 
     /// Reads entries of one shard, in order and without a gap, at least one if there is any.

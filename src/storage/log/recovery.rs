@@ -16,6 +16,7 @@ use super::segment::{Location, SegmentStart, ShardMark, segment_number, segment_
 use super::synced::{FILE_NAME, SyncedFile, SyncedMark};
 use super::{LogEntry, LogError, LogOptions};
 use crate::codec;
+use crate::collect::CollectTree;
 use crate::ledger::ShardId;
 use crate::planted::{Fault, planted};
 use crate::storage::disk::{Disk, DiskFile};
@@ -310,7 +311,7 @@ impl Scan<'_> {
                     .shards
                     .iter()
                     .map(|mark| (mark.shard, ShardIndex::new(mark, tail_bytes_max)))
-                    .collect();
+                    .collect_tree();
             }
             return Ok(());
         }

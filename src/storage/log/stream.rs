@@ -20,6 +20,7 @@ use super::segment::{
 use super::synced::{FILE_NAME, SyncedFile, SyncedMark};
 use super::{LogEntry, LogError, LogOptions, LogPosition};
 use crate::codec;
+use crate::collect::CollectTree;
 use crate::ledger::{LeaderId, LogIndex, ShardId};
 use crate::planted::{Fault, planted};
 use crate::storage::disk::{Disk, DiskFile, ZERO_CHUNK_BYTES};
@@ -128,7 +129,7 @@ impl Log {
             files.insert(*number, segment.file.clone());
         }
         let shards =
-            scanned.shards.iter().map(|(shard, index)| (*shard, index.mark(*shard))).collect();
+            scanned.shards.iter().map(|(shard, index)| (*shard, index.mark(*shard))).collect_tree();
         let spares =
             Spares::new(disk.clone(), dir.into(), options.segment_bytes, active, scanned.spares);
         let log = Log {
