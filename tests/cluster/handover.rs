@@ -24,6 +24,7 @@ async fn transferred_leadership_answers_nothing_from_memory() {
         fleet.start_node(old);
         fleet.wait_ready().await;
         witness.wait_moves(12).await;
+        witness.wait_answers(5).await;
         let told = witness.finish().await;
         println!("round {round}: {told:?}");
         assert!(told.free > 5 && told.taken > 5, "too few were told anything: {told:?}");

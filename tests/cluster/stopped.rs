@@ -134,6 +134,7 @@ async fn pauses_around_the_lease_never_let_an_answer_from_the_past_out() {
         fleet.thaw(leader);
     }
     witness.wait_moves(10).await;
+    witness.wait_answers(20).await;
     let told = witness.finish().await;
     println!("{told:?}");
     assert!(told.free > 20 && told.taken > 20, "too few were told anything: {told:?}");

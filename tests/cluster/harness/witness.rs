@@ -14,8 +14,11 @@ use super::fleet::try_again;
 use super::pass;
 use super::wire::{Answer, Caller};
 
-/// How long the unit stays where it is.
+/// The least time that the unit stays where it is.
 const DWELL: Duration = Duration::from_millis(25);
+/// The unit waits for an answer about it, but at most so many times [`DWELL`]: the node that is
+/// asked may be down.
+const DWELLS_MAX: usize = 8;
 /// How long one move may take, with its retries.
 const MOVE_WITHIN: Duration = Duration::from_secs(20);
 
@@ -91,6 +94,15 @@ impl Witness {
         .await;
     }
 
+    /// Waits for more than so many definite answers about each place of the unit.
+    pub(crate) async fn wait_answers(&self, floor: u64) {
+        super::wait_for("enough answers", super::SOON, async || match self.shared.answers() {
+            [free, taken] if free > floor && taken > floor => Ok(()),
+            answers => Err(format!("{answers:?}")),
+        })
+        .await;
+    }
+
     /// Stops it.
     ///
     /// # Panics
@@ -108,6 +120,12 @@ impl Witness {
 impl Shared {
     fn is_over(&self) -> bool {
         self.stop.load(Ordering::Acquire)
+    }
+
+    /// Returns the numbers of definite answers about the free unit and about the taken one.
+    fn answers(&self) -> [u64; 2] {
+        let told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
+        [told.free, told.taken]
     }
 
     async fn shift(self: Arc<Shared>, nodes: Vec<SocketAddr>) {
@@ -139,7 +157,13 @@ impl Shared {
             let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
             told.longest_pause = told.longest_pause.max(last.elapsed());
         }
-        pass(DWELL).await;
+        let before = self.answers();
+        for _ in 0..DWELLS_MAX {
+            pass(DWELL).await;
+            if self.answers() != before {
+                break;
+            }
+        }
         *last = Instant::now();
         self.place.store(MOVING, Ordering::SeqCst);
     }
