@@ -40,6 +40,7 @@ pub(super) fn name(field: &str, text: &str) -> Decided<()> {
 }
 
 /// As [`name`].
+#[inline]
 fn is_name(text: &str) -> bool {
     (1..=NAME_BYTES_MAX).contains(&text.len()) && is_printable(text.as_bytes())
 }
@@ -57,6 +58,7 @@ fn wide_name(field: &str, text: &str) -> Decided<()> {
 }
 
 /// As [`wide_name`].
+#[inline]
 pub(super) fn is_wide_name(text: &str) -> bool {
     (1..=NAME_BYTES_MAX).contains(&text.len())
         && (is_printable(text.as_bytes()) || !text.contains(char::is_control))
@@ -71,6 +73,7 @@ pub(super) fn key(text: &str) -> Decided<()> {
 }
 
 /// As [`key`].
+#[inline]
 pub(super) fn is_key(text: &str) -> bool {
     is_name(text) || (text.is_ascii() && is_wide_name(text))
 }

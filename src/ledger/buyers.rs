@@ -190,6 +190,7 @@ impl Buyers {
     }
 
     /// Looks at where a buyer's units are kept.
+    #[inline]
     pub(super) fn glance(&self, hash: Option<u64>) -> bool {
         hash.is_some_and(|hash| self.counts.glance(Name::of(hash).bits()))
     }

@@ -52,6 +52,7 @@ impl<'a> Iterator for Entries<'a> {
     /// Place and record.
     type Item = (u64, &'a [u8]);
 
+    #[inline]
     fn next(&mut self) -> Option<(u64, &'a [u8])> {
         if self.reader.is_done() {
             return None;
@@ -68,6 +69,7 @@ pub(super) fn record(chunk: &[u8], place: u64) -> Option<&[u8]> {
 }
 
 /// Writes a record to its place, which is behind all others.
+#[inline]
 pub(super) fn append(chunk: &mut Vec<u8>, place: u64, record: &[u8]) {
     put_u64(chunk, place);
     put_bytes(chunk, record);

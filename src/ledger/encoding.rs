@@ -4,6 +4,7 @@
 //! refuses other spellings. Never allocates by a length that it has read.
 
 /// Appends `value`, seven bits a byte, least significant first.
+#[inline]
 pub(super) fn put_u64(out: &mut Vec<u8>, mut value: u64) {
     while value >= 0x80 {
         out.push((value as u8 & 0x7f) | 0x80);

@@ -114,7 +114,7 @@ impl HoldId {
             let bits = u64::from_be_bytes(eight) >> 24;
             let two = |shift: u32| PAIRS[(bits >> shift) as usize & 1023];
             let end = text.length.saturating_add(8);
-            let digits = [30, 20, 10, 0].map(two);
+            let digits = [two(30), two(20), two(10), two(0)];
             text.bytes[text.length..end].copy_from_slice(digits.as_flattened());
             text.length = end;
         }

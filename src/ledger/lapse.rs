@@ -59,6 +59,7 @@ impl Slot {
     }
 
     /// Tells whether a row has a hold that falls due no later than this.
+    #[inline]
     pub(super) fn is_due_by(&self, at: u64) -> bool {
         self.lapse.rows.iter().any(|row| row.front.is_some_and(|front| front.0 <= at))
     }

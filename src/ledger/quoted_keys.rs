@@ -45,6 +45,16 @@ impl Bucket {
         if !self.has_quoted_keys && !key.starts_with('"') {
             return None;
         }
+        self.find_other_spelling(buyer, key, books)
+    }
+
+    #[cold]
+    fn find_other_spelling(
+        &self,
+        buyer: Option<&str>,
+        key: &str,
+        books: &Books,
+    ) -> Option<(u16, u64)> {
         let other = respelled(key)?;
         self.find_key(books.tracer.trace(buyer, &other), buyer, &other)
     }

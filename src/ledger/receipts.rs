@@ -180,6 +180,7 @@ pub(super) struct KeyIndex(Table<Known>);
 
 impl KeyIndex {
     /// The sequence under `fragment` of which `is_it` is true.
+    #[inline]
     pub(super) fn find(
         &self,
         fragment: u32,
@@ -193,11 +194,13 @@ impl KeyIndex {
     }
 
     /// Looks at where the records of a hash are kept.
+    #[inline]
     pub(super) fn glance(&self, fragment: u32) -> bool {
         self.0.glance(fragment.max(1))
     }
 
     /// Remembers a record, which is not remembered yet.
+    #[inline]
     pub(super) fn insert(&mut self, fragment: u32, sequence: u64) {
         self.0.insert(Known::new(fragment, sequence));
     }

@@ -19,6 +19,7 @@ impl Row {
     }
 
     /// Adds the placement at a place, which is behind those before it.
+    #[inline]
     pub(super) fn push(&mut self, slot: u16, at: u16) {
         self.came.push((slot, at));
     }

@@ -71,7 +71,7 @@ impl Segment {
         let first = self.number.saturating_mul(SEGMENT_RECORDS);
         let skip = chunk::chunk_of(from.saturating_sub(first));
         let chunks =
-            self.chunks.iter().zip(0_u64..).skip(usize::try_from(skip).unwrap_or(usize::MAX));
+            self.chunks.iter().skip(usize::try_from(skip).unwrap_or(usize::MAX)).zip(skip..);
         chunks.flat_map(move |(bytes, number)| {
             let first = first.saturating_add(number.saturating_mul(CHUNK_RECORDS));
             chunk::entries(bytes).map(move |(place, record)| (first.saturating_add(place), record))

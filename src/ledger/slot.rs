@@ -63,6 +63,7 @@ impl Default for Slot {
 
 impl Slot {
     /// The record of a sequence, as bytes.
+    #[inline]
     pub(super) fn bytes(&self, sequence: u64) -> Option<&[u8]> {
         let segment = self.segments.get(self.find_segment(segment_of(sequence)).ok()?)?;
         chunk::record(segment.chunk(sequence), place_of(sequence))
@@ -74,6 +75,7 @@ impl Slot {
     }
 
     /// The sequence that remembers this buyer and key.
+    #[inline]
     pub(super) fn find(&self, fragment: u32, buyer: Option<&str>, key: &str) -> Option<u64> {
         self.index.find(fragment, self.next, |sequence| {
             self.record(sequence).is_some_and(|record| record.answers(buyer, key))
@@ -117,6 +119,7 @@ impl Slot {
     }
 
     /// A page of records: the bytes of its chunk, when it exists.
+    #[inline]
     pub(super) fn chunk(&self, number: u64) -> Option<&[u8]> {
         let sequence = number.saturating_mul(chunk::CHUNK_RECORDS);
         let segment = self.segments.get(self.find_segment(segment_of(sequence)).ok()?)?;
@@ -142,6 +145,7 @@ impl Slot {
     }
 
     /// Whether a record's page is marked dirty already, since the last cut began.
+    #[inline]
     pub(super) fn is_marked(&self, sequence: u64, epoch: u32) -> bool {
         let segment = self.find_segment(segment_of(sequence)).ok();
         segment.is_some_and(|place| self.segments[place].is_marked(sequence, epoch))
@@ -163,6 +167,7 @@ impl Slot {
     }
 
     /// Looks at where the next record will be written.
+    #[inline]
     pub(super) fn glance_behind(&self) -> usize {
         let Some(last) = self.segments.last() else { return 0 };
         usize::from(last.chunk(self.next).last().copied().unwrap_or(0))

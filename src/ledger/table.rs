@@ -38,11 +38,13 @@ impl<E> Default for Table<E> {
 
 impl<E: Entry> Table<E> {
     /// Where the entry under `hash` stands of which `is_it` is true.
+    #[inline]
     pub(super) fn find(&self, hash: u32, is_it: impl Fn(&E) -> bool) -> Option<usize> {
         self.walk(hash, is_it).ok()
     }
 
     /// The same, or the free place where the walk ended.
+    #[inline]
     fn walk(&self, hash: u32, is_it: impl Fn(&E) -> bool) -> Result<usize, usize> {
         let mut at = self.home(hash);
         while let Some(entry) = self.places.get(at).filter(|entry| !entry.is_nothing()) {
@@ -66,12 +68,14 @@ impl<E: Entry> Table<E> {
 
     /// Looks at the place where entries of a hash begin, so that it is near when it is asked for;
     /// tells whether anything stands there.
+    #[inline]
     pub(super) fn glance(&self, hash: u32) -> bool {
         let home = self.home(hash);
         !self.at(home).is_nothing()
     }
 
     /// What stands at a place that [`Table::find`] told.
+    #[inline]
     pub(super) fn at(&self, place: usize) -> E {
         self.places.get(place).copied().unwrap_or(E::NOTHING)
     }
@@ -84,6 +88,7 @@ impl<E: Entry> Table<E> {
     }
 
     /// Adds an entry.
+    #[inline]
     pub(super) fn insert(&mut self, entry: E) {
         if self.is_full() {
             let first = FIRST_PLACES.saturating_add(entry.hash() as usize % FIRST_PLACES);
@@ -95,6 +100,7 @@ impl<E: Entry> Table<E> {
 
     /// Adds an entry unless one of its hash is there of which `is_it` is true; tells whether it
     /// did.
+    #[inline]
     pub(super) fn insert_first(&mut self, entry: E, is_it: impl Fn(&E) -> bool) -> bool {
         let Err(free) = self.walk(entry.hash(), is_it) else { return false };
         if self.is_full() {
@@ -154,6 +160,7 @@ impl<E: Entry> Table<E> {
         }
     }
 
+    #[inline]
     fn home(&self, hash: u32) -> usize {
         (u64::from(hash).wrapping_mul(self.places.len() as u64) >> 32) as usize
     }

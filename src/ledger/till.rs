@@ -293,6 +293,7 @@ impl Ledger {
 
 impl Till<'_> {
     /// Whether a placement asks for the same, of this till, by the rules.
+    #[inline]
     fn serves(&self, place: &PlaceRef<'_>) -> bool {
         let PlaceRef { name, region, buyer, key, quantity, ttl_ms, reference } = *place;
         name.is(&self.first.name)

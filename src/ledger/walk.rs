@@ -96,7 +96,7 @@ impl Bucket {
         if self.is_forgotten() {
             return None;
         }
-        let slots = (0_u16..).zip(&mut self.slots).skip(usize::from(slot));
+        let slots = (slot..=u16::MAX).zip(self.slots.iter_mut().skip(usize::from(slot)));
         slots.filter_map(|(number, slot)| Some((number, slot.as_mut()?))).find_map(
             |(number, place)| {
                 let from = if number == slot { segment } else { 0 };

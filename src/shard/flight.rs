@@ -215,6 +215,7 @@ pub(crate) struct Flights {
 
 impl Flights {
     /// Tells whether a key is in flight.
+    #[inline]
     pub(crate) fn holds(&self, key: FlightKey) -> bool {
         self.keys.contains(&key)
     }
