@@ -173,6 +173,11 @@ fn machine_that_takes_the_place_of_a_lost_node_serves_and_votes() {
 }
 
 #[test]
+fn next_grant_comes_within_two_seconds_of_the_leaders_death() {
+    play("failover");
+}
+
+#[test]
 fn sale_resumes_after_two_disks_were_full_for_30_seconds() {
     play_seeds("long-full-disk", 4);
 }

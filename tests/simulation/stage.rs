@@ -28,13 +28,14 @@ use super::world::World;
 pub(crate) type Scene = fn(u64, Trace) -> Verdict;
 
 /// Every scene by its name.
-pub(crate) const SCENES: [(&str, Scene); 7] = [
+pub(crate) const SCENES: [(&str, Scene); 8] = [
     ("retry-after-exhaustion", retry_after_exhaustion),
     ("stopped-leader", stopped_leader),
     ("attempt-after-its-void", attempt_after_its_void),
     ("newest-on-the-drained", newest_on_the_drained),
     ("late-acknowledgement", late_acknowledgement),
     ("another-machine", another_machine),
+    ("failover", failover),
     ("long-full-disk", super::full_disk::drill),
 ];
 
@@ -508,5 +509,18 @@ pub(crate) fn units_from_nowhere(nodes: usize) -> Verdict {
         }
         runtime::sleep(Duration::from_millis(100)).await;
         Ok(())
+    })
+}
+
+/// The leader is killed. In virtual time the bound on the outage holds on any machine.
+fn failover(seed: u64, trace: Trace) -> Verdict {
+    play((seed, trace), 1, ticket(10, 1), async |world: Arc<World>| {
+        world.kill(leader(&world).await?);
+        let killed = now();
+        until(&world, &place("k", "the-buyer", 500), 201).await?;
+        match now() - killed {
+            outage if outage < Duration::from_secs(2) => Ok(()),
+            outage => Err(format!("an outage of {outage:?}")),
+        }
     })
 }
