@@ -7,8 +7,7 @@ CARGO ?= cargo
 .NOTPARALLEL:
 
 # Filters on test names. `make test` skips the tests that match, and `make test-long` runs them.
-LONG = escrow:: checkpoint_power:: campaigns:: \
-	clients:: disk:: membership:: shards:: snapshot:: spread:: steps:: stopped::
+LONG = escrow:: checkpoint_power:: targets:: drills::
 # Many tests wait for timers or for other processes, so twice as many run as there are cores.
 RUST_TEST_THREADS ?= $(shell echo $$((2 * $$(nproc))))
 TEST = $(CARGO) test --workspace --no-fail-fast -- --test-threads $(RUST_TEST_THREADS)
@@ -37,11 +36,11 @@ test: ## the everyday tests: every law, and real clusters whose leader is killed
 test-long: ## exhaustive models, byte fuzzers and long drills
 	$(TEST) $(LONG)
 
-# A build of its own: the feature puts every node on the simulator's runtime. Optimised a little:
-# the tests take a quarter of the time then. More seeds: examples/simulate.
+# A build of its own: the feature puts every node on the simulator's runtime.
+# More seeds: examples/simulate.
 sim: ## the simulator's tests; ARGS="…" is passed on
 	$(CARGO) test --workspace --features holdfast/sim --test simulation \
-		--config profile.dev.package.holdfast.opt-level=1 $(ARGS)
+		--config tests/simulation/profile.toml $(ARGS)
 
 test-all: test test-long sim ## every test
 

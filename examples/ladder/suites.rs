@@ -53,7 +53,7 @@ fn cargo(words: &[&str], optimised: bool) -> Result<String, String> {
     let mut command = Command::new(cargo);
     command.args(words).arg("--message-format=json").stderr(Stdio::inherit());
     if optimised {
-        command.args(["--config", "profile.dev.package.holdfast.opt-level=1"]);
+        command.args(["--config", "tests/simulation/profile.toml"]);
     }
     let output = command.output().map_err(|error| format!("cargo: {error}"))?;
     if !output.status.success() {

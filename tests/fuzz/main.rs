@@ -8,12 +8,8 @@
 #![allow(missing_docs)]
 
 mod campaign;
-mod files;
-mod http_bodies;
 #[path = "../http/http_desk/mod.rs"]
 mod http_desk;
-mod ledger;
-mod text;
+mod targets;
 #[path = "../storage/wal_world/mod.rs"]
 mod wal_world;
-mod wire;

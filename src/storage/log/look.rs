@@ -157,7 +157,7 @@ fn written_from(file: &dyn DiskFile, from: u64) -> io::Result<u64> {
     while at < length {
         let step = usize::try_from((length - at).min(ZERO_CHUNK_BYTES as u64)).expect("a chunk");
         file.read_exact_at(at, &mut chunk[..step])?;
-        bytes += chunk[..step].iter().filter(|byte| **byte != 0).count() as u64;
+        bytes += (step - memchr::memchr_iter(0, &chunk[..step]).count()) as u64;
         at += step as u64;
     }
     Ok(bytes)

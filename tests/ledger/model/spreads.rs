@@ -48,6 +48,7 @@ enum Message {
 }
 
 struct World {
+    schema: SchemaVersion,
     settings: Settings,
     name: ItemName,
     home: u16,
@@ -70,6 +71,7 @@ pub(crate) fn run(steps: &[Turn], schema: SchemaVersion) -> BTreeMap<String, u64
     let shard = |at: usize| ShardId((home + at as u16) % SHARDS as u16);
     let shards = (0..SHARDS).map(|at| laws::ledger_of(shard(at), &settings, schema)).collect();
     let mut world = World {
+        schema,
         settings,
         name,
         home,
@@ -165,11 +167,13 @@ impl World {
         let bucket = |(shard, region)| Bucket { shard, region, ..Bucket::default() };
         let mut buckets: Vec<Bucket> = [(0, 0), (1, 0), (2, 1)].map(bucket).into();
         (buckets[0].open, buckets[0].available, buckets[0].floor) = (true, TOTAL as i64, 4);
+        let predecessor = self.model.lives.last().filter(|_| self.schema >= SchemaVersion(4));
+        let revision = predecessor.map_or(1, |life| life.revision + 1);
         self.model.lives.push(Life {
             total: TOTAL as i64,
             mode: Mode::Open,
-            revision: 1,
-            config: 1,
+            revision,
+            config: revision,
             regions: plans.map(region).into(),
             buckets,
             copies: vec![None; SHARDS],

@@ -1,0 +1,19 @@
+//! Tests that take long or check the timers of a node. `make test-long` runs them.
+
+mod clients;
+mod clock;
+mod deletion;
+mod disk;
+mod doctor;
+mod expiry;
+mod lifecycle;
+mod membership;
+mod quorum;
+mod recover;
+mod restart;
+mod shards;
+mod snapshot;
+mod spread;
+mod steps;
+mod stopped;
+mod versions;
