@@ -19,7 +19,6 @@ use super::index::ShardIndex;
 use super::segment::{Location, SegmentFiles, Spares};
 use super::sync_times::{SyncBuckets, SyncTimes};
 use super::{Log, LogHealth, Record};
-use crate::collect::CollectTree;
 use crate::ledger::ShardId;
 use crate::runtime::{self, Instant};
 use crate::storage::disk::is_full;
@@ -284,10 +283,7 @@ pub(super) fn start(
     let shared = Arc::new(Shared {
         queue: Queue::new(queue_bytes_max, queue_requests_max),
         shards: Mutex::new(
-            shards
-                .into_iter()
-                .map(|(shard, index)| (shard, Arc::new(Mutex::new(index))))
-                .collect_tree(),
+            shards.into_iter().map(|(shard, index)| (shard, Arc::new(Mutex::new(index)))).collect(),
         ),
         files: log.segment_files().clone(),
         spares: log.spares().clone(),
