@@ -2,7 +2,6 @@
 
 mod drills;
 mod formats;
-mod handover;
 mod harness;
 mod identity;
 mod layout;

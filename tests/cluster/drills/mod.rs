@@ -6,6 +6,7 @@ mod deletion;
 mod disk;
 mod doctor;
 mod expiry;
+mod handover;
 mod lifecycle;
 mod membership;
 mod quorum;

@@ -8,7 +8,7 @@ use crate::harness::{Fleet, Plan, Witness, rounds};
 /// A node that is told to end hands over while a unit goes to and fro and it is asked about it.
 #[tokio::test]
 async fn transferred_leadership_answers_nothing_from_memory() {
-    let mut fleet = Fleet::start(Plan::new(3, 1)).await;
+    let mut fleet = Fleet::start(Plan::new(3, 1).undisturbed()).await;
     fleet.put_units("unit", 1).await;
     for round in 0..rounds(3) {
         let old = fleet.leader_of("unit").await;
