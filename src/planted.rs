@@ -85,6 +85,13 @@ faults! {
     DigestUnchecked "digest-unchecked" "1: a checkpoint that was received is not compared",
     DigestsAlike "digests-alike" "1: the comparison of replicas says alike",
     MinorityRules "minority-rules" "1: half of the replicas count as a majority",
+    LeaseRead "lease-read" "8: a linearizable read trusts the leader's lease",
+    IdsReused "ids-reused" "3: a loaded replica reuses the ids of forgotten holds",
+    ForgetsLate "forgets-late" "3: a running replica keeps receipts that a loaded one forgets",
+    FullDiskWedge "full-disk-wedge" "8: a node never resumes after a long wait for disk space",
+    EarlyFormat "early-format" "5: entries use a newer format before the cluster is upgraded",
+    LateAnswer "late-answer" "6: a peer's late response is matched to the next request",
+    DeletesHeld "deletes-held" "5: an item is deleted although it has open holds",
 }
 
 impl fmt::Display for Fault {

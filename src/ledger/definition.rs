@@ -19,6 +19,7 @@ use super::layout::NewRegion;
 use super::page::{Kind, PAGE_VERSION, PageId};
 use super::settle::law_holds;
 use super::{BucketRef, Demand, Ledger, encoding};
+use crate::planted::{Fault, planted};
 
 /// The region of an item that names none.
 pub(super) const DEFAULT_REGION: &str = "default";
@@ -392,7 +393,7 @@ impl Ledger {
     pub(super) fn no_open_holds(&self, key: ItemKey) -> Decided<()> {
         let now = self.books.now.0;
         let held = self.buckets_of(key).fold(0_u64, |sum, b| sum.saturating_add(b.live(now)));
-        if held > 0 {
+        if held > 0 && !planted(Fault::DeletesHeld) {
             return refuse(Refusal::OpenHolds { held });
         }
         Ok(())

@@ -17,6 +17,7 @@ use super::revisions::DeletedRevisions;
 use super::roster::{Roster, RosterPage};
 use super::schema::{SchemaPage, SchemaVersion};
 use super::{BucketRef, Ledger, LoadError, Meta, PageKey, Settings, ShardId};
+use crate::planted::{Fault, planted};
 
 fn error<T>(what: impl Into<String>) -> Result<T, LoadError> {
     Err(LoadError(what.into()))
@@ -257,7 +258,9 @@ impl Loader {
                 return None;
             }
             slot.floor = floor;
-            slot.next = slot.next.max(floor);
+            if !planted(Fault::IdsReused) {
+                slot.next = slot.next.max(floor);
+            }
             let name = PageId::of_bucket(Kind::Floors, key, number, 0);
             let hash = floor_hash(name, floor, books);
             books.digest.exchange(0, hash);

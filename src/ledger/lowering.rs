@@ -13,6 +13,7 @@ use super::definition::{Shift, first_bucket, shift_of};
 use super::ids::{ItemNumber, UnixMs};
 use super::item::{Adjustment, Item, ItemKey, Lowering};
 use super::{Demand, Ledger};
+use crate::planted::{Fault, planted};
 
 /// What a step of a lowering will do.
 #[derive(Debug, Clone)]
@@ -244,7 +245,7 @@ impl Ledger {
             return refuse(Refusal::NotAnswered { shards });
         }
         let held = self.held_known(key);
-        if held > 0 {
+        if held > 0 && !planted(Fault::DeletesHeld) {
             return refuse(Refusal::OpenHolds { held });
         }
         Ok(key)

@@ -281,7 +281,7 @@ impl Ledger {
         // Sales that are kept have an appointment too, which is no reason to keep receipts as long.
         let is_first = bucket.generations.is_empty();
         let sequence = bucket.insert(trace, record, books);
-        if is_first {
+        if is_first && (!planted(Fault::ForgetsLate) || bucket.sales.is_empty()) {
             self.schedule_forgetting(spot.bucket);
         }
         self.placed(spot, sequence, expires_at)

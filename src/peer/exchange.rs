@@ -18,6 +18,7 @@ use super::link::LinkShared;
 use super::outbox::Outbox;
 use super::timer::{Timer, earlier};
 use super::transport::Socket;
+use crate::planted::{Fault, planted};
 use crate::runtime::{self, Instant};
 
 /// One connection of a link.
@@ -190,6 +191,11 @@ impl<'a> Exchange<'a> {
                 }
             };
             frames += 1;
+            let correlation = if planted(Fault::LateAnswer) {
+                self.in_flight.range(correlation..).next().map_or(correlation, |(next, _)| *next)
+            } else {
+                correlation
+            };
             match self.in_flight.remove(&correlation) {
                 // A caller that went away does not care.
                 Some(sent) => drop(sent.answer.send(outcome)),

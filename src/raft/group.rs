@@ -27,6 +27,7 @@ use super::start::StartOptions;
 use crate::collect::CollectTree;
 use crate::ledger::{LeaderId, LogIndex, NodeId, ShardId};
 use crate::peer::{Link, Network};
+use crate::planted::{Fault, planted};
 use crate::runtime::{self, Instant};
 use crate::storage::{Checkpoints, LogPosition, PageDesk, ShardLog};
 
@@ -227,8 +228,10 @@ impl Group {
     ///
     /// Words, when it does not lead, or no quorum answered by the deadline.
     pub async fn read_index(&self, deadline: Instant) -> Result<(), String> {
+        let policy =
+            if planted(Fault::LeaseRead) { ReadPolicy::LeaseRead } else { ReadPolicy::ReadIndex };
         // Boxed: it is large, and a part of the future of every question, which seldom asks for it.
-        let asked = Box::pin(self.raft.ensure_linearizable(ReadPolicy::ReadIndex));
+        let asked = Box::pin(self.raft.ensure_linearizable(policy));
         match runtime::timeout_at(deadline, asked).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(error)) => Err(error.to_string()),

@@ -15,6 +15,7 @@ use super::entry::{Payload, TAG_BATCH, TAG_BUDGETED, TAG_ROWS};
 use super::packed::{PackedCommand, PackedPlace};
 use crate::codec;
 use crate::ledger::{EntryBudget, NameRef, PlaceRef, Placement, SchemaVersion, UnixMs};
+use crate::planted::{Fault, planted};
 
 /// Builds a [`Payload`] command by command, up to a bound in bytes.
 #[derive(Debug)]
@@ -73,7 +74,8 @@ impl EntryBuilder {
         let mut bytes = Vec::with_capacity(bytes_max.min(8 << 10));
         bytes.resize(BATCH_HEADER_BYTES, 0);
         let is_short = writes >= SchemaVersion::PLACES_IN_ROWS;
-        let has_budget = writes >= SchemaVersion::BUDGET_IN_ENTRY;
+        let has_budget =
+            writes >= SchemaVersion::BUDGET_IN_ENTRY || is_short && planted(Fault::EarlyFormat);
         let bytes_max = bytes_max.saturating_sub(if has_budget { BUDGET_BYTES } else { 0 });
         EntryBuilder {
             bytes,

@@ -29,6 +29,7 @@ use crate::ledger::{
     Ledger, LogIndex, NodeId, PageKey, SchemaRange, SchemaVersion, Settings, ShardId,
 };
 use crate::peer::Network;
+use crate::planted::{Fault, planted};
 use crate::storage::{
     CheckpointError, CheckpointHeader, Checkpoints, LogPosition, PageDesk, ShardLog, is_full,
 };
@@ -197,7 +198,8 @@ fn config(options: &StartOptions) -> Result<Config, String> {
         api_channel_size: Some(1024),
         // Ticks fill the default size in 11 minutes. The simulator's fills in 10 s, so that its
         // full-disk drill fails if the ticks do not pause.
-        notification_channel_size: cfg!(feature = "sim").then_some(1024),
+        notification_channel_size: (cfg!(feature = "sim") || planted(Fault::FullDiskWedge))
+            .then_some(1024),
         state_machine_channel_size: Some(1024),
         ..Config::default()
     };

@@ -8,6 +8,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use super::group::Raft;
+use crate::planted::{Fault, planted};
 use crate::runtime;
 
 /// Ticks pause after a wait of this length. A healthy disk never reaches it.
@@ -29,7 +30,9 @@ impl TickSwitch {
         if let Ok(written) = runtime::timeout(PAUSE_AFTER, write.as_mut()).await {
             return written;
         }
-        self.enable(false);
+        if !planted(Fault::FullDiskWedge) {
+            self.enable(false);
+        }
         let written = write.await;
         self.enable(true);
         written
