@@ -12,7 +12,7 @@ LONG = escrow:: checkpoint_power:: targets:: drills::
 RUST_TEST_THREADS ?= $(shell echo $$((2 * $$(nproc))))
 TEST = $(CARGO) test --workspace --no-fail-fast -- --test-threads $(RUST_TEST_THREADS)
 
-help: ## say what can be made
+help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
 
 build: ## build the release binary
@@ -76,7 +76,6 @@ demo: ## start three nodes on this machine and run a small sale; ARGS="…" is p
 bench: ## measure this machine with the load generator; ARGS="…" is passed on
 	$(CARGO) run --release -- bench $(ARGS)
 
-generated: ## write anew what is made from the code: config, docs/openapi.json, docs/cases.md
+generated: ## regenerate: config, docs/openapi.json
 	REGENERATE=1 $(CARGO) test --package holdfast --test node shipped_file
 	REGENERATE=1 $(CARGO) test --package holdfast --test http checked_in
-	REGENERATE=1 $(CARGO) test --package holdfast --test tidy table_of_cases_tells

@@ -1,4 +1,7 @@
 //! Who may take part: wiped, damaged, foreign and doubled nodes do not, and say what helps.
+//!
+//! Covers these faults of other systems:
+//! - Case C02: A voter with an empty disk does not vote (databendlabs/openraft #1535).
 
 use std::fs;
 use std::io::{Read, Seek, SeekFrom, Write};

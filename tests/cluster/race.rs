@@ -1,4 +1,10 @@
 //! Real nodes, real sockets: many buyers race for few units.
+//!
+//! Covers these faults of other systems:
+//! - Case L01: The last unit is sold once in any race (saleor/saleor #543).
+//! - Case L03: Held and sold are the sums of the holds, under any interleaving
+//!   (django-oscar/django-oscar #2102).
+//! - Case L41: Sold-out ends with the first credit (fossasia/open-event-server #6653).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,5 +1,9 @@
 //! Retries with the same key against real nodes: at the same moment, across a leader's death, and
 //! while the first attempt is still in flight.
+//!
+//! Covers these faults of other systems:
+//! - Case I06: One key at the same moment makes one hold (square/connect-api-examples #135).
+//! - Case I07: Receipts survive failover (CurvineIO/curvine #676).
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,6 +1,18 @@
 //! Whatever comes in is bounded, checked, and answered by the rule that it broke; nothing is done.
 //! The numbers are those of the reported faults. H01, H05 and H06 answer 422 `validation` where the
 //! cases suggest 400: the contract's word for a field that breaks a rule.
+//!
+//! Covers these faults of other systems:
+//! - Case H01: Zero and negative quantities (newbee-ltd/newbee-mall #127).
+//! - Case H02: A JSON member given twice (serde-rs/json #762).
+//! - Case H03: Numbers beyond 2^53 (qdrant/qdrant #1796).
+//! - Case H05: Spellings of a number (dmtrKovalenko/fff #326).
+//! - Case H06: Huge quantities and sums that overflow (aurora-is-near/aurora-engine #141).
+//! - Case H07: Lifetimes that overflow (redis/redis #8287).
+//! - Case H09: Ids are percent-decoded once (tokio-rs/axum #2678).
+//! - Case H12: Keys and ids at the edges of their length (novuhq/docs #202).
+//! - Case H13: Slow and silent clients (tokio-rs/axum #2741).
+//! - Case H14: Bodies above their limit (tokio-rs/axum #1703).
 
 // A test that names one answer panics on every other one, known or to come.
 #![allow(clippy::wildcard_enum_match_arm)]

@@ -1,5 +1,11 @@
 //! The contract of HTTP v1 against a real ledger: what each call answers, with which status,
 //! headers and problem. The numbers are those of the reported faults.
+//!
+//! Covers these faults of other systems:
+//! - Case L11: A lifetime is never endless (woocommerce/woocommerce #21796).
+//! - Case L28: A restock adds once, beside moving holds (woocommerce/woocommerce #44273).
+//! - Case L38: One failing line does not stop the others (saleor/saleor #8931).
+//! - Case I11: A timeout is an unknown outcome (ietf-wg-httpapi/idempotency #41).
 
 use crate::http_desk::{self, JSON, Shop};
 use axum::http::StatusCode;

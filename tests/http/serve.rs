@@ -1,5 +1,11 @@
 //! The server on real sockets: slow, silent, greedy and ambiguous clients, and its stop. Every wait
 //! is for an event (bytes, an end of file, an end of the server) with a generous bound.
+//!
+//! Covers these faults of other systems:
+//! - Case H13: Slow and silent clients (tokio-rs/axum #2741).
+//! - Case H14: Bodies above their limit (tokio-rs/axum #1703).
+//! - Case H17: An ambiguous message length (sozu-proxy/sozu #726).
+//! - Case H18: A stop does not wait for ever (tokio-rs/axum #3478).
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};

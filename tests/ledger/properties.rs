@@ -3,6 +3,13 @@
 //! Seeds are fixed, so a run here is a run anywhere; each test prints its own. To try others:
 //! `LAWS_SEED=7 LAWS_CASES=1000 cargo test --test ledger properties`.
 //! proptest shrinks what fails to a short sequence and prints it.
+//!
+//! Covers these faults of other systems:
+//! - Case L10: No operation but a hold or a lowering takes stock away (woocommerce/woocommerce
+//!   #66244).
+//! - Case L22: Abandoned holds do not add up (eventespresso/event-espresso-core #218).
+//! - Case C22: No request stops the replicas (tigerbeetle/tigerbeetle #3867).
+//! - Case C23: Replicas agree from the same log (namada-net/namada #2576).
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,5 +1,9 @@
 //! Whole nodes in one process, with clocks that lie, disks that fail and a ledger that was tampered
 //! with: what a node does about itself (design §6 Time, §7, §9).
+//!
+//! Covers these faults of other systems:
+//! - Case C17: A leader with a hung disk hands over (hashicorp/raft #503).
+//! - Case C20: A clock set back freezes nothing (etcd-io/etcd #12291).
 
 #![cfg(not(feature = "sim"))]
 // A test that names one answer panics on every other one, known or to come.

@@ -1,4 +1,8 @@
 //! Checkpoints written in turn, on sled's real files and on the simulator's model alike.
+//!
+//! Covers these faults of other systems:
+//! - Case C09: A node restarts after its log was purged (ROCm/spur #368).
+//! - Case C16: The applied index and its effects are saved together (etcd-io/etcd #13766).
 
 use crate::checkpoint_site::{
     self, Book, Dice, Pages, Site, at, digest, key, position, run, settings, start,

@@ -1,4 +1,7 @@
 //! Damage at rest to one page database, on real files: it is seen, named, and costs only itself.
+//!
+//! Covers these faults of other systems:
+//! - Case S07: A torn store is cut, a damaged one refuses (spacejam/sled #1533).
 
 use std::fs;
 use std::os::unix::fs::FileExt;

@@ -1,4 +1,8 @@
 //! S01 and S02 in small: the databases' files settle though pages are written for ever.
+//!
+//! Covers these faults of other systems:
+//! - Case S01: The disk does not grow without data (spacejam/sled #1333).
+//! - Case S02: Memory keeps to its bound (spacejam/sled #1309).
 
 use crate::checkpoint_site::{Book, Dice, Site, key, run, start};
 

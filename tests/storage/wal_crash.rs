@@ -1,4 +1,10 @@
 //! The log under power cuts: at every operation of a trace, with every subset of what was unsynced.
+//!
+//! Covers these faults of other systems:
+//! - Case C02: A voter with an empty disk does not vote (databendlabs/openraft #1535).
+//! - Case S04: Acknowledged changes are durable (spacejam/sled #1160).
+//! - Case S07: A torn store is cut, a damaged one refuses (spacejam/sled #1533).
+//! - Case S13: A second crash behind a torn tail (neo4j/neo4j #8726).
 
 use crate::wal_world::{
     self, Model, Progress, Trace, assert_prefix, create, entry, frames_of, open, prefixes, small,

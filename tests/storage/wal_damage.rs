@@ -1,5 +1,12 @@
 //! The log at rest, damaged: every flipped byte, every cut, every lost file, another log's files.
 //! Nothing is ever silent, and no refusal changes a byte.
+//!
+//! Covers these faults of other systems:
+//! - Case C02: A voter with an empty disk does not vote (databendlabs/openraft #1535).
+//! - Case C09: A node restarts after its log was purged (ROCm/spur #368).
+//! - Case S07: A torn store is cut, a damaged one refuses (spacejam/sled #1533).
+//! - Case S10: A full disk loses nothing; its node returns by itself (ArcadeData/arcadedb #5345).
+//! - Case S11: A start without a free byte changes nothing (tikv/raft-engine #344).
 
 use std::path::PathBuf;
 

@@ -1,5 +1,10 @@
 //! The log with its driver, as the node uses it: order, grouping, failure, a hung disk, segments.
 //! Runs on threads, or with the feature `sim` on the simulator's runtime.
+//!
+//! Covers these faults of other systems:
+//! - Case C17: A leader with a hung disk hands over (hashicorp/raft #503).
+//! - Case S07: A torn store is cut, a damaged one refuses (spacejam/sled #1533).
+//! - Case S10: A full disk loses nothing; its node returns by itself (ArcadeData/arcadedb #5345).
 
 use std::path::Path;
 use std::sync::Arc;

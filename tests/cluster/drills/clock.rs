@@ -1,5 +1,8 @@
 //! A real node whose wall clock lies, by libfaketime. Without that library the tests say loudly
 //! that they prove nothing.
+//!
+//! Covers these faults of other systems:
+//! - Case C20: A clock set back freezes nothing (etcd-io/etcd #12291).
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -1,5 +1,9 @@
 //! A node whose disk is full. Needs the right to mount a small file system; without it the test
 //! says loudly that it proves nothing.
+//!
+//! Covers these faults of other systems:
+//! - Case C17: A leader with a hung disk hands over (hashicorp/raft #503).
+//! - Case S10: A full disk loses nothing; its node returns by itself (ArcadeData/arcadedb #5345).
 
 use std::fs;
 use std::io::Write;

@@ -1,4 +1,10 @@
 //! Expiry against confirmation on real nodes.
+//!
+//! Covers these faults of other systems:
+//! - Case L14: Cancelling a lapsed hold credits nothing (pretix/pretix #165).
+//! - Case L17: A payment after the deadline sells nothing twice (liedekef/events-made-easy #496).
+//! - Case L19: Confirm and expire of one hold never both happen
+//!   (woocommerce/woocommerce-gateway-stripe #5486).
 
 use std::collections::BTreeMap;
 use std::time::Duration;

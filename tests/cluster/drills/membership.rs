@@ -1,5 +1,14 @@
 //! Nodes that are added, drained, removed and replaced while buyers buy: nothing that was
 //! acknowledged is lost, and whoever dies meanwhile, the operation goes on.
+//!
+//! Covers these faults of other systems:
+//! - Case C02: A voter with an empty disk does not vote (databendlabs/openraft #1535).
+//! - Case C04: Removing the leader leaves the rest able to elect (qdrant/qdrant #10691).
+//! - Case C05: Removing a busy leader loses nothing (hashicorp/raft #79).
+//! - Case C06: A membership change does not wait for a dead node (databendlabs/openraft #808).
+//! - Case C07: A new voter that never answers stays a learner (f-rustrated/EastGuard #150).
+//! - Case C12: A checkpoint is sent once (camunda/camunda #9820).
+//! - Case C26: An address changes, a role does not (etcd-io/etcd #21694).
 
 use std::time::Duration;
 

@@ -1,5 +1,8 @@
 //! A shard without a quorum: it says so at once, grants nothing, reads on, and sells again when the
 //! others are back.
+//!
+//! Covers these faults of other systems:
+//! - Case I11: A timeout is an unknown outcome (ietf-wg-httpapi/idempotency #41).
 
 use std::time::Duration;
 

@@ -1,4 +1,10 @@
 //! Real nodes that die and come back: all at once, one after the other, in good order and not.
+//!
+//! Covers these faults of other systems:
+//! - Case C09: A node restarts after its log was purged (ROCm/spur #368).
+//! - Case C25: A rolling restart damages nothing (sebadob/rauthy #1205).
+//! - Case S04: Acknowledged changes are durable (spacejam/sled #1160).
+//! - Case H18: A stop does not wait for ever (tokio-rs/axum #3478).
 
 use std::time::Duration;
 

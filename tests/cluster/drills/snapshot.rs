@@ -1,5 +1,10 @@
 //! A follower that was away past the purge of the log is rebuilt from a checkpoint, also when it is
 //! killed while that is sent, and when only its pages are gone.
+//!
+//! Covers these faults of other systems:
+//! - Case C09: A node restarts after its log was purged (ROCm/spur #368).
+//! - Case C12: A checkpoint is sent once (camunda/camunda #9820).
+//! - Case C13: An installed checkpoint replaces, never adds (jgroups-extras/jgroups-raft #301).
 
 use std::fs;
 use std::time::Duration;

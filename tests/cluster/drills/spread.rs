@@ -1,4 +1,11 @@
 //! Real nodes, real sockets: one item over several buckets on several shards.
+//!
+//! Covers these faults of other systems:
+//! - Case L35: Spreading counts free units (vendurehq/vendure #4030).
+//! - Case L36: No false sold-out beside a bucket with stock (solidusio/solidus #3020).
+//! - Case L41: Sold-out ends with the first credit (fossasia/open-event-server #6653).
+//! - Case L43: Editing one region leaves the others alone (the-events-calendar/event-tickets
+//!   #2520).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

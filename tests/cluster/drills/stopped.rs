@@ -1,4 +1,7 @@
 //! A leader that stood still and goes on answers nothing from the past.
+//!
+//! Covers these faults of other systems:
+//! - Case C24: A deposed leader answers nothing (tikv/tikv #964).
 
 use std::time::Duration;
 

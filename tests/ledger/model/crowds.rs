@@ -1,4 +1,7 @@
 //! Cases that need many holds: ties, abandoned baskets, deadlines in a crowd, keys among thousands.
+//!
+//! Covers these faults of other systems:
+//! - Case L22: Abandoned holds do not add up (eventespresso/event-espresso-core #218).
 
 use std::collections::BTreeMap;
 

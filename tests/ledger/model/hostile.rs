@@ -1,5 +1,8 @@
 //! Arbitrary commands with extreme values: the ledger is total (case C22). Whatever it is asked, it
 //! answers, keeps its own equations, and can be loaded again.
+//!
+//! Covers these faults of other systems:
+//! - Case C22: No request stops the replicas (tigerbeetle/tigerbeetle #3867).
 
 use std::collections::BTreeMap;
 
