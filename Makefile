@@ -4,6 +4,7 @@
 CARGO ?= cargo
 .DEFAULT_GOAL := help
 .PHONY: help build fmt fix lint test test-long test-all sim jepsen-fast ladder fuzz fuzz-bytes tidy docs verify demo bench generated
+.PHONY: scripts clients
 .NOTPARALLEL:
 
 # Filters on test names. `make test` skips the tests that match, and `make test-long` runs them.
@@ -61,6 +62,29 @@ fuzz: ## fuzz a cluster's HTTP interface for five minutes; ARGS="--seconds 3600 
 
 fuzz-bytes: ## bend bytes of every format for FUZZ_SECONDS each (300 when not given)
 	FUZZ_SECONDS=$${FUZZ_SECONDS:-300} $(CARGO) test --package holdfast --test fuzz -- --nocapture
+
+# These two need Python 3 with venv, Node.js 20, and their package indexes for the first run.
+PYTHON_BIN = target/python/bin
+
+$(PYTHON_BIN)/pytest: .ci/requirements.txt
+	python3 -m venv target/python
+	$(PYTHON_BIN)/pip install --quiet --disable-pip-version-check -r $<
+	touch $@
+
+node_modules/.package-lock.json: package-lock.json
+	npm ci --no-audit --no-fund
+
+scripts: $(PYTHON_BIN)/pytest node_modules/.package-lock.json ## lint and type-check Python, TypeScript and JavaScript
+	$(PYTHON_BIN)/ruff format --check
+	$(PYTHON_BIN)/ruff check
+	$(PYTHON_BIN)/mypy
+	npx eslint .
+	npx tsc --project clients/typescript --noEmit
+
+clients: $(PYTHON_BIN)/pytest node_modules/.package-lock.json ## run the three clients' shared cases on a real cluster
+	$(CARGO) build --workspace --bins --example client_driver
+	npx tsc --project clients/typescript
+	$(PYTHON_BIN)/pytest --quiet clients/tests
 
 tidy: ## check the house rules only: imports, names, sizes, banned calls
 	$(CARGO) test --package holdfast --test tidy

@@ -143,6 +143,9 @@ const KEY_METHODS: [(&str, &str); 3] = [
 
 // The files.
 
+/// Folders that builds and local clusters create.
+const NOT_SOURCE: [&str; 3] = ["target", "data", "node_modules"];
+
 fn root() -> PathBuf {
     let here = std::env::var_os("CARGO_MANIFEST_DIR");
     here.map_or_else(|| PathBuf::from(env!("CARGO_MANIFEST_DIR")), PathBuf::from)
@@ -158,7 +161,7 @@ fn paths() -> Vec<String> {
             let path = if under.is_empty() { name.clone() } else { format!("{under}/{name}") };
             let hidden = name.starts_with('.') && name != ".ci" && name != ".gitignore";
             let kind = entry.file_type().expect("the project can be listed");
-            if kind.is_dir() && !hidden && !["target", "data"].contains(&path.as_str()) {
+            if kind.is_dir() && !hidden && !NOT_SOURCE.contains(&path.as_str()) {
                 walk(root, &path, found);
             } else if kind.is_file() && !hidden {
                 found.push(path);

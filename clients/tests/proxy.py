@@ -1,0 +1,93 @@
+"""A proxy in front of a real node that plays a script of faults, one step for each request.
+
+The last step repeats. Steps:
+
+    pass          forwards the request and its answer
+    lose-answer   forwards the request, then closes the connection
+    break         closes the connection without forwarding
+    late          like break, and keeps the request for delivery after the call
+    silence       neither forwards nor answers
+    503 SLUG      answers with this problem without forwarding; without a slug, with HTML
+"""
+
+import http.client
+import json
+import threading
+from collections import namedtuple
+from contextlib import closing, suppress
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+Request = namedtuple("Request", "path headers body")
+
+
+class Proxy(ThreadingHTTPServer):
+    request_queue_size = 512
+
+    def __init__(self, node, script, voids_pass=False):
+        super().__init__(("127.0.0.1", 0), Handler)
+        self.node, self.script, self.voids_pass = node, script, voids_pass
+        self.url = f"http://127.0.0.1:{self.server_port}"
+        self.requests, self.late, self.lock = [], [], threading.Lock()
+        threading.Thread(target=self.serve_forever, args=(0.01,), daemon=True).start()
+
+    def __exit__(self, *_):
+        self.shutdown()
+        self.server_close()
+
+    def forward(self, request):
+        """Repeats until the node decides, so that only the script's faults reach the client."""
+        headers = request.headers | {"holdfast-deadline-ms": "10000"}
+        headers.pop("holdfast-deadline-at", None)
+        for _ in range(200):
+            with closing(http.client.HTTPConnection(self.node, timeout=30)) as connection:
+                connection.request("POST", request.path, request.body, headers)
+                response = connection.getresponse()
+                body = response.read()
+            if response.status < 500 or json.loads(body).get("reason") == "operator":
+                break
+            threading.Event().wait(0.05)
+        return response.status, body, response.getheader("idempotent-replayed", "false")
+
+
+class Handler(BaseHTTPRequestHandler):
+    protocol_version = "HTTP/1.1"
+    disable_nagle_algorithm = True
+
+    def log_message(self, *_):
+        pass
+
+    def handle(self):
+        with suppress(ConnectionError):
+            super().handle()
+
+    def do_POST(self):
+        proxy = self.server
+        headers = {name.lower(): value for name, value in self.headers.items()}
+        request = Request(self.path, headers, self.rfile.read(int(headers["content-length"])))
+        if not request.body:
+            self.close_connection = True
+            return
+        with proxy.lock:
+            step = proxy.script[min(len(proxy.requests), len(proxy.script) - 1)]
+            proxy.requests.append(request)
+        if step == "pass" or (proxy.voids_pass and self.path.endswith("/void")):
+            self.answer(*proxy.forward(request))
+        elif step[0].isdigit():
+            status, _, slug = step.partition(" ")
+            problem = {"type": f"/problems/{slug}", "status": int(status), "detail": "scripted"}
+            self.answer(int(status), json.dumps(problem).encode() if slug else b"<p>busy", "false")
+        else:
+            self.close_connection = True
+            {
+                "lose-answer": proxy.forward,
+                "late": proxy.late.append,
+                "silence": lambda _: self.rfile.read(1),
+                "break": lambda _: None,
+            }[step](request)
+
+    def answer(self, status, body, replayed):
+        self.send_response(status)
+        self.send_header("content-length", str(len(body)))
+        self.send_header("idempotent-replayed", replayed)
+        self.end_headers()
+        self.wfile.write(body)

@@ -1,0 +1,191 @@
+"""Runs cases.json with the Python, TypeScript and Rust clients against three real nodes.
+
+A case names a call, the state `before` it, a `script` of faults (see proxy.py), and the expected
+result, requests and final figures. `make clients` builds the programs and runs this file.
+"""
+
+import dataclasses
+import json
+import os
+import re
+import socket
+import subprocess
+import sys
+import time
+import uuid
+from contextlib import ExitStack
+from pathlib import Path
+from urllib.parse import quote, urlencode
+
+import pytest
+from holdfast import Client, Hold, HoldfastError
+from proxy import Proxy
+
+HERE = Path(__file__).parent
+ROOT = HERE.parent.parent
+BUILD = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")) / "debug"
+BINARY = os.environ.get("BINARY", BUILD / "holdfast")
+CASES = json.loads((HERE / "cases.json").read_text())
+OPENAPI = json.loads((ROOT / "docs/openapi.json").read_text())
+DRIVERS = {
+    "python": [sys.executable, HERE / "driver.py"],
+    "typescript": ["node", HERE / "driver.mjs"],
+    "rust": [BUILD / "examples/client_driver"],
+}
+CHECKOUTS = {
+    "python": [sys.executable, ROOT / "clients/python/checkout.py"],
+    "typescript": ["node", ROOT / "target/typescript/checkout.js"],
+}
+
+
+def bound(stack):
+    """Returns an address that refuses connections until the stack closes."""
+    reserved = stack.enter_context(socket.socket())
+    reserved.bind(("127.0.0.1", 0))
+    return f"127.0.0.1:{reserved.getsockname()[1]}"
+
+
+@pytest.fixture(scope="module")
+def nodes(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("cluster")
+    with ExitStack() as stack:
+        addresses = [(bound(stack), bound(stack)) for _ in range(3)]
+    with ExitStack() as stack:
+        for n, (http, peer) in enumerate(addresses):
+            keys = [f"node.data_dir=n{n}", f"http.listen={http}", f"peer.listen={peer}"]
+            command = [BINARY, "serve", *(f"--set={key}" for key in keys)]
+            stack.callback(stack.enter_context(subprocess.Popen(command, cwd=folder)).kill)
+        urls = [f"http://{http}" for http, _ in addresses]
+        init = [BINARY, "cluster", "init", "--nodes", ",".join(urls), "--url", urls[0]]
+        deadline = time.monotonic() + 120
+        while subprocess.run(init, cwd=folder, check=False).returncode != 0:
+            assert time.monotonic() < deadline, "the cluster does not start"
+            time.sleep(0.2)
+        yield urls
+
+
+class Shop:
+    """One item of a new tenant."""
+
+    def __init__(self, nodes, total, item="x", tenant=None):
+        self.tenant, self.item = tenant or uuid.uuid4().hex, item
+        self.node = nodes[0].removeprefix("http://")
+        self.client = Client(nodes, tenant=self.tenant, timeout=60)
+        self.path = f"/v1/items/{quote(item, safe='')}"
+        self.client.request("PUT", self.path, {"total": total}, key="create")
+
+    def prepare(self, before, key):
+        """Returns the hold's id, if the state has one."""
+        if before == "pause":
+            self.client.request("POST", f"{self.path}/pause", key="pause")
+        elif before == "void":
+            scope = {"item": self.item, "buyer": "ann"}
+            self.client.request("POST", f"/v1/receipts/{key}/void", scope, key=key)
+        elif before:
+            hold = self.client.place(self.item, key=key, buyer="ann").hold.id
+            if before != "place":
+                getattr(self.client, before)(hold, key=before)
+            return hold
+        return None
+
+    def run(self, language, urls, calls, timeout_ms=60_000):
+        job = {"nodes": urls, "tenant": self.tenant, "timeout_ms": timeout_ms, "calls": calls}
+        env = os.environ | {"PYTHONPATH": str(ROOT / "clients/python")}
+        job = json.dumps(job).encode()
+        return json.loads(subprocess.check_output(DRIVERS[language], input=job, env=env))
+
+    def place_all(self, language, proxy, buyers):
+        options = [{"key": f"k{n}", "buyer": buyer} for n, buyer in enumerate(buyers)]
+        calls = [{"call": "place", "target": self.item, "options": each} for each in options]
+        return self.run(language, [proxy.url], calls)
+
+    def figures(self):
+        figures = self.client.availability(self.item, linearizable=True)
+        return {"held": figures["held"], "sold": figures["sold"]}
+
+
+def assert_documented(request):
+    paths = OPENAPI["paths"]
+    [path] = [p for p in paths if re.fullmatch(re.sub(r"{\w+}", "[^/]+", p), request.path)]
+    schema = paths[path]["post"]["requestBody"]["content"]["application/json"]["schema"]
+    members = OPENAPI["components"]["schemas"][schema["$ref"].split("/")[-1]]["properties"]
+    assert json.loads(request.body).keys() <= members.keys()
+
+
+@pytest.mark.parametrize("case", CASES, ids=lambda case: case["name"])
+@pytest.mark.parametrize("language", DRIVERS)
+def test_case(nodes, language, case):
+    shop = Shop(nodes, case.get("total", 1), case.get("item", "x"))
+    key, verb = case.get("key", "key-1"), case.get("call", "place")
+    hold = shop.prepare(case.get("before"), key)
+    options = {"key": key, "buyer": "ann"} if verb == "place" else {"key": "key-2"}
+    options |= {name: case[name] for name in ("again", "reacquire") if name in case}
+    call = {"call": verb, "target": shop.item if verb == "place" else hold, "options": options}
+    timeout_ms = case.get("timeout_ms", 60_000)
+    with Proxy(shop.node, case["script"], case.get("voids_pass")) as proxy, ExitStack() as stack:
+        urls = {"proxy": proxy.url, "dead": f"http://{bound(stack)}"}
+        urls = [urls[name] for name in case.get("nodes", ["proxy"])]
+        [result] = shop.run(language, urls, [call], timeout_ms)
+        for request in proxy.late:
+            restock = {"delta": 1, "reason": "restock"}
+            shop.client.request("POST", f"{shop.path}/adjustments", restock, key="restock")
+            proxy.forward(request)
+
+    scope = urlencode({"item": shop.item, "buyer": "ann"}, quote_via=quote)
+    receipt = shop.client.request("GET", f"/v1/receipts/{quote(key, safe='')}?{scope}")
+    verbs = [request.path.split("/")[-1].replace("holds", "place") for request in proxy.requests]
+    seen = result | shop.figures() | {"requests": verbs, "receipt": receipt["state"]}
+    expected = {"sold": 0} | case["expect"]
+    assert {name: seen.get(name) for name in expected} == expected, result
+    if result["outcome"] == "unknown":
+        assert result["key"] == options["key"]
+    assert len({(request.path, request.body) for request in proxy.requests}) == len(set(verbs))
+    for request in proxy.requests:
+        assert request.headers["idempotency-key"] == options["key"]
+        assert 1 <= int(request.headers["holdfast-deadline-ms"]) <= timeout_ms / 3
+        assert_documented(request)
+
+
+@pytest.mark.parametrize("script", [["pass"], ["lose-answer"] * 3 + ["break", "pass"]], ids=len)
+@pytest.mark.parametrize("language", CHECKOUTS)
+def test_simultaneous_callers_share_batches_and_get_their_own_answers(nodes, language, script):
+    shop, buyers = Shop(nodes, 60), [f"buyer-{n}" for n in range(100)]
+    with Proxy(shop.node, script) as proxy:
+        results = shop.place_all(language, proxy, buyers)
+    assert any(request.path == "/v1/holds:batch" for request in proxy.requests)
+    assert [result["outcome"] for result in results].count("held") == 60 == shop.figures()["held"]
+    for buyer, result in zip(buyers, results, strict=True):
+        assert result.get("reason") == "sold-out" or result["hold"]["buyer"] == buyer
+
+
+@pytest.mark.parametrize("language", CHECKOUTS)
+def test_bad_value_refuses_only_its_own_caller(nodes, language):
+    shop, buyers = Shop(nodes, 100), ["ann"] * 10 + ["b" * 1_100_000, "", "\ud800"] + ["bob"] * 10
+    with Proxy(shop.node, ["pass"]) as proxy:
+        outcomes = [result["outcome"] for result in shop.place_all(language, proxy, buyers)]
+    assert outcomes == ["held"] * 10 + ["refused"] * 3 + ["held"] * 10
+
+
+@pytest.mark.parametrize("language", CHECKOUTS)
+def test_checkout_of_the_page_sells_once(nodes, language):
+    [source] = (ROOT / "clients" / language).glob("checkout.*")
+    assert source.read_text() in source.with_name("README.md").read_text()
+    shop = Shop(nodes, 1, item=language, tenant="default")
+    for order, expected in [("o1", "sold"), ("o1", "sold"), ("o2", "not sold: sold-out")]:
+        command = [*CHECKOUTS[language], ",".join(nodes), shop.item, "ann", order]
+        assert subprocess.check_output(command, text=True).strip() == expected
+    assert shop.figures() == {"held": 0, "sold": 1}
+
+
+def test_unanswered_change_without_a_key_is_not_repeated():
+    with Proxy(None, ["break"]) as proxy, pytest.raises(HoldfastError, match="outcome-unknown"):
+        Client(proxy.url).request("POST", "/admin/v1/nodes", {})
+    assert len(proxy.requests) == 1
+
+
+def test_hold_types_match_the_document():
+    schema = OPENAPI["components"]["schemas"]["Hold"]
+    source = (ROOT / "clients/typescript/holdfast.ts").read_text()
+    typescript = set(re.findall(r"(\w+)\??:", source.split("interface Hold {")[1].split("}")[0]))
+    python = {field.name for field in dataclasses.fields(Hold)}
+    assert set(schema["required"]) <= python == typescript <= set(schema["properties"])
