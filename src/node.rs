@@ -75,7 +75,7 @@ pub enum NodeError {
         "{} is given up: its state went to a new cluster (the file `{}` says which). Starting it \
          again would sell the same stock twice",
         dir.display(),
-        crate::storage::visit::RETIRED_FILE
+        crate::storage::read_only::RETIRED_FILE
     )]
     Retired {
         /// The data directory.

@@ -11,11 +11,11 @@
 
 mod addresses;
 mod backoff;
-mod drive;
-mod place;
+mod encoding;
+mod holds;
 mod problem;
+mod retry;
 mod transport;
-mod words;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,10 +25,10 @@ use http::Method;
 use serde::Serialize;
 use serde_json::Value;
 
-pub use place::{Changed, Placing, Step, Voiding};
+pub use encoding::path_segment;
+pub use holds::{Changed, Placing, Step, Voiding};
 pub use problem::{Problem, WAS_REMOVED};
 pub use transport::{Failure, Incoming, Outgoing, Tcp, Transport};
-pub use words::path_segment;
 
 pub use crate::api::{Hold, HoldState, PlaceHold as NewHold};
 
@@ -36,7 +36,7 @@ use crate::clock::WallClock;
 use crate::runtime::{Instant, now};
 use addresses::Addresses;
 use backoff::Dice;
-use drive::{Ask, Ended};
+use retry::{Ask, Ended};
 
 /// How a client reaches its cluster and how patient it is.
 #[derive(Debug, Clone)]
@@ -260,7 +260,8 @@ impl Client {
         revision: u64,
         deadline: Instant,
     ) -> Result<Answered, CallError> {
-        let mut ask = Ask::new(Method::POST, path, Some(key), Bytes::from(words::to_json(body)?));
+        let mut ask =
+            Ask::new(Method::POST, path, Some(key), Bytes::from(encoding::to_json(body)?));
         ask.if_match = Some(revision);
         self.finish(ask, deadline).await
     }
@@ -277,7 +278,7 @@ impl Client {
         revision: u64,
         deadline: Instant,
     ) -> Result<Answered, CallError> {
-        let mut ask = Ask::new(Method::PUT, path, None, Bytes::from(words::to_json(body)?));
+        let mut ask = Ask::new(Method::PUT, path, None, Bytes::from(encoding::to_json(body)?));
         ask.if_match = Some(revision);
         self.finish(ask, deadline).await
     }
@@ -320,7 +321,7 @@ impl Client {
 
 fn bytes_of<T: Serialize + ?Sized>(body: Option<&T>) -> Result<Bytes, CallError> {
     Ok(match body {
-        Some(body) => Bytes::from(words::to_json(body)?),
+        Some(body) => Bytes::from(encoding::to_json(body)?),
         None => Bytes::new(),
     })
 }

@@ -45,7 +45,7 @@ use crate::ledger::{
 use crate::raft::{VoteTold, found_anew, replay};
 use crate::shard::{MemberSpec, uuid_hex};
 use crate::storage::pages::{AtRest, PageError, PageStore, SledPages};
-use crate::storage::visit::RETIRED_FILE;
+use crate::storage::read_only::RETIRED_FILE;
 use crate::storage::{
     CheckpointHeader, Checkpoints, DataDirError, Disk, Identity, LogError, LogPosition, NodeLog,
     PageDesk, ReadLog, RealDisk, Visit,

@@ -31,7 +31,7 @@ use crate::peer::{LaneBytes, Network, PeerLimits, Spawner};
 #[cfg(feature = "sim")]
 use crate::peer::{SimDefaults, SimNetwork};
 use crate::runtime::{self, vital};
-use crate::storage::visit::RETIRED_FILE;
+use crate::storage::read_only::RETIRED_FILE;
 use crate::storage::{Ballast, DataDir, PageDesk, RealDisk};
 
 /// A running node of this process.

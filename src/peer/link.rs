@@ -19,9 +19,9 @@ use parking_lot::Mutex;
 use super::Inner;
 use super::call::{Call, PeerError, Pending};
 use super::counters::add;
-use super::exchange::Exchange;
-use super::greeting::{self, DialError};
+use super::handshake::{self, DialError};
 use super::hello::{Address, Lane};
+use super::outbound::Exchange;
 use super::timer::{Timer, earlier};
 use super::transport::Socket;
 use crate::ledger::ShardId;
@@ -276,7 +276,7 @@ impl Driver {
             }
             let begun = runtime::now();
             let limit = shared.network.limits.connect_timeout;
-            let dialling = runtime::timeout(limit, greeting::dial(&shared));
+            let dialling = runtime::timeout(limit, handshake::dial(&shared));
             let Some(dialled) = self.attend(Box::pin(dialling)).await else {
                 return;
             };

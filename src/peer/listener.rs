@@ -14,13 +14,13 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::Inner;
+use super::cancel::Stop;
 use super::counters::add;
 use super::frame::FrameError;
-use super::greeting::{self, Greeted};
+use super::handshake::{self, Greeted};
 use super::hello::Hello;
+use super::inbound::Serving;
 use super::service::{Opened, Replies, Service};
-use super::serving::Serving;
-use super::stop::Stop;
 use super::transport::{self, Acceptor, Socket};
 use crate::runtime;
 
@@ -215,7 +215,7 @@ impl Drop for Seat {
 async fn greet(door: &Arc<Door>, number: u64, mut socket: Socket) {
     let network = &door.network;
     let limit = network.limits.handshake_timeout;
-    let greeted = match runtime::timeout(limit, greeting::receive(&mut socket, network)).await {
+    let greeted = match runtime::timeout(limit, handshake::receive(&mut socket, network)).await {
         Err(_) => {
             add(&network.counters.silent, 1);
             return;
@@ -227,7 +227,7 @@ async fn greet(door: &Arc<Door>, number: u64, mut socket: Socket) {
             refuse_bytes(network, &error);
             if matches!(error, FrameError::Http) {
                 // A courtesy, like the refusal below.
-                let told = Box::pin(greeting::redirect_http(&mut socket));
+                let told = Box::pin(handshake::redirect_http(&mut socket));
                 let _ = runtime::timeout(limit, told).await;
             }
             return;
@@ -250,7 +250,7 @@ async fn greet(door: &Arc<Door>, number: u64, mut socket: Socket) {
                 tracing::warn!(%reason, "connections are refused");
             }
             // The refusal is a courtesy; a peer that does not take it is gone all the same.
-            let _ = runtime::timeout(limit, greeting::turn_away(&mut socket, &reason)).await;
+            let _ = runtime::timeout(limit, handshake::turn_away(&mut socket, &reason)).await;
         }
     }
 }

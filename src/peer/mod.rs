@@ -14,24 +14,20 @@
 //! sockets instead of the kernel's; nothing else differs.
 
 mod call;
+mod cancel;
 mod counters;
-mod exchange;
 mod frame;
-mod greeting;
+mod handshake;
 mod hello;
+mod inbound;
 mod limits;
 mod link;
 mod listener;
+mod outbound;
 mod outbox;
 mod service;
-mod serving;
 #[cfg(feature = "sim")]
 mod sim;
-#[cfg(feature = "sim")]
-mod sim_socket;
-#[cfg(feature = "sim")]
-mod sim_wire;
-mod stop;
 #[cfg(not(feature = "sim"))]
 mod tcp;
 mod timer;

@@ -10,8 +10,8 @@ mod disk;
 pub mod identity;
 pub mod log;
 pub mod pages;
+pub mod read_only;
 mod sim_disk;
-pub mod visit;
 
 pub use checkpoint::{
     CheckpointError, CheckpointHeader, CheckpointReceiver, CheckpointState, CheckpointWriter,
@@ -27,5 +27,5 @@ pub use log::{
     LogEntry, LogError, LogHealth, LogOptions, LogPosition, NodeLog, ReadLog, ShardLog,
     ShardLogState,
 };
+pub use read_only::{ReadOnlyDisk, Visit};
 pub use sim_disk::{Choice, Fault, SECTOR_BYTES, SimDisk};
-pub use visit::{ReadOnlyDisk, Visit};

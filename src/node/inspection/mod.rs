@@ -191,7 +191,7 @@ const OURS: [&str; 16] = [
     "joining.tmp",
     "removed",
     "removed.tmp",
-    crate::storage::visit::RETIRED_FILE,
+    crate::storage::read_only::RETIRED_FILE,
     IDENTITY_FILE,
     "identity.tmp",
     "members",
@@ -223,7 +223,7 @@ pub fn inspect(dir: &Path, how: &Closeness) -> Result<Inspection, DataDirError> 
     seen.removed = roll::read_removal(disk.as_ref(), dir)
         .unwrap_or_else(|error| Some(format!("the file that says why cannot be read: {error}")));
     seen.schema = schema::read(disk.as_ref(), dir);
-    seen.is_retired = names.iter().any(|name| name == crate::storage::visit::RETIRED_FILE);
+    seen.is_retired = names.iter().any(|name| name == crate::storage::read_only::RETIRED_FILE);
     if seen.kind == Kind::Node {
         look_into(&mut seen, disk.as_ref(), dir, how);
     }
@@ -358,7 +358,7 @@ fn shard_facts(shard: ShardId, log: Option<&crate::storage::ShardLogState>) -> S
 }
 
 fn log_facts(read: Result<&ReadLog, &LogError>, dir: &Path) -> LogFacts {
-    let bytes = crate::storage::visit::bytes_below(dir).unwrap_or(0);
+    let bytes = crate::storage::read_only::bytes_below(dir).unwrap_or(0);
     let mut facts = LogFacts {
         verdict: LogVerdict::Whole,
         why: None,

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf, absolute};
 use serde::Serialize;
 
 use super::{SalvageError, Source, words};
-use crate::storage::visit::RETIRED_FILE;
+use crate::storage::read_only::RETIRED_FILE;
 use crate::storage::{RealDisk, write_durably};
 
 const BEGINS: &str = "This directory was given up for the new cluster ";

@@ -54,9 +54,9 @@
 
 mod driver;
 mod frame;
+mod handles;
 mod index;
-mod look;
-mod node;
+mod read_only;
 mod recovery;
 mod segment;
 mod stream;
@@ -71,9 +71,9 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 pub use driver::Done;
+pub use handles::{NodeLog, ShardLog};
 pub use index::ShardIndex;
-pub use look::ReadLog;
-pub use node::{NodeLog, ShardLog};
+pub use read_only::ReadLog;
 pub use stream::{Log, Record};
 pub(crate) use sync_times::SyncBuckets;
 

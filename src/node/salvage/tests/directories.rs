@@ -17,7 +17,7 @@ use crate::node::salvage::pausing::asked;
 use crate::node::salvage::{Consent, GivenUp, Salvage, write_new};
 use crate::raft::trial::{define, run};
 use crate::shard::{MemberSpec, uuid_hex};
-use crate::storage::visit::RETIRED_FILE;
+use crate::storage::read_only::RETIRED_FILE;
 use crate::storage::{Identity, LogEntry, LogOptions, LogPosition, NodeLog, RealDisk};
 
 const SHARD: ShardId = ShardId(0);

@@ -10,7 +10,7 @@ use std::task::{Context, Poll};
 use super::Inner;
 use super::counters::add;
 use super::frame::{Frame, FrameError, FrameReader, Role};
-use super::greeting;
+use super::handshake;
 use super::hello::Hello;
 use super::listener::Seat;
 use super::outbox::Outbox;
@@ -60,7 +60,7 @@ impl Serving {
     /// Serves until the connection ends or the listener closes.
     pub(super) async fn run(mut self, mut socket: Socket) {
         add(&self.network.counters.accepted, 1);
-        self.outbox.push(Role::Welcome, 0, 0, greeting::welcome(&self.network));
+        self.outbox.push(Role::Welcome, 0, 0, handshake::welcome(&self.network));
         let ended = poll_fn(|cx| self.poll(cx, &mut socket)).await;
         let Hello { from, shard, lane, .. } = &self.hello;
         match ended {

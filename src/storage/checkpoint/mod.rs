@@ -17,10 +17,10 @@
 //! It never judges the pages themselves: who loads them compares the digest and, if it differs,
 //! calls [`Checkpoints::mark_damaged`].
 
-mod desk;
 mod header;
 mod pinned;
 mod receiver;
+mod worker;
 mod writer;
 
 use std::fmt;
@@ -29,10 +29,10 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 
-pub use desk::PageDesk;
 pub use header::{CheckpointHeader, CheckpointState, Origin};
 pub use pinned::{CheckpointReader, PinnedCheckpoint};
 pub use receiver::{CheckpointReceiver, ReceivedCheckpoint};
+pub use worker::PageDesk;
 pub use writer::{CheckpointWriter, Progress};
 
 use super::log::LogPosition;

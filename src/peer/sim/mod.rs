@@ -10,6 +10,9 @@
 //! It promises the same run for the same seed and the same calls. It never reads a real clock,
 //! spawns a thread or iterates a map in random order.
 
+mod connection;
+mod socket;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 use std::sync::Arc;
@@ -20,11 +23,11 @@ use parking_lot::{Mutex, MutexGuard};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
-use super::sim_wire::{Connection, Side};
 use crate::ledger::NodeId;
 use crate::runtime::{self, Instant};
+use connection::{Connection, Side};
 
-pub(super) use super::sim_socket::{Acceptor, Socket, Transport, bind, dial};
+pub(super) use socket::{Acceptor, Socket, Transport, bind, dial};
 
 /// How a simulated network behaves when nobody asked for a fault.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -84,7 +87,7 @@ pub struct SimNetwork {
 }
 
 /// Everything that the network knows.
-pub(super) struct SimState {
+struct SimState {
     rng: SmallRng,
     defaults: SimDefaults,
     /// Directions in which nothing passes, by whom it was asked for.
@@ -92,18 +95,18 @@ pub(super) struct SimState {
     /// The ends of the wire that have not crashed.
     alive: BTreeMap<u64, NodeId>,
     next: u64,
-    pub(super) doors: BTreeMap<String, SimDoor>,
-    pub(super) connections: BTreeMap<u64, Connection>,
-    pub(super) counters: SimCounters,
+    doors: BTreeMap<String, SimDoor>,
+    connections: BTreeMap<u64, Connection>,
+    counters: SimCounters,
 }
 
 /// A bound address.
-pub(super) struct SimDoor {
+struct SimDoor {
     /// The end of the wire that bound it.
-    pub(super) end: u64,
+    end: u64,
     /// Connections (their server sides) that wait to be accepted.
-    pub(super) waiting: VecDeque<u64>,
-    pub(super) waker: Option<Waker>,
+    waiting: VecDeque<u64>,
+    waker: Option<Waker>,
 }
 
 impl SimNetwork {
@@ -214,20 +217,20 @@ impl SimNetwork {
         Transport { network: self.clone(), end, node, user_timeout }
     }
 
-    pub(super) fn lock(&self) -> MutexGuard<'_, SimState> {
+    fn lock(&self) -> MutexGuard<'_, SimState> {
         self.state.lock()
     }
 }
 
 impl SimState {
     /// Returns a number never returned before.
-    pub(super) fn number(&mut self) -> u64 {
+    fn number(&mut self) -> u64 {
         self.next += 1;
         self.next
     }
 
     /// Fails for an end of the wire whose node has crashed.
-    pub(super) fn check_alive(&self, end: u64) -> io::Result<()> {
+    fn check_alive(&self, end: u64) -> io::Result<()> {
         if self.alive.contains_key(&end) {
             Ok(())
         } else {
@@ -236,12 +239,12 @@ impl SimState {
     }
 
     /// Whether nothing passes from one node to another now.
-    pub(super) fn is_cut(&self, from: NodeId, to: NodeId) -> bool {
+    fn is_cut(&self, from: NodeId, to: NodeId) -> bool {
         self.cuts.contains(&(from, to))
     }
 
     /// Draws the delay of one packet.
-    pub(super) fn draw_delay(&mut self) -> Duration {
+    fn draw_delay(&mut self) -> Duration {
         let SimDefaults { delay_min, delay_max, spikes_per_million, spike_max, .. } = self.defaults;
         let longest =
             if self.chance(spikes_per_million) { spike_max.max(delay_max) } else { delay_max };
@@ -250,7 +253,7 @@ impl SimState {
     }
 
     /// Draws whether a packet is lost.
-    pub(super) fn draw_loss(&mut self) -> bool {
+    fn draw_loss(&mut self) -> bool {
         let losses = self.defaults.losses_per_million;
         losses > 0 && self.chance(losses)
     }
@@ -260,12 +263,12 @@ impl SimState {
     }
 
     /// Whether a node has an end of the wire that is alive.
-    pub(super) fn is_up(&self, node: NodeId) -> bool {
+    fn is_up(&self, node: NodeId) -> bool {
         self.alive.values().any(|of| *of == node)
     }
 
     /// Returns the node that listens at an address.
-    pub(super) fn node_at(&self, addr: &str) -> Option<NodeId> {
+    fn node_at(&self, addr: &str) -> Option<NodeId> {
         self.alive.get(&self.doors.get(addr)?.end).copied()
     }
 
@@ -313,12 +316,7 @@ impl SimState {
     }
 
     /// Breaks one connection on both sides. What has arrived can still be read.
-    pub(super) fn break_connection(
-        &mut self,
-        number: u64,
-        kind: io::ErrorKind,
-        words: &'static str,
-    ) {
+    fn break_connection(&mut self, number: u64, kind: io::ErrorKind, words: &'static str) {
         if let Some(connection) = self.connections.get_mut(&number)
             && let Some(dropped) = connection.break_off(kind, words)
         {
@@ -329,7 +327,7 @@ impl SimState {
     }
 
     /// Forgets a connection that both sides have let go of and nothing is under way on.
-    pub(super) fn bury(&mut self, number: u64) {
+    fn bury(&mut self, number: u64) {
         if self.connections.get(&number).is_some_and(Connection::is_forgotten) {
             self.connections.remove(&number);
         }
@@ -345,7 +343,7 @@ impl SimState {
 }
 
 /// Returns the present moment.
-pub(super) fn present() -> Instant {
+fn present() -> Instant {
     runtime::now()
 }
 

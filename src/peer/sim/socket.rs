@@ -11,8 +11,8 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use super::sim::{SimDoor, SimNetwork, SimState, present};
-use super::sim_wire::{Connection, Side};
+use super::connection::{Connection, Side};
+use super::{SimDoor, SimNetwork, SimState, present};
 use crate::ledger::NodeId;
 use crate::runtime::{self, Instant};
 
@@ -23,7 +23,7 @@ const RETRANSMIT_MIN: Duration = Duration::from_millis(50);
 const RETRANSMIT_MAX: Duration = Duration::from_millis(800);
 
 /// One node's end of the simulated wire.
-pub(super) struct Transport {
+pub(crate) struct Transport {
     pub(super) network: SimNetwork,
     pub(super) end: u64,
     pub(super) node: NodeId,
@@ -35,7 +35,7 @@ pub(super) struct Transport {
 /// # Errors
 ///
 /// When nobody listens there, or this node has crashed.
-pub(super) async fn dial(transport: &Transport, to: NodeId, addr: &str) -> io::Result<Socket> {
+pub(crate) async fn dial(transport: &Transport, to: NodeId, addr: &str) -> io::Result<Socket> {
     let Transport { network, end, node, user_timeout } = transport;
     let mut pause = RETRANSMIT_MIN;
     let mut held = false;
@@ -98,7 +98,7 @@ fn connect(
 /// # Errors
 ///
 /// When it is in use, or this node has crashed.
-pub(super) async fn bind(transport: &Transport, addr: &str) -> io::Result<Acceptor> {
+pub(crate) async fn bind(transport: &Transport, addr: &str) -> io::Result<Acceptor> {
     let Transport { network, end, .. } = transport;
     let mut state = network.lock();
     state.check_alive(*end)?;
@@ -111,7 +111,7 @@ pub(super) async fn bind(transport: &Transport, addr: &str) -> io::Result<Accept
 }
 
 /// A bound address.
-pub(super) struct Acceptor {
+pub(crate) struct Acceptor {
     network: SimNetwork,
     end: u64,
     addr: String,
@@ -123,7 +123,7 @@ impl Acceptor {
     /// # Errors
     ///
     /// None here.
-    pub(super) fn local_addr(&self) -> io::Result<String> {
+    pub(crate) fn local_addr(&self) -> io::Result<String> {
         Ok(self.addr.clone())
     }
 
@@ -132,7 +132,7 @@ impl Acceptor {
     /// # Errors
     ///
     /// None here.
-    pub(super) async fn accept(&mut self) -> io::Result<Socket> {
+    pub(crate) async fn accept(&mut self) -> io::Result<Socket> {
         let number = poll_fn(|cx| {
             let mut state = self.network.lock();
             match state.doors.get_mut(&self.addr).filter(|door| door.end == self.end) {
@@ -168,7 +168,7 @@ impl Drop for Acceptor {
 }
 
 /// A connected socket.
-pub(super) struct Socket {
+pub(crate) struct Socket {
     network: SimNetwork,
     number: u64,
     side: Side,
@@ -180,7 +180,7 @@ impl Socket {
     /// # Errors
     ///
     /// None here.
-    pub(super) fn park(self) -> io::Result<Socket> {
+    pub(crate) fn park(self) -> io::Result<Socket> {
         Ok(self)
     }
 
@@ -189,7 +189,7 @@ impl Socket {
     /// # Errors
     ///
     /// None here.
-    pub(super) fn unpark(self) -> io::Result<Socket> {
+    pub(crate) fn unpark(self) -> io::Result<Socket> {
         Ok(self)
     }
 

@@ -12,8 +12,10 @@ use http::Method;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::drive::{Ask, Ended};
-use super::{CallError, Client, Hold, HoldState, Incoming, NewHold, Problem, path_segment, words};
+use super::retry::{Ask, Ended};
+use super::{
+    CallError, Client, Hold, HoldState, Incoming, NewHold, Problem, encoding, path_segment,
+};
 use crate::planted::{Fault, planted};
 use crate::runtime::{Instant, now};
 
@@ -201,7 +203,7 @@ impl Client {
         is_used: bool,
     ) -> Placing {
         let path = format!("/v1/items/{}/holds", path_segment(item));
-        let body = match words::to_json(new) {
+        let body = match encoding::to_json(new) {
             Ok(body) => Bytes::from(body),
             Err(e) => return Placing::Invalid(e.to_string()),
         };
@@ -296,7 +298,7 @@ impl Client {
     ) -> Result<Voiding, CallError> {
         let path = format!("/v1/receipts/{}/void", path_segment(key));
         let body = VoidBody { item, buyer, region };
-        let ask = Ask::new(Method::POST, &path, Some(key), Bytes::from(words::to_json(&body)?));
+        let ask = Ask::new(Method::POST, &path, Some(key), Bytes::from(encoding::to_json(&body)?));
         // A void is the same whichever copy of it arrives: the first answer is the truth.
         match self.drive(&ask, deadline).await.ended {
             Ended::Answered(answer) => read_void(&answer),
@@ -310,7 +312,7 @@ impl Client {
     /// Changes a hold under `key`, retrying with the same key until the deadline.
     pub async fn change(&self, hold: &str, step: &Step, key: &str, deadline: Instant) -> Changed {
         let path = format!("/v1/holds/{}/{}", path_segment(hold), step.verb());
-        let body = match words::to_json(&step.body()) {
+        let body = match encoding::to_json(&step.body()) {
             Ok(body) => Bytes::from(body),
             Err(e) => return Changed::Invalid(e.to_string()),
         };
