@@ -17,7 +17,7 @@ pub fn equal(word: u64, byte: u8) -> u64 {
 
 /// Tells whether all bytes are printable ASCII and none is a slash.
 pub fn is_printable(bytes: &[u8]) -> bool {
-    let is = |eight: &[u8; 8]| {
+    let is_valid = |eight: &[u8; 8]| {
         let word = u64::from_le_bytes(*eight);
         // A carry comes only from a byte that is wrong itself.
         let above = (word.wrapping_add(LOWEST) | word) & HIGHEST;
@@ -25,10 +25,10 @@ pub fn is_printable(bytes: &[u8]) -> bool {
     };
     match bytes.last_chunk() {
         // The last eight were looked at in part already, unless they are the first.
-        Some(last) => bytes.as_chunks().0.iter().all(is) && is(last),
+        Some(last) => bytes.as_chunks().0.iter().all(is_valid) && is_valid(last),
         None => {
-            let few = |word: u64, byte: &u8| word << 8 | u64::from(*byte);
-            is(&bytes.iter().fold(LOWEST * u64::from(b'a'), few).to_le_bytes())
+            let shift_in = |word: u64, byte: &u8| word << 8 | u64::from(*byte);
+            is_valid(&bytes.iter().fold(LOWEST * u64::from(b'a'), shift_in).to_le_bytes())
         }
     }
 }

@@ -14,20 +14,20 @@ use crate::collect::CollectTree;
 /// How many routes (items) are remembered; all are forgotten when one more comes.
 const HINTS_MAX: usize = 4_096;
 
-pub(super) struct Addresses {
+pub(super) struct NodeAddresses {
     nodes: Vec<String>,
     turn: AtomicUsize,
     hints: Mutex<BTreeMap<String, String>>,
     by_id: Mutex<BTreeMap<u64, String>>,
 }
 
-impl Addresses {
-    pub(super) fn new(nodes: &[String]) -> Result<Addresses, CallError> {
+impl NodeAddresses {
+    pub(super) fn new(nodes: &[String]) -> Result<NodeAddresses, CallError> {
         if nodes.is_empty() {
             return Err(CallError::Invalid("a client needs the URL of at least one node".into()));
         }
         let nodes = nodes.iter().map(|node| base_url(node)).collect::<Result<_, _>>()?;
-        Ok(Addresses {
+        Ok(NodeAddresses {
             nodes,
             turn: AtomicUsize::new(0),
             hints: Mutex::default(),
@@ -93,8 +93,8 @@ pub(super) fn base_url(text: &str) -> Result<String, CallError> {
     let rest = match text.split_once("://") {
         Some(("http", rest)) => rest,
         Some(("https", _)) => {
-            let words = format!("{text:?} is not a URL of holdfast: it has no TLS, write http://");
-            return Err(CallError::Invalid(words));
+            let reason = format!("{text:?} is not a URL of holdfast: it has no TLS, write http://");
+            return Err(CallError::Invalid(reason));
         }
         Some(_) => return Err(invalid()),
         None if text.contains(':') => text,
@@ -114,7 +114,7 @@ mod tests {
     #[test]
     fn a_node_that_does_not_answer_loses_its_hints_and_its_turn() {
         let nodes = ["http://a:1".to_owned(), "b:2".to_owned()];
-        let addresses = Addresses::new(&nodes).expect("two nodes");
+        let addresses = NodeAddresses::new(&nodes).expect("two nodes");
         addresses.learn(Some("x"), "http://c:3");
         assert_eq!(addresses.first(Some("x")), "http://c:3");
         assert_eq!(addresses.first(Some("y")), "http://a:1");
@@ -126,7 +126,7 @@ mod tests {
 
     #[test]
     fn a_node_id_is_a_hint_once_its_address_is_known() {
-        let addresses = Addresses::new(&["http://a:1".to_owned()]).expect("one node");
+        let addresses = NodeAddresses::new(&["http://a:1".to_owned()]).expect("one node");
         addresses.learn(Some("x"), "2");
         assert_eq!(addresses.first(Some("x")), "http://a:1");
         addresses.learn_nodes([(2, "b:2".to_owned())]);

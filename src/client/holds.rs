@@ -12,7 +12,7 @@ use http::Method;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::retry::{Ask, Ended};
+use super::retry::{ClientRequest, RetryEnd};
 use super::{
     CallError, Client, Hold, HoldState, Incoming, NewHold, Problem, encoding, path_segment,
 };
@@ -158,7 +158,7 @@ pub enum Changed {
 }
 
 /// Why a placing key has to be voided before it is given up.
-struct Doubt {
+struct OpenAttempt {
     /// Whether an attempt of this call was not answered; else only an earlier call may count.
     by_this_call: bool,
     /// What the last attempt met.
@@ -178,7 +178,7 @@ impl Client {
     /// Places a hold under `key`, retrying with the same key and voiding it before giving up. All
     /// of it, the void too, ends by `deadline` (plus what the last answer needs to travel).
     pub async fn place(&self, item: &str, new: &NewHold, key: &str, deadline: Instant) -> Placing {
-        self.place_since(item, new, key, deadline, false).await
+        self.place_with_key(item, new, key, deadline, false).await
     }
 
     /// Places a hold under a key that an earlier call may have left unresolved. Also when no node
@@ -191,55 +191,55 @@ impl Client {
         key: &str,
         deadline: Instant,
     ) -> Placing {
-        self.place_since(item, new, key, deadline, true).await
+        self.place_with_key(item, new, key, deadline, true).await
     }
 
-    async fn place_since(
+    async fn place_with_key(
         &self,
         item: &str,
         new: &NewHold,
         key: &str,
         deadline: Instant,
-        is_used: bool,
+        key_was_used: bool,
     ) -> Placing {
         let path = format!("/v1/items/{}/holds", path_segment(item));
         let body = match encoding::to_json(new) {
             Ok(body) => Bytes::from(body),
             Err(e) => return Placing::Invalid(e.to_string()),
         };
-        let begun = now();
-        let left = if deadline > begun { deadline - begun } else { Duration::ZERO };
-        let until = begun + (left - (left / 4).min(VOID_RESERVE_MAX));
-        let ask = Ask::new(Method::POST, &path, Some(key), body);
-        let driven = self.drive(&ask, until).await;
-        match driven.ended {
-            Ended::Answered(answer) => match read_hold(&answer) {
+        let started = now();
+        let left = if deadline > started { deadline - started } else { Duration::ZERO };
+        let until = started + (left - (left / 4).min(VOID_RESERVE_MAX));
+        let request = ClientRequest::new(Method::POST, &path, Some(key), body);
+        let outcome = self.retry(&request, until).await;
+        match outcome.end {
+            RetryEnd::Answered(answer) => match read_hold(&answer) {
                 Ok((hold, replayed)) => {
                     let replayed = replayed || answer.status == http::StatusCode::OK;
                     Placing::Placed { hold, replayed }
                 }
                 Err(e) => Placing::Invalid(e.to_string()),
             },
-            Ended::Refused(problem)
-                if !driven.unanswered
-                    || ended_for_good(&problem)
+            RetryEnd::Refused(problem)
+                if !outcome.unanswered
+                    || settles_placement(&problem)
                     || planted(Fault::ClientForgetsDoubt) =>
             {
                 Placing::Refused(problem)
             }
-            Ended::Refused(problem) => {
-                let doubt = Doubt { by_this_call: true, last: problem.to_string() };
-                self.resolve(item, new, key, deadline, doubt, Placing::Refused(problem)).await
+            RetryEnd::Refused(problem) => {
+                let open = OpenAttempt { by_this_call: true, last: problem.to_string() };
+                self.resolve(item, new, key, deadline, open, Placing::Refused(problem)).await
             }
-            Ended::OutOfTime(last) if !driven.unanswered && !is_used => {
+            RetryEnd::OutOfTime(last) if !outcome.unanswered && !key_was_used => {
                 Placing::GaveUp { key: key.to_owned(), last }
             }
-            Ended::OutOfTime(last) => {
+            RetryEnd::OutOfTime(last) => {
                 let gave_up = Placing::GaveUp { key: key.to_owned(), last: last.clone() };
-                let doubt = Doubt { by_this_call: driven.unanswered, last };
-                self.resolve(item, new, key, deadline, doubt, gave_up).await
+                let open = OpenAttempt { by_this_call: outcome.unanswered, last };
+                self.resolve(item, new, key, deadline, open, gave_up).await
             }
-            Ended::Invalid(words) => Placing::Invalid(words),
+            RetryEnd::Invalid(reason) => Placing::Invalid(reason),
         }
     }
 
@@ -250,10 +250,10 @@ impl Client {
         new: &NewHold,
         key: &str,
         deadline: Instant,
-        doubt: Doubt,
+        open: OpenAttempt,
         voided: Placing,
     ) -> Placing {
-        let Doubt { by_this_call, last } = doubt;
+        let OpenAttempt { by_this_call, last } = open;
         let (buyer, region) = (new.buyer.as_deref(), new.region.as_deref());
         match self.void(item, buyer, region, key, deadline).await {
             Ok(Voiding::Voided) => voided,
@@ -266,7 +266,7 @@ impl Client {
             },
             // The caller also used the key for another operation. As a placing key it is void now.
             Err(CallError::Refused(problem)) if problem.slug == "idempotency-key-reused" => voided,
-            Err(CallError::Refused(problem)) if ended_for_good(&problem) => {
+            Err(CallError::Refused(problem)) if settles_placement(&problem) => {
                 Placing::Refused(problem)
             }
             // Nothing was taken and nothing voided, for one reason: it is told once.
@@ -298,14 +298,21 @@ impl Client {
     ) -> Result<Voiding, CallError> {
         let path = format!("/v1/receipts/{}/void", path_segment(key));
         let body = VoidBody { item, buyer, region };
-        let ask = Ask::new(Method::POST, &path, Some(key), Bytes::from(encoding::to_json(&body)?));
+        let request = ClientRequest::new(
+            Method::POST,
+            &path,
+            Some(key),
+            Bytes::from(encoding::to_json(&body)?),
+        );
         // A void is the same whichever copy of it arrives: the first answer is the truth.
-        match self.drive(&ask, deadline).await.ended {
-            Ended::Answered(answer) => read_void(&answer),
-            Ended::Refused(problem) if problem.slug == "key-voided" => Ok(Voiding::Voided),
-            Ended::Refused(problem) => Err(CallError::Refused(problem)),
-            Ended::OutOfTime(last) => Err(CallError::Unknown { key: Some(key.to_owned()), last }),
-            Ended::Invalid(words) => Err(CallError::Invalid(words)),
+        match self.retry(&request, deadline).await.end {
+            RetryEnd::Answered(answer) => read_void(&answer),
+            RetryEnd::Refused(problem) if problem.slug == "key-voided" => Ok(Voiding::Voided),
+            RetryEnd::Refused(problem) => Err(CallError::Refused(problem)),
+            RetryEnd::OutOfTime(last) => {
+                Err(CallError::Unknown { key: Some(key.to_owned()), last })
+            }
+            RetryEnd::Invalid(reason) => Err(CallError::Invalid(reason)),
         }
     }
 
@@ -316,27 +323,28 @@ impl Client {
             Ok(body) => Bytes::from(body),
             Err(e) => return Changed::Invalid(e.to_string()),
         };
-        let driven = self.drive(&Ask::new(Method::POST, &path, Some(key), body), deadline).await;
+        let outcome =
+            self.retry(&ClientRequest::new(Method::POST, &path, Some(key), body), deadline).await;
         let unresolved = |last: String| Changed::Unresolved { key: key.to_owned(), last };
-        match driven.ended {
-            Ended::Answered(answer) => match read_hold(&answer) {
+        match outcome.end {
+            RetryEnd::Answered(answer) => match read_hold(&answer) {
                 Ok((hold, replayed)) => Changed::Done { hold, replayed },
                 Err(e) => Changed::Invalid(e.to_string()),
             },
-            Ended::Refused(problem) if !driven.unanswered || step.settled_by(&problem) => {
+            RetryEnd::Refused(problem) if !outcome.unanswered || step.settled_by(&problem) => {
                 Changed::Refused(problem)
             }
-            Ended::Refused(problem) => unresolved(problem.to_string()),
-            Ended::OutOfTime(last) if !driven.unanswered => Changed::Unavailable(last),
-            Ended::OutOfTime(last) => unresolved(last),
-            Ended::Invalid(words) => Changed::Invalid(words),
+            RetryEnd::Refused(problem) => unresolved(problem.to_string()),
+            RetryEnd::OutOfTime(last) if !outcome.unanswered => Changed::Unavailable(last),
+            RetryEnd::OutOfTime(last) => unresolved(last),
+            RetryEnd::Invalid(reason) => Changed::Invalid(reason),
         }
     }
 }
 
 /// Whether a refusal of a *placing* key settles every copy of it: the key is void, another
 /// request's, or its hold has ended.
-fn ended_for_good(problem: &Problem) -> bool {
+fn settles_placement(problem: &Problem) -> bool {
     problem.settles() || problem.slug == "hold-expired"
 }
 

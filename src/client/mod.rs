@@ -34,9 +34,9 @@ pub use crate::api::{Hold, HoldState, PlaceHold as NewHold};
 
 use crate::clock::WallClock;
 use crate::runtime::{Instant, now};
-use addresses::Addresses;
-use backoff::Dice;
-use retry::{Ask, Ended};
+use addresses::NodeAddresses;
+use backoff::ClientRng;
+use retry::{ClientRequest, RetryEnd};
 
 /// How a client reaches its cluster and how patient it is.
 #[derive(Debug, Clone)]
@@ -121,14 +121,14 @@ pub struct Answered {
 /// A client of one cluster; clones share connections and hints.
 #[derive(Clone)]
 pub struct Client {
-    shared: Arc<Shared>,
+    shared: Arc<ClientShared>,
 }
 
-struct Shared {
+struct ClientShared {
     transport: Arc<dyn Transport>,
-    addresses: Addresses,
+    addresses: NodeAddresses,
     config: ClientConfig,
-    dice: Dice,
+    rng: ClientRng,
     wall: WallClock,
 }
 
@@ -154,18 +154,18 @@ impl Client {
     ///
     /// [`CallError::Invalid`] as [`Client::new`].
     pub fn over(transport: Arc<dyn Transport>, config: ClientConfig) -> Result<Client, CallError> {
-        let addresses = Addresses::new(&config.nodes)?;
+        let addresses = NodeAddresses::new(&config.nodes)?;
         if let Some(tenant) = &config.tenant {
             transport::header(tenant)?;
         }
-        let dice = Dice::new(config.seed);
+        let rng = ClientRng::new(config.seed);
         let wall = WallClock::system();
-        Ok(Client { shared: Arc::new(Shared { transport, addresses, config, dice, wall }) })
+        Ok(Client { shared: Arc::new(ClientShared { transport, addresses, config, rng, wall }) })
     }
 
     /// Returns a new idempotency key: 128 random bits in hex.
     pub fn fresh_key(&self) -> String {
-        self.shared.dice.key()
+        self.shared.rng.key()
     }
 
     /// Returns the moment by which an operation that begins now must end.
@@ -180,8 +180,8 @@ impl Client {
     ///
     /// [`CallError`] as [`Client::get`]; what was known before stays known.
     pub async fn learn_nodes(&self) -> Result<(), CallError> {
-        let told = self.get("/admin/v1/cluster").await?.body;
-        let cluster: crate::api::Cluster = serde_json::from_value(told)
+        let text = self.get("/admin/v1/cluster").await?.body;
+        let cluster: crate::api::Cluster = serde_json::from_value(text)
             .map_err(|e| CallError::Invalid(format!("the answer is not a cluster: {e}")))?;
         let nodes = cluster.nodes.into_iter().map(|node| (node.id, node.http_addr));
         self.shared.addresses.learn_nodes(nodes);
@@ -194,8 +194,8 @@ impl Client {
     ///
     /// [`CallError`]; a read that is not answered is `Unavailable`.
     pub async fn get(&self, path: &str) -> Result<Answered, CallError> {
-        let ask = Ask::new(Method::GET, path, None, Bytes::new());
-        self.finish(ask, self.deadline()).await
+        let request = ClientRequest::new(Method::GET, path, None, Bytes::new());
+        self.execute(request, self.deadline()).await
     }
 
     /// Reads one resource as text (`/metrics`).
@@ -204,12 +204,12 @@ impl Client {
     ///
     /// [`CallError`] as [`Client::get`].
     pub async fn get_text(&self, path: &str) -> Result<String, CallError> {
-        let ask = Ask::new(Method::GET, path, None, Bytes::new());
-        match self.drive(&ask, self.deadline()).await.ended {
-            Ended::Answered(answer) => Ok(String::from_utf8_lossy(&answer.body).into_owned()),
-            Ended::Refused(problem) => Err(CallError::Refused(problem)),
-            Ended::OutOfTime(last) => Err(CallError::Unavailable(last)),
-            Ended::Invalid(words) => Err(CallError::Invalid(words)),
+        let request = ClientRequest::new(Method::GET, path, None, Bytes::new());
+        match self.retry(&request, self.deadline()).await.end {
+            RetryEnd::Answered(answer) => Ok(String::from_utf8_lossy(&answer.body).into_owned()),
+            RetryEnd::Refused(problem) => Err(CallError::Refused(problem)),
+            RetryEnd::OutOfTime(last) => Err(CallError::Unavailable(last)),
+            RetryEnd::Invalid(reason) => Err(CallError::Invalid(reason)),
         }
     }
 
@@ -226,7 +226,7 @@ impl Client {
         key: Option<&str>,
         deadline: Instant,
     ) -> Result<Answered, CallError> {
-        self.finish(Ask::new(method, path, key, bytes_of(body)?), deadline).await
+        self.execute(ClientRequest::new(method, path, key, bytes_of(body)?), deadline).await
     }
 
     /// Sends a change that has no key and would act again in a second copy: it is repeated only
@@ -242,9 +242,9 @@ impl Client {
         body: Option<&T>,
         deadline: Instant,
     ) -> Result<Answered, CallError> {
-        let mut ask = Ask::new(method, path, None, bytes_of(body)?);
-        ask.acts_again = true;
-        self.finish(ask, deadline).await
+        let mut request = ClientRequest::new(method, path, None, bytes_of(body)?);
+        request.at_most_once = true;
+        self.execute(request, deadline).await
     }
 
     /// Sends a change that holds only for one revision of its resource (`If-Match`).
@@ -260,10 +260,14 @@ impl Client {
         revision: u64,
         deadline: Instant,
     ) -> Result<Answered, CallError> {
-        let mut ask =
-            Ask::new(Method::POST, path, Some(key), Bytes::from(encoding::to_json(body)?));
-        ask.if_match = Some(revision);
-        self.finish(ask, deadline).await
+        let mut request = ClientRequest::new(
+            Method::POST,
+            path,
+            Some(key),
+            Bytes::from(encoding::to_json(body)?),
+        );
+        request.if_match = Some(revision);
+        self.execute(request, deadline).await
     }
 
     /// Puts something in the place of what the caller has read at this revision.
@@ -278,9 +282,10 @@ impl Client {
         revision: u64,
         deadline: Instant,
     ) -> Result<Answered, CallError> {
-        let mut ask = Ask::new(Method::PUT, path, None, Bytes::from(encoding::to_json(body)?));
-        ask.if_match = Some(revision);
-        self.finish(ask, deadline).await
+        let mut request =
+            ClientRequest::new(Method::PUT, path, None, Bytes::from(encoding::to_json(body)?));
+        request.if_match = Some(revision);
+        self.execute(request, deadline).await
     }
 
     /// Deletes a resource only if it still has this revision (`If-Match`).
@@ -294,27 +299,31 @@ impl Client {
         revision: u64,
         deadline: Instant,
     ) -> Result<Answered, CallError> {
-        let mut ask = Ask::new(Method::DELETE, path, None, Bytes::new());
-        ask.if_match = Some(revision);
-        self.finish(ask, deadline).await
+        let mut request = ClientRequest::new(Method::DELETE, path, None, Bytes::new());
+        request.if_match = Some(revision);
+        self.execute(request, deadline).await
     }
 
-    async fn finish(&self, ask: Ask, deadline: Instant) -> Result<Answered, CallError> {
-        let safe = ask.method == Method::GET;
-        let driven = self.drive(&ask, deadline).await;
-        match driven.ended {
-            Ended::Answered(answer) => answered(&answer, driven.unanswered),
-            Ended::Refused(problem) if safe || !driven.unanswered || problem.settles() => {
+    async fn execute(
+        &self,
+        request: ClientRequest,
+        deadline: Instant,
+    ) -> Result<Answered, CallError> {
+        let safe = request.method == Method::GET;
+        let outcome = self.retry(&request, deadline).await;
+        match outcome.end {
+            RetryEnd::Answered(answer) => answered(&answer, outcome.unanswered),
+            RetryEnd::Refused(problem) if safe || !outcome.unanswered || problem.settles() => {
                 Err(CallError::Refused(problem))
             }
-            Ended::Refused(problem) => {
-                Err(CallError::Unknown { key: ask.key, last: problem.to_string() })
+            RetryEnd::Refused(problem) => {
+                Err(CallError::Unknown { key: request.key, last: problem.to_string() })
             }
-            Ended::OutOfTime(last) if safe || !driven.unanswered => {
+            RetryEnd::OutOfTime(last) if safe || !outcome.unanswered => {
                 Err(CallError::Unavailable(last))
             }
-            Ended::OutOfTime(last) => Err(CallError::Unknown { key: ask.key, last }),
-            Ended::Invalid(words) => Err(CallError::Invalid(words)),
+            RetryEnd::OutOfTime(last) => Err(CallError::Unknown { key: request.key, last }),
+            RetryEnd::Invalid(reason) => Err(CallError::Invalid(reason)),
         }
     }
 }

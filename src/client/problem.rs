@@ -64,10 +64,10 @@ impl Problem {
     pub fn broken_rules(&self) -> Vec<String> {
         let errors = self.members.get("errors").and_then(Value::as_array);
         let text = |error: &Value, name: &str| Some(error.get(name)?.as_str()?.to_owned());
-        let told = errors.into_iter().flatten().filter_map(|error| {
+        let text = errors.into_iter().flatten().filter_map(|error| {
             Some(format!("{}: {}", text(error, "field")?, text(error, "rule")?))
         });
-        told.collect()
+        text.collect()
     }
 
     /// Whether the attempt that it answers may still take effect. Only Holdfast's own words can
@@ -92,7 +92,7 @@ impl Problem {
 
     /// Says why an attempt came to nothing, without what the cluster advises about its key.
     pub(super) fn reason(&self) -> String {
-        let cut = ADVICE.iter().filter_map(|words| self.detail.find(words)).min();
+        let cut = ADVICE.iter().filter_map(|reason| self.detail.find(reason)).min();
         let why = self.detail.get(..cut.unwrap_or(self.detail.len())).unwrap_or(&self.detail);
         Problem { detail: why.to_owned(), ..self.clone() }.to_string()
     }
@@ -149,10 +149,10 @@ mod tests {
     fn reason_of_an_attempt_gives_no_advice_about_its_key() {
         let reason = |detail: &str| problem(503, json!({"detail": detail})).reason();
         let why = "The shard has no fresh quorum.";
-        let told = format!("{why} Nothing was taken: retry with the same key.");
-        assert_eq!(reason(&told), format!("503 about:blank: {why}"));
-        let told = "Too much is queued here; nothing was taken. Retry with the same key.";
-        assert_eq!(reason(told), "503 about:blank: Too much is queued here");
+        let text = format!("{why} Nothing was taken: retry with the same key.");
+        assert_eq!(reason(&text), format!("503 about:blank: {why}"));
+        let text = "Too much is queued here; nothing was taken. Retry with the same key.";
+        assert_eq!(reason(text), "503 about:blank: Too much is queued here");
         assert_eq!(reason(why), format!("503 about:blank: {why}"));
     }
 }

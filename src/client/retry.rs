@@ -1,7 +1,7 @@
 //! Attempts of one request until it is answered, refused, or out of time.
 //!
 //! Promises: every attempt is the same request under the same key; what each attempt left unknown
-//! is remembered ([`Driven::unanswered`]); it ends by its deadline. Never decides what an unknown
+//! is remembered ([`RetryOutcome::unanswered`]); it ends by its deadline. Never decides what an unknown
 //! outcome means: that is its caller's.
 
 use std::collections::BTreeSet;
@@ -24,7 +24,7 @@ const ATTEMPT_FLOOR: Duration = Duration::from_millis(2);
 
 /// One request, the same in every attempt.
 #[derive(Debug, Clone)]
-pub(super) struct Ask {
+pub(super) struct ClientRequest {
     pub(super) method: Method,
     pub(super) path: String,
     pub(super) key: Option<String>,
@@ -34,30 +34,30 @@ pub(super) struct Ask {
     /// The revision that it holds for.
     pub(super) if_match: Option<u64>,
     /// Whether a second copy would act again: it is not repeated once an attempt was not answered.
-    pub(super) acts_again: bool,
+    pub(super) at_most_once: bool,
 }
 
-impl Ask {
-    pub(super) fn new(method: Method, path: &str, key: Option<&str>, body: Bytes) -> Ask {
+impl ClientRequest {
+    pub(super) fn new(method: Method, path: &str, key: Option<&str>, body: Bytes) -> ClientRequest {
         let route = path
             .strip_prefix("/v1/items/")
             .and_then(|rest| rest.split(['/', '?']).next())
             .map(str::to_owned);
-        Ask {
+        ClientRequest {
             method,
             path: path.to_owned(),
             key: key.map(str::to_owned),
             body,
             route,
             if_match: None,
-            acts_again: false,
+            at_most_once: false,
         }
     }
 }
 
 /// How the attempts ended.
 #[derive(Debug)]
-pub(super) enum Ended {
+pub(super) enum RetryEnd {
     /// 2xx.
     Answered(Incoming),
     /// A definite no about the last attempt.
@@ -70,16 +70,16 @@ pub(super) enum Ended {
 
 /// How the attempts ended, and whether an earlier one may still take effect.
 #[derive(Debug)]
-pub(super) struct Driven {
-    pub(super) ended: Ended,
+pub(super) struct RetryOutcome {
+    pub(super) end: RetryEnd,
     pub(super) unanswered: bool,
 }
 
 /// What one attempt came to.
 enum Attempt {
-    Done(Ended),
-    Elsewhere(String),
-    Again {
+    Done(RetryEnd),
+    Redirect(String),
+    Retry {
         last: String,
         pause: Option<Duration>,
         unanswered: bool,
@@ -87,62 +87,62 @@ enum Attempt {
     /// Nobody listens there.
     Unreachable(String),
     /// Nothing will ever be served there.
-    Useless(String),
+    WrongEndpoint(String),
 }
 
 impl Client {
     /// Repeats `ask` until it is answered or refused, or `until` has come.
-    pub(super) async fn drive(&self, ask: &Ask, until: Instant) -> Driven {
+    pub(super) async fn retry(&self, request: &ClientRequest, until: Instant) -> RetryOutcome {
         let config = &self.shared.config;
         let patience = config.unreachable_within;
         let (mut unanswered, mut redirects, mut failures) = (false, 0, 0_u32);
-        let mut node = self.shared.addresses.first(ask.route.as_deref());
+        let mut node = self.shared.addresses.first(request.route.as_deref());
         let mut last = "the deadline left no time for an attempt".to_owned();
-        let (begun, mut reached) = (now(), false);
-        let mut useless = BTreeSet::new();
+        let (started, mut reached) = (now(), false);
+        let mut wrong_endpoints = BTreeSet::new();
         loop {
             let at = now();
             if at + ATTEMPT_FLOOR > until {
-                return Driven { ended: Ended::OutOfTime(last), unanswered };
+                return RetryOutcome { end: RetryEnd::OutOfTime(last), unanswered };
             }
             let attempt_until = until.min(at + config.attempt_within);
-            match self.attempt(ask, &node, attempt_until, until).await {
-                Attempt::Done(ended) => return Driven { ended, unanswered },
-                Attempt::Unreachable(words) if !reached && now() - begun >= patience => {
-                    return Driven { ended: Ended::OutOfTime(words), unanswered };
+            match self.attempt(request, &node, attempt_until, until).await {
+                Attempt::Done(end) => return RetryOutcome { end, unanswered },
+                Attempt::Unreachable(reason) if !reached && now() - started >= patience => {
+                    return RetryOutcome { end: RetryEnd::OutOfTime(reason), unanswered };
                 }
-                Attempt::Unreachable(words) => {
-                    last = words;
+                Attempt::Unreachable(reason) => {
+                    last = reason;
                     node = self.shared.addresses.after_failure_of(&node);
                 }
-                Attempt::Useless(words) => {
+                Attempt::WrongEndpoint(reason) => {
                     reached = true;
-                    last = words;
-                    useless.insert(node.clone());
+                    last = reason;
+                    wrong_endpoints.insert(node.clone());
                     // Waiting does not help when nobody else is known.
-                    if self.shared.addresses.are_all_in(&useless) {
-                        return Driven { ended: Ended::OutOfTime(last), unanswered };
+                    if self.shared.addresses.are_all_in(&wrong_endpoints) {
+                        return RetryOutcome { end: RetryEnd::OutOfTime(last), unanswered };
                     }
                     node = self.shared.addresses.after_failure_of(&node);
                 }
-                Attempt::Elsewhere(leader) if redirects < REDIRECTS_MAX => {
+                Attempt::Redirect(leader) if redirects < REDIRECTS_MAX => {
                     reached = true;
                     redirects += 1;
                     last = format!("redirected to {leader}");
-                    self.shared.addresses.learn(ask.route.as_deref(), &leader);
+                    self.shared.addresses.learn(request.route.as_deref(), &leader);
                     node = leader;
                     continue;
                 }
-                Attempt::Elsewhere(leader) => {
+                Attempt::Redirect(leader) => {
                     last = format!("redirected in circles, last to {leader}");
                     node = self.shared.addresses.after_failure_of(&node);
                 }
-                Attempt::Again { last: words, pause, unanswered: this_one } => {
+                Attempt::Retry { last: reason, pause, unanswered: this_one } => {
                     reached = true;
                     unanswered |= this_one;
-                    last = words;
-                    if unanswered && ask.acts_again {
-                        return Driven { ended: Ended::OutOfTime(last), unanswered };
+                    last = reason;
+                    if unanswered && request.at_most_once {
+                        return RetryOutcome { end: RetryEnd::OutOfTime(last), unanswered };
                     }
                     node = self.shared.addresses.after_failure_of(&node);
                     if let Some(pause) = pause {
@@ -152,7 +152,7 @@ impl Client {
             }
             redirects = 0;
             let (first, max) = (config.backoff_first, config.backoff_max);
-            self.wait(self.shared.dice.pause(failures, first, max), until).await;
+            self.wait(self.shared.rng.pause(failures, first, max), until).await;
             failures += 1;
         }
     }
@@ -164,34 +164,40 @@ impl Client {
         }
     }
 
-    async fn attempt(&self, ask: &Ask, node: &str, until: Instant, overall: Instant) -> Attempt {
-        let headers = match self.headers(ask, until, overall) {
+    async fn attempt(
+        &self,
+        request: &ClientRequest,
+        node: &str,
+        until: Instant,
+        overall: Instant,
+    ) -> Attempt {
+        let headers = match self.headers(request, until, overall) {
             Ok(headers) => headers,
-            Err(e) => return Attempt::Done(Ended::Invalid(e.to_string())),
+            Err(e) => return Attempt::Done(RetryEnd::Invalid(e.to_string())),
         };
-        let request = Outgoing {
-            method: ask.method.clone(),
+        let outgoing = Outgoing {
+            method: request.method.clone(),
             node: node.to_owned(),
-            path: ask.path.clone(),
+            path: request.path.clone(),
             headers,
-            body: ask.body.clone(),
+            body: request.body.clone(),
         };
         // The server answers by the deadline that it was told; its answer needs time to travel.
-        match self.shared.transport.send(request, until + GRACE).await {
-            Err(Failure::NotSent(words)) => Attempt::Unreachable(format!("{node}: {words}")),
-            Err(Failure::Unanswered(words)) => {
-                Attempt::Again { last: format!("{node}: {words}"), pause: None, unanswered: true }
+        match self.shared.transport.send(outgoing, until + GRACE).await {
+            Err(Failure::NotSent(reason)) => Attempt::Unreachable(format!("{node}: {reason}")),
+            Err(Failure::Unanswered(reason)) => {
+                Attempt::Retry { last: format!("{node}: {reason}"), pause: None, unanswered: true }
             }
-            Ok(answer) => self.judge(ask, node, answer),
+            Ok(answer) => self.classify(request, node, answer),
         }
     }
 
-    fn judge(&self, ask: &Ask, node: &str, answer: Incoming) -> Attempt {
+    fn classify(&self, request: &ClientRequest, node: &str, answer: Incoming) -> Attempt {
         if answer.status.is_redirection() {
             let leader = answer.headers.get(LOCATION).and_then(|value| value.to_str().ok());
             return match leader.map(base_url) {
-                Some(Ok(leader)) => Attempt::Elsewhere(leader),
-                Some(Err(_)) | None => Attempt::Again {
+                Some(Ok(leader)) => Attempt::Redirect(leader),
+                Some(Err(_)) | None => Attempt::Retry {
                     last: format!("{node}: a redirect without an address"),
                     pause: None,
                     unanswered: false,
@@ -199,14 +205,14 @@ impl Client {
             };
         }
         if let Some(leader) = answer.header(api::HEADER_LEADER) {
-            self.shared.addresses.learn(ask.route.as_deref(), leader);
+            self.shared.addresses.learn(request.route.as_deref(), leader);
         }
         if answer.status.is_success() {
-            return Attempt::Done(Ended::Answered(answer));
+            return Attempt::Done(RetryEnd::Answered(answer));
         }
         let problem = Problem::read(&answer);
         if problem.comes_from_the_wrong_place() {
-            return Attempt::Useless(format!("{node}: {problem}"));
+            return Attempt::WrongEndpoint(format!("{node}: {problem}"));
         }
         let unanswered = problem.outcome_unknown();
         if unanswered || problem.nothing_taken_yet() {
@@ -215,12 +221,17 @@ impl Client {
             let waits = problem.slug != "item-paused";
             let pause = problem.retry_after_s.filter(|_| waits).map(Duration::from_secs);
             let last = format!("{node}: {}", problem.reason());
-            return Attempt::Again { last, pause, unanswered };
+            return Attempt::Retry { last, pause, unanswered };
         }
-        Attempt::Done(Ended::Refused(problem))
+        Attempt::Done(RetryEnd::Refused(problem))
     }
 
-    fn headers(&self, ask: &Ask, until: Instant, overall: Instant) -> Result<HeaderMap, CallError> {
+    fn headers(
+        &self,
+        request: &ClientRequest,
+        until: Instant,
+        overall: Instant,
+    ) -> Result<HeaderMap, CallError> {
         let mut headers = HeaderMap::new();
         let at = now();
         let left_ms = |moment: Instant| {
@@ -232,13 +243,13 @@ impl Client {
         // proposes no copy that arrives after it; the client's safety does not rest on that.
         let at_ms = self.shared.wall.now().0.saturating_add(left_ms(overall));
         headers.insert(DEADLINE_AT, HeaderValue::from(at_ms));
-        if !ask.body.is_empty() {
+        if !request.body.is_empty() {
             headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
         }
-        if let Some(key) = &ask.key {
+        if let Some(key) = &request.key {
             headers.insert(KEY, header(key)?);
         }
-        if let Some(revision) = ask.if_match {
+        if let Some(revision) = request.if_match {
             headers.insert(IF_MATCH, header(&format!("\"{revision}\""))?);
         }
         if let Some(tenant) = &self.shared.config.tenant {

@@ -19,9 +19,9 @@ use crate::runtime::{Instant, timeout_at};
 /// The largest answer that is read, in bytes.
 const ANSWER_BYTES_MAX: usize = 16 << 20;
 /// How long a connection may take to open; below an attempt's time, so that it fails as `NotSent`.
-const CONNECT_WITHIN: Duration = Duration::from_millis(1_000);
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_000);
 /// How long an unused connection is kept.
-const IDLE_WITHIN: Duration = Duration::from_secs(30);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A request for one node.
 #[derive(Debug, Clone)]
@@ -94,9 +94,9 @@ impl Tcp {
     pub fn new() -> Tcp {
         let mut connector = HttpConnector::new();
         connector.set_nodelay(true);
-        connector.set_connect_timeout(Some(CONNECT_WITHIN));
+        connector.set_connect_timeout(Some(CONNECT_TIMEOUT));
         let pool = Pool::builder(TokioExecutor::new())
-            .pool_idle_timeout(IDLE_WITHIN)
+            .pool_idle_timeout(IDLE_TIMEOUT)
             .pool_timer(TokioTimer::new())
             .build(connector);
         Tcp { pool }
@@ -150,14 +150,14 @@ async fn exchange(
 
 /// An error with its causes, in one line.
 fn chain(error: &dyn std::error::Error) -> String {
-    let mut words = error.to_string();
+    let mut reason = error.to_string();
     let mut cause = error.source();
     while let Some(inner) = cause {
-        words.push_str(": ");
-        words.push_str(&inner.to_string());
+        reason.push_str(": ");
+        reason.push_str(&inner.to_string());
         cause = inner.source();
     }
-    words
+    reason
 }
 
 /// Makes a header value of a caller's string.

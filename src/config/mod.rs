@@ -12,6 +12,7 @@
 //!
 //! Nothing in here reads a clock, opens a socket or writes a file; only [`Config::load`] reads one.
 
+mod compat;
 mod keys;
 mod rule;
 
@@ -21,10 +22,11 @@ use std::fmt::{self, Write as _};
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 
+pub use compat::*;
 pub use keys::{
     Batch, Checkpoint, Cluster, Config, Http, Log, LogOutput, Memory, Node, Peer, Raft,
 };
-use keys::{KEYS, Key, SECTIONS};
+use keys::{ConfigKey, KEYS, SECTIONS};
 pub(crate) use rule::is_authority;
 pub use rule::{LogFormat, LogLevel, Switch};
 use rule::{Rule, Value};
@@ -33,7 +35,7 @@ use rule::{Rule, Value};
 pub const ENV_PREFIX: &str = "HOLDFAST_";
 
 /// Variables with our prefix that are not keys of a node: the command line's own.
-const ENV_OF_OTHERS: [&str; 6] = [
+const CLI_VARIABLES: [&str; 6] = [
     "HOLDFAST_URL",
     "HOLDFAST_CONFIG",
     "HOLDFAST_TENANT",
@@ -54,7 +56,7 @@ pub fn environment() -> Vec<(String, String)> {
 
 /// Where a value came from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Origin {
+pub enum ConfigSource {
     /// The TOML file.
     File,
     /// A variable of the environment.
@@ -63,19 +65,19 @@ pub enum Origin {
     Flag,
 }
 
-impl fmt::Display for Origin {
+impl fmt::Display for ConfigSource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Origin::File => "the file",
-            Origin::Environment => "the environment",
-            Origin::Flag => "a flag",
+            ConfigSource::File => "the file",
+            ConfigSource::Environment => "the environment",
+            ConfigSource::Flag => "a flag",
         })
     }
 }
 
 /// One thing that is wrong with a configuration.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Fault {
+pub enum ConfigFault {
     /// The file cannot be read.
     #[error("cannot read {path}: {why}")]
     Unreadable {
@@ -91,7 +93,7 @@ pub enum Fault {
     #[error("{origin} sets `{key}`, which is not a key; the nearest is `{nearest}`")]
     Unknown {
         /// Who set it.
-        origin: Origin,
+        origin: ConfigSource,
         /// The key as it was written.
         key: String,
         /// The known key, section or variable with the nearest spelling.
@@ -101,7 +103,7 @@ pub enum Fault {
     #[error("{origin} sets `{key}` to {found}; it must be {rule}")]
     Invalid {
         /// Who set it.
-        origin: Origin,
+        origin: ConfigSource,
         /// The key.
         key: String,
         /// The value as it was written.
@@ -113,7 +115,7 @@ pub enum Fault {
     #[error("{origin} sets `{key}` twice")]
     Twice {
         /// Who set it.
-        origin: Origin,
+        origin: ConfigSource,
         /// The key.
         key: String,
     },
@@ -131,7 +133,7 @@ pub enum Fault {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConfigError {
     /// The faults; at least one.
-    pub faults: Vec<Fault>,
+    pub faults: Vec<ConfigFault>,
 }
 
 impl fmt::Display for ConfigError {
@@ -167,8 +169,8 @@ impl Config {
         read_environment(&mut config, env, &mut faults);
         for (name, text) in flags {
             match KEYS.iter().find(|key| key.path() == name) {
-                Some(key) => key.put_text(&mut config, &text, Origin::Flag, &mut faults),
-                None => faults.push(unknown(Origin::Flag, &name)),
+                Some(key) => key.set_text(&mut config, &text, ConfigSource::Flag, &mut faults),
+                None => faults.push(unknown(ConfigSource::Flag, &name)),
             }
         }
         if faults.is_empty() {
@@ -189,7 +191,7 @@ impl Config {
     ) -> Result<Config, ConfigError> {
         let Some(path) = file else { return Config::from_parts(None, env, flags) };
         let text = std::fs::read_to_string(path).map_err(|error| ConfigError {
-            faults: vec![Fault::Unreadable { path: path.to_owned(), why: error.to_string() }],
+            faults: vec![ConfigFault::Unreadable { path: path.to_owned(), why: error.to_string() }],
         })?;
         Config::from_parts(Some(&text), env, flags)
     }
@@ -216,11 +218,11 @@ impl Config {
     pub fn validate(&self) -> Result<(), ConfigError> {
         let mut faults = Vec::new();
         for key in KEYS {
-            let value = (key.show)(self);
+            let value = (key.get)(self);
             if let Err(rule) = key.rule.check(&value) {
                 let key = key.path();
-                faults.push(Fault::Invalid {
-                    origin: Origin::Flag,
+                faults.push(ConfigFault::Invalid {
+                    origin: ConfigSource::Flag,
                     key,
                     found: value.to_string(),
                     rule,
@@ -247,11 +249,11 @@ impl Config {
                 for line in key.docs {
                     push_comment(&mut text, line);
                 }
-                let default = (key.show)(&defaults);
+                let default = (key.get)(&defaults);
                 let rule = &key.rule;
                 writeln!(text, "# {rule}{} · default {default}", key.unit())
                     .and_then(|()| writeln!(text, "# {}", key.variable()))
-                    .and_then(|()| writeln!(text, "{} = {}", key.name, (key.show)(self)))
+                    .and_then(|()| writeln!(text, "{} = {}", key.name, (key.get)(self)))
                     .expect("a String takes every write");
             }
         }
@@ -313,7 +315,7 @@ impl Batch {
     }
 }
 
-impl Key {
+impl ConfigKey {
     /// Returns `section.name`.
     fn path(&self) -> String {
         format!("{}.{}", self.section, self.name)
@@ -332,7 +334,7 @@ impl Key {
     /// Returns the unit that the name ends with, for people.
     fn unit(&self) -> &'static str {
         match () {
-            () if !matches!(self.rule, Rule::Whole { .. }) => "",
+            () if !matches!(self.rule, Rule::Integer { .. }) => "",
             () if self.name.ends_with("_ms") || self.name.contains("_ms_") => " ms",
             () if self.name.ends_with("_percent") => " %",
             () if self.name.contains("bytes") => " bytes",
@@ -340,18 +342,24 @@ impl Key {
         }
     }
 
-    fn put_text(&self, config: &mut Config, text: &str, origin: Origin, faults: &mut Vec<Fault>) {
-        self.put_value(config, self.rule.value_of_text(text), origin, faults);
+    fn set_text(
+        &self,
+        config: &mut Config,
+        text: &str,
+        origin: ConfigSource,
+        faults: &mut Vec<ConfigFault>,
+    ) {
+        self.set_value(config, self.rule.parse(text), origin, faults);
     }
 
-    fn put_value(
+    fn set_value(
         &self,
         config: &mut Config,
         value: Result<Value, String>,
-        origin: Origin,
-        faults: &mut Vec<Fault>,
+        origin: ConfigSource,
+        faults: &mut Vec<ConfigFault>,
     ) {
-        let invalid = |found: String, rule: String| Fault::Invalid {
+        let invalid = |found: String, rule: String| ConfigFault::Invalid {
             origin,
             key: self.path(),
             found,
@@ -361,31 +369,35 @@ impl Key {
             Err(found) => faults.push(invalid(found, self.rule.to_string())),
             Ok(value) => match self.rule.check(&value) {
                 Err(rule) => faults.push(invalid(value.to_string(), rule)),
-                Ok(()) if (self.put)(config, &value) => {}
+                Ok(()) if (self.set)(config, &value) => {}
                 Ok(()) => faults.push(invalid(value.to_string(), self.rule.to_string())),
             },
         }
     }
 }
 
-fn read_file(config: &mut Config, text: &str, faults: &mut Vec<Fault>) {
+fn read_file(config: &mut Config, text: &str, faults: &mut Vec<ConfigFault>) {
     let table = match toml::from_str::<toml::Table>(text) {
         Ok(table) => table,
-        Err(error) => return faults.push(Fault::Syntax(error.to_string().trim_end().to_owned())),
+        Err(error) => {
+            return faults.push(ConfigFault::Syntax(error.to_string().trim_end().to_owned()));
+        }
     };
     for (section, content) in table {
         let toml::Value::Table(keys) = content else {
-            faults.push(unknown(Origin::File, &section));
+            faults.push(unknown(ConfigSource::File, &section));
             continue;
         };
         if !SECTIONS.iter().any(|(name, _)| *name == section) {
-            faults.push(unknown(Origin::File, &section));
+            faults.push(unknown(ConfigSource::File, &section));
             continue;
         }
         for (name, value) in keys {
             match KEYS.iter().find(|key| key.section == section && key.name == name) {
-                Some(key) => key.put_value(config, Value::of_toml(&value), Origin::File, faults),
-                None => faults.push(unknown(Origin::File, &format!("{section}.{name}"))),
+                Some(key) => {
+                    key.set_value(config, Value::from_toml(&value), ConfigSource::File, faults)
+                }
+                None => faults.push(unknown(ConfigSource::File, &format!("{section}.{name}"))),
             }
         }
     }
@@ -394,49 +406,49 @@ fn read_file(config: &mut Config, text: &str, faults: &mut Vec<Fault>) {
 fn read_environment(
     config: &mut Config,
     env: impl IntoIterator<Item = (String, String)>,
-    faults: &mut Vec<Fault>,
+    faults: &mut Vec<ConfigFault>,
 ) {
     let ours: BTreeMap<String, String> = env
         .into_iter()
-        .filter(|(name, text)| name.starts_with(ENV_PREFIX) && !is_of_others(name, text))
+        .filter(|(name, text)| name.starts_with(ENV_PREFIX) && !is_foreign_variable(name, text))
         .collect_tree();
     let mut seen = Vec::new();
     for (variable, text) in ours {
         let Some(key) = KEYS.iter().find(|key| key.is_named_by(&variable)) else {
-            faults.push(unknown(Origin::Environment, &variable));
+            faults.push(unknown(ConfigSource::Environment, &variable));
             continue;
         };
         if seen.contains(&key.path()) {
-            faults.push(Fault::Twice { origin: Origin::Environment, key: key.path() });
+            faults.push(ConfigFault::Twice { origin: ConfigSource::Environment, key: key.path() });
         }
         seen.push(key.path());
-        key.put_text(config, &text, Origin::Environment, faults);
+        key.set_text(config, &text, ConfigSource::Environment, faults);
     }
 }
 
 /// Tells a variable that is not meant for a node: one of the command line's, or one of those that
 /// Kubernetes gives to every process beside a service called `holdfast…`.
-fn is_of_others(name: &str, text: &str) -> bool {
-    ENV_OF_OTHERS.contains(&name)
+fn is_foreign_variable(name: &str, text: &str) -> bool {
+    CLI_VARIABLES.contains(&name)
         || name.contains("_SERVICE_HOST")
         || name.contains("_SERVICE_PORT")
         || (name.ends_with("_PORT") && text.contains("://"))
         || name.split_once("_PORT_").is_some_and(|(_, rest)| rest.starts_with(char::is_numeric))
 }
 
-fn unknown(origin: Origin, key: &str) -> Fault {
+fn unknown(origin: ConfigSource, key: &str) -> ConfigFault {
     let known: Vec<String> = match origin {
-        Origin::Environment => KEYS.iter().map(Key::variable).collect(),
-        Origin::File if !key.contains('.') => {
+        ConfigSource::Environment => KEYS.iter().map(ConfigKey::variable).collect(),
+        ConfigSource::File if !key.contains('.') => {
             SECTIONS.iter().map(|(name, _)| (*name).to_owned()).collect()
         }
-        Origin::File | Origin::Flag => KEYS.iter().map(Key::path).collect(),
+        ConfigSource::File | ConfigSource::Flag => KEYS.iter().map(ConfigKey::path).collect(),
     };
     let nearest = known
         .into_iter()
         .min_by_key(|candidate| edit_distance(candidate, key))
         .expect("the table of keys is not empty");
-    Fault::Unknown { origin, key: key.to_owned(), nearest }
+    ConfigFault::Unknown { origin, key: key.to_owned(), nearest }
 }
 
 /// Returns how many single-letter edits turn `a` into `b`. Long input is cut at 100 letters.
@@ -456,7 +468,7 @@ fn edit_distance(a: &str, b: &str) -> usize {
 }
 
 /// Returns the rules between keys that do not hold.
-fn contradictions(config: &Config) -> Vec<Fault> {
+fn contradictions(config: &Config) -> Vec<ConfigFault> {
     let Config { cluster, http, peer, raft, batch, log, .. } = config;
     let segment_need = 4 * batch.entry_bytes_max.max(peer.append_bytes_max);
     let rules: [(bool, &'static str, String); 15] = [
@@ -541,6 +553,6 @@ fn contradictions(config: &Config) -> Vec<Fault> {
     rules
         .into_iter()
         .filter(|(holds, _, _)| !holds)
-        .map(|(_, rule, found)| Fault::Contradiction { rule, found })
+        .map(|(_, rule, found)| ConfigFault::Contradiction { rule, found })
         .collect()
 }

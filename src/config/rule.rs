@@ -10,7 +10,7 @@ use std::path::PathBuf;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Value {
     /// A whole number.
-    Whole(u64),
+    Integer(u64),
     /// A text.
     Text(String),
 }
@@ -21,17 +21,17 @@ impl Value {
     /// # Errors
     ///
     /// The value as it was written, when no key has such a value.
-    pub(super) fn of_toml(value: &toml::Value) -> Result<Value, String> {
+    pub(super) fn from_toml(value: &toml::Value) -> Result<Value, String> {
         match value {
             toml::Value::Integer(number) => {
-                u64::try_from(*number).map(Value::Whole).map_err(|_| number.to_string())
+                u64::try_from(*number).map(Value::Integer).map_err(|_| number.to_string())
             }
             toml::Value::String(text) => Ok(Value::Text(text.clone())),
             toml::Value::Float(_)
             | toml::Value::Boolean(_)
             | toml::Value::Datetime(_)
             | toml::Value::Array(_)
-            | toml::Value::Table(_) => Err(shortened(&value.to_string())),
+            | toml::Value::Table(_) => Err(truncated(&value.to_string())),
         }
     }
 }
@@ -40,14 +40,14 @@ impl fmt::Display for Value {
     /// Writes it as TOML: thousands apart, text in quotes.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Value::Whole(number) => f.write_str(&grouped(*number)),
-            Value::Text(text) => write!(f, "{}", toml::Value::String(shortened(text))),
+            Value::Integer(number) => f.write_str(&grouped(*number)),
+            Value::Text(text) => write!(f, "{}", toml::Value::String(truncated(text))),
         }
     }
 }
 
 /// Keeps an error readable when somebody configures a novel.
-fn shortened(text: &str) -> String {
+fn truncated(text: &str) -> String {
     /// More than any valid text has.
     const CHARS_MAX: usize = 4096;
     text.chars().take(CHARS_MAX).collect()
@@ -70,7 +70,7 @@ fn grouped(number: u64) -> String {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Rule {
     /// A whole number, both ends included.
-    Whole {
+    Integer {
         /// The least.
         min: u64,
         /// The greatest.
@@ -96,15 +96,15 @@ impl Rule {
     /// # Errors
     ///
     /// The text, when it is not of the rule's type.
-    pub(super) fn value_of_text(&self, text: &str) -> Result<Value, String> {
+    pub(super) fn parse(&self, text: &str) -> Result<Value, String> {
         match self {
-            Rule::Whole { .. } => {
+            Rule::Integer { .. } => {
                 let clean = text.trim();
                 let digits = clean.replace('_', "");
                 let plain = clean.starts_with(|c: char| c.is_ascii_digit())
                     && clean.chars().all(|c| c.is_ascii_digit() || c == '_');
                 match digits.parse() {
-                    Ok(number) if plain => Ok(Value::Whole(number)),
+                    Ok(number) if plain => Ok(Value::Integer(number)),
                     Ok(_) | Err(_) => Err(Value::Text(text.to_owned()).to_string()),
                 }
             }
@@ -124,7 +124,7 @@ impl Rule {
     /// The rule in words.
     pub(super) fn check(&self, value: &Value) -> Result<(), String> {
         let holds = match (self, value) {
-            (Rule::Whole { min, max }, Value::Whole(number)) => (min..=max).contains(&number),
+            (Rule::Integer { min, max }, Value::Integer(number)) => (min..=max).contains(&number),
             (Rule::Name, Value::Text(text)) => is_name(text),
             (Rule::OptionalName, Value::Text(text)) => text.is_empty() || is_name(text),
             (Rule::Listen, Value::Text(text)) => text.parse::<SocketAddr>().is_ok(),
@@ -133,7 +133,7 @@ impl Rule {
                 !text.is_empty() && text.len() <= 1024 && !text.contains('\0')
             }
             (Rule::OneOf(words), Value::Text(text)) => words.contains(&text.as_str()),
-            (Rule::Whole { .. }, Value::Text(_))
+            (Rule::Integer { .. }, Value::Text(_))
             | (
                 Rule::Name
                 | Rule::OptionalName
@@ -141,7 +141,7 @@ impl Rule {
                 | Rule::OptionalAuthority
                 | Rule::Path
                 | Rule::OneOf(_),
-                Value::Whole(_),
+                Value::Integer(_),
             ) => false,
         };
         if holds { Ok(()) } else { Err(self.to_string()) }
@@ -166,7 +166,7 @@ pub(crate) fn is_authority(text: &str) -> bool {
 impl fmt::Display for Rule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Rule::Whole { min, max } => {
+            Rule::Integer { min, max } => {
                 write!(f, "a whole number, {} … {}", grouped(*min), grouped(*max))
             }
             Rule::Name => f.write_str("1–128 printable ASCII characters without `/` and spaces"),
@@ -186,40 +186,40 @@ impl fmt::Display for Rule {
 /// A type that a key can have.
 pub(super) trait Setting: Sized {
     /// Takes a value that the key's rule has passed; `None` when the type is narrower than that.
-    fn of_value(value: &Value) -> Option<Self>;
+    fn from_value(value: &Value) -> Option<Self>;
 
     /// Returns the value that reads back as this.
     fn to_value(&self) -> Value;
 }
 
-macro_rules! whole_settings {
+macro_rules! integer_settings {
     ($($number:ty),+) => {
         $(impl Setting for $number {
-            fn of_value(value: &Value) -> Option<Self> {
+            fn from_value(value: &Value) -> Option<Self> {
                 match value {
-                    Value::Whole(number) => <$number>::try_from(*number).ok(),
+                    Value::Integer(number) => <$number>::try_from(*number).ok(),
                     Value::Text(_) => None,
                 }
             }
 
             fn to_value(&self) -> Value {
-                Value::Whole(u64::try_from(*self).unwrap_or(u64::MAX))
+                Value::Integer(u64::try_from(*self).unwrap_or(u64::MAX))
             }
         })+
     };
 }
 
-whole_settings!(u16, u32, u64, usize);
+integer_settings!(u16, u32, u64, usize);
 
 fn text_of(value: &Value) -> Option<&str> {
     match value {
         Value::Text(text) => Some(text),
-        Value::Whole(_) => None,
+        Value::Integer(_) => None,
     }
 }
 
 impl Setting for String {
-    fn of_value(value: &Value) -> Option<Self> {
+    fn from_value(value: &Value) -> Option<Self> {
         text_of(value).map(str::to_owned)
     }
 
@@ -229,7 +229,7 @@ impl Setting for String {
 }
 
 impl Setting for Option<String> {
-    fn of_value(value: &Value) -> Option<Self> {
+    fn from_value(value: &Value) -> Option<Self> {
         text_of(value).map(|text| (!text.is_empty()).then(|| text.to_owned()))
     }
 
@@ -239,7 +239,7 @@ impl Setting for Option<String> {
 }
 
 impl Setting for PathBuf {
-    fn of_value(value: &Value) -> Option<Self> {
+    fn from_value(value: &Value) -> Option<Self> {
         text_of(value).map(PathBuf::from)
     }
 
@@ -249,7 +249,7 @@ impl Setting for PathBuf {
 }
 
 impl Setting for SocketAddr {
-    fn of_value(value: &Value) -> Option<Self> {
+    fn from_value(value: &Value) -> Option<Self> {
         text_of(value).and_then(|text| text.parse().ok())
     }
 
@@ -258,7 +258,7 @@ impl Setting for SocketAddr {
     }
 }
 
-macro_rules! words {
+macro_rules! keyword_enum {
     ($(#[$doc:meta])* $name:ident {
         $($(#[$variant_doc:meta])* $variant:ident = $word:literal),+
     }) => {
@@ -281,7 +281,7 @@ macro_rules! words {
         }
 
         impl Setting for $name {
-            fn of_value(value: &Value) -> Option<Self> {
+            fn from_value(value: &Value) -> Option<Self> {
                 match text_of(value)? {
                     $($word => Some($name::$variant),)+
                     _ => None,
@@ -295,7 +295,7 @@ macro_rules! words {
     };
 }
 
-words! {
+keyword_enum! {
     /// How much a node says.
     LogLevel {
         /// Only what stops it.
@@ -311,7 +311,7 @@ words! {
     }
 }
 
-words! {
+keyword_enum! {
     /// Whether something is done.
     Switch {
         /// It is.
@@ -321,7 +321,7 @@ words! {
     }
 }
 
-words! {
+keyword_enum! {
     /// How a node says it.
     LogFormat {
         /// Lines for people.

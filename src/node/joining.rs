@@ -18,7 +18,7 @@ use crate::codec;
 use crate::ledger::{NodeId, Settings};
 use crate::runtime;
 use crate::shard::{Adopt, MemberSpec, uuid_bytes, uuid_hex};
-use crate::storage::{Disk, read_if_there, write_durably};
+use crate::storage::{Disk, read_if_exists, write_durably};
 
 const FILE: &str = "joining";
 const KIND: u16 = 0x0403;
@@ -36,7 +36,7 @@ fn drawn(
     dir: &Path,
     draw: impl FnOnce() -> [u8; 16],
 ) -> std::io::Result<[u8; 16]> {
-    if let Some(bytes) = read_if_there(disk, &dir.join(FILE), BYTES_MAX)? {
+    if let Some(bytes) = read_if_exists(disk, &dir.join(FILE), BYTES_MAX)? {
         let read = codec::open(KIND, VERSION, &bytes).and_then(codec::decode);
         return read.map_err(std::io::Error::other);
     }
@@ -48,7 +48,7 @@ fn drawn(
 
 /// Tells whether a join is under way: a machine with a token is told by nobody else who it is.
 pub(super) fn is_under_way(disk: &dyn Disk, dir: &Path) -> bool {
-    !matches!(read_if_there(disk, &dir.join(FILE), BYTES_MAX), Ok(None))
+    !matches!(read_if_exists(disk, &dir.join(FILE), BYTES_MAX), Ok(None))
 }
 
 /// What the cluster answers.

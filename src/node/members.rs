@@ -5,7 +5,7 @@ use std::path::Path;
 
 use crate::codec;
 use crate::shard::MemberSpec;
-use crate::storage::{Disk, read_if_there, write_durably};
+use crate::storage::{Disk, read_if_exists, write_durably};
 
 const FILE: &str = "members";
 const KIND: u16 = 0x0401;
@@ -19,7 +19,7 @@ const BYTES_MAX: u64 = 1 << 20;
 ///
 /// When the file cannot be read or is damaged.
 pub(super) fn read(disk: &dyn Disk, dir: &Path) -> std::io::Result<Option<Vec<MemberSpec>>> {
-    let Some(bytes) = read_if_there(disk, &dir.join(FILE), BYTES_MAX)? else { return Ok(None) };
+    let Some(bytes) = read_if_exists(disk, &dir.join(FILE), BYTES_MAX)? else { return Ok(None) };
     let decoded = codec::open(KIND, VERSION, &bytes).and_then(codec::decode);
     decoded.map(Some).map_err(|error| {
         std::io::Error::new(std::io::ErrorKind::InvalidData, format!("the file {FILE}: {error}"))

@@ -8,7 +8,7 @@ use crate::clock::WallClock;
 use crate::ledger::ShardId;
 use crate::peer::{LocalIdentity, Network, Spawner};
 use crate::storage::pages::{PageStore, SledPages};
-use crate::storage::{Disk, PageDesk};
+use crate::storage::{Disk, PageWorker};
 
 /// Where a shard's tasks run.
 pub type PlaceOf = Arc<dyn Fn(ShardId) -> std::io::Result<Spawner> + Send + Sync>;
@@ -28,7 +28,7 @@ pub struct Parts {
     /// The page stores.
     pub pages: PagesOf,
     /// The thread that works on pages.
-    pub desk: PageDesk,
+    pub desk: PageWorker,
     /// The network.
     pub network: NetworkOf,
     /// The wall clock.

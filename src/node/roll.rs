@@ -29,7 +29,7 @@ use crate::ledger::{NodeId, OperationKind, Roster, SchemaVersion, Seat, SeatRole
 use crate::raft::Member;
 use crate::runtime::{self, vital};
 use crate::shard::{MemberSpec, Turns, spec};
-use crate::storage::{Disk, read_if_there, write_durably};
+use crate::storage::{Disk, read_if_exists, write_durably};
 
 /// How often the roster is looked at.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
@@ -48,7 +48,7 @@ const BYTES_MAX: u64 = 64 << 10;
 ///
 /// When the file cannot be read or is damaged.
 pub(super) fn read_removal(disk: &dyn Disk, dir: &Path) -> std::io::Result<Option<String>> {
-    let Some(bytes) = read_if_there(disk, &dir.join(FILE), BYTES_MAX)? else { return Ok(None) };
+    let Some(bytes) = read_if_exists(disk, &dir.join(FILE), BYTES_MAX)? else { return Ok(None) };
     let decoded = codec::open(KIND, VERSION, &bytes).and_then(codec::decode);
     decoded.map(Some).map_err(std::io::Error::other)
 }

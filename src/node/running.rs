@@ -18,7 +18,8 @@ use crate::collect::CollectTree;
 use crate::config::Config;
 use crate::ledger::{NodeId, ShardId};
 use crate::peer::{
-    Conversation, Hello, Lane, Listener, LocalIdentity, Network, Opened, PeerId, Service, Spawner,
+    AcceptedConnection, ConnectionHandler, Conversation, Hello, Lane, Listener, LocalIdentity,
+    Network, PeerId, Spawner,
 };
 use crate::planted::{Fault, planted};
 use crate::raft::{
@@ -30,7 +31,7 @@ use crate::shard::{
     ShardService, ThirstLimits, Turns, open_shard, uuid_bytes,
 };
 use crate::steward::{Balance, Comparison, Delivery, Resize, RunOut, Steward, StewardRules};
-use crate::storage::{Ballast, Checkpoints, Identity, LogOptions, NodeLog, PageDesk};
+use crate::storage::{Ballast, Checkpoints, Identity, LogOptions, NodeLog, PageWorker};
 
 /// A node's part in its cluster.
 pub(super) struct Running {
@@ -40,7 +41,7 @@ pub(super) struct Running {
     pub(super) log: NodeLog,
     pub(super) clocks: Arc<Clocks>,
     pub(super) ballast: Arc<Ballast>,
-    pub(super) desk: PageDesk,
+    pub(super) desk: PageWorker,
     /// The disk is full: new places are shed.
     pub(super) disk_full: AtomicBool,
     /// The ballast was given up and is not back.
@@ -532,12 +533,12 @@ struct PeerService {
     spawners: Vec<Spawner>,
     router: Arc<Router>,
     front: Spawner,
-    desk: PageDesk,
+    desk: PageWorker,
     clocks: Arc<Clocks>,
 }
 
-impl Service for PeerService {
-    fn open(&self, hello: &Hello) -> Result<Opened, String> {
+impl ConnectionHandler for PeerService {
+    fn open(&self, hello: &Hello) -> Result<AcceptedConnection, String> {
         if !self.book.knows(&hello.from) && !planted(Fault::ForeignLog) {
             // A stranger may ask how it stands, and nothing else, until it is none.
             let (router, peer) = (Arc::clone(&self.router), hello.from);
@@ -547,14 +548,14 @@ impl Service for PeerService {
             let (book, clocks) = (self.book.clone(), Arc::clone(&self.clocks));
             let (inside, from) = (Arc::clone(&router), peer);
             let let_in = move || book.knows(&from).then(|| node_conversation(&clocks, &inside));
-            return Ok(Opened {
+            return Ok(AcceptedConnection {
                 conversation: Box::new(Lobby::new(router, peer, let_in)),
                 spawner: Arc::clone(&self.front),
             });
         }
         let shard = hello.shard.map(|shard| usize::from(shard.0));
         match (hello.lane, shard) {
-            (Lane::Forward, None) => Ok(Opened {
+            (Lane::Forward, None) => Ok(AcceptedConnection {
                 conversation: node_conversation(&self.clocks, &self.router),
                 spawner: Arc::clone(&self.front),
             }),
@@ -567,7 +568,7 @@ impl Service for PeerService {
                 } else {
                     Box::new(RaftConversation::new(group))
                 };
-                Ok(Opened { conversation, spawner: Arc::clone(spawner) })
+                Ok(AcceptedConnection { conversation, spawner: Arc::clone(spawner) })
             }
             (Lane::Forward, Some(_)) => Err("the forward lane belongs to no shard".to_owned()),
             (Lane::Vote | Lane::Append | Lane::Snapshot, None) => {

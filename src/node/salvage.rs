@@ -48,7 +48,7 @@ use crate::storage::pages::{AtRest, PageError, PageStore, SledPages};
 use crate::storage::read_only::RETIRED_FILE;
 use crate::storage::{
     CheckpointHeader, Checkpoints, DataDirError, Disk, Identity, LogError, LogPosition, NodeLog,
-    PageDesk, ReadLog, RealDisk, Visit,
+    PageWorker, ReadOnlyDir, ReadOnlyLog, RealDisk,
 };
 
 /// How much is read from a log or a database in one step, in bytes.
@@ -161,9 +161,9 @@ pub struct Made {
 
 /// One directory that is left.
 struct Source {
-    visit: Visit,
+    visit: ReadOnlyDir,
     identity: Identity,
-    log: ReadLog,
+    log: ReadOnlyLog,
     /// What is missing in the log ends it, instead of making it useless.
     to_the_damage: bool,
     members: Vec<MemberSpec>,
@@ -340,7 +340,7 @@ fn beside(to: &Path) -> PathBuf {
 
 impl Source {
     fn open(dir: &Path, damaged_logs: bool) -> Result<Source, SalvageError> {
-        let visit = Visit::begin(dir)?;
+        let visit = ReadOnlyDir::begin(dir)?;
         let disk = visit.disk();
         let in_dir = |what: String| words(format!("{}: {what}", dir.display()));
         let identity =
@@ -352,11 +352,11 @@ impl Source {
             return Err(in_dir(reads.beyond(active)));
         }
         let (at, uuid) = (dir.join("log"), identity.log_uuid);
-        let read = ReadLog::open(disk.as_ref(), &at, uuid);
+        let read = ReadOnlyLog::open(disk.as_ref(), &at, uuid);
         let is_whole = read.is_ok();
         let log = match read {
             Err(LogError::Damaged { .. }) if damaged_logs => {
-                ReadLog::open_to_the_damage(disk.as_ref(), &at, uuid)
+                ReadOnlyLog::open_to_the_damage(disk.as_ref(), &at, uuid)
             }
             Err(error @ LogError::Damaged { .. }) => {
                 let words = "to take it up to the damage: --damaged-log";
@@ -544,7 +544,7 @@ async fn write_new(
     let options = log_options(&Config::default());
     let log = NodeLog::create(Arc::clone(&disk), &dir.join("log"), identity.log_uuid, options)
         .map_err(io::Error::other)?;
-    let desk = PageDesk::start()?;
+    let desk = PageWorker::start()?;
     let member = member_of(spec).ok_or_else(|| io::Error::other("a member without a log"))?;
     let leader = LeaderId { term, node: identity.node };
     for (shard, ledger) in (0..identity.settings.shards).map(ShardId).zip(ledgers) {

@@ -7,7 +7,7 @@ use std::path::Path;
 use crate::codec;
 use crate::config::Config;
 use crate::ledger::{SchemaRange, SchemaVersion};
-use crate::storage::{Disk, read_if_there, write_durably};
+use crate::storage::{Disk, read_if_exists, write_durably};
 
 const FILE: &str = "schema";
 const KIND: u16 = 0x0404;
@@ -26,7 +26,7 @@ pub(super) fn reads(config: &Config) -> SchemaRange {
 ///
 /// When the file cannot be read or is damaged.
 pub(super) fn read(disk: &dyn Disk, dir: &Path) -> std::io::Result<SchemaVersion> {
-    let Some(bytes) = read_if_there(disk, &dir.join(FILE), BYTES_MAX)? else {
+    let Some(bytes) = read_if_exists(disk, &dir.join(FILE), BYTES_MAX)? else {
         return Ok(SchemaVersion::FIRST);
     };
     let decoded = codec::open(KIND, VERSION, &bytes).and_then(codec::decode);

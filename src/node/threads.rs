@@ -32,7 +32,7 @@ use crate::peer::{LaneBytes, Network, PeerLimits, Spawner};
 use crate::peer::{SimDefaults, SimNetwork};
 use crate::runtime::{self, vital};
 use crate::storage::read_only::RETIRED_FILE;
-use crate::storage::{Ballast, DataDir, PageDesk, RealDisk};
+use crate::storage::{Ballast, DataDir, PageWorker, RealDisk};
 
 /// A running node of this process.
 pub struct Node {
@@ -145,7 +145,7 @@ impl Node {
         if let Err(error) = ballast.restore() {
             tracing::warn!(%error, "no ballast: a full disk will have no room for a checkpoint");
         }
-        let desk = PageDesk::start().map_err(|e| NodeError::io("the pages' thread", e))?;
+        let desk = PageWorker::start().map_err(|e| NodeError::io("the pages' thread", e))?;
         let limits = peer_limits(&config);
         let warm_bytes = config.memory.warm_bytes / u64::from(threads);
         let seats = Seats { threads, warm_bytes, taken: Mutex::default() };

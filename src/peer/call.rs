@@ -49,7 +49,7 @@ impl PeerError {
 }
 
 /// What a call comes to.
-pub(super) type Outcome = Result<Bytes, PeerError>;
+pub(super) type CallResult = Result<Bytes, PeerError>;
 
 /// A call that waits to be sent.
 #[derive(Debug)]
@@ -57,12 +57,12 @@ pub(super) struct Call {
     pub(super) kind: u16,
     pub(super) body: Bytes,
     pub(super) deadline: Instant,
-    pub(super) answer: oneshot::Sender<Outcome>,
+    pub(super) answer: oneshot::Sender<CallResult>,
 }
 
 impl Call {
     /// Gives the caller its outcome; a caller that went away does not care.
-    pub(super) fn settle(self, outcome: Outcome) {
+    pub(super) fn complete(self, outcome: CallResult) {
         let _ = self.answer.send(outcome);
     }
 }
@@ -71,12 +71,12 @@ impl Call {
 #[derive(Debug)]
 #[must_use = "a call without its answer has an unknown outcome"]
 pub struct Pending {
-    answer: oneshot::Receiver<Outcome>,
+    answer: oneshot::Receiver<CallResult>,
 }
 
 impl Pending {
     /// Makes the two ends of a call.
-    pub(super) fn new() -> (oneshot::Sender<Outcome>, Pending) {
+    pub(super) fn new() -> (oneshot::Sender<CallResult>, Pending) {
         let (sender, answer) = oneshot::channel();
         (sender, Pending { answer })
     }
@@ -90,9 +90,9 @@ impl Pending {
 }
 
 impl Future for Pending {
-    type Output = Outcome;
+    type Output = CallResult;
 
-    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Outcome> {
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<CallResult> {
         Pin::new(&mut self.answer).poll(cx).map(|received| {
             received.unwrap_or_else(|_| {
                 Err(PeerError::Unknown("the link went away without a word".to_owned()))

@@ -9,29 +9,29 @@ use futures_util::task::AtomicWaker;
 
 /// A word to one task that it should end.
 #[derive(Debug, Default)]
-pub(super) struct Stop {
-    said: AtomicBool,
+pub(super) struct CancelToken {
+    cancelled: AtomicBool,
     waker: AtomicWaker,
 }
 
-impl Stop {
+impl CancelToken {
     /// Says it. Saying it again changes nothing.
-    pub(super) fn say(&self) {
-        self.said.store(true, Ordering::Release);
+    pub(super) fn cancel(&self) {
+        self.cancelled.store(true, Ordering::Release);
         self.waker.wake();
     }
 
     /// Whether it was said.
-    pub(super) fn was_said(&self) -> bool {
-        self.said.load(Ordering::Acquire)
+    pub(super) fn is_cancelled(&self) -> bool {
+        self.cancelled.load(Ordering::Acquire)
     }
 
     /// Runs `future` until it is done (`Some`) or the word is said (`None`).
-    pub(super) async fn or<F: Future>(&self, future: F) -> Option<F::Output> {
+    pub(super) async fn run<F: Future>(&self, future: F) -> Option<F::Output> {
         let mut future = pin!(future);
         poll_fn(|cx| {
             self.waker.register(cx.waker());
-            if self.was_said() {
+            if self.is_cancelled() {
                 return Poll::Ready(None);
             }
             future.as_mut().poll(cx).map(Some)

@@ -28,7 +28,7 @@ const READ_BYTES_MIN: usize = 4 << 10;
 
 /// What a frame is for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Role {
+pub(super) enum FrameRole {
     /// The caller's first frame.
     Hello,
     /// The answering side accepts.
@@ -45,28 +45,28 @@ pub(super) enum Role {
     Lost,
 }
 
-impl Role {
+impl FrameRole {
     fn code(self) -> u8 {
         match self {
-            Role::Hello => 1,
-            Role::Welcome => 2,
-            Role::Refused => 3,
-            Role::Call => 4,
-            Role::Answer => 5,
-            Role::Refusal => 6,
-            Role::Lost => 7,
+            FrameRole::Hello => 1,
+            FrameRole::Welcome => 2,
+            FrameRole::Refused => 3,
+            FrameRole::Call => 4,
+            FrameRole::Answer => 5,
+            FrameRole::Refusal => 6,
+            FrameRole::Lost => 7,
         }
     }
 
-    fn from_code(code: u8) -> Option<Role> {
+    fn from_code(code: u8) -> Option<FrameRole> {
         [
-            Role::Hello,
-            Role::Welcome,
-            Role::Refused,
-            Role::Call,
-            Role::Answer,
-            Role::Refusal,
-            Role::Lost,
+            FrameRole::Hello,
+            FrameRole::Welcome,
+            FrameRole::Refused,
+            FrameRole::Call,
+            FrameRole::Answer,
+            FrameRole::Refusal,
+            FrameRole::Lost,
         ]
         .into_iter()
         .find(|role| role.code() == code)
@@ -75,8 +75,8 @@ impl Role {
 
 /// What stands before the body.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Header {
-    pub(super) role: Role,
+pub(super) struct FrameHeader {
+    pub(super) role: FrameRole,
     pub(super) kind: u16,
     pub(super) correlation: u64,
     /// Bytes of the body.
@@ -93,9 +93,9 @@ pub(super) enum FrameError {
     #[error("the header's checksum does not match")]
     HeaderChecksum,
     #[error("unknown role {0}")]
-    Role(u8),
+    FrameRole(u8),
     #[error("a role that has no place here: {0:?}")]
-    Misplaced(Role),
+    UnexpectedRole(FrameRole),
     #[error("a body of {bytes} bytes where {limit} are allowed")]
     TooLong { bytes: usize, limit: usize },
     #[error("the body's checksum does not match")]
@@ -103,7 +103,7 @@ pub(super) enum FrameError {
     #[error("a frame that was not finished in time")]
     Stalled,
     #[error("the connection ended inside a frame")]
-    Cut,
+    Truncated,
     #[error("the connection ended")]
     Ended,
     #[error("{0}")]
@@ -117,17 +117,17 @@ impl FrameError {
             FrameError::Magic
             | FrameError::Http
             | FrameError::HeaderChecksum
-            | FrameError::Role(_)
-            | FrameError::Misplaced(_)
+            | FrameError::FrameRole(_)
+            | FrameError::UnexpectedRole(_)
             | FrameError::TooLong { .. }
             | FrameError::Checksum
             | FrameError::Stalled => true,
-            FrameError::Cut | FrameError::Ended | FrameError::Io(_) => false,
+            FrameError::Truncated | FrameError::Ended | FrameError::Io(_) => false,
         }
     }
 }
 
-impl Header {
+impl FrameHeader {
     /// Returns the header's bytes, its checksum last.
     pub(super) fn encode(&self) -> [u8; HEADER_BYTES] {
         let mut bytes = [0; HEADER_BYTES];
@@ -146,7 +146,10 @@ impl Header {
     /// # Errors
     ///
     /// [`FrameError`] naming the first thing that is wrong.
-    pub(super) fn decode(bytes: &[u8; HEADER_BYTES], limit: usize) -> Result<Header, FrameError> {
+    pub(super) fn decode(
+        bytes: &[u8; HEADER_BYTES],
+        limit: usize,
+    ) -> Result<FrameHeader, FrameError> {
         let (fields, checksum) = bytes.split_at(HEADER_BYTES - 4);
         if fields[..4] != MAGIC {
             return Err(FrameError::Magic);
@@ -158,9 +161,14 @@ impl Header {
         let mut fields = &fields[4..];
         let kind = fields.get_u16_le();
         let (role, zero) = (fields.get_u8(), fields.get_u8());
-        let role = Role::from_code(role).filter(|_| zero == 0).ok_or(FrameError::Role(role))?;
-        let header =
-            Header { role, kind, correlation: fields.get_u64_le(), length: fields.get_u32_le() };
+        let role =
+            FrameRole::from_code(role).filter(|_| zero == 0).ok_or(FrameError::FrameRole(role))?;
+        let header = FrameHeader {
+            role,
+            kind,
+            correlation: fields.get_u64_le(),
+            length: fields.get_u32_le(),
+        };
         if header.length as usize > limit {
             return Err(FrameError::TooLong { bytes: header.length as usize, limit });
         }
@@ -184,7 +192,7 @@ pub(super) fn body_checksum(header: &[u8], body: &[u8]) -> u32 {
 /// One message.
 #[derive(Debug)]
 pub(super) struct Frame {
-    pub(super) role: Role,
+    pub(super) role: FrameRole,
     pub(super) kind: u16,
     pub(super) correlation: u64,
     pub(super) body: Bytes,
@@ -196,7 +204,7 @@ pub(super) struct FrameReader {
     buffer: BytesMut,
     limit: usize,
     /// The header of the frame at the front, once it is known to be good.
-    header: Option<Header>,
+    header: Option<FrameHeader>,
 }
 
 impl FrameReader {
@@ -206,7 +214,7 @@ impl FrameReader {
     }
 
     /// Whether the first bytes of a frame are here and its last are not.
-    pub(super) fn is_inside_frame(&self) -> bool {
+    pub(super) fn has_partial_frame(&self) -> bool {
         !self.buffer.is_empty()
     }
 
@@ -222,7 +230,7 @@ impl FrameReader {
                 let Some(bytes) = self.buffer.first_chunk::<HEADER_BYTES>() else {
                     return self.check_magic();
                 };
-                *self.header.insert(Header::decode(bytes, self.limit)?)
+                *self.header.insert(FrameHeader::decode(bytes, self.limit)?)
             }
         };
         if self.buffer.len() < header.frame_bytes() {
@@ -236,7 +244,7 @@ impl FrameReader {
         {
             return Err(FrameError::Checksum);
         }
-        let Header { role, kind, correlation, length: _ } = header;
+        let FrameHeader { role, kind, correlation, length: _ } = header;
         Ok(Some(Frame { role, kind, correlation, body: frame.slice(HEADER_BYTES..end) }))
     }
 
@@ -250,7 +258,7 @@ impl FrameReader {
     ///
     /// # Errors
     ///
-    /// [`FrameError::Ended`] or [`FrameError::Cut`] at the end of the stream, [`FrameError::Io`].
+    /// [`FrameError::Ended`] or [`FrameError::Truncated`] at the end of the stream, [`FrameError::Io`].
     pub(super) fn poll_fill<S>(
         &mut self,
         cx: &mut Context<'_>,
@@ -273,7 +281,9 @@ impl FrameReader {
         match read {
             Poll::Pending => Poll::Pending,
             Poll::Ready(Err(error)) => Poll::Ready(Err(FrameError::Io(error))),
-            Poll::Ready(Ok(0)) if self.is_inside_frame() => Poll::Ready(Err(FrameError::Cut)),
+            Poll::Ready(Ok(0)) if self.has_partial_frame() => {
+                Poll::Ready(Err(FrameError::Truncated))
+            }
             Poll::Ready(Ok(0)) => Poll::Ready(Err(FrameError::Ended)),
             Poll::Ready(Ok(bytes)) => Poll::Ready(Ok(bytes)),
         }
@@ -291,7 +301,7 @@ mod tests {
         reader
     }
 
-    fn bytes_of(role: Role, kind: u16, correlation: u64, body: &'static [u8]) -> Vec<u8> {
+    fn bytes_of(role: FrameRole, kind: u16, correlation: u64, body: &'static [u8]) -> Vec<u8> {
         let mut outbox = Outbox::new();
         outbox.push(role, kind, correlation, Bytes::from_static(body));
         outbox.into_bytes()
@@ -299,9 +309,9 @@ mod tests {
 
     #[test]
     fn every_flipped_bit_of_a_frame_is_found_and_no_prefix_is_a_frame() {
-        let whole = bytes_of(Role::Call, 7, 42, b"eighteen units of x");
+        let whole = bytes_of(FrameRole::Call, 7, 42, b"eighteen units of x");
         let frame = reader_of(&whole, 64).next_frame().expect("good").expect("whole");
-        assert_eq!((frame.role, frame.kind, frame.correlation), (Role::Call, 7, 42));
+        assert_eq!((frame.role, frame.kind, frame.correlation), (FrameRole::Call, 7, 42));
         assert_eq!(&frame.body[..], b"eighteen units of x");
         for at in 0..whole.len() {
             for bit in 0..8 {
@@ -315,7 +325,8 @@ mod tests {
 
     #[test]
     fn a_length_above_the_bound_is_refused_before_a_byte_of_the_body_is_awaited() {
-        let header = Header { role: Role::Call, kind: 1, correlation: 1, length: u32::MAX };
+        let header =
+            FrameHeader { role: FrameRole::Call, kind: 1, correlation: 1, length: u32::MAX };
         let mut reader = reader_of(&header.encode(), 1 << 20);
         let before = reader.buffer.capacity();
         let error = reader.next_frame().expect_err("too long");
@@ -325,8 +336,8 @@ mod tests {
 
     #[test]
     fn a_body_does_not_pass_under_another_header() {
-        let one = bytes_of(Role::Call, 7, 1, b"two units");
-        let two = bytes_of(Role::Call, 7, 2, b"six units");
+        let one = bytes_of(FrameRole::Call, 7, 1, b"two units");
+        let two = bytes_of(FrameRole::Call, 7, 2, b"six units");
         let mut mixed = one[..HEADER_BYTES].to_vec();
         mixed.extend_from_slice(&two[HEADER_BYTES..]);
         let error = reader_of(&mixed, 64).next_frame().expect_err("mixed");

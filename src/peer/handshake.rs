@@ -6,14 +6,16 @@
 use bytes::Bytes;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::frame::{FrameError, HEADER_BYTES, Header, Role, TRAILER_BYTES, body_checksum};
+use super::frame::{
+    FrameError, FrameHeader, FrameRole, HEADER_BYTES, TRAILER_BYTES, body_checksum,
+};
 use super::hello::{HELLO_BYTES_MAX, HELLO_VERSION, Hello, Welcome, reason_bytes, reason_text};
 use super::link::LinkShared;
 use super::transport::Socket;
-use super::{Inner, transport};
+use super::{NetworkShared, transport};
 
 /// How HTTP requests begin: methods, and the preface of HTTP/2.
-const HTTP_BEGINS: [&[u8]; 8] =
+const HTTP_PREFIXES: [&[u8]; 8] =
     [b"GET ", b"PUT ", b"POST", b"HEAD", b"DELE", b"PATC", b"OPTI", b"PRI "];
 /// How much of an HTTP request is read after it was answered, in bytes.
 const UNREAD_MAX: usize = 64 << 10;
@@ -50,18 +52,20 @@ pub(super) async fn dial(link: &LinkShared) -> Result<Socket, DialError> {
         shard: link.shard,
         lane: link.lane,
     };
-    write_greeting(&mut socket, Role::Hello, hello.encode()).await?;
-    let (role, body) = read_greeting(&mut socket).await?;
+    write_frame(&mut socket, FrameRole::Hello, hello.encode()).await?;
+    let (role, body) = read_frame(&mut socket).await?;
     match role {
-        Role::Welcome => {
+        FrameRole::Welcome => {
             let welcome = Welcome::decode(&body).map_err(DialError::Failed)?;
             welcome.check(&network.local, link.to.id()).map_err(DialError::Refused)?;
             Ok(socket)
         }
-        Role::Refused => Err(DialError::Refused(reason_text(&body))),
-        Role::Hello | Role::Call | Role::Answer | Role::Refusal | Role::Lost => {
-            Err(FrameError::Misplaced(role).into())
-        }
+        FrameRole::Refused => Err(DialError::Refused(reason_text(&body))),
+        FrameRole::Hello
+        | FrameRole::Call
+        | FrameRole::Answer
+        | FrameRole::Refusal
+        | FrameRole::Lost => Err(FrameError::UnexpectedRole(role).into()),
     }
 }
 
@@ -78,10 +82,13 @@ pub(super) enum Greeted {
 /// # Errors
 ///
 /// [`FrameError`] when the bytes are no frame.
-pub(super) async fn receive(socket: &mut Socket, network: &Inner) -> Result<Greeted, FrameError> {
-    let (role, body) = read_greeting(socket).await?;
-    if role != Role::Hello {
-        return Err(FrameError::Misplaced(role));
+pub(super) async fn receive(
+    socket: &mut Socket,
+    network: &NetworkShared,
+) -> Result<Greeted, FrameError> {
+    let (role, body) = read_frame(socket).await?;
+    if role != FrameRole::Hello {
+        return Err(FrameError::UnexpectedRole(role));
     }
     let checked = Hello::decode(&body).and_then(|hello| {
         hello.check(&network.local)?;
@@ -98,8 +105,8 @@ pub(super) async fn receive(socket: &mut Socket, network: &Inner) -> Result<Gree
 /// # Errors
 ///
 /// The socket's.
-pub(super) async fn turn_away(socket: &mut Socket, reason: &str) -> Result<(), FrameError> {
-    write_greeting(socket, Role::Refused, reason_bytes(reason)).await?;
+pub(super) async fn refuse(socket: &mut Socket, reason: &str) -> Result<(), FrameError> {
+    write_frame(socket, FrameRole::Refused, reason_bytes(reason)).await?;
     Ok(socket.shutdown().await?)
 }
 
@@ -130,7 +137,7 @@ pub(super) async fn redirect_http(socket: &mut Socket) -> Result<(), FrameError>
 }
 
 /// Returns the body of this node's welcome.
-pub(super) fn welcome(network: &Inner) -> Bytes {
+pub(super) fn welcome(network: &NetworkShared) -> Bytes {
     let welcome = Welcome {
         version: HELLO_VERSION,
         cluster_id: network.local.cluster_id,
@@ -139,25 +146,29 @@ pub(super) fn welcome(network: &Inner) -> Bytes {
     welcome.encode().into()
 }
 
-async fn write_greeting(socket: &mut Socket, role: Role, body: Vec<u8>) -> Result<(), FrameError> {
+async fn write_frame(
+    socket: &mut Socket,
+    role: FrameRole,
+    body: Vec<u8>,
+) -> Result<(), FrameError> {
     let length = u32::try_from(body.len()).expect("a greeting is far below 4 GiB");
-    let header = Header { role, kind: 0, correlation: 0, length }.encode();
+    let header = FrameHeader { role, kind: 0, correlation: 0, length }.encode();
     let checksum = body_checksum(&header, &body);
     let bytes = [&header[..], &body[..], &checksum.to_le_bytes()].concat();
     socket.write_all(&bytes).await?;
     Ok(socket.flush().await?)
 }
 
-async fn read_greeting(socket: &mut Socket) -> Result<(Role, Vec<u8>), FrameError> {
+async fn read_frame(socket: &mut Socket) -> Result<(FrameRole, Vec<u8>), FrameError> {
     let mut bytes = [0; HEADER_BYTES];
     // The magic first: a stranger that speaks another protocol may never send a whole header.
     socket.read_exact(&mut bytes[..4]).await?;
     if bytes[..4] != super::frame::MAGIC {
-        let is_http = HTTP_BEGINS.contains(&&bytes[..4]);
+        let is_http = HTTP_PREFIXES.contains(&&bytes[..4]);
         return Err(if is_http { FrameError::Http } else { FrameError::Magic });
     }
     socket.read_exact(&mut bytes[4..]).await?;
-    let header = Header::decode(&bytes, HELLO_BYTES_MAX)?;
+    let header = FrameHeader::decode(&bytes, HELLO_BYTES_MAX)?;
     let mut body = vec![0; header.length as usize];
     socket.read_exact(&mut body).await?;
     let mut checksum = [0; TRAILER_BYTES];

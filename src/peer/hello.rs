@@ -159,12 +159,12 @@ impl Welcome {
     /// # Errors
     ///
     /// In words, naming the first thing that does not fit.
-    pub(super) fn check(&self, local: &LocalIdentity, meant: PeerId) -> Result<(), String> {
+    pub(super) fn check(&self, local: &LocalIdentity, expected: PeerId) -> Result<(), String> {
         if self.cluster_id != local.cluster_id {
             return Err(foreign(local.cluster_id, self.cluster_id));
         }
-        if self.from != meant {
-            return Err(format!("{} answered where {meant} was meant", self.from));
+        if self.from != expected {
+            return Err(format!("{} answered where {expected} was meant", self.from));
         }
         Ok(())
     }

@@ -7,60 +7,60 @@ use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use super::Inner;
+use super::NetworkShared;
 use super::counters::add;
-use super::frame::{Frame, FrameError, FrameReader, Role};
+use super::frame::{Frame, FrameError, FrameReader, FrameRole};
 use super::handshake;
 use super::hello::Hello;
-use super::listener::Seat;
+use super::listener::Registration;
 use super::outbox::Outbox;
-use super::service::{Conversation, Replies, ReplyTo};
-use super::timer::Timer;
+use super::service::{Conversation, ReplyQueue, ReplyTo};
+use super::timer::DeadlineTimer;
 use super::transport::Socket;
 use crate::runtime::{self, Instant};
 
 /// One accepted connection.
-pub(super) struct Serving {
-    network: Arc<Inner>,
+pub(super) struct InboundConnection {
+    network: Arc<NetworkShared>,
     hello: Hello,
     /// Its place among the listener's connections, given back when this is dropped.
-    seat: Seat,
-    talk: Box<dyn Conversation>,
+    registration: Registration,
+    conversation: Box<dyn Conversation>,
     reader: FrameReader,
     outbox: Outbox,
     /// Calls handed to the conversation whose answers are not in the outbox yet.
     in_flight: usize,
     /// Since when a frame has been half here.
-    inside_since: Option<Instant>,
-    timer: Timer,
+    partial_since: Option<Instant>,
+    timer: DeadlineTimer,
 }
 
-impl Serving {
+impl InboundConnection {
     /// Makes the serving side of a connection whose hello was accepted.
     pub(super) fn new(
-        network: Arc<Inner>,
+        network: Arc<NetworkShared>,
         hello: Hello,
-        seat: Seat,
-        talk: Box<dyn Conversation>,
-    ) -> Serving {
+        registration: Registration,
+        conversation: Box<dyn Conversation>,
+    ) -> InboundConnection {
         let limit = network.limits.frame_bytes_max.of(hello.lane);
-        Serving {
+        InboundConnection {
             network,
             hello,
-            seat,
-            talk,
+            registration,
+            conversation,
             reader: FrameReader::new(limit),
             outbox: Outbox::new(),
             in_flight: 0,
-            inside_since: None,
-            timer: Timer::default(),
+            partial_since: None,
+            timer: DeadlineTimer::default(),
         }
     }
 
     /// Serves until the connection ends or the listener closes.
     pub(super) async fn run(mut self, mut socket: Socket) {
         add(&self.network.counters.accepted, 1);
-        self.outbox.push(Role::Welcome, 0, 0, handshake::welcome(&self.network));
+        self.outbox.push(FrameRole::Welcome, 0, 0, handshake::welcome(&self.network));
         let ended = poll_fn(|cx| self.poll(cx, &mut socket)).await;
         let Hello { from, shard, lane, .. } = &self.hello;
         match ended {
@@ -76,7 +76,7 @@ impl Serving {
     }
 
     fn poll(&mut self, cx: &mut Context<'_>, socket: &mut Socket) -> Poll<Result<(), FrameError>> {
-        let replies = Arc::clone(self.seat.replies());
+        let replies = Arc::clone(self.registration.replies());
         replies.waker.register(cx.waker());
         loop {
             if replies.is_closed() {
@@ -93,7 +93,7 @@ impl Serving {
             }
             // Calls that came before the bound was reached are still in the buffer.
             let taken = self.take_calls(&replies)?;
-            if self.has_room() {
+            if self.has_capacity() {
                 match self.reader.poll_fill(cx, socket) {
                     Poll::Ready(filled) => {
                         add(&self.network.counters.bytes_in, filled? as u64);
@@ -109,12 +109,12 @@ impl Serving {
         }
     }
 
-    fn has_room(&self) -> bool {
+    fn has_capacity(&self) -> bool {
         self.in_flight < self.network.limits.in_flight_max && !self.outbox.is_full()
     }
 
     /// Moves answers to the outbox.
-    fn load(&mut self, replies: &Replies) {
+    fn load(&mut self, replies: &ReplyQueue) {
         if self.outbox.is_full() {
             return;
         }
@@ -130,23 +130,27 @@ impl Serving {
 
     /// Hands the calls that are here as a whole to the conversation, within the bound; returns how
     /// many.
-    fn take_calls(&mut self, replies: &Arc<Replies>) -> Result<usize, FrameError> {
+    fn take_calls(&mut self, replies: &Arc<ReplyQueue>) -> Result<usize, FrameError> {
         let mut taken = 0;
-        while self.has_room() {
+        while self.has_capacity() {
             let Some(Frame { role, kind, correlation, body }) = self.reader.next_frame()? else {
                 break;
             };
-            if role != Role::Call {
-                return Err(FrameError::Misplaced(role));
+            if role != FrameRole::Call {
+                return Err(FrameError::UnexpectedRole(role));
             }
             taken += 1;
             self.in_flight += 1;
-            self.talk.frame(kind, body, ReplyTo::new(Arc::clone(replies), kind, correlation));
+            self.conversation.frame(
+                kind,
+                body,
+                ReplyTo::new(Arc::clone(replies), kind, correlation),
+            );
         }
         add(&self.network.counters.frames_in, taken as u64);
         // A frame that waits because this side does not read is not the caller's fault.
-        self.inside_since = match self.inside_since {
-            _ if !self.reader.is_inside_frame() || !self.has_room() => None,
+        self.partial_since = match self.partial_since {
+            _ if !self.reader.has_partial_frame() || !self.has_capacity() => None,
             Some(since) if taken == 0 => Some(since),
             Some(_) | None => Some(runtime::now()),
         };
@@ -156,7 +160,7 @@ impl Serving {
     /// Ends the connection when a frame has been half here for too long.
     fn poll_frame_limit(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), FrameError>> {
         loop {
-            let limit = self.inside_since.map(|since| since + self.network.limits.frame_timeout);
+            let limit = self.partial_since.map(|since| since + self.network.limits.frame_timeout);
             if self.timer.poll_due(cx, limit).is_pending() {
                 return Poll::Pending;
             }
@@ -167,10 +171,10 @@ impl Serving {
     }
 }
 
-impl Drop for Serving {
+impl Drop for InboundConnection {
     /// Also when the chosen runtime is torn down or never took the connection.
     fn drop(&mut self) {
-        self.seat.replies().close();
-        self.talk.closed();
+        self.registration.replies().close();
+        self.conversation.closed();
     }
 }

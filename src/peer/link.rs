@@ -16,13 +16,13 @@ use bytes::Bytes;
 use futures_util::task::AtomicWaker;
 use parking_lot::Mutex;
 
-use super::Inner;
+use super::NetworkShared;
 use super::call::{Call, PeerError, Pending};
 use super::counters::add;
 use super::handshake::{self, DialError};
 use super::hello::{Address, Lane};
-use super::outbound::Exchange;
-use super::timer::{Timer, earlier};
+use super::outbound::OutboundConnection;
+use super::timer::{DeadlineTimer, earlier};
 use super::transport::Socket;
 use crate::ledger::ShardId;
 use crate::runtime::{self, Instant};
@@ -31,7 +31,7 @@ use crate::runtime::{self, Instant};
 /// dropped, the link closes.
 #[derive(Clone)]
 pub struct Link {
-    handle: Arc<Handle>,
+    handle: Arc<LinkHandle>,
 }
 
 impl fmt::Debug for Link {
@@ -41,11 +41,11 @@ impl fmt::Debug for Link {
     }
 }
 
-struct Handle {
+struct LinkHandle {
     shared: Arc<LinkShared>,
 }
 
-impl Drop for Handle {
+impl Drop for LinkHandle {
     fn drop(&mut self) {
         self.shared.close();
     }
@@ -53,7 +53,7 @@ impl Drop for Handle {
 
 /// What a link and its driver share.
 pub(super) struct LinkShared {
-    pub(super) network: Arc<Inner>,
+    pub(super) network: Arc<NetworkShared>,
     pub(super) to: Address,
     pub(super) shard: Option<ShardId>,
     pub(super) lane: Lane,
@@ -68,7 +68,7 @@ struct CallQueue {
     /// No later than the earliest deadline in `calls`.
     earliest: Option<Instant>,
     /// Whether a driver runs.
-    driven: bool,
+    has_driver: bool,
     closed: bool,
     /// Until when the driver rests after a dial that failed.
     down_until: Option<Instant>,
@@ -77,7 +77,7 @@ struct CallQueue {
 impl Link {
     /// Makes a link that has not dialled yet.
     pub(super) fn new(
-        network: Arc<Inner>,
+        network: Arc<NetworkShared>,
         to: Address,
         shard: Option<ShardId>,
         lane: Lane,
@@ -90,7 +90,7 @@ impl Link {
             queue: Mutex::default(),
             waker: AtomicWaker::new(),
         };
-        Link { handle: Arc::new(Handle { shared: Arc::new(shared) }) }
+        Link { handle: Arc::new(LinkHandle { shared: Arc::new(shared) }) }
     }
 
     /// Queues a call at once, behind those queued before, and returns its answer to be awaited.
@@ -132,10 +132,10 @@ impl Link {
             queue.bytes += body.len();
             queue.earliest = earlier(queue.earliest, Some(deadline));
             queue.calls.push_back(Call { kind, body, deadline, answer });
-            !std::mem::replace(&mut queue.driven, true)
+            !std::mem::replace(&mut queue.has_driver, true)
         };
         if start {
-            let driver = Driver::new(Arc::clone(shared));
+            let driver = LinkDriver::new(Arc::clone(shared));
             drop(runtime::spawn(runtime::vital::task("a link to a peer", driver.run())));
         } else {
             shared.waker.wake();
@@ -183,7 +183,7 @@ impl LinkShared {
             std::mem::take(&mut queue.calls)
         };
         for call in calls {
-            call.settle(Err(error.clone()));
+            call.complete(Err(error.clone()));
         }
     }
 
@@ -228,15 +228,15 @@ impl LinkShared {
         }
         add(&self.network.counters.deadlines, due.len() as u64);
         for call in due {
-            call.settle(Err(PeerError::Deadline { sent: false }));
+            call.complete(Err(PeerError::Deadline { sent: false }));
         }
     }
 }
 
 /// Dials when there is something to send, and runs one connection after another.
-struct Driver {
+struct LinkDriver {
     shared: Arc<LinkShared>,
-    timer: Timer,
+    timer: DeadlineTimer,
     /// The pause after the last dial, if it failed; zero otherwise.
     pause: Duration,
     /// When the next dial may be made, if the last one failed.
@@ -245,19 +245,19 @@ struct Driver {
     refused: Option<String>,
 }
 
-impl Drop for Driver {
+impl Drop for LinkDriver {
     /// Also when the runtime is torn down under it: nobody may wait for ever.
     fn drop(&mut self) {
-        self.shared.queue.lock().driven = false;
+        self.shared.queue.lock().has_driver = false;
         self.shared.fail_queue(&PeerError::NotSent("the link's runtime has ended".to_owned()));
     }
 }
 
-impl Driver {
-    fn new(shared: Arc<LinkShared>) -> Driver {
-        Driver {
+impl LinkDriver {
+    fn new(shared: Arc<LinkShared>) -> LinkDriver {
+        LinkDriver {
             shared,
-            timer: Timer::default(),
+            timer: DeadlineTimer::default(),
             pause: Duration::ZERO,
             not_before: None,
             refused: None,
@@ -268,68 +268,68 @@ impl Driver {
         let shared = Arc::clone(&self.shared);
         while self.wait_for_call().await {
             if let Some(moment) = self.not_before.take() {
-                if self.attend(runtime::sleep_until(moment)).await.is_none() {
+                if self.with_deadlines(runtime::sleep_until(moment)).await.is_none() {
                     return;
                 }
                 // Those that waited may have run out of time meanwhile.
                 continue;
             }
-            let begun = runtime::now();
+            let started = runtime::now();
             let limit = shared.network.limits.connect_timeout;
             let dialling = runtime::timeout(limit, handshake::dial(&shared));
-            let Some(dialled) = self.attend(Box::pin(dialling)).await else {
+            let Some(dialled) = self.with_deadlines(Box::pin(dialling)).await else {
                 return;
             };
             let outcome = dialled.unwrap_or_else(|_| {
                 Err(DialError::Failed(format!("{}: no welcome in {limit:?}", shared.to.addr)))
             });
             match outcome {
-                Ok(socket) => self.converse(socket).await,
-                Err(error) => self.fail_dial(begun, error),
+                Ok(socket) => self.run_connection(socket).await,
+                Err(error) => self.fail_dial(started, error),
             }
         }
     }
 
-    async fn converse(&mut self, socket: Socket) {
+    async fn run_connection(&mut self, socket: Socket) {
         add(&self.shared.network.counters.dialled, 1);
-        let exchange = Exchange::new(&self.shared, socket);
-        if exchange.run().await {
+        let connection = OutboundConnection::new(&self.shared, socket);
+        if connection.run().await {
             self.pause = Duration::ZERO;
             self.refused = None;
         } else {
             // Welcomed and dropped at once: as good as a failed dial.
-            self.lengthen_pause(runtime::now());
+            self.back_off(runtime::now());
         }
     }
 
-    fn fail_dial(&mut self, begun: Instant, error: DialError) {
+    fn fail_dial(&mut self, started: Instant, error: DialError) {
         let LinkShared { network, to, shard, lane, .. } = &*self.shared;
         let error = match error {
-            DialError::Failed(words) => {
+            DialError::Failed(reason) => {
                 add(&network.counters.dial_failures, 1);
-                tracing::debug!(peer = %to.node, ?shard, ?lane, %words, "a dial failed");
-                PeerError::NotSent(words)
+                tracing::debug!(peer = %to.node, ?shard, ?lane, %reason, "a dial failed");
+                PeerError::NotSent(reason)
             }
-            DialError::Refused(words) => {
+            DialError::Refused(reason) => {
                 add(&network.counters.dial_refusals, 1);
-                if self.refused.as_ref() != Some(&words) {
+                if self.refused.as_ref() != Some(&reason) {
                     let peer = to.node;
-                    tracing::warn!(%peer, ?shard, ?lane, %words, "a peer refused this node");
-                    self.refused = Some(words.clone());
+                    tracing::warn!(%peer, ?shard, ?lane, %reason, "a peer refused this node");
+                    self.refused = Some(reason.clone());
                 }
-                PeerError::Refused(words)
+                PeerError::Refused(reason)
             }
         };
         // From the dial's beginning: one that ran into its own timeout has paused enough.
-        self.lengthen_pause(begun);
+        self.back_off(started);
         self.shared.fail_queue(&error);
     }
 
-    fn lengthen_pause(&mut self, begun: Instant) {
+    fn back_off(&mut self, started: Instant) {
         let limits = &self.shared.network.limits;
         let longer = (self.pause * 2).max(limits.redial_pause_min);
         self.pause = longer.min(limits.redial_pause_max);
-        let next = begun + self.pause;
+        let next = started + self.pause;
         self.not_before = Some(next);
         self.shared.queue.lock().down_until = Some(next);
     }
@@ -350,20 +350,20 @@ impl Driver {
 
     /// Runs `future` while the deadlines of waiting calls are kept; `None` when the link was
     /// closed first.
-    async fn attend<F: Future>(&mut self, future: F) -> Option<F::Output> {
+    async fn with_deadlines<F: Future>(&mut self, future: F) -> Option<F::Output> {
         let mut future = pin!(future);
         poll_fn(|cx| {
             self.shared.waker.register(cx.waker());
             if self.shared.is_closed() {
                 return Poll::Ready(None);
             }
-            self.keep_deadlines(cx);
+            self.poll_deadlines(cx);
             future.as_mut().poll(cx).map(Some)
         })
         .await
     }
 
-    fn keep_deadlines(&mut self, cx: &mut Context<'_>) {
+    fn poll_deadlines(&mut self, cx: &mut Context<'_>) {
         while self.timer.poll_due(cx, self.shared.earliest()).is_ready() {
             self.shared.expire_queue(runtime::now());
         }

@@ -13,14 +13,14 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use super::Inner;
-use super::cancel::Stop;
+use super::NetworkShared;
+use super::cancel::CancelToken;
 use super::counters::add;
 use super::frame::FrameError;
 use super::handshake::{self, Greeted};
 use super::hello::Hello;
-use super::inbound::Serving;
-use super::service::{Opened, Replies, Service};
+use super::inbound::InboundConnection;
+use super::service::{AcceptedConnection, ConnectionHandler, ReplyQueue};
 use super::transport::{self, Acceptor, Socket};
 use crate::runtime;
 
@@ -29,16 +29,16 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// A bound address. Dropping it closes it.
 pub struct Listener {
-    door: Arc<Door>,
+    shared: Arc<ListenerShared>,
     local: String,
 }
 
 /// What a listener, its accepting task and its connections share.
-struct Door {
-    network: Arc<Inner>,
-    service: Arc<dyn Service>,
-    stop: Stop,
-    seats: Mutex<Seats>,
+struct ListenerShared {
+    network: Arc<NetworkShared>,
+    service: Arc<dyn ConnectionHandler>,
+    stop: CancelToken,
+    connections: Mutex<ConnectionTable>,
     released: AtomicBool,
     release: Notify,
     /// Why the last connection was refused: said once, not at every attempt.
@@ -47,10 +47,10 @@ struct Door {
 
 /// The connections of one listener.
 #[derive(Default)]
-struct Seats {
+struct ConnectionTable {
     next: u64,
-    greeting: BTreeMap<u64, Arc<Stop>>,
-    open: BTreeMap<u64, Arc<Replies>>,
+    handshakes: BTreeMap<u64, Arc<CancelToken>>,
+    open: BTreeMap<u64, Arc<ReplyQueue>>,
 }
 
 impl Listener {
@@ -60,26 +60,26 @@ impl Listener {
     ///
     /// When the address cannot be bound.
     pub(super) async fn bind(
-        network: Arc<Inner>,
+        network: Arc<NetworkShared>,
         addr: &str,
-        service: Arc<dyn Service>,
+        service: Arc<dyn ConnectionHandler>,
     ) -> io::Result<Listener> {
         let acceptor = transport::bind(&network.transport, addr).await?;
         let local = acceptor.local_addr()?;
-        let door = Arc::new(Door {
+        let shared = Arc::new(ListenerShared {
             network,
             service,
-            stop: Stop::default(),
-            seats: Mutex::default(),
+            stop: CancelToken::default(),
+            connections: Mutex::default(),
             released: AtomicBool::new(false),
             release: Notify::new(),
             refused: Mutex::default(),
         });
         drop(runtime::spawn(runtime::vital::task(
             "the peer listener",
-            accept(Arc::clone(&door), acceptor),
+            accept(Arc::clone(&shared), acceptor),
         )));
-        Ok(Listener { door, local })
+        Ok(Listener { shared, local })
     }
 
     /// Returns the address that was bound, with the port that the system chose for port 0.
@@ -89,26 +89,29 @@ impl Listener {
 
     /// Stops accepting and ends every connection that was accepted.
     pub fn close(&self) {
-        self.door.stop.say();
-        let (greeting, open) = {
-            let mut seats = self.door.seats.lock();
-            (std::mem::take(&mut seats.greeting), seats.open.values().cloned().collect::<Vec<_>>())
+        self.shared.stop.cancel();
+        let (handshakes, open) = {
+            let mut connections = self.shared.connections.lock();
+            (
+                std::mem::take(&mut connections.handshakes),
+                connections.open.values().cloned().collect::<Vec<_>>(),
+            )
         };
-        greeting.values().for_each(|stop| stop.say());
+        handshakes.values().for_each(|stop| stop.cancel());
         open.iter().for_each(|replies| replies.close());
     }
 
     /// Waits until the address is free again after [`close`](Listener::close).
     pub async fn released(&self) {
-        let waiting = self.door.release.notified();
-        if !self.door.released.load(Ordering::Acquire) {
+        let waiting = self.shared.release.notified();
+        if !self.shared.released.load(Ordering::Acquire) {
             waiting.await;
         }
     }
 
     /// Returns how many accepted connections are open, those without a hello not counted.
     pub fn connections(&self) -> usize {
-        self.door.seats.lock().open.len()
+        self.shared.connections.lock().open.len()
     }
 }
 
@@ -119,36 +122,36 @@ impl Drop for Listener {
 }
 
 /// Tells that the address is free, however the accepting task ends.
-struct Release(Arc<Door>);
+struct ReleaseGuard(Arc<ListenerShared>);
 
-impl Drop for Release {
+impl Drop for ReleaseGuard {
     fn drop(&mut self) {
         self.0.released.store(true, Ordering::Release);
         self.0.release.notify_waiters();
     }
 }
 
-async fn accept(door: Arc<Door>, acceptor: Acceptor) {
+async fn accept(shared: Arc<ListenerShared>, acceptor: Acceptor) {
     // Dropped in this order: the acceptor first, then the word that it is gone.
-    let _release = Release(Arc::clone(&door));
+    let _release = ReleaseGuard(Arc::clone(&shared));
     let mut acceptor = acceptor;
-    while let Some(accepted) = door.stop.or(acceptor.accept()).await {
+    while let Some(accepted) = shared.stop.run(acceptor.accept()).await {
         match accepted {
             Ok(socket) => {
-                if let Some((number, stop)) = door.admit() {
-                    let door = Arc::clone(&door);
+                if let Some((number, stop)) = shared.admit() {
+                    let shared = Arc::clone(&shared);
                     drop(runtime::spawn(async move {
-                        let greeted = stop.or(greet(&door, number, socket)).await;
-                        door.seats.lock().greeting.remove(&number);
-                        if greeted.is_none() {
-                            add(&door.network.counters.silent, 1);
+                        let received = stop.run(shake_hands(&shared, number, socket)).await;
+                        shared.connections.lock().handshakes.remove(&number);
+                        if received.is_none() {
+                            add(&shared.network.counters.silent, 1);
                         }
                     }));
                 }
             }
             Err(error) => {
                 tracing::warn!(%error, "a connection could not be accepted");
-                if door.stop.or(runtime::sleep(ACCEPT_PAUSE)).await.is_none() {
+                if shared.stop.run(runtime::sleep(ACCEPT_PAUSE)).await.is_none() {
                     return;
                 }
             }
@@ -156,106 +159,106 @@ async fn accept(door: Arc<Door>, acceptor: Acceptor) {
     }
 }
 
-impl Door {
+impl ListenerShared {
     /// Finds a place for a new connection; `None` when there is none.
-    fn admit(&self) -> Option<(u64, Arc<Stop>)> {
+    fn admit(&self) -> Option<(u64, Arc<CancelToken>)> {
         let limits = &self.network.limits;
-        let mut seats = self.seats.lock();
-        if seats.open.len() >= limits.accepted_max || self.stop.was_said() {
+        let mut connections = self.connections.lock();
+        if connections.open.len() >= limits.accepted_max || self.stop.is_cancelled() {
             add(&self.network.counters.crowded_out, 1);
             return None;
         }
-        if seats.greeting.len() >= limits.handshakes_max
-            && let Some((_, oldest)) = seats.greeting.pop_first()
+        if connections.handshakes.len() >= limits.handshakes_max
+            && let Some((_, oldest)) = connections.handshakes.pop_first()
         {
-            oldest.say();
+            oldest.cancel();
         }
-        let number = seats.next;
-        seats.next += 1;
-        let stop = Arc::new(Stop::default());
-        seats.greeting.insert(number, Arc::clone(&stop));
+        let number = connections.next;
+        connections.next += 1;
+        let stop = Arc::new(CancelToken::default());
+        connections.handshakes.insert(number, Arc::clone(&stop));
         Some((number, stop))
     }
 
     /// Gives a connection whose hello was accepted its seat; `None` once the door is closed or
     /// full.
-    fn seat(self: &Arc<Self>, number: u64, hello: &Hello) -> Option<Seat> {
+    fn register(self: &Arc<Self>, number: u64, hello: &Hello) -> Option<Registration> {
         let limits = &self.network.limits;
-        let replies = Arc::new(Replies::new(limits.frame_bytes_max.of(hello.lane)));
-        let mut seats = self.seats.lock();
-        if self.stop.was_said() || seats.open.len() >= limits.accepted_max {
+        let replies = Arc::new(ReplyQueue::new(limits.frame_bytes_max.of(hello.lane)));
+        let mut connections = self.connections.lock();
+        if self.stop.is_cancelled() || connections.open.len() >= limits.accepted_max {
             return None;
         }
-        seats.open.insert(number, Arc::clone(&replies));
-        drop(seats);
-        Some(Seat { door: Arc::clone(self), number, replies })
+        connections.open.insert(number, Arc::clone(&replies));
+        drop(connections);
+        Some(Registration { shared: Arc::clone(self), number, replies })
     }
 }
 
 /// A connection's place among those of its listener.
-pub(super) struct Seat {
-    door: Arc<Door>,
+pub(super) struct Registration {
+    shared: Arc<ListenerShared>,
     number: u64,
-    replies: Arc<Replies>,
+    replies: Arc<ReplyQueue>,
 }
 
-impl Seat {
+impl Registration {
     /// Returns the connection's answers.
-    pub(super) fn replies(&self) -> &Arc<Replies> {
+    pub(super) fn replies(&self) -> &Arc<ReplyQueue> {
         &self.replies
     }
 }
 
-impl Drop for Seat {
+impl Drop for Registration {
     fn drop(&mut self) {
-        self.door.seats.lock().open.remove(&self.number);
+        self.shared.connections.lock().open.remove(&self.number);
     }
 }
 
-async fn greet(door: &Arc<Door>, number: u64, mut socket: Socket) {
-    let network = &door.network;
+async fn shake_hands(shared: &Arc<ListenerShared>, number: u64, mut socket: Socket) {
+    let network = &shared.network;
     let limit = network.limits.handshake_timeout;
-    let greeted = match runtime::timeout(limit, handshake::receive(&mut socket, network)).await {
+    let received = match runtime::timeout(limit, handshake::receive(&mut socket, network)).await {
         Err(_) => {
             add(&network.counters.silent, 1);
             return;
         }
-        Ok(greeted) => greeted,
+        Ok(received) => received,
     };
-    let opened = match greeted {
+    let opened = match received {
         Err(error) => {
-            refuse_bytes(network, &error);
+            report_bad_hello(network, &error);
             if matches!(error, FrameError::Http) {
                 // A courtesy, like the refusal below.
-                let told = Box::pin(handshake::redirect_http(&mut socket));
-                let _ = runtime::timeout(limit, told).await;
+                let response = Box::pin(handshake::redirect_http(&mut socket));
+                let _ = runtime::timeout(limit, response).await;
             }
             return;
         }
         Ok(Greeted::Stranger(reason)) => Err(reason),
-        Ok(Greeted::Hello(hello)) => door.service.open(&hello).map(|opened| (hello, opened)),
+        Ok(Greeted::Hello(hello)) => shared.service.open(&hello).map(|opened| (hello, opened)),
     };
     match opened {
         Ok((hello, opened)) => {
-            if let Some(seat) = door.seat(number, &hello) {
-                hand_over(network, hello, seat, opened, socket);
+            if let Some(registration) = shared.register(number, &hello) {
+                hand_over(network, hello, registration, opened, socket);
             }
         }
         Err(reason) => {
             add(&network.counters.refused, 1);
-            let said = door.refused.lock().replace(reason.clone());
-            if said.as_ref() == Some(&reason) {
+            let previous = shared.refused.lock().replace(reason.clone());
+            if previous.as_ref() == Some(&reason) {
                 tracing::debug!(%reason, "a connection was refused");
             } else {
                 tracing::warn!(%reason, "connections are refused");
             }
             // The refusal is a courtesy; a peer that does not take it is gone all the same.
-            let _ = runtime::timeout(limit, handshake::turn_away(&mut socket, &reason)).await;
+            let _ = runtime::timeout(limit, handshake::refuse(&mut socket, &reason)).await;
         }
     }
 }
 
-fn refuse_bytes(network: &Inner, error: &FrameError) {
+fn report_bad_hello(network: &NetworkShared, error: &FrameError) {
     if error.is_bad_input() {
         add(&network.counters.bad_frames, 1);
         tracing::warn!(%error, "a connection that is no peer's");
@@ -265,13 +268,19 @@ fn refuse_bytes(network: &Inner, error: &FrameError) {
 }
 
 /// Moves a connection to the runtime that the service chose.
-fn hand_over(network: &Arc<Inner>, hello: Hello, seat: Seat, opened: Opened, socket: Socket) {
-    let Opened { conversation, spawner } = opened;
-    let serving = Serving::new(Arc::clone(network), hello, seat, conversation);
+fn hand_over(
+    network: &Arc<NetworkShared>,
+    hello: Hello,
+    registration: Registration,
+    opened: AcceptedConnection,
+    socket: Socket,
+) {
+    let AcceptedConnection { conversation, spawner } = opened;
+    let connection = InboundConnection::new(Arc::clone(network), hello, registration, conversation);
     match socket.park() {
         Ok(parked) => spawner(Box::pin(async move {
             match parked.unpark() {
-                Ok(socket) => serving.run(socket).await,
+                Ok(socket) => connection.run(socket).await,
                 Err(error) => tracing::warn!(%error, "a connection could not change its runtime"),
             }
         })),

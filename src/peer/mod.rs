@@ -15,6 +15,7 @@
 
 mod call;
 mod cancel;
+mod compat;
 mod counters;
 mod frame;
 mod handshake;
@@ -41,12 +42,13 @@ use std::io;
 use std::sync::Arc;
 
 pub use call::{PeerError, Pending};
+pub use compat::*;
 pub use counters::PeerCounters;
 pub use hello::{Address, HELLO_VERSION, Hello, Lane, LocalIdentity, PeerId};
 pub use limits::{LaneBytes, PeerLimits};
 pub use link::Link;
 pub use listener::Listener;
-pub use service::{Conversation, Opened, ReplyTo, Service, Spawner};
+pub use service::{AcceptedConnection, ConnectionHandler, Conversation, ReplyTo, Spawner};
 #[cfg(feature = "sim")]
 pub use sim::{SimCounters, SimDefaults, SimNetwork};
 
@@ -56,11 +58,11 @@ use counters::Counters;
 /// One node's end of the wire. Clones share their counters.
 #[derive(Clone)]
 pub struct Network {
-    inner: Arc<Inner>,
+    inner: Arc<NetworkShared>,
 }
 
 /// What every link, listener and connection of one node shares.
-struct Inner {
+struct NetworkShared {
     transport: transport::Transport,
     local: LocalIdentity,
     limits: PeerLimits,
@@ -83,7 +85,7 @@ impl Network {
     }
 
     fn new(transport: transport::Transport, local: LocalIdentity, limits: PeerLimits) -> Network {
-        let inner = Inner { transport, local, limits, counters: Counters::default() };
+        let inner = NetworkShared { transport, local, limits, counters: Counters::default() };
         Network { inner: Arc::new(inner) }
     }
 
@@ -102,7 +104,11 @@ impl Network {
     /// # Errors
     ///
     /// When the address cannot be bound.
-    pub async fn listen(&self, addr: &str, service: Arc<dyn Service>) -> io::Result<Listener> {
+    pub async fn listen(
+        &self,
+        addr: &str,
+        service: Arc<dyn ConnectionHandler>,
+    ) -> io::Result<Listener> {
         Listener::bind(Arc::clone(&self.inner), addr, service).await
     }
 

@@ -10,26 +10,26 @@ use std::task::{Context, Poll, ready};
 
 use tokio::sync::oneshot;
 
-use super::call::{Call, Outcome, PeerError};
+use super::call::{Call, CallResult, PeerError};
 use super::counters::add;
-use super::frame::{Frame, FrameError, FrameReader, Role};
+use super::frame::{Frame, FrameError, FrameReader, FrameRole};
 use super::hello::reason_text;
 use super::link::LinkShared;
 use super::outbox::Outbox;
-use super::timer::{Timer, earlier};
+use super::timer::{DeadlineTimer, earlier};
 use super::transport::Socket;
 use crate::planted::{Fault, planted};
 use crate::runtime::{self, Instant};
 
 /// One connection of a link.
-pub(super) struct Exchange<'a> {
+pub(super) struct OutboundConnection<'a> {
     link: &'a LinkShared,
     socket: Socket,
     reader: FrameReader,
     outbox: Outbox,
-    in_flight: BTreeMap<u64, Sent>,
+    in_flight: BTreeMap<u64, SentCall>,
     next_correlation: u64,
-    timer: Timer,
+    timer: DeadlineTimer,
     /// No later than the earliest deadline in `in_flight`.
     earliest: Option<Instant>,
     /// Since when an answer has been owed without a byte coming back.
@@ -37,89 +37,89 @@ pub(super) struct Exchange<'a> {
     /// Whether a call timed out since the last byte came.
     timed_out: bool,
     /// Since when a frame has been half here.
-    inside_since: Option<Instant>,
+    partial_since: Option<Instant>,
     /// Whether the peer ever answered anything.
     answered: bool,
     /// Why the connection ended, for the calls that end with it.
-    ending: String,
+    close_reason: String,
 }
 
 /// A call on the wire.
-struct Sent {
+struct SentCall {
     /// The position in the stream of the frame's end.
     end: u64,
     deadline: Instant,
-    answer: oneshot::Sender<Outcome>,
+    answer: oneshot::Sender<CallResult>,
 }
 
 /// Why a connection ends.
-enum Ending {
+enum CloseCause {
     /// The link was closed from above.
     Closed,
     /// A call timed out and nothing has come back for too long.
-    GivenUp,
+    Unresponsive,
     /// The peer or the network ended it, or sent what no peer sends.
     Broken(FrameError),
 }
 
-impl<'a> Exchange<'a> {
+impl<'a> OutboundConnection<'a> {
     /// Makes an exchange over a welcomed connection.
-    pub(super) fn new(link: &'a LinkShared, socket: Socket) -> Exchange<'a> {
+    pub(super) fn new(link: &'a LinkShared, socket: Socket) -> OutboundConnection<'a> {
         let limit = link.network.limits.frame_bytes_max.of(link.lane);
-        Exchange {
+        OutboundConnection {
             link,
             socket,
             reader: FrameReader::new(limit),
             outbox: Outbox::new(),
             in_flight: BTreeMap::new(),
             next_correlation: 1,
-            timer: Timer::default(),
+            timer: DeadlineTimer::default(),
             earliest: None,
             quiet_since: None,
             timed_out: false,
-            inside_since: None,
+            partial_since: None,
             answered: false,
-            ending: "the link's runtime has ended".to_owned(),
+            close_reason: "the link's runtime has ended".to_owned(),
         }
     }
 
     /// Exchanges calls and answers until the connection ends, and settles every call that ends with
     /// it. Returns whether the peer ever answered.
     pub(super) async fn run(mut self) -> bool {
-        let ending = poll_fn(|cx| self.poll(cx)).await;
+        let close_reason = poll_fn(|cx| self.poll(cx)).await;
         let LinkShared { network, to, shard, lane, .. } = self.link;
-        self.ending = match ending {
-            Ending::Closed => "the link was closed".to_owned(),
-            Ending::GivenUp => {
+        self.close_reason = match close_reason {
+            CloseCause::Closed => "the link was closed".to_owned(),
+            CloseCause::Unresponsive => {
                 add(&network.counters.given_up, 1);
                 tracing::debug!(peer = %to.node, ?shard, ?lane, "a silent connection is given up");
                 "the peer has gone silent".to_owned()
             }
-            Ending::Broken(error) if error.is_bad_input() => {
+            CloseCause::Broken(error) if error.is_bad_input() => {
                 add(&network.counters.bad_frames, 1);
                 tracing::warn!(peer = %to.node, ?shard, ?lane, %error, "a bad frame from a peer");
                 format!("a bad frame: {error}")
             }
-            Ending::Broken(error) => {
+            CloseCause::Broken(error) => {
                 tracing::debug!(peer = %to.node, ?shard, ?lane, %error, "a connection broke");
                 format!("the connection broke: {error}")
             }
         };
-        self.link.fail_queue(&PeerError::NotSent(self.ending.clone()));
+        self.link.fail_queue(&PeerError::NotSent(self.close_reason.clone()));
         self.answered
     }
 
-    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Ending> {
+    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<CloseCause> {
         self.link.waker.register(cx.waker());
         if self.link.is_closed() {
-            return Poll::Ready(Ending::Closed);
+            return Poll::Ready(CloseCause::Closed);
         }
         loop {
             if let Err(error) = self.poll_io(cx) {
-                return Poll::Ready(Ending::Broken(error));
+                return Poll::Ready(CloseCause::Broken(error));
             }
-            if let Some(ending) = ready!(self.poll_deadlines(cx)) {
-                return Poll::Ready(ending);
+            if let Some(close_reason) = ready!(self.poll_deadlines(cx)) {
+                return Poll::Ready(close_reason);
             }
             // Calls were forgotten: there may be room for those that wait.
         }
@@ -151,8 +151,8 @@ impl<'a> Exchange<'a> {
 
     /// Moves calls from the queue to the outbox, within the bound on calls in flight.
     fn load(&mut self) {
-        let Exchange { link, outbox, in_flight, next_correlation, earliest, .. } = self;
-        let room = |outbox: &Outbox, in_flight: &BTreeMap<u64, Sent>| {
+        let OutboundConnection { link, outbox, in_flight, next_correlation, earliest, .. } = self;
+        let room = |outbox: &Outbox, in_flight: &BTreeMap<u64, SentCall>| {
             !outbox.is_full() && in_flight.len() < link.network.limits.in_flight_max
         };
         if !room(outbox, in_flight) {
@@ -162,9 +162,9 @@ impl<'a> Exchange<'a> {
         link.take_calls(|Call { kind, body, deadline, answer }| {
             let correlation = *next_correlation;
             *next_correlation += 1;
-            let end = outbox.push(Role::Call, kind, correlation, body);
+            let end = outbox.push(FrameRole::Call, kind, correlation, body);
             *earliest = earlier(*earliest, Some(deadline));
-            in_flight.insert(correlation, Sent { end, deadline, answer });
+            in_flight.insert(correlation, SentCall { end, deadline, answer });
             loaded += 1;
             room(outbox, in_flight)
         });
@@ -183,11 +183,11 @@ impl<'a> Exchange<'a> {
         while let Some(frame) = self.reader.next_frame()? {
             let Frame { role, kind: _, correlation, body } = frame;
             let outcome = match role {
-                Role::Answer => Ok(body),
-                Role::Refusal => Err(PeerError::Refused(reason_text(&body))),
-                Role::Lost => Err(PeerError::Unknown(reason_text(&body))),
-                Role::Hello | Role::Welcome | Role::Refused | Role::Call => {
-                    return Err(FrameError::Misplaced(role));
+                FrameRole::Answer => Ok(body),
+                FrameRole::Refusal => Err(PeerError::Refused(reason_text(&body))),
+                FrameRole::Lost => Err(PeerError::Unknown(reason_text(&body))),
+                FrameRole::Hello | FrameRole::Welcome | FrameRole::Refused | FrameRole::Call => {
+                    return Err(FrameError::UnexpectedRole(role));
                 }
             };
             frames += 1;
@@ -207,8 +207,8 @@ impl<'a> Exchange<'a> {
         self.answered |= frames > 0;
         self.timed_out = false;
         self.quiet_since = if self.in_flight.is_empty() { None } else { Some(now) };
-        self.inside_since = match self.inside_since {
-            _ if !self.reader.is_inside_frame() => None,
+        self.partial_since = match self.partial_since {
+            _ if !self.reader.has_partial_frame() => None,
             Some(since) if frames == 0 => Some(since),
             Some(_) | None => Some(now),
         };
@@ -216,7 +216,7 @@ impl<'a> Exchange<'a> {
     }
 
     /// Keeps the deadlines of calls and of this connection; ready when some had come.
-    fn poll_deadlines(&mut self, cx: &mut Context<'_>) -> Poll<Option<Ending>> {
+    fn poll_deadlines(&mut self, cx: &mut Context<'_>) -> Poll<Option<CloseCause>> {
         let calls = earlier(self.earliest, self.link.earliest());
         let next = earlier(calls, earlier(self.quiet_limit(), self.frame_limit()));
         ready!(self.timer.poll_due(cx, next));
@@ -224,9 +224,9 @@ impl<'a> Exchange<'a> {
         self.link.expire_queue(now);
         self.expire(now);
         Poll::Ready(if self.quiet_limit().is_some_and(|limit| limit <= now) {
-            Some(Ending::GivenUp)
+            Some(CloseCause::Unresponsive)
         } else if self.frame_limit().is_some_and(|limit| limit <= now) {
-            Some(Ending::Broken(FrameError::Stalled))
+            Some(CloseCause::Broken(FrameError::Stalled))
         } else {
             None
         })
@@ -240,7 +240,7 @@ impl<'a> Exchange<'a> {
 
     /// When the frame that is half here must be whole.
     fn frame_limit(&self) -> Option<Instant> {
-        Some(self.inside_since? + self.link.network.limits.frame_timeout)
+        Some(self.partial_since? + self.link.network.limits.frame_timeout)
     }
 
     /// Forgets the calls whose deadline has come.
@@ -259,16 +259,16 @@ impl<'a> Exchange<'a> {
     }
 }
 
-impl Drop for Exchange<'_> {
+impl Drop for OutboundConnection<'_> {
     /// Also when the runtime is torn down: every call on the wire gets its word.
     fn drop(&mut self) {
         let written = self.outbox.written();
         for (_, sent) in std::mem::take(&mut self.in_flight) {
-            let words = self.ending.clone();
+            let reason = self.close_reason.clone();
             let error = if sent.end <= written {
-                PeerError::Unknown(words)
+                PeerError::Unknown(reason)
             } else {
-                PeerError::NotSent(words)
+                PeerError::NotSent(reason)
             };
             let _ = sent.answer.send(Err(error));
         }

@@ -10,7 +10,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use tokio::io::AsyncWrite;
 
 use super::counters::{Counters, add};
-use super::frame::{HEADER_BYTES, Header, Role, TRAILER_BYTES, body_checksum};
+use super::frame::{FrameHeader, FrameRole, HEADER_BYTES, TRAILER_BYTES, body_checksum};
 
 /// A body above this many bytes is not copied into the common buffer.
 const COPY_BYTES_MAX: usize = 8 << 10;
@@ -57,10 +57,16 @@ impl Outbox {
     /// # Panics
     ///
     /// When the body is 4 GiB or longer, which every lane's bound excludes.
-    pub(super) fn push(&mut self, role: Role, kind: u16, correlation: u64, body: Bytes) -> u64 {
+    pub(super) fn push(
+        &mut self,
+        role: FrameRole,
+        kind: u16,
+        correlation: u64,
+        body: Bytes,
+    ) -> u64 {
         let length = u32::try_from(body.len()).expect("a lane's bound is below 4 GiB");
         let bytes = HEADER_BYTES + body.len() + TRAILER_BYTES;
-        let header = Header { role, kind, correlation, length }.encode();
+        let header = FrameHeader { role, kind, correlation, length }.encode();
         let checksum = body_checksum(&header, &body);
         self.tail.put_slice(&header);
         if body.len() <= COPY_BYTES_MAX {

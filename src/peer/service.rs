@@ -9,14 +9,14 @@ use futures_util::future::BoxFuture;
 use futures_util::task::AtomicWaker;
 use parking_lot::Mutex;
 
-use super::frame::Role;
+use super::frame::FrameRole;
 use super::hello::{Hello, reason_bytes};
 
 /// Where a connection's I/O runs: spawns a future on the runtime of, say, one shard.
 pub type Spawner = Arc<dyn Fn(BoxFuture<'static, ()>) + Send + Sync>;
 
 /// Decides who may speak to this node.
-pub trait Service: Send + Sync + 'static {
+pub trait ConnectionHandler: Send + Sync + 'static {
     /// Opens a conversation with a peer whose cluster, version and target node fit. The service
     /// checks the pair (node id, log uuid) against its members.
     ///
@@ -25,11 +25,11 @@ pub trait Service: Send + Sync + 'static {
     /// # Errors
     ///
     /// A reason for the peer, of which the first 512 bytes travel.
-    fn open(&self, hello: &Hello) -> Result<Opened, String>;
+    fn open(&self, hello: &Hello) -> Result<AcceptedConnection, String>;
 }
 
 /// A conversation and the place where it is held.
-pub struct Opened {
+pub struct AcceptedConnection {
     /// Takes the calls.
     pub conversation: Box<dyn Conversation>,
     /// Where the connection's I/O, and with it the conversation, runs.
@@ -49,7 +49,7 @@ pub trait Conversation: Send {
 /// The way back to one call's caller. Dropping it unused tells the caller that the outcome is
 /// unknown.
 pub struct ReplyTo {
-    replies: Arc<Replies>,
+    replies: Arc<ReplyQueue>,
     correlation: u64,
     kind: u16,
     used: bool,
@@ -57,7 +57,7 @@ pub struct ReplyTo {
 
 impl ReplyTo {
     /// Makes the way back to one call.
-    pub(super) fn new(replies: Arc<Replies>, kind: u16, correlation: u64) -> ReplyTo {
+    pub(super) fn new(replies: Arc<ReplyQueue>, kind: u16, correlation: u64) -> ReplyTo {
         ReplyTo { replies, correlation, kind, used: false }
     }
 
@@ -65,21 +65,21 @@ impl ReplyTo {
     pub fn send(mut self, body: Bytes) {
         let limit = self.replies.limit;
         if body.len() > limit {
-            let words = format!("an answer of {} bytes where {limit} are allowed", body.len());
-            self.reply(Role::Lost, reason_bytes(&words).into());
+            let reason = format!("an answer of {} bytes where {limit} are allowed", body.len());
+            self.reply(FrameRole::Lost, reason_bytes(&reason).into());
         } else {
-            self.reply(Role::Answer, body);
+            self.reply(FrameRole::Answer, body);
         }
     }
 
     /// Says that nothing was done, and why (of which the first 512 bytes travel).
     pub fn refuse(mut self, reason: impl AsRef<str>) {
-        self.reply(Role::Refusal, reason_bytes(reason.as_ref()).into());
+        self.reply(FrameRole::Refusal, reason_bytes(reason.as_ref()).into());
     }
 
-    fn reply(&mut self, role: Role, body: Bytes) {
+    fn reply(&mut self, role: FrameRole, body: Bytes) {
         self.used = true;
-        let reply = Reply { role, kind: self.kind, correlation: self.correlation, body };
+        let reply = QueuedReply { role, kind: self.kind, correlation: self.correlation, body };
         self.replies.push(reply);
     }
 }
@@ -87,14 +87,14 @@ impl ReplyTo {
 impl Drop for ReplyTo {
     fn drop(&mut self) {
         if !self.used {
-            self.reply(Role::Lost, Bytes::from_static(b"the service dropped the call"));
+            self.reply(FrameRole::Lost, Bytes::from_static(b"the service dropped the call"));
         }
     }
 }
 
 /// An answer that waits to be written.
-pub(super) struct Reply {
-    pub(super) role: Role,
+pub(super) struct QueuedReply {
+    pub(super) role: FrameRole,
     pub(super) kind: u16,
     pub(super) correlation: u64,
     pub(super) body: Bytes,
@@ -102,26 +102,26 @@ pub(super) struct Reply {
 
 /// The answers of one connection, between whoever gives them and the task that writes them. There
 /// are never more than the connection's bound on calls in flight.
-pub(super) struct Replies {
+pub(super) struct ReplyQueue {
     /// The largest answer, in bytes.
     limit: usize,
-    state: Mutex<RepliesState>,
+    state: Mutex<ReplyQueueState>,
     pub(super) waker: AtomicWaker,
 }
 
 #[derive(Default)]
-struct RepliesState {
-    waiting: VecDeque<Reply>,
+struct ReplyQueueState {
+    waiting: VecDeque<QueuedReply>,
     closed: bool,
 }
 
-impl Replies {
+impl ReplyQueue {
     /// Makes an empty one for answers of at most `limit` bytes.
-    pub(super) fn new(limit: usize) -> Replies {
-        Replies { limit, state: Mutex::default(), waker: AtomicWaker::new() }
+    pub(super) fn new(limit: usize) -> ReplyQueue {
+        ReplyQueue { limit, state: Mutex::default(), waker: AtomicWaker::new() }
     }
 
-    fn push(&self, reply: Reply) {
+    fn push(&self, reply: QueuedReply) {
         let mut state = self.state.lock();
         if state.closed {
             return;
@@ -132,7 +132,7 @@ impl Replies {
     }
 
     /// Takes the answers that wait, oldest first, while `take` wants more.
-    pub(super) fn drain(&self, mut take: impl FnMut(Reply) -> bool) {
+    pub(super) fn drain(&self, mut take: impl FnMut(QueuedReply) -> bool) {
         let mut state = self.state.lock();
         while let Some(reply) = state.waiting.pop_front() {
             if !take(reply) {
@@ -143,12 +143,12 @@ impl Replies {
 
     /// Ends the connection and throws away what waits.
     pub(super) fn close(&self) {
-        let thrown = {
+        let discarded = {
             let mut state = self.state.lock();
             state.closed = true;
             std::mem::take(&mut state.waiting)
         };
-        drop(thrown);
+        drop(discarded);
         self.waker.wake();
     }
 

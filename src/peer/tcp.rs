@@ -31,7 +31,7 @@ impl Transport {
         }
     }
 
-    fn dress(&self, stream: TcpStream) -> io::Result<Socket> {
+    fn configure(&self, stream: TcpStream) -> io::Result<Socket> {
         stream.set_nodelay(true)?;
         let socket = SockRef::from(&stream);
         let keepalive =
@@ -49,7 +49,7 @@ impl Transport {
 ///
 /// When nobody listens there, the name does not resolve, or the socket refuses an option.
 pub(super) async fn dial(transport: &Transport, _to: NodeId, addr: &str) -> io::Result<Socket> {
-    transport.dress(TcpStream::connect(addr).await?)
+    transport.configure(TcpStream::connect(addr).await?)
 }
 
 /// Binds an address.
@@ -87,7 +87,7 @@ impl Acceptor {
     pub(super) async fn accept(&mut self) -> io::Result<Socket> {
         loop {
             let (stream, from) = self.listener.accept().await?;
-            match self.transport.dress(stream) {
+            match self.transport.configure(stream) {
                 Ok(socket) => return Ok(socket),
                 // A caller that is gone already is no trouble of the listener's.
                 Err(error) => tracing::debug!(%from, %error, "a connection died at the door"),

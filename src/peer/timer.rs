@@ -13,11 +13,11 @@ use crate::runtime::{self, Instant};
 
 /// One sleep for many deadlines.
 #[derive(Default)]
-pub(super) struct Timer {
+pub(super) struct DeadlineTimer {
     armed: Option<(Instant, BoxFuture<'static, ()>)>,
 }
 
-impl Timer {
+impl DeadlineTimer {
     /// Whether a look at the deadlines is due, given the earliest of them. When not, the task is
     /// woken when it is.
     pub(super) fn poll_due(&mut self, cx: &mut Context<'_>, earliest: Option<Instant>) -> Poll<()> {

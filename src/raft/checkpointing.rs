@@ -230,7 +230,7 @@ mod tests {
 
     use crate::ledger::Turn;
     use crate::raft::trial::{Alone, define, item, run};
-    use crate::storage::checkpoint::Place;
+    use crate::storage::checkpoint::DatabaseState;
 
     #[test]
     fn a_checkpoint_that_is_waited_for_comes_after_the_one_that_is_being_made() {
@@ -254,7 +254,7 @@ mod tests {
             rebuilt.expect("the log has everything");
             for turn in [Turn::A, Turn::B] {
                 let place = alone.group.checkpoints().place(turn);
-                assert!(!matches!(place, Place::Good(_)), "{turn:?}: {place:?}");
+                assert!(!matches!(place, DatabaseState::Good(_)), "{turn:?}: {place:?}");
             }
         });
     }

@@ -18,7 +18,7 @@ use crate::codec::{self, CodecError};
 use crate::ledger::LogIndex;
 use crate::peer::{Lane, Link, Network};
 use crate::runtime;
-use crate::storage::{CheckpointHeader, Checkpoints, LogEntry, LogPosition, PageDesk, is_full};
+use crate::storage::{CheckpointHeader, Checkpoints, LogEntry, LogPosition, PageWorker, is_full};
 
 /// How long to wait before everybody is asked again.
 const ASK_AGAIN_AFTER: Duration = Duration::from_millis(100);
@@ -26,7 +26,7 @@ const ASK_AGAIN_AFTER: Duration = Duration::from_millis(100);
 /// Fetches a checkpoint from any member that has one at or past the purge point.
 pub(super) async fn fetch(
     checkpoints: &Checkpoints,
-    desk: &PageDesk,
+    desk: &PageWorker,
     network: &Network,
     options: &StartOptions,
     purged: LogPosition,
@@ -59,7 +59,7 @@ pub(super) async fn fetch(
 pub(super) async fn fetch_from(
     link: &Link,
     checkpoints: &Checkpoints,
-    desk: &PageDesk,
+    desk: &PageWorker,
     options: &StartOptions,
     reach: LogIndex,
 ) -> io::Result<Loaded> {
@@ -79,7 +79,7 @@ pub(super) async fn fetch_from(
 async fn fetch_up_to(
     link: &Link,
     checkpoints: &Checkpoints,
-    desk: &PageDesk,
+    desk: &PageWorker,
     options: &StartOptions,
     purged: LogPosition,
 ) -> io::Result<Loaded> {
@@ -134,7 +134,7 @@ async fn entries_from(link: &Link, from: LogIndex, to: LogIndex) -> io::Result<V
 async fn take(
     link: &Link,
     checkpoints: &Checkpoints,
-    desk: &PageDesk,
+    desk: &PageWorker,
     options: &StartOptions,
     header: CheckpointHeader,
 ) -> io::Result<Loaded> {

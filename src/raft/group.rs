@@ -29,7 +29,7 @@ use crate::ledger::{LeaderId, LogIndex, NodeId, ShardId};
 use crate::peer::{Link, Network};
 use crate::planted::{Fault, planted};
 use crate::runtime::{self, Instant};
-use crate::storage::{Checkpoints, LogPosition, PageDesk, ShardLog};
+use crate::storage::{Checkpoints, LogPosition, PageWorker, ShardLog};
 
 pub(crate) type Raft = openraft::Raft<TypeConfig, Machine>;
 
@@ -50,7 +50,7 @@ pub struct Group {
 /// What a group was started from, and needs again to compare and rebuild its state.
 pub(super) struct Origin {
     pub(super) log: ShardLog,
-    pub(super) desk: PageDesk,
+    pub(super) desk: PageWorker,
     pub(super) network: Network,
     pub(super) options: StartOptions,
     /// Connections on which replicas compare digests, by node.

@@ -21,7 +21,7 @@ use crate::ledger::Turn;
 use crate::ledger::{Ledger, LogIndex, NodeId};
 use crate::peer::Lane;
 use crate::runtime;
-use crate::storage::checkpoint::Place;
+use crate::storage::checkpoint::DatabaseState;
 use crate::storage::{CheckpointError, LogPosition};
 
 /// The most bytes of log that are read in one go.
@@ -61,7 +61,7 @@ impl Group {
         let _turn = self.replica.turns.take().await;
         for turn in [Turn::A, Turn::B] {
             let mut waits = 0;
-            while matches!(self.checkpoints.place(turn), Place::Good(_)) {
+            while matches!(self.checkpoints.place(turn), DatabaseState::Good(_)) {
                 let why = "its replica differs from a majority of the others";
                 match self.checkpoints.mark_damaged(turn, why).await {
                     Ok(()) => {}

@@ -27,7 +27,7 @@ use crate::codec;
 use crate::ledger::{LogIndex, PageKey};
 use crate::peer::{Conversation, ReplyTo};
 use crate::runtime::{self, suspend};
-use crate::storage::{CheckpointHeader, LogPosition, PageDesk, PinnedCheckpoint};
+use crate::storage::{CheckpointHeader, LogPosition, PageWorker, PinnedCheckpoint};
 
 /// Appends of one connection that wait for the Raft core.
 const APPENDS_WAITING_MAX: usize = 256;
@@ -195,13 +195,13 @@ type Message = (u16, Bytes, ReplyTo);
 /// A peer that sends its checkpoint, or fetches ours. Messages are served one after another.
 pub struct SnapshotConversation {
     group: Group,
-    desk: PageDesk,
+    desk: PageWorker,
     messages: Option<mpsc::Sender<Message>>,
 }
 
 impl SnapshotConversation {
     /// Serves a peer of this group.
-    pub fn new(group: &Group, desk: PageDesk) -> SnapshotConversation {
+    pub fn new(group: &Group, desk: PageWorker) -> SnapshotConversation {
         SnapshotConversation { group: group.clone(), desk, messages: None }
     }
 }
@@ -222,7 +222,7 @@ impl Conversation for SnapshotConversation {
 
 struct Serving {
     group: Group,
-    desk: PageDesk,
+    desk: PageWorker,
     incoming: Option<(VoteOf<TypeConfig>, Incoming)>,
     lent: Option<Arc<PinnedCheckpoint>>,
 }

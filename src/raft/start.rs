@@ -31,7 +31,7 @@ use crate::ledger::{
 use crate::peer::Network;
 use crate::planted::{Fault, planted};
 use crate::storage::{
-    CheckpointError, CheckpointHeader, Checkpoints, LogPosition, PageDesk, ShardLog, is_full,
+    CheckpointError, CheckpointHeader, Checkpoints, LogPosition, PageWorker, ShardLog, is_full,
 };
 
 /// What a shard's group needs to start.
@@ -133,7 +133,7 @@ impl StartError {
 pub async fn start_group(
     log: ShardLog,
     checkpoints: Checkpoints,
-    desk: PageDesk,
+    desk: PageWorker,
     network: Network,
     options: StartOptions,
 ) -> Result<Group, StartError> {
@@ -219,7 +219,7 @@ pub(super) struct Loaded {
 pub(super) async fn prepare(
     log: &ShardLog,
     checkpoints: &Checkpoints,
-    desk: &PageDesk,
+    desk: &PageWorker,
     network: &Network,
     options: &StartOptions,
 ) -> Result<Loaded, StartError> {
@@ -238,7 +238,7 @@ pub(super) async fn prepare(
 async fn load(
     log: &ShardLog,
     checkpoints: &Checkpoints,
-    desk: &PageDesk,
+    desk: &PageWorker,
     network: &Network,
     options: &StartOptions,
 ) -> Result<Loaded, StartError> {

@@ -27,8 +27,8 @@ use crate::peer::{LocalIdentity, Network, PeerId, PeerLimits};
 use crate::runtime;
 use crate::storage::pages::{PageStore, SimPages};
 use crate::storage::{
-    Checkpoints, Disk, LogError, LogOptions, LogPosition, NodeLog, Origin, PageDesk, ShardLog,
-    SimDisk,
+    CheckpointOrigin, Checkpoints, Disk, LogError, LogOptions, LogPosition, NodeLog, PageWorker,
+    ShardLog, SimDisk,
 };
 
 pub(crate) const CLUSTER: [u8; 16] = [3; 16];
@@ -155,8 +155,8 @@ impl Site {
             }
             Err(error) => return Err(error),
         };
-        let desk = PageDesk::start().expect("a desk");
-        let origin = Origin::new(CLUSTER, &settings(), SHARD);
+        let desk = PageWorker::start().expect("a desk");
+        let origin = CheckpointOrigin::new(CLUSTER, &settings(), SHARD);
         let checkpoints = Checkpoints::open(Arc::clone(&self.pages), origin, desk.clone()).await;
         let checkpoints = checkpoints.expect("the databases open");
         Ok(Opened { node: self.node, log, checkpoints, desk })
@@ -168,7 +168,7 @@ pub(crate) struct Opened {
     pub(crate) node: NodeId,
     pub(crate) log: NodeLog,
     pub(crate) checkpoints: Checkpoints,
-    pub(crate) desk: PageDesk,
+    pub(crate) desk: PageWorker,
 }
 
 impl Opened {
@@ -345,7 +345,7 @@ pub(crate) struct Seat {
 #[cfg(not(feature = "sim"))]
 struct Peers {
     group: Group,
-    desk: PageDesk,
+    desk: PageWorker,
     forward: Forward,
 }
 
@@ -357,8 +357,8 @@ pub(crate) type ForwardsOf = Box<dyn Fn() -> Box<dyn crate::peer::Conversation> 
 pub(crate) type Forward = Arc<parking_lot::Mutex<Option<ForwardsOf>>>;
 
 #[cfg(not(feature = "sim"))]
-impl crate::peer::Service for Peers {
-    fn open(&self, hello: &crate::peer::Hello) -> Result<crate::peer::Opened, String> {
+impl crate::peer::ConnectionHandler for Peers {
+    fn open(&self, hello: &crate::peer::Hello) -> Result<crate::peer::AcceptedConnection, String> {
         use super::serving::{RaftConversation, SnapshotConversation};
         use crate::peer::Lane;
         let conversation: Box<dyn crate::peer::Conversation> = match hello.lane {
@@ -370,7 +370,7 @@ impl crate::peer::Service for Peers {
             Lane::Vote | Lane::Append => Box::new(RaftConversation::new(&self.group)),
         };
         let spawner: crate::peer::Spawner = Arc::new(|work| drop(runtime::spawn(work)));
-        Ok(crate::peer::Opened { conversation, spawner })
+        Ok(crate::peer::AcceptedConnection { conversation, spawner })
     }
 }
 

@@ -27,21 +27,21 @@ use parking_lot::Mutex;
 
 thread_local! {
     /// Whose task is running.
-    static PRESENT: RefCell<Option<Life>> = const { RefCell::new(None) };
+    static CURRENT: RefCell<Option<Life>> = const { RefCell::new(None) };
     /// What tasks of this thread panicked with.
     static PANICS: RefCell<Vec<String>> = const { RefCell::new(Vec::new()) };
     /// How often a task that could run lets all others go first.
-    static UNREST: Cell<Unrest> = const { Cell::new(Unrest { random: 0, per_thousand: 0 }) };
+    static JITTER: Cell<Jitter> = const { Cell::new(Jitter { random: 0, per_thousand: 0 }) };
 }
 
 /// A seeded disorder of the executor's turns.
 #[derive(Clone, Copy)]
-struct Unrest {
+struct Jitter {
     random: u64,
     per_thousand: u64,
 }
 
-impl Unrest {
+impl Jitter {
     /// Draws whether the next turn is put off.
     fn puts_off(&mut self) -> bool {
         // SplitMix64.
@@ -57,50 +57,50 @@ impl Unrest {
 /// every other task that can run has had its turn; `seed` decides which.
 pub fn unrest(seed: u64, per_thousand: u32) {
     let per_thousand = u64::from(per_thousand.min(900));
-    UNREST.set(Unrest { random: seed, per_thousand });
+    JITTER.set(Jitter { random: seed, per_thousand });
 }
 
 /// Draws whether the turn of the task that runs is put off.
-fn is_put_off() -> bool {
-    let mut unrest = UNREST.get();
+fn should_defer() -> bool {
+    let mut unrest = JITTER.get();
     if unrest.per_thousand == 0 {
         return false;
     }
     let puts_off = unrest.puts_off();
-    UNREST.set(unrest);
+    JITTER.set(unrest);
     puts_off
 }
 
 /// One life of a simulated process. Clones are the same life.
 #[derive(Clone, Default)]
 pub struct Life {
-    shared: Arc<Shared>,
+    shared: Arc<LifeShared>,
 }
 
 #[derive(Default)]
-struct Shared {
+struct LifeShared {
     /// Whose life it is: the node's id, or 0.
     of: u64,
     over: AtomicBool,
     stopped: AtomicBool,
     stops: AtomicU64,
     /// Tasks that were to run while it was stopped.
-    held_up: Mutex<Vec<Waker>>,
+    paused_wakers: Mutex<Vec<Waker>>,
     next: AtomicU64,
-    tasks: Mutex<BTreeMap<u64, Arc<dyn Mortal>>>,
+    tasks: Mutex<BTreeMap<u64, Arc<dyn Abortable>>>,
 }
 
 /// A task that can be dropped from outside.
-trait Mortal: Send + Sync {
-    fn perish(&self);
+trait Abortable: Send + Sync {
+    fn abort(&self);
 }
 
-struct Body<F> {
+struct TaskCell<F> {
     future: Mutex<Option<Pin<Box<F>>>>,
 }
 
-impl<F: Send> Mortal for Body<F> {
-    fn perish(&self) {
+impl<F: Send> Abortable for TaskCell<F> {
+    fn abort(&self) {
         let future = self.future.lock().take();
         drop(future);
     }
@@ -120,7 +120,7 @@ impl Life {
 
     /// Begins a life of this node.
     pub fn of(node: u64) -> Life {
-        Life { shared: Arc::new(Shared { of: node, ..Shared::default() }) }
+        Life { shared: Arc::new(LifeShared { of: node, ..LifeShared::default() }) }
     }
 
     /// Returns the node whose life it is, or 0.
@@ -147,8 +147,8 @@ impl Life {
     /// Lets a stopped life go on.
     pub fn go_on(&self) {
         self.shared.stopped.store(false, Ordering::Release);
-        let held_up = std::mem::take(&mut *self.shared.held_up.lock());
-        held_up.into_iter().for_each(Waker::wake);
+        let paused_wakers = std::mem::take(&mut *self.shared.paused_wakers.lock());
+        paused_wakers.into_iter().for_each(Waker::wake);
     }
 
     /// Tells whether it was ended.
@@ -158,7 +158,7 @@ impl Life {
 
     /// Returns the life whose task is running, if any.
     pub fn present() -> Option<Life> {
-        PRESENT.with_borrow(Clone::clone)
+        CURRENT.with_borrow(Clone::clone)
     }
 
     /// Spawns a task that belongs to this life, and so does what it spawns.
@@ -167,19 +167,19 @@ impl Life {
         F: Future + Send + 'static,
         F::Output: Send + 'static,
     {
-        let body = Arc::new(Body { future: Mutex::new(Some(Box::pin(future))) });
+        let cell = Arc::new(TaskCell { future: Mutex::new(Some(Box::pin(future))) });
         let number = self.shared.next.fetch_add(1, Ordering::Relaxed);
         if self.is_over() {
-            body.perish();
+            cell.abort();
         } else {
-            self.shared.tasks.lock().insert(number, Arc::clone(&body) as Arc<dyn Mortal>);
+            self.shared.tasks.lock().insert(number, Arc::clone(&cell) as Arc<dyn Abortable>);
         }
-        SimRuntime::spawn(Living { life: self.clone(), number, body })
+        SimRuntime::spawn(LifeTask { life: self.clone(), number, cell })
     }
 
     /// Does something as this life would: what it spawns or drops belongs to it.
     pub fn within<T>(&self, work: impl FnOnce() -> T) -> T {
-        let _present = Present::enter(Some(self.clone()));
+        let _current = CurrentGuard::enter(Some(self.clone()));
         work()
     }
 
@@ -190,7 +190,7 @@ impl Life {
         let tasks = std::mem::take(&mut *self.shared.tasks.lock());
         self.within(|| {
             for task in tasks.values() {
-                task.perish();
+                task.abort();
             }
         });
     }
@@ -202,7 +202,7 @@ where
     F: Future + Send + 'static,
     F::Output: Send + 'static,
 {
-    let _nobody = Present::enter(None);
+    let _current = CurrentGuard::enter(None);
     SimRuntime::spawn(future)
 }
 
@@ -213,45 +213,45 @@ pub fn take_panics() -> Vec<String> {
 }
 
 /// Restores who was present before.
-struct Present(Option<Life>);
+struct CurrentGuard(Option<Life>);
 
-impl Present {
-    fn enter(life: Option<Life>) -> Present {
-        Present(PRESENT.with_borrow_mut(|present| std::mem::replace(present, life)))
+impl CurrentGuard {
+    fn enter(life: Option<Life>) -> CurrentGuard {
+        CurrentGuard(CURRENT.with_borrow_mut(|present| std::mem::replace(present, life)))
     }
 }
 
-impl Drop for Present {
+impl Drop for CurrentGuard {
     fn drop(&mut self) {
         let before = self.0.take();
-        let own = PRESENT.with_borrow_mut(|present| std::mem::replace(present, before));
+        let own = CURRENT.with_borrow_mut(|present| std::mem::replace(present, before));
         drop(own);
     }
 }
 
 /// A task of a life, as the executor polls it.
-struct Living<F: Future> {
+struct LifeTask<F: Future> {
     life: Life,
     number: u64,
-    body: Arc<Body<F>>,
+    cell: Arc<TaskCell<F>>,
 }
 
-impl<F: Future + Send> Future for Living<F> {
+impl<F: Future + Send> Future for LifeTask<F> {
     type Output = F::Output;
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {
         if self.life.shared.stopped.load(Ordering::Acquire) {
-            self.life.shared.held_up.lock().push(cx.waker().clone());
+            self.life.shared.paused_wakers.lock().push(cx.waker().clone());
             return Poll::Pending;
         }
-        if is_put_off() {
+        if should_defer() {
             cx.waker().wake_by_ref();
             return Poll::Pending;
         }
-        let taken = self.body.future.lock().take();
+        let taken = self.cell.future.lock().take();
         // Its life is over: it neither goes on nor ends.
         let Some(mut future) = taken else { return Poll::Pending };
-        let _present = Present::enter(Some(self.life.clone()));
+        let _current = CurrentGuard::enter(Some(self.life.clone()));
         let work = std::panic::AssertUnwindSafe(|| future.as_mut().poll(cx));
         match std::panic::catch_unwind(work) {
             Ok(Poll::Ready(output)) => {
@@ -259,14 +259,15 @@ impl<F: Future + Send> Future for Living<F> {
                 Poll::Ready(output)
             }
             Ok(Poll::Pending) => {
-                *self.body.future.lock() = Some(future);
+                *self.cell.future.lock() = Some(future);
                 Poll::Pending
             }
             Err(panic) => {
                 self.life.shared.tasks.lock().remove(&self.number);
-                let words = panic.downcast_ref::<String>().cloned();
-                let words = words.or_else(|| panic.downcast_ref::<&str>().map(|s| s.to_string()));
-                PANICS.with_borrow_mut(|all| all.push(words.unwrap_or_default()));
+                let message = panic.downcast_ref::<String>().cloned();
+                let message =
+                    message.or_else(|| panic.downcast_ref::<&str>().map(|s| s.to_string()));
+                PANICS.with_borrow_mut(|all| all.push(message.unwrap_or_default()));
                 std::panic::resume_unwind(panic)
             }
         }

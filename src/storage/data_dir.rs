@@ -24,7 +24,7 @@ use crate::ledger::ShardId;
 pub const BALLAST_BYTES_DEFAULT: u64 = 64 << 20;
 pub(super) const LOCK_FILE: &str = "lock";
 const BALLAST_FILE: &str = "ballast";
-const BALLAST_BESIDE: &str = "ballast.tmp";
+const BALLAST_TEMPORARY: &str = "ballast.tmp";
 /// What a page database may take beyond the bytes that are copied of it: it is opened for writing.
 const COPY_SLACK_BYTES: u64 = 16 << 20;
 const ZEROS_BYTES: usize = 1 << 20;
@@ -76,8 +76,8 @@ impl DataDir {
         let path = path.into();
         let failed = |error| DataDirError::Io { dir: path.clone(), error };
         if path.is_file() {
-            let words = "that is a file: name a directory in `node.data_dir`";
-            return Err(failed(io::Error::new(io::ErrorKind::NotADirectory, words)));
+            let reason = "that is a file: name a directory in `node.data_dir`";
+            return Err(failed(io::Error::new(io::ErrorKind::NotADirectory, reason)));
         }
         fs::create_dir_all(&path).map_err(failed)?;
         let name = path.join(LOCK_FILE);
@@ -151,10 +151,10 @@ impl Ballast {
     ///
     /// What the disk says.
     pub fn release(&self) -> io::Result<bool> {
-        let was_there = self.remove(BALLAST_FILE)?;
-        self.remove(BALLAST_BESIDE)?;
+        let existed = self.remove(BALLAST_FILE)?;
+        self.remove(BALLAST_TEMPORARY)?;
         self.disk.sync_dir(&self.dir)?;
-        Ok(was_there)
+        Ok(existed)
     }
 
     /// Takes the room again if it is not held and the disk has it twice over: the ballast must not
@@ -221,8 +221,8 @@ impl Ballast {
     }
 
     fn write(&self) -> io::Result<()> {
-        let beside = self.dir.join(BALLAST_BESIDE);
-        let file = self.disk.create(&beside)?;
+        let temporary = self.dir.join(BALLAST_TEMPORARY);
+        let file = self.disk.create(&temporary)?;
         let zeros = vec![0; ZEROS_BYTES];
         let mut at = 0;
         while at < self.bytes {
@@ -231,7 +231,7 @@ impl Ballast {
             at += step as u64;
         }
         file.sync_data()?;
-        self.disk.rename(&beside, &self.dir.join(BALLAST_FILE))?;
+        self.disk.rename(&temporary, &self.dir.join(BALLAST_FILE))?;
         self.disk.sync_dir(&self.dir)
     }
 

@@ -180,11 +180,11 @@ pub fn create_dir_durably(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
 ///
 /// What the disk said: then the old file is there, or this one, whole.
 pub fn write_durably(disk: &dyn Disk, dir: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
-    let beside = dir.join(format!("{name}.tmp"));
-    let file = disk.create(&beside)?;
+    let temporary = dir.join(format!("{name}.tmp"));
+    let file = disk.create(&temporary)?;
     file.write_at(0, bytes)?;
     file.sync_data()?;
-    disk.rename(&beside, &dir.join(name))?;
+    disk.rename(&temporary, &dir.join(name))?;
     disk.sync_dir(dir)
 }
 
@@ -193,7 +193,7 @@ pub fn write_durably(disk: &dyn Disk, dir: &Path, name: &str, bytes: &[u8]) -> i
 /// # Errors
 ///
 /// What the disk said.
-pub fn read_if_there(disk: &dyn Disk, path: &Path, bytes_max: u64) -> io::Result<Option<Vec<u8>>> {
+pub fn read_if_exists(disk: &dyn Disk, path: &Path, bytes_max: u64) -> io::Result<Option<Vec<u8>>> {
     let file = match disk.open(path) {
         Ok(file) => file,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),

@@ -14,7 +14,7 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
-use super::checkpoint::Origin;
+use super::checkpoint::CheckpointOrigin;
 use super::{Disk, write_durably};
 use crate::codec::{self, CodecError};
 use crate::ledger::{NodeId, Settings, ShardId, UnixMs};
@@ -140,8 +140,8 @@ impl Identity {
     }
 
     /// Returns the origin that one shard's page databases must have.
-    pub fn origin(&self, shard: ShardId) -> Origin {
-        Origin::new(self.cluster_id, &self.settings, shard)
+    pub fn origin(&self, shard: ShardId) -> CheckpointOrigin {
+        CheckpointOrigin::new(self.cluster_id, &self.settings, shard)
     }
 }
 

@@ -5,6 +5,7 @@
 //! `sled::` is named in here and nowhere else.
 
 pub mod checkpoint;
+mod compat;
 pub mod data_dir;
 mod disk;
 pub mod identity;
@@ -14,18 +15,19 @@ pub mod read_only;
 mod sim_disk;
 
 pub use checkpoint::{
-    CheckpointError, CheckpointHeader, CheckpointReceiver, CheckpointState, CheckpointWriter,
-    Checkpoints, Origin, PageDesk, PinnedCheckpoint, ReceivedCheckpoint,
+    CheckpointError, CheckpointHeader, CheckpointOrigin, CheckpointReceiver, CheckpointState,
+    CheckpointWriter, Checkpoints, PageWorker, PinnedCheckpoint, ReceivedCheckpoint,
 };
+pub use compat::*;
 pub use data_dir::{Ballast, DataDir, DataDirError};
 pub use disk::{
-    DISK_FULL, Disk, DiskFile, RealDisk, create_dir_durably, is_full, measure_sync, read_if_there,
+    DISK_FULL, Disk, DiskFile, RealDisk, create_dir_durably, is_full, measure_sync, read_if_exists,
     write_durably,
 };
 pub use identity::{Identity, IdentityError};
 pub use log::{
-    LogEntry, LogError, LogHealth, LogOptions, LogPosition, NodeLog, ReadLog, ShardLog,
+    LogEntry, LogError, LogHealth, LogOptions, LogPosition, NodeLog, ReadOnlyLog, ShardLog,
     ShardLogState,
 };
-pub use read_only::{ReadOnlyDisk, Visit};
-pub use sim_disk::{Choice, Fault, SECTOR_BYTES, SimDisk};
+pub use read_only::{ReadOnlyDir, ReadOnlyDisk};
+pub use sim_disk::{DiskFault, SECTOR_BYTES, SimDisk, UnsyncedChange};

@@ -1,6 +1,6 @@
 //! A look at a data directory that changes nothing in it: for `holdfast doctor` and `recover`.
 //!
-//! Promises: while a [`Visit`] lives, no node runs in the directory and none can start there; no
+//! Promises: while a [`ReadOnlyDir`] lives, no node runs in the directory and none can start there; no
 //! file of it is opened for writing, made, renamed or removed, neither by the visit nor through its
 //! [`ReadOnlyDisk`].
 
@@ -18,20 +18,20 @@ pub const RETIRED_FILE: &str = "retired";
 
 /// A data directory that no node runs in for as long as this lives.
 #[derive(Debug)]
-pub struct Visit {
+pub struct ReadOnlyDir {
     path: PathBuf,
     /// Shared with other visits; `None` when no node was ever here.
     _lock: Option<File>,
 }
 
-impl Visit {
+impl ReadOnlyDir {
     /// Begins a look at a directory.
     ///
     /// # Errors
     ///
     /// [`DataDirError::InUse`] while a node runs in it; [`DataDirError::Io`] when it cannot be
     /// looked at.
-    pub fn begin(path: impl Into<PathBuf>) -> Result<Visit, DataDirError> {
+    pub fn begin(path: impl Into<PathBuf>) -> Result<ReadOnlyDir, DataDirError> {
         let path = path.into();
         let failed = |error| DataDirError::Io { dir: path.clone(), error };
         let listed = fs::read_dir(&path);
@@ -39,12 +39,12 @@ impl Visit {
         let lock = match File::open(path.join(LOCK_FILE)) {
             Ok(lock) => lock,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                return Ok(Visit { path, _lock: None });
+                return Ok(ReadOnlyDir { path, _lock: None });
             }
             Err(error) => return Err(failed(error)),
         };
         match lock.try_lock_shared() {
-            Ok(()) => Ok(Visit { path, _lock: Some(lock) }),
+            Ok(()) => Ok(ReadOnlyDir { path, _lock: Some(lock) }),
             Err(TryLockError::WouldBlock) => {
                 Err(DataDirError::InUse { dir: path, holder: holder_of(lock) })
             }

@@ -18,7 +18,7 @@ use crate::raft::VoteTold;
 use crate::shard::{MemberSpec, uuid_hex};
 use crate::storage::identity::{FORMAT, IDENTITY_FILE};
 use crate::storage::{
-    DataDirError, Disk, Identity, IdentityError, LogError, LogPosition, ReadLog, Visit,
+    DataDirError, Disk, Identity, IdentityError, LogError, LogPosition, ReadOnlyDir, ReadOnlyLog,
 };
 pub use databases::{DatabaseFacts, DatabaseState};
 pub use findings::{Finding, Severity};
@@ -210,7 +210,7 @@ const OURS: [&str; 16] = [
 /// [`DataDirError::InUse`] while a node runs in it; [`DataDirError::Io`] when it cannot be looked
 /// at.
 pub fn inspect(dir: &Path, how: &Closeness) -> Result<Inspection, DataDirError> {
-    let visit = Visit::begin(dir)?;
+    let visit = ReadOnlyDir::begin(dir)?;
     let failed = |error| DataDirError::Io { dir: dir.to_path_buf(), error };
     let disk = visit.disk();
     let names = disk.list(dir).map_err(failed)?;
@@ -323,12 +323,12 @@ fn look_into(seen: &mut Seen, disk: &dyn Disk, dir: &Path, how: &Closeness) {
     let log_dir = dir.join("log");
     let identity = Identity::read(disk, dir);
     seen.members = members::read(disk, dir);
-    seen.uuid_found = ReadLog::uuid_in(disk, &log_dir);
+    seen.uuid_found = ReadOnlyLog::uuid_in(disk, &log_dir);
     let uuid = identity.as_ref().ok().map(|identity| identity.log_uuid).or(seen.uuid_found);
-    let read = uuid.map(|uuid| ReadLog::open(disk, &log_dir, uuid));
+    let read = uuid.map(|uuid| ReadOnlyLog::open(disk, &log_dir, uuid));
     seen.log = read.as_ref().map(|read| log_facts(read.as_ref(), &log_dir));
     if let Ok(identity) = &identity {
-        let shards = read.as_ref().and_then(|read| read.as_ref().ok()).map(ReadLog::shards);
+        let shards = read.as_ref().and_then(|read| read.as_ref().ok()).map(ReadOnlyLog::shards);
         for shard in (0..identity.settings.shards).map(ShardId) {
             let state = shards.as_ref().and_then(|shards| shards.get(&shard));
             let mut facts = shard_facts(shard, state);
@@ -357,7 +357,7 @@ fn shard_facts(shard: ShardId, log: Option<&crate::storage::ShardLogState>) -> S
     }
 }
 
-fn log_facts(read: Result<&ReadLog, &LogError>, dir: &Path) -> LogFacts {
+fn log_facts(read: Result<&ReadOnlyLog, &LogError>, dir: &Path) -> LogFacts {
     let bytes = crate::storage::read_only::bytes_below(dir).unwrap_or(0);
     let mut facts = LogFacts {
         verdict: LogVerdict::Whole,

@@ -42,8 +42,8 @@ pub(super) struct Packet {
 
 /// What one side sends.
 #[derive(Debug, Default)]
-pub(super) struct Stream {
-    pub(super) under_way: VecDeque<Packet>,
+pub(super) struct SimStream {
+    pub(super) in_transit: VecDeque<Packet>,
     pub(super) arrived: VecDeque<Bytes>,
     /// The end of the stream was sent; has arrived.
     pub(super) ended: bool,
@@ -60,7 +60,7 @@ pub(super) struct Stream {
     pub(super) carried: bool,
 }
 
-impl Stream {
+impl SimStream {
     /// Returns how many more bytes may be written.
     pub(super) fn room(&self) -> usize {
         WINDOW_BYTES.saturating_sub(self.unread)
@@ -70,13 +70,13 @@ impl Stream {
     pub(super) fn send(&mut self, due: Instant, bytes: Bytes) {
         self.unread += bytes.len();
         self.last_due = Some(due);
-        self.under_way.push_back(Packet { due, bytes });
+        self.in_transit.push_back(Packet { due, bytes });
         wake(&mut self.carrier);
     }
 
     /// Lets the first packet arrive and returns how many bytes it had.
     pub(super) fn arrive(&mut self) -> usize {
-        let Some(Packet { bytes, due: _ }) = self.under_way.pop_front() else {
+        let Some(Packet { bytes, due: _ }) = self.in_transit.pop_front() else {
             return 0;
         };
         let length = bytes.len();
@@ -102,8 +102,8 @@ impl Stream {
     }
 
     /// Throws away everything that was not read; returns how many packets.
-    pub(super) fn throw_away(&mut self) -> u64 {
-        (self.under_way.drain(..).len() + self.arrived.drain(..).len()) as u64
+    pub(super) fn discard(&mut self) -> u64 {
+        (self.in_transit.drain(..).len() + self.arrived.drain(..).len()) as u64
     }
 
     fn wake_all(&mut self) {
@@ -122,29 +122,29 @@ fn wake(waker: &mut Option<Waker>) {
 
 /// One simulated connection.
 #[derive(Debug)]
-pub(super) struct Connection {
+pub(super) struct SimConnection {
     caller: NodeId,
     server: NodeId,
-    from_caller: Stream,
-    from_server: Stream,
+    from_caller: SimStream,
+    from_server: SimStream,
     broken: Option<(io::ErrorKind, &'static str)>,
     /// The side whose machine lost its power; the other has not been told.
-    dark: Option<Side>,
+    powered_off: Option<Side>,
     /// Whether the caller's, and the server's, socket was dropped.
-    let_go: [bool; 2],
+    closed: [bool; 2],
 }
 
-impl Connection {
+impl SimConnection {
     /// Makes a fresh one.
-    pub(super) fn new(caller: NodeId, server: NodeId) -> Connection {
-        Connection {
+    pub(super) fn new(caller: NodeId, server: NodeId) -> SimConnection {
+        SimConnection {
             caller,
             server,
-            from_caller: Stream::default(),
-            from_server: Stream::default(),
+            from_caller: SimStream::default(),
+            from_server: SimStream::default(),
             broken: None,
-            dark: None,
-            let_go: [false; 2],
+            powered_off: None,
+            closed: [false; 2],
         }
     }
 
@@ -162,7 +162,7 @@ impl Connection {
     }
 
     /// Returns what one side sends.
-    pub(super) fn stream(&mut self, from: Side) -> &mut Stream {
+    pub(super) fn stream(&mut self, from: Side) -> &mut SimStream {
         match from {
             Side::Caller => &mut self.from_caller,
             Side::Server => &mut self.from_server,
@@ -171,19 +171,19 @@ impl Connection {
 
     /// Whether it broke or both sides let go of it.
     pub(super) fn is_over(&self) -> bool {
-        self.broken.is_some() || self.let_go == [true; 2]
+        self.broken.is_some() || self.closed == [true; 2]
     }
 
     /// Whether nobody will ask for it again.
-    pub(super) fn is_forgotten(&self) -> bool {
-        self.let_go == [true; 2] && self.from_caller.carried && self.from_server.carried
+    pub(super) fn is_unused(&self) -> bool {
+        self.closed == [true; 2] && self.from_caller.carried && self.from_server.carried
     }
 
     /// Returns the error that reading and writing give on one side, once there is one.
     pub(super) fn check(&self, side: Side) -> io::Result<()> {
         match self.broken {
-            Some((kind, words)) => Err(io::Error::new(kind, words)),
-            None if self.dark == Some(side) => {
+            Some((kind, reason)) => Err(io::Error::new(kind, reason)),
+            None if self.powered_off == Some(side) => {
                 Err(io::Error::new(io::ErrorKind::NetworkDown, "this machine is down"))
             }
             None => Ok(()),
@@ -196,17 +196,17 @@ impl Connection {
     }
 
     /// Whether one side's machine lost its power.
-    pub(super) fn is_dark(&self, side: Side) -> bool {
-        self.dark == Some(side)
+    pub(super) fn is_powered_off(&self, side: Side) -> bool {
+        self.powered_off == Some(side)
     }
 
     /// Takes the power from a node's side; the other side is not told. Returns how many packets
     /// that dropped.
-    pub(super) fn darken(&mut self, node: NodeId) -> u64 {
+    pub(super) fn power_off(&mut self, node: NodeId) -> u64 {
         let side = if self.caller == node { Side::Caller } else { Side::Server };
-        self.dark = Some(side);
+        self.powered_off = Some(side);
         // What had left the machine still arrives; what had come to it is lost with it.
-        let dropped = self.stream(side.other()).throw_away();
+        let dropped = self.stream(side.other()).discard();
         self.from_caller.wake_all();
         self.from_server.wake_all();
         dropped
@@ -214,15 +214,15 @@ impl Connection {
 
     /// Breaks it on both sides; returns how many packets that dropped, `None` when it was broken
     /// or over before.
-    pub(super) fn break_off(&mut self, kind: io::ErrorKind, words: &'static str) -> Option<u64> {
+    pub(super) fn abort(&mut self, kind: io::ErrorKind, reason: &'static str) -> Option<u64> {
         if self.broken.is_some() {
             return None;
         }
         let was_over = self.is_over();
-        self.broken = Some((kind, words));
+        self.broken = Some((kind, reason));
         let mut dropped = 0;
         for stream in [&mut self.from_caller, &mut self.from_server] {
-            dropped += stream.under_way.drain(..).len() as u64;
+            dropped += stream.in_transit.drain(..).len() as u64;
             stream.wake_all();
         }
         (!was_over).then_some(dropped)
@@ -230,20 +230,20 @@ impl Connection {
 
     /// Notes that one side's socket is gone: the other side reads to the end and no further, and
     /// what it writes breaks the connection.
-    pub(super) fn let_go(&mut self, side: Side) {
+    pub(super) fn close(&mut self, side: Side) {
         match side {
-            Side::Caller => self.let_go[0] = true,
-            Side::Server => self.let_go[1] = true,
+            Side::Caller => self.closed[0] = true,
+            Side::Server => self.closed[1] = true,
         }
         self.from_caller.wake_all();
         self.from_server.wake_all();
     }
 
     /// Whether one side's socket is gone.
-    pub(super) fn is_let_go(&self, side: Side) -> bool {
+    pub(super) fn is_closed(&self, side: Side) -> bool {
         match side {
-            Side::Caller => self.let_go[0],
-            Side::Server => self.let_go[1],
+            Side::Caller => self.closed[0],
+            Side::Server => self.closed[1],
         }
     }
 
@@ -251,7 +251,7 @@ impl Connection {
     pub(super) fn arrive_all(&mut self, from: Side) -> (u64, u64) {
         let stream = self.stream(from);
         let (mut packets, mut bytes) = (0, 0);
-        while !stream.under_way.is_empty() {
+        while !stream.in_transit.is_empty() {
             packets += 1;
             bytes += stream.arrive() as u64;
         }

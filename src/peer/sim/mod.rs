@@ -25,7 +25,7 @@ use rand::{RngExt, SeedableRng};
 
 use crate::ledger::NodeId;
 use crate::runtime::{self, Instant};
-use connection::{Connection, Side};
+use connection::{Side, SimConnection};
 
 pub(super) use socket::{Acceptor, Socket, Transport, bind, dial};
 
@@ -95,15 +95,15 @@ struct SimState {
     /// The ends of the wire that have not crashed.
     alive: BTreeMap<u64, NodeId>,
     next: u64,
-    doors: BTreeMap<String, SimDoor>,
-    connections: BTreeMap<u64, Connection>,
+    listeners: BTreeMap<String, SimListener>,
+    connections: BTreeMap<u64, SimConnection>,
     counters: SimCounters,
 }
 
 /// A bound address.
-struct SimDoor {
+struct SimListener {
     /// The end of the wire that bound it.
-    end: u64,
+    endpoint: u64,
     /// Connections (their server sides) that wait to be accepted.
     waiting: VecDeque<u64>,
     waker: Option<Waker>,
@@ -118,7 +118,7 @@ impl SimNetwork {
             cuts: BTreeSet::new(),
             alive: BTreeMap::new(),
             next: 0,
-            doors: BTreeMap::new(),
+            listeners: BTreeMap::new(),
             connections: BTreeMap::new(),
             counters: SimCounters::default(),
         };
@@ -133,7 +133,7 @@ impl SimNetwork {
             state.cuts.insert((from, to));
         } else {
             state.cuts.remove(&(from, to));
-            state.forgive();
+            state.resume_acks();
         }
     }
 
@@ -142,7 +142,7 @@ impl SimNetwork {
         let mut state = self.lock();
         state.cuts.clear();
         state.defaults.losses_per_million = 0;
-        state.forgive();
+        state.resume_acks();
     }
 
     /// Loses so many of a million packets from now on; each loss breaks its connection.
@@ -160,10 +160,10 @@ impl SimNetwork {
     pub fn crash(&self, node: NodeId) {
         let mut state = self.lock();
         state.alive.retain(|_, of| *of != node);
-        let SimState { alive, doors, .. } = &mut *state;
-        doors.retain(|_, door| alive.contains_key(&door.end));
-        let words = "the machine went down";
-        state.break_where(words, |connection| connection.has(node), Some(node));
+        let SimState { alive, listeners, .. } = &mut *state;
+        listeners.retain(|_, listener| alive.contains_key(&listener.endpoint));
+        let reason = "the machine went down";
+        state.break_where(reason, |connection| connection.has(node), Some(node));
     }
 
     /// Ends a node's part in the network like [`crash`](SimNetwork::crash), but tells nobody, as a
@@ -173,20 +173,20 @@ impl SimNetwork {
     pub fn power_off(&self, node: NodeId) {
         let mut state = self.lock();
         state.alive.retain(|_, of| *of != node);
-        let SimState { alive, doors, connections, counters, .. } = &mut *state;
-        doors.retain(|_, door| alive.contains_key(&door.end));
-        let mut dark = Vec::new();
+        let SimState { alive, listeners, connections, counters, .. } = &mut *state;
+        listeners.retain(|_, listener| alive.contains_key(&listener.endpoint));
+        let mut powered_off = Vec::new();
         for (number, connection) in connections.iter_mut() {
             if connection.has(node) && !connection.is_over() {
-                counters.dropped += connection.darken(node);
-                dark.push(*number);
+                counters.dropped += connection.power_off(node);
+                powered_off.push(*number);
             }
         }
         drop(state);
         let network = self.clone();
         drop(runtime::life::spawn_in_the_world(async move {
             runtime::sleep(KEEPALIVE).await;
-            for number in dark {
+            for number in powered_off {
                 network.lock().break_connection(number, io::ErrorKind::TimedOut, "keepalive");
             }
         }));
@@ -194,7 +194,7 @@ impl SimNetwork {
 
     /// Breaks every connection between two nodes, as a router that forgets them does.
     pub fn break_connections(&self, one: NodeId, other: NodeId) {
-        let chosen = |connection: &Connection| connection.has(one) && connection.has(other);
+        let chosen = |connection: &SimConnection| connection.has(one) && connection.has(other);
         self.lock().break_where("connection reset", chosen, None);
     }
 
@@ -211,10 +211,10 @@ impl SimNetwork {
     /// Adds an end of the wire.
     pub(super) fn join(&self, node: NodeId, user_timeout: Duration) -> Transport {
         let mut state = self.lock();
-        let end = state.number();
-        state.alive.insert(end, node);
+        let endpoint = state.number();
+        state.alive.insert(endpoint, node);
         drop(state);
-        Transport { network: self.clone(), end, node, user_timeout }
+        Transport { network: self.clone(), endpoint, node, user_timeout }
     }
 
     fn lock(&self) -> MutexGuard<'_, SimState> {
@@ -230,8 +230,8 @@ impl SimState {
     }
 
     /// Fails for an end of the wire whose node has crashed.
-    fn check_alive(&self, end: u64) -> io::Result<()> {
-        if self.alive.contains_key(&end) {
+    fn check_alive(&self, endpoint: u64) -> io::Result<()> {
+        if self.alive.contains_key(&endpoint) {
             Ok(())
         } else {
             Err(io::Error::new(io::ErrorKind::NetworkDown, "this machine is down"))
@@ -269,15 +269,15 @@ impl SimState {
 
     /// Returns the node that listens at an address.
     fn node_at(&self, addr: &str) -> Option<NodeId> {
-        self.alive.get(&self.doors.get(addr)?.end).copied()
+        self.alive.get(&self.listeners.get(addr)?.endpoint).copied()
     }
 
     /// Breaks every connection that `chosen` picks. What was under way arrives or not, by lot;
     /// nothing arrives at, or is still read by, the node that is `down`.
     fn break_where(
         &mut self,
-        words: &'static str,
-        chosen: impl Fn(&Connection) -> bool,
+        reason: &'static str,
+        chosen: impl Fn(&SimConnection) -> bool,
         down: Option<NodeId>,
     ) {
         let numbers: Vec<u64> = self
@@ -293,12 +293,12 @@ impl SimState {
                     continue;
                 };
                 if Some(connection.node(side.other())) == down {
-                    self.counters.dropped += connection.stream(side).throw_away();
+                    self.counters.dropped += connection.stream(side).discard();
                 } else if arrives {
                     self.flush_now(number, side);
                 }
             }
-            self.break_connection(number, io::ErrorKind::ConnectionReset, words);
+            self.break_connection(number, io::ErrorKind::ConnectionReset, reason);
         }
     }
 
@@ -316,25 +316,25 @@ impl SimState {
     }
 
     /// Breaks one connection on both sides. What has arrived can still be read.
-    fn break_connection(&mut self, number: u64, kind: io::ErrorKind, words: &'static str) {
+    fn break_connection(&mut self, number: u64, kind: io::ErrorKind, reason: &'static str) {
         if let Some(connection) = self.connections.get_mut(&number)
-            && let Some(dropped) = connection.break_off(kind, words)
+            && let Some(dropped) = connection.abort(kind, reason)
         {
             self.counters.broken += 1;
             self.counters.dropped += dropped;
         }
-        self.bury(number);
+        self.remove_if_unused(number);
     }
 
     /// Forgets a connection that both sides have let go of and nothing is under way on.
-    fn bury(&mut self, number: u64) {
-        if self.connections.get(&number).is_some_and(Connection::is_forgotten) {
+    fn remove_if_unused(&mut self, number: u64) {
+        if self.connections.get(&number).is_some_and(SimConnection::is_unused) {
             self.connections.remove(&number);
         }
     }
 
     /// Acknowledgements pass again in every direction that is not cut.
-    fn forgive(&mut self) {
+    fn resume_acks(&mut self) {
         let cuts = &self.cuts;
         for connection in self.connections.values_mut() {
             connection.acknowledge(|from, to| !cuts.contains(&(from, to)));

@@ -11,8 +11,8 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use super::connection::{Connection, Side};
-use super::{SimDoor, SimNetwork, SimState, present};
+use super::connection::{Side, SimConnection};
+use super::{SimListener, SimNetwork, SimState, present};
 use crate::ledger::NodeId;
 use crate::runtime::{self, Instant};
 
@@ -25,7 +25,7 @@ const RETRANSMIT_MAX: Duration = Duration::from_millis(800);
 /// One node's end of the simulated wire.
 pub(crate) struct Transport {
     pub(super) network: SimNetwork,
-    pub(super) end: u64,
+    pub(super) endpoint: u64,
     pub(super) node: NodeId,
     pub(super) user_timeout: Duration,
 }
@@ -36,22 +36,22 @@ pub(crate) struct Transport {
 ///
 /// When nobody listens there, or this node has crashed.
 pub(crate) async fn dial(transport: &Transport, to: NodeId, addr: &str) -> io::Result<Socket> {
-    let Transport { network, end, node, user_timeout } = transport;
+    let Transport { network, endpoint, node, user_timeout } = transport;
     let mut pause = RETRANSMIT_MIN;
     let mut held = false;
     loop {
         let delay = {
             let mut state = network.lock();
-            state.check_alive(*end)?;
+            state.check_alive(*endpoint)?;
             state.draw_delay() + state.draw_delay()
         };
         runtime::sleep(delay).await;
         {
             let mut state = network.lock();
-            state.check_alive(*end)?;
-            let there = state.node_at(addr).unwrap_or(to);
-            if !state.is_cut(*node, there) && !state.is_cut(there, *node) {
-                return connect(&mut state, transport, there, addr, *user_timeout);
+            state.check_alive(*endpoint)?;
+            let server = state.node_at(addr).unwrap_or(to);
+            if !state.is_cut(*node, server) && !state.is_cut(server, *node) {
+                return connect(&mut state, transport, server, addr, *user_timeout);
             }
             if !std::mem::replace(&mut held, true) {
                 state.counters.dials_held += 1;
@@ -65,15 +65,15 @@ pub(crate) async fn dial(transport: &Transport, to: NodeId, addr: &str) -> io::R
 fn connect(
     state: &mut SimState,
     transport: &Transport,
-    there: NodeId,
+    server: NodeId,
     addr: &str,
     user_timeout: Duration,
 ) -> io::Result<Socket> {
     let number = state.number();
-    match state.doors.get_mut(addr) {
-        Some(door) if door.waiting.len() < BACKLOG => {
-            door.waiting.push_back(number);
-            if let Some(waker) = door.waker.take() {
+    match state.listeners.get_mut(addr) {
+        Some(listener) if listener.waiting.len() < BACKLOG => {
+            listener.waiting.push_back(number);
+            if let Some(waker) = listener.waker.take() {
                 waker.wake();
             }
         }
@@ -82,7 +82,7 @@ fn connect(
             return Err(io::Error::new(io::ErrorKind::ConnectionRefused, "nobody listens"));
         }
     }
-    state.connections.insert(number, Connection::new(transport.node, there));
+    state.connections.insert(number, SimConnection::new(transport.node, server));
     state.counters.connected += 1;
     for side in [Side::Caller, Side::Server] {
         let carrier =
@@ -99,21 +99,21 @@ fn connect(
 ///
 /// When it is in use, or this node has crashed.
 pub(crate) async fn bind(transport: &Transport, addr: &str) -> io::Result<Acceptor> {
-    let Transport { network, end, .. } = transport;
+    let Transport { network, endpoint, .. } = transport;
     let mut state = network.lock();
-    state.check_alive(*end)?;
-    if state.doors.contains_key(addr) {
+    state.check_alive(*endpoint)?;
+    if state.listeners.contains_key(addr) {
         return Err(io::ErrorKind::AddrInUse.into());
     }
-    let door = SimDoor { end: *end, waiting: Default::default(), waker: None };
-    state.doors.insert(addr.to_owned(), door);
-    Ok(Acceptor { network: network.clone(), end: *end, addr: addr.to_owned() })
+    let listener = SimListener { endpoint: *endpoint, waiting: Default::default(), waker: None };
+    state.listeners.insert(addr.to_owned(), listener);
+    Ok(Acceptor { network: network.clone(), endpoint: *endpoint, addr: addr.to_owned() })
 }
 
 /// A bound address.
 pub(crate) struct Acceptor {
     network: SimNetwork,
-    end: u64,
+    endpoint: u64,
     addr: String,
 }
 
@@ -135,11 +135,15 @@ impl Acceptor {
     pub(crate) async fn accept(&mut self) -> io::Result<Socket> {
         let number = poll_fn(|cx| {
             let mut state = self.network.lock();
-            match state.doors.get_mut(&self.addr).filter(|door| door.end == self.end) {
-                Some(door) => match door.waiting.pop_front() {
+            match state
+                .listeners
+                .get_mut(&self.addr)
+                .filter(|listener| listener.endpoint == self.endpoint)
+            {
+                Some(listener) => match listener.waiting.pop_front() {
                     Some(number) => Poll::Ready(number),
                     None => {
-                        door.waker = Some(cx.waker().clone());
+                        listener.waker = Some(cx.waker().clone());
                         Poll::Pending
                     }
                 },
@@ -154,12 +158,15 @@ impl Acceptor {
 impl Drop for Acceptor {
     fn drop(&mut self) {
         let mut state = self.network.lock();
-        if state.doors.get(&self.addr).is_some_and(|door| door.end == self.end)
-            && let Some(door) = state.doors.remove(&self.addr)
+        if state
+            .listeners
+            .get(&self.addr)
+            .is_some_and(|listener| listener.endpoint == self.endpoint)
+            && let Some(listener) = state.listeners.remove(&self.addr)
         {
-            for number in door.waiting {
+            for number in listener.waiting {
                 if let Some(connection) = state.connections.get_mut(&number) {
-                    connection.let_go(Side::Server);
+                    connection.close(Side::Server);
                 }
                 state.break_connection(number, io::ErrorKind::ConnectionReset, "nobody accepted");
             }
@@ -216,9 +223,9 @@ impl Drop for Socket {
         }
         let mut state = self.network.lock();
         if let Some(connection) = state.connections.get_mut(&self.number) {
-            connection.let_go(self.side);
+            connection.close(self.side);
         }
-        state.bury(self.number);
+        state.remove_if_unused(self.number);
     }
 }
 
@@ -312,7 +319,7 @@ struct Carrier {
 }
 
 /// What a carrier does next.
-enum Step {
+enum CarrierStep {
     /// Wait until then and look again.
     At(Instant),
     /// A packet arrived; look at the next.
@@ -329,22 +336,22 @@ impl Carrier {
         let mut held: Option<(Instant, Duration)> = None;
         loop {
             match self.step(&mut held) {
-                Step::At(moment) => runtime::sleep_until(moment).await,
-                Step::Again => (),
-                Step::Idle(limit) => self.idle(limit).await,
-                Step::Over => break,
+                CarrierStep::At(moment) => runtime::sleep_until(moment).await,
+                CarrierStep::Again => (),
+                CarrierStep::Idle(limit) => self.idle(limit).await,
+                CarrierStep::Over => break,
             }
         }
         let mut state = self.network.lock();
         if let Some(connection) = state.connections.get_mut(&self.number) {
             connection.stream(self.from).carried = true;
         }
-        state.bury(self.number);
+        state.remove_if_unused(self.number);
     }
 
     /// Waits until something is sent, the connection breaks, or the limit has come.
     async fn idle(&self, limit: Option<Instant>) {
-        let mut looked = false;
+        let mut polled = false;
         let mut wait = Box::pin(async {
             match limit {
                 Some(limit) => runtime::sleep_until(limit).await,
@@ -357,7 +364,7 @@ impl Carrier {
                 return Poll::Ready(());
             };
             // Woken: whatever it was, the next step finds out.
-            if std::mem::replace(&mut looked, true) {
+            if std::mem::replace(&mut polled, true) {
                 return Poll::Ready(());
             }
             connection.stream(self.from).carrier = Some(cx.waker().clone());
@@ -367,43 +374,43 @@ impl Carrier {
         .await;
     }
 
-    fn step(&self, held: &mut Option<(Instant, Duration)>) -> Step {
+    fn step(&self, held: &mut Option<(Instant, Duration)>) -> CarrierStep {
         let now = present();
         let mut state = self.network.lock();
         let state = &mut *state;
         let Some(connection) = state.connections.get_mut(&self.number) else {
-            return Step::Over;
+            return CarrierStep::Over;
         };
         if connection.is_broken() {
-            return Step::Over;
+            return CarrierStep::Over;
         }
         let (from, to) = (connection.node(self.from), connection.node(self.from.other()));
-        let reader_dark = connection.is_dark(self.from.other());
-        let reader_gone = connection.is_let_go(self.from.other());
+        let reader_off = connection.is_powered_off(self.from.other());
+        let reader_gone = connection.is_closed(self.from.other());
         let stream = connection.stream(self.from);
         let limit = stream.unacknowledged_since.map(|since| since + self.user_timeout);
         if limit.is_some_and(|limit| limit <= now) {
             return self.give_up(state, "nothing is acknowledged");
         }
-        let Some(packet) = stream.under_way.front() else {
-            return if stream.end_arrived { Step::Over } else { Step::Idle(limit) };
+        let Some(packet) = stream.in_transit.front() else {
+            return if stream.end_arrived { CarrierStep::Over } else { CarrierStep::Idle(limit) };
         };
         if packet.due > now && held.is_none() {
-            return Step::At(limit.map_or(packet.due, |limit| limit.min(packet.due)));
+            return CarrierStep::At(limit.map_or(packet.due, |limit| limit.min(packet.due)));
         }
-        if reader_dark && state.is_up(to) && !state.is_cut(from, to) {
+        if reader_off && state.is_up(to) && !state.is_cut(from, to) {
             // The machine is back and knows nothing of this connection.
             state.break_connection(self.number, io::ErrorKind::ConnectionReset, "reset by peer");
-            return Step::Over;
+            return CarrierStep::Over;
         }
-        if reader_dark || state.is_cut(from, to) {
+        if reader_off || state.is_cut(from, to) {
             return self.hold(state, held, now);
         }
         *held = None;
         if state.draw_loss() {
             state.counters.dropped += 1;
             state.break_connection(self.number, io::ErrorKind::ConnectionReset, "lost packets");
-            return Step::Over;
+            return CarrierStep::Over;
         }
         self.arrive(state, now, reader_gone, (from, to))
     }
@@ -414,7 +421,7 @@ impl Carrier {
         state: &mut SimState,
         held: &mut Option<(Instant, Duration)>,
         now: Instant,
-    ) -> Step {
+    ) -> CarrierStep {
         let (since, pause) = *held.get_or_insert_with(|| {
             state.counters.held += 1;
             (now, RETRANSMIT_MIN)
@@ -424,12 +431,12 @@ impl Carrier {
             return self.give_up(state, "timed out");
         }
         *held = Some((since, (pause * 2).min(RETRANSMIT_MAX)));
-        Step::At((now + pause).min(limit))
+        CarrierStep::At((now + pause).min(limit))
     }
 
-    fn give_up(&self, state: &mut SimState, words: &'static str) -> Step {
-        state.break_connection(self.number, io::ErrorKind::TimedOut, words);
-        Step::Over
+    fn give_up(&self, state: &mut SimState, reason: &'static str) -> CarrierStep {
+        state.break_connection(self.number, io::ErrorKind::TimedOut, reason);
+        CarrierStep::Over
     }
 
     fn arrive(
@@ -438,7 +445,7 @@ impl Carrier {
         now: Instant,
         reader_gone: bool,
         (from, to): (NodeId, NodeId),
-    ) -> Step {
+    ) -> CarrierStep {
         let acknowledged = !state.is_cut(to, from);
         let connection =
             state.connections.get_mut(&self.number).expect("the step found it just above");
@@ -454,8 +461,8 @@ impl Carrier {
         if reader_gone && length > 0 {
             // Bytes for a socket that is gone are answered with a reset.
             state.break_connection(self.number, io::ErrorKind::ConnectionReset, "reset by peer");
-            return Step::Over;
+            return CarrierStep::Over;
         }
-        Step::Again
+        CarrierStep::Again
     }
 }

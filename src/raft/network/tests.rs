@@ -108,7 +108,8 @@ mod over_the_wire {
 
     use super::*;
     use crate::peer::{
-        Conversation, Hello, Listener, LocalIdentity, Opened, PeerLimits, ReplyTo, Service,
+        AcceptedConnection, ConnectionHandler, Conversation, Hello, Listener, LocalIdentity,
+        PeerLimits, ReplyTo,
     };
     use crate::raft::checkpointing::snapshot_of;
     use crate::raft::entry::Payload;
@@ -123,11 +124,11 @@ mod over_the_wire {
 
     struct Scribe(mpsc::Sender<Seen>);
 
-    impl Service for Scribe {
-        fn open(&self, _: &Hello) -> Result<Opened, String> {
+    impl ConnectionHandler for Scribe {
+        fn open(&self, _: &Hello) -> Result<AcceptedConnection, String> {
             let conversation = Box::new(Scribe(self.0.clone()));
             let spawner: crate::peer::Spawner = Arc::new(|work| drop(runtime::spawn(work)));
-            Ok(Opened { conversation, spawner })
+            Ok(AcceptedConnection { conversation, spawner })
         }
     }
 

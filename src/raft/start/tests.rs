@@ -351,8 +351,8 @@ fn a_database_of_another_cluster_stops_the_start() {
         let world = World::new();
         world.history(3, &[3]).await;
         let store = Arc::new(world.pages.clone());
-        let origin = crate::storage::Origin::new([4; 16], &settings(), SHARD);
-        let desk = PageDesk::start().expect("a desk");
+        let origin = crate::storage::CheckpointOrigin::new([4; 16], &settings(), SHARD);
+        let desk = PageWorker::start().expect("a desk");
         let error = Checkpoints::open(store, origin, desk).await.expect_err("it is foreign");
         assert!(matches!(error, CheckpointError::Foreign { .. }), "{error}");
     });

@@ -16,28 +16,28 @@ const CHECKPOINT_VERSION: u16 = 1;
 
 /// Whose pages they are. Two databases with different origins are never mixed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Origin {
+pub struct CheckpointOrigin {
     /// The cluster.
     pub cluster: [u8; 16],
-    /// A hash of the ledger's settings: [`Origin::new`].
+    /// A hash of the ledger's settings: [`CheckpointOrigin::new`].
     pub settings: u128,
     /// The shard.
     pub shard: ShardId,
 }
 
-impl Origin {
+impl CheckpointOrigin {
     /// Returns the origin of one shard's pages.
     ///
     /// # Panics
     ///
     /// Never: settings are a few bytes.
-    pub fn new(cluster: [u8; 16], settings: &Settings, shard: ShardId) -> Origin {
+    pub fn new(cluster: [u8; 16], settings: &Settings, shard: ShardId) -> CheckpointOrigin {
         let bytes = codec::encode(settings).expect("settings are a few bytes");
-        Origin { cluster, settings: xxh3_128(&bytes), shard }
+        CheckpointOrigin { cluster, settings: xxh3_128(&bytes), shard }
     }
 
     /// Says in words what is different about `found`, if anything.
-    pub fn differs(&self, found: &Origin) -> Option<String> {
+    pub fn differs(&self, found: &CheckpointOrigin) -> Option<String> {
         if found.cluster != self.cluster {
             let [found, own] = [found, self].map(|origin| u128::from_be_bytes(origin.cluster));
             Some(format!("it is of cluster {found:032x}, this node is of {own:032x}"))
@@ -71,7 +71,7 @@ pub struct CheckpointHeader {
     /// databases the one with the greater is current.
     pub sequence: u64,
     /// Whose pages they are.
-    pub origin: Origin,
+    pub origin: CheckpointOrigin,
     /// What they are.
     pub state: CheckpointState,
     /// How many pages there are.

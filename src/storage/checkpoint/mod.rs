@@ -29,17 +29,18 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 
-pub use header::{CheckpointHeader, CheckpointState, Origin};
+pub use super::compat::in_checkpoint::*;
+pub use header::{CheckpointHeader, CheckpointOrigin, CheckpointState};
 pub use pinned::{CheckpointReader, PinnedCheckpoint};
 pub use receiver::{CheckpointReceiver, ReceivedCheckpoint};
-pub use worker::PageDesk;
-pub use writer::{CheckpointWriter, Progress};
+pub use worker::PageWorker;
+pub use writer::{CheckpointProgress, CheckpointWriter};
 
 use super::log::LogPosition;
 use super::pages::{AtRest, NOT_CLOSED, PageError, PageStore, StoredPage};
 use crate::ledger::Turn;
 use crate::planted::{Fault, planted};
-use pinned::Pin;
+use pinned::CheckpointPin;
 
 /// A database is written whole, not upon, once its files have more than this times its pages' bytes
 /// (and [`BLOAT_BYTES_MIN`] more): sled collects its garbage late.
@@ -106,7 +107,7 @@ impl From<CheckpointError> for io::Error {
 
 /// What one of the two places holds.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Place {
+pub enum DatabaseState {
     /// Nothing.
     Empty,
     /// A whole checkpoint. Its pages are verified when they are read.
@@ -115,11 +116,11 @@ pub enum Place {
     Damaged(String),
 }
 
-impl Place {
+impl DatabaseState {
     fn header(&self) -> Option<&Arc<CheckpointHeader>> {
         match self {
-            Place::Good(header) => Some(header),
-            Place::Empty | Place::Damaged(_) => None,
+            DatabaseState::Good(header) => Some(header),
+            DatabaseState::Empty | DatabaseState::Damaged(_) => None,
         }
     }
 }
@@ -127,32 +128,32 @@ impl Place {
 /// The two page databases of one shard. Clones are handles to the same.
 #[derive(Clone)]
 pub struct Checkpoints {
-    shared: Arc<Shared>,
+    shared: Arc<CheckpointsShared>,
 }
 
-struct Shared {
+struct CheckpointsShared {
     store: Arc<dyn PageStore>,
-    origin: Origin,
-    desk: PageDesk,
-    state: Mutex<State>,
+    origin: CheckpointOrigin,
+    worker: PageWorker,
+    state: Mutex<PairState>,
 }
 
 #[derive(Debug)]
-struct State {
-    places: [Place; 2],
+struct PairState {
+    databases: [DatabaseState; 2],
     /// Whether the ledger in memory knows what is dirty since that database was written.
-    based: [bool; 2],
+    is_delta_base: [bool; 2],
     /// What writes now, and to where.
     writing: Option<(Turn, &'static str)>,
-    progress: Option<Progress>,
-    pins: [Weak<Pin>; 2],
+    progress: Option<CheckpointProgress>,
+    pins: [Weak<CheckpointPin>; 2],
     sequence: u64,
     /// Counts the ledgers that were in memory: one that was replaced while its checkpoint was being
     /// written tells nothing about the dirt of the next.
-    ledger: u64,
+    generation: u64,
 }
 
-fn at(turn: Turn) -> usize {
+fn index_of(turn: Turn) -> usize {
     match turn {
         Turn::A => 0,
         Turn::B => 1,
@@ -166,26 +167,26 @@ fn other(turn: Turn) -> Turn {
     }
 }
 
-impl State {
+impl PairState {
     /// Of the good databases the one with the greatest sequence.
     fn current(&self) -> Option<(Turn, &Arc<CheckpointHeader>)> {
         let good = [Turn::A, Turn::B].into_iter();
-        let good = good.filter_map(|turn| Some((turn, self.places[at(turn)].header()?)));
+        let good = good.filter_map(|turn| Some((turn, self.databases[index_of(turn)].header()?)));
         good.max_by_key(|(_, header)| header.sequence)
     }
 
     fn replace_ledger(&mut self) {
-        self.ledger += 1;
-        self.based = [false; 2];
+        self.generation += 1;
+        self.is_delta_base = [false; 2];
     }
 
-    fn set(&mut self, turn: Turn, place: Place) {
-        if let Place::Good(header) = &place {
+    fn set(&mut self, turn: Turn, place: DatabaseState) {
+        if let DatabaseState::Good(header) = &place {
             self.sequence = self.sequence.max(header.sequence);
         } else {
-            self.based[at(turn)] = false;
+            self.is_delta_base[index_of(turn)] = false;
         }
-        self.places[at(turn)] = place;
+        self.databases[index_of(turn)] = place;
     }
 }
 
@@ -198,7 +199,7 @@ impl fmt::Debug for Checkpoints {
     }
 }
 
-impl Shared {
+impl CheckpointsShared {
     /// Translates an error of the page store in `turn`; damage is remembered.
     fn failed(&self, turn: Turn, error: PageError) -> CheckpointError {
         match error {
@@ -207,7 +208,7 @@ impl Shared {
             PageError::Damaged(reason) => {
                 let shard = self.origin.shard.0;
                 tracing::error!(shard, ?turn, reason, "a page database is damaged");
-                self.state.lock().set(turn, Place::Damaged(reason.clone()));
+                self.state.lock().set(turn, DatabaseState::Damaged(reason.clone()));
                 CheckpointError::Damaged { shard, turn, reason }
             }
         }
@@ -223,29 +224,29 @@ impl Checkpoints {
     /// [`CheckpointError::Foreign`] when one belongs elsewhere, [`CheckpointError::Io`].
     pub async fn open(
         store: Arc<dyn PageStore>,
-        origin: Origin,
-        desk: PageDesk,
+        origin: CheckpointOrigin,
+        worker: PageWorker,
     ) -> Result<Checkpoints, CheckpointError> {
-        let looking = Arc::clone(&store);
-        let looked = desk.run(move || -> Result<_, PageError> {
-            looking.tidy()?;
-            Ok([looking.look(Turn::A)?, looking.look(Turn::B)?])
+        let inspected = Arc::clone(&store);
+        let found = worker.run(move || -> Result<_, PageError> {
+            inspected.tidy()?;
+            Ok([inspected.look(Turn::A)?, inspected.look(Turn::B)?])
         });
-        let state = State {
-            places: [Place::Empty, Place::Empty],
-            based: [false; 2],
+        let state = PairState {
+            databases: [DatabaseState::Empty, DatabaseState::Empty],
+            is_delta_base: [false; 2],
             writing: None,
             progress: None,
             pins: [Weak::new(), Weak::new()],
             sequence: 0,
-            ledger: 0,
+            generation: 0,
         };
-        let looked = looked.await?;
-        let shared = Shared { store, origin, desk, state: Mutex::new(state) };
-        let looked = looked.map_err(|error| shared.failed(Turn::A, error))?;
-        for (turn, found) in [Turn::A, Turn::B].into_iter().zip(looked) {
-            let place = shared.judge(turn, found)?;
-            if let Place::Damaged(reason) = &place {
+        let found = found.await?;
+        let shared = CheckpointsShared { store, origin, worker, state: Mutex::new(state) };
+        let found = found.map_err(|error| shared.failed(Turn::A, error))?;
+        for (turn, found) in [Turn::A, Turn::B].into_iter().zip(found) {
+            let place = shared.classify(turn, found)?;
+            if let DatabaseState::Damaged(reason) = &place {
                 let shard = shared.origin.shard.0;
                 if reason.ends_with(NOT_CLOSED) {
                     tracing::info!(shard, ?turn, "an unfinished checkpoint will be written again");
@@ -259,8 +260,8 @@ impl Checkpoints {
     }
 
     /// Returns what a place holds.
-    pub fn place(&self, turn: Turn) -> Place {
-        self.shared.state.lock().places[at(turn)].clone()
+    pub fn place(&self, turn: Turn) -> DatabaseState {
+        self.shared.state.lock().databases[index_of(turn)].clone()
     }
 
     /// Returns the newest good checkpoint and where it is.
@@ -273,7 +274,7 @@ impl Checkpoints {
     pub fn candidates(&self) -> Vec<(Turn, Arc<CheckpointHeader>)> {
         let Some((turn, header)) = self.current() else { return Vec::new() };
         let mut candidates = vec![(turn, header)];
-        if let Place::Good(older) = self.place(other(turn)) {
+        if let DatabaseState::Good(older) = self.place(other(turn)) {
             candidates.push((other(turn), older));
         }
         candidates
@@ -283,8 +284,8 @@ impl Checkpoints {
     /// be, since only one is good.
     pub fn purge_limit(&self) -> Option<LogPosition> {
         let state = self.shared.state.lock();
-        let a = state.places[0].header()?.state.position?;
-        let b = state.places[1].header()?.state.position?;
+        let a = state.databases[0].header()?.state.position?;
+        let b = state.databases[1].header()?.state.position?;
         Some(if (a.index <= b.index) != planted(Fault::PurgeAhead) { a } else { b })
     }
 
@@ -295,8 +296,8 @@ impl Checkpoints {
         let (turn, live) = {
             let state = self.shared.state.lock();
             let turn = state.current().map_or(Turn::A, |(turn, _)| other(turn));
-            match state.places[at(turn)].header() {
-                Some(header) if state.based[at(turn)] => (turn, header.page_bytes),
+            match state.databases[index_of(turn)].header() {
+                Some(header) if state.is_delta_base[index_of(turn)] => (turn, header.page_bytes),
                 Some(_) | None => return (turn, true),
             }
         };
@@ -316,18 +317,18 @@ impl Checkpoints {
         let shared = &self.shared;
         let header = {
             let state = shared.state.lock();
-            match &state.places[at(turn)] {
-                Place::Good(header) => Arc::clone(header),
-                Place::Empty => return Err(shared.damaged(turn, "it is empty")),
-                Place::Damaged(reason) => return Err(shared.damaged(turn, reason)),
+            match &state.databases[index_of(turn)] {
+                DatabaseState::Good(header) => Arc::clone(header),
+                DatabaseState::Empty => return Err(shared.damaged(turn, "it is empty")),
+                DatabaseState::Damaged(reason) => return Err(shared.damaged(turn, reason)),
             }
         };
         let store = Arc::clone(&shared.store);
-        let reader = shared.desk.run(move || store.read(turn)).await?;
+        let reader = shared.worker.run(move || store.read(turn)).await?;
         let reader = reader.map_err(|error| shared.failed(turn, error))?;
         let mut state = shared.state.lock();
         state.replace_ledger();
-        state.based[at(turn)] = true;
+        state.is_delta_base[index_of(turn)] = true;
         drop(state);
         Ok(CheckpointReader::new(Arc::clone(shared), turn, header, reader))
     }
@@ -367,11 +368,11 @@ impl Checkpoints {
     ///
     /// As [`Checkpoints::reader`].
     pub async fn verify(&self, turn: Turn) -> Result<(), CheckpointError> {
-        if !matches!(self.place(turn), Place::Good(_)) {
+        if !matches!(self.place(turn), DatabaseState::Good(_)) {
             return Err(self.shared.damaged(turn, "it is not good"));
         }
         let store = Arc::clone(&self.shared.store);
-        let verified = self.shared.desk.run(move || store.verify(turn)).await?;
+        let verified = self.shared.worker.run(move || store.verify(turn)).await?;
         verified.map_err(|error| self.shared.failed(turn, error))
     }
 
@@ -390,18 +391,18 @@ impl Checkpoints {
                 Some((writing, what)) if writing == turn => {
                     return Err(CheckpointError::Busy(what));
                 }
-                Some(_) | None => state.set(turn, Place::Damaged(reason.to_owned())),
+                Some(_) | None => state.set(turn, DatabaseState::Damaged(reason.to_owned())),
             }
         }
         let shard = shared.origin.shard.0;
         tracing::error!(shard, ?turn, reason, "a page database was found damaged");
         let store = Arc::clone(&shared.store);
-        let condemned = shared.desk.run(move || store.condemn(turn)).await?;
+        let condemned = shared.worker.run(move || store.condemn(turn)).await?;
         condemned.map_err(|error| shared.failed(turn, error))
     }
 
     /// Returns how far the checkpoint is that is being written or received now.
-    pub fn progress(&self) -> Option<Progress> {
+    pub fn progress(&self) -> Option<CheckpointProgress> {
         self.shared.state.lock().progress
     }
 
@@ -412,7 +413,7 @@ impl Checkpoints {
     ///
     /// [`CheckpointError::Io`].
     pub async fn settle(&self) -> Result<(), CheckpointError> {
-        Ok(self.shared.desk.run(|| ()).await?)
+        Ok(self.shared.worker.run(|| ()).await?)
     }
 
     /// Returns how many bytes each of the two databases takes on the disk.
@@ -429,27 +430,27 @@ impl Checkpoints {
     }
 }
 
-impl Shared {
+impl CheckpointsShared {
     fn damaged(&self, turn: Turn, reason: &str) -> CheckpointError {
         CheckpointError::Damaged { shard: self.origin.shard.0, turn, reason: reason.to_owned() }
     }
 
     /// Decides what a database at rest is for this shard.
-    fn judge(&self, turn: Turn, found: AtRest) -> Result<Place, CheckpointError> {
+    fn classify(&self, turn: Turn, found: AtRest) -> Result<DatabaseState, CheckpointError> {
         let bytes = match found {
-            AtRest::Empty => return Ok(Place::Empty),
-            AtRest::Damaged(reason) => return Ok(Place::Damaged(reason)),
+            AtRest::Empty => return Ok(DatabaseState::Empty),
+            AtRest::Damaged(reason) => return Ok(DatabaseState::Damaged(reason)),
             AtRest::Closed { header } => header,
         };
         let header = match CheckpointHeader::open(&bytes) {
             Ok(header) => header,
-            Err(error) => return Ok(Place::Damaged(format!("its header: {error}"))),
+            Err(error) => return Ok(DatabaseState::Damaged(format!("its header: {error}"))),
         };
         match self.origin.differs(&header.origin) {
             Some(reason) => {
                 Err(CheckpointError::Foreign { shard: self.origin.shard.0, turn, reason })
             }
-            None => Ok(Place::Good(Arc::new(header))),
+            None => Ok(DatabaseState::Good(Arc::new(header))),
         }
     }
 }

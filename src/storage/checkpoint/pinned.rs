@@ -10,14 +10,14 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use super::{CheckpointError, CheckpointHeader, Checkpoints, Shared, at};
+use super::{CheckpointError, CheckpointHeader, Checkpoints, CheckpointsShared, index_of};
 use crate::ledger::{PageKey, Turn};
 use crate::storage::pages::{PageError, PageReader, StoredPage};
 
 /// The most that is read at once, in bytes.
 const CHUNK_BYTES_MAX: usize = 8 << 20;
 
-type Slot = Arc<Mutex<Option<Box<dyn PageReader>>>>;
+type SharedReader = Arc<Mutex<Option<Box<dyn PageReader>>>>;
 
 impl Checkpoints {
     /// Pins the current checkpoint, so that it can be read to the end whatever is written
@@ -25,46 +25,46 @@ impl Checkpoints {
     pub fn pin_current(&self) -> Option<PinnedCheckpoint> {
         let mut state = self.shared.state.lock();
         let (turn, header) = state.current().map(|(turn, header)| (turn, Arc::clone(header)))?;
-        if let Some(pin) = state.pins[at(turn)].upgrade()
+        if let Some(pin) = state.pins[index_of(turn)].upgrade()
             && pin.header.sequence == header.sequence
         {
             return Some(PinnedCheckpoint { pin });
         }
         let shared = Arc::clone(&self.shared);
-        let pin = Arc::new(Pin { shared, turn, header, slot: Slot::default() });
-        state.pins[at(turn)] = Arc::downgrade(&pin);
+        let pin = Arc::new(CheckpointPin { shared, turn, header, slot: SharedReader::default() });
+        state.pins[index_of(turn)] = Arc::downgrade(&pin);
         Some(PinnedCheckpoint { pin })
     }
 }
 
 /// What all pins of one checkpoint share.
-pub(super) struct Pin {
-    shared: Arc<Shared>,
+pub(super) struct CheckpointPin {
+    shared: Arc<CheckpointsShared>,
     turn: Turn,
     header: Arc<CheckpointHeader>,
     /// The private copy, once it is made. Locked only at the desk, one job at a time.
-    slot: Slot,
+    slot: SharedReader,
 }
 
-impl fmt::Debug for Pin {
+impl fmt::Debug for CheckpointPin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Pin").field("turn", &self.turn).finish_non_exhaustive()
     }
 }
 
-impl Pin {
+impl CheckpointPin {
     /// Makes the private copy if there is none yet.
     pub(super) async fn copy(&self) -> Result<(), CheckpointError> {
-        self.at_desk(|_| Ok(())).await
+        self.with_copy(|_| Ok(())).await
     }
 
-    async fn at_desk<T: Send + 'static>(
+    async fn with_copy<T: Send + 'static>(
         &self,
         work: impl FnOnce(&mut dyn PageReader) -> Result<T, PageError> + Send + 'static,
     ) -> Result<T, CheckpointError> {
         let (slot, turn) = (Arc::clone(&self.slot), self.turn);
         let (store, header) = (Arc::clone(&self.shared.store), Arc::clone(&self.header));
-        let done = self.shared.desk.run(move || {
+        let done = self.shared.worker.run(move || {
             let mut slot = slot.lock();
             if slot.is_none() {
                 match store.look(turn)? {
@@ -88,17 +88,17 @@ impl Pin {
     }
 }
 
-impl Drop for Pin {
+impl Drop for CheckpointPin {
     fn drop(&mut self) {
         let slot = Arc::clone(&self.slot);
-        self.shared.desk.post(move || drop(slot.lock().take()));
+        self.shared.worker.post(move || drop(slot.lock().take()));
     }
 }
 
 /// The checkpoint that was current when it was pinned. Clones share one private copy of it.
 #[derive(Debug, Clone)]
 pub struct PinnedCheckpoint {
-    pin: Arc<Pin>,
+    pin: Arc<CheckpointPin>,
 }
 
 impl PinnedCheckpoint {
@@ -119,16 +119,16 @@ impl PinnedCheckpoint {
         bytes_max: usize,
     ) -> Result<Vec<StoredPage>, CheckpointError> {
         let bytes_max = bytes_max.min(CHUNK_BYTES_MAX);
-        self.pin.at_desk(move |reader| reader.read(after.as_ref(), bytes_max)).await
+        self.pin.with_copy(move |reader| reader.read(after.as_ref(), bytes_max)).await
     }
 }
 
 /// A verified private copy of one database, to load the ledger from.
 pub struct CheckpointReader {
-    shared: Arc<Shared>,
+    shared: Arc<CheckpointsShared>,
     turn: Turn,
     header: Arc<CheckpointHeader>,
-    slot: Slot,
+    slot: SharedReader,
 }
 
 impl fmt::Debug for CheckpointReader {
@@ -139,7 +139,7 @@ impl fmt::Debug for CheckpointReader {
 
 impl CheckpointReader {
     pub(super) fn new(
-        shared: Arc<Shared>,
+        shared: Arc<CheckpointsShared>,
         turn: Turn,
         header: Arc<CheckpointHeader>,
         reader: Box<dyn PageReader>,
@@ -165,7 +165,7 @@ impl CheckpointReader {
     ) -> Result<Vec<StoredPage>, CheckpointError> {
         let slot = Arc::clone(&self.slot);
         let bytes_max = bytes_max.min(CHUNK_BYTES_MAX);
-        let chunk = self.shared.desk.run(move || match slot.lock().as_mut() {
+        let chunk = self.shared.worker.run(move || match slot.lock().as_mut() {
             Some(reader) => reader.read(after.as_ref(), bytes_max),
             None => Err(PageError::Damaged("its copy is gone".into())),
         });
@@ -176,6 +176,6 @@ impl CheckpointReader {
 impl Drop for CheckpointReader {
     fn drop(&mut self) {
         let slot = Arc::clone(&self.slot);
-        self.shared.desk.post(move || drop(slot.lock().take()));
+        self.shared.worker.post(move || drop(slot.lock().take()));
     }
 }

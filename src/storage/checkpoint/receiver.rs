@@ -7,7 +7,7 @@
 
 use std::sync::Arc;
 
-use super::writer::Open;
+use super::writer::OpenDatabase;
 use super::{CheckpointError, CheckpointHeader, Checkpoints, Turn, other};
 use crate::ledger::PageKey;
 use crate::storage::pages::StoredPage;
@@ -20,7 +20,7 @@ impl Checkpoints {
     /// [`CheckpointError::Busy`] when nothing was done, [`CheckpointError::Io`].
     pub async fn begin_receive(&self) -> Result<CheckpointReceiver, CheckpointError> {
         let turn = self.current().map_or(Turn::A, |(turn, _)| other(turn));
-        let open = Open::begin(&self.shared, turn, true, "received").await?;
+        let open = OpenDatabase::begin(&self.shared, turn, true, "received").await?;
         Ok(CheckpointReceiver { checkpoints: self.clone(), open, last: None, pages: 0, bytes: 0 })
     }
 }
@@ -29,7 +29,7 @@ impl Checkpoints {
 #[derive(Debug)]
 pub struct CheckpointReceiver {
     checkpoints: Checkpoints,
-    open: Open,
+    open: OpenDatabase,
     last: Option<PageKey>,
     pages: u64,
     bytes: u64,
@@ -114,7 +114,7 @@ impl CheckpointReceiver {
 /// leaves its place empty.
 #[derive(Debug)]
 pub struct ReceivedCheckpoint {
-    open: Open,
+    open: OpenDatabase,
     header: Arc<CheckpointHeader>,
 }
 

@@ -28,7 +28,7 @@ mod real {
     type Job = Box<dyn FnOnce() + Send>;
 
     /// How long one job may take, with those before it, until its thread counts as stuck.
-    const JOB_WAIT: Duration = Duration::from_secs(300);
+    const JOB_TIMEOUT: Duration = Duration::from_secs(300);
     /// How far the thread stands behind the others, as `nice` counts: beside one busy thread it
     /// gets a quarter of a processor, so that a checkpoint is done before the next one is due.
     #[cfg(target_os = "linux")]
@@ -38,25 +38,25 @@ mod real {
 
     /// A thread for blocking work on page databases. Clones share it.
     #[derive(Debug, Clone)]
-    pub struct PageDesk {
-        seat: Arc<Mutex<Seat>>,
+    pub struct PageWorker {
+        thread: Arc<Mutex<WorkerThread>>,
     }
 
     #[derive(Debug)]
-    struct Seat {
+    struct WorkerThread {
         jobs: mpsc::Sender<Job>,
         stuck: u32,
     }
 
-    impl PageDesk {
+    impl PageWorker {
         /// Starts the thread. It ends when the last clone is gone and its jobs are done.
         ///
         /// # Errors
         ///
         /// When the machine gives no more threads.
-        pub fn start() -> io::Result<PageDesk> {
-            let seat = Seat { jobs: start_thread()?, stuck: 0 };
-            Ok(PageDesk { seat: Arc::new(Mutex::new(seat)) })
+        pub fn start() -> io::Result<PageWorker> {
+            let thread = WorkerThread { jobs: start_thread()?, stuck: 0 };
+            Ok(PageWorker { thread: Arc::new(Mutex::new(thread)) })
         }
 
         /// Does `job` in its turn and returns what it returned. A caller that stops waiting does
@@ -71,7 +71,7 @@ mod real {
             job: impl FnOnce() -> T + Send + 'static,
         ) -> io::Result<T> {
             let (answer, answered) = oneshot::channel();
-            let jobs = self.seat.lock().jobs.clone();
+            let jobs = self.thread.lock().jobs.clone();
             let job: Job = Box::new(move || {
                 // A caller that does not wait any more does not want it.
                 let _ = answer.send(job());
@@ -81,7 +81,7 @@ mod real {
                 jobs.send(job).await.map_err(gone)?;
                 answered.await.map_err(|_| io::Error::other("work on a page database panicked"))
             };
-            match runtime::timeout(JOB_WAIT, work).await {
+            match runtime::timeout(JOB_TIMEOUT, work).await {
                 Ok(done) => done,
                 Err(runtime::Elapsed) => {
                     self.replace(&jobs)?;
@@ -92,7 +92,7 @@ mod real {
 
         /// Does `job` in its turn; nobody waits for it.
         pub fn post(&self, job: impl FnOnce() + Send + 'static) {
-            let jobs = self.seat.lock().jobs.clone();
+            let jobs = self.thread.lock().jobs.clone();
             if let Err(
                 mpsc::error::TrySendError::Full(job) | mpsc::error::TrySendError::Closed(job),
             ) = jobs.try_send(Box::new(job))
@@ -107,25 +107,25 @@ mod real {
 
         /// Leaves the stuck thread behind (it ends with its job, if ever) and starts another.
         fn replace(&self, stuck: &mpsc::Sender<Job>) -> io::Result<()> {
-            let mut seat = self.seat.lock();
-            if !seat.jobs.same_channel(stuck) {
+            let mut thread = self.thread.lock();
+            if !thread.jobs.same_channel(stuck) {
                 return Ok(());
             }
-            if seat.stuck == STUCK_MAX {
+            if thread.stuck == STUCK_MAX {
                 let why = "the page databases are stuck again and again";
                 runtime::vital::report(why.to_owned());
                 return Err(io::Error::other(why));
             }
             tracing::error!("work on a page database is stuck: its thread is replaced");
-            seat.stuck += 1;
-            seat.jobs = start_thread()?;
+            thread.stuck += 1;
+            thread.jobs = start_thread()?;
             Ok(())
         }
     }
 
     /// Lets this thread, and those that sled starts from it, stand back where there is more to do
     /// than processors: nobody waits for a checkpoint as buyers wait for an entry.
-    fn stand_back() {
+    fn lower_priority() {
         // On other systems the same call is about the whole process.
         #[cfg(target_os = "linux")]
         if let Err(error) = rustix::process::getpriority_process(None)
@@ -138,7 +138,7 @@ mod real {
     fn start_thread() -> io::Result<mpsc::Sender<Job>> {
         let (jobs, mut next) = mpsc::channel::<Job>(WAITING_MAX);
         std::thread::Builder::new().name("pages".into()).spawn(move || {
-            stand_back();
+            lower_priority();
             while let Some(job) = next.blocking_recv() {
                 // Whoever waits for a job that panicked learns it from its dropped answer.
                 let _ = catch_unwind(AssertUnwindSafe(job));
@@ -164,25 +164,25 @@ mod sim {
 
     /// The simulator's desk: jobs run where they are asked for, in virtual time. Clones share it.
     #[derive(Debug, Clone)]
-    pub struct PageDesk {
+    pub struct PageWorker {
         turn: Arc<Semaphore>,
         waiting: Arc<Semaphore>,
         random: Arc<AtomicU64>,
     }
 
-    impl PageDesk {
+    impl PageWorker {
         /// Returns a desk with a fixed seed.
         ///
         /// # Errors
         ///
         /// Never; the real one may.
-        pub fn start() -> io::Result<PageDesk> {
-            Ok(PageDesk::seeded(0))
+        pub fn start() -> io::Result<PageWorker> {
+            Ok(PageWorker::seeded(0))
         }
 
         /// Returns a desk whose delays follow from `seed`.
-        pub fn seeded(seed: u64) -> PageDesk {
-            PageDesk {
+        pub fn seeded(seed: u64) -> PageWorker {
+            PageWorker {
                 turn: Arc::new(Semaphore::new(1)),
                 waiting: Arc::new(Semaphore::new(WAITING_MAX)),
                 random: Arc::new(AtomicU64::new(seed)),
@@ -229,6 +229,6 @@ mod sim {
 }
 
 #[cfg(not(feature = "sim"))]
-pub use real::PageDesk;
+pub use real::PageWorker;
 #[cfg(feature = "sim")]
-pub use sim::PageDesk;
+pub use sim::PageWorker;

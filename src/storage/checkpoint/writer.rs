@@ -7,7 +7,8 @@
 use std::sync::Arc;
 
 use super::{
-    CheckpointError, CheckpointHeader, CheckpointState, Checkpoints, Place, Shared, State, Weak, at,
+    CheckpointError, CheckpointHeader, CheckpointState, Checkpoints, CheckpointsShared,
+    DatabaseState, PairState, Weak, index_of,
 };
 use crate::ledger::Turn;
 use crate::runtime::{self, Instant};
@@ -17,7 +18,7 @@ use crate::storage::pages::{
 
 /// How far a checkpoint is.
 #[derive(Debug, Clone, Copy)]
-pub struct Progress {
+pub struct CheckpointProgress {
     /// Where it is written.
     pub turn: Turn,
     /// Whether it comes from a peer.
@@ -46,8 +47,8 @@ impl Checkpoints {
     ) -> Result<CheckpointWriter, CheckpointError> {
         let base = {
             let state = self.shared.state.lock();
-            match state.places[at(turn)].header() {
-                Some(header) if state.based[at(turn)] => Some(Arc::clone(header)),
+            match state.databases[index_of(turn)].header() {
+                Some(header) if state.is_delta_base[index_of(turn)] => Some(Arc::clone(header)),
                 Some(_) | None => None,
             }
         };
@@ -55,7 +56,7 @@ impl Checkpoints {
         if !whole && base.is_none() {
             return Err(CheckpointError::NeedsWhole(turn));
         }
-        let open = Open::begin(&self.shared, turn, whole, "written").await?;
+        let open = OpenDatabase::begin(&self.shared, turn, whole, "written").await?;
         let (pages, bytes) = base.map_or((0, 0), |base| (base.page_count, base.page_bytes));
         Ok(CheckpointWriter { open, pages: signed(pages), bytes: signed(bytes) })
     }
@@ -69,7 +70,7 @@ fn signed(count: u64) -> i64 {
 /// database damaged.
 #[derive(Debug)]
 pub struct CheckpointWriter {
-    open: Open,
+    open: OpenDatabase,
     pages: i64,
     bytes: i64,
 }
@@ -112,38 +113,38 @@ impl CheckpointWriter {
 }
 
 /// A database that is open for writing, by a checkpoint or by a receiver.
-pub(super) struct Open {
-    shared: Arc<Shared>,
+pub(super) struct OpenDatabase {
+    shared: Arc<CheckpointsShared>,
     pub(super) turn: Turn,
     /// `None` while a step is at the desk, and for good when that step failed or was given up.
     writer: Option<Box<dyn PageWriter>>,
     /// What a drop leaves: nothing (true) or damage.
     pub(super) clear_on_drop: bool,
     /// Whether anything of the database was touched.
-    begun: bool,
+    modified: bool,
     /// Whether it was finished.
     is_current: bool,
-    /// Which ledger in memory it is of: see [`super::State::ledger`].
-    ledger: u64,
+    /// Which ledger in memory it is of: see [`super::PairState::ledger`].
+    generation: u64,
 }
 
-impl std::fmt::Debug for Open {
+impl std::fmt::Debug for OpenDatabase {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Open").field("turn", &self.turn).finish_non_exhaustive()
     }
 }
 
-impl Open {
+impl OpenDatabase {
     /// Takes the place and opens its database.
     pub(super) async fn begin(
-        shared: &Arc<Shared>,
+        shared: &Arc<CheckpointsShared>,
         turn: Turn,
         whole: bool,
         what: &'static str,
-    ) -> Result<Open, CheckpointError> {
+    ) -> Result<OpenDatabase, CheckpointError> {
         let clear_on_drop = what == "received";
-        let is_current = |state: &State| state.current().is_some_and(|(at, _)| at == turn);
-        let ledger = {
+        let is_current = |state: &PairState| state.current().is_some_and(|(at, _)| at == turn);
+        let generation = {
             let mut state = shared.state.lock();
             if let Some((_, what)) = state.writing {
                 return Err(CheckpointError::Busy(what));
@@ -152,19 +153,19 @@ impl Open {
                 return Err(CheckpointError::IsCurrent(turn));
             }
             state.writing = Some((turn, what));
-            state.ledger
+            state.generation
         };
         // From here on the drop of `open` gives the place back.
-        let mut open = Open {
+        let mut open = OpenDatabase {
             shared: Arc::clone(shared),
             turn,
             writer: None,
             clear_on_drop,
-            begun: false,
+            modified: false,
             is_current: false,
-            ledger,
+            generation,
         };
-        let pin = shared.state.lock().pins[at(turn)].upgrade();
+        let pin = shared.state.lock().pins[index_of(turn)].upgrade();
         if let Some(pin) = pin {
             // A pin that cannot have its copy says so to whoever reads it.
             let _ = pin.copy().await;
@@ -176,10 +177,10 @@ impl Open {
                 drop(state);
                 return Err(CheckpointError::IsCurrent(turn));
             }
-            open.begun = true;
-            state.pins[at(turn)] = Weak::new();
-            state.set(turn, Place::Damaged("a checkpoint into it was not finished".into()));
-            state.progress = Some(Progress {
+            open.modified = true;
+            state.pins[index_of(turn)] = Weak::new();
+            state.set(turn, DatabaseState::Damaged("a checkpoint into it was not finished".into()));
+            state.progress = Some(CheckpointProgress {
                 turn,
                 received: clear_on_drop,
                 pages: 0,
@@ -188,7 +189,7 @@ impl Open {
             });
         }
         let store = Arc::clone(&shared.store);
-        let writer = shared.desk.run(move || store.begin(turn, whole)).await?;
+        let writer = shared.worker.run(move || store.begin(turn, whole)).await?;
         open.writer = Some(writer.map_err(|error| shared.failed(turn, error))?);
         Ok(open)
     }
@@ -210,7 +211,7 @@ impl Open {
                 .map(|(key, value)| (key.0.len() + value.as_ref().map_or(0, Vec::len)) as u64);
             let (count, bytes) = (step.len() as u64, written.sum::<u64>());
             let mut writer = self.take_writer()?;
-            let done = self.shared.desk.run(move || {
+            let done = self.shared.worker.run(move || {
                 let done = writer.write(&step)?;
                 Ok::<_, PageError>((writer, done))
             });
@@ -258,7 +259,7 @@ impl Open {
         let sealed = header.seal();
         let sealed = sealed.map_err(|_| CheckpointError::Refused("the header is too large"))?;
         let writer = self.take_writer()?;
-        let closed = self.shared.desk.run(move || writer.close(&sealed)).await?;
+        let closed = self.shared.worker.run(move || writer.close(&sealed)).await?;
         closed.map_err(|error| self.shared.failed(self.turn, error))?;
         Ok(Arc::new(header))
     }
@@ -270,12 +271,12 @@ impl Open {
         replaces_ledger: bool,
     ) -> Arc<CheckpointHeader> {
         let mut state = self.shared.state.lock();
-        state.set(self.turn, Place::Good(Arc::clone(&header)));
+        state.set(self.turn, DatabaseState::Good(Arc::clone(&header)));
         if replaces_ledger {
             state.replace_ledger();
-            self.ledger = state.ledger;
+            self.generation = state.generation;
         }
-        state.based[at(self.turn)] = self.ledger == state.ledger;
+        state.is_delta_base[index_of(self.turn)] = self.generation == state.generation;
         drop(state);
         self.is_current = true;
         header
@@ -287,27 +288,27 @@ impl Open {
     }
 }
 
-impl Drop for Open {
+impl Drop for OpenDatabase {
     fn drop(&mut self) {
         let shared = Arc::clone(&self.shared);
         let turn = self.turn;
-        let clear = self.clear_on_drop && self.begun && !self.is_current;
+        let clear = self.clear_on_drop && self.modified && !self.is_current;
         let writer = self.writer.take();
         if clear {
             // In its turn at the desk, so before whatever begins next.
             let store = Arc::clone(&shared.store);
-            shared.desk.post(move || {
+            shared.worker.post(move || {
                 drop(writer);
                 if let Err(error) = store.clear(turn) {
                     tracing::warn!(?turn, %error, "a page database that was given up stays");
                 }
             });
         } else if writer.is_some() {
-            shared.desk.post(move || drop(writer));
+            shared.worker.post(move || drop(writer));
         }
         let mut state = shared.state.lock();
         if clear {
-            state.set(turn, Place::Empty);
+            state.set(turn, DatabaseState::Empty);
         }
         state.writing = None;
         state.progress = None;

@@ -16,44 +16,44 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 
 use super::index::ShardIndex;
-use super::segment::{Location, SegmentFiles, Spares};
+use super::segment::{FrameLocation, SegmentFiles, Spares};
 use super::sync_times::{SyncBuckets, SyncTimes};
-use super::{Log, LogHealth, Record};
+use super::{Log, LogHealth, LogRecord};
 use crate::ledger::ShardId;
 use crate::runtime::{self, Instant};
 use crate::storage::disk::is_full;
 
 /// Told once whether what was asked is durable. Runs on the disk's thread: it must not block.
-pub type Done = Box<dyn FnOnce(io::Result<()>) + Send>;
+pub type SyncCallback = Box<dyn FnOnce(io::Result<()>) + Send>;
 
 /// How often a full disk is asked for room again.
-const ROOM_AGAIN_AFTER: Duration = Duration::from_millis(100);
+const FULL_DISK_POLL: Duration = Duration::from_millis(100);
 /// How long a failed preparation of a segment rests before the next attempt.
-const PREPARE_AGAIN_AFTER: Duration = Duration::from_secs(1);
+const PREPARE_BACKOFF: Duration = Duration::from_secs(1);
 
-pub(super) struct Request {
+pub(super) struct LogRequest {
     pub(super) shard: ShardId,
-    pub(super) record: Record,
-    pub(super) done: Done,
+    pub(super) record: LogRecord,
+    pub(super) done: SyncCallback,
     pub(super) bytes: usize,
 }
 
-struct Submitted {
-    request: Request,
+struct QueuedRequest {
+    request: LogRequest,
     ticket: u64,
     since: Instant,
 }
 
 /// Why a request was not taken.
-pub(super) enum NotTaken {
+pub(super) enum SubmitError {
     /// The queue is full; here it is back.
-    Full(Request),
+    Full(LogRequest),
     /// The log takes nothing any more.
-    Over(io::Error),
+    Rejected(io::Error),
 }
 
 struct QueueState {
-    waiting: VecDeque<Submitted>,
+    waiting: VecDeque<QueuedRequest>,
     /// Payload that waits or is being synced.
     bytes: usize,
     /// Requests that wait or are being synced.
@@ -66,7 +66,7 @@ struct QueueState {
 }
 
 /// The bounded queue between the shards and the disk.
-pub(super) struct Queue {
+pub(super) struct LogQueue {
     state: Mutex<QueueState>,
     #[cfg(not(feature = "sim"))]
     ready: Condvar,
@@ -78,13 +78,13 @@ pub(super) struct Queue {
     requests_max: usize,
 }
 
-fn over(why: &str) -> io::Error {
+fn log_failed(why: &str) -> io::Error {
     io::Error::other(format!("the log has failed: {why}"))
 }
 
-impl Queue {
-    fn new(bytes_max: usize, requests_max: usize) -> Queue {
-        Queue {
+impl LogQueue {
+    fn new(bytes_max: usize, requests_max: usize) -> LogQueue {
+        LogQueue {
             state: Mutex::new(QueueState {
                 waiting: VecDeque::new(),
                 bytes: 0,
@@ -105,25 +105,25 @@ impl Queue {
     }
 
     /// Takes a request and returns its ticket, which grows with every request.
-    pub(super) fn submit(&self, request: Request) -> Result<u64, NotTaken> {
+    pub(super) fn submit(&self, request: LogRequest) -> Result<u64, SubmitError> {
         let mut state = self.state.lock();
         if let Some(why) = &state.failed {
-            return Err(NotTaken::Over(over(why)));
+            return Err(SubmitError::Rejected(log_failed(why)));
         }
         if state.closed {
-            return Err(NotTaken::Over(io::Error::new(
+            return Err(SubmitError::Rejected(io::Error::new(
                 io::ErrorKind::BrokenPipe,
                 "the log was closed",
             )));
         }
         if state.requests >= self.requests_max || state.bytes >= self.bytes_max {
-            return Err(NotTaken::Full(request));
+            return Err(SubmitError::Full(request));
         }
         let ticket = state.next_ticket;
         state.next_ticket += 1;
         state.requests += 1;
         state.bytes += request.bytes;
-        state.waiting.push_back(Submitted { request, ticket, since: runtime::now() });
+        state.waiting.push_back(QueuedRequest { request, ticket, since: runtime::now() });
         drop(state);
         self.ready.notify_one();
         Ok(ticket)
@@ -137,7 +137,7 @@ impl Queue {
     /// Fails once the log has.
     pub(super) fn check(&self) -> io::Result<()> {
         match &self.state.lock().failed {
-            Some(why) => Err(over(why)),
+            Some(why) => Err(log_failed(why)),
             None => Ok(()),
         }
     }
@@ -151,7 +151,7 @@ impl Queue {
 
     /// Waits for requests and takes all there are; `None` when the queue is closed and empty.
     #[cfg(not(feature = "sim"))]
-    fn drain(&self) -> Option<Vec<Submitted>> {
+    fn drain(&self) -> Option<Vec<QueuedRequest>> {
         let mut state = self.state.lock();
         while state.waiting.is_empty() && !state.closed {
             self.ready.wait(&mut state);
@@ -161,7 +161,7 @@ impl Queue {
 
     /// Waits for requests and takes all there are; `None` when the queue is closed and empty.
     #[cfg(feature = "sim")]
-    async fn drain(&self) -> Option<Vec<Submitted>> {
+    async fn drain(&self) -> Option<Vec<QueuedRequest>> {
         loop {
             let ready = self.ready.notified();
             {
@@ -184,7 +184,7 @@ impl Queue {
     }
 
     /// Takes nothing from now on, and returns what was waiting.
-    fn fail(&self, why: &str) -> Vec<Submitted> {
+    fn fail(&self, why: &str) -> Vec<QueuedRequest> {
         let mut state = self.state.lock();
         state.failed = Some(why.into());
         let waiting = std::mem::take(&mut state.waiting);
@@ -195,8 +195,8 @@ impl Queue {
 }
 
 impl QueueState {
-    fn drain(&mut self) -> Option<Vec<Submitted>> {
-        let group: Vec<Submitted> = self.waiting.drain(..).collect();
+    fn drain(&mut self) -> Option<Vec<QueuedRequest>> {
+        let group: Vec<QueuedRequest> = self.waiting.drain(..).collect();
         self.in_flight_since = group.first().map(|oldest| oldest.since);
         (!group.is_empty()).then_some(group)
     }
@@ -206,36 +206,36 @@ impl QueueState {
 pub(super) type ShardCell = Mutex<ShardIndex>;
 
 /// What the driver and everyone who uses the log share.
-pub(super) struct Shared {
-    pub(super) queue: Queue,
+pub(super) struct LogShared {
+    pub(super) queue: LogQueue,
     pub(super) shards: Mutex<BTreeMap<ShardId, Arc<ShardCell>>>,
     pub(super) files: Arc<SegmentFiles>,
     spares: Arc<Spares>,
-    gauges: Mutex<Gauges>,
+    stats: Mutex<LogStats>,
     #[cfg(not(feature = "sim"))]
-    chores: Chores,
+    housekeeping: Housekeeping,
 }
 
-struct Gauges {
+struct LogStats {
     bytes: u64,
     frames: u64,
     syncs: u64,
     sync_us: SyncTimes,
     /// Since when the driver has been waiting for room on the disk.
-    roomless_since: Option<Instant>,
+    full_since: Option<Instant>,
     /// When the last such wait was over. What waited with the driver was not late before.
-    room_since: Option<Instant>,
+    resumed_at: Option<Instant>,
     removal_error: Option<String>,
 }
 
-impl Shared {
+impl LogShared {
     /// Returns how many frames were written in the log's life.
     pub(super) fn frames(&self) -> u64 {
-        self.gauges.lock().frames
+        self.stats.lock().frames
     }
 
     pub(super) fn sync_buckets(&self) -> SyncBuckets {
-        self.gauges.lock().sync_us.buckets
+        self.stats.lock().sync_us.buckets
     }
 
     pub(super) fn health(&self) -> LogHealth {
@@ -244,31 +244,31 @@ impl Shared {
             let waiting = state.waiting.front().map(|oldest| oldest.since);
             (state.in_flight_since.or(waiting), state.waiting.len(), state.failed.clone())
         };
-        let gauges = self.gauges.lock();
+        let stats = self.stats.lock();
         LogHealth {
             oldest_unsynced: oldest
-                .map(|since| runtime::now() - gauges.room_since.map_or(since, |at| at.max(since))),
+                .map(|since| runtime::now() - stats.resumed_at.map_or(since, |at| at.max(since))),
             queued,
             failed,
-            waits_for_room: gauges.roomless_since.map(|since| runtime::now() - since),
-            housekeeping: self.spares.error().or_else(|| gauges.removal_error.clone()),
+            waits_for_room: stats.full_since.map(|since| runtime::now() - since),
+            housekeeping: self.spares.error().or_else(|| stats.removal_error.clone()),
             segments: self.files.count(),
             spares: self.spares.count(),
             prepared_in_place: self.spares.in_place(),
-            bytes: gauges.bytes,
-            syncs: gauges.syncs,
-            frames: gauges.frames,
-            sync_p50_us: gauges.sync_us.quantiles.value_at_quantile(0.5),
-            sync_p99_us: gauges.sync_us.quantiles.value_at_quantile(0.99),
-            sync_max_us: gauges.sync_us.quantiles.max(),
+            bytes: stats.bytes,
+            syncs: stats.syncs,
+            frames: stats.frames,
+            sync_p50_us: stats.sync_us.quantiles.value_at_quantile(0.5),
+            sync_p99_us: stats.sync_us.quantiles.value_at_quantile(0.99),
+            sync_max_us: stats.sync_us.quantiles.max(),
         }
     }
 }
 
 /// Owns the log while it is open.
-struct Driver {
+struct LogDriver {
     log: Log,
-    shared: Arc<Shared>,
+    shared: Arc<LogShared>,
     /// When a segment may be prepared again after a failure.
     prepare_after: Option<Instant>,
 }
@@ -279,33 +279,33 @@ pub(super) fn start(
     shards: BTreeMap<ShardId, ShardIndex>,
     queue_bytes_max: usize,
     queue_requests_max: usize,
-) -> io::Result<(Arc<Shared>, oneshot::Receiver<io::Result<()>>)> {
-    let shared = Arc::new(Shared {
-        queue: Queue::new(queue_bytes_max, queue_requests_max),
+) -> io::Result<(Arc<LogShared>, oneshot::Receiver<io::Result<()>>)> {
+    let shared = Arc::new(LogShared {
+        queue: LogQueue::new(queue_bytes_max, queue_requests_max),
         shards: Mutex::new(
             shards.into_iter().map(|(shard, index)| (shard, Arc::new(Mutex::new(index)))).collect(),
         ),
         files: log.segment_files().clone(),
         spares: log.spares().clone(),
-        gauges: Mutex::new(Gauges {
+        stats: Mutex::new(LogStats {
             bytes: log.bytes(),
             frames: log.sequence(),
             syncs: 0,
             sync_us: SyncTimes::new()?,
-            roomless_since: None,
-            room_since: None,
+            full_since: None,
+            resumed_at: None,
             removal_error: None,
         }),
         #[cfg(not(feature = "sim"))]
-        chores: Chores::default(),
+        housekeeping: Housekeeping::default(),
     });
-    let driver = Driver { log, shared: shared.clone(), prepare_after: None };
+    let driver = LogDriver { log, shared: shared.clone(), prepare_after: None };
     let (ended, end) = oneshot::channel();
     driver.spawn(ended)?;
     Ok((shared, end))
 }
 
-impl Driver {
+impl LogDriver {
     #[cfg(not(feature = "sim"))]
     fn spawn(self, ended: oneshot::Sender<io::Result<()>>) -> io::Result<()> {
         let shared = self.shared.clone();
@@ -326,7 +326,7 @@ impl Driver {
             let _ = ended.send(outcome);
         });
         if started.is_err() {
-            shared.chores.close();
+            shared.housekeeping.close();
         }
         started.map(|_| ())
     }
@@ -343,7 +343,7 @@ impl Driver {
 
     #[cfg(not(feature = "sim"))]
     fn run(mut self) -> io::Result<()> {
-        self.do_chores(Vec::new());
+        self.schedule_housekeeping(Vec::new());
         let mut outcome = Ok(());
         while outcome.is_ok()
             && let Some(mut group) = self.shared.queue.drain()
@@ -356,7 +356,7 @@ impl Driver {
             outcome = self.complete(group, synced);
         }
         let end = outcome.and_then(|()| self.log.sync_mark());
-        self.shared.chores.close();
+        self.shared.housekeeping.close();
         end
     }
 
@@ -364,7 +364,7 @@ impl Driver {
     async fn run(mut self) -> io::Result<()> {
         /// How often a hung disk is asked again, in virtual time.
         const HUNG_POLL: Duration = Duration::from_millis(1);
-        self.do_chores(Vec::new());
+        self.schedule_housekeeping(Vec::new());
         let mut outcome = Ok(());
         while outcome.is_ok()
             && let Some(mut group) = self.shared.queue.drain().await
@@ -388,12 +388,12 @@ impl Driver {
 
     /// Writes a drained group; returns where each request's entries lie.
     #[cfg(not(feature = "sim"))]
-    fn write(&mut self, group: &mut [Submitted]) -> io::Result<Vec<Vec<Location>>> {
+    fn write(&mut self, group: &mut [QueuedRequest]) -> io::Result<Vec<Vec<FrameLocation>>> {
         let mut locations = Vec::with_capacity(group.len());
-        for submitted in group.iter() {
-            let request = &submitted.request;
-            while !self.finds_room(&request.record)? {
-                std::thread::sleep(ROOM_AGAIN_AFTER);
+        for queued in group.iter() {
+            let request = &queued.request;
+            while !self.try_reserve(&request.record)? {
+                std::thread::sleep(FULL_DISK_POLL);
             }
             locations.push(self.log.place(request.shard, &request.record)?);
         }
@@ -403,14 +403,14 @@ impl Driver {
 
     /// Writes a drained group; returns where each request's entries lie.
     #[cfg(feature = "sim")]
-    async fn write(&mut self, group: &mut [Submitted]) -> io::Result<Vec<Vec<Location>>> {
+    async fn write(&mut self, group: &mut [QueuedRequest]) -> io::Result<Vec<Vec<FrameLocation>>> {
         let mut locations = Vec::with_capacity(group.len());
         // A shared borrow of a request cannot be held over an await.
-        for submitted in group.iter_mut() {
-            while !self.finds_room(&submitted.request.record)? {
-                runtime::sleep(ROOM_AGAIN_AFTER).await;
+        for queued in group.iter_mut() {
+            while !self.try_reserve(&queued.request.record)? {
+                runtime::sleep(FULL_DISK_POLL).await;
             }
-            let request = &submitted.request;
+            let request = &queued.request;
             locations.push(self.log.place(request.shard, &request.record)?);
         }
         self.log.write()?;
@@ -420,7 +420,7 @@ impl Driver {
     /// Makes the segments ready that a record begins; `false` while the disk has no room for them.
     /// Nothing was written then that would have to be believed, so waiting for room is no second
     /// try: the record goes where it would have gone. A log that is being closed waits no longer.
-    fn finds_room(&self, record: &Record) -> io::Result<bool> {
+    fn try_reserve(&self, record: &LogRecord) -> io::Result<bool> {
         if self.log.fits(record) {
             return Ok(true);
         }
@@ -430,16 +430,16 @@ impl Driver {
             Err(error) if is_full(&error) && !self.shared.queue.is_closed() => false,
             Err(error) => return Err(error),
         };
-        let mut gauges = self.shared.gauges.lock();
-        match (found, gauges.roomless_since) {
+        let mut stats = self.shared.stats.lock();
+        match (found, stats.full_since) {
             (false, None) => {
                 tracing::error!("the disk is full: the write-ahead log waits for room");
-                gauges.roomless_since = Some(runtime::now());
+                stats.full_since = Some(runtime::now());
             }
             (true, Some(_)) => {
                 tracing::warn!("there is room on the disk again: the write-ahead log goes on");
-                gauges.roomless_since = None;
-                gauges.room_since = Some(runtime::now());
+                stats.full_since = None;
+                stats.resumed_at = Some(runtime::now());
             }
             (false, Some(_)) | (true, None) => {}
         }
@@ -449,33 +449,33 @@ impl Driver {
     fn sync(&mut self, begun: Instant) -> io::Result<()> {
         self.log.sync()?;
         let took = u64::try_from((runtime::now() - begun).as_micros()).unwrap_or(u64::MAX);
-        let mut gauges = self.shared.gauges.lock();
-        gauges.syncs += 1;
-        gauges.sync_us.record(took);
-        gauges.frames = self.log.sequence();
+        let mut stats = self.shared.stats.lock();
+        stats.syncs += 1;
+        stats.sync_us.record(took);
+        stats.frames = self.log.sequence();
         Ok(())
     }
 
     /// Tells everyone in the group, in order, how it went. After a failure everyone behind, too.
     fn complete(
         &mut self,
-        group: Vec<Submitted>,
-        synced: io::Result<Vec<Vec<Location>>>,
+        group: Vec<QueuedRequest>,
+        synced: io::Result<Vec<Vec<FrameLocation>>>,
     ) -> io::Result<()> {
         let requests = group.len();
-        let bytes = group.iter().map(|submitted| submitted.request.bytes).sum();
+        let bytes = group.iter().map(|queued| queued.request.bytes).sum();
         match synced {
             Ok(locations) => {
-                for (submitted, locations) in group.iter().zip(&locations) {
-                    self.settle(submitted, locations);
+                for (queued, locations) in group.iter().zip(&locations) {
+                    self.mark_synced(queued, locations);
                 }
                 self.shared.queue.completed(requests, bytes);
-                for submitted in group {
-                    (submitted.request.done)(Ok(()));
+                for queued in group {
+                    (queued.request.done)(Ok(()));
                 }
                 let dead = self.log.take_dead_segments();
-                self.shared.gauges.lock().bytes = self.log.bytes();
-                self.do_chores(dead);
+                self.shared.stats.lock().bytes = self.log.bytes();
+                self.schedule_housekeeping(dead);
                 Ok(())
             }
             Err(error) => {
@@ -483,33 +483,34 @@ impl Driver {
                 let why = error.to_string();
                 let waiting = self.shared.queue.fail(&why);
                 self.shared.queue.completed(requests, bytes);
-                for submitted in group.into_iter().chain(waiting) {
-                    (submitted.request.done)(Err(over(&why)));
+                for queued in group.into_iter().chain(waiting) {
+                    (queued.request.done)(Err(log_failed(&why)));
                 }
                 Err(error)
             }
         }
     }
 
-    fn settle(&self, submitted: &Submitted, locations: &[Location]) {
-        let Record::Entries(entries) = &submitted.request.record else { return };
-        let cell = self.shared.shards.lock().get(&submitted.request.shard).cloned();
+    fn mark_synced(&self, queued: &QueuedRequest, locations: &[FrameLocation]) {
+        let LogRecord::Entries(entries) = &queued.request.record else { return };
+        let cell = self.shared.shards.lock().get(&queued.request.shard).cloned();
         let Some(cell) = cell else { return };
         let mut index = cell.lock();
         for (entry, location) in entries.iter().zip(locations) {
-            index.settle(entry.position.index.0, submitted.ticket, *location);
+            index.mark_synced(entry.position.index.0, queued.ticket, *location);
         }
         index.evict();
     }
 
     /// Sees to it that the next segment is prepared and dead ones are removed.
-    fn do_chores(&mut self, dead: Vec<PathBuf>) {
+    fn schedule_housekeeping(&mut self, dead: Vec<PathBuf>) {
         let failed = self.shared.spares.error().is_some();
         if failed && self.prepare_after.is_none() {
-            self.prepare_after = Some(runtime::now() + PREPARE_AGAIN_AFTER);
+            self.prepare_after = Some(runtime::now() + PREPARE_BACKOFF);
         }
-        let resting = self.prepare_after.is_some_and(|again| runtime::now() < again);
-        let prepare = !self.shared.spares.is_ready() && (!failed || !resting || !dead.is_empty());
+        let backing_off = self.prepare_after.is_some_and(|again| runtime::now() < again);
+        let prepare =
+            !self.shared.spares.is_ready() && (!failed || !backing_off || !dead.is_empty());
         if prepare {
             self.prepare_after = None;
         }
@@ -517,7 +518,7 @@ impl Driver {
             return;
         }
         #[cfg(not(feature = "sim"))]
-        self.shared.chores.give(dead, prepare);
+        self.shared.housekeeping.give(dead, prepare);
         #[cfg(feature = "sim")]
         {
             let removed = Log::remove(&**self.log.disk(), self.log.dir(), &dead);
@@ -529,18 +530,18 @@ impl Driver {
     }
 }
 
-impl Shared {
+impl LogShared {
     fn note_removal(&self, removed: io::Result<()>) {
         if let Err(error) = removed {
             tracing::warn!(%error, "a dead segment of the log could not be removed");
-            self.gauges.lock().removal_error = Some(error.to_string());
+            self.stats.lock().removal_error = Some(error.to_string());
         }
     }
 
     /// The second thread: removes dead segments, which may make room, then prepares the next one.
     #[cfg(not(feature = "sim"))]
     fn keep_house(&self, disk: &dyn crate::storage::Disk, dir: &std::path::Path) {
-        while let Some((dead, prepare)) = self.chores.take() {
+        while let Some((dead, prepare)) = self.housekeeping.take() {
             if !dead.is_empty() {
                 self.note_removal(Log::remove(disk, dir, &dead));
             }
@@ -554,7 +555,7 @@ impl Shared {
 /// What the second thread has to do.
 #[cfg(not(feature = "sim"))]
 #[derive(Default)]
-struct Chores {
+struct Housekeeping {
     state: Mutex<ChoresState>,
     ready: Condvar,
 }
@@ -568,7 +569,7 @@ struct ChoresState {
 }
 
 #[cfg(not(feature = "sim"))]
-impl Chores {
+impl Housekeeping {
     fn give(&self, dead: Vec<PathBuf>, prepare: bool) {
         let mut state = self.state.lock();
         state.dead.extend(dead);

@@ -16,7 +16,7 @@ const FORMAT: u8 = 1;
 
 /// What a frame says.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum FrameKind {
     /// The first frame of a segment; its payload is a `SegmentStart`.
     Start,
     /// One entry; its payload is the entry's.
@@ -29,19 +29,19 @@ pub(super) enum Kind {
     Purge,
 }
 
-impl Kind {
+impl FrameKind {
     fn code(self) -> u8 {
         match self {
-            Kind::Start => 1,
-            Kind::Entry => 2,
-            Kind::Vote => 3,
-            Kind::Truncate => 4,
-            Kind::Purge => 5,
+            FrameKind::Start => 1,
+            FrameKind::Entry => 2,
+            FrameKind::Vote => 3,
+            FrameKind::Truncate => 4,
+            FrameKind::Purge => 5,
         }
     }
 
-    fn from_code(code: u8) -> Option<Kind> {
-        [Kind::Start, Kind::Entry, Kind::Vote, Kind::Truncate, Kind::Purge]
+    fn from_code(code: u8) -> Option<FrameKind> {
+        [FrameKind::Start, FrameKind::Entry, FrameKind::Vote, FrameKind::Truncate, FrameKind::Purge]
             .into_iter()
             .find(|kind| kind.code() == code)
     }
@@ -49,8 +49,8 @@ impl Kind {
 
 /// A frame's header.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Header {
-    pub(super) kind: Kind,
+pub(super) struct LogFrameHeader {
+    pub(super) kind: FrameKind,
     pub(super) shard: ShardId,
     /// The payload's length without padding.
     pub(super) payload_bytes: u32,
@@ -77,10 +77,10 @@ pub(super) fn frame_bytes(payload_bytes: usize) -> usize {
     HEADER_BYTES + payload_bytes.next_multiple_of(ALIGN)
 }
 
-impl Header {
+impl LogFrameHeader {
     /// Returns the header of a frame that is about to be written with [`push_frame`].
-    pub(super) fn new(kind: Kind, shard: ShardId, position: LogPosition) -> Header {
-        Header {
+    pub(super) fn new(kind: FrameKind, shard: ShardId, position: LogPosition) -> LogFrameHeader {
+        LogFrameHeader {
             kind,
             shard,
             payload_bytes: 0,
@@ -125,7 +125,7 @@ impl Header {
     }
 
     /// Reads a header, or tells what is wrong with it. `bytes` may be longer.
-    pub(super) fn read(bytes: &[u8]) -> Result<Header, &'static str> {
+    pub(super) fn read(bytes: &[u8]) -> Result<LogFrameHeader, &'static str> {
         let Some(bytes) = bytes.first_chunk::<HEADER_BYTES>() else {
             return Err("no room for a frame header");
         };
@@ -142,10 +142,10 @@ impl Header {
         if bytes[4] != FORMAT {
             return Err("the frame is of a format that this build does not read");
         }
-        let Some(kind) = Kind::from_code(bytes[5]) else {
+        let Some(kind) = FrameKind::from_code(bytes[5]) else {
             return Err("the frame is of a kind that this build does not read");
         };
-        Ok(Header {
+        Ok(LogFrameHeader {
             kind,
             shard: ShardId(u16::from_le_bytes([bytes[6], bytes[7]])),
             payload_bytes: u32_at(8),
@@ -163,8 +163,8 @@ impl Header {
 
     /// Reads a whole frame: its header and payload. `bytes` begins with it and may be longer; what
     /// is not there is wrong.
-    pub(super) fn read_frame(bytes: &[u8]) -> Result<(Header, &[u8]), &'static str> {
-        let header = Header::read(bytes)?;
+    pub(super) fn read_frame(bytes: &[u8]) -> Result<(LogFrameHeader, &[u8]), &'static str> {
+        let header = LogFrameHeader::read(bytes)?;
         let length = header.payload_bytes as usize;
         let padded = length.next_multiple_of(ALIGN);
         let Some(payload) = bytes[HEADER_BYTES..].get(..padded) else {
@@ -182,12 +182,12 @@ impl Header {
 /// # Panics
 ///
 /// When the payload is 4 GiB or more, which the log's limit excludes.
-pub(super) fn push_frame(buffer: &mut Vec<u8>, header: Header, payload: &[u8]) {
+pub(super) fn push_frame(buffer: &mut Vec<u8>, header: LogFrameHeader, payload: &[u8]) {
     let begin = buffer.len();
     buffer.resize(begin + HEADER_BYTES, 0);
     buffer.extend_from_slice(payload);
     buffer.resize(begin + frame_bytes(payload.len()), 0);
-    let header = Header {
+    let header = LogFrameHeader {
         payload_bytes: u32::try_from(payload.len()).expect("a payload is bounded by the options"),
         payload_crc: crc32fast::hash(&buffer[begin + HEADER_BYTES..]),
         ..header
@@ -205,29 +205,29 @@ mod tests {
             leader: LeaderId { term: 3, node: NodeId(2) },
             index: LogIndex(u64::MAX - 1),
         };
-        let header = Header {
+        let header = LogFrameHeader {
             tag: 0x0123_4567_89ab_cdef,
             sequence: 77,
             synced_upto: 70,
             segment: 5,
-            ..Header::new(Kind::Entry, ShardId(513), position)
+            ..LogFrameHeader::new(FrameKind::Entry, ShardId(513), position)
         };
         let mut frame = Vec::new();
         push_frame(&mut frame, header, b"eighteen");
         push_frame(&mut frame, header, b"nineteen.");
-        let (read, payload) = Header::read_frame(&frame).expect("whole");
+        let (read, payload) = LogFrameHeader::read_frame(&frame).expect("whole");
         assert_eq!((read.shard, read.position, read.sequence), (ShardId(513), position, 77));
         assert_eq!((read.segment, read.synced_upto, read.tag), (5, 70, header.tag));
         assert_eq!(payload, b"eighteen");
         let second = &frame[frame_bytes(8)..];
-        assert_eq!(Header::read_frame(second).expect("whole").1, b"nineteen.");
+        assert_eq!(LogFrameHeader::read_frame(second).expect("whole").1, b"nineteen.");
         for bit in 0..second.len() * 8 {
             let mut bad = second.to_vec();
             bad[bit / 8] ^= 1 << (bit % 8);
-            assert!(Header::read_frame(&bad).is_err(), "flip of bit {bit}");
+            assert!(LogFrameHeader::read_frame(&bad).is_err(), "flip of bit {bit}");
         }
         for length in 0..second.len() {
-            assert!(Header::read_frame(&second[..length]).is_err(), "cut at {length}");
+            assert!(LogFrameHeader::read_frame(&second[..length]).is_err(), "cut at {length}");
         }
     }
 }

@@ -13,12 +13,12 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use super::driver::{self, Done, NotTaken, Request, ShardCell, Shared};
+use super::driver::{self, LogRequest, LogShared, ShardCell, SubmitError, SyncCallback};
 use super::index::ShardIndex;
 use super::segment::ShardMark;
 use super::stream::first_removed;
 use super::{
-    Log, LogEntry, LogError, LogHealth, LogOptions, LogPosition, Record, ShardLogState,
+    Log, LogEntry, LogError, LogHealth, LogOptions, LogPosition, LogRecord, ShardLogState,
     VOTE_BYTES_MAX,
 };
 use crate::ledger::{LogIndex, ShardId};
@@ -28,7 +28,7 @@ use crate::storage::disk::Disk;
 /// A node's write-ahead log, with its driver running. Dropping it lets the driver finish what it
 /// has, unobserved; a log that shall be opened again must be closed with [`NodeLog::close`].
 pub struct NodeLog {
-    shared: Arc<Shared>,
+    shared: Arc<LogShared>,
     end: oneshot::Receiver<io::Result<()>>,
     options: LogOptions,
 }
@@ -129,7 +129,7 @@ impl Drop for NodeLog {
 #[derive(Clone)]
 pub struct ShardLog {
     shard: ShardId,
-    shared: Arc<Shared>,
+    shared: Arc<LogShared>,
     index: Arc<ShardCell>,
     payload_bytes_max: usize,
 }
@@ -174,11 +174,11 @@ impl ShardLog {
     /// `InvalidInput` when the entries do not follow the last one or are too long; `WouldBlock`
     /// when the queue is full ([`ShardLog::append_when_room`] waits instead); anything else when
     /// the log has failed or was closed. `done` is not called then, and nothing was appended.
-    pub fn append(&self, entries: Vec<LogEntry>, done: Done) -> io::Result<()> {
+    pub fn append(&self, entries: Vec<LogEntry>, done: SyncCallback) -> io::Result<()> {
         match self.try_append(entries, done) {
             Ok(()) => Ok(()),
-            Err(NotTaken::Over(error)) => Err(error),
-            Err(NotTaken::Full(_)) => {
+            Err(SubmitError::Rejected(error)) => Err(error),
+            Err(SubmitError::Full(_)) => {
                 Err(io::Error::new(io::ErrorKind::WouldBlock, "the log's queue is full"))
             }
         }
@@ -189,15 +189,19 @@ impl ShardLog {
     /// # Errors
     ///
     /// As [`ShardLog::append`], but for `WouldBlock`.
-    pub async fn append_when_room(&self, entries: Vec<LogEntry>, done: Done) -> io::Result<()> {
+    pub async fn append_when_room(
+        &self,
+        entries: Vec<LogEntry>,
+        done: SyncCallback,
+    ) -> io::Result<()> {
         let (mut entries, mut done) = (entries, done);
         loop {
             let room = self.shared.queue.room.notified();
             match self.try_append(entries, done) {
                 Ok(()) => return Ok(()),
-                Err(NotTaken::Over(error)) => return Err(error),
-                Err(NotTaken::Full(request)) => {
-                    let Record::Entries(again) = request.record else {
+                Err(SubmitError::Rejected(error)) => return Err(error),
+                Err(SubmitError::Full(request)) => {
+                    let LogRecord::Entries(again) = request.record else {
                         unreachable!("what was submitted comes back")
                     };
                     (entries, done) = (again, request.done);
@@ -207,17 +211,19 @@ impl ShardLog {
         }
     }
 
-    fn try_append(&self, entries: Vec<LogEntry>, done: Done) -> Result<(), NotTaken> {
+    fn try_append(&self, entries: Vec<LogEntry>, done: SyncCallback) -> Result<(), SubmitError> {
         let bytes = entries.iter().map(|entry| entry.payload.len()).sum();
         if let Some(long) = entries.iter().find(|e| e.payload.len() > self.payload_bytes_max) {
             let (has, max) = (long.payload.len(), self.payload_bytes_max);
-            return Err(NotTaken::Over(invalid(format!("an entry of {has} bytes; {max} at most"))));
+            return Err(SubmitError::Rejected(invalid(format!(
+                "an entry of {has} bytes; {max} at most"
+            ))));
         }
         let mut index = self.index.lock();
-        index.check_append(&entries).map_err(NotTaken::Over)?;
+        index.check_append(&entries).map_err(SubmitError::Rejected)?;
         let kept = entries.clone();
-        let record = Record::Entries(entries);
-        let request = Request { shard: self.shard, record, done, bytes };
+        let record = LogRecord::Entries(entries);
+        let request = LogRequest { shard: self.shard, record, done, bytes };
         let ticket = self.shared.queue.submit(request)?;
         for entry in kept {
             index.push(entry, ticket, None);
@@ -235,7 +241,12 @@ impl ShardLog {
         if vote.len() > VOTE_BYTES_MAX {
             return Err(invalid(format!("a vote of {} bytes", vote.len())));
         }
-        self.perform(Record::Vote(vote.clone()), |_| Ok(()), |index| index.save_vote(vote)).await
+        self.submit_and_sync(
+            LogRecord::Vote(vote.clone()),
+            |_| Ok(()),
+            |index| index.save_vote(vote),
+        )
+        .await
     }
 
     /// Drops the entries behind `last` (all of them with `None`); returns once that is durable.
@@ -247,8 +258,8 @@ impl ShardLog {
     /// failed or was closed.
     pub async fn truncate_after(&self, last: Option<LogIndex>) -> io::Result<()> {
         let from = first_removed(last);
-        self.perform(
-            Record::TruncateAfter(last),
+        self.submit_and_sync(
+            LogRecord::TruncateAfter(last),
             |index| index.check_truncate(from),
             |index| index.truncate(from),
         )
@@ -265,23 +276,23 @@ impl ShardLog {
         if upto.index.0 == u64::MAX {
             return Err(invalid("nothing could follow this purge".into()));
         }
-        self.perform(Record::Purge(upto), |_| Ok(()), |index| index.purge(upto)).await
+        self.submit_and_sync(LogRecord::Purge(upto), |_| Ok(()), |index| index.purge(upto)).await
     }
 
     /// Submits a record and changes memory in the same moment, then waits for the sync.
-    async fn perform(
+    async fn submit_and_sync(
         &self,
-        record: Record,
+        record: LogRecord,
         check: impl Fn(&ShardIndex) -> io::Result<()>,
         change: impl FnOnce(&mut ShardIndex),
     ) -> io::Result<()> {
-        let is_vote = matches!(record, Record::Vote(_));
+        let is_vote = matches!(record, LogRecord::Vote(_));
         let (sender, synced) = oneshot::channel();
-        let done: Done = Box::new(move |outcome| {
+        let done: SyncCallback = Box::new(move |outcome| {
             // The caller may have been dropped; the record counts all the same.
             let _ = sender.send(outcome);
         });
-        let mut request = Request { shard: self.shard, record, done, bytes: VOTE_BYTES_MAX };
+        let mut request = LogRequest { shard: self.shard, record, done, bytes: VOTE_BYTES_MAX };
         loop {
             let room = self.shared.queue.room.notified();
             {
@@ -292,8 +303,8 @@ impl ShardLog {
                         change(&mut index);
                         break;
                     }
-                    Err(NotTaken::Over(error)) => return Err(error),
-                    Err(NotTaken::Full(again)) => request = again,
+                    Err(SubmitError::Rejected(error)) => return Err(error),
+                    Err(SubmitError::Full(again)) => request = again,
                 }
             }
             room.await;

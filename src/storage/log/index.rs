@@ -11,8 +11,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::frame::{Header, Kind, frame_bytes};
-use super::segment::{Location, SegmentFiles, ShardMark};
+use super::frame::{FrameKind, LogFrameHeader, frame_bytes};
+use super::segment::{FrameLocation, SegmentFiles, ShardMark};
 use super::{LogEntry, LogPosition, ShardLogState};
 use crate::ledger::{LeaderId, LogIndex, ShardId};
 use crate::storage::disk::DiskFile;
@@ -28,7 +28,7 @@ pub struct ShardIndex {
     live_from: u64,
     /// The index of `slots[0]`.
     first: u64,
-    slots: VecDeque<Slot>,
+    slots: VecDeque<IndexEntry>,
     /// Below this index no payload is in memory.
     tail_from: u64,
     tail_bytes: usize,
@@ -36,28 +36,28 @@ pub struct ShardIndex {
 }
 
 #[derive(Debug)]
-struct Slot {
+struct IndexEntry {
     leader: LeaderId,
     /// Which append it came from: an index may be truncated and appended again before the first
     /// one's sync is reported.
     ticket: u64,
     /// `None` until its frame is synced.
-    location: Option<Location>,
+    location: Option<FrameLocation>,
     payload: Option<Bytes>,
 }
 
 /// One entry to read: from memory, or from where it lies.
 #[derive(Debug)]
-enum Source {
+enum PayloadSource {
     Memory(Bytes),
-    File(Arc<dyn DiskFile>, Location),
+    File(Arc<dyn DiskFile>, FrameLocation),
 }
 
 /// Entries to read, decided under the index's lock and read without it.
 #[derive(Debug)]
 pub(super) struct ReadPlan {
     shard: ShardId,
-    wanted: Vec<(LogPosition, Source)>,
+    wanted: Vec<(LogPosition, PayloadSource)>,
 }
 
 fn invalid(what: String) -> io::Error {
@@ -108,8 +108,8 @@ impl ShardIndex {
 
     /// Tells whether an entry may come next.
     pub(super) fn may_append(&self, index: u64) -> bool {
-        let anew = self.live_from == self.next() && self.purged.is_none();
-        index < u64::MAX && (anew || index == self.next())
+        let is_fresh = self.live_from == self.next() && self.purged.is_none();
+        index < u64::MAX && (is_fresh || index == self.next())
     }
 
     /// Checks that these entries continue the log without a gap.
@@ -129,14 +129,14 @@ impl ShardIndex {
     }
 
     /// Adds an entry that [`ShardIndex::may_append`] allows.
-    pub(super) fn push(&mut self, entry: LogEntry, ticket: u64, location: Option<Location>) {
+    pub(super) fn push(&mut self, entry: LogEntry, ticket: u64, location: Option<FrameLocation>) {
         if self.live_from == self.next() {
             self.live_from = entry.position.index.0;
             self.first = self.live_from;
             self.tail_from = self.live_from;
         }
         self.tail_bytes += entry.payload.len();
-        self.slots.push_back(Slot {
+        self.slots.push_back(IndexEntry {
             leader: entry.position.leader,
             ticket,
             location,
@@ -146,7 +146,7 @@ impl ShardIndex {
     }
 
     /// Learns where an entry lies, now that its frame is synced.
-    pub(super) fn settle(&mut self, index: u64, ticket: u64, location: Location) {
+    pub(super) fn mark_synced(&mut self, index: u64, ticket: u64, location: FrameLocation) {
         let Some(at) = index.checked_sub(self.first).and_then(|at| usize::try_from(at).ok()) else {
             return;
         };
@@ -236,12 +236,12 @@ impl ShardIndex {
             let at = usize::try_from(index - self.first).expect("a slot's place");
             let slot = &self.slots[at];
             let (length, source) = match (&slot.payload, slot.location) {
-                (Some(payload), _) => (payload.len(), Source::Memory(payload.clone())),
+                (Some(payload), _) => (payload.len(), PayloadSource::Memory(payload.clone())),
                 (None, Some(location)) => {
                     let Some(file) = files.find(location.segment) else {
                         return Err(io::Error::other(format!("entry {index} lost its segment")));
                     };
-                    (location.payload_bytes as usize, Source::File(file, location))
+                    (location.payload_bytes as usize, PayloadSource::File(file, location))
                 }
                 (None, None) => unreachable!("a payload is evicted only once its frame is synced"),
             };
@@ -264,8 +264,10 @@ impl ReadPlan {
             .into_iter()
             .map(|(position, source)| {
                 let payload = match source {
-                    Source::Memory(payload) => payload,
-                    Source::File(file, location) => read_entry(&*file, shard, position, location)?,
+                    PayloadSource::Memory(payload) => payload,
+                    PayloadSource::File(file, location) => {
+                        read_entry(&*file, shard, position, location)?
+                    }
                 };
                 Ok(LogEntry { position, payload })
             })
@@ -277,7 +279,7 @@ fn read_entry(
     file: &dyn DiskFile,
     shard: ShardId,
     position: LogPosition,
-    location: Location,
+    location: FrameLocation,
 ) -> io::Result<Bytes> {
     let mut frame = vec![0; frame_bytes(location.payload_bytes as usize)];
     file.read_exact_at(location.offset, &mut frame)?;
@@ -287,8 +289,9 @@ fn read_entry(
             format!("segment {} at byte {}: {what}", location.segment, location.offset),
         )
     };
-    let (header, payload) = Header::read_frame(&frame).map_err(bad)?;
-    let same = header.kind == Kind::Entry && header.shard == shard && header.position == position;
+    let (header, payload) = LogFrameHeader::read_frame(&frame).map_err(bad)?;
+    let same =
+        header.kind == FrameKind::Entry && header.shard == shard && header.position == position;
     if !same {
         return Err(bad("another frame than the one that was written there"));
     }

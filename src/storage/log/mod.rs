@@ -70,11 +70,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-pub use driver::Done;
+pub use super::compat::in_log::*;
+pub use driver::SyncCallback;
 pub use handles::{NodeLog, ShardLog};
 pub use index::ShardIndex;
-pub use read_only::ReadLog;
-pub use stream::{Log, Record};
+pub use read_only::ReadOnlyLog;
+pub use stream::{Log, LogRecord};
 pub(crate) use sync_times::SyncBuckets;
 
 use crate::ledger::{LeaderId, LogIndex};

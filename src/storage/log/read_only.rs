@@ -8,8 +8,8 @@ use std::io;
 use std::ops::Range;
 use std::path::Path;
 
-use super::frame::{Header, Kind};
-use super::recovery::{Scanned, scan, scan_to_the_damage};
+use super::frame::{FrameKind, LogFrameHeader};
+use super::recovery::{ScannedLog, scan, scan_to_the_damage};
 use super::segment::{SegmentFiles, SegmentStart, segment_number, segment_path};
 use super::{LogEntry, LogError, LogOptions, ShardLogState};
 use crate::codec;
@@ -19,14 +19,14 @@ use crate::storage::disk::{Disk, DiskFile, ZERO_CHUNK_BYTES};
 
 /// A log at rest, read to its end.
 #[derive(Debug)]
-pub struct ReadLog {
-    scanned: Scanned,
+pub struct ReadOnlyLog {
+    scanned: ScannedLog,
     files: SegmentFiles,
     torn_bytes: u64,
 }
 
 /// What a log is read with: nothing of it is kept in memory, and nothing is written.
-const LOOKING: LogOptions = LogOptions {
+const READ_ONLY_OPTIONS: LogOptions = LogOptions {
     segment_bytes: 64 << 20,
     payload_bytes_max: 16 << 20,
     tail_bytes_max: 0,
@@ -34,15 +34,15 @@ const LOOKING: LogOptions = LogOptions {
     queue_requests_max: 1,
 };
 
-impl ReadLog {
+impl ReadOnlyLog {
     /// Reads the log in `dir`, which must be the one with this uuid.
     ///
     /// # Errors
     ///
     /// [`LogError::Lost`], [`LogError::Foreign`], [`LogError::Damaged`] as an open would, and
     /// [`LogError::Io`].
-    pub fn open(disk: &dyn Disk, dir: &Path, uuid: [u8; 16]) -> Result<ReadLog, LogError> {
-        ReadLog::of(dir, scan(disk, dir, uuid, &LOOKING)?)
+    pub fn open(disk: &dyn Disk, dir: &Path, uuid: [u8; 16]) -> Result<ReadOnlyLog, LogError> {
+        ReadOnlyLog::of(dir, scan(disk, dir, uuid, &READ_ONLY_OPTIONS)?)
     }
 
     /// Reads a log as far as it is whole, though more was synced: for those who know that what it
@@ -50,22 +50,22 @@ impl ReadLog {
     ///
     /// # Errors
     ///
-    /// As [`ReadLog::open`], but for damage behind its first frames.
+    /// As [`ReadOnlyLog::open`], but for damage behind its first frames.
     pub fn open_to_the_damage(
         disk: &dyn Disk,
         dir: &Path,
         uuid: [u8; 16],
-    ) -> Result<ReadLog, LogError> {
-        ReadLog::of(dir, scan_to_the_damage(disk, dir, uuid, &LOOKING)?)
+    ) -> Result<ReadOnlyLog, LogError> {
+        ReadOnlyLog::of(dir, scan_to_the_damage(disk, dir, uuid, &READ_ONLY_OPTIONS)?)
     }
 
-    fn of(dir: &Path, scanned: Scanned) -> Result<ReadLog, LogError> {
+    fn of(dir: &Path, scanned: ScannedLog) -> Result<ReadOnlyLog, LogError> {
         let files = SegmentFiles::default();
         for (number, segment) in &scanned.segments {
             files.insert(*number, segment.file.clone());
         }
         let torn_bytes = torn(&scanned).map_err(|error| LogError::io(dir, error))?;
-        Ok(ReadLog { scanned, files, torn_bytes })
+        Ok(ReadOnlyLog { scanned, files, torn_bytes })
     }
 
     /// Returns the uuid that the oldest readable segment in `dir` names, if there is one.
@@ -78,9 +78,9 @@ impl ReadLog {
             let head = usize::try_from(file.length().ok()?.min(ZERO_CHUNK_BYTES as u64)).ok()?;
             let mut bytes = vec![0; head];
             file.read_exact_at(0, &mut bytes).ok()?;
-            let (header, payload) = Header::read_frame(&bytes).ok()?;
+            let (header, payload) = LogFrameHeader::read_frame(&bytes).ok()?;
             let start: SegmentStart = codec::decode(payload).ok()?;
-            (header.kind == Kind::Start).then_some(start.uuid)
+            (header.kind == FrameKind::Start).then_some(start.uuid)
         })
     }
 
@@ -91,7 +91,7 @@ impl ReadLog {
 
     /// Returns how many segments are ready behind them.
     pub fn spares(&self) -> usize {
-        self.scanned.spares.len() + self.scanned.misfits.len()
+        self.scanned.spares.len() + self.scanned.unusable.len()
     }
 
     /// Returns the size of the newest segment in use, in bytes.
@@ -139,18 +139,18 @@ impl ReadLog {
 }
 
 /// Counts the bytes behind the last whole frame that are not zero.
-fn torn(scanned: &Scanned) -> io::Result<u64> {
+fn torn(scanned: &ScannedLog) -> io::Result<u64> {
     let mut bytes = 0;
     if let Some((_, segment)) = scanned.segments.last_key_value() {
-        bytes += written_from(&*segment.file, scanned.append_at)?;
+        bytes += count_nonzero(&*segment.file, scanned.append_at)?;
     }
     for spare in scanned.spares.values() {
-        bytes += written_from(&**spare, 0)?;
+        bytes += count_nonzero(&**spare, 0)?;
     }
     Ok(bytes)
 }
 
-fn written_from(file: &dyn DiskFile, from: u64) -> io::Result<u64> {
+fn count_nonzero(file: &dyn DiskFile, from: u64) -> io::Result<u64> {
     let length = file.length()?;
     let mut chunk = vec![0; ZERO_CHUNK_BYTES];
     let (mut at, mut bytes) = (from, 0);

@@ -10,9 +10,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::frame::{ALIGN, HEADER_BYTES, Header, Kind, uuid_tag};
+use super::frame::{ALIGN, FrameKind, HEADER_BYTES, LogFrameHeader, uuid_tag};
 use super::index::ShardIndex;
-use super::segment::{Location, SegmentStart, ShardMark, segment_number, segment_path};
+use super::segment::{FrameLocation, SegmentStart, ShardMark, segment_number, segment_path};
 use super::synced::{FILE_NAME, SyncedFile, SyncedMark};
 use super::{LogEntry, LogError, LogOptions};
 use crate::codec;
@@ -27,25 +27,25 @@ pub(super) struct Segment {
     pub(super) file: Arc<dyn DiskFile>,
     pub(super) bytes: u64,
     /// The greatest index of each shard that has entries in it.
-    pub(super) greatest: BTreeMap<ShardId, u64>,
+    pub(super) last_index: BTreeMap<ShardId, u64>,
 }
 
 impl Segment {
     /// Forgets the entries that a shard has truncated: they are no reason to keep the segment.
     pub(super) fn truncate(&mut self, shard: ShardId, first_removed: u64) {
         let Some(last) = first_removed.checked_sub(1) else {
-            self.greatest.remove(&shard);
+            self.last_index.remove(&shard);
             return;
         };
-        if let Some(greatest) = self.greatest.get_mut(&shard) {
-            *greatest = last.min(*greatest);
+        if let Some(last_index) = self.last_index.get_mut(&shard) {
+            *last_index = last.min(*last_index);
         }
     }
 }
 
 /// What a scan found.
 #[derive(Debug)]
-pub(super) struct Scanned {
+pub(super) struct ScannedLog {
     pub(super) segments: BTreeMap<u64, Segment>,
     /// Where the next frame goes: behind the last whole one, in the last of `segments`.
     pub(super) append_at: u64,
@@ -61,10 +61,10 @@ pub(super) struct Scanned {
     /// Files that are of no use any more.
     pub(super) leftovers: Vec<PathBuf>,
     /// Segments behind the last one that cannot be spares, in the order in which they must go.
-    pub(super) misfits: Vec<PathBuf>,
+    pub(super) unusable: Vec<PathBuf>,
 }
 
-struct Scan<'a> {
+struct LogScanner<'a> {
     disk: &'a dyn Disk,
     dir: &'a Path,
     uuid: [u8; 16],
@@ -81,7 +81,7 @@ struct Scan<'a> {
 }
 
 /// Where the whole frames end, and why.
-struct Stop {
+struct ScanEnd {
     segment: u64,
     offset: u64,
     why: &'static str,
@@ -93,7 +93,7 @@ pub(super) fn scan(
     dir: &Path,
     uuid: [u8; 16],
     options: &LogOptions,
-) -> Result<Scanned, LogError> {
+) -> Result<ScannedLog, LogError> {
     scan_as(disk, dir, uuid, options, true)
 }
 
@@ -104,7 +104,7 @@ pub(super) fn scan_to_the_damage(
     dir: &Path,
     uuid: [u8; 16],
     options: &LogOptions,
-) -> Result<Scanned, LogError> {
+) -> Result<ScannedLog, LogError> {
     scan_as(disk, dir, uuid, options, false)
 }
 
@@ -114,7 +114,7 @@ fn scan_as(
     uuid: [u8; 16],
     options: &LogOptions,
     must_be_whole: bool,
-) -> Result<Scanned, LogError> {
+) -> Result<ScannedLog, LogError> {
     let names = match disk.list(dir) {
         Ok(names) => names,
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
@@ -135,7 +135,7 @@ fn scan_as(
         }
         outcome => outcome?,
     };
-    let mut scan = Scan {
+    let mut scan = LogScanner {
         disk,
         dir,
         uuid,
@@ -148,22 +148,22 @@ fn scan_as(
         segments: BTreeMap::new(),
         shards: BTreeMap::new(),
     };
-    let (append_at, behind) = scan.follow(run)?;
+    let (append_at, trailing) = scan.follow(run)?;
     let mut leftovers: Vec<PathBuf> =
         leftovers.iter().map(|number| segment_path(dir, *number)).collect();
     leftovers.extend(names.iter().filter(|name| name.ends_with(".tmp")).map(|name| dir.join(name)));
     let mut spares = BTreeMap::new();
-    let mut misfits = Vec::new();
-    for (number, file, bytes) in behind {
+    let mut unusable = Vec::new();
+    for (number, file, bytes) in trailing {
         // Without the one before it a spare would look like the first of a run.
-        if bytes == options.segment_bytes && misfits.is_empty() {
+        if bytes == options.segment_bytes && unusable.is_empty() {
             spares.insert(number, file);
         } else {
-            misfits.push(segment_path(dir, number));
+            unusable.push(segment_path(dir, number));
         }
     }
-    misfits.reverse();
-    Ok(Scanned {
+    unusable.reverse();
+    Ok(ScannedLog {
         segments: scan.segments,
         append_at,
         sequence: scan.sequence,
@@ -173,7 +173,7 @@ fn scan_as(
         unsynced_from: scan.unsynced_from,
         spares,
         leftovers,
-        misfits,
+        unusable,
     })
 }
 
@@ -191,9 +191,9 @@ fn newest_run(numbers: &[u64]) -> Option<(&[u64], &[u64])> {
 fn foreign_start(disk: &dyn Disk, dir: &Path, number: u64, uuid: &[u8; 16]) -> Option<[u8; 16]> {
     let file = disk.open(&segment_path(dir, number)).ok()?;
     let bytes = read_whole(&*file).ok()?;
-    let (header, payload) = Header::read_frame(&bytes).ok()?;
+    let (header, payload) = LogFrameHeader::read_frame(&bytes).ok()?;
     let start: SegmentStart = codec::decode(payload).ok()?;
-    (header.kind == Kind::Start && start.uuid != *uuid).then_some(start.uuid)
+    (header.kind == FrameKind::Start && start.uuid != *uuid).then_some(start.uuid)
 }
 
 pub(super) fn read_whole(file: &dyn DiskFile) -> io::Result<Vec<u8>> {
@@ -204,13 +204,13 @@ pub(super) fn read_whole(file: &dyn DiskFile) -> io::Result<Vec<u8>> {
 }
 
 /// A segment behind the last one in use: its number, file and size.
-type Behind = (u64, Arc<dyn DiskFile>, u64);
+type TrailingSegment = (u64, Arc<dyn DiskFile>, u64);
 
-impl Scan<'_> {
+impl LogScanner<'_> {
     /// Follows the frames through the segments to the last whole one, and judges what is behind it.
-    fn follow(&mut self, run: &[u64]) -> Result<(u64, Vec<Behind>), LogError> {
-        let mut stop: Option<Stop> = None;
-        let mut behind = Vec::new();
+    fn follow(&mut self, run: &[u64]) -> Result<(u64, Vec<TrailingSegment>), LogError> {
+        let mut stop: Option<ScanEnd> = None;
+        let mut trailing = Vec::new();
         for (place, number) in run.iter().copied().enumerate() {
             let path = segment_path(self.dir, number);
             let io_error = |error| LogError::io(&path, error);
@@ -218,33 +218,33 @@ impl Scan<'_> {
             let bytes = read_whole(&*file).map_err(io_error)?;
             let begun = self.segment_begins(number, &bytes, place == 0)?;
             // A segment that continues the sequence proves that the one before it was finished.
-            if begun && behind.is_empty() {
+            if begun && trailing.is_empty() {
                 let segment =
-                    Segment { file, bytes: bytes.len() as u64, greatest: BTreeMap::new() };
+                    Segment { file, bytes: bytes.len() as u64, last_index: BTreeMap::new() };
                 self.segments.insert(number, segment);
                 stop = Some(self.read_segment(number, &bytes)?);
             } else {
-                self.look_for_synced(&bytes, 0);
-                behind.push((number, file, bytes.len() as u64));
+                self.scan_for_sync_marks(&bytes, 0);
+                trailing.push((number, file, bytes.len() as u64));
             }
         }
         let stop = stop.expect("the first segment of the run has begun, or was refused");
         if self.must_be_whole {
-            self.judge(&stop)?;
+            self.check_complete(&stop)?;
         }
-        Ok((stop.offset, behind))
+        Ok((stop.offset, trailing))
     }
 
     /// Tells whether segment `number` begins with the frame that is due.
     fn segment_begins(&self, number: u64, bytes: &[u8], first: bool) -> Result<bool, LogError> {
         let path = segment_path(self.dir, number);
-        let (header, payload) = match Header::read_frame(bytes) {
+        let (header, payload) = match LogFrameHeader::read_frame(bytes) {
             Ok(frame) => frame,
             Err(what) if first => return Err(LogError::damaged(&path, 0, what)),
             Err(_) => return Ok(false),
         };
         let start: Result<SegmentStart, _> = codec::decode(payload);
-        let (Kind::Start, Ok(start)) = (header.kind, start) else {
+        let (FrameKind::Start, Ok(start)) = (header.kind, start) else {
             return Err(LogError::damaged(&path, 0, "the first frame is not a segment's start"));
         };
         if start.uuid != self.uuid {
@@ -264,11 +264,11 @@ impl Scan<'_> {
     }
 
     /// Replays the whole frames of a segment that has begun; returns where they end.
-    fn read_segment(&mut self, number: u64, bytes: &[u8]) -> Result<Stop, LogError> {
+    fn read_segment(&mut self, number: u64, bytes: &[u8]) -> Result<ScanEnd, LogError> {
         let tag = uuid_tag(&self.uuid);
         let mut at = 0_usize;
         let why = loop {
-            let (header, payload) = match Header::read_frame(&bytes[at..]) {
+            let (header, payload) = match LogFrameHeader::read_frame(&bytes[at..]) {
                 Ok(frame) => frame,
                 Err(why) => break why,
             };
@@ -276,7 +276,7 @@ impl Scan<'_> {
             if header.tag != tag || header.segment != number || !due {
                 break "a frame of another log, segment or place in the sequence";
             }
-            if (header.kind == Kind::Start) != (at == 0) {
+            if (header.kind == FrameKind::Start) != (at == 0) {
                 break "a segment's start in the middle of a segment";
             }
             let offset = at as u64;
@@ -289,21 +289,21 @@ impl Scan<'_> {
             }
             at += usize::try_from(header.frame_bytes()).expect("the frame lies in memory");
         };
-        self.look_for_synced(bytes, at);
-        Ok(Stop { segment: number, offset: at as u64, why })
+        self.scan_for_sync_marks(bytes, at);
+        Ok(ScanEnd { segment: number, offset: at as u64, why })
     }
 
     fn replay(
         &mut self,
-        header: &Header,
+        header: &LogFrameHeader,
         payload: &[u8],
         number: u64,
         offset: u64,
     ) -> Result<(), &'static str> {
         let tail_bytes_max = self.options.tail_bytes_max;
-        if header.kind == Kind::Start {
+        if header.kind == FrameKind::Start {
             let start: SegmentStart = codec::decode(payload).map_err(|_| "an unreadable start")?;
-            if header.sequence == u64::MAX || !start.shards.iter().all(ShardMark::is_sound) {
+            if header.sequence == u64::MAX || !start.shards.iter().all(ShardMark::is_consistent) {
                 return Err("a start that contradicts itself");
             }
             if self.segments.len() == 1 {
@@ -320,48 +320,48 @@ impl Scan<'_> {
             .entry(header.shard)
             .or_insert_with(|| ShardIndex::new(&ShardMark::new(header.shard), tail_bytes_max));
         match header.kind {
-            Kind::Start => {}
-            Kind::Entry => {
+            FrameKind::Start => {}
+            FrameKind::Entry => {
                 let at = header.position.index.0;
                 if !index.may_append(at) {
                     return Err("an entry that does not follow the one before it");
                 }
                 let payload = Bytes::copy_from_slice(payload);
                 let location =
-                    Location { segment: number, offset, payload_bytes: header.payload_bytes };
+                    FrameLocation { segment: number, offset, payload_bytes: header.payload_bytes };
                 index.push(LogEntry { position: header.position, payload }, 0, Some(location));
                 let segment = self.segments.get_mut(&number).expect("it was just begun");
-                let greatest = segment.greatest.entry(header.shard).or_insert(at);
-                *greatest = at.max(*greatest);
+                let last_index = segment.last_index.entry(header.shard).or_insert(at);
+                *last_index = at.max(*last_index);
             }
-            Kind::Vote => index.save_vote(Bytes::copy_from_slice(payload)),
-            Kind::Truncate => {
+            FrameKind::Vote => index.save_vote(Bytes::copy_from_slice(payload)),
+            FrameKind::Truncate => {
                 let first_removed = header.position.index.0;
                 index.truncate(first_removed);
                 for segment in self.segments.values_mut() {
                     segment.truncate(header.shard, first_removed);
                 }
             }
-            Kind::Purge if header.position.index.0 == u64::MAX => {
+            FrameKind::Purge if header.position.index.0 == u64::MAX => {
                 return Err("a purge that nothing could follow");
             }
-            Kind::Purge => index.purge(header.position),
+            FrameKind::Purge => index.purge(header.position),
         }
         Ok(())
     }
 
-    fn learn_synced(&mut self, header: &Header) {
+    fn learn_synced(&mut self, header: &LogFrameHeader) {
         if !planted(Fault::DamageIsTear) {
             self.known_synced = self.known_synced.max(header.synced_upto);
         }
     }
 
     /// Looks for whole frame headers at and behind `from`: what they say was synced must be there.
-    fn look_for_synced(&mut self, bytes: &[u8], from: usize) {
+    fn scan_for_sync_marks(&mut self, bytes: &[u8], from: usize) {
         let tag = uuid_tag(&self.uuid);
         let mut at = from;
         while at + HEADER_BYTES <= bytes.len() {
-            if let Ok(header) = Header::read(&bytes[at..])
+            if let Ok(header) = LogFrameHeader::read(&bytes[at..])
                 && header.tag == tag
             {
                 self.learn_synced(&header);
@@ -371,7 +371,7 @@ impl Scan<'_> {
     }
 
     /// Decides whether what follows the last whole frame is a torn tail or a damaged log.
-    fn judge(&self, stop: &Stop) -> Result<(), LogError> {
+    fn check_complete(&self, stop: &ScanEnd) -> Result<(), LogError> {
         let path = segment_path(self.dir, stop.segment);
         if self.sequence < self.known_synced {
             let missing = self.known_synced - self.sequence;

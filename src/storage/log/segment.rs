@@ -20,7 +20,7 @@ use crate::storage::disk::{Disk, DiskFile, create_zeroed};
 
 /// Where a frame lies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Location {
+pub(super) struct FrameLocation {
     pub(super) segment: u64,
     pub(super) offset: u64,
     /// The payload's length, in bytes.
@@ -45,7 +45,7 @@ impl ShardMark {
     }
 
     /// Tells whether a log can be so: what a forged start says may not be added up.
-    pub(super) fn is_sound(&self) -> bool {
+    pub(super) fn is_consistent(&self) -> bool {
         let purged = self.purged.is_none_or(|purged| purged.index.0 < self.first);
         purged && self.first <= self.next && self.next < u64::MAX
     }
@@ -104,8 +104,8 @@ pub(super) fn prepare(
     bytes: u64,
     head: &[u8],
 ) -> io::Result<Arc<dyn DiskFile>> {
-    let unnamed = dir.join(format!("{number:016x}.tmp"));
-    let made = create_zeroed(disk, &unnamed, bytes).and_then(|file| {
+    let temporary = dir.join(format!("{number:016x}.tmp"));
+    let made = create_zeroed(disk, &temporary, bytes).and_then(|file| {
         if !head.is_empty() {
             file.write_at(0, head)?;
             file.sync_data()?;
@@ -114,13 +114,13 @@ pub(super) fn prepare(
     });
     match made {
         Ok(file) => {
-            disk.rename(&unnamed, &segment_path(dir, number))?;
+            disk.rename(&temporary, &segment_path(dir, number))?;
             disk.sync_dir(dir)?;
             Ok(file)
         }
         Err(error) => {
             // The error that matters is the first; the next attempt empties the file anyway.
-            let _ = disk.remove(&unnamed);
+            let _ = disk.remove(&temporary);
             Err(error)
         }
     }

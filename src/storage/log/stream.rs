@@ -11,11 +11,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::frame::{Header, Kind, frame_bytes, push_frame, uuid_tag};
+use super::frame::{FrameKind, LogFrameHeader, frame_bytes, push_frame, uuid_tag};
 use super::index::ShardIndex;
-use super::recovery::{Scanned, Segment, read_whole, scan};
+use super::recovery::{ScannedLog, Segment, read_whole, scan};
 use super::segment::{
-    Location, SegmentFiles, SegmentStart, ShardMark, Spares, prepare, segment_number, segment_path,
+    FrameLocation, SegmentFiles, SegmentStart, ShardMark, Spares, prepare, segment_number,
+    segment_path,
 };
 use super::synced::{FILE_NAME, SyncedFile, SyncedMark};
 use super::{LogEntry, LogError, LogOptions, LogPosition};
@@ -27,7 +28,7 @@ use crate::storage::disk::{Disk, DiskFile, ZERO_CHUNK_BYTES};
 
 /// Something to be remembered of one shard.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Record {
+pub enum LogRecord {
     /// Entries, in order, without a gap.
     Entries(Vec<LogEntry>),
     /// The vote.
@@ -99,9 +100,9 @@ impl Log {
         push_start(&mut head, &start, 1, 1, 0).map_err(io_error)?;
         prepare(&**disk, dir, 1, options.segment_bytes, &head).map_err(io_error)?;
         // The side file comes last, by a rename: once it is there, so is everything else.
-        let unnamed = dir.join("synced.tmp");
-        SyncedFile::create(&**disk, &unnamed, uuid, SyncedMark { sequence: 1, segment: 1 })
-            .and_then(|_| disk.rename(&unnamed, &dir.join(FILE_NAME)))
+        let temporary = dir.join("synced.tmp");
+        SyncedFile::create(&**disk, &temporary, uuid, SyncedMark { sequence: 1, segment: 1 })
+            .and_then(|_| disk.rename(&temporary, &dir.join(FILE_NAME)))
             .and_then(|()| disk.sync_dir(dir))
             .map_err(io_error)
     }
@@ -157,42 +158,46 @@ impl Log {
     /// # Errors
     ///
     /// When the log has failed, or fails now because a segment cannot be finished or begun.
-    pub fn record(&mut self, shard: ShardId, record: &Record) -> io::Result<()> {
+    pub fn record(&mut self, shard: ShardId, record: &LogRecord) -> io::Result<()> {
         self.place(shard, record).map(|_| ())
     }
 
     /// Does what [`Log::record`] does and tells where each entry will lie.
-    pub(super) fn place(&mut self, shard: ShardId, record: &Record) -> io::Result<Vec<Location>> {
-        self.guarded(|log| {
-            let nowhere = LogPosition { leader: LeaderId::default(), index: LogIndex(0) };
+    pub(super) fn place(
+        &mut self,
+        shard: ShardId,
+        record: &LogRecord,
+    ) -> io::Result<Vec<FrameLocation>> {
+        self.or_poison(|log| {
+            let no_position = LogPosition { leader: LeaderId::default(), index: LogIndex(0) };
             let mut locations = Vec::new();
             match record {
-                Record::Entries(entries) => {
+                LogRecord::Entries(entries) => {
                     for entry in entries {
                         let index = entry.position.index.0;
-                        let header = Header::new(Kind::Entry, shard, entry.position);
+                        let header = LogFrameHeader::new(FrameKind::Entry, shard, entry.position);
                         locations.push(log.push(header, &entry.payload)?);
                         log.mark(shard).append(index);
                         let active = log.segments.get_mut(&log.active).expect("it is in use");
-                        let greatest = active.greatest.entry(shard).or_insert(index);
-                        *greatest = index.max(*greatest);
+                        let last_index = active.last_index.entry(shard).or_insert(index);
+                        *last_index = index.max(*last_index);
                     }
                 }
-                Record::Vote(vote) => {
-                    log.push(Header::new(Kind::Vote, shard, nowhere), vote)?;
+                LogRecord::Vote(vote) => {
+                    log.push(LogFrameHeader::new(FrameKind::Vote, shard, no_position), vote)?;
                     log.mark(shard).vote = Some(vote.clone());
                 }
-                Record::TruncateAfter(after) => {
+                LogRecord::TruncateAfter(after) => {
                     let first_removed = first_removed(*after);
-                    let position = LogPosition { index: LogIndex(first_removed), ..nowhere };
-                    log.push(Header::new(Kind::Truncate, shard, position), &[])?;
+                    let position = LogPosition { index: LogIndex(first_removed), ..no_position };
+                    log.push(LogFrameHeader::new(FrameKind::Truncate, shard, position), &[])?;
                     log.mark(shard).truncate(first_removed);
                     for segment in log.segments.values_mut() {
                         segment.truncate(shard, first_removed);
                     }
                 }
-                Record::Purge(upto) => {
-                    log.push(Header::new(Kind::Purge, shard, *upto), &[])?;
+                LogRecord::Purge(upto) => {
+                    log.push(LogFrameHeader::new(FrameKind::Purge, shard, *upto), &[])?;
                     log.mark(shard).purge(*upto);
                 }
             }
@@ -206,20 +211,20 @@ impl Log {
     /// # Errors
     ///
     /// What the disk says.
-    pub fn prepare_for(&self, record: &Record) -> io::Result<()> {
+    pub fn prepare_for(&self, record: &LogRecord) -> io::Result<()> {
         let begun = self.segments_begun_by(record)?;
         if begun == 0 { Ok(()) } else { self.spares.ensure(begun) }
     }
 
     /// Tells whether a record lies wholly in the segment that frames go to now. Costs next to
     /// nothing: it is asked before every record.
-    pub(super) fn fits(&self, record: &Record) -> bool {
+    pub(super) fn fits(&self, record: &LogRecord) -> bool {
         let bytes = match record {
-            Record::Entries(entries) => {
+            LogRecord::Entries(entries) => {
                 entries.iter().map(|entry| frame_bytes(entry.payload.len())).sum()
             }
-            Record::Vote(vote) => frame_bytes(vote.len()),
-            Record::TruncateAfter(_) | Record::Purge(_) => frame_bytes(0),
+            LogRecord::Vote(vote) => frame_bytes(vote.len()),
+            LogRecord::TruncateAfter(_) | LogRecord::Purge(_) => frame_bytes(0),
         };
         bytes as u64 <= self.left()
     }
@@ -231,14 +236,16 @@ impl Log {
     }
 
     /// Counts the segments that a record begins.
-    fn segments_begun_by(&self, record: &Record) -> io::Result<u64> {
+    fn segments_begun_by(&self, record: &LogRecord) -> io::Result<u64> {
         if self.fits(record) {
             return Ok(0);
         }
         let payloads: Vec<usize> = match record {
-            Record::Entries(entries) => entries.iter().map(|entry| entry.payload.len()).collect(),
-            Record::Vote(vote) => vec![vote.len()],
-            Record::TruncateAfter(_) | Record::Purge(_) => vec![0],
+            LogRecord::Entries(entries) => {
+                entries.iter().map(|entry| entry.payload.len()).collect()
+            }
+            LogRecord::Vote(vote) => vec![vote.len()],
+            LogRecord::TruncateAfter(_) | LogRecord::Purge(_) => vec![0],
         };
         let size = self.spares.segment_bytes();
         let start = codec::encode(&self.start_of(size)).map_err(io::Error::other)?;
@@ -269,7 +276,7 @@ impl Log {
     ///
     /// When the log has failed or the write does: the log has failed then.
     pub fn write(&mut self) -> io::Result<()> {
-        self.guarded(Log::flush)
+        self.or_poison(Log::flush)
     }
 
     /// Writes what was recorded, syncs it and marks it as synced. Then it may be acknowledged.
@@ -279,7 +286,7 @@ impl Log {
     ///
     /// When the log has failed or the write or sync does: the log has failed then.
     pub fn sync(&mut self) -> io::Result<()> {
-        self.guarded(|log| {
+        self.or_poison(|log| {
             log.flush()?;
             if log.unsynced.is_empty() {
                 return Ok(());
@@ -308,7 +315,7 @@ impl Log {
     ///
     /// When the log has failed or the sync does: the log has failed then.
     pub fn sync_mark(&mut self) -> io::Result<()> {
-        self.guarded(|log| log.synced_file.sync())
+        self.or_poison(|log| log.synced_file.sync())
     }
 
     /// Takes the segments that nobody needs any more out of use, oldest first, and returns their
@@ -322,9 +329,9 @@ impl Log {
         }
         while let Some((number, segment)) = self.segments.first_key_value() {
             let number = *number;
-            let needed = segment.greatest.iter().any(|(shard, greatest)| {
+            let needed = segment.last_index.iter().any(|(shard, last_index)| {
                 let purged = self.shards.get(shard).and_then(|mark| mark.purged);
-                purged.is_none_or(|purged| purged.index.0 < *greatest)
+                purged.is_none_or(|purged| purged.index.0 < *last_index)
             });
             if needed || number == self.active {
                 break;
@@ -403,7 +410,7 @@ impl Log {
     }
 
     /// Runs a step that poisons the log when it fails.
-    fn guarded<T>(&mut self, step: impl FnOnce(&mut Log) -> io::Result<T>) -> io::Result<T> {
+    fn or_poison<T>(&mut self, step: impl FnOnce(&mut Log) -> io::Result<T>) -> io::Result<T> {
         if let Some(why) = &self.failed {
             return Err(io::Error::other(format!("the log has failed: {why}")));
         }
@@ -411,19 +418,19 @@ impl Log {
     }
 
     /// Encodes one frame, in the next segment when it does not fit into this one.
-    fn push(&mut self, header: Header, payload: &[u8]) -> io::Result<Location> {
+    fn push(&mut self, header: LogFrameHeader, payload: &[u8]) -> io::Result<FrameLocation> {
         let bytes = frame_bytes(payload.len()) as u64;
         let room = self.segments.get(&self.active).map_or(0, |segment| segment.bytes);
         if self.append_at + self.pending.len() as u64 + bytes > room {
             self.roll(bytes)?;
         }
-        let location = Location {
+        let location = FrameLocation {
             segment: self.active,
             offset: self.append_at + self.pending.len() as u64,
             payload_bytes: u32::try_from(payload.len()).map_err(io::Error::other)?,
         };
         self.sequence += 1;
-        let header = Header {
+        let header = LogFrameHeader {
             tag: uuid_tag(&self.uuid),
             sequence: self.sequence,
             synced_upto: self.synced.sequence,
@@ -451,7 +458,7 @@ impl Log {
         }
         self.sequence = begin;
         self.files.insert(number, file.clone());
-        self.segments.insert(number, Segment { file, bytes: size, greatest: BTreeMap::new() });
+        self.segments.insert(number, Segment { file, bytes: size, last_index: BTreeMap::new() });
         self.active = number;
         self.append_at = 0;
         Ok(())
@@ -485,13 +492,13 @@ fn push_start(
     synced_upto: u64,
 ) -> io::Result<()> {
     let payload = codec::encode(start).map_err(io::Error::other)?;
-    let nowhere = LogPosition { leader: LeaderId::default(), index: LogIndex(0) };
-    let header = Header {
+    let no_position = LogPosition { leader: LeaderId::default(), index: LogIndex(0) };
+    let header = LogFrameHeader {
         tag: uuid_tag(&start.uuid),
         sequence,
         synced_upto,
         segment: number,
-        ..Header::new(Kind::Start, ShardId(0), nowhere)
+        ..LogFrameHeader::new(FrameKind::Start, ShardId(0), no_position)
     };
     push_frame(buffer, header, &payload);
     Ok(())
@@ -506,7 +513,7 @@ fn is_in_use(disk: &dyn Disk, dir: &Path) -> io::Result<bool> {
             None => {}
             Some(1) => {
                 let bytes = read_whole(&*disk.open(&segment_path(dir, 1))?)?;
-                let used = match Header::read_frame(&bytes) {
+                let used = match LogFrameHeader::read_frame(&bytes) {
                     Ok((header, _)) => usize::try_from(header.frame_bytes()).unwrap_or(usize::MAX),
                     Err(_) => 0,
                 };
@@ -521,7 +528,7 @@ fn is_in_use(disk: &dyn Disk, dir: &Path) -> io::Result<bool> {
 }
 
 /// Cuts the torn tail that a scan found and makes what it read durable. Writes in place only.
-fn repair(disk: &dyn Disk, dir: &Path, scanned: &mut Scanned) -> Result<(), LogError> {
+fn repair(disk: &dyn Disk, dir: &Path, scanned: &mut ScannedLog) -> Result<(), LogError> {
     let io_error = |error| LogError::io(dir, error);
     for file in scanned.spares.values() {
         if write_zeros_from(&**file, 0).map_err(io_error)? {
@@ -547,8 +554,8 @@ fn repair(disk: &dyn Disk, dir: &Path, scanned: &mut Scanned) -> Result<(), LogE
         scanned.synced_file.write(mark).map_err(io_error)?;
     }
     scanned.synced_file.sync().map_err(io_error)?;
-    for misfit in &scanned.misfits {
-        Log::remove(disk, dir, std::slice::from_ref(misfit)).map_err(io_error)?;
+    for path in &scanned.unusable {
+        Log::remove(disk, dir, std::slice::from_ref(path)).map_err(io_error)?;
     }
     Log::remove(disk, dir, &scanned.leftovers).map_err(io_error)
 }

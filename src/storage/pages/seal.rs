@@ -66,12 +66,12 @@ impl Seal {
     pub fn write(&self, path: &Path) -> Result<(), PageError> {
         let payload = codec::encode(self)
             .map_err(|error| PageError::Io(io::Error::new(io::ErrorKind::InvalidData, error)))?;
-        let beside = path.with_extension("seal.tmp");
-        let mut file = File::create(&beside)?;
+        let temporary = path.with_extension("seal.tmp");
+        let mut file = File::create(&temporary)?;
         file.write_all(&codec::seal(SEAL_KIND, SEAL_VERSION, &payload))?;
         file.sync_all()?;
         drop(file);
-        fs::rename(&beside, path)?;
+        fs::rename(&temporary, path)?;
         sync_parent(path)
     }
 

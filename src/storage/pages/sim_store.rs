@@ -27,12 +27,12 @@ type Pages = BTreeMap<PageKey, Vec<u8>>;
 /// node, and it survives the node's crash.
 #[derive(Debug, Clone)]
 pub struct SimPages {
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<SimPagesState>>,
 }
 
 #[derive(Debug)]
-struct State {
-    places: [Place; 2],
+struct SimPagesState {
+    databases: [SimDatabase; 2],
     random: u64,
     /// Counts writers, so that one of a node that has crashed cannot close anything.
     writers: u64,
@@ -41,7 +41,7 @@ struct State {
 }
 
 #[derive(Debug, Clone)]
-enum Place {
+enum SimDatabase {
     Empty,
     Closed { header: Vec<u8>, pages: Arc<Pages> },
     Writing { writer: u64, after_crash: Option<&'static str> },
@@ -65,8 +65,8 @@ pub enum SimDamage {
 impl SimPages {
     /// Returns two empty databases; `seed` decides what crashes leave.
     pub fn new(seed: u64) -> SimPages {
-        let places = [Place::Empty, Place::Empty];
-        let state = State { places, random: seed, writers: 0, fault: None };
+        let databases = [SimDatabase::Empty, SimDatabase::Empty];
+        let state = SimPagesState { databases, random: seed, writers: 0, fault: None };
         SimPages { state: Arc::new(Mutex::new(state)) }
     }
 
@@ -74,12 +74,12 @@ impl SimPages {
     pub fn damage(&self, turn: Turn, damage: SimDamage) {
         let mut state = self.state.lock();
         let random = state.next_random();
-        let place = state.place(turn);
+        let database = state.database(turn);
         match damage {
-            SimDamage::Deleted => *place = Place::Empty,
-            SimDamage::Plain => *place = Place::Damaged("its seal: checksum mismatch"),
+            SimDamage::Deleted => *database = SimDatabase::Empty,
+            SimDamage::Plain => *database = SimDatabase::Damaged("its seal: checksum mismatch"),
             SimDamage::Hidden | SimDamage::Silent => {
-                let Place::Closed { pages, .. } = place else { return };
+                let SimDatabase::Closed { pages, .. } = database else { return };
                 let pages = Arc::make_mut(pages);
                 if damage == SimDamage::Hidden {
                     // A page that no ledger makes stands for bytes that do not match the seal.
@@ -101,12 +101,12 @@ impl SimPages {
 
     /// Returns a database as it is now, to be put back later as an older one of its kind.
     pub fn keep(&self, turn: Turn) -> SimKept {
-        SimKept(self.state.lock().place(turn).clone())
+        SimKept(self.state.lock().database(turn).clone())
     }
 
     /// Puts a kept database back: a roll-back at rest.
     pub fn put_back(&self, turn: Turn, kept: &SimKept) {
-        *self.state.lock().place(turn) = kept.0.clone();
+        *self.state.lock().database(turn) = kept.0.clone();
     }
 
     /// Makes the call after the next `calls` ones that write or read fail with `kind`.
@@ -127,13 +127,13 @@ impl SimPages {
 
 /// A database that was kept by [`SimPages::keep`].
 #[derive(Debug, Clone)]
-pub struct SimKept(Place);
+pub struct SimKept(SimDatabase);
 
-impl State {
-    fn place(&mut self, turn: Turn) -> &mut Place {
+impl SimPagesState {
+    fn database(&mut self, turn: Turn) -> &mut SimDatabase {
         match turn {
-            Turn::A => &mut self.places[0],
-            Turn::B => &mut self.places[1],
+            Turn::A => &mut self.databases[0],
+            Turn::B => &mut self.databases[1],
         }
     }
 
@@ -163,13 +163,15 @@ impl State {
 
     fn closed(&mut self, turn: Turn) -> Result<(Vec<u8>, Arc<Pages>), PageError> {
         self.step()?;
-        match self.place(turn) {
-            Place::Empty | Place::Writing { .. } => Err(PageError::Damaged(NOT_CLOSED.into())),
-            Place::Damaged(reason) => Err(PageError::Damaged((*reason).into())),
-            Place::Closed { pages, .. } if pages.contains_key(&PageKey(Vec::new())) => {
+        match self.database(turn) {
+            SimDatabase::Empty | SimDatabase::Writing { .. } => {
+                Err(PageError::Damaged(NOT_CLOSED.into()))
+            }
+            SimDatabase::Damaged(reason) => Err(PageError::Damaged((*reason).into())),
+            SimDatabase::Closed { pages, .. } if pages.contains_key(&PageKey(Vec::new())) => {
                 Err(PageError::Damaged("db has other bytes".into()))
             }
-            Place::Closed { header, pages } => Ok((header.clone(), Arc::clone(pages))),
+            SimDatabase::Closed { header, pages } => Ok((header.clone(), Arc::clone(pages))),
         }
     }
 }
@@ -178,21 +180,20 @@ impl PageStore for SimPages {
     fn tidy(&self) -> Result<(), PageError> {
         let mut state = self.state.lock();
         for turn in [Turn::A, Turn::B] {
-            if let Place::Writing { after_crash, .. } = state.place(turn) {
-                let left = after_crash.map_or(Place::Empty, Place::Damaged);
-                *state.place(turn) = left;
+            if let SimDatabase::Writing { after_crash, .. } = state.database(turn) {
+                let left = after_crash.map_or(SimDatabase::Empty, SimDatabase::Damaged);
+                *state.database(turn) = left;
             }
         }
         Ok(())
     }
 
     fn look(&self, turn: Turn) -> Result<AtRest, PageError> {
-        Ok(match self.state.lock().place(turn) {
-            Place::Empty | Place::Writing { after_crash: None, .. } => AtRest::Empty,
-            Place::Closed { header, .. } => AtRest::Closed { header: header.clone() },
-            Place::Writing { after_crash: Some(reason), .. } | Place::Damaged(reason) => {
-                AtRest::Damaged((*reason).into())
-            }
+        Ok(match self.state.lock().database(turn) {
+            SimDatabase::Empty | SimDatabase::Writing { after_crash: None, .. } => AtRest::Empty,
+            SimDatabase::Closed { header, .. } => AtRest::Closed { header: header.clone() },
+            SimDatabase::Writing { after_crash: Some(reason), .. }
+            | SimDatabase::Damaged(reason) => AtRest::Damaged((*reason).into()),
         })
     }
 
@@ -217,7 +218,7 @@ impl PageStore for SimPages {
             2 => Some("its directory is missing"),
             _ => Some(NOT_CLOSED),
         };
-        *state.place(turn) = Place::Writing { writer, after_crash };
+        *state.database(turn) = SimDatabase::Writing { writer, after_crash };
         Ok(Box::new(SimWriter { state: Arc::clone(&self.state), turn, writer, pages }))
     }
 
@@ -228,25 +229,25 @@ impl PageStore for SimPages {
 
     fn condemn(&self, turn: Turn) -> Result<(), PageError> {
         let mut state = self.state.lock();
-        let place = state.place(turn);
-        match place {
-            Place::Empty | Place::Damaged(_) => {}
-            Place::Closed { .. } | Place::Writing { .. } => {
-                *place = Place::Damaged(NOT_CLOSED);
+        let database = state.database(turn);
+        match database {
+            SimDatabase::Empty | SimDatabase::Damaged(_) => {}
+            SimDatabase::Closed { .. } | SimDatabase::Writing { .. } => {
+                *database = SimDatabase::Damaged(NOT_CLOSED);
             }
         }
         Ok(())
     }
 
     fn clear(&self, turn: Turn) -> Result<(), PageError> {
-        *self.state.lock().place(turn) = Place::Empty;
+        *self.state.lock().database(turn) = SimDatabase::Empty;
         Ok(())
     }
 
     fn bytes_on_disk(&self, turn: Turn) -> Result<u64, PageError> {
-        Ok(match self.state.lock().place(turn) {
-            Place::Empty | Place::Writing { .. } | Place::Damaged(_) => 0,
-            Place::Closed { pages, .. } => {
+        Ok(match self.state.lock().database(turn) {
+            SimDatabase::Empty | SimDatabase::Writing { .. } | SimDatabase::Damaged(_) => 0,
+            SimDatabase::Closed { pages, .. } => {
                 pages.iter().map(|(key, value)| (key.0.len() + value.len()) as u64).sum()
             }
         })
@@ -255,7 +256,7 @@ impl PageStore for SimPages {
 
 #[derive(Debug)]
 struct SimWriter {
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<SimPagesState>>,
     turn: Turn,
     writer: u64,
     pages: Arc<Pages>,
@@ -265,11 +266,12 @@ impl SimWriter {
     fn step(&self) -> Result<(), PageError> {
         let mut state = self.state.lock();
         state.step()?;
-        match state.place(self.turn) {
-            Place::Writing { writer, .. } if *writer == self.writer => Ok(()),
-            Place::Writing { .. } | Place::Empty | Place::Closed { .. } | Place::Damaged(_) => {
-                Err(PageError::Damaged("another writer has it".into()))
-            }
+        match state.database(self.turn) {
+            SimDatabase::Writing { writer, .. } if *writer == self.writer => Ok(()),
+            SimDatabase::Writing { .. }
+            | SimDatabase::Empty
+            | SimDatabase::Closed { .. }
+            | SimDatabase::Damaged(_) => Err(PageError::Damaged("another writer has it".into())),
         }
     }
 }
@@ -297,15 +299,16 @@ impl PageWriter for SimWriter {
             return Err(PageError::Bound("a header has at most 1 MiB"));
         }
         self.step()?;
-        let closed = Place::Closed { header: header.to_vec(), pages: Arc::clone(&self.pages) };
-        *self.state.lock().place(self.turn) = closed;
+        let closed =
+            SimDatabase::Closed { header: header.to_vec(), pages: Arc::clone(&self.pages) };
+        *self.state.lock().database(self.turn) = closed;
         Ok(())
     }
 }
 
 #[derive(Debug)]
 struct SimReader {
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<SimPagesState>>,
     pages: Arc<Pages>,
 }
 

@@ -41,7 +41,7 @@ const CACHE_BYTES: u64 = 32 << 20;
 /// How often sled's own thread rolls its buffer and rewrites pages out of sparse segments, in ms.
 const FLUSH_EVERY_MS: u64 = 500;
 /// How long closing a database may take before it is given up for damaged.
-const CLOSE_WAIT: Duration = Duration::from_secs(60);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The tree that holds the pages; the default tree holds the header.
 const PAGES_TREE: &[u8] = b"pages";
 const HEADER_KEY: &[u8] = b"header";
@@ -60,7 +60,7 @@ pub struct SledPages {
 }
 
 /// Numbers the private copies of this process.
-static PRIVATE: AtomicU64 = AtomicU64::new(0);
+static NEXT_TEMPORARY: AtomicU64 = AtomicU64::new(0);
 
 impl SledPages {
     /// Returns the store in `dir`, which is created when it does not exist.
@@ -92,8 +92,8 @@ impl SledPages {
         self.dir.join(name(turn)).with_extension("seal")
     }
 
-    fn private(&self, prefix: &str) -> PathBuf {
-        let number = PRIVATE.fetch_add(1, Ordering::Relaxed);
+    fn temporary_path(&self, prefix: &str) -> PathBuf {
+        let number = NEXT_TEMPORARY.fetch_add(1, Ordering::Relaxed);
         let dir = if prefix == COPY { &self.scratch } else { &self.dir };
         dir.join(format!("{prefix}-{}-{number}", std::process::id()))
     }
@@ -119,13 +119,13 @@ fn name(turn: Turn) -> &'static str {
 /// Removes a directory with all that is in it, or whatever else has that name.
 fn remove_all(path: &Path) -> Result<(), PageError> {
     match fs::symlink_metadata(path) {
-        Ok(meta) if meta.is_dir() => remove_if_there(fs::remove_dir_all(path)),
-        Ok(_) => remove_if_there(fs::remove_file(path)),
-        Err(error) => remove_if_there(Err(error)),
+        Ok(meta) if meta.is_dir() => ignore_missing(fs::remove_dir_all(path)),
+        Ok(_) => ignore_missing(fs::remove_file(path)),
+        Err(error) => ignore_missing(Err(error)),
     }
 }
 
-fn remove_if_there(removed: io::Result<()>) -> Result<(), PageError> {
+fn ignore_missing(removed: io::Result<()>) -> Result<(), PageError> {
     match removed {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error.into()),
         Ok(()) | Err(_) => Ok(()),
@@ -148,14 +148,14 @@ impl PageStore for SledPages {
 
     fn look(&self, turn: Turn) -> Result<AtRest, PageError> {
         let database = self.database(turn);
-        let looked = match (Seal::read(&self.seal(turn)), database.exists()) {
+        let found = match (Seal::read(&self.seal(turn)), database.exists()) {
             (Ok(None), false) => return Ok(AtRest::Empty),
             (Ok(None), true) => Err(PageError::Damaged(NOT_CLOSED.into())),
             (Ok(Some(_)), false) => Err(PageError::Damaged("its directory is missing".into())),
             (Ok(Some(seal)), true) => seal.compare_lengths(&database).map(|()| seal.header),
             (Err(error), _) => Err(error),
         };
-        match looked {
+        match found {
             Ok(header) => Ok(AtRest::Closed { header }),
             Err(PageError::Damaged(reason)) => {
                 Ok(AtRest::Damaged(format!("{}: {reason}", database.display())))
@@ -166,7 +166,7 @@ impl PageStore for SledPages {
 
     fn verify(&self, turn: Turn) -> Result<(), PageError> {
         let compare = || self.sealed(turn)?.compare(&self.existing(turn)?, None);
-        compare().map_err(|error| self.named(turn, error))
+        compare().map_err(|error| self.with_path(turn, error))
     }
 
     fn begin(&self, turn: Turn, whole: bool) -> Result<Box<dyn PageWriter>, PageError> {
@@ -179,7 +179,7 @@ impl PageStore for SledPages {
             self.unseal(turn)?;
         }
         let open = OpenPages::open(&database, Some(FLUSH_EVERY_MS))
-            .map_err(|error| self.named(turn, error))?;
+            .map_err(|error| self.with_path(turn, error))?;
         let file = File::open(database.join("db"))?;
         Ok(Box::new(SledWriter { open, file, store: self.clone(), turn }))
     }
@@ -188,19 +188,19 @@ impl PageStore for SledPages {
         let open_copy = || {
             let seal = self.sealed(turn)?;
             let from = self.existing(turn)?;
-            let copy = PrivateCopy(self.private(COPY));
+            let copy = PrivateCopy(self.temporary_path(COPY));
             fs::create_dir(&copy.0)?;
             seal.compare(&from, Some(&copy.0))?;
             // Every byte is what was closed. sled writes as it opens, and panics for want of room.
-            let roomless = |error| self.or_full(error);
-            let mut open = OpenPages::open(&copy.0, None).map_err(roomless)?;
-            let header = open.call(|db, _| db.get(HEADER_KEY)).map_err(roomless)?;
+            let or_full = |error| self.or_full(error);
+            let mut open = OpenPages::open(&copy.0, None).map_err(or_full)?;
+            let header = open.call(|db, _| db.get(HEADER_KEY)).map_err(or_full)?;
             if header.as_deref() != Some(&seal.header[..]) {
                 return Err(PageError::Damaged("its header is not its seal's".into()));
             }
             Ok(Box::new(SledReader { open, _copy: copy }) as Box<dyn PageReader>)
         };
-        open_copy().map_err(|error| self.named(turn, error))
+        open_copy().map_err(|error| self.with_path(turn, error))
     }
 
     fn condemn(&self, turn: Turn) -> Result<(), PageError> {
@@ -210,7 +210,7 @@ impl PageStore for SledPages {
     fn clear(&self, turn: Turn) -> Result<(), PageError> {
         // The seal goes first: a database half removed must not look like a closed one.
         self.unseal(turn)?;
-        let gone = self.private("gone");
+        let gone = self.temporary_path("gone");
         match fs::rename(self.database(turn), &gone) {
             Ok(()) => sync_parent(&gone)?,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
@@ -242,7 +242,7 @@ impl PageStore for SledPages {
 
 impl SledPages {
     /// Says in an error which database it is about.
-    fn named(&self, turn: Turn, error: PageError) -> PageError {
+    fn with_path(&self, turn: Turn, error: PageError) -> PageError {
         match error {
             PageError::Damaged(reason) => {
                 PageError::Damaged(format!("{}: {reason}", self.database(turn).display()))
@@ -286,7 +286,7 @@ impl fmt::Debug for OpenPages {
 
 impl OpenPages {
     fn open(dir: &Path, flush_every_ms: Option<u64>) -> Result<OpenPages, PageError> {
-        let trees = guarded(|| {
+        let trees = catch_sled(|| {
             let db = sled::Config::new()
                 .path(dir)
                 .segment_size(SEGMENT_BYTES)
@@ -309,7 +309,7 @@ impl OpenPages {
         let Some((db, pages)) = &self.trees else {
             return Err(PageError::Damaged("it failed before".into()));
         };
-        let done = guarded(|| work(db, pages));
+        let done = catch_sled(|| work(db, pages));
         match &done {
             Ok(_) => {}
             Err(PageError::Io(_)) => drop_in_background(self.trees.take()),
@@ -324,14 +324,14 @@ impl OpenPages {
         let Some(trees) = self.trees.take() else {
             return Ok(());
         };
-        let deadline = Instant::now() + CLOSE_WAIT;
+        let deadline = Instant::now() + CLOSE_TIMEOUT;
         let (done, closed) = std::sync::mpsc::sync_channel(1);
         std::thread::Builder::new().name("pages-close".into()).spawn(move || {
             let dropped = catch_unwind(AssertUnwindSafe(|| drop(trees)));
             // Nobody listens any more when it took too long.
             let _ = done.send(dropped.is_ok());
         })?;
-        if closed.recv_timeout(CLOSE_WAIT) != Ok(true) {
+        if closed.recv_timeout(CLOSE_TIMEOUT) != Ok(true) {
             return Err(PageError::Damaged("sled did not close it".into()));
         }
         let file = File::open(self.dir.join("db"))?;
@@ -369,7 +369,7 @@ fn drop_in_background(trees: Option<(sled::Db, sled::Tree)>) {
 }
 
 /// Runs sled code; a panic becomes damage, an error keeps its kind.
-fn guarded<T>(work: impl FnOnce() -> sled::Result<T>) -> Result<T, PageError> {
+fn catch_sled<T>(work: impl FnOnce() -> sled::Result<T>) -> Result<T, PageError> {
     match catch_unwind(AssertUnwindSafe(work)) {
         Ok(Ok(value)) => Ok(value),
         Ok(Err(sled::Error::Io(error))) => Err(PageError::Io(error)),
@@ -489,6 +489,6 @@ mod tests {
         let file = File::open(dir.path().join("db")).expect("sled's file");
         let (locked, released) = std::sync::mpsc::sync_channel(1);
         std::thread::spawn(move || locked.send(file.lock().is_ok()));
-        assert_eq!(released.recv_timeout(CLOSE_WAIT), Ok(true));
+        assert_eq!(released.recv_timeout(CLOSE_TIMEOUT), Ok(true));
     }
 }

@@ -33,25 +33,27 @@ use sectors::{FileState, survive};
 
 /// A fault to inject.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Fault {
+pub enum DiskFault {
     /// The operation fails as a failing device does (EIO).
     Io,
     /// The operation fails for want of room (ENOSPC).
     Full,
 }
 
-impl Fault {
+impl DiskFault {
     fn error(self) -> io::Error {
         match self {
-            Fault::Io => io::Error::from_raw_os_error(rustix::io::Errno::IO.raw_os_error()),
-            Fault::Full => io::Error::from_raw_os_error(rustix::io::Errno::NOSPC.raw_os_error()),
+            DiskFault::Io => io::Error::from_raw_os_error(rustix::io::Errno::IO.raw_os_error()),
+            DiskFault::Full => {
+                io::Error::from_raw_os_error(rustix::io::Errno::NOSPC.raw_os_error())
+            }
         }
     }
 }
 
 /// One thing a power cut decides, given to the chooser of [`SimDisk::after_power_cut`].
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Choice {
+pub enum UnsyncedChange {
     /// Whether a name change reached the disk.
     Name(PathBuf),
     /// Whether a file's new length reached the disk.
@@ -65,15 +67,15 @@ pub enum Choice {
 /// [`SimDisk::mount`].
 #[derive(Clone)]
 pub struct SimDisk {
-    shared: Arc<Shared>,
+    shared: Arc<SimDiskShared>,
     /// The only epoch in which this handle works; any, for the test's own.
     epoch: Option<u64>,
 }
 
-struct Shared {
-    state: Mutex<State>,
+struct SimDiskShared {
+    state: Mutex<SimDiskState>,
     #[cfg(not(feature = "sim"))]
-    thawed: Condvar,
+    resumed: Condvar,
 }
 
 impl fmt::Debug for SimDisk {
@@ -83,13 +85,13 @@ impl fmt::Debug for SimDisk {
 }
 
 #[derive(Clone, Default)]
-struct State {
+struct SimDiskState {
     /// Counts power cuts; handles of an earlier epoch are dead.
     epoch: u64,
     /// Names as a running process sees them.
-    names: BTreeMap<PathBuf, Node>,
+    names: BTreeMap<PathBuf, Inode>,
     /// Names as they are after a power cut without luck.
-    durable_names: BTreeMap<PathBuf, Node>,
+    durable_names: BTreeMap<PathBuf, Inode>,
     /// Name changes since the last sync of their directory, in order.
     pending: Vec<NameChange>,
     files: BTreeMap<u64, FileState>,
@@ -97,28 +99,28 @@ struct State {
     capacity_bytes: Option<u64>,
     sync_delay: Duration,
     hung: bool,
-    write_faults: BTreeMap<u64, Fault>,
-    sync_faults: BTreeMap<u64, Fault>,
+    write_faults: BTreeMap<u64, DiskFault>,
+    sync_faults: BTreeMap<u64, DiskFault>,
     power_off_after: Option<u64>,
-    counts: Counts,
+    counts: OperationCounts,
 }
 
 #[derive(Clone, Copy, Default)]
-struct Counts {
+struct OperationCounts {
     operations: u64,
     writes: u64,
     syncs: u64,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Node {
+enum Inode {
     Dir,
     File(u64),
 }
 
 #[derive(Clone)]
 enum NameChange {
-    Made { path: PathBuf, node: Node },
+    Created { path: PathBuf, node: Inode },
     Renamed { from: PathBuf, to: PathBuf },
     Removed { path: PathBuf },
 }
@@ -126,7 +128,7 @@ enum NameChange {
 impl NameChange {
     fn path(&self) -> &Path {
         match self {
-            NameChange::Made { path, .. } | NameChange::Removed { path } => path,
+            NameChange::Created { path, .. } | NameChange::Removed { path } => path,
             NameChange::Renamed { to, .. } => to,
         }
     }
@@ -141,15 +143,15 @@ impl Default for SimDisk {
 impl SimDisk {
     /// Returns an empty disk without faults, with instant syncs and no limit.
     pub fn new() -> SimDisk {
-        SimDisk::with_state(State::default())
+        SimDisk::with_state(SimDiskState::default())
     }
 
-    fn with_state(state: State) -> SimDisk {
+    fn with_state(state: SimDiskState) -> SimDisk {
         SimDisk {
-            shared: Arc::new(Shared {
+            shared: Arc::new(SimDiskShared {
                 state: Mutex::new(state),
                 #[cfg(not(feature = "sim"))]
-                thawed: Condvar::new(),
+                resumed: Condvar::new(),
             }),
             epoch: None,
         }
@@ -164,7 +166,7 @@ impl SimDisk {
     }
 
     /// Locks the state for a handle that may be dead.
-    fn alive(&self) -> io::Result<(MutexGuard<'_, State>, u64)> {
+    fn alive(&self) -> io::Result<(MutexGuard<'_, SimDiskState>, u64)> {
         let state = self.shared.state.lock();
         let epoch = self.epoch.unwrap_or(state.epoch);
         if epoch != state.epoch {
@@ -187,10 +189,10 @@ impl SimDisk {
         let mut state = self.shared.state.lock();
         let epoch = state.epoch + 1;
         let next = after.shared.state.lock().clone();
-        *state = State { epoch, ..next };
+        *state = SimDiskState { epoch, ..next };
         drop(state);
         #[cfg(not(feature = "sim"))]
-        self.shared.thawed.notify_all();
+        self.shared.resumed.notify_all();
     }
 
     /// Kills the process that uses *this* disk, not the machine: every open handle is dead, what
@@ -198,10 +200,10 @@ impl SimDisk {
     pub fn process_kill(&self) {
         let mut state = self.shared.state.lock();
         state.epoch += 1;
-        state.calm();
+        state.clear_faults();
         drop(state);
         #[cfg(not(feature = "sim"))]
-        self.shared.thawed.notify_all();
+        self.shared.resumed.notify_all();
     }
 
     /// Returns another disk, with what this one would hold after a power cut now. `choose` is asked
@@ -209,11 +211,11 @@ impl SimDisk {
     /// it, `Some(i)` lets version `i` survive. This disk goes on as if nothing had happened.
     pub fn after_power_cut(
         &self,
-        choose: &mut dyn FnMut(&Choice, usize) -> Option<usize>,
+        choose: &mut dyn FnMut(&UnsyncedChange, usize) -> Option<usize>,
     ) -> SimDisk {
         let mut state = self.shared.state.lock().clone();
         for change in std::mem::take(&mut state.pending) {
-            if choose(&Choice::Name(change.path().to_path_buf()), 1).is_some() {
+            if choose(&UnsyncedChange::Name(change.path().to_path_buf()), 1).is_some() {
                 apply_change(&mut state.durable_names, &change);
             }
         }
@@ -222,24 +224,24 @@ impl SimDisk {
             path.ancestors().skip(1).all(|dir| {
                 dir.as_os_str().is_empty()
                     || dir == Path::new("/")
-                    || names.get(dir) == Some(&Node::Dir)
+                    || names.get(dir) == Some(&Inode::Dir)
             })
         };
         state.durable_names.retain(|path, _| rooted(path));
         state.names = state.durable_names.clone();
         let mut survivors = BTreeMap::new();
         for (path, node) in &state.names {
-            let Node::File(id) = node else { continue };
+            let Inode::File(id) = node else { continue };
             let file = state.files.get(id).expect("a named file exists");
             survivors.insert(*id, survive(path, file.clone(), choose));
         }
         state.files = survivors;
-        state.calm();
+        state.clear_faults();
         SimDisk::with_state(state)
     }
 
     /// Returns what [`SimDisk::after_power_cut`] would ask, with the versions of each.
-    pub fn pending(&self) -> Vec<(Choice, usize)> {
+    pub fn pending(&self) -> Vec<(UnsyncedChange, usize)> {
         let mut all = Vec::new();
         self.after_power_cut(&mut |choice, versions| {
             all.push((choice.clone(), versions));
@@ -261,7 +263,7 @@ impl SimDisk {
     }
 
     /// Makes the `nth` write from now (1 is the next) fail, once.
-    pub fn fail_write(&self, nth: u64, fault: Fault) {
+    pub fn fail_write(&self, nth: u64, fault: DiskFault) {
         let mut state = self.shared.state.lock();
         let at = state.counts.writes + nth;
         state.write_faults.insert(at, fault);
@@ -270,7 +272,7 @@ impl SimDisk {
     /// Makes the `nth` sync of file data from now (1 is the next) fail, once. What was not synced
     /// goes on being shown to readers but never reaches the disk unless it is written again, as on
     /// Linux: a later sync that succeeds proves nothing.
-    pub fn fail_sync(&self, nth: u64, fault: Fault) {
+    pub fn fail_sync(&self, nth: u64, fault: DiskFault) {
         let mut state = self.shared.state.lock();
         let at = state.counts.syncs + nth;
         state.sync_faults.insert(at, fault);
@@ -290,17 +292,17 @@ impl SimDisk {
     pub fn set_hung(&self, hung: bool) {
         self.shared.state.lock().hung = hung;
         #[cfg(not(feature = "sim"))]
-        self.shared.thawed.notify_all();
+        self.shared.resumed.notify_all();
     }
 
     /// Loses everything, as when the machine gets a new disk: every open handle is dead.
     pub fn wipe(&self) {
         let mut state = self.shared.state.lock();
         let (epoch, sync_delay) = (state.epoch + 1, state.sync_delay);
-        *state = State { epoch, sync_delay, ..State::default() };
+        *state = SimDiskState { epoch, sync_delay, ..SimDiskState::default() };
         drop(state);
         #[cfg(not(feature = "sim"))]
-        self.shared.thawed.notify_all();
+        self.shared.resumed.notify_all();
     }
 
     /// Flips the bits of `mask` in one byte at rest.
@@ -338,7 +340,7 @@ impl SimDisk {
     /// Returns the bytes of a file as a running process sees them, or `None` without one.
     pub fn contents(&self, path: &Path) -> Option<Vec<u8>> {
         let state = self.shared.state.lock();
-        let Some(Node::File(id)) = state.names.get(path) else { return None };
+        let Some(Inode::File(id)) = state.names.get(path) else { return None };
         let file = state.files.get(id).expect("a named file exists");
         let mut bytes = vec![0; usize::try_from(file.length).expect("small")];
         file.read(0, &mut bytes);
@@ -348,7 +350,7 @@ impl SimDisk {
     /// Returns the paths of all files, sorted.
     pub fn files(&self) -> Vec<PathBuf> {
         let state = self.shared.state.lock();
-        let files = state.names.iter().filter(|(_, node)| matches!(node, Node::File(_)));
+        let files = state.names.iter().filter(|(_, node)| matches!(node, Inode::File(_)));
         files.map(|(path, _)| path.clone()).collect()
     }
 
@@ -369,19 +371,19 @@ impl SimDisk {
 
     fn at_rest(&self, path: &Path, change: impl FnOnce(&mut FileState)) {
         let mut state = self.shared.state.lock();
-        let Some(Node::File(id)) = state.names.get(path).copied() else {
+        let Some(Inode::File(id)) = state.names.get(path).copied() else {
             panic!("no file {} on the simulated disk", path.display());
         };
         let file = state.files.get_mut(&id).expect("a named file exists");
         file.sync();
-        file.ghosts.clear();
+        file.cache_only.clear();
         change(file);
     }
 }
 
-fn apply_change(names: &mut BTreeMap<PathBuf, Node>, change: &NameChange) {
+fn apply_change(names: &mut BTreeMap<PathBuf, Inode>, change: &NameChange) {
     match change {
-        NameChange::Made { path, node } => {
+        NameChange::Created { path, node } => {
             names.insert(path.clone(), *node);
         }
         NameChange::Renamed { from, to } => {
@@ -395,8 +397,8 @@ fn apply_change(names: &mut BTreeMap<PathBuf, Node>, change: &NameChange) {
     }
 }
 
-impl State {
-    fn calm(&mut self) {
+impl SimDiskState {
+    fn clear_faults(&mut self) {
         self.hung = false;
         self.power_off_after = None;
         self.write_faults.clear();
@@ -408,15 +410,15 @@ impl State {
             .names
             .values()
             .filter_map(|node| match node {
-                Node::File(id) => Some(*id),
-                Node::Dir => None,
+                Inode::File(id) => Some(*id),
+                Inode::Dir => None,
             })
             .collect_tree();
         ids.iter().filter_map(|id| self.files.get(id)).map(|file| file.length).sum()
     }
 
     /// Counts one operation that changes the disk.
-    fn operate(&mut self, epoch: u64) -> io::Result<()> {
+    fn count_operation(&mut self, epoch: u64) -> io::Result<()> {
         if epoch != self.epoch {
             return Err(io::Error::other("this handle is from before the crash"));
         }
@@ -427,10 +429,10 @@ impl State {
         Ok(())
     }
 
-    fn check_room(&self, grow: u64) -> io::Result<()> {
+    fn check_capacity(&self, grow: u64) -> io::Result<()> {
         match self.capacity_bytes {
             Some(capacity) if grow > 0 && self.used_bytes() + grow > capacity => {
-                Err(Fault::Full.error())
+                Err(DiskFault::Full.error())
             }
             Some(_) | None => Ok(()),
         }
@@ -445,7 +447,7 @@ impl State {
         path.parent().is_none_or(|dir| {
             dir.as_os_str().is_empty()
                 || dir == Path::new("/")
-                || self.names.get(dir) == Some(&Node::Dir)
+                || self.names.get(dir) == Some(&Inode::Dir)
         })
     }
 }

@@ -10,13 +10,13 @@ use super::*;
 impl Disk for SimDisk {
     fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
         let (mut state, epoch) = self.alive()?;
-        state.operate(epoch)?;
+        state.count_operation(epoch)?;
         if !state.parent_exists(path) {
             return Err(io::ErrorKind::NotFound.into());
         }
         let id = match state.names.get(path) {
-            Some(Node::Dir) => return Err(io::ErrorKind::IsADirectory.into()),
-            Some(Node::File(id)) => {
+            Some(Inode::Dir) => return Err(io::ErrorKind::IsADirectory.into()),
+            Some(Inode::File(id)) => {
                 let id = *id;
                 state.files.get_mut(&id).expect("a named file exists").set_len(0);
                 id
@@ -25,7 +25,10 @@ impl Disk for SimDisk {
                 let id = state.next_file;
                 state.next_file += 1;
                 state.files.insert(id, FileState::default());
-                state.change_name(NameChange::Made { path: path.to_owned(), node: Node::File(id) });
+                state.change_name(NameChange::Created {
+                    path: path.to_owned(),
+                    node: Inode::File(id),
+                });
                 id
             }
         };
@@ -35,17 +38,17 @@ impl Disk for SimDisk {
     fn open(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
         let (state, _) = self.alive()?;
         match state.names.get(path) {
-            Some(Node::File(id)) => {
+            Some(Inode::File(id)) => {
                 Ok(Arc::new(SimFile { shared: self.shared.clone(), id: *id, epoch: state.epoch }))
             }
-            Some(Node::Dir) => Err(io::ErrorKind::IsADirectory.into()),
+            Some(Inode::Dir) => Err(io::ErrorKind::IsADirectory.into()),
             None => Err(io::ErrorKind::NotFound.into()),
         }
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
         let (state, _) = self.alive()?;
-        if state.names.get(dir) != Some(&Node::Dir) {
+        if state.names.get(dir) != Some(&Inode::Dir) {
             return Err(io::ErrorKind::NotFound.into());
         }
         let children = state.names.keys().filter(|path| path.parent() == Some(dir));
@@ -57,11 +60,11 @@ impl Disk for SimDisk {
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         let (mut state, epoch) = self.alive()?;
-        state.operate(epoch)?;
+        state.count_operation(epoch)?;
         match state.names.get(from) {
             None => Err(io::ErrorKind::NotFound.into()),
-            Some(Node::Dir) => Err(io::ErrorKind::Unsupported.into()),
-            Some(Node::File(_)) => {
+            Some(Inode::Dir) => Err(io::ErrorKind::Unsupported.into()),
+            Some(Inode::File(_)) => {
                 state.change_name(NameChange::Renamed { from: from.into(), to: to.into() });
                 Ok(())
             }
@@ -70,11 +73,11 @@ impl Disk for SimDisk {
 
     fn remove(&self, path: &Path) -> io::Result<()> {
         let (mut state, epoch) = self.alive()?;
-        state.operate(epoch)?;
+        state.count_operation(epoch)?;
         match state.names.get(path) {
             None => Err(io::ErrorKind::NotFound.into()),
-            Some(Node::Dir) => Err(io::ErrorKind::IsADirectory.into()),
-            Some(Node::File(_)) => {
+            Some(Inode::Dir) => Err(io::ErrorKind::IsADirectory.into()),
+            Some(Inode::File(_)) => {
                 state.change_name(NameChange::Removed { path: path.into() });
                 Ok(())
             }
@@ -83,25 +86,25 @@ impl Disk for SimDisk {
 
     fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
         let (mut state, epoch) = self.alive()?;
-        state.operate(epoch)?;
+        state.count_operation(epoch)?;
         let mut missing: Vec<&Path> = Vec::new();
         for path in dir.ancestors().filter(|path| !path.as_os_str().is_empty()) {
             match state.names.get(path) {
-                Some(Node::File(_)) => return Err(io::ErrorKind::NotADirectory.into()),
-                Some(Node::Dir) => {}
+                Some(Inode::File(_)) => return Err(io::ErrorKind::NotADirectory.into()),
+                Some(Inode::Dir) => {}
                 None if path == Path::new("/") => {}
                 None => missing.push(path),
             }
         }
         for path in missing.into_iter().rev() {
-            state.change_name(NameChange::Made { path: path.into(), node: Node::Dir });
+            state.change_name(NameChange::Created { path: path.into(), node: Inode::Dir });
         }
         Ok(())
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         let (mut state, epoch) = self.alive()?;
-        state.operate(epoch)?;
+        state.count_operation(epoch)?;
         let (settled, pending): (Vec<NameChange>, Vec<NameChange>) =
             std::mem::take(&mut state.pending)
                 .into_iter()
@@ -133,7 +136,7 @@ impl Disk for SimDisk {
 }
 
 struct SimFile {
-    shared: Arc<Shared>,
+    shared: Arc<SimDiskShared>,
     id: u64,
     epoch: u64,
 }
@@ -155,11 +158,11 @@ impl DiskFile for SimFile {
 
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         let mut state = self.shared.state.lock();
-        state.operate(self.epoch)?;
+        state.count_operation(self.epoch)?;
         state.counts.writes += 1;
         let nth = state.counts.writes;
         let length = state.files.get(&self.id).map_or(0, |file| file.length);
-        state.check_room((offset + bytes.len() as u64).saturating_sub(length))?;
+        state.check_capacity((offset + bytes.len() as u64).saturating_sub(length))?;
         let fault = state.write_faults.remove(&nth);
         let Some(file) = state.files.get_mut(&self.id) else { return Ok(()) };
         match fault {
@@ -175,12 +178,12 @@ impl DiskFile for SimFile {
 
     fn sync_data(&self) -> io::Result<()> {
         let mut state = self.shared.state.lock();
-        state.operate(self.epoch)?;
+        state.count_operation(self.epoch)?;
         state.counts.syncs += 1;
         let nth = state.counts.syncs;
         #[cfg(not(feature = "sim"))]
         while state.hung && state.epoch == self.epoch {
-            self.shared.thawed.wait(&mut state);
+            self.shared.resumed.wait(&mut state);
         }
         if state.epoch != self.epoch {
             return Err(io::Error::other("this handle is from before the crash"));
@@ -199,9 +202,9 @@ impl DiskFile for SimFile {
 
     fn set_len(&self, length: u64) -> io::Result<()> {
         let mut state = self.shared.state.lock();
-        state.operate(self.epoch)?;
+        state.count_operation(self.epoch)?;
         let now = state.files.get(&self.id).map_or(0, |file| file.length);
-        state.check_room(length.saturating_sub(now))?;
+        state.check_capacity(length.saturating_sub(now))?;
         if let Some(file) = state.files.get_mut(&self.id) {
             file.set_len(length);
         }

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use super::Choice;
+use super::UnsyncedChange;
 
 /// The unit that survives a power cut whole or not at all, in bytes.
 pub const SECTOR_BYTES: usize = 512;
@@ -19,7 +19,7 @@ pub(super) struct FileState {
     /// Versions of each sector written since the last sync; the last one is what reads see.
     unsynced: BTreeMap<u64, Vec<[u8; SECTOR_BYTES]>>,
     /// Sectors that a failed sync gave up: reads see them, no later sync writes them.
-    pub(super) ghosts: BTreeMap<u64, [u8; SECTOR_BYTES]>,
+    pub(super) cache_only: BTreeMap<u64, [u8; SECTOR_BYTES]>,
 }
 
 impl FileState {
@@ -27,8 +27,8 @@ impl FileState {
         if let Some(newest) = self.unsynced.get(&number).and_then(|versions| versions.last()) {
             return *newest;
         }
-        if let Some(ghost) = self.ghosts.get(&number) {
-            return *ghost;
+        if let Some(cached) = self.cache_only.get(&number) {
+            return *cached;
         }
         let mut sector = [0; SECTOR_BYTES];
         let begin = usize::try_from(number).expect("small").saturating_mul(SECTOR_BYTES);
@@ -63,7 +63,7 @@ impl FileState {
             let number = at / SECTOR_BYTES as u64;
             let mut sector = self.sector(number);
             sector[within..within + step].copy_from_slice(&bytes[done..done + step]);
-            self.ghosts.remove(&number);
+            self.cache_only.remove(&number);
             let versions = self.unsynced.entry(number).or_default();
             versions.truncate(SECTOR_VERSIONS_MAX - 1);
             versions.push(sector);
@@ -89,7 +89,7 @@ impl FileState {
 
     pub(super) fn sync(&mut self) {
         for (number, versions) in std::mem::take(&mut self.unsynced) {
-            self.settle(number, versions.last().expect("a written sector has a version"));
+            self.persist(number, versions.last().expect("a written sector has a version"));
         }
         self.durable.resize(usize::try_from(self.length).expect("small"), 0);
     }
@@ -97,11 +97,12 @@ impl FileState {
     /// Does what Linux does when a sync fails: calls the pages clean and goes on showing them.
     pub(super) fn fail_sync(&mut self) {
         for (number, versions) in std::mem::take(&mut self.unsynced) {
-            self.ghosts.insert(number, *versions.last().expect("a written sector has a version"));
+            self.cache_only
+                .insert(number, *versions.last().expect("a written sector has a version"));
         }
     }
 
-    fn settle(&mut self, number: u64, sector: &[u8; SECTOR_BYTES]) {
+    fn persist(&mut self, number: u64, sector: &[u8; SECTOR_BYTES]) {
         let begin = usize::try_from(number).expect("small") * SECTOR_BYTES;
         if self.durable.len() < begin + SECTOR_BYTES {
             self.durable.resize(begin + SECTOR_BYTES, 0);
@@ -114,20 +115,20 @@ impl FileState {
 pub(super) fn survive(
     path: &Path,
     mut file: FileState,
-    choose: &mut dyn FnMut(&Choice, usize) -> Option<usize>,
+    choose: &mut dyn FnMut(&UnsyncedChange, usize) -> Option<usize>,
 ) -> FileState {
-    file.ghosts.clear();
+    file.cache_only.clear();
     let mut length = file.durable.len() as u64;
-    if file.length != length && choose(&Choice::Length(path.to_path_buf()), 1).is_some() {
+    if file.length != length && choose(&UnsyncedChange::Length(path.to_path_buf()), 1).is_some() {
         length = file.length;
     }
     for (number, versions) in std::mem::take(&mut file.unsynced) {
         if number * SECTOR_BYTES as u64 >= length {
             continue;
         }
-        let asked = Choice::Sector(path.to_path_buf(), number);
+        let asked = UnsyncedChange::Sector(path.to_path_buf(), number);
         if let Some(version) = choose(&asked, versions.len()) {
-            file.settle(number, &versions[version]);
+            file.persist(number, &versions[version]);
         }
     }
     file.durable.resize(usize::try_from(length).expect("small"), 0);
