@@ -58,6 +58,7 @@ pub mod config;
 pub mod http;
 pub mod ledger;
 pub mod node;
+pub mod offline;
 pub mod peer;
 pub mod planted;
 pub mod printable;

@@ -7,7 +7,7 @@ use clap::Args;
 
 use super::picture::{bar, size, trouble};
 use super::{Failure, Reach};
-use crate::node::inspection::{
+use crate::offline::doctor::{
     Closeness, DatabaseFacts, DatabaseState, Inspection, Kind, LogFacts, LogVerdict, Severity,
     inspect,
 };

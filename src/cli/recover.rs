@@ -11,7 +11,7 @@ use serde_json::json;
 use self::survey::Survey;
 use super::{Failure, Reach, prompt};
 use crate::clock::WallClock;
-use crate::node::salvage::{Consent, Left, Salvage, SalvageError, Voters};
+use crate::offline::recover::{Consent, Left, Salvage, SalvageError, Voters};
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:

@@ -22,7 +22,7 @@ use super::output::{Voice, schema_range, table, width};
 use super::picture::{bar, size, span, trouble};
 use super::{Failure, Reach};
 use crate::collect::CollectTree;
-use crate::node::salvage::members_in;
+use crate::offline::recover::members_in;
 use crate::runtime::sleep;
 use seen::{Seen, is_stale, stale_trouble};
 use strays::place_of;

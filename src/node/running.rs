@@ -11,9 +11,9 @@ use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
 
 use super::NodeError;
-use super::clocks::{Clocks, NodeConversation};
+use super::cluster::duplicate;
+use super::health::clocks::{Clocks, NodeConversation};
 use super::parts::Parts;
-use super::twin;
 use crate::collect::CollectTree;
 use crate::config::Config;
 use crate::ledger::{NodeId, ShardId};
@@ -34,7 +34,7 @@ use crate::steward::{Balance, Comparison, Delivery, Resize, RunOut, Steward, Ste
 use crate::storage::{Ballast, Checkpoints, Identity, LogOptions, NodeLog, PageWorker};
 
 /// A node's part in its cluster.
-pub(super) struct Running {
+pub(crate) struct Running {
     pub(super) identity: Identity,
     pub(super) router: Arc<Router>,
     pub(super) shards: Vec<ShardService>,
@@ -67,7 +67,7 @@ pub(super) struct Running {
 const STOP_MAX: Duration = Duration::from_millis(500);
 
 /// What the opening of a node's part needs to know.
-pub(super) struct Opening {
+pub(crate) struct Opening {
     pub(super) config: Config,
     pub(super) parts: Parts,
     pub(super) identity: Identity,
@@ -100,7 +100,7 @@ fn ms(milliseconds: u64) -> Duration {
 }
 
 /// Runs a future where a shard lives and waits for what it returns.
-pub(super) async fn run_on<T: Send + 'static>(
+pub(crate) async fn run_on<T: Send + 'static>(
     spawner: &Spawner,
     work: impl Future<Output = T> + Send + 'static,
 ) -> std::io::Result<T> {
@@ -112,7 +112,7 @@ pub(super) async fn run_on<T: Send + 'static>(
 }
 
 /// Reads a member's record from its wire form.
-pub(super) fn member_of(spec: &MemberSpec) -> Option<(NodeId, Member)> {
+pub(crate) fn member_of(spec: &MemberSpec) -> Option<(NodeId, Member)> {
     let log_uuid = uuid_bytes(&spec.log_uuid)?;
     let member = Member {
         log_uuid,
@@ -124,11 +124,11 @@ pub(super) fn member_of(spec: &MemberSpec) -> Option<(NodeId, Member)> {
 }
 
 /// Names the node that leads a shard when all is well.
-pub(super) fn preferred(members: &[MemberSpec], shard: ShardId) -> NodeId {
+pub(crate) fn preferred(members: &[MemberSpec], shard: ShardId) -> NodeId {
     Turns::of(members.iter().map(|member| member.node)).preferred(shard).unwrap_or_default()
 }
 
-pub(super) fn log_options(config: &Config) -> LogOptions {
+pub(crate) fn log_options(config: &Config) -> LogOptions {
     LogOptions {
         segment_bytes: config.log.segment_bytes,
         payload_bytes_max: usize::try_from(config.log.segment_bytes / 2)
@@ -261,11 +261,11 @@ impl Opening {
         let known = told.or_else(|| kept.map(|member| member.peer_addr.clone()));
         let known = known.filter(|addr| *addr != self.config.peer.advertised());
         if let Some(addr) = &known
-            && twin::answers(network, addr).await
+            && duplicate::answers(network, addr).await
         {
             return Err(NodeError::Twin { node, addr: addr.clone() });
         }
-        if twin::has_own_address(network, &self.config.peer).await {
+        if duplicate::has_own_address(network, &self.config.peer).await {
             return Err(NodeError::Twin { node, addr: self.config.peer.advertised() });
         }
         runtime::sleep_until(began + ms(self.config.raft.election_max_ms)).await;
@@ -333,7 +333,7 @@ impl Opening {
             chunk_timeout: ms(self.config.peer.chunk_timeout_ms),
             electable: self.has_promised_nothing(),
             fetch_max: FETCH_MAX,
-            reads: super::schema::reads(&self.config),
+            reads: super::files::schema::reads(&self.config),
         }
     }
 

@@ -7,9 +7,9 @@ use openraft::StorageError;
 use openraft::testing::log::{StoreBuilder, Suite};
 
 use super::entry::TypeConfig;
-use super::log_store::LogStore;
-use super::machine::Machine;
-use super::trial::{self, Site};
+use super::fixtures::{self, Site};
+use super::log::store::LogStore;
+use super::replica::state_machine::Machine;
 use crate::ledger::NodeId;
 use crate::storage::NodeLog;
 
@@ -33,5 +33,5 @@ impl StoreBuilder<TypeConfig, LogStore, Machine, Guard> for Builder {
 
 #[test]
 fn openrafts_suite_for_stores_passes() {
-    trial::run(async { Suite::test_all(Builder).await.expect("the suite passes") });
+    fixtures::run(async { Suite::test_all(Builder).await.expect("the suite passes") });
 }

@@ -236,7 +236,7 @@ mod tests {
 
     #[test]
     fn a_pause_ends_with_the_second_fresh_acknowledgement() {
-        crate::raft::trial::run(async {
+        crate::raft::fixtures::run(async {
             let at = runtime::now();
             let mut pause = Pause { leadership: OWN, seen: at, fresh: 0 };
             assert!(!pause.is_over(OWN, at), "the one that grew old");
@@ -250,7 +250,7 @@ mod tests {
 
     #[test]
     fn gate_needs_a_later_acknowledgement_after_a_failed_transfer() {
-        crate::raft::trial::run(async {
+        crate::raft::fixtures::run(async {
             let at = runtime::now();
             let leads = |id, acked| Leadership { id, acked: Some(acked) };
             let mut closed = Closed { leadership: OWN, opens_after: None };

@@ -454,7 +454,7 @@ mod tests {
 
     #[test]
     fn thousands_of_waiting_slots_cost_nothing_until_one_is_late_or_a_quorum_is_lost() {
-        crate::raft::trial::run(async {
+        crate::raft::fixtures::run(async {
             let now = runtime::now();
             let mut slots = Slots::default();
             assert!(!slots.is_worth_a_look(now, &[true]), "nobody waits");

@@ -109,7 +109,7 @@ fn slewed(anchor: Anchor, now: Instant, wall: Option<UnixMs>) -> Anchor {
 mod tests {
     use super::*;
     use crate::ledger::NodeId;
-    use crate::raft::trial::run;
+    use crate::raft::fixtures::run;
     use crate::runtime;
 
     const OWN: LeaderId = LeaderId { term: 3, node: NodeId(1) };

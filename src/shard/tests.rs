@@ -17,7 +17,7 @@ use super::thirst::ThirstLimits;
 use crate::ledger::{
     Answer, Command, Found, HoldId, KeyScope, PauseReason, Place, Query, Refusal, ShardId,
 };
-use crate::raft::trial::{Three, apply_on, define, item, run, until, uuid};
+use crate::raft::fixtures::{Three, apply_on, define, item, run, until, uuid};
 use crate::runtime;
 
 const LONG: Duration = Duration::from_secs(10);

@@ -336,7 +336,7 @@ mod tests {
 
     #[test]
     fn waiters_are_served_in_order_while_stock_lasts() {
-        crate::raft::trial::run(async {
+        crate::raft::fixtures::run(async {
             let thirst = thirst(9);
             let (mut one, mut two, mut three) =
                 (wait(&thirst, 1, 10), wait(&thirst, 3, 11), wait(&thirst, 1, 12));
@@ -353,7 +353,7 @@ mod tests {
 
     #[test]
     fn waiting_is_bounded_and_a_wait_that_is_dropped_gives_its_place_back() {
-        crate::raft::trial::run(async {
+        crate::raft::fixtures::run(async {
             let thirst = thirst(1);
             let first = wait(&thirst, 1, 10);
             assert!(thirst.wait(BUCKET, 1, UnixMs(11), runtime::now()).is_none());
@@ -369,7 +369,7 @@ mod tests {
     /// unless it is young.
     #[test]
     fn verdict_answers_later_callers_only_while_fresh() {
-        crate::raft::trial::run(async {
+        crate::raft::fixtures::run(async {
             let thirst = thirst(9);
             let came = runtime::now();
             let ms = Duration::from_millis;
@@ -391,7 +391,7 @@ mod tests {
 
     #[test]
     fn only_who_asks_for_more_than_is_left_is_told_so() {
-        crate::raft::trial::run(async {
+        crate::raft::fixtures::run(async {
             let thirst = thirst(9);
             let (mut large, mut small) = (wait(&thirst, 5, 10), wait(&thirst, 2, 11));
             thirst.tell_too_little(BUCKET, 3);

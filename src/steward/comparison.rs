@@ -315,7 +315,7 @@ mod tests {
 
     /// Has a shard of three led by the one at this place.
     #[cfg(not(feature = "sim"))]
-    async fn lead(three: &crate::raft::trial::Three, shards: &[ShardService], place: usize) {
+    async fn lead(three: &crate::raft::fixtures::Three, shards: &[ShardService], place: usize) {
         let deadline = runtime::now() + Duration::from_secs(10);
         while !shards[place].is_leader() {
             assert!(runtime::now() < deadline, "the leadership did not move in time");
@@ -334,13 +334,13 @@ mod tests {
     #[test]
     fn pause_without_a_majority_ends_with_the_leadership() {
         use crate::ledger::UnixMs;
-        use crate::raft::trial::{Three, run, until};
+        use crate::raft::fixtures::{Three, run, until};
         use crate::shard::{ShardLimits, ThirstLimits, open_shard};
         const LONG: Duration = Duration::from_secs(3_600);
         let limits = ShardLimits::trial();
         run(async {
             let three = Three::start().await;
-            let open = |seat: &crate::raft::trial::Seat| {
+            let open = |seat: &crate::raft::fixtures::Seat| {
                 open_shard(
                     seat.group.clone(),
                     limits,

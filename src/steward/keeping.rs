@@ -124,7 +124,7 @@ mod tests {
 
     use super::*;
     use crate::ledger::{Command, NodeId, ShardId};
-    use crate::raft::trial::{
+    use crate::raft::fixtures::{
         Alone, Site, define, item, member, network, options, position, run, until,
     };
     use crate::raft::{PeerBook, start_group};

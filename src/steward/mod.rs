@@ -167,7 +167,7 @@ mod tests {
     /// prefers, when its steward had not moved anything for a minute.
     #[test]
     fn leadership_that_has_just_come_stays_as_long_as_one_that_was_moved() {
-        crate::raft::trial::run(async {
+        crate::raft::fixtures::run(async {
             let (at, minute) = (runtime::now(), Duration::from_secs(60));
             let led = |term| Some(LeaderId { term, node: NodeId(1) });
             let mut stay = Stay { led: None, since: at };

@@ -16,7 +16,7 @@ use crate::client::{Outgoing, Tcp, Transport};
 use crate::collect::CollectTree;
 use crate::http::LOADING;
 use crate::ledger::NodeId;
-use crate::node::salvage::{Consent, Left, Salvage};
+use crate::offline::recover::{Consent, Left, Salvage};
 
 /// How long a peer port may take to answer.
 const PEER_WITHIN: Duration = Duration::from_secs(2);
@@ -189,7 +189,7 @@ fn listed(nodes: impl Iterator<Item = u64>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::salvage::Voters;
+    use crate::offline::recover::Voters;
 
     fn nodes(ids: &[u64]) -> BTreeSet<NodeId> {
         ids.iter().copied().map(NodeId).collect()

@@ -58,7 +58,7 @@ impl Company {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::raft::trial::run;
+    use crate::raft::fixtures::run;
     use crate::runtime;
 
     #[test]

@@ -15,7 +15,7 @@ use crate::ledger::{
     Adjust, Answer, Change, Command, Found, HoldId, KeyScope, Place as PlaceCommand, Query,
     Receipt, Refusal, Release, SetMode,
 };
-use crate::raft::trial::{Alone, SHARD, define, item, run, until};
+use crate::raft::fixtures::{Alone, SHARD, define, item, run, until};
 use crate::shard::ask::Addressed;
 use crate::shard::desk::{Consistency, Question, Reply};
 use crate::shard::fence::Bar;

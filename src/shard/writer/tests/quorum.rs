@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::ledger::NodeId;
-use crate::raft::trial::network;
+use crate::raft::fixtures::network;
 use crate::shard::desk::{Hop, Request};
 use crate::shard::router::Router;
 use crate::shard::supply::NoTransfers;

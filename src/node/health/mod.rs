@@ -1,0 +1,6 @@
+//! Self-monitoring: a full or hung disk, clock skew and stopped Raft cores.
+
+pub(super) mod clocks;
+pub(super) mod full_disk;
+pub(super) mod monitor;
+pub(super) mod supervision;

@@ -1,0 +1,5 @@
+//! Tools for the data directories of stopped nodes: [`doctor`] inspects one, and [`recover`] builds
+//! a new cluster from those that survive a lost quorum.
+
+pub mod doctor;
+pub mod recover;

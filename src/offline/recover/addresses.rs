@@ -1,0 +1,54 @@
+//! The addresses that data directories record for their cluster, and a probe of a peer port.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::time::Duration;
+
+use super::Salvage;
+use crate::collect::CollectTree;
+use crate::ledger::SeatRole;
+use crate::node::files::members;
+use crate::node::process::threads;
+use crate::peer::{Address, Lane, LocalIdentity, PeerId, PeerLimits};
+use crate::shard::{ERRAND_FRAME, Errand, MemberSpec, spec, uuid_bytes};
+use crate::storage::ReadOnlyDisk;
+use crate::{codec, runtime};
+
+/// Reads the members that a data directory lists. Its node may be running.
+///
+/// # Errors
+///
+/// When the list is missing or damaged.
+pub(crate) fn members_in(dir: &Path) -> std::io::Result<Vec<MemberSpec>> {
+    let missing = || std::io::Error::other("no file `members`: this is no member's data directory");
+    members::read(&ReadOnlyDisk, dir)?.ok_or_else(missing)
+}
+
+impl Salvage {
+    /// Returns every member on record. A node that has moved may appear with each of its addresses.
+    pub(crate) fn members(&self) -> BTreeSet<MemberSpec> {
+        let listed = self.sources.iter().flat_map(|source| source.members.iter().cloned());
+        let seats = self.ledgers.first().into_iter().flat_map(|ledger| &ledger.roster().nodes);
+        let seats =
+            seats.filter(|(_, seat)| !matches!(seat.role, SeatRole::Invited | SeatRole::Removed));
+        listed.chain(seats.map(|(node, seat)| spec(*node, seat))).collect_tree()
+    }
+
+    /// Returns whether a member answers on its peer port. The request changes nothing, and is
+    /// answered even if the first directory's node was removed from the cluster.
+    pub(crate) async fn peer_answers(&self, member: &MemberSpec, within: Duration) -> bool {
+        let (Some(source), Some(log_uuid), Ok(request)) =
+            (self.sources.first(), uuid_bytes(&member.log_uuid), codec::encode(&Errand::Standing))
+        else {
+            return false;
+        };
+        let id = PeerId { node: source.identity.node, log_uuid: source.identity.log_uuid };
+        let local = LocalIdentity { cluster_id: source.identity.cluster_id, id };
+        let network = threads::wire(PeerLimits::default())(local);
+        let to = Address { node: member.node, log_uuid, addr: member.peer_addr.clone() };
+        let link = network.link(to, None, Lane::Forward);
+        let answer = link.send(ERRAND_FRAME, request.into(), runtime::now() + within).await;
+        link.close();
+        answer.is_ok()
+    }
+}

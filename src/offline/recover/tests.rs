@@ -1,0 +1,276 @@
+//! Recoveries whose shards end at different moments of one story, and whose directories are worse
+//! than they look.
+
+#[cfg(not(feature = "sim"))]
+mod directories;
+
+use std::collections::BTreeMap;
+
+use super::pause::{asked, pause_all};
+use super::transfers::square;
+use crate::ledger::{
+    AcceptStock, Answer, BucketId, BucketRef, Command, CopyAnswered, Define, DefineSpread,
+    Definition, Delete, Found, HoldId, HoldRules, ItemName, ItemNumber, ItemRef, Ledger, Level,
+    Mode, Place, Query, RegionPlan, Release, SendStock, SetMode, Settings, ShardId, home_shard,
+};
+
+const HOME: ShardId = ShardId(0);
+const OTHER: ShardId = ShardId(1);
+const ITEM: ItemRef = ItemRef { home: HOME, item: ItemNumber(1) };
+
+fn settings(shards: u16) -> Settings {
+    Settings {
+        shards,
+        tag_key: [9; 16],
+        slots: 4,
+        sweep_max: 512,
+        receipt_retention_ms: 86_400_000,
+        sold_retention_ms: 7_776_000_000,
+    }
+}
+
+/// Two shards, and all that was ever applied to them.
+struct Story {
+    ledgers: Vec<Ledger>,
+    logs: [Vec<Command>; 2],
+    name: ItemName,
+}
+
+impl Story {
+    /// An item of ten units, all in bucket 0 on its home shard; bucket 1 is on the other one.
+    fn begin() -> Story {
+        let named = |n: u32| ItemName { tenant: "t".to_owned(), item: format!("i{n}") };
+        let is_at_home = |name: &ItemName| home_shard(name.borrowed(), 2) == HOME;
+        let name = (0..).map(named).find(is_at_home).expect("one of them lives there");
+        let ledgers = [HOME, OTHER].map(|shard| Ledger::new(shard, settings(2))).into();
+        let mut story = Story { ledgers, logs: [Vec::new(), Vec::new()], name };
+        let define = story.definition();
+        let answer = story.apply(HOME, define);
+        assert!(matches!(answer, Answer::Item { created: true, .. }), "{answer:?}");
+        story.bring_copy();
+        story
+    }
+
+    fn definition(&self) -> Command {
+        let region = "default".to_owned();
+        let plan = RegionPlan { quota: 10, floor: 0, buckets: 2 };
+        let define = Define {
+            name: self.name.clone(),
+            total: Some(10),
+            regions: BTreeMap::from([(region.clone(), plan)]),
+            definition: Definition {
+                rules: HoldRules::default(),
+                limit_per_buyer: None,
+                opens_at: None,
+                closes_at: None,
+                metadata: BTreeMap::new(),
+            },
+            if_revision: None,
+        };
+        let shards = BTreeMap::from([(region, vec![HOME, OTHER])]);
+        Command::DefineSpread(DefineSpread { define, shards })
+    }
+
+    fn apply(&mut self, shard: ShardId, command: Command) -> Answer {
+        self.logs[usize::from(shard.0)].push(command.clone());
+        asked(&mut self.ledgers, shard, command).expect("there is such a shard")
+    }
+
+    /// Brings the copy to what home wants, and tells home.
+    fn bring_copy(&mut self) {
+        let query = Query::Copy { item: ITEM, shard: OTHER };
+        let Found::Copy(configure) = self.ledgers[0].query(&query) else { panic!("no image") };
+        let answer = self.apply(OTHER, Command::Configure(configure));
+        let Answer::Copy(state) = answer else { panic!("{answer:?}") };
+        let answered = CopyAnswered { item: ITEM, shard: OTHER, state };
+        self.apply(HOME, Command::CopyAnswered(answered));
+    }
+
+    /// Sends units from bucket 0 to bucket 1, which accepts them.
+    fn send(&mut self, quantity: u64) {
+        let (from, to) = (bucket(0), bucket(1));
+        let send = SendStock {
+            from,
+            to: to.bucket,
+            quantity,
+            acked: 0,
+            if_sent: 0,
+            same_region: true,
+            bound: 10,
+        };
+        let answer = self.apply(HOME, Command::SendStock(send));
+        assert_eq!(answer, Answer::Sent { sent: quantity, floor_sent: 0 });
+        let accept = AcceptStock { to, from: from.bucket, sent: quantity, floor_sent: 0 };
+        let answer = self.apply(OTHER, Command::AcceptStock(accept));
+        assert_eq!(answer, Answer::Accepted { accepted: quantity });
+    }
+
+    /// Holds units on a shard, for the first buyer whom its bucket owns.
+    fn hold(&mut self, shard: ShardId, quantity: u64) -> HoldId {
+        for number in 0..100 {
+            let place = Place {
+                name: self.name.clone(),
+                region: None,
+                buyer: Some(format!("b{number}")),
+                key: "k".to_owned(),
+                quantity,
+                ttl_ms: None,
+                reference: None,
+            };
+            if let Answer::Placed(placed) = self.apply(shard, Command::Place(place)) {
+                return placed.id;
+            }
+        }
+        panic!("no buyer of a hundred belongs to {shard}");
+    }
+
+    fn release(&mut self, hold: HoldId) {
+        let (tenant, key) = ("t".to_owned(), "r".to_owned());
+        let answer =
+            self.apply(HOME, Command::Release(Release { hold, tenant, key, reason: None }));
+        assert!(matches!(answer, Answer::Hold { .. }), "{answer:?}");
+    }
+
+    /// How much of the home shard's log there is.
+    fn end_of_home(&self) -> usize {
+        self.logs[0].len()
+    }
+
+    /// The shards as a recovery finds them: the home shard's log ends early, the other's is whole.
+    fn cut(&self, end_of_home: usize) -> Vec<Ledger> {
+        let mut left: Vec<Ledger> =
+            [HOME, OTHER].map(|shard| Ledger::new(shard, settings(2))).into();
+        let home = self.logs[0][..end_of_home].iter().map(|command| (HOME, command));
+        let other = self.logs[1].iter().map(|command| (OTHER, command));
+        for (shard, command) in home.chain(other) {
+            asked(&mut left, shard, command.clone());
+        }
+        left
+    }
+}
+
+fn bucket(number: u16) -> BucketRef {
+    BucketRef { home: HOME, item: ITEM.item, bucket: BucketId(number) }
+}
+
+/// Both buckets, bucket 0 first.
+fn levels(ledgers: &[Ledger]) -> Vec<Level> {
+    let found = ledgers.iter().map(|ledger| ledger.query(&Query::Levels(ITEM)));
+    let levels = found.filter_map(|found| {
+        let Found::Levels(levels) = found else { return None };
+        Some(levels.buckets)
+    });
+    levels.flatten().collect()
+}
+
+/// Units that can be sold, are held and are sold, in both buckets.
+fn units(ledgers: &[Ledger]) -> u64 {
+    levels(ledgers).iter().map(|level| level.free + level.held + level.sold).sum()
+}
+
+fn modes(ledgers: &[Ledger]) -> Vec<Mode> {
+    ledgers.iter().flat_map(Ledger::roll).map(|entry| entry.mode).collect()
+}
+
+/// The receiver's log has the acceptance, the donor's ends before the units were sent: they could
+/// be sold in both buckets, and the audit's sum was right all the same.
+#[test]
+fn units_that_were_accepted_are_taken_from_a_donor_that_does_not_know_it() {
+    let mut story = Story::begin();
+    let end = story.end_of_home();
+    story.send(4);
+    let mut left = story.cut(end);
+    assert_eq!(units(&left), 14, "the same four in both buckets");
+    let (paused, doubts) = pause_all(&mut left).expect("paused");
+    assert_eq!((paused, doubts), (1, vec![]));
+    assert_eq!(square(&mut left), []);
+    let levels = levels(&left);
+    assert_eq!(levels.iter().map(|level| level.free).collect::<Vec<_>>(), [6, 4]);
+    assert!(levels.iter().all(|level| level.in_transit == 0), "{levels:?}");
+    assert_eq!(levels[0].pairs[0].sent, levels[1].pairs[0].accepted);
+}
+
+/// The donor's units were held when its log ended, and released before they were sent. The receiver
+/// has them free: it gives them up.
+#[test]
+fn donor_without_free_units_is_helped_by_the_bucket_that_has_them() {
+    let mut story = Story::begin();
+    let hold = story.hold(HOME, 10);
+    let end = story.end_of_home();
+    story.release(hold);
+    story.send(4);
+    let mut left = story.cut(end);
+    assert_eq!(units(&left), 14);
+    pause_all(&mut left).expect("paused");
+    assert_eq!(square(&mut left), []);
+    let levels = levels(&left);
+    assert_eq!((levels[0].held, levels[0].free, levels[1].free), (10, 0, 0), "{levels:?}");
+}
+
+#[test]
+fn item_whose_units_are_taken_in_both_buckets_is_named() {
+    let mut story = Story::begin();
+    let hold = story.hold(HOME, 10);
+    let end = story.end_of_home();
+    story.release(hold);
+    story.send(4);
+    story.hold(OTHER, 3);
+    let mut left = story.cut(end);
+    pause_all(&mut left).expect("paused");
+    let doubts = square(&mut left);
+    assert_eq!(doubts.len(), 1, "{doubts:?}");
+    assert_eq!((&doubts[0].item, doubts[0].units_over), (&story.name.item, 3), "{doubts:?}");
+    assert_eq!(units(&left), 13, "nothing is free beyond what was promised");
+    assert_eq!(modes(&left), [Mode::Paused, Mode::Paused]);
+}
+
+/// One such item made the whole recovery impossible.
+#[test]
+fn copy_that_its_home_does_not_know_is_paused_and_named() {
+    let story = Story::begin();
+    let mut left = story.cut(0);
+    assert_eq!(modes(&left), [Mode::Open]);
+    let (paused, doubts) = pause_all(&mut left).expect("no item keeps the others back");
+    assert_eq!((paused, doubts.len()), (0, 1), "{doubts:?}");
+    assert_eq!(doubts[0].item, story.name.item);
+    assert_eq!(modes(&left), [Mode::Paused]);
+    assert_eq!(square(&mut left), []);
+    // Its number is never given again: another item would find its copy, with its counters.
+    let created = asked(&mut left, HOME, story.definition());
+    let Some(Answer::Item { item, created: true, .. }) = created else { panic!("{created:?}") };
+    assert!(item.number > ITEM.item, "{item:?}");
+}
+
+/// The copy was resumed at a revision that the home shard's log does not have any more.
+#[test]
+fn copy_that_knows_a_later_revision_than_its_home_is_paused_by_it() {
+    let mut story = Story::begin();
+    let end = story.end_of_home();
+    for mode in [Mode::Paused, Mode::Open, Mode::Paused, Mode::Open] {
+        let set = SetMode { name: story.name.clone(), mode };
+        story.apply(HOME, Command::SetMode(set));
+        story.bring_copy();
+    }
+    let mut left = story.cut(end);
+    let (paused, doubts) = pause_all(&mut left).expect("paused");
+    assert_eq!((paused, doubts), (1, vec![]));
+    assert_eq!(modes(&left), [Mode::Paused, Mode::Paused]);
+    let revisions: Vec<u64> =
+        left.iter().flat_map(Ledger::roll).map(|entry| entry.revision).collect();
+    assert_eq!(revisions[0], revisions[1], "home and copy agree again");
+}
+
+/// A deletion that waits for holds is given up by the running cluster, which brings back the mode
+/// before it: the item would have been sold again without anybody's look.
+#[test]
+fn item_whose_deletion_waits_for_holds_is_paused_for_good() {
+    let mut story = Story::begin();
+    story.hold(HOME, 1);
+    let delete = Delete { name: story.name.clone(), item: ITEM.item };
+    story.apply(HOME, Command::DeleteBegin(delete.clone()));
+    story.bring_copy();
+    let mut left = story.cut(story.end_of_home());
+    pause_all(&mut left).expect("paused");
+    asked(&mut left, HOME, Command::DeleteAbort(delete));
+    assert_eq!(modes(&left), [Mode::Paused, Mode::Paused]);
+}

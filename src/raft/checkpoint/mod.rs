@@ -1,0 +1,265 @@
+//! Between the ledger in memory and the page databases: making, showing and installing checkpoints.
+//!
+//! A checkpoint is a copy-before-write cut at one index: dirty pages are encoded in slices between
+//! entries, and an entry that touches a page not yet encoded encodes it first. The writing happens
+//! elsewhere; this thread only encodes.
+
+pub(super) mod fetch;
+pub(super) mod snapshot;
+pub(super) mod throttle;
+
+use std::io;
+use std::sync::atomic::{AtomicU32, Ordering};
+
+use openraft::type_config::alias::{SnapshotMetaOf, SnapshotOf};
+
+use self::snapshot::{
+    CHUNK_BYTES, Incoming, Received, SnapshotHandle, header_of, membership_of, meta_of,
+};
+use self::throttle::Pace;
+use super::entry::{TypeConfig, position_of};
+use super::group::Group;
+use super::replica::Replica;
+use crate::codec;
+use crate::ledger::Turn;
+use crate::runtime;
+use crate::storage::pages::STEP_PAGES_MAX;
+use crate::storage::{
+    CheckpointError, CheckpointState, CheckpointWriter, Checkpoints, LogPosition, PinnedCheckpoint,
+};
+
+/// The most entries of an idle shard that a start replays: about a day's time stamps.
+const IDLE_ENTRIES_MAX: u64 = 20_000;
+
+impl Group {
+    /// Returns whether a checkpoint would save a change, free a log segment or shorten a long
+    /// replay. Entries that only advance ledger time are not worth one.
+    pub(crate) fn gains_from_checkpoint(&self) -> bool {
+        let index = |position: Option<LogPosition>| position.map(|at| at.index.0);
+        let covered = index(self.checkpoints.purge_limit());
+        let (applied, changed) = {
+            let state = self.replica.read();
+            (index(state.applied), index(state.changed))
+        };
+        changed > covered
+            || applied > covered.map(|at| at.saturating_add(IDLE_ENTRIES_MAX))
+            || (applied > covered && self.origin.log.segments_of_node() > 1)
+    }
+}
+
+/// Whose turn it is to write a replica's pages: one at a time, and nobody rests while others wait.
+#[derive(Debug, Default)]
+pub(super) struct Turns {
+    writer: tokio::sync::Mutex<()>,
+    waiting: AtomicU32,
+}
+
+/// Somebody waits until it is dropped.
+struct Waits<'a>(&'a AtomicU32);
+
+impl Drop for Waits<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+impl Turns {
+    /// Waits for the checkpoint that is being made, if any, and keeps others from beginning one.
+    pub(super) async fn take(&self) -> tokio::sync::MutexGuard<'_, ()> {
+        self.waiting.fetch_add(1, Ordering::Relaxed);
+        let _waits = Waits(&self.waiting);
+        self.writer.lock().await
+    }
+
+    fn is_waited_for(&self) -> bool {
+        self.waiting.load(Ordering::Relaxed) > 0
+    }
+}
+
+/// Makes a checkpoint of what is applied now, at a `pace` unless somebody waits for it, and returns
+/// its position, `None` before the first entry. One that is being made is waited for.
+pub(super) async fn make_checkpoint(
+    replica: &Replica,
+    checkpoints: &Checkpoints,
+    cut_pages: usize,
+    pace: Option<&Pace>,
+) -> io::Result<Option<LogPosition>> {
+    let turn = replica.turns.take().await;
+    let made = try_checkpoint(replica, checkpoints, cut_pages, pace).await;
+    drop(turn);
+    replica.note_checkpoint(made.as_ref().err().map(ToString::to_string));
+    made
+}
+
+async fn try_checkpoint(
+    replica: &Replica,
+    checkpoints: &Checkpoints,
+    cut_pages: usize,
+    pace: Option<&Pace>,
+) -> io::Result<Option<LogPosition>> {
+    let suspect = || io::Error::other("the state in memory is being built anew: it is not kept");
+    if replica.is_suspect() {
+        return Err(suspect());
+    }
+    let (mut writer, whole) = begin(checkpoints).await?;
+    let cut = Cut::begin(replica, writer.turn(), whole)?;
+    let position = cut.state.position;
+    let mut gathered = Vec::new();
+    let mut stride = pace.map(Pace::begin);
+    while let Some(mut pages) = cut.take(cut_pages)? {
+        gathered.append(&mut pages);
+        if gathered.len() >= STEP_PAGES_MAX {
+            writer.write(std::mem::take(&mut gathered)).await?;
+            if replica.is_suspect() {
+                return Err(suspect());
+            }
+            if let (Some(pace), Some(stride)) = (pace, &mut stride) {
+                if !replica.turns.is_waited_for() {
+                    runtime::sleep(pace.rest_of_own(*stride)).await;
+                }
+                *stride = pace.begin();
+            }
+        }
+        runtime::yield_now().await;
+    }
+    writer.write(gathered).await?;
+    let state = cut.state.clone();
+    writer.finish(state).await?;
+    cut.durable();
+    Ok(position)
+}
+
+/// Begins to write where the next checkpoint goes; whole when the database there is not what it
+/// was.
+async fn begin(checkpoints: &Checkpoints) -> io::Result<(CheckpointWriter, bool)> {
+    let (turn, whole) = checkpoints.next_turn();
+    match checkpoints.begin(turn, whole).await {
+        Ok(writer) => Ok((writer, whole)),
+        Err(CheckpointError::NeedsWhole(_) | CheckpointError::Damaged { .. }) if !whole => {
+            Ok((checkpoints.begin(turn, true).await?, true))
+        }
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// A cut under way. Dropped before it is durable, its pages stay dirty.
+struct Cut<'a> {
+    replica: &'a Replica,
+    generation: u64,
+    state: CheckpointState,
+    is_durable: bool,
+}
+
+impl Cut<'_> {
+    fn begin(replica: &Replica, turn: Turn, whole: bool) -> io::Result<Cut<'_>> {
+        let membership = codec::encode(&replica.membership()).map_err(io::Error::other)?;
+        let (generation, state) = replica.begin_cut(turn, whole, membership);
+        Ok(Cut { replica, generation, state, is_durable: false })
+    }
+
+    /// Encodes some more pages; `None` when the cut is complete.
+    fn take(&self, pages: usize) -> io::Result<Option<super::replica::CutPages>> {
+        let replaced = || io::Error::other("the ledger was replaced while it was being cut");
+        let taken = self.replica.take_cut(self.generation, pages).ok_or_else(replaced)?;
+        Ok((!taken.is_empty()).then_some(taken))
+    }
+
+    fn durable(mut self) {
+        self.is_durable = true;
+    }
+}
+
+impl Drop for Cut<'_> {
+    fn drop(&mut self) {
+        self.replica.end_cut(self.generation, self.is_durable);
+    }
+}
+
+/// Makes what openraft is shown of a checkpoint. Never encodes anything.
+pub(super) fn snapshot_of(
+    pinned: PinnedCheckpoint,
+) -> io::Result<SnapshotOf<TypeConfig, SnapshotHandle>> {
+    let meta = meta_of(&header_of(&pinned))?;
+    let snapshot = SnapshotHandle::Current(pinned);
+    Ok(SnapshotOf::<TypeConfig, SnapshotHandle> { meta, snapshot })
+}
+
+/// Puts a checkpoint in the place of everything: pages, ledger, membership. One that a peer sent is
+/// on the disk already: an error in here ends the core.
+pub(super) async fn install(
+    replica: &Replica,
+    checkpoints: &Checkpoints,
+    meta: &SnapshotMetaOf<TypeConfig>,
+    snapshot: SnapshotHandle,
+) -> io::Result<()> {
+    let received = match snapshot {
+        SnapshotHandle::Received(received) => *received,
+        SnapshotHandle::Current(pinned) => {
+            let header = header_of(&pinned);
+            let mut incoming = Incoming::begin(checkpoints, header.as_ref().clone()).await?;
+            let mut after = None;
+            loop {
+                let pages = pinned.read_chunk(after, CHUNK_BYTES).await?;
+                let Some((last, _)) = pages.last() else { break };
+                after = Some(last.clone());
+                incoming
+                    .write(pages.into_iter().map(|(key, page)| (key.0, page)).collect())
+                    .await?;
+            }
+            incoming.finish(replica.shard(), replica.settings())?.close().await?
+        }
+        SnapshotHandle::Absent => {
+            return Err(io::Error::other("there is no checkpoint in what is to be installed"));
+        }
+    };
+    let Received { checkpoint, ledger } = received;
+    let header = checkpoint.header();
+    let position = meta.last_log_id.as_ref().map(position_of);
+    if header.state.position != position {
+        return Err(io::Error::other("the checkpoint received is not the one announced"));
+    }
+    replica.must_read(ledger.schema())?;
+    // Everything that may fail comes before the checkpoint is current: a ledger that is behind the
+    // pages that count as its own would write the next ones upon the wrong base.
+    let membership = membership_of(header)?;
+    checkpoint.make_current();
+    replica.swap(ledger, position, membership);
+    tracing::info!(shard = %replica.shard(), ?position, "a checkpoint of a peer was installed");
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use crate::ledger::Turn;
+    use crate::raft::fixtures::{Alone, define, item, run};
+    use crate::storage::checkpoint::DatabaseState;
+
+    #[test]
+    fn a_checkpoint_that_is_waited_for_comes_after_the_one_that_is_being_made() {
+        run(async {
+            let alone = Alone::start().await;
+            alone.apply(&[define(item(1), 10)]).await;
+            let (regular, order) =
+                tokio::join!(alone.group.regular_checkpoint(), alone.group.checkpoint());
+            regular.expect("the regular one");
+            order.expect("the one that somebody ordered");
+        });
+    }
+
+    #[test]
+    fn unfinished_checkpoint_of_a_wrong_state_is_discarded() {
+        run(async {
+            let alone = Alone::start().await;
+            alone.apply(&[define(item(1), 10)]).await;
+            let nobody = BTreeSet::new();
+            let (_, rebuilt) = tokio::join!(alone.group.checkpoint(), alone.group.rebuild(&nobody));
+            rebuilt.expect("the log has everything");
+            for turn in [Turn::A, Turn::B] {
+                let place = alone.group.checkpoints().place(turn);
+                assert!(!matches!(place, DatabaseState::Good(_)), "{turn:?}: {place:?}");
+            }
+        });
+    }
+}

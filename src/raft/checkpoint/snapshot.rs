@@ -1,0 +1,170 @@
+//! What openraft calls a snapshot: a handle to a checkpoint, ours or one that a peer sent.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use openraft::type_config::alias::{SnapshotMetaOf, StoredMembershipOf};
+
+use crate::codec;
+use crate::ledger::{Ledger, PageKey, Settings, ShardId};
+use crate::peer::PeerLimits;
+use crate::planted::{Fault, planted};
+use crate::raft::entry::{TypeConfig, log_id_of};
+use crate::storage::{
+    CheckpointHeader, CheckpointReceiver, Checkpoints, LogPosition, PinnedCheckpoint,
+    ReceivedCheckpoint,
+};
+
+/// The most bytes of pages in one message, keys included.
+pub(crate) const CHUNK_BYTES: usize = 768 << 10;
+
+/// How long a message may take for which a member copies, writes or loads a whole database: twice
+/// what one such piece of work may take, as another shard's may come first.
+pub(crate) const WHOLE_MAX: Duration = Duration::from_secs(600);
+
+/// Returns how many bytes of pages a node with these limits puts into one message.
+pub(crate) fn chunk_bytes(limits: &PeerLimits) -> usize {
+    CHUNK_BYTES.min(limits.chunk_bytes_max)
+}
+
+/// A checkpoint on its way into or out of openraft.
+#[derive(Debug)]
+pub(crate) enum SnapshotHandle {
+    /// The current checkpoint of this node, pinned while it is sent.
+    Current(PinnedCheckpoint),
+    /// A checkpoint that a peer sent: closed and verified, not yet current.
+    Received(Box<Received>),
+    /// Only the name of a checkpoint: none is good now, or its pages are not needed. It is neither
+    /// sent nor installed. openraft ends the core of a leader that has nothing at all to show.
+    Absent,
+}
+
+/// A checkpoint that came whole, and the ledger that its pages make.
+#[derive(Debug)]
+pub(crate) struct Verified {
+    receiver: CheckpointReceiver,
+    pub(crate) header: CheckpointHeader,
+    ledger: Ledger,
+}
+
+impl Verified {
+    /// Closes its database. Whatever fails on a disk has failed before openraft hears of it: an
+    /// error in its hands ends the core.
+    pub(crate) async fn close(self) -> io::Result<Received> {
+        let checkpoint = self.receiver.close(&self.header).await?;
+        Ok(Received { checkpoint, ledger: self.ledger })
+    }
+}
+
+/// A checkpoint that was received, and the ledger that takes the place of this node's with it.
+#[derive(Debug)]
+pub(crate) struct Received {
+    pub(crate) checkpoint: ReceivedCheckpoint,
+    pub(crate) ledger: Ledger,
+}
+
+/// One page on the wire: its key and its bytes.
+pub(crate) type WirePage = (Vec<u8>, Vec<u8>);
+
+/// One entry of the log on the wire: where it stands and what it carries.
+pub(crate) type WireEntry = (LogPosition, Bytes);
+
+/// Writes a checkpoint that comes in chunks and makes its ledger.
+#[derive(Debug)]
+pub(crate) struct Incoming {
+    receiver: CheckpointReceiver,
+    header: CheckpointHeader,
+    pages: Vec<(PageKey, Vec<u8>)>,
+}
+
+impl Incoming {
+    /// Begins to receive the checkpoint that `header` describes.
+    pub(crate) async fn begin(
+        checkpoints: &Checkpoints,
+        header: CheckpointHeader,
+    ) -> io::Result<Incoming> {
+        let receiver = checkpoints.begin_receive().await?;
+        Ok(Incoming { receiver, header, pages: Vec::new() })
+    }
+
+    /// Takes the next pages, in the order of their keys.
+    pub(crate) async fn write(&mut self, pages: Vec<WirePage>) -> io::Result<()> {
+        let pages: Vec<(PageKey, Vec<u8>)> =
+            pages.into_iter().map(|(key, bytes)| (PageKey(key), bytes)).collect();
+        self.receiver.write(pages.clone()).await?;
+        self.pages.extend(pages);
+        Ok(())
+    }
+
+    /// Makes the ledger and compares its digest with the header's.
+    pub(crate) fn finish(self, shard: ShardId, settings: Settings) -> io::Result<Verified> {
+        let ledger = Ledger::load(shard, settings, self.pages.into_iter())
+            .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
+        let (made, sent) = (ledger.digest(), self.header.state.digest);
+        if made != sent && !planted(Fault::DigestUnchecked) {
+            let words = format!("received pages have digest {made:032x}, not {sent:032x}");
+            return Err(io::Error::new(io::ErrorKind::InvalidData, words));
+        }
+        Ok(Verified { receiver: self.receiver, header: self.header, ledger })
+    }
+}
+
+/// Reads what openraft must know of a checkpoint from its header.
+pub(crate) fn meta_of(header: &CheckpointHeader) -> io::Result<SnapshotMetaOf<TypeConfig>> {
+    Ok(SnapshotMetaOf::<TypeConfig> {
+        last_log_id: header.state.position.map(log_id_of),
+        last_membership: membership_of(header)?,
+    })
+}
+
+/// Reads the membership of a checkpoint.
+pub(crate) fn membership_of(
+    header: &CheckpointHeader,
+) -> io::Result<StoredMembershipOf<TypeConfig>> {
+    codec::decode(&header.state.membership).map_err(io::Error::other)
+}
+
+/// Shares a header's reading between those who only look.
+pub(crate) fn header_of(pinned: &PinnedCheckpoint) -> Arc<CheckpointHeader> {
+    Arc::clone(pinned.header())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ledger::NodeId;
+    use crate::raft::fixtures::{SHARD, Site, apply, checkpoint, entry, run, settings};
+    use crate::storage::SimDisk;
+    use crate::storage::pages::SimPages;
+
+    /// Found by the ladder: with the comparison taken out, no rung saw a difference.
+    #[test]
+    fn pages_that_do_not_make_the_ledger_that_their_header_promises_are_refused() {
+        run(async {
+            let site = Site::simulated(NodeId(1), &SimDisk::new(), &SimPages::new(3));
+            let opened = site.open().await.expect("the site opens");
+            let replica = opened.empty_replica();
+            for index in 0..=5 {
+                apply(&replica, &entry(1, index));
+            }
+            checkpoint(&opened, &replica).await;
+            let pinned = opened.checkpoints.pin_current().expect("one was made");
+            let pages = pinned.read_chunk(None, CHUNK_BYTES).await.expect("readable");
+            let header = header_of(&pinned).as_ref().clone();
+            for lie in [0, 1] {
+                let mut header = header.clone();
+                header.state.digest = header.state.digest.wrapping_add(lie);
+                let mut incoming =
+                    Incoming::begin(&opened.checkpoints, header).await.expect("a free place");
+                let pages = pages.iter().map(|(key, page)| (key.0.clone(), page.clone()));
+                incoming.write(pages.collect()).await.expect("a healthy store");
+                let received = incoming.finish(SHARD, settings());
+                assert_eq!(received.is_ok(), lie == 0, "{:?}", received.err());
+            }
+            drop(pinned);
+            opened.close().await;
+        });
+    }
+}

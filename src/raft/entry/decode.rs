@@ -1,0 +1,255 @@
+//! Reads the commands of an entry, in either of the forms that `packing.rs` tells of.
+//!
+//! An entry of a sale holds thousands of placements, which are read once and asked for a few times:
+//! each takes one line of memory, borrows its texts from the entry, and shares what the one before
+//! it said of item, region and lifetime.
+
+use super::encode::{
+    BUDGET_BYTES, BUYER, LONG, NUMBER_BYTES, PLACE, PLACE_NUMBER, QUANTITY, REFERENCE, REGION,
+    TERMS, TTL, UNUSED,
+};
+use crate::codec::{self, CodecError};
+use crate::ledger::{Command, Commands, EntryBudget, NameRef, Place, PlaceRef, UnixMs};
+
+/// The commands of an entry.
+#[derive(Debug)]
+pub struct Unpacked<'a> {
+    stamp: UnixMs,
+    budget: Option<EntryBudget>,
+    terms: Vec<Terms<'a>>,
+    commands: Vec<Read<'a>>,
+}
+
+/// What placements in a row have in common: item, region, lifetime.
+type Terms<'a> = (NameRef<'a>, Option<&'a str>, Option<u64>);
+
+/// One command.
+#[derive(Debug)]
+enum Read<'a> {
+    Place(Row<'a>),
+    Other(Box<Command>),
+}
+
+/// A placement.
+#[derive(Debug)]
+struct Row<'a> {
+    key: &'a str,
+    buyer: Option<&'a str>,
+    reference: Option<&'a str>,
+    quantity: u64,
+    /// The place of its terms.
+    terms: u32,
+}
+
+impl Commands for Unpacked<'_> {
+    type Place = Place;
+
+    fn stamp(&self) -> UnixMs {
+        self.stamp
+    }
+
+    fn budget(&self) -> Option<EntryBudget> {
+        self.budget
+    }
+
+    fn count(&self) -> usize {
+        self.commands.len()
+    }
+
+    fn placing(&self, at: usize) -> Option<PlaceRef<'_>> {
+        let Some(Read::Place(row)) = self.commands.get(at) else { return None };
+        let Row { key, buyer, reference, quantity, terms } = *row;
+        let (name, region, ttl_ms) = *self.terms.get(terms as usize)?;
+        Some(PlaceRef { name, region, buyer, key, quantity, ttl_ms, reference })
+    }
+
+    fn other(&self, at: usize) -> Option<&Command> {
+        match self.commands.get(at)? {
+            Read::Place(_) => None,
+            Read::Other(command) => Some(command),
+        }
+    }
+}
+
+impl<'a> Unpacked<'a> {
+    /// Returns the batch as the ledger's own types have it.
+    #[cfg(test)]
+    pub(crate) fn whole(&self) -> crate::ledger::BatchRef<'_> {
+        let other = |command: &Command| command.clone().map_place(|_| unreachable!("no placement"));
+        let command = |at| match self.placing(at) {
+            Some(place) => crate::ledger::CommandOf::Place(place),
+            None => other(self.other(at).expect("a command")),
+        };
+        let commands = (0..self.count()).map(command).collect();
+        crate::ledger::BatchRef { stamp: self.stamp, commands }
+    }
+
+    /// Adds a placement; its terms are mostly those of the last one, and then where those are.
+    fn add(&mut self, place: PlaceRef<'a>) {
+        let PlaceRef { name, region, buyer, key, quantity, ttl_ms, reference } = place;
+        let terms = (name, region, ttl_ms);
+        let is_last =
+            |(last, of, ttl): &Terms<'a>| last.is(&name) && (*of, *ttl) == (region, ttl_ms);
+        if !self.terms.last().is_some_and(is_last) {
+            self.terms.push(terms);
+        }
+        // An entry has less than 4 GiB, and no more terms than bytes.
+        let terms = self.terms.len() as u32 - 1;
+        self.commands.push(Read::Place(Row { key, buyer, reference, quantity, terms }));
+    }
+}
+
+/// Reads what `write_texts` wrote of as many texts as are `there`.
+fn read_texts<'a>(rest: &mut &'a [u8], there: [bool; 3]) -> Option<[Option<&'a str>; 3]> {
+    let mut lengths = [0_usize; 3];
+    for (length, _) in lengths.iter_mut().zip(there).filter(|(_, there)| *there) {
+        let (short, behind) = rest.split_first()?;
+        *rest = behind;
+        *length = usize::from(*short);
+        if *short == LONG {
+            let (long, behind) = rest.split_first_chunk::<4>()?;
+            *rest = behind;
+            *length = usize::try_from(u32::from_le_bytes(*long)).ok()?;
+        }
+    }
+    let all = lengths.iter().try_fold(0_usize, |sum, length| sum.checked_add(*length))?;
+    let (text, behind) = rest.split_at_checked(all)?;
+    *rest = behind;
+    let text = std::str::from_utf8(text).ok()?;
+    let (first, text) = text.split_at_checked(lengths[0])?;
+    let (second, third) = text.split_at_checked(lengths[1])?;
+    Some([there[0].then_some(first), there[1].then_some(second), there[2].then_some(third)])
+}
+
+/// Reads a placement in the short form off the front, behind its marks; `before` are the terms of
+/// the one before it.
+fn read_in_row<'a>(
+    marks: u8,
+    before: Option<Terms<'a>>,
+    rest: &mut &'a [u8],
+) -> Option<PlaceRef<'a>> {
+    let has = |mark: u8| marks & mark != 0;
+    let (name, region, ttl_ms) = if has(TERMS) {
+        let [tenant, item, region] = read_texts(rest, [true, true, has(REGION)])?;
+        let ttl_ms = if has(TTL) { Some(read_number(rest)?) } else { None };
+        (NameRef { tenant: tenant?, item: item? }, region, ttl_ms)
+    } else {
+        before.filter(|_| !has(REGION) && !has(TTL))?
+    };
+    let [key, buyer, reference] = read_texts(rest, [true, has(BUYER), has(REFERENCE)])?;
+    let quantity = if has(QUANTITY) { read_number(rest)? } else { 1 };
+    Some(PlaceRef { name, region, buyer, key: key?, quantity, ttl_ms, reference })
+}
+
+/// Reads a placement in the long form off the front.
+fn read_place<'a>(rest: &mut &'a [u8]) -> Option<PlaceRef<'a>> {
+    let name = NameRef { tenant: read_text(rest)?, item: read_text(rest)? };
+    Some(PlaceRef {
+        name,
+        region: read_optional(rest, read_text)?,
+        buyer: read_optional(rest, read_text)?,
+        key: read_text(rest)?,
+        quantity: read_number(rest)?,
+        ttl_ms: read_optional(rest, read_number)?,
+        reference: read_optional(rest, read_text)?,
+    })
+}
+
+fn read_number(rest: &mut &[u8]) -> Option<u64> {
+    let (head, tail) = rest.split_first_chunk::<8>()?;
+    *rest = tail;
+    Some(u64::from_le_bytes(*head))
+}
+
+fn read_text<'a>(rest: &mut &'a [u8]) -> Option<&'a str> {
+    let length = usize::try_from(read_number(rest)?).ok()?;
+    let (head, tail) = rest.split_at_checked(length)?;
+    *rest = tail;
+    std::str::from_utf8(head).ok()
+}
+
+fn read_optional<'a, T>(
+    rest: &mut &'a [u8],
+    read: impl FnOnce(&mut &'a [u8]) -> Option<T>,
+) -> Option<Option<T>> {
+    let (head, tail) = rest.split_first()?;
+    *rest = tail;
+    match head {
+        0 => Some(None),
+        1 => read(rest).map(Some),
+        _ => None,
+    }
+}
+
+/// Reads a command in the long form off the front; a placement borrows from the bytes.
+fn read_command<'a>(rest: &mut &'a [u8], into: &mut Unpacked<'a>) -> Result<(), CodecError> {
+    let (number, behind) = rest.split_first_chunk::<NUMBER_BYTES>().ok_or_else(cut_short)?;
+    if u32::from_le_bytes(*number) == PLACE_NUMBER {
+        *rest = behind;
+        into.add(read_place(rest).ok_or_else(no_placement)?);
+    } else {
+        into.commands.push(Read::Other(Box::new(codec::decode_front(rest)?)));
+    }
+    Ok(())
+}
+
+fn cut_short() -> CodecError {
+    CodecError::Envelope("a batch that is cut short")
+}
+
+fn no_placement() -> CodecError {
+    CodecError::Envelope("not a placement")
+}
+
+/// Reads a batch in the long form.
+pub(crate) fn read_batch(bytes: &[u8]) -> Result<Unpacked<'_>, CodecError> {
+    read_all(bytes, NUMBER_BYTES, read_command)
+}
+
+/// Reads a batch in the short form.
+pub(crate) fn read_rows(bytes: &[u8]) -> Result<Unpacked<'_>, CodecError> {
+    // Marks and the length of a key.
+    const ROW_BYTES_MIN: usize = 2;
+    let mut before = None;
+    read_all(bytes, ROW_BYTES_MIN, |rest, into| {
+        let (marks, behind) = rest.split_first().ok_or_else(cut_short)?;
+        *rest = behind;
+        if *marks == 0 {
+            return read_command(rest, into);
+        }
+        let is_place = marks & PLACE != 0 && marks & UNUSED == 0;
+        let place = is_place.then(|| read_in_row(*marks, before, rest)).flatten();
+        into.add(place.ok_or_else(no_placement)?);
+        before = into.terms.last().copied();
+        Ok(())
+    })
+}
+
+/// Reads a batch in the short form that ends with its budget.
+pub(crate) fn read_budgeted(bytes: &[u8]) -> Result<Unpacked<'_>, CodecError> {
+    let (rows, budget) = bytes.split_last_chunk::<BUDGET_BYTES>().ok_or_else(cut_short)?;
+    Ok(Unpacked { budget: Some(codec::decode(budget)?), ..read_rows(rows)? })
+}
+
+/// Reads stamp, number and commands, each of which has so many bytes at least.
+fn read_all<'a>(
+    bytes: &'a [u8],
+    bytes_min: usize,
+    mut read: impl FnMut(&mut &'a [u8], &mut Unpacked<'a>) -> Result<(), CodecError>,
+) -> Result<Unpacked<'a>, CodecError> {
+    let mut rest = bytes;
+    let stamp = UnixMs(read_number(&mut rest).ok_or_else(cut_short)?);
+    let count = read_number(&mut rest).ok_or_else(cut_short)?;
+    // A count that is a lie allocates no more than there is.
+    let count = usize::try_from(count).ok().filter(|count| *count <= rest.len() / bytes_min);
+    let count = count.ok_or_else(cut_short)?;
+    let mut into =
+        Unpacked { stamp, budget: None, terms: Vec::new(), commands: Vec::with_capacity(count) };
+    for _ in 0..count {
+        read(&mut rest, &mut into)?;
+    }
+    if !rest.is_empty() {
+        return Err(CodecError::Envelope("bytes behind the last command"));
+    }
+    Ok(into)
+}

@@ -1,0 +1,5 @@
+//! The adapter between openraft and the node's write-ahead log.
+
+pub(super) mod end;
+pub(super) mod store;
+pub(super) mod ticks;

@@ -1,0 +1,412 @@
+//! The answering side of a shard's Raft connections. Runs on the shard's own runtime.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::StreamExt;
+use futures_util::stream::FuturesOrdered;
+use openraft::raft::{
+    AppendEntriesRequest, AppendEntriesResponse, StreamAppendResult, TransferLeaderRequest,
+};
+use openraft::type_config::alias::{LogIdOf, SnapshotOf, VoteOf};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tokio::sync::mpsc;
+
+use super::client::kind;
+use super::wire::{WireAppendResult, WireVoteRequest, WireVoteResponse};
+use crate::codec;
+use crate::ledger::{LogIndex, PageKey};
+use crate::peer::{Conversation, ReplyTo};
+use crate::raft::checkpoint::snapshot::{
+    Incoming, SnapshotHandle, WireEntry, WirePage, chunk_bytes, header_of, meta_of,
+};
+use crate::raft::entry::{TypeConfig, position_of};
+use crate::raft::group::{Group, Raft};
+use crate::raft::replica::Accusation;
+use crate::raft::replica::leader_contact::Heard;
+use crate::runtime::{self, suspend};
+use crate::storage::{CheckpointHeader, LogPosition, PageWorker, PinnedCheckpoint};
+
+/// Appends of one connection that wait for the Raft core.
+const APPENDS_WAITING_MAX: usize = 256;
+/// Messages of one snapshot connection that wait; the sender keeps one under way.
+const SNAPSHOT_WAITING_MAX: usize = 4;
+/// How long a transfer may rest between two messages before it is given up: the other side may have
+/// to wait for another shard's work on its pages.
+const TRANSFER_IDLE_MAX: Duration = Duration::from_secs(60);
+/// How often it is looked whether a silent sender is still the leader.
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+
+fn answer<T: Serialize>(reply: ReplyTo, value: &T) {
+    match codec::encode(value) {
+        Ok(bytes) => reply.send(Bytes::from(bytes)),
+        Err(error) => reply.refuse(error.to_string()),
+    }
+}
+
+fn parsed<T: DeserializeOwned>(body: &[u8], reply: ReplyTo) -> Option<(T, ReplyTo)> {
+    match codec::decode(body) {
+        Ok(value) => Some((value, reply)),
+        Err(error) => {
+            reply.refuse(error.to_string());
+            None
+        }
+    }
+}
+
+/// A peer's votes, heartbeats or appends.
+pub struct RaftConversation {
+    group: Group,
+    raft: Raft,
+    heard: Arc<Heard>,
+    appends: Option<mpsc::Sender<(AppendEntriesRequest<TypeConfig>, ReplyTo)>>,
+}
+
+impl RaftConversation {
+    /// Serves a peer of this group.
+    pub fn new(group: &Group) -> RaftConversation {
+        RaftConversation {
+            group: group.clone(),
+            raft: Raft::clone(&group.raft),
+            heard: Arc::clone(&group.heard),
+            appends: None,
+        }
+    }
+
+    fn append(&mut self, request: AppendEntriesRequest<TypeConfig>, reply: ReplyTo) {
+        let (raft, heard) = (&self.raft, &self.heard);
+        let appends = self.appends.get_or_insert_with(|| {
+            let (sender, receiver) = mpsc::channel(APPENDS_WAITING_MAX);
+            runtime::spawn(serve_appends(raft.clone(), Arc::clone(heard), receiver));
+            sender
+        });
+        if let Err(error) = appends.try_send((request, reply)) {
+            error.into_inner().1.refuse("too many appends wait here");
+        }
+    }
+}
+
+/// Hands appends to the core in order and answers them in order; they are under way together.
+async fn serve_appends(
+    raft: Raft,
+    heard: Arc<Heard>,
+    mut requests: mpsc::Receiver<(AppendEntriesRequest<TypeConfig>, ReplyTo)>,
+) {
+    let mut under_way = FuturesOrdered::new();
+    loop {
+        tokio::select! {
+            biased;
+            Some((result, reply)) = under_way.next(), if !under_way.is_empty() => {
+                let reply: ReplyTo = reply;
+                let result: Result<StreamAppendResult<TypeConfig>, String> = result;
+                match result {
+                    Ok(result) => answer(reply, &WireAppendResult::from(result)),
+                    Err(error) => reply.refuse(error),
+                }
+            }
+            request = requests.recv() => {
+                let Some((request, reply)) = request else { return };
+                let (raft, heard, came_at) = (raft.clone(), Arc::clone(&heard), suspend::now());
+                under_way.push_back(async move {
+                    let previous = request.prev_log_id;
+                    let last = request.entries.last().map(|entry| entry.log_id).or(previous);
+                    let index = |id: &Option<LogIdOf<TypeConfig>>| {
+                        id.as_ref().map(|id| position_of(id).index).unwrap_or_default()
+                    };
+                    let (sent, committed) = (index(&last), index(&request.leader_commit));
+                    let result = raft.append_entries(request).await;
+                    if matches!(&result, Ok(response) if !is_of_the_past(response)) {
+                        heard.note(came_at, sent, committed);
+                    }
+                    let result = result.map(|response| response.into_stream_result(previous, last));
+                    (result.map_err(|error| error.to_string()), reply)
+                });
+            }
+        }
+    }
+}
+
+/// Whether an append was refused because its leader is not the leader any more.
+fn is_of_the_past(response: &AppendEntriesResponse<TypeConfig>) -> bool {
+    matches!(response, AppendEntriesResponse::HigherVote(_))
+}
+
+impl Conversation for RaftConversation {
+    fn frame(&mut self, kind: u16, body: Bytes, reply: ReplyTo) {
+        let raft = self.raft.clone();
+        match kind {
+            kind::APPEND => {
+                if let Some((request, reply)) = parsed(&body, reply) {
+                    self.append(request, reply);
+                }
+            }
+            kind::VOTE | kind::PRE_VOTE => {
+                let Some((request, reply)) = parsed::<WireVoteRequest>(&body, reply) else {
+                    return;
+                };
+                runtime::spawn(async move {
+                    let response = match kind {
+                        kind::VOTE => raft.vote(request.into()).await,
+                        _ => raft.pre_vote(request.into()).await,
+                    };
+                    match response {
+                        Ok(response) => answer(reply, &WireVoteResponse::from(response)),
+                        Err(error) => reply.refuse(error.to_string()),
+                    }
+                });
+            }
+            kind::TRANSFER => {
+                let parsed = parsed::<TransferLeaderRequest<TypeConfig>>(&body, reply);
+                let Some((request, reply)) = parsed else { return };
+                // openraft would stand at once, whatever it was told about elections.
+                if request.to_node_id() == &self.group.origin.options.node.0
+                    && !self.group.is_electable()
+                {
+                    reply.refuse("this node does not stand for election now");
+                    return;
+                }
+                runtime::spawn(async move {
+                    match raft.handle_transfer_leader(request).await {
+                        Ok(response) => answer(reply, &response),
+                        Err(error) => reply.refuse(error.to_string()),
+                    }
+                });
+            }
+            kind::DIGEST => {
+                if let Some((index, reply)) = parsed::<LogIndex>(&body, reply) {
+                    answer(reply, &self.group.tell_digest(index));
+                }
+            }
+            kind::ACCUSE => {
+                if let Some((accusation, reply)) = parsed::<Accusation>(&body, reply) {
+                    self.group.replica().accuse(accusation);
+                    answer(reply, &());
+                }
+            }
+            unknown => reply.refuse(format!("frame kind {unknown} has no place on this lane")),
+        }
+    }
+}
+
+type Message = (u16, Bytes, ReplyTo);
+
+/// A peer that sends its checkpoint, or fetches ours. Messages are served one after another.
+pub struct SnapshotConversation {
+    group: Group,
+    desk: PageWorker,
+    messages: Option<mpsc::Sender<Message>>,
+}
+
+impl SnapshotConversation {
+    /// Serves a peer of this group.
+    pub fn new(group: &Group, desk: PageWorker) -> SnapshotConversation {
+        SnapshotConversation { group: group.clone(), desk, messages: None }
+    }
+}
+
+impl Conversation for SnapshotConversation {
+    fn frame(&mut self, kind: u16, body: Bytes, reply: ReplyTo) {
+        let messages = self.messages.get_or_insert_with(|| {
+            let (messages, receiver) = mpsc::channel(SNAPSHOT_WAITING_MAX);
+            let (group, desk) = (self.group.clone(), self.desk.clone());
+            runtime::spawn(Serving { group, desk, incoming: None, lent: None }.run(receiver));
+            messages
+        });
+        if let Err(error) = messages.try_send((kind, body, reply)) {
+            error.into_inner().2.refuse("one message of a checkpoint at a time");
+        }
+    }
+}
+
+struct Serving {
+    group: Group,
+    desk: PageWorker,
+    incoming: Option<(VoteOf<TypeConfig>, Incoming)>,
+    lent: Option<Arc<PinnedCheckpoint>>,
+}
+
+impl Serving {
+    async fn run(mut self, mut messages: mpsc::Receiver<Message>) {
+        while let Some((kind, body, reply)) = self.next(&mut messages).await {
+            match self.serve(kind, &body).await {
+                Ok(bytes) => reply.send(bytes),
+                Err(error) => {
+                    tracing::warn!(shard = %self.group.shard(), %error, "checkpoint transfer");
+                    reply.refuse(error.to_string());
+                }
+            }
+        }
+    }
+
+    /// Waits for the next message. What a sender began and left lying is given up, or its place
+    /// would be taken for ever: the next leader, and this node's own checkpoints, need it.
+    async fn next(&mut self, messages: &mut mpsc::Receiver<Message>) -> Option<Message> {
+        let since = runtime::now();
+        while runtime::now() - since < TRANSFER_IDLE_MAX && !self.is_outvoted() {
+            if let Ok(message) = runtime::timeout(LOOK_EVERY, messages.recv()).await {
+                return message;
+            }
+        }
+        if self.incoming.take().is_some() {
+            tracing::warn!(shard = %self.group.shard(), "a checkpoint's sender fell silent");
+        }
+        self.lent = None;
+        messages.recv().await
+    }
+
+    /// Tells whether a later leader than the sender is known: that one needs the place.
+    fn is_outvoted(&self) -> bool {
+        let term = self.incoming.as_ref().map(|(vote, _)| vote.leader_id().term);
+        term.is_some_and(|term| self.group.state().term > term)
+    }
+
+    async fn serve(&mut self, kind: u16, body: &[u8]) -> std::io::Result<Bytes> {
+        let invalid = |error: codec::CodecError| std::io::Error::other(error);
+        let encoded = match kind {
+            kind::SNAPSHOT_BEGIN => {
+                let (vote, header) = codec::decode::<(VoteOf<TypeConfig>, CheckpointHeader)>(body)
+                    .map_err(invalid)?;
+                self.incoming = None;
+                let incoming = Incoming::begin(&self.group.checkpoints, header).await?;
+                self.incoming = Some((vote, incoming));
+                codec::encode(&())
+            }
+            kind::SNAPSHOT_PAGES => {
+                let pages: Vec<WirePage> = codec::decode(body).map_err(invalid)?;
+                let (_, incoming) = self.incoming.as_mut().ok_or_else(out_of_order)?;
+                incoming.write(pages).await?;
+                codec::encode(&())
+            }
+            kind::SNAPSHOT_END => codec::encode(&self.install().await?),
+            kind::FETCH_HEADER => {
+                let reach: LogIndex = codec::decode(body).map_err(invalid)?;
+                reach_to(&self.group, reach).await;
+                self.lent = self.group.checkpoints.pin_current().map(Arc::new);
+                let header = self.lent.as_ref().map(|pinned| header_of(pinned));
+                codec::encode(&header.as_deref())
+            }
+            kind::FETCH_PAGES => {
+                let after: Option<Vec<u8>> = codec::decode(body).map_err(invalid)?;
+                let lent = self.lent.clone().ok_or_else(out_of_order)?;
+                let bytes_max = chunk_bytes(self.group.origin.network.limits());
+                let pages = lent.read_chunk(after.map(PageKey), bytes_max).await?;
+                let wire: Vec<WirePage> =
+                    pages.into_iter().map(|(key, page)| (key.0, page)).collect();
+                codec::encode(&wire)
+            }
+            kind::FETCH_ENTRIES => {
+                let (from, to): (LogIndex, LogIndex) = codec::decode(body).map_err(invalid)?;
+                let bytes_max = chunk_bytes(self.group.origin.network.limits());
+                let entries = self.group.origin.log.read(from.0..to.0.saturating_add(1), bytes_max);
+                let wire: Vec<WireEntry> =
+                    entries?.into_iter().map(|entry| (entry.position, entry.payload)).collect();
+                codec::encode(&wire)
+            }
+            unknown => {
+                let words = format!("frame kind {unknown} has no place on this lane");
+                return Err(std::io::Error::other(words));
+            }
+        };
+        encoded.map(Bytes::from).map_err(invalid)
+    }
+
+    /// Installs what has come. Everything that needs a disk is done before openraft is asked, so
+    /// that a full one costs this transfer and not the shard.
+    async fn install(&mut self) -> std::io::Result<openraft::raft::SnapshotResponse<TypeConfig>> {
+        let (vote, incoming) = self.incoming.take().ok_or_else(out_of_order)?;
+        let (shard, settings) = (self.group.shard(), self.group.replica.settings());
+        let verified = self.desk.run(move || incoming.finish(shard, settings)).await??;
+        let meta = meta_of(&verified.header)?;
+        let index = |at: Option<LogPosition>| at.map(|at| at.index);
+        let applied = self.group.replica.read().applied;
+        let snapshot = if index(verified.header.state.position) <= index(applied) {
+            // openraft finds that it has all of it, and lets the leader know.
+            SnapshotHandle::Absent
+        } else {
+            SnapshotHandle::Received(Box::new(verified.close().await?))
+        };
+        let snapshot = SnapshotOf::<TypeConfig, SnapshotHandle> { meta, snapshot };
+        let installed = self.group.raft.install_full_snapshot(vote, snapshot).await;
+        installed.map_err(std::io::Error::other)
+    }
+}
+
+/// Makes a checkpoint for a member that lost its own, when ours ends before its log begins and more
+/// than that is applied here.
+async fn reach_to(group: &Group, wanted: LogIndex) {
+    let current = group.checkpoints.current().and_then(|(_, header)| header.state.position);
+    let applied = group.replica.read().applied;
+    let reaches = |at: Option<LogPosition>| at.is_some_and(|at| at.index >= wanted);
+    // Any is better than none: the log leads on from it.
+    if reaches(current) || (current.is_some() && !reaches(applied)) {
+        return;
+    }
+    if let Err(error) = group.checkpoint().await {
+        tracing::warn!(shard = %group.shard(), %error, "no checkpoint for a member");
+    }
+}
+
+fn out_of_order() -> std::io::Error {
+    std::io::Error::other("a checkpoint's message came out of order: begin again")
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::ErrorKind;
+
+    use super::*;
+    use crate::ledger::NodeId;
+    use crate::raft::PeerBook;
+    use crate::raft::checkpoint::snapshot::CHUNK_BYTES;
+    use crate::raft::fixtures::{Site, apply, checkpoint, entry, network, options, run};
+    use crate::raft::group::start::start_group;
+    use crate::storage::SimDisk;
+    use crate::storage::pages::SimPages;
+
+    /// The last steps on the disk were taken in openraft's hands, which ends the core for an error.
+    #[test]
+    fn full_disk_fails_a_checkpoint_transfer_and_not_the_shard() {
+        run(async {
+            let site = Site::simulated(NodeId(2), &SimDisk::new(), &SimPages::new(2));
+            let there = site.open().await.expect("the site opens");
+            let leader = there.empty_replica();
+            for index in 0..=5 {
+                apply(&leader, &entry(1, index));
+            }
+            let position = checkpoint(&there, &leader).await;
+            let pinned = there.checkpoints.pin_current().expect("one was made");
+            let pages = pinned.read_chunk(None, CHUNK_BYTES).await.expect("readable");
+            let pages: Vec<WirePage> = pages.into_iter().map(|(key, page)| (key.0, page)).collect();
+            let vote = VoteOf::<TypeConfig>::new_committed(7, 2);
+            let begin = codec::encode(&(vote, pinned.header().as_ref())).expect("a header");
+            let pages = codec::encode(&pages).expect("pages");
+
+            let (node, disk) = (NodeId(1), SimPages::new(1));
+            let here = Site::simulated(node, &SimDisk::new(), &disk);
+            let here = here.open().await.expect("the site opens");
+            let (log, desk) = (here.shard_log(), here.desk.clone());
+            let options = options(node, PeerBook::default());
+            let started = start_group(log, here.checkpoints, desk.clone(), network(node), options);
+            let group = started.await.expect("it starts");
+            let mut serving = Serving { group: group.clone(), desk, incoming: None, lent: None };
+            // What is sent once more after it was installed is taken for known.
+            for is_full in [true, false, false] {
+                serving.serve(kind::SNAPSHOT_BEGIN, &begin).await.expect("a free place");
+                serving.serve(kind::SNAPSHOT_PAGES, &pages).await.expect("room for pages");
+                if is_full {
+                    disk.fail_after(0, ErrorKind::StorageFull);
+                }
+                let installed = serving.serve(kind::SNAPSHOT_END, &[]).await.map_err(|e| e.kind());
+                let expected = if is_full { Some(ErrorKind::StorageFull) } else { None };
+                assert_eq!(installed.err(), expected);
+                assert_eq!(group.state().failed, None);
+            }
+            assert_eq!(group.replica().read().applied, Some(position));
+            let (_, current) = group.checkpoints().current().expect("it is installed");
+            assert_eq!(current.state.position, Some(position));
+            group.shutdown().await;
+        });
+    }
+}

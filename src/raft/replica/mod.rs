@@ -1,0 +1,550 @@
+//! One shard's replicated state in memory: the ledger and how far it has been applied, in one unit.
+//!
+//! Apply writes it, under the lock, one entry at a time; the gate, the reads and the checkpoint
+//! read it. Whoever reads an answer from here must check afterwards that it may be given (design
+//! §5, "When memory may answer").
+
+pub(super) mod active_schema;
+pub(super) mod digest;
+pub(super) mod leader_contact;
+#[cfg(feature = "sim")]
+pub(super) mod observer;
+pub(super) mod rebuild;
+pub(super) mod state_machine;
+
+use std::collections::VecDeque;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use openraft::type_config::alias::StoredMembershipOf;
+use parking_lot::{Mutex, RwLock, RwLockReadGuard};
+use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
+
+use self::active_schema::ActiveSchema;
+use self::leader_contact::Heard;
+use super::checkpoint::Turns;
+use super::entry::{Applied, Member, TypeConfig};
+use crate::ledger::{
+    CommandOf, Commands, Ledger, LogIndex, NodeId, PageKey, SchemaRange, SchemaVersion, Settings,
+    ShardId, Turn, UnixMs,
+};
+use crate::runtime::{self, Instant, suspend};
+use crate::storage::{CheckpointState, LogPosition};
+
+/// How many digest marks are kept for comparison with the other replicas.
+const DIGEST_MARKS_KEPT: usize = 16;
+
+/// The ledger and how far it has been applied.
+#[derive(Debug)]
+pub struct AppliedState {
+    /// The ledger.
+    pub ledger: Ledger,
+    /// The last entry applied.
+    pub applied: Option<LogPosition>,
+    /// The stamp that was applied last and when its entry came here: the base of ledger time.
+    /// Entries that were in the log before this node started leave none, nor do those that were
+    /// stamped long before they came.
+    pub stamped: Option<(UnixMs, Instant)>,
+    /// The last entry that did more than advance ledger time.
+    pub(super) changed: Option<LogPosition>,
+    digest_marks: DigestMarks,
+    membership: StoredMembershipOf<TypeConfig>,
+    /// Counts the ledgers that were here: a received checkpoint brings another.
+    generation: u64,
+}
+
+/// Digests at entries that asked for time to advance: those name the index at which replicas are
+/// compared.
+#[derive(Debug, Default)]
+pub(super) struct DigestMarks(VecDeque<(LogIndex, u128)>);
+
+impl DigestMarks {
+    /// Notes the digest after an entry, if the entry is one of those.
+    pub(super) fn note(&mut self, index: LogIndex, batch: &impl Commands, ledger: &Ledger) {
+        let mut others = (0..batch.count()).filter_map(|at| batch.other(at));
+        if others.any(|command| matches!(command, CommandOf::Advance)) {
+            if self.0.len() == DIGEST_MARKS_KEPT {
+                self.0.pop_front();
+            }
+            self.0.push_back((index, ledger.digest()));
+        }
+    }
+}
+
+/// Is told how long the application of each entry took.
+pub type EntryTimer = Box<dyn Fn(Duration) + Send + Sync>;
+
+/// A word that this replica's digest at an index is not a majority's.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Accusation {
+    /// The index.
+    pub index: LogIndex,
+    /// What a majority has there.
+    pub digest: u128,
+}
+
+/// Pages of a cut: `None` says that the page is gone.
+pub(super) type CutPages = Vec<(PageKey, Option<Vec<u8>>)>;
+
+/// One shard's state on this node.
+pub struct Replica {
+    shard: ShardId,
+    settings: Settings,
+    state: RwLock<AppliedState>,
+    progress: watch::Sender<Option<LogPosition>>,
+    /// Commands applied since the start, for the rule that makes checkpoints due.
+    commands: AtomicU64,
+    /// Bytes of entries applied since the start, for the same rule.
+    bytes: AtomicU64,
+    /// What comes from the leader.
+    pub(super) heard: Arc<Heard>,
+    timer: OnceLock<EntryTimer>,
+    /// The schema version in which new entries are written.
+    pub(crate) schema: ActiveSchema,
+    /// The schema versions that this node reads.
+    reads: OnceLock<SchemaRange>,
+    /// The version that the cluster went on to, when this node does not read it.
+    beyond: OnceLock<SchemaVersion>,
+    /// The state in memory is not what the log says: nothing of it is kept in pages.
+    suspect: AtomicBool,
+    /// Whose turn it is to write its pages.
+    pub(super) turns: Turns,
+    accusation: Mutex<Option<Accusation>>,
+    checkpoint_failures: AtomicU64,
+    /// When the last checkpoint was made or received.
+    checkpoint_made: Mutex<Option<Instant>>,
+    /// Why the last checkpoint was not made, when it was not.
+    checkpoint_trouble: Mutex<Option<String>>,
+}
+
+impl std::fmt::Debug for Replica {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Replica").field("shard", &self.shard).finish_non_exhaustive()
+    }
+}
+
+impl Replica {
+    pub(super) fn new(
+        shard: ShardId,
+        settings: Settings,
+        ledger: Ledger,
+        applied: Option<LogPosition>,
+        membership: StoredMembershipOf<TypeConfig>,
+    ) -> Replica {
+        let state = AppliedState {
+            ledger,
+            applied,
+            stamped: None,
+            changed: applied,
+            digest_marks: DigestMarks::default(),
+            membership,
+            generation: 0,
+        };
+        Replica {
+            shard,
+            settings,
+            state: RwLock::new(state),
+            progress: watch::Sender::new(applied),
+            commands: AtomicU64::new(0),
+            bytes: AtomicU64::new(0),
+            heard: Arc::default(),
+            timer: OnceLock::new(),
+            schema: ActiveSchema::default(),
+            reads: OnceLock::new(),
+            beyond: OnceLock::new(),
+            suspect: AtomicBool::new(false),
+            turns: Turns::default(),
+            accusation: Mutex::new(None),
+            checkpoint_failures: AtomicU64::new(0),
+            checkpoint_made: Mutex::new(None),
+            checkpoint_trouble: Mutex::new(None),
+        }
+    }
+
+    /// Notes whether the last checkpoint was made.
+    pub(super) fn note_checkpoint(&self, failed: Option<String>) {
+        if failed.is_some() {
+            self.checkpoint_failures.fetch_add(1, Ordering::Relaxed);
+        } else {
+            *self.checkpoint_made.lock() = Some(runtime::now());
+        }
+        *self.checkpoint_trouble.lock() = failed;
+    }
+
+    /// Returns how many checkpoints failed since the start, and why the last one did, if it did.
+    pub fn checkpoint_failures(&self) -> (u64, Option<String>) {
+        let count = self.checkpoint_failures.load(Ordering::Relaxed);
+        (count, self.checkpoint_trouble.lock().clone())
+    }
+
+    /// Returns how long ago this node made or received its last checkpoint; `None` when it has not
+    /// since it started.
+    pub fn checkpoint_age(&self) -> Option<Duration> {
+        let made = *self.checkpoint_made.lock();
+        made.map(|at| runtime::now() - at)
+    }
+
+    /// Lets `timer` know how long the application of each entry takes. Only the first is heard.
+    pub fn time_entries(&self, timer: EntryTimer) {
+        self.timer.set(timer).ok();
+    }
+
+    /// Says which schema versions this node reads. Only the first is heard.
+    pub(super) fn read_only(&self, reads: SchemaRange) {
+        self.reads.set(reads).ok();
+    }
+
+    /// Returns the schema versions that this node reads.
+    pub fn reads(&self) -> SchemaRange {
+        let all = SchemaRange::up_to(SchemaVersion::NEWEST);
+        self.reads.get().copied().unwrap_or(all)
+    }
+
+    /// Returns the version that the cluster went on to, when this node does not read it: then
+    /// nothing more is applied here.
+    pub fn beyond(&self) -> Option<SchemaVersion> {
+        self.beyond.get().copied()
+    }
+
+    /// Fails, and remembers it, when this node does not read a version.
+    pub(super) fn must_read(&self, active: SchemaVersion) -> std::io::Result<()> {
+        if self.reads().has(active) {
+            return Ok(());
+        }
+        self.beyond.set(active).ok();
+        Err(std::io::Error::other(self.reads().beyond(active)))
+    }
+
+    /// Returns whether the next entry may change an answer from `state`, because a deadline has
+    /// passed or the cluster has been upgraded.
+    pub(crate) fn is_outdated(&self, state: &AppliedState) -> bool {
+        state.is_behind() || self.schema.is_ahead_of(&state.ledger)
+    }
+
+    /// Says that the state in memory is not, or is again, what the log says.
+    pub fn set_suspect(&self, suspect: bool) {
+        self.suspect.store(suspect, Ordering::Release);
+    }
+
+    /// Tells whether the state in memory is known not to be what the log says.
+    pub fn is_suspect(&self) -> bool {
+        self.suspect.load(Ordering::Acquire)
+    }
+
+    /// Takes note that another node found this replica different from a majority.
+    pub fn accuse(&self, accusation: Accusation) {
+        *self.accusation.lock() = Some(accusation);
+    }
+
+    /// Takes the last accusation, to be looked into.
+    pub fn take_accusation(&self) -> Option<Accusation> {
+        self.accusation.lock().take()
+    }
+
+    /// Changes the ledger in memory as no entry does. For tests of what follows.
+    #[doc(hidden)]
+    pub fn corrupt_for_test(&self, change: impl FnOnce(&mut Ledger)) {
+        change(&mut self.state.write().ledger);
+    }
+
+    /// Returns which shard it is.
+    pub fn shard(&self) -> ShardId {
+        self.shard
+    }
+
+    /// Borrows the state for reading. Hold it shortly: apply waits for it.
+    pub fn read(&self) -> RwLockReadGuard<'_, AppliedState> {
+        self.state.read()
+    }
+
+    /// Borrows the state for reading if nobody is writing it now.
+    pub fn try_read(&self) -> Option<RwLockReadGuard<'_, AppliedState>> {
+        self.state.try_read()
+    }
+
+    /// Returns the position of the last entry applied, and lets the caller wait for the next.
+    pub fn progress(&self) -> watch::Receiver<Option<LogPosition>> {
+        self.progress.subscribe()
+    }
+
+    /// Returns commands and bytes applied since this node started.
+    pub fn volume(&self) -> (u64, u64) {
+        (self.commands.load(Ordering::Relaxed), self.bytes.load(Ordering::Relaxed))
+    }
+
+    /// Returns what every replica agrees on.
+    pub(crate) fn settings(&self) -> Settings {
+        self.settings.clone()
+    }
+
+    /// Begins a cut and says what it is of, and of which ledger.
+    pub(super) fn begin_cut(
+        &self,
+        turn: Turn,
+        whole: bool,
+        membership: Vec<u8>,
+    ) -> (u64, CheckpointState) {
+        let mut state = self.state.write();
+        state.ledger.begin_cut(turn, whole);
+        let cut = CheckpointState {
+            position: state.applied,
+            membership,
+            ledger_now: state.ledger.now(),
+            digest: state.ledger.digest(),
+        };
+        (state.generation, cut)
+    }
+
+    /// Encodes some more pages of the cut; `None` when the ledger it was of is not here any more.
+    pub(super) fn take_cut(&self, generation: u64, pages: usize) -> Option<CutPages> {
+        let mut state = self.state.write();
+        (state.generation == generation).then(|| state.ledger.take_cut(pages))
+    }
+
+    /// Ends the cut.
+    pub(super) fn end_cut(&self, generation: u64, durable: bool) {
+        let mut state = self.state.write();
+        if state.generation == generation {
+            state.ledger.end_cut(durable);
+        }
+    }
+
+    pub(super) fn membership(&self) -> StoredMembershipOf<TypeConfig> {
+        self.state.read().membership.clone()
+    }
+
+    pub(super) fn apply_batch(
+        &self,
+        position: LogPosition,
+        batch: &impl Commands,
+        bytes: usize,
+        answered: bool,
+    ) -> Applied {
+        let began = runtime::now();
+        let mut guard = self.state.write();
+        let state = &mut *guard;
+        let due = state.ledger.next_due();
+        let answers = if answered {
+            state.ledger.apply(position.index, batch)
+        } else {
+            state.ledger.apply_unanswered(position.index, batch);
+            Vec::new()
+        };
+        let now = state.ledger.now();
+        state.applied = Some(position);
+        let is_advance = |at| matches!(batch.other(at), Some(CommandOf::Advance));
+        if !(0..batch.count()).all(is_advance) || due.is_some_and(|due| due <= now) {
+            state.changed = Some(position);
+        }
+        if let Some(came_at) = self.heard.came_at(position.index) {
+            state.stamped = Some((now, came_at));
+        }
+        self.schema.raise(state.ledger.schema());
+        state.digest_marks.note(position.index, batch, &state.ledger);
+        #[cfg(feature = "sim")]
+        self::observer::show(self.shard, position, &state.ledger);
+        drop(guard);
+        if let Some(timer) = self.timer.get() {
+            timer(runtime::now() - began);
+        }
+        self.commands.fetch_add(batch.count() as u64, Ordering::Relaxed);
+        self.bytes.fetch_add(bytes as u64, Ordering::Relaxed);
+        Applied { position, now, answers }
+    }
+
+    pub(super) fn apply_blank(&self, position: LogPosition) -> Applied {
+        let mut state = self.state.write();
+        state.applied = Some(position);
+        state.changed = Some(position);
+        #[cfg(feature = "sim")]
+        self::observer::show(self.shard, position, &state.ledger);
+        Applied { position, now: state.ledger.now(), answers: Vec::new() }
+    }
+
+    pub(super) fn apply_membership(
+        &self,
+        position: LogPosition,
+        membership: StoredMembershipOf<TypeConfig>,
+    ) -> Applied {
+        let mut state = self.state.write();
+        state.applied = Some(position);
+        state.changed = Some(position);
+        state.membership = membership;
+        #[cfg(feature = "sim")]
+        self::observer::show(self.shard, position, &state.ledger);
+        Applied { position, now: state.ledger.now(), answers: Vec::new() }
+    }
+
+    /// Tells those who wait that entries up to here are applied.
+    pub(super) fn announce(&self, position: LogPosition) {
+        self.progress.send_replace(Some(position));
+    }
+
+    /// Puts a received checkpoint in the place of everything.
+    pub(super) fn swap(
+        &self,
+        ledger: Ledger,
+        applied: Option<LogPosition>,
+        membership: StoredMembershipOf<TypeConfig>,
+    ) {
+        let mut state = self.state.write();
+        state.ledger = ledger;
+        state.applied = applied;
+        state.changed = applied;
+        state.membership = membership;
+        state.generation += 1;
+        state.stamped = None;
+        state.digest_marks = DigestMarks::default();
+        #[cfg(feature = "sim")]
+        if let Some(position) = applied {
+            self::observer::show(self.shard, position, &state.ledger);
+        }
+        drop(state);
+        *self.checkpoint_made.lock() = Some(runtime::now());
+        self.set_suspect(false);
+        self.progress.send_replace(applied);
+    }
+
+    /// Puts a ledger that was built anew in the place of this one, if it stands at the same entry;
+    /// gives it back if another was applied meanwhile.
+    pub(super) fn swap_rebuilt(
+        &self,
+        ledger: Ledger,
+        position: Option<LogPosition>,
+        marks: DigestMarks,
+    ) -> Result<(), Box<(Ledger, DigestMarks)>> {
+        let mut state = self.state.write();
+        if state.applied != position {
+            return Err(Box::new((ledger, marks)));
+        }
+        state.ledger = ledger;
+        state.digest_marks = marks;
+        state.generation += 1;
+        Ok(())
+    }
+}
+
+impl AppliedState {
+    /// Estimates ledger time now, as an entry would be stamped; `None` without a base.
+    pub fn time(&self) -> Option<UnixMs> {
+        let (base, at) = self.stamped?;
+        let since = suspend::elapsed(at, suspend::now()).as_millis();
+        Some(UnixMs(base.0.saturating_add(u64::try_from(since).unwrap_or(u64::MAX))))
+    }
+
+    /// Tells whether a deadline, or the beginning or end of a sale, may have passed of which the
+    /// ledger does not know yet: it would refuse what is there.
+    pub fn is_behind(&self) -> bool {
+        let known = self.ledger.now();
+        let next = [self.ledger.next_due(), self.ledger.next_turn()];
+        let has_come = |at: UnixMs| self.time().is_none_or(|now| at <= now);
+        next.into_iter().flatten().any(|at| at > known && has_come(at))
+    }
+
+    /// Returns the member's record, if the node is a member.
+    pub fn member(&self, node: NodeId) -> Option<Member> {
+        self.membership.get_node(&node.0).cloned()
+    }
+
+    /// Returns all members, voters or not.
+    pub fn members(&self) -> Vec<(NodeId, Member)> {
+        self.membership.nodes().map(|(id, member)| (NodeId(*id), member.clone())).collect()
+    }
+
+    pub(super) fn membership(&self) -> &StoredMembershipOf<TypeConfig> {
+        &self.membership
+    }
+
+    /// Returns the digest that was marked at this index, if it is still remembered.
+    pub fn digest_at(&self, index: LogIndex) -> Option<u128> {
+        self.digest_marks.0.iter().find(|(at, _)| *at == index).map(|(_, digest)| *digest)
+    }
+
+    /// Returns the last index at which a digest was marked.
+    pub fn last_digest_mark(&self) -> Option<(LogIndex, u128)> {
+        self.digest_marks.0.back().copied()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use openraft::storage::RaftLogStorageExt;
+    use openraft::type_config::alias::EntryOf;
+
+    use super::*;
+    use crate::raft::fixtures::{Opened, Site, apply, entry, run};
+    use crate::raft::log::store::LogStore;
+    use crate::storage::SimDisk;
+    use crate::storage::pages::SimPages;
+
+    /// Entries as a node appends them and applies them later.
+    struct Follower {
+        store: LogStore,
+        replica: Arc<Replica>,
+    }
+
+    impl Follower {
+        fn new(opened: &Opened, node: NodeId) -> Follower {
+            let replica = opened.empty_replica();
+            let heard = Arc::clone(&replica.heard);
+            Follower { store: LogStore::new(opened.shard_log(), 1 << 20, node, heard), replica }
+        }
+
+        async fn append(&mut self, entries: &[EntryOf<TypeConfig>]) {
+            self.store.blocking_append(entries.to_vec()).await.expect("appended");
+        }
+
+        fn apply(&self, entry: &EntryOf<TypeConfig>) -> Option<(UnixMs, Instant)> {
+            apply(&self.replica, entry);
+            self.replica.read().stamped
+        }
+    }
+
+    /// A node that came back after a night got the one entry of that night, took its stamp for the
+    /// time of day, and led hours late.
+    #[test]
+    fn what_is_sent_after_an_absence_does_not_tell_the_time() {
+        run(async {
+            let site = Site::simulated(NodeId(2), &SimDisk::new(), &SimPages::new(3));
+            let opened = site.open().await.expect("the site opens");
+            let mut follower = Follower::new(&opened, NodeId(2));
+            let entries: Vec<_> = (0..=4).map(|index| entry(1, index)).collect();
+            follower.append(&entries[..=1]).await;
+            follower.apply(&entries[0]);
+            assert_eq!(follower.apply(&entries[1]), None, "nobody knows how old it is");
+            let ago = |ms| runtime::now() - Duration::from_millis(ms);
+            follower.replica.heard.note(ago(300), LogIndex(2), LogIndex(2));
+            follower.append(&entries[2..=2]).await;
+            let told = follower.apply(&entries[2]).map(|(stamp, _)| stamp);
+            assert_eq!(told, Some(UnixMs(2_000)), "it follows from moment to moment");
+            // What a new leader has from the one before it was stamped before the election.
+            let next = entry(2, 4);
+            follower.append(&[entries[3].clone(), next.clone()]).await;
+            let told = follower.apply(&entries[3]).map(|(stamp, _)| stamp);
+            assert_eq!(told, Some(UnixMs(2_000)), "it was passed on");
+            assert_eq!(follower.apply(&next).map(|(stamp, _)| stamp), Some(UnixMs(4_000)));
+            opened.close().await;
+        });
+    }
+
+    /// The last entries of a leader that died are applied after the election: ledger time lost the
+    /// length of each, and leapt when a restarted node led by its wall clock (seed 10702673 of the
+    /// partition suite).
+    #[test]
+    fn entry_that_is_applied_late_is_as_old_as_it_is() {
+        run(async {
+            let site = Site::simulated(NodeId(1), &SimDisk::new(), &SimPages::new(3));
+            let opened = site.open().await.expect("the site opens");
+            let mut leader = Follower::new(&opened, NodeId(1));
+            leader.append(&[entry(1, 0), entry(1, 1)]).await;
+            let appended = runtime::now();
+            leader.apply(&entry(1, 0));
+            let (stamp, at) = leader.apply(&entry(1, 1)).expect("it was proposed here");
+            assert_eq!(stamp, UnixMs(1_000));
+            assert!(at <= appended, "the time until it was committed counts");
+            opened.close().await;
+        });
+    }
+}

@@ -1,0 +1,235 @@
+//! openraft's state machine: it carries entries to the ledger and answers back.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::{Stream, TryStreamExt};
+use openraft::storage::{EntryResponder, RaftStateMachine};
+use openraft::type_config::alias::{LogIdOf, SnapshotMetaOf, SnapshotOf, StoredMembershipOf};
+use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
+use parking_lot::Mutex;
+
+use super::Replica;
+use crate::ledger::{CommandOf, Commands, ROSTER_SHARD};
+use crate::raft::checkpoint::snapshot::SnapshotHandle;
+use crate::raft::checkpoint::{install, make_checkpoint, snapshot_of};
+use crate::raft::entry::{TypeConfig, log_id_of, position_of};
+use crate::runtime::{self, Instant};
+use crate::storage::{Checkpoints, LogPosition, PinnedCheckpoint};
+
+/// The longest that apply keeps its thread before others get a turn.
+const TURN_MAX: Duration = Duration::from_micros(500);
+
+/// The state machine of one shard. Clones share the state.
+#[derive(Clone, Debug)]
+pub(crate) struct Machine {
+    replica: Arc<Replica>,
+    checkpoints: Arc<Checkpoints>,
+    cut_pages: usize,
+    /// The last checkpoint that openraft was shown.
+    shown: Arc<Mutex<Option<SnapshotMetaOf<TypeConfig>>>>,
+}
+
+/// Builds what openraft calls a snapshot: shows a checkpoint.
+#[derive(Debug)]
+pub(crate) struct Builder {
+    machine: Machine,
+    /// The one that was current when openraft asked for a builder. Held from then on, as an error
+    /// while building ends the core. `None`: openraft insists, and one is made if it must be.
+    current: Option<PinnedCheckpoint>,
+}
+
+impl Machine {
+    pub(crate) fn new(
+        replica: Arc<Replica>,
+        checkpoints: Arc<Checkpoints>,
+        cut_pages: usize,
+    ) -> Machine {
+        Machine { replica, checkpoints, cut_pages, shown: Arc::default() }
+    }
+
+    /// Fails before an entry that takes the cluster to a schema version that this node does not
+    /// read: what comes after it may mean something else here than it does elsewhere.
+    fn must_read(&self, batch: &impl Commands) -> io::Result<()> {
+        if self.replica.shard() != ROSTER_SHARD {
+            return Ok(());
+        }
+        for command in (0..batch.count()).filter_map(|at| batch.other(at)) {
+            if let CommandOf::SetSchema(set) = command {
+                self.replica.must_read(set.to)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Pins the checkpoint that may be shown: none while the state that it is of may be wrong.
+    fn pin_current(&self) -> Option<PinnedCheckpoint> {
+        if self.replica.is_suspect() { None } else { self.checkpoints.pin_current() }
+    }
+
+    fn show(&self, pinned: PinnedCheckpoint) -> io::Result<SnapshotOf<TypeConfig, SnapshotHandle>> {
+        let snapshot = snapshot_of(pinned)?;
+        *self.shown.lock() = Some(snapshot.meta.clone());
+        Ok(snapshot)
+    }
+}
+
+impl RaftStateMachine<TypeConfig> for Machine {
+    type SnapshotData = SnapshotHandle;
+    type SnapshotBuilder = Builder;
+
+    async fn applied_state(
+        &mut self,
+    ) -> io::Result<(Option<LogIdOf<TypeConfig>>, StoredMembershipOf<TypeConfig>)> {
+        let state = self.replica.read();
+        Ok((state.applied.map(log_id_of), state.membership().clone()))
+    }
+
+    async fn apply<S>(&mut self, mut entries: S) -> io::Result<()>
+    where
+        S: Stream<Item = Result<EntryResponder<TypeConfig>, io::Error>> + Unpin + OptionalSend,
+    {
+        let mut turn_began: Instant = runtime::now();
+        while let Some((entry, responder)) = entries.try_next().await? {
+            let position = position_of(&entry.log_id);
+            let applied = match &entry.payload {
+                EntryPayload::Blank => self.replica.apply_blank(position),
+                EntryPayload::Normal(payload) => {
+                    let batch = payload.batch().map_err(io::Error::other)?;
+                    self.must_read(&batch)?;
+                    let (bytes, answered) = (payload.0.len(), responder.is_some());
+                    self.replica.apply_batch(position, &batch, bytes, answered)
+                }
+                EntryPayload::Membership(membership) => {
+                    let stored = StoredMembershipOf::<TypeConfig>::new(
+                        Some(entry.log_id),
+                        membership.clone(),
+                    );
+                    self.replica.apply_membership(position, stored)
+                }
+            };
+            if let Some(responder) = responder {
+                responder.send(applied);
+            }
+            self.replica.announce(position);
+            if runtime::now() - turn_began > TURN_MAX {
+                runtime::yield_now().await;
+                turn_began = runtime::now();
+            }
+        }
+        Ok(())
+    }
+
+    /// Puts openraft off while there is no checkpoint to show: it is told again of the next one.
+    async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Builder> {
+        if force {
+            return Some(self.get_snapshot_builder().await);
+        }
+        let current = Some(self.pin_current()?);
+        Some(Builder { machine: self.clone(), current })
+    }
+
+    async fn get_snapshot_builder(&mut self) -> Builder {
+        Builder { machine: self.clone(), current: None }
+    }
+
+    async fn install_snapshot(
+        &mut self,
+        meta: &SnapshotMetaOf<TypeConfig>,
+        snapshot: SnapshotHandle,
+    ) -> io::Result<()> {
+        install(&self.replica, &self.checkpoints, meta, snapshot).await?;
+        *self.shown.lock() = Some(meta.clone());
+        Ok(())
+    }
+
+    /// Returns the current checkpoint, or, when there was one and none is good now, its name with
+    /// nothing behind it: openraft asks on behalf of a member, and ends the core for want of one.
+    async fn get_current_snapshot(
+        &mut self,
+    ) -> io::Result<Option<SnapshotOf<TypeConfig, SnapshotHandle>>> {
+        if let Some(pinned) = self.pin_current() {
+            return self.show(pinned).map(Some);
+        }
+        let shown = self.shown.lock().clone();
+        Ok(shown.map(|meta| SnapshotOf::<TypeConfig, SnapshotHandle> {
+            meta,
+            snapshot: SnapshotHandle::Absent,
+        }))
+    }
+}
+
+impl RaftSnapshotBuilder<TypeConfig> for Builder {
+    type SnapshotData = SnapshotHandle;
+
+    /// Tells openraft of the checkpoint that the steward has made. When openraft insists, there is
+    /// none that it does not know, and more is applied, one is made; that it cannot be made is no
+    /// reason to stop while an older one stands.
+    async fn build_snapshot(&mut self) -> io::Result<SnapshotOf<TypeConfig, SnapshotHandle>> {
+        let Machine { replica, checkpoints, cut_pages, shown } = &self.machine;
+        if let Some(current) = self.current.take() {
+            return self.machine.show(current);
+        }
+        let index = |at: Option<LogPosition>| at.map(|at| at.index);
+        let current = checkpoints.current().and_then(|(_, header)| header.state.position);
+        let shown =
+            shown.lock().as_ref().and_then(|meta| meta.last_log_id.as_ref().map(position_of));
+        let applied = replica.read().applied;
+        let is_behind = index(current) <= index(shown) && index(applied) > index(current);
+        if current.is_none() || is_behind {
+            match make_checkpoint(replica, checkpoints, *cut_pages, None).await {
+                Err(error) if current.is_some() => {
+                    tracing::warn!(shard = %replica.shard(), %error, "no new checkpoint");
+                }
+                made @ (Ok(_) | Err(_)) => {
+                    made?;
+                }
+            }
+        }
+        let nothing = || io::Error::other("there is no checkpoint to show");
+        self.machine.show(checkpoints.pin_current().ok_or_else(nothing)?)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ledger::{NodeId, Turn};
+    use crate::raft::fixtures::{Site, apply, checkpoint, entry, run};
+    use crate::storage::SimDisk;
+    use crate::storage::pages::SimPages;
+
+    /// Condemning the pages of a replica that was found wrong ended its Raft core, and a leader
+    /// whose only good database was found damaged ended with it.
+    #[test]
+    fn openraft_waits_without_an_error_until_a_checkpoint_exists() {
+        run(async {
+            let site = Site::simulated(NodeId(1), &SimDisk::new(), &SimPages::new(3));
+            let opened = site.open().await.expect("the site opens");
+            let replica = opened.empty_replica();
+            let mut machine = opened.machine(Arc::clone(&replica));
+            let nothing = machine.get_current_snapshot().await.expect("no error");
+            assert!(nothing.is_none(), "openraft knows of none");
+            for index in 0..=3 {
+                apply(&replica, &entry(1, index));
+            }
+            let made = checkpoint(&opened, &replica).await;
+            let builder = machine.try_create_snapshot_builder(false).await;
+            let mut builder = builder.expect("there is one to show");
+
+            replica.set_suspect(true);
+            for turn in [Turn::A, Turn::B] {
+                opened.checkpoints.mark_damaged(turn, "a test").await.expect("it is condemned");
+            }
+            let built = builder.build_snapshot().await.expect("it was there when openraft asked");
+            assert_eq!(built.meta.last_log_id.as_ref().map(position_of), Some(made));
+            assert!(machine.try_create_snapshot_builder(false).await.is_none());
+            let current = machine.get_current_snapshot().await.expect("no error");
+            let current = current.expect("openraft takes none for a failed store");
+            assert!(matches!(current.snapshot, SnapshotHandle::Absent), "{current:?}");
+            drop((built, builder));
+            opened.close().await;
+        });
+    }
+}
