@@ -8,8 +8,8 @@ use clap::Args;
 use super::picture::{bar, size, trouble};
 use super::{Failure, Reach};
 use crate::offline::doctor::{
-    Closeness, DatabaseFacts, DatabaseState, Inspection, Kind, LogFacts, LogVerdict, Severity,
-    inspect,
+    DatabaseFacts, DatabaseState, DirectoryKind, InspectOptions, Inspection, LogFacts, LogVerdict,
+    Severity, inspect,
 };
 use crate::storage::DataDirError;
 
@@ -40,7 +40,7 @@ impl Doctor {
     pub(super) fn run(self, reach: &Reach) -> Result<(), Failure> {
         let voice = reach.voice();
         let scratch = self.scratch.unwrap_or_else(std::env::temp_dir);
-        let how = Closeness { scratch, reads_pages: !self.quick };
+        let how = InspectOptions { scratch, reads_pages: !self.quick };
         let found = inspect(&self.dir, &how).map_err(|error| match error {
             DataDirError::InUse { .. } => Failure::Unavailable(format!(
                 "{error}. Ask that node (`holdfast status`), or stop it first"
@@ -61,28 +61,28 @@ impl Doctor {
 fn verdict(found: &Inspection) -> Result<(), Failure> {
     let dir = &found.dir;
     match (found.kind, found.worst) {
-        (Kind::NotOurs, _) => Err(Failure::Usage(format!(
+        (DirectoryKind::NotOurs, _) => Err(Failure::Usage(format!(
             "{dir} is no data directory of holdfast. One of several nodes, as `demo --data` makes \
              it, has theirs in it: {dir}/n1, {dir}/n2 …"
         ))),
-        (Kind::Empty, _) => Err(Failure::Usage(format!(
+        (DirectoryKind::Empty, _) => Err(Failure::Usage(format!(
             "{dir} has no node's data in it. Is its disk mounted? A node that starts here is new: \
              it waits for `holdfast cluster init` or joins with `holdfast serve --join`"
         ))),
-        (Kind::Node, Some(Severity::Broken)) => {
+        (DirectoryKind::Node, Some(Severity::Broken)) => {
             Err(Failure::Broken("this node cannot take part as it is: see above".to_owned()))
         }
-        (Kind::Node, Some(Severity::Warning)) => {
+        (DirectoryKind::Node, Some(Severity::Warning)) => {
             Err(Failure::Attention("the node starts, and there is something to act on".to_owned()))
         }
-        (Kind::Node, Some(Severity::Note) | None) => Ok(()),
+        (DirectoryKind::Node, Some(Severity::Note) | None) => Ok(()),
     }
 }
 
 /// The whole picture for people.
 fn screen(found: &Inspection) -> String {
     let mut text = String::new();
-    if found.kind != Kind::Node {
+    if found.kind != DirectoryKind::Node {
         return text;
     }
     // Writing to a String does not fail.

@@ -11,7 +11,9 @@ use serde_json::json;
 use self::survey::Survey;
 use super::{Failure, Reach, prompt};
 use crate::clock::WallClock;
-use crate::offline::recover::{Consent, Left, Salvage, SalvageError, Voters};
+use crate::offline::recover::{
+    ClusterRecovery, RecoverError, RecoverOverrides, RecoveryPlan, Voters,
+};
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
@@ -57,13 +59,13 @@ pub(super) struct Recover {
     scratch: Option<PathBuf>,
 }
 
-impl From<SalvageError> for Failure {
-    fn from(error: SalvageError) -> Failure {
+impl From<RecoverError> for Failure {
+    fn from(error: RecoverError) -> Failure {
         match error {
-            SalvageError::Dir(crate::storage::DataDirError::InUse { .. }) => {
+            RecoverError::Dir(crate::storage::DataDirError::InUse { .. }) => {
                 Failure::Unavailable(format!("{error}. Stop that node first"))
             }
-            SalvageError::Dir(_) | SalvageError::Words(_) => Failure::Usage(error.to_string()),
+            RecoverError::Dir(_) | RecoverError::Words(_) => Failure::Usage(error.to_string()),
         }
     }
 }
@@ -72,10 +74,11 @@ impl Recover {
     pub(super) async fn run(self, reach: Reach) -> Result<(), Failure> {
         let voice = reach.voice();
         let scratch = self.scratch.unwrap_or_else(std::env::temp_dir);
-        let salvage = Salvage::read(&self.dirs, &scratch, self.damaged_log)?;
-        let left = salvage.left().clone();
-        let survey = Survey::take(&salvage, &reach).await;
-        let consent = Consent { again: self.again, despite_majority: self.despite_majority };
+        let recovery = ClusterRecovery::read(&self.dirs, &scratch, self.damaged_log)?;
+        let left = recovery.left().clone();
+        let survey = Survey::take(&recovery, &reach).await;
+        let consent =
+            RecoverOverrides { again: self.again, despite_majority: self.despite_majority };
         let objection = survey.objection(&left, consent);
         let would_write = objection.is_none()
             && (consent.again || left.given_up.is_empty())
@@ -100,7 +103,7 @@ impl Recover {
         if would_write && !self.yes {
             prompt::confirm(voice, "Are all other nodes gone for good?")?;
         }
-        let made = salvage.write(&to, &WallClock::system(), consent).await?;
+        let made = recovery.write(&to, &WallClock::system(), consent).await?;
         if voice.is_json() {
             voice.line(&json!({"left": left, "survey": survey, "made": made}).to_string());
         } else {
@@ -119,7 +122,7 @@ impl Recover {
 }
 
 /// What to do after a look at what is left.
-fn next_step(left: &Left) -> &'static str {
+fn next_step(left: &RecoveryPlan) -> &'static str {
     if !left.given_up.is_empty() {
         "Start the cluster that was made before, if it is there"
     } else if left.voters.is_majority {
@@ -144,7 +147,7 @@ fn majority(voters: &Voters) -> String {
 }
 
 /// What is left and what may be missing, for people. What makes the rest needless comes first.
-fn words(left: &Left, despite_majority: bool) -> String {
+fn words(left: &RecoveryPlan, despite_majority: bool) -> String {
     let mut text = String::new();
     for one in &left.given_up {
         // Writing to a String does not fail.

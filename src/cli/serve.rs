@@ -69,7 +69,7 @@ impl Serve {
             .map_err(|e| Failure::Usage(e.to_string()))?;
         allocator::instruct(&config);
         speak(&config)?;
-        crate::node::watch_panics();
+        crate::node::install_panic_hook();
         let join = self.token.filter(|_| !self.join.is_empty()).map(|token| (self.join, token));
         run_node(config, join, self.stop_with_stdin, Duration::from_millis(self.stop_delay_ms))
     }

@@ -13,11 +13,11 @@ use super::cluster::roster;
 use super::files::adoption;
 use super::files::members;
 use super::files::schema;
-use super::health::full_disk::{floor_bytes, log_status, make_room};
-use super::health::monitor::{self as node_watch, WatchRules};
+use super::health::full_disk::{floor_bytes, log_status, release_ballast_for_start};
+use super::health::monitor::{self, HealthLimits};
 use super::health::supervision;
 use super::parts::Parts;
-use super::running::{Opening, Running, log_options};
+use super::running::{NodeStartup, Running, log_options};
 use crate::config::Config;
 use crate::ledger::{SchemaVersion, ShardId};
 use crate::peer::Spawner;
@@ -31,7 +31,7 @@ use crate::storage::{Disk, Identity, IdentityError, NodeLog, ShardLogState, crea
 const REPORT_FAILURE_FOR: Duration = Duration::from_secs(2);
 
 /// What the node is now.
-pub(super) enum Phase {
+pub(super) enum NodePhase {
     /// It belongs to no cluster.
     Empty,
     /// It has an identity and a log, and waits for its members.
@@ -47,51 +47,51 @@ pub(super) enum Phase {
 pub(super) struct Stopped {
     pub(super) why: String,
     /// Whether it belongs to the cluster no more: also after a restart.
-    pub(super) for_good: bool,
+    pub(super) removed: bool,
     pub(super) identity: Option<Identity>,
     /// The log as it was at the end.
     pub(super) log: LogStatus,
 }
 
 impl Stopped {
-    fn because(why: impl Into<String>) -> Phase {
-        Phase::Stopped(Box::new(Stopped { why: why.into(), ..Stopped::default() }))
+    fn because(why: impl Into<String>) -> NodePhase {
+        NodePhase::Stopped(Box::new(Stopped { why: why.into(), ..Stopped::default() }))
     }
 }
 
 /// Why a node's part in the cluster ended by itself.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Ended {
+pub struct StopReason {
     /// In words.
     pub why: String,
     /// The process can do nothing any more and should end at once, as when its disk hangs.
-    /// [`Office::failed`] also reports the failures after which it should end a moment later.
+    /// [`NodeController::failed`] also reports the failures after which it should end a moment later.
     pub is_fatal: bool,
 }
 
 /// A node's desk. One for all threads.
-pub struct Office {
+pub struct NodeController {
     pub(super) config: Config,
     pub(super) parts: Parts,
     pub(super) front: Spawner,
     pub(super) started: Instant,
-    pub(super) phase: Mutex<Phase>,
+    pub(super) phase: Mutex<NodePhase>,
     /// One change of phase at a time.
     pub(super) changing: AsyncMutex<()>,
-    ended: watch::Sender<Option<Ended>>,
+    ended: watch::Sender<Option<StopReason>>,
     /// An end that a restart may mend.
-    failure: watch::Sender<Option<Ended>>,
+    failure: watch::Sender<Option<StopReason>>,
 }
 
-impl std::fmt::Debug for Office {
+impl std::fmt::Debug for NodeController {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Office")
+        f.debug_struct("NodeController")
             .field("data_dir", &self.config.node.data_dir)
             .finish_non_exhaustive()
     }
 }
 
-impl Office {
+impl NodeController {
     /// Opens the desk of a node: starts its part in the cluster when it has one. Forwarded
     /// questions are answered on `front`.
     ///
@@ -102,29 +102,29 @@ impl Office {
         config: Config,
         parts: Parts,
         front: Spawner,
-    ) -> Result<Arc<Office>, NodeError> {
-        let (office, members) = Office::prepare(config, parts, front)?;
+    ) -> Result<Arc<NodeController>, NodeError> {
+        let (controller, members) = NodeController::prepare(config, parts, front)?;
         if let Some(members) = members {
-            office.start(members).await?;
+            controller.start(members).await?;
         }
-        Ok(office)
+        Ok(controller)
     }
 
     /// Checks the directory without loading the shards. Returns the members to pass to
-    /// [`Office::start`] if the node belongs to a cluster.
+    /// [`NodeController::start`] if the node belongs to a cluster.
     pub(super) fn prepare(
         config: Config,
         parts: Parts,
         front: Spawner,
-    ) -> Result<(Arc<Office>, Option<Vec<MemberSpec>>), NodeError> {
+    ) -> Result<(Arc<NodeController>, Option<Vec<MemberSpec>>), NodeError> {
         let dir = config.node.data_dir.clone();
         create_dir_durably(parts.disk.as_ref(), &dir)
             .map_err(|error| NodeError::io(dir.display().to_string(), error))?;
         adoption::undo(parts.disk.as_ref(), &dir)
             .map_err(|error| NodeError::io("undoing a `cluster init` cut short", error))?;
         let phase = match Identity::read(parts.disk.as_ref(), &dir) {
-            Ok(identity) => Phase::Adopted { identity, log: None, is_new: false },
-            Err(IdentityError::NotInitialised) => Phase::Empty,
+            Ok(identity) => NodePhase::Adopted { identity, log: None, is_new: false },
+            Err(IdentityError::NotInitialised) => NodePhase::Empty,
             Err(error) => return Err(error.into()),
         };
         let active = schema::read(parts.disk.as_ref(), &dir)
@@ -136,17 +136,17 @@ impl Office {
         let removed = roster::read_removal(parts.disk.as_ref(), &dir)
             .map_err(|error| NodeError::io("the removal of this node", error))?;
         let phase = match (removed, phase) {
-            (Some(why), Phase::Adopted { identity, .. }) => {
+            (Some(why), NodePhase::Adopted { identity, .. }) => {
                 tracing::error!(%why, "this node takes no part in the cluster any more");
                 let identity = Some(identity);
-                let end = Stopped { why, for_good: true, identity, ..Stopped::default() };
-                Phase::Stopped(Box::new(end))
+                let end = Stopped { why, removed: true, identity, ..Stopped::default() };
+                NodePhase::Stopped(Box::new(end))
             }
             (_, phase) => phase,
         };
-        let has_part = matches!(phase, Phase::Empty | Phase::Adopted { .. });
-        make_room(&config, &parts);
-        let office = Arc::new(Office {
+        let is_member = matches!(phase, NodePhase::Empty | NodePhase::Adopted { .. });
+        release_ballast_for_start(&config, &parts);
+        let controller = Arc::new(NodeController {
             config,
             parts,
             front,
@@ -156,14 +156,14 @@ impl Office {
             ended: watch::Sender::new(None),
             failure: watch::Sender::new(None),
         });
-        let members = members::read(office.parts.disk.as_ref(), &office.dir())
+        let members = members::read(controller.parts.disk.as_ref(), &controller.dir())
             .map_err(|error| NodeError::io("the members", error))?;
-        let members = members.filter(|_| has_part);
+        let members = members.filter(|_| is_member);
         if members.is_none() {
             // Adopted and not begun: the log must be sound all the same, and empty.
-            office.check_log()?;
+            controller.check_log()?;
         }
-        Ok((office, members))
+        Ok((controller, members))
     }
 
     pub(super) fn dir(&self) -> PathBuf {
@@ -174,13 +174,13 @@ impl Office {
     /// for a new one, and founded again.
     fn check_log(&self) -> Result<(), NodeError> {
         let mut phase = self.phase.lock();
-        if let Phase::Adopted { identity, log, .. } = &mut *phase
+        if let NodePhase::Adopted { identity, log, .. } = &mut *phase
             && log.is_none()
         {
             let disk = Arc::clone(&self.parts.disk);
             let options = log_options(&self.config);
             let opened = NodeLog::open(disk, &self.dir().join("log"), identity.log_uuid, options)?;
-            if has_begun(self.parts.disk.as_ref(), &self.dir(), identity, &opened)? {
+            if has_participated(self.parts.disk.as_ref(), &self.dir(), identity, &opened)? {
                 return Err(NodeError::MembersLost { dir: self.dir() });
             }
             *log = Some(opened);
@@ -191,13 +191,13 @@ impl Office {
     /// Returns the node's part in the cluster, when it has one.
     pub(super) fn running(&self) -> Option<Arc<Running>> {
         match &*self.phase.lock() {
-            Phase::Running(running) => Some(Arc::clone(running)),
-            Phase::Empty | Phase::Adopted { .. } | Phase::Stopped(_) => None,
+            NodePhase::Running(running) => Some(Arc::clone(running)),
+            NodePhase::Empty | NodePhase::Adopted { .. } | NodePhase::Stopped(_) => None,
         }
     }
 
     pub(super) async fn start(
-        self: &Arc<Office>,
+        self: &Arc<NodeController>,
         members: Vec<MemberSpec>,
     ) -> Result<Arc<Running>, NodeError> {
         let taken = {
@@ -205,17 +205,17 @@ impl Office {
             std::mem::replace(&mut *phase, Stopped::because("it is starting"))
         };
         let (identity, log, is_new) = match taken {
-            Phase::Adopted { identity, log, is_new } => (identity, log, is_new),
-            Phase::Running(running) => {
-                *self.phase.lock() = Phase::Running(Arc::clone(&running));
+            NodePhase::Adopted { identity, log, is_new } => (identity, log, is_new),
+            NodePhase::Running(running) => {
+                *self.phase.lock() = NodePhase::Running(Arc::clone(&running));
                 return Ok(running);
             }
-            other @ (Phase::Empty | Phase::Stopped(_)) => {
+            other @ (NodePhase::Empty | NodePhase::Stopped(_)) => {
                 *self.phase.lock() = other;
                 return Err(NodeError::Mismatch("this node has no identity yet".to_owned()));
             }
         };
-        let opening = Opening {
+        let startup = NodeStartup {
             config: self.config.clone(),
             parts: self.parts.clone(),
             identity: identity.clone(),
@@ -224,18 +224,19 @@ impl Office {
             log,
             front: Arc::clone(&self.front),
         };
-        match opening.open().await {
+        match startup.open().await {
             Ok(running) => {
                 let running = Arc::new(running);
-                *self.phase.lock() = Phase::Running(Arc::clone(&running));
-                node_watch::start(self, &running, self.watch_rules());
+                *self.phase.lock() = NodePhase::Running(Arc::clone(&running));
+                monitor::start(self, &running, self.health_limits());
                 roster::start(self, &running);
                 supervision::start(self, &running);
                 Ok(running)
             }
             Err(error) => {
                 *self.phase.lock() = Stopped::because(error.to_string());
-                self.failure.send_replace(Some(Ended { why: error.to_string(), is_fatal: false }));
+                self.failure
+                    .send_replace(Some(StopReason { why: error.to_string(), is_fatal: false }));
                 Err(error)
             }
         }
@@ -248,9 +249,9 @@ impl Office {
         }
     }
 
-    fn watch_rules(&self) -> WatchRules {
+    fn health_limits(&self) -> HealthLimits {
         let log = &self.config.log;
-        WatchRules {
+        HealthLimits {
             hung: Duration::from_millis(log.hung_ms),
             dead: Duration::from_millis(log.dead_ms),
             floor_bytes: floor_bytes(&self.config),
@@ -260,14 +261,14 @@ impl Office {
     }
 
     /// Lets the caller wait until the node's part ends by itself.
-    pub fn ended(&self) -> watch::Receiver<Option<Ended>> {
+    pub fn ended(&self) -> watch::Receiver<Option<StopReason>> {
         self.ended.subscribe()
     }
 
     /// Waits until the process should exit and be started again: the log, the disk or a replica has
     /// failed. Unless the disk hangs, this returns two seconds after the failure. It never returns
     /// for an end that a restart cannot mend, such as the node's removal.
-    pub async fn failed(&self) -> Ended {
+    pub async fn failed(&self) -> StopReason {
         let mut failure = self.failure.subscribe();
         let end = failure.wait_for(Option::is_some).await.ok().and_then(|end| end.clone());
         // The sender lives as long as `self`.
@@ -275,62 +276,62 @@ impl Office {
         if !end.is_fatal {
             runtime::sleep(REPORT_FAILURE_FOR).await;
         }
-        Ended { is_fatal: true, ..end }
+        StopReason { is_fatal: true, ..end }
     }
 
     /// Ends the node's part and asks the process to exit. Does nothing if the part has ended.
     pub(super) async fn fail(&self, why: String, is_fatal: bool) {
-        if self.end_part(why.clone(), is_fatal, false).await {
-            self.failure.send_replace(Some(Ended { why, is_fatal }));
+        if self.halt(why.clone(), is_fatal, false).await {
+            self.failure.send_replace(Some(StopReason { why, is_fatal }));
         }
     }
 
     /// Ends the node's part, since it cannot keep its promises: nothing is answered any more, and
     /// `/readyz` says why. Nothing that was acknowledged is lost by it.
     pub(super) async fn end(&self, why: String, is_fatal: bool) {
-        self.end_part(why, is_fatal, false).await;
+        self.halt(why, is_fatal, false).await;
     }
 
     /// Returns whether the part was running.
-    async fn end_part(&self, why: String, is_fatal: bool, for_good: bool) -> bool {
+    async fn halt(&self, why: String, is_fatal: bool, removed: bool) -> bool {
         let running = {
             let mut phase = self.phase.lock();
-            let Phase::Running(running) = &*phase else { return false };
+            let NodePhase::Running(running) = &*phase else { return false };
             let running = Arc::clone(running);
-            node_watch::bar_all(&running);
-            *phase = Phase::Stopped(Box::new(Stopped {
+            monitor::bar_all(&running);
+            *phase = NodePhase::Stopped(Box::new(Stopped {
                 why: why.clone(),
-                for_good,
+                removed,
                 identity: Some(running.identity.clone()),
                 log: log_status(&running),
             }));
             running
         };
         tracing::error!(%why, "this node takes no part in the cluster any more");
-        running.end_shards().await;
+        running.stop_shards().await;
         // The log stays as it is until the process ends: closing a log that failed says nothing
         // new.
-        self.ended.send_replace(Some(Ended { why, is_fatal }));
+        self.ended.send_replace(Some(StopReason { why, is_fatal }));
         true
     }
 
     /// Ends the node's part because it belongs to the cluster no more: also after a restart.
-    pub(super) async fn end_for_good(&self, why: String) {
+    pub(super) async fn leave_cluster(&self, why: String) {
         if let Err(error) = roster::write_removal(self.parts.disk.as_ref(), &self.dir(), &why) {
             tracing::error!(%error, "the removal could not be written down");
         }
-        self.end_part(why, false, true).await;
+        self.halt(why, false, true).await;
     }
 
     /// Keeps the schema version for the next start.
-    pub(super) fn keep_schema(&self, active: SchemaVersion) {
+    pub(super) fn save_schema(&self, active: SchemaVersion) {
         if let Err(error) = schema::write(self.parts.disk.as_ref(), &self.dir(), active) {
             tracing::error!(%error, %active, "the schema version could not be written down");
         }
     }
 
     /// Keeps the members for the next start.
-    pub(super) fn keep_members(&self, members: &[MemberSpec]) -> std::io::Result<()> {
+    pub(super) fn save_members(&self, members: &[MemberSpec]) -> std::io::Result<()> {
         members::write(self.parts.disk.as_ref(), &self.dir(), members)
     }
 
@@ -342,23 +343,23 @@ impl Office {
             std::mem::replace(&mut *phase, Stopped::because("it was told to stop"))
         };
         match phase {
-            Phase::Running(running) => {
+            NodePhase::Running(running) => {
                 // Requests under way hold the node's part for a moment; they end by their
                 // deadlines.
-                if let Some(running) = unshared(running).await {
+                if let Some(running) = into_exclusive(running).await {
                     running.stop().await;
                 }
             }
-            Phase::Adopted { log: Some(log), .. } => {
+            NodePhase::Adopted { log: Some(log), .. } => {
                 if let Err(error) = log.close().await {
                     tracing::error!(%error, "the log did not close in order");
                 }
             }
-            Phase::Adopted { log: None, .. } | Phase::Empty | Phase::Stopped(_) => {}
+            NodePhase::Adopted { log: None, .. } | NodePhase::Empty | NodePhase::Stopped(_) => {}
         }
     }
 
-    pub(super) async fn take_identity(&self, offer: Adopt) -> Result<Adopted, String> {
+    pub(super) async fn adopt(&self, offer: Adopt) -> Result<Adopted, String> {
         let _one = self.changing.lock().await;
         let cluster_id = uuid_bytes(&offer.cluster_id)
             .ok_or("cluster_id must be 32 lower-case hexadecimal digits")?;
@@ -366,10 +367,10 @@ impl Office {
             return Err("node ids begin at 1".to_owned());
         }
         let known = match &*self.phase.lock() {
-            Phase::Empty => None,
-            Phase::Adopted { identity, .. } => Some(identity.clone()),
-            Phase::Running(running) => Some(running.identity.clone()),
-            Phase::Stopped(end) => return Err(format!("this node takes no part: {}", end.why)),
+            NodePhase::Empty => None,
+            NodePhase::Adopted { identity, .. } => Some(identity.clone()),
+            NodePhase::Running(running) => Some(running.identity.clone()),
+            NodePhase::Stopped(end) => return Err(format!("this node takes no part: {}", end.why)),
         };
         if let Some(identity) = known {
             let same = identity.cluster_id == cluster_id
@@ -385,16 +386,16 @@ impl Office {
                 ))
             };
         }
-        if join::is_under_way(self.parts.disk.as_ref(), &self.dir()) {
-            let words = "this machine was started with --join: the cluster that lets it in says \
+        if join::is_in_progress(self.parts.disk.as_ref(), &self.dir()) {
+            let message = "this machine was started with --join: the cluster that lets it in says \
                          which node it is. To make it a node of a new cluster, stop it, empty its \
                          data directory, and start it without --join";
-            return Err(words.to_owned());
+            return Err(message.to_owned());
         }
-        self.make_identity(cluster_id, offer, (self.parts.random)())
+        self.create_identity(cluster_id, offer, (self.parts.random)())
     }
 
-    pub(super) fn make_identity(
+    pub(super) fn create_identity(
         &self,
         cluster_id: [u8; 16],
         offer: Adopt,
@@ -418,7 +419,7 @@ impl Office {
         identity.create(disk.as_ref(), &dir).map_err(|error| error.to_string())?;
         adoption::end(disk.as_ref(), &dir).map_err(kept)?;
         let adopted = self.adopted(&identity);
-        *self.phase.lock() = Phase::Adopted { identity, log: Some(log), is_new: true };
+        *self.phase.lock() = NodePhase::Adopted { identity, log: Some(log), is_new: true };
         Ok(adopted)
     }
 
@@ -431,18 +432,20 @@ impl Office {
         }
     }
 
-    pub(super) async fn take_members(
-        self: &Arc<Office>,
+    pub(super) async fn initialize(
+        self: &Arc<NodeController>,
         mut members: Vec<MemberSpec>,
     ) -> Result<(), String> {
         let _one = self.changing.lock().await;
         members.sort();
         members.dedup_by_key(|member| member.node);
         let identity = match &*self.phase.lock() {
-            Phase::Adopted { identity, .. } => identity.clone(),
-            Phase::Running(running) => running.identity.clone(),
-            Phase::Empty => return Err("this node was not adopted: ask /admin/v1/adopt".to_owned()),
-            Phase::Stopped(end) => return Err(format!("this node takes no part: {}", end.why)),
+            NodePhase::Adopted { identity, .. } => identity.clone(),
+            NodePhase::Running(running) => running.identity.clone(),
+            NodePhase::Empty => {
+                return Err("this node was not adopted: ask /admin/v1/adopt".to_owned());
+            }
+            NodePhase::Stopped(end) => return Err(format!("this node takes no part: {}", end.why)),
         };
         let own = uuid_hex(&identity.log_uuid);
         if !members.iter().any(|member| member.node == identity.node && member.log_uuid == own) {
@@ -472,18 +475,18 @@ impl Office {
         }
     }
 
-    pub(super) fn no_part(&self) -> Rejected {
-        Rejected::Unavailable(self.no_part_words())
+    pub(super) fn unavailable(&self) -> Rejected {
+        Rejected::Unavailable(self.unavailable_reason())
     }
 
     pub(super) fn not_serving(&self) -> Reply {
-        let words = self.no_part_words();
-        Reply { outcome: Outcome::NotServing(words), commit: None, leader: None }
+        let message = self.unavailable_reason();
+        Reply { outcome: Outcome::NotServing(message), commit: None, leader: None }
     }
 
-    fn no_part_words(&self) -> String {
+    fn unavailable_reason(&self) -> String {
         match &*self.phase.lock() {
-            Phase::Empty | Phase::Adopted { .. } => {
+            NodePhase::Empty | NodePhase::Adopted { .. } => {
                 let dir = self.dir();
                 format!(
                     "this node belongs to no cluster yet: there is nothing in {}. `holdfast \
@@ -492,8 +495,8 @@ impl Office {
                     dir.display()
                 )
             }
-            Phase::Running(_) => "the node has just started: try again".to_owned(),
-            Phase::Stopped(end) => {
+            NodePhase::Running(_) => "the node has just started: try again".to_owned(),
+            NodePhase::Stopped(end) => {
                 format!("this node takes no part: {}. Ask another node of its cluster", end.why)
             }
         }
@@ -501,7 +504,7 @@ impl Office {
 }
 
 /// Tells whether a node has taken part in its cluster: it has voted, or kept something.
-fn has_begun(
+fn has_participated(
     disk: &dyn Disk,
     dir: &Path,
     identity: &Identity,
@@ -516,7 +519,7 @@ fn has_begun(
 }
 
 /// Waits, for a bounded time, until nobody else holds the node's part.
-async fn unshared(mut running: Arc<Running>) -> Option<Running> {
+async fn into_exclusive(mut running: Arc<Running>) -> Option<Running> {
     const TRIES: u32 = 400;
     const PAUSE: std::time::Duration = std::time::Duration::from_millis(5);
     for _ in 0..TRIES {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 
-use super::controller::{Office, Phase};
+use super::controller::{NodeController, NodePhase};
 use super::health::full_disk::{floor_bytes, log_status, sync_seconds};
 use super::running::run_on;
 use crate::ledger::{Ledger, LogIndex, SchemaVersion, ShardId, UnixMs};
@@ -16,14 +16,14 @@ use crate::shard::{
 
 /// A handle to a node's desk, as HTTP holds it.
 #[derive(Debug, Clone)]
-pub struct Counter(pub Arc<Office>);
+pub struct NodeHandle(pub Arc<NodeController>);
 
-impl Counter {
+impl NodeHandle {
     /// Changes what the node is, to the end: a caller who goes away half-way must not leave it
     /// neither here nor there.
-    fn to_its_end<T, F>(
+    fn run_to_completion<T, F>(
         &self,
-        change: impl FnOnce(Arc<Office>) -> F,
+        change: impl FnOnce(Arc<NodeController>) -> F,
     ) -> BoxFuture<'static, Result<T, String>>
     where
         T: Send + 'static,
@@ -37,7 +37,7 @@ impl Counter {
     }
 }
 
-impl Desk for Counter {
+impl Desk for NodeHandle {
     fn ask(&self, request: Request) -> BoxFuture<'static, Reply> {
         match self.0.running() {
             Some(running) => {
@@ -87,18 +87,18 @@ impl Desk for Counter {
             ..NodeStatus::default()
         };
         match &*self.0.phase.lock() {
-            Phase::Empty => {}
-            Phase::Adopted { identity, .. } => status.node = identity.node,
-            Phase::Stopped(end) => {
+            NodePhase::Empty => {}
+            NodePhase::Adopted { identity, .. } => status.node = identity.node,
+            NodePhase::Stopped(end) => {
                 status.stopped = Some(end.why.clone());
-                status.ended_for_good = end.for_good;
+                status.ended_for_good = end.removed;
                 status.log = end.log.clone();
                 if let Some(identity) = &end.identity {
                     status.cluster_id = Some(uuid_hex(&identity.cluster_id));
                     status.node = identity.node;
                 }
             }
-            Phase::Running(running) => {
+            NodePhase::Running(running) => {
                 status.cluster_id = Some(uuid_hex(&running.identity.cluster_id));
                 status.node = running.identity.node;
                 status.members = running.router.members();
@@ -139,15 +139,15 @@ impl Desk for Counter {
     }
 
     fn adopt(&self, offer: Adopt) -> BoxFuture<'static, Result<Adopted, String>> {
-        self.to_its_end(|office| async move { office.take_identity(offer).await })
+        self.run_to_completion(|controller| async move { controller.adopt(offer).await })
     }
 
     fn begin(&self, members: Vec<MemberSpec>) -> BoxFuture<'static, Result<(), String>> {
-        self.to_its_end(|office| async move { office.take_members(members).await })
+        self.run_to_completion(|controller| async move { controller.initialize(members).await })
     }
 
     fn sight(&self, deadline: Instant) -> BoxFuture<'static, Result<Sight, Rejected>> {
-        let running = self.0.running().ok_or_else(|| self.0.no_part());
+        let running = self.0.running().ok_or_else(|| self.0.unavailable());
         Box::pin(async move {
             let router = Arc::clone(&running?.router);
             Ok(router.sight(deadline).await?.0)
@@ -160,7 +160,7 @@ impl Desk for Counter {
         rehearsal: bool,
         deadline: Instant,
     ) -> BoxFuture<'static, Result<Ordered, Rejected>> {
-        let running = self.0.running().ok_or_else(|| self.0.no_part());
+        let running = self.0.running().ok_or_else(|| self.0.unavailable());
         let secret = (self.0.parts.random)();
         Box::pin(async move {
             let router = Arc::clone(&running?.router);
@@ -173,7 +173,7 @@ impl Desk for Counter {
         claim: Claim,
         deadline: Instant,
     ) -> BoxFuture<'static, Result<Admitted, Rejected>> {
-        let running = self.0.running().ok_or_else(|| self.0.no_part());
+        let running = self.0.running().ok_or_else(|| self.0.unavailable());
         Box::pin(async move {
             let running = running?;
             let (cluster_id, settings) =

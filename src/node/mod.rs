@@ -16,14 +16,14 @@ pub(crate) mod running;
 use crate::storage::is_full;
 
 pub use compat::*;
-pub use controller::{Ended, Office};
-pub use handle::Counter;
-pub(crate) use health::supervision::watch_panics;
+pub use controller::{NodeController, StopReason};
+pub use handle::NodeHandle;
+pub(crate) use health::supervision::install_panic_hook;
 pub use parts::{NetworkOf, PagesOf, Parts, PlaceOf, Random, sled_pages};
 pub use process::threads::Node;
 
 /// What an error adds that comes of a full disk.
-const FULL: &str = ". The disk is full: free space and start again; nothing is lost";
+const FULL_DISK_ADVICE: &str = ". The disk is full: free space and start again; nothing is lost";
 
 /// Why a node does not start.
 #[derive(Debug, thiserror::Error)]
@@ -35,14 +35,14 @@ pub enum NodeError {
     #[error(transparent)]
     Identity(#[from] crate::storage::IdentityError),
     /// The log cannot be used: this node does not vote.
-    #[error("{error}{}", mend(.error))]
+    #[error("{error}{}", log_advice(.error))]
     Log {
         /// What was found.
         #[from]
         error: crate::storage::LogError,
     },
     /// The page databases cannot be used.
-    #[error("{error}{}", mend_pages(.error))]
+    #[error("{error}{}", pages_advice(.error))]
     Pages {
         /// What was found.
         #[from]
@@ -109,7 +109,7 @@ pub enum NodeError {
 }
 
 /// Says what mends a log that cannot be trusted.
-fn mend(error: &crate::storage::LogError) -> &'static str {
+fn log_advice(error: &crate::storage::LogError) -> &'static str {
     use crate::storage::LogError;
     match error {
         LogError::Lost { .. } | LogError::Foreign { .. } | LogError::Damaged { .. } => {
@@ -118,19 +118,19 @@ fn mend(error: &crate::storage::LogError) -> &'static str {
              run `holdfast node replace ID` on another node, move this directory away, and start \
              with the token; see docs/operations.md"
         }
-        LogError::Io { source, .. } if is_full(source) => FULL,
+        LogError::Io { source, .. } if is_full(source) => FULL_DISK_ADVICE,
         LogError::Exists { .. } | LogError::Options(_) | LogError::Io { .. } => "",
     }
 }
 
 /// Says what mends page databases that cannot be opened.
-fn mend_pages(error: &crate::storage::CheckpointError) -> &'static str {
+fn pages_advice(error: &crate::storage::CheckpointError) -> &'static str {
     use crate::storage::CheckpointError;
     match error {
         CheckpointError::Foreign { .. } => {
             ". Somebody mixed up data directories: give this node its own again"
         }
-        CheckpointError::Io(error) if is_full(error) => FULL,
+        CheckpointError::Io(error) if is_full(error) => FULL_DISK_ADVICE,
         CheckpointError::Io(_)
         | CheckpointError::Busy(_)
         | CheckpointError::NeedsWhole(_)

@@ -23,7 +23,7 @@ use crate::peer::{
 };
 use crate::planted::{Fault, planted};
 use crate::raft::{
-    Group, Member, PeerBook, RaftConversation, SnapshotConversation, StartOptions, start_group,
+    Group, Member, PeerDirectory, RaftConversation, SnapshotConversation, StartOptions, start_group,
 };
 use crate::runtime::{self, Instant};
 use crate::shard::{
@@ -47,15 +47,15 @@ pub(crate) struct Running {
     /// The ballast was given up and is not back.
     pub(super) ballast_released: AtomicBool,
     /// Where the cluster had it at its start, and where nobody answers as this node.
-    pub(super) gone_from: Option<String>,
+    pub(super) vacated_addr: Option<String>,
     /// Why this node does not stand for election, when it does not.
     abstains: Mutex<Option<String>>,
     /// Why the roster gives it nothing to lead, when it does not.
     drained: Mutex<Option<String>>,
     /// Whom it lets in.
-    pub(super) book: PeerBook,
+    pub(super) book: PeerDirectory,
     /// It stops: it does not stand again.
-    stops: AtomicBool,
+    stopping: AtomicBool,
     network: Network,
     front: Spawner,
     listener: Listener,
@@ -64,10 +64,10 @@ pub(crate) struct Running {
 }
 
 /// How long the end of one shard, or of the log, may take when the node stops.
-const STOP_MAX: Duration = Duration::from_millis(500);
+const STOP_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// What the opening of a node's part needs to know.
-pub(crate) struct Opening {
+pub(crate) struct NodeStartup {
     pub(super) config: Config,
     pub(super) parts: Parts,
     pub(super) identity: Identity,
@@ -82,10 +82,10 @@ pub(crate) struct Opening {
 
 /// What the opening of a shard finds on its node.
 #[derive(Clone, Copy)]
-struct Around<'a> {
+struct ShardContext<'a> {
     log: &'a NodeLog,
     network: &'a Network,
-    book: &'a PeerBook,
+    book: &'a PeerDirectory,
     clocks: &'a Arc<Clocks>,
 }
 
@@ -93,7 +93,7 @@ struct Around<'a> {
 const COMPARE_EVERY: Duration = Duration::from_secs(5);
 
 /// How long a start without a checkpoint asks the members for one.
-const FETCH_MAX: Duration = Duration::from_secs(20);
+const FETCH_TIMEOUT: Duration = Duration::from_secs(20);
 
 fn ms(milliseconds: u64) -> Duration {
     Duration::from_millis(milliseconds)
@@ -140,7 +140,7 @@ pub(crate) fn log_options(config: &Config) -> LogOptions {
     }
 }
 
-impl Opening {
+impl NodeStartup {
     /// Opens the log, starts every shard and lets the peers in.
     pub(super) async fn open(mut self) -> Result<Running, NodeError> {
         let began = runtime::now();
@@ -160,18 +160,19 @@ impl Opening {
         let network = (self.parts.network)(local);
         let peers: BTreeMap<NodeId, Member> =
             self.members.iter().filter_map(member_of).collect_tree();
-        let book = PeerBook::new(peers);
+        let book = PeerDirectory::new(peers);
         let abstaining = Abstaining::default();
         let (node, wall) = (self.identity.node, self.parts.clock.clone());
-        let apart_max = self.config.clock.offset_ms_max;
-        let clocks = Clocks::new(node, wall, apart_max, &self.members, abstaining.clone());
+        let offset_ms_max = self.config.clock.offset_ms_max;
+        let clocks = Clocks::new(node, wall, offset_ms_max, &self.members, abstaining.clone());
         let clocks = Arc::new(clocks);
         let (mut shards, mut spawners) = (Vec::new(), Vec::new());
         for shard in (0..self.identity.settings.shards).map(ShardId) {
             let spawner = (self.parts.place)(shard)
                 .map_err(|error| NodeError::io(format!("the thread of shard {shard}"), error))?;
-            let around = Around { log: &log, network: &network, book: &book, clocks: &clocks };
-            let opened = self.open_shard(shard, &spawner, around, abstaining.clone());
+            let context =
+                ShardContext { log: &log, network: &network, book: &book, clocks: &clocks };
+            let opened = self.open_shard(shard, &spawner, context, abstaining.clone());
             shards.push(opened.await?);
             spawners.push(spawner);
         }
@@ -198,10 +199,10 @@ impl Opening {
             let resize = Resize::new(shard.clone(), Arc::clone(&router), stopped.clone());
             spawner(Box::pin(resize.run()));
         }
-        let gone_from = if self.has_promised_nothing() {
+        let vacated_addr = if self.has_granted_no_lease() {
             None
         } else {
-            self.outwait_promises(&network, &router, began).await?
+            self.wait_out_leases(&network, &router, began).await?
         };
         let service = PeerService {
             book: book.clone(),
@@ -230,11 +231,11 @@ impl Opening {
             desk: self.parts.desk,
             disk_full: AtomicBool::new(false),
             ballast_released: AtomicBool::new(false),
-            gone_from,
+            vacated_addr,
             abstains: Mutex::new(None),
             drained: Mutex::new(None),
             book: book.clone(),
-            stops: AtomicBool::new(false),
+            stopping: AtomicBool::new(false),
             network,
             front: self.front,
             listener,
@@ -246,7 +247,7 @@ impl Opening {
     /// This node has forgotten whom it promised what: it opens its peer port, and stands for
     /// election, only after every lease that it may have granted before it stopped has run out.
     /// Until then it looks for a twin; returns the address at which there is none.
-    async fn outwait_promises(
+    async fn wait_out_leases(
         &self,
         network: &Network,
         router: &Arc<Router>,
@@ -254,11 +255,11 @@ impl Opening {
     ) -> Result<Option<String>, NodeError> {
         let node = self.identity.node;
         // The others know best: what this directory tells may be from before the node moved last.
-        let told = router.ask_roster().await;
-        let told =
-            told.and_then(|mut roster| roster.nodes.remove(&node)).map(|seat| seat.peer_addr);
-        let kept = self.members.iter().find(|member| member.node == node);
-        let known = told.or_else(|| kept.map(|member| member.peer_addr.clone()));
+        let reported = router.ask_roster().await;
+        let reported =
+            reported.and_then(|mut roster| roster.nodes.remove(&node)).map(|seat| seat.peer_addr);
+        let stored = self.members.iter().find(|member| member.node == node);
+        let known = reported.or_else(|| stored.map(|member| member.peer_addr.clone()));
         let known = known.filter(|addr| *addr != self.config.peer.advertised());
         if let Some(addr) = &known
             && duplicate::answers(network, addr).await
@@ -277,7 +278,7 @@ impl Opening {
     }
 
     /// Tells whether no leader can count on this node yet: then it may vote and stand at once.
-    fn has_promised_nothing(&self) -> bool {
+    fn has_granted_no_lease(&self) -> bool {
         self.is_new || planted(Fault::PortAtOnce)
     }
 
@@ -289,10 +290,10 @@ impl Opening {
         &self,
         shard: ShardId,
         spawner: &Spawner,
-        around: Around<'_>,
+        context: ShardContext<'_>,
         abstaining: Abstaining,
     ) -> Result<ShardService, NodeError> {
-        let Around { log, network, book, clocks } = around;
+        let ShardContext { log, network, book, clocks } = context;
         let dir = self.dir().join(format!("shard-{shard}"));
         let store = (self.parts.pages)(shard, dir)
             .map_err(|error| NodeError::io(format!("the pages of shard {shard}"), error))?;
@@ -318,7 +319,7 @@ impl Opening {
         Ok(opened?)
     }
 
-    fn start_options(&self, shard: ShardId, peers: PeerBook) -> StartOptions {
+    fn start_options(&self, shard: ShardId, peers: PeerDirectory) -> StartOptions {
         let raft = &self.config.raft;
         StartOptions {
             node: self.identity.node,
@@ -331,8 +332,8 @@ impl Opening {
             append_bytes_max: usize::try_from(self.config.peer.append_bytes_max).unwrap_or(1 << 20),
             cut_pages: self.config.checkpoint.cut_pages,
             chunk_timeout: ms(self.config.peer.chunk_timeout_ms),
-            electable: self.has_promised_nothing(),
-            fetch_max: FETCH_MAX,
+            electable: self.has_granted_no_lease(),
+            fetch_max: FETCH_TIMEOUT,
             reads: super::files::schema::reads(&self.config),
         }
     }
@@ -408,14 +409,16 @@ impl Running {
 
     /// Keeps this node from standing for election for this reason, or lets it stand again.
     pub(super) fn abstain(&self, reason: Option<String>) {
-        let stops = || "it is stopping".to_owned();
-        let reason = if self.stops.load(Ordering::Acquire) { Some(stops()) } else { reason };
+        let stopping = || "it is stopping".to_owned();
+        let reason = if self.stopping.load(Ordering::Acquire) { Some(stopping()) } else { reason };
         let mut abstains = self.abstains.lock();
         if *abstains == reason {
             return;
         }
         match &reason {
-            Some(why) if self.stops.load(Ordering::Acquire) => tracing::debug!(%why, "no election"),
+            Some(why) if self.stopping.load(Ordering::Acquire) => {
+                tracing::debug!(%why, "no election")
+            }
             Some(why) => tracing::warn!(%why, "this node does not stand for election"),
             None => tracing::warn!("this node stands for election again"),
         }
@@ -424,23 +427,23 @@ impl Running {
         }
         *abstains = reason;
         drop(abstains);
-        self.tell_stands();
+        self.publish_electability();
     }
 
     /// Lets this node stand for one shard although it abstains, or not any more. What it tells
     /// the others stays: leadership is handed to whoever else can have it.
-    pub(super) fn fill_in(&self, shard: &ShardService, stands: bool) {
+    pub(super) fn stand_as_last_resort(&self, shard: &ShardService, stands: bool) {
         let abstains = self.abstains.lock();
-        if abstains.is_some() && !self.stops.load(Ordering::Acquire) {
+        if abstains.is_some() && !self.stopping.load(Ordering::Acquire) {
             shard.stand(Bar::Node, stands);
         }
     }
 
     /// Tells the others whether leadership may be handed to this node. One whose disk is full
     /// stands for election, since perhaps nobody else can, but others are better.
-    pub(super) fn tell_stands(&self) {
+    pub(super) fn publish_electability(&self) {
         let stands = self.abstains.lock().is_none() && !self.disk_full.load(Ordering::Relaxed);
-        self.clocks.set_stands(stands);
+        self.clocks.set_electable(stands);
     }
 
     /// Says why the roster gives this node nothing to lead, or that it may lead again.
@@ -465,23 +468,23 @@ impl Running {
 
     /// Hands every leadership over for good, as far as there is somebody to take it.
     pub(super) async fn drain(&self) {
-        self.stops.store(true, Ordering::Release);
+        self.stopping.store(true, Ordering::Release);
         self.abstain(None);
-        self.hand_all_over().await;
+        self.transfer_leaderships().await;
     }
 
     /// Hands every leadership over, as far as there is somebody to take it.
-    pub(super) async fn hand_all_over(&self) {
+    pub(super) async fn transfer_leaderships(&self) {
         let own = self.identity.node;
         if self.router.members().iter().all(|member| member.node == own) {
             return;
         }
         let handovers = self.shards.iter().map(|shard| async move {
-            let rather = self.router.preferred(shard.shard());
-            match shard.hand_over_rather(own, rather).await {
+            let preferred = self.router.preferred(shard.shard());
+            match shard.hand_over_rather(own, preferred).await {
                 Ok(()) => {}
                 // The last of a cluster that stops has nobody left.
-                Err(why) if self.stops.load(Ordering::Acquire) => {
+                Err(why) if self.stopping.load(Ordering::Acquire) => {
                     tracing::info!(shard = %shard.shard(), %why, "leadership was not handed over");
                 }
                 Err(why) => {
@@ -494,8 +497,8 @@ impl Running {
 
     /// Stops every shard and closes the log.
     pub(super) async fn stop(self) {
-        self.end_shards().await;
-        match runtime::timeout(STOP_MAX, self.log.close()).await {
+        self.stop_shards().await;
+        match runtime::timeout(STOP_TIMEOUT, self.log.close()).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => tracing::error!(%error, "the log did not close in order"),
             Err(_) => tracing::error!("the log did not close in time: its disk hangs"),
@@ -503,13 +506,13 @@ impl Running {
     }
 
     /// Stops every shard, all at once, within bounds: a hung disk hangs nobody here.
-    pub(super) async fn end_shards(&self) {
+    pub(super) async fn stop_shards(&self) {
         self.stop.send_replace(true);
         self.listener.close();
         let ends = self.shards.iter().zip(&self.spawners).map(|(shard, spawner)| async move {
             let group: Group = shard.group().clone();
             let ended = run_on(spawner, async move { group.shutdown().await });
-            match runtime::timeout(STOP_MAX, ended).await {
+            match runtime::timeout(STOP_TIMEOUT, ended).await {
                 Ok(Ok(())) => {}
                 Ok(Err(error)) => {
                     tracing::warn!(shard = %shard.shard(), %error, "it did not stop in order");
@@ -528,7 +531,7 @@ fn node_conversation(clocks: &Arc<Clocks>, router: &Arc<Router>) -> Box<dyn Conv
 
 /// Lets the members in, and nobody else.
 struct PeerService {
-    book: PeerBook,
+    book: PeerDirectory,
     groups: Vec<Group>,
     spawners: Vec<Spawner>,
     router: Arc<Router>,

@@ -9,7 +9,7 @@ use openraft::testing::log::{StoreBuilder, Suite};
 use super::entry::TypeConfig;
 use super::fixtures::{self, Site};
 use super::log::store::LogStore;
-use super::replica::state_machine::Machine;
+use super::replica::state_machine::StateMachine;
 use crate::ledger::NodeId;
 use crate::storage::NodeLog;
 
@@ -21,8 +21,8 @@ struct Guard {
     _site: Site,
 }
 
-impl StoreBuilder<TypeConfig, LogStore, Machine, Guard> for Builder {
-    async fn build(&self) -> Result<(Guard, LogStore, Machine), StorageError<TypeConfig>> {
+impl StoreBuilder<TypeConfig, LogStore, StateMachine, Guard> for Builder {
+    async fn build(&self) -> Result<(Guard, LogStore, StateMachine), StorageError<TypeConfig>> {
         let site = Site::shipped();
         let opened = site.open().await.expect("a new site opens");
         let machine = opened.machine(opened.empty_replica());

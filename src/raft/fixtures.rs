@@ -15,10 +15,10 @@ use super::entry::encode::EntryBuilder;
 use super::entry::packed::packed;
 use super::entry::{Applied, Member, TypeConfig, log_id_of, to_log};
 use super::group::Group;
-use super::group::start::{Loaded, StartError, StartOptions, prepare, start_group};
-use super::network::client::PeerBook;
+use super::group::start::{LoadedState, StartError, StartOptions, prepare, start_group};
+use super::network::client::PeerDirectory;
 use super::replica::Replica;
-use super::replica::state_machine::Machine;
+use super::replica::state_machine::StateMachine;
 use crate::ledger::{
     Command, Define, Definition, ItemName, LeaderId, Ledger, LogIndex, NodeId, SchemaRange,
     SchemaVersion, Settings, ShardId, UnixMs,
@@ -72,7 +72,7 @@ pub(crate) fn uuid(node: NodeId) -> [u8; 16] {
     [u8::try_from(node.0).expect("a small node id"); 16]
 }
 
-pub(crate) fn options(node: NodeId, peers: PeerBook) -> StartOptions {
+pub(crate) fn options(node: NodeId, peers: PeerDirectory) -> StartOptions {
     StartOptions {
         node,
         shard: SHARD,
@@ -182,8 +182,8 @@ impl Opened {
         Arc::new(Replica::new(SHARD, settings(), ledger, None, membership))
     }
 
-    pub(crate) fn machine(&self, replica: Arc<Replica>) -> Machine {
-        Machine::new(replica, Arc::new(self.checkpoints.clone()), 2)
+    pub(crate) fn machine(&self, replica: Arc<Replica>) -> StateMachine {
+        StateMachine::new(replica, Arc::new(self.checkpoints.clone()), 2)
     }
 
     /// Appends an entry and waits until it is durable.
@@ -196,7 +196,7 @@ impl Opened {
     }
 
     /// Does what a start does before openraft sees anything.
-    pub(super) async fn prepare(&self, options: &StartOptions) -> Result<Loaded, StartError> {
+    pub(super) async fn prepare(&self, options: &StartOptions) -> Result<LoadedState, StartError> {
         let network = network(self.node);
         prepare(&self.shard_log(), &self.checkpoints, &self.desk, &network, options).await
     }
@@ -305,7 +305,7 @@ impl Alone {
         let site = Site::simulated(node, &SimDisk::new(), &SimPages::new(1));
         let opened = site.open().await.expect("a new site opens");
         let voters = BTreeMap::from([(node, member(node, "127.0.0.1:1"))]);
-        let options = options(node, PeerBook::new(voters.clone()));
+        let options = options(node, PeerDirectory::new(voters.clone()));
         let (log, desk) = (opened.shard_log(), opened.desk.clone());
         let started = start_group(log, opened.checkpoints, desk, network(node), options);
         let group = started.await.expect("it starts");
@@ -380,7 +380,7 @@ pub(crate) struct Three {
     pub(crate) seats: Vec<Seat>,
     /// How each seat answers forwarded questions, by its place.
     pub(crate) forwards: Vec<Forward>,
-    pub(crate) book: PeerBook,
+    pub(crate) book: PeerDirectory,
 }
 
 #[cfg(not(feature = "sim"))]
@@ -389,17 +389,17 @@ impl Three {
     pub(crate) async fn start() -> Three {
         let nodes = [1, 2, 3].map(NodeId);
         let mut three =
-            Three { seats: Vec::new(), forwards: Vec::new(), book: PeerBook::default() };
+            Three { seats: Vec::new(), forwards: Vec::new(), book: PeerDirectory::default() };
         let mut members = BTreeMap::new();
         for node in nodes {
             let site = Site::simulated(node, &SimDisk::new(), &SimPages::new(node.0));
             let forward = Arc::default();
-            let seat = Seat::open(site, "127.0.0.1:0", PeerBook::default(), &forward).await;
+            let seat = Seat::open(site, "127.0.0.1:0", PeerDirectory::default(), &forward).await;
             members.insert(node, member(node, seat.listener.local_addr()));
             three.seats.push(seat);
             three.forwards.push(forward);
         }
-        three.book = PeerBook::new(members.clone());
+        three.book = PeerDirectory::new(members.clone());
         three.seats[0].group.found(members).await.expect("it is founded");
         three.led().await;
         three
@@ -461,7 +461,7 @@ impl Three {
 #[cfg(not(feature = "sim"))]
 impl Seat {
     /// Starts a replica at a site.
-    async fn open(site: Site, addr: &str, book: PeerBook, forward: &Forward) -> Seat {
+    async fn open(site: Site, addr: &str, book: PeerDirectory, forward: &Forward) -> Seat {
         let node = site.node;
         let opened = site.open().await.expect("the site opens");
         let network = network(node);

@@ -4,6 +4,7 @@
 //! it and how fresh that is, and told to make checkpoints. Below it are the log and the pages.
 
 mod checkpoint;
+mod compat;
 #[cfg(test)]
 mod conformance;
 mod entry;
@@ -16,16 +17,17 @@ mod recovery;
 mod replica;
 mod stored;
 
+pub use compat::*;
 pub use entry::encode::EntryBuilder;
 pub use entry::packed::{PackedCommand, PackedPlace, PackedPlaces, Packer, packed};
 pub use entry::{Applied, Member, Payload};
 pub use group::membership::{MemberChange, Membership};
 pub use group::start::{StartError, StartOptions, start_group};
 pub use group::{Group, GroupState, Leadership, Proposal, ProposeError, Role};
-pub use network::client::PeerBook;
+pub use network::client::PeerDirectory;
 pub use network::server::{RaftConversation, SnapshotConversation};
-pub use recovery::{found_anew, replay};
+pub use recovery::{bootstrap_recovered, replay};
 #[cfg(feature = "sim")]
-pub use replica::observer::{Witness, bear_witness};
-pub use replica::{Accusation, AppliedState, EntryTimer, Replica};
-pub use stored::{MembersTold, VoteTold};
+pub use replica::observer::{ApplyObserver, set_apply_observer};
+pub use replica::{AppliedState, DigestMismatch, EntryTimer, Replica};
+pub use stored::{StoredMembers, StoredVote};

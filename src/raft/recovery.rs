@@ -40,7 +40,7 @@ pub fn replay(ledger: &mut Ledger, entries: Vec<LogEntry>) -> io::Result<()> {
 /// # Errors
 ///
 /// What the disk said.
-pub async fn found_anew(
+pub async fn bootstrap_recovered(
     log: &ShardLog,
     checkpoints: &Checkpoints,
     state: (ShardId, Settings, Ledger),

@@ -16,46 +16,46 @@ use crate::storage::CheckpointHeader;
 
 /// A vote as the log has it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-pub struct VoteTold {
+pub struct StoredVote {
     /// For whom, in which term.
     pub leader: LeaderId,
     /// Whether a quorum granted it.
     pub committed: bool,
 }
 
-impl VoteTold {
+impl StoredVote {
     /// Reads a vote.
     ///
     /// # Errors
     ///
     /// [`CodecError`] when it is not one that this build knows.
-    pub fn read(bytes: &[u8]) -> Result<VoteTold, CodecError> {
+    pub fn read(bytes: &[u8]) -> Result<StoredVote, CodecError> {
         let vote: VoteOf<TypeConfig> = codec::decode(bytes)?;
         let node = NodeId(vote.leader_id.node_id);
         let leader = LeaderId { term: vote.leader_id.term, node };
-        Ok(VoteTold { leader, committed: vote.committed })
+        Ok(StoredVote { leader, committed: vote.committed })
     }
 }
 
 /// The members of a shard's group as a checkpoint has them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct MembersTold {
+pub struct StoredMembers {
     /// Who votes.
     pub voters: BTreeSet<NodeId>,
     /// Everybody, with what is recorded of each.
     pub members: BTreeMap<NodeId, Member>,
 }
 
-impl MembersTold {
+impl StoredMembers {
     /// Reads the members that a checkpoint names.
     ///
     /// # Errors
     ///
     /// When they are not in a form that this build knows.
-    pub fn read(header: &CheckpointHeader) -> io::Result<MembersTold> {
+    pub fn read(header: &CheckpointHeader) -> io::Result<StoredMembers> {
         let membership = membership_of(header)?;
         let members = membership.nodes().map(|(id, member)| (NodeId(*id), member.clone()));
-        Ok(MembersTold {
+        Ok(StoredMembers {
             voters: membership.voter_ids().map(NodeId).collect_tree(),
             members: members.collect_tree(),
         })

@@ -18,7 +18,7 @@ use super::StewardRules;
 use crate::collect::CollectTree;
 use crate::ledger::{Command, LeaderId, LogIndex, NodeId, PauseReason};
 use crate::planted::{Fault, planted};
-use crate::raft::Accusation;
+use crate::raft::DigestMismatch;
 use crate::runtime::{self, Instant};
 use crate::shard::{Bar, Reply, Router, ShardService};
 
@@ -160,7 +160,7 @@ impl Comparison {
             Verdict::Differ { digest, wrong } => {
                 self.lift(AGREED);
                 for node in wrong {
-                    self.accuse(node, Accusation { index, digest }).await;
+                    self.accuse(node, DigestMismatch { index, digest }).await;
                 }
             }
             Verdict::NoMajority => self.pause((leader, index), &told),
@@ -205,7 +205,7 @@ impl Comparison {
         });
     }
 
-    async fn accuse(&mut self, node: NodeId, accusation: Accusation) {
+    async fn accuse(&mut self, node: NodeId, accusation: DigestMismatch) {
         let index = accusation.index;
         let shard = self.shard.shard();
         tracing::error!(%shard, %node, %index, "a replica differs from a majority");
@@ -217,8 +217,8 @@ impl Comparison {
     }
 
     /// Asks the others itself whether this replica is wrong, and builds it anew if it is.
-    async fn look_into(&mut self, accusation: Accusation) {
-        let Accusation { index, .. } = accusation;
+    async fn look_into(&mut self, accusation: DigestMismatch) {
+        let DigestMismatch { index, .. } = accusation;
         let group = self.shard.group().clone();
         let told = group.digests_at(index, runtime::now() + COLLECT_MAX).await;
         match judge(group.state().voters.len(), &told) {

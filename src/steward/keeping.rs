@@ -127,7 +127,7 @@ mod tests {
     use crate::raft::fixtures::{
         Alone, Site, define, item, member, network, options, position, run, until,
     };
-    use crate::raft::{PeerBook, start_group};
+    use crate::raft::{PeerDirectory, start_group};
     use crate::storage::{LogEntry, ShardLog};
 
     /// Writes entries of 100 KiB, which need several of a trial's segments, and purges them.
@@ -170,7 +170,7 @@ mod tests {
             let (site, node) = (Site::shipped(), NodeId(1));
             let opened = site.open().await.expect("a new site opens");
             let voters = BTreeMap::from([(node, member(node, "127.0.0.1:1"))]);
-            let options = options(node, PeerBook::new(voters.clone()));
+            let options = options(node, PeerDirectory::new(voters.clone()));
             let (log, checkpoints) = (opened.shard_log(), opened.checkpoints.clone());
             let started =
                 start_group(log, checkpoints, opened.desk.clone(), network(node), options);

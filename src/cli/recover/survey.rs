@@ -16,7 +16,7 @@ use crate::client::{Outgoing, Tcp, Transport};
 use crate::collect::CollectTree;
 use crate::http::LOADING;
 use crate::ledger::NodeId;
-use crate::offline::recover::{Consent, Left, Salvage};
+use crate::offline::recover::{ClusterRecovery, RecoverOverrides, RecoveryPlan};
 
 /// How long a peer port may take to answer.
 const PEER_WITHIN: Duration = Duration::from_secs(2);
@@ -57,11 +57,11 @@ pub(super) struct Survey {
 
 impl Survey {
     /// Asks both ports of every member on record, and the members that those name.
-    pub(super) async fn take(salvage: &Salvage, reach: &Reach) -> Survey {
-        let (members, left) = (salvage.members(), salvage.left());
+    pub(super) async fn take(recovery: &ClusterRecovery, reach: &Reach) -> Survey {
+        let (members, left) = (recovery.members(), recovery.left());
         let urls = members.iter().map(|member| format!("http://{}", member.http_addr)).collect();
         let http = discovery::ask_members(reach, Some(&left.cluster_id), urls, &[], Duration::ZERO);
-        let peers = members.iter().map(|member| salvage.peer_answers(member, PEER_WITHIN));
+        let peers = members.iter().map(|member| recovery.peer_answers(member, PEER_WITHIN));
         let loading = join_all(members.iter().map(|member| is_loading(&member.http_addr)));
         let (http, peers, loading) = join3(http, join_all(peers), loading).await;
         let mut survey = Survey::default();
@@ -82,7 +82,7 @@ impl Survey {
         survey
     }
 
-    fn note(&mut self, left: &Left, address: String, answer: NodeAnswer) {
+    fn note(&mut self, left: &RecoveryPlan, address: String, answer: NodeAnswer) {
         let NodeAnswer { cluster_id, node, stopped, shards } = answer;
         let text = match (cluster_id, stopped) {
             (_, Some(why)) => format!("a node that takes no part: {why}"),
@@ -118,7 +118,11 @@ impl Survey {
     }
 
     /// Returns why no new cluster may be made, if an answer speaks against it.
-    pub(super) fn objection(&self, left: &Left, consent: Consent) -> Option<String> {
+    pub(super) fn objection(
+        &self,
+        left: &RecoveryPlan,
+        consent: RecoverOverrides,
+    ) -> Option<String> {
         let running = listed(self.running.iter().map(|node| node.0));
         if self.is_selling || self.is_majority(left, &self.running) {
             return Some(format!(
@@ -147,7 +151,7 @@ impl Survey {
     }
 
     /// Returns whether these nodes are a majority in any shard: one shard is enough to oversell.
-    fn is_majority(&self, left: &Left, nodes: &BTreeSet<NodeId>) -> bool {
+    fn is_majority(&self, left: &RecoveryPlan, nodes: &BTreeSet<NodeId>) -> bool {
         let on_record = self.voters.is_empty().then_some(&left.voters.all);
         let mut sets = self.voters.iter().chain(on_record);
         sets.any(|voters| 2 * voters.intersection(nodes).count() > voters.len())
@@ -196,8 +200,8 @@ mod tests {
     }
 
     /// Node 1's directory, of a cluster of five.
-    fn left() -> Left {
-        Left {
+    fn left() -> RecoveryPlan {
+        RecoveryPlan {
             cluster_id: "old".to_owned(),
             members: vec![1, 2, 3, 4, 5],
             given: vec![1],
@@ -211,7 +215,7 @@ mod tests {
 
     #[test]
     fn running_majority_forbids_a_recovery_whatever_the_flags() {
-        let every_flag = Consent { again: true, despite_majority: true };
+        let every_flag = RecoverOverrides { again: true, despite_majority: true };
         for (running, refused, refused_with_flags) in [
             (&[][..], false, false),
             (&[2], false, false),
@@ -221,7 +225,7 @@ mod tests {
             (&[2, 3, 4], true, true),
         ] {
             let survey = Survey { running: nodes(running), ..Survey::default() };
-            let found = [Consent::default(), every_flag]
+            let found = [RecoverOverrides::default(), every_flag]
                 .map(|consent| survey.objection(&left(), consent).is_some());
             assert_eq!(found, [refused, refused_with_flags], "{running:?}");
         }
@@ -243,7 +247,7 @@ mod tests {
             let (mut survey, cluster_id) = (Survey::default(), cluster.map(str::to_owned));
             let answer = NodeAnswer { cluster_id, node: NodeId(node), stopped: None, shards };
             survey.note(&left(), "h:2".to_owned(), answer);
-            let objection = survey.objection(&left(), Consent::default());
+            let objection = survey.objection(&left(), RecoverOverrides::default());
             assert_eq!(objection.is_some(), refused, "{survey:?}");
         }
     }

@@ -16,14 +16,14 @@ use crate::{config, runtime};
 
 /// How long a twin may take to answer. A machine that is gone costs this once, at the start of the
 /// node that takes its place.
-const ANSWER_MAX: Duration = Duration::from_secs(2);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The same at the node's own address. Every start pays it if a firewall drops the connection.
-const OWN_ADDRESS_MAX: Duration = Duration::from_millis(500);
+const OWN_ADDRESS_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Tells whether another process answers at this address as the very node that `network` speaks
 /// for.
 pub(crate) async fn answers(network: &Network, addr: &str) -> bool {
-    answers_within(network, addr, ANSWER_MAX).await
+    answers_within(network, addr, RESPONSE_TIMEOUT).await
 }
 
 /// Returns whether a twin answers at this node's own advertised address: the configuration was
@@ -31,7 +31,7 @@ pub(crate) async fn answers(network: &Network, addr: &str) -> bool {
 pub(crate) async fn has_own_address(network: &Network, peer: &config::Peer) -> bool {
     let addr = peer.advertised();
     // A twin on the very socket makes the bind fail.
-    addr != peer.listen.to_string() && answers_within(network, &addr, OWN_ADDRESS_MAX).await
+    addr != peer.listen.to_string() && answers_within(network, &addr, OWN_ADDRESS_TIMEOUT).await
 }
 
 async fn answers_within(network: &Network, addr: &str, within: Duration) -> bool {

@@ -15,7 +15,7 @@ use serde_json::json;
 use crate::client::{CallError, Client, ClientConfig};
 use crate::codec;
 use crate::ledger::{NodeId, Settings};
-use crate::node::controller::{Office, Phase};
+use crate::node::controller::{NodeController, NodePhase};
 use crate::runtime;
 use crate::shard::{Adopt, MemberSpec, uuid_bytes, uuid_hex};
 use crate::storage::{Disk, read_if_exists, write_durably};
@@ -26,12 +26,12 @@ const VERSION: u16 = 1;
 /// The longest file that is read, in bytes.
 const BYTES_MAX: u64 = 1 << 10;
 /// How long a cluster that does not answer rests before it is asked again.
-const AGAIN_AFTER: Duration = Duration::from_secs(1);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// How long one attempt may take.
-const ATTEMPT_MAX: Duration = Duration::from_secs(10);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Reads the uuid that was drawn for the log of a join under way, or draws one and writes it down.
-fn drawn(
+fn pending_log_uuid(
     disk: &dyn Disk,
     dir: &Path,
     draw: impl FnOnce() -> [u8; 16],
@@ -47,20 +47,20 @@ fn drawn(
 }
 
 /// Tells whether a join is under way: a machine with a token is told by nobody else who it is.
-pub(crate) fn is_under_way(disk: &dyn Disk, dir: &Path) -> bool {
+pub(crate) fn is_in_progress(disk: &dyn Disk, dir: &Path) -> bool {
     !matches!(read_if_exists(disk, &dir.join(FILE), BYTES_MAX), Ok(None))
 }
 
 /// What the cluster answers.
 #[derive(Debug, serde::Deserialize)]
-struct Admitted {
+struct JoinResponse {
     cluster_id: String,
     node: u64,
     settings: crate::api::ClusterSettings,
     members: Vec<crate::api::Member>,
 }
 
-impl Admitted {
+impl JoinResponse {
     fn adopt(&self) -> Result<Adopt, String> {
         let settings = &self.settings;
         let tag_key = uuid_bytes(&settings.tag_key).ok_or("the answer has no tag key")?;
@@ -90,7 +90,7 @@ impl Admitted {
     }
 }
 
-impl Office {
+impl NodeController {
     /// Joins the cluster that answers at one of these URLs, with a token of `holdfast node add`.
     /// Asks until somebody answers; does nothing on a node that belongs to a cluster already, or
     /// that was removed from one: it goes on saying why it serves nothing.
@@ -98,12 +98,16 @@ impl Office {
     /// # Errors
     ///
     /// Words: the cluster refused, or this machine is in no state to join.
-    pub async fn join(self: &Arc<Office>, urls: &[String], token: &str) -> Result<(), String> {
+    pub async fn join(
+        self: &Arc<NodeController>,
+        urls: &[String],
+        token: &str,
+    ) -> Result<(), String> {
         let Some(claim) = self.claim(token)? else {
             tracing::info!("this node has come to a cluster before: --join does nothing");
             return Ok(());
         };
-        let config = ClientConfig { operation_within: ATTEMPT_MAX, ..ClientConfig::new(urls) };
+        let config = ClientConfig { operation_within: ATTEMPT_TIMEOUT, ..ClientConfig::new(urls) };
         let client = Client::new(config).map_err(|error| error.to_string())?;
         let admitted = loop {
             let key = client.fresh_key();
@@ -120,13 +124,16 @@ impl Office {
                 }
                 Err(error) => {
                     tracing::warn!(%error, "the cluster cannot be asked to let this node in yet");
-                    runtime::sleep(AGAIN_AFTER).await;
+                    runtime::sleep(RETRY_INTERVAL).await;
                 }
             }
         };
-        let office = Arc::clone(self);
+        let controller = Arc::clone(self);
         let joined =
-            crate::node::running::run_on(&self.front, async move { office.enter(admitted).await });
+            crate::node::running::run_on(
+                &self.front,
+                async move { controller.enter(admitted).await },
+            );
         joined.await.map_err(|error| error.to_string())?
     }
 
@@ -137,7 +144,7 @@ impl Office {
     ///
     /// Words: this machine is in no state to join.
     pub fn claim(&self, token: &str) -> Result<Option<serde_json::Value>, String> {
-        let Some(log_uuid) = self.joins_with()? else { return Ok(None) };
+        let Some(log_uuid) = self.joining_log_uuid()? else { return Ok(None) };
         Ok(Some(json!({
             "token": token,
             "log_uuid": uuid_hex(&log_uuid),
@@ -153,32 +160,35 @@ impl Office {
     /// # Errors
     ///
     /// Words: the answer is none, or the node does not start.
-    pub async fn enter(self: Arc<Office>, answer: serde_json::Value) -> Result<(), String> {
-        let admitted: Admitted = serde_json::from_value(answer)
+    pub async fn enter(self: Arc<NodeController>, answer: serde_json::Value) -> Result<(), String> {
+        let admitted: JoinResponse = serde_json::from_value(answer)
             .map_err(|error| format!("the answer is no admission: {error}"))?;
-        let Some(log_uuid) = self.joins_with()? else { return Ok(()) };
+        let Some(log_uuid) = self.joining_log_uuid()? else { return Ok(()) };
         let (offer, members) = (admitted.adopt()?, admitted.members());
         let node = offer.node;
-        self.take_admission(offer, log_uuid, members).await?;
+        self.apply_admission(offer, log_uuid, members).await?;
         tracing::info!(%node, "this node has joined the cluster: its shards take it in");
         Ok(())
     }
 
     /// Returns the log uuid under which this node may ask to be let in; `None` when it belongs to
     /// a cluster, or did.
-    fn joins_with(&self) -> Result<Option<[u8; 16]>, String> {
+    fn joining_log_uuid(&self) -> Result<Option<[u8; 16]>, String> {
         match &*self.phase.lock() {
-            Phase::Empty => {
-                let drawn = drawn(self.parts.disk.as_ref(), &self.dir(), || (self.parts.random)());
-                drawn.map(Some).map_err(|error| format!("the file {FILE}: {error}"))
+            NodePhase::Empty => {
+                let pending_log_uuid =
+                    pending_log_uuid(self.parts.disk.as_ref(), &self.dir(), || {
+                        (self.parts.random)()
+                    });
+                pending_log_uuid.map(Some).map_err(|error| format!("the file {FILE}: {error}"))
             }
-            Phase::Adopted { identity, .. } => Ok(Some(identity.log_uuid)),
-            Phase::Running(_) | Phase::Stopped(_) => Ok(None),
+            NodePhase::Adopted { identity, .. } => Ok(Some(identity.log_uuid)),
+            NodePhase::Running(_) | NodePhase::Stopped(_) => Ok(None),
         }
     }
 
-    async fn take_admission(
-        self: Arc<Office>,
+    async fn apply_admission(
+        self: Arc<NodeController>,
         offer: Adopt,
         log_uuid: [u8; 16],
         members: Vec<MemberSpec>,
@@ -186,14 +196,14 @@ impl Office {
         let _one = self.changing.lock().await;
         let cluster_id = uuid_bytes(&offer.cluster_id).ok_or("the answer has no cluster id")?;
         let adopted = match &*self.phase.lock() {
-            Phase::Adopted { identity, .. } => Some((identity.node, identity.cluster_id)),
-            Phase::Empty | Phase::Running(_) | Phase::Stopped(_) => None,
+            NodePhase::Adopted { identity, .. } => Some((identity.node, identity.cluster_id)),
+            NodePhase::Empty | NodePhase::Running(_) | NodePhase::Stopped(_) => None,
         };
         match adopted {
-            None => drop(self.make_identity(cluster_id, offer, log_uuid)?),
-            Some(own) => is_admitted(own, (offer.node, cluster_id))?,
+            None => drop(self.create_identity(cluster_id, offer, log_uuid)?),
+            Some(own) => check_admission(own, (offer.node, cluster_id))?,
         }
-        self.keep_members(&members)
+        self.save_members(&members)
             .map_err(|error| format!("the members cannot be kept: {error}"))?;
         self.start(members).await.map_err(|error| error.to_string())?;
         Ok(())
@@ -201,18 +211,18 @@ impl Office {
 }
 
 /// Compares what a machine was adopted as with what it is let in as.
-fn is_admitted(own: (NodeId, [u8; 16]), admitted: (NodeId, [u8; 16])) -> Result<(), String> {
+fn check_admission(own: (NodeId, [u8; 16]), admitted: (NodeId, [u8; 16])) -> Result<(), String> {
     if own == admitted {
         return Ok(());
     }
-    let say = |(node, cluster): (NodeId, [u8; 16])| {
+    let describe = |(node, cluster): (NodeId, [u8; 16])| {
         format!("node {node} of cluster {}", uuid_hex(&cluster))
     };
     Err(format!(
         "this machine was told to be {} and is let in as {}: empty its data directory, and start \
          it again with a new token",
-        say(own),
-        say(admitted)
+        describe(own),
+        describe(admitted)
     ))
 }
 
@@ -225,9 +235,9 @@ mod tests {
     #[test]
     fn a_machine_that_was_told_to_be_another_node_does_not_enter() {
         let (mine, other) = ([1; 16], [2; 16]);
-        assert_eq!(is_admitted((NodeId(4), mine), (NodeId(4), mine)), Ok(()));
+        assert_eq!(check_admission((NodeId(4), mine), (NodeId(4), mine)), Ok(()));
         for admitted in [(NodeId(5), mine), (NodeId(4), other)] {
-            let why = is_admitted((NodeId(4), mine), admitted).expect_err("not the same");
+            let why = check_admission((NodeId(4), mine), admitted).expect_err("not the same");
             assert!(why.contains("empty its data directory"), "{why}");
         }
     }
@@ -235,8 +245,8 @@ mod tests {
     #[test]
     fn a_machine_asks_again_under_the_log_that_it_drew_first() {
         let dir = tempfile::tempdir().expect("a directory");
-        let first = drawn(&RealDisk, dir.path(), || [7; 16]).expect("drawn");
-        let again = drawn(&RealDisk, dir.path(), || [8; 16]).expect("read");
+        let first = pending_log_uuid(&RealDisk, dir.path(), || [7; 16]).expect("drawn");
+        let again = pending_log_uuid(&RealDisk, dir.path(), || [8; 16]).expect("read");
         assert_eq!((first, again), ([7; 16], [7; 16]));
     }
 }

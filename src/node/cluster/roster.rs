@@ -25,7 +25,7 @@ use crate::codec;
 use crate::collect::CollectTree;
 use crate::ledger::{NodeId, OperationKind, Roster, SchemaVersion, Seat, SeatRole};
 use crate::node::NodeError;
-use crate::node::controller::Office;
+use crate::node::controller::NodeController;
 use crate::node::running::Running;
 use crate::raft::Member;
 use crate::runtime::{self, vital};
@@ -33,9 +33,9 @@ use crate::shard::{MemberSpec, Turns, spec};
 use crate::storage::{Disk, read_if_exists, write_durably};
 
 /// How often the roster is looked at.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How often a node without a leader asks how it stands.
-const ASK_EVERY: Duration = Duration::from_millis(500);
+const QUERY_INTERVAL: Duration = Duration::from_millis(500);
 
 const FILE: &str = "removed";
 const KIND: u16 = 0x0402;
@@ -66,35 +66,35 @@ pub(crate) fn write_removal(disk: &dyn Disk, dir: &Path, why: &str) -> std::io::
 
 /// What a roster says to one node.
 #[derive(Debug, Default, PartialEq, Eq)]
-struct Said {
+struct RosterView {
     /// The members.
     members: Vec<MemberSpec>,
     /// Whose turn it is to lead.
     turns: Turns,
     /// Why some of them are to lead nothing.
-    barred: BTreeMap<NodeId, Barred>,
+    ban: BTreeMap<NodeId, LeadershipBan>,
 }
 
 /// Why a node is to lead nothing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Barred {
+enum LeadershipBan {
     Drained,
     Demoted,
     Removed,
 }
 
-impl Barred {
-    fn words(self) -> &'static str {
+impl LeadershipBan {
+    fn message(self) -> &'static str {
         match self {
-            Barred::Drained => "it is drained: `holdfast node undrain` lets it lead again",
-            Barred::Demoted => "it is being demoted: it will follow, without a vote",
-            Barred::Removed => "it is being removed from the cluster",
+            LeadershipBan::Drained => "it is drained: `holdfast node undrain` lets it lead again",
+            LeadershipBan::Demoted => "it is being demoted: it will follow, without a vote",
+            LeadershipBan::Removed => "it is being removed from the cluster",
         }
     }
 }
 
 /// Says why a node that may not lead may not.
-fn barred(roster: &Roster, node: NodeId, seat: &Seat) -> Option<Barred> {
+fn ban(roster: &Roster, node: NodeId, seat: &Seat) -> Option<LeadershipBan> {
     let leaves = seat.role == SeatRole::Leaving;
     if !seat.drained && !leaves {
         return None;
@@ -102,8 +102,8 @@ fn barred(roster: &Roster, node: NodeId, seat: &Seat) -> Option<Barred> {
     let kind = roster.running().map(|(_, running)| running);
     let kind = kind.filter(|one| one.replaces.unwrap_or(one.node) == node).map(|one| one.kind);
     Some(match kind {
-        Some(OperationKind::Remove | OperationKind::Replace) => Barred::Removed,
-        Some(OperationKind::Demote) => Barred::Demoted,
+        Some(OperationKind::Remove | OperationKind::Replace) => LeadershipBan::Removed,
+        Some(OperationKind::Demote) => LeadershipBan::Demoted,
         Some(
             OperationKind::Add
             | OperationKind::AddLearner
@@ -113,43 +113,43 @@ fn barred(roster: &Roster, node: NodeId, seat: &Seat) -> Option<Barred> {
         )
         | None => {
             if leaves {
-                Barred::Removed
+                LeadershipBan::Removed
             } else {
-                Barred::Drained
+                LeadershipBan::Drained
             }
         }
     })
 }
 
-fn said(roster: &Roster) -> Said {
-    let mut said = Said::default();
+fn view(roster: &Roster) -> RosterView {
+    let mut view = RosterView::default();
     for (node, seat) in &roster.nodes {
         match seat.role {
             SeatRole::Invited | SeatRole::Removed => continue,
             SeatRole::Voter => {
-                said.turns.voters.insert(*node);
+                view.turns.voters.insert(*node);
                 if seat.drained {
-                    said.turns.drained.insert(*node);
+                    view.turns.drained.insert(*node);
                 }
             }
             SeatRole::Learner | SeatRole::Leaving => {}
         }
-        said.barred.extend(barred(roster, *node, seat).map(|why| (*node, why)));
-        said.members.push(spec(*node, seat));
+        view.ban.extend(ban(roster, *node, seat).map(|why| (*node, why)));
+        view.members.push(spec(*node, seat));
     }
-    said
+    view
 }
 
 /// Starts following the roster. Ends when the node's part does.
-pub(crate) fn start(office: &Arc<Office>, running: &Arc<Running>) {
+pub(crate) fn start(controller: &Arc<NodeController>, running: &Arc<Running>) {
     let front = running.front();
-    let taken = Arc::new(Mutex::new(0));
-    let (office, running) = (Arc::downgrade(office), Arc::downgrade(running));
-    let following = follow(office.clone(), running.clone(), Arc::clone(&taken));
+    let applied_revision = Arc::new(Mutex::new(0));
+    let (controller, running) = (Arc::downgrade(controller), Arc::downgrade(running));
+    let following = follow(controller.clone(), running.clone(), Arc::clone(&applied_revision));
     front(Box::pin(vital::task("the roster watch", following)));
-    let asking = ask_standing(office.clone(), running.clone(), taken);
+    let asking = poll_membership(controller.clone(), running.clone(), applied_revision);
     front(Box::pin(vital::task("the membership poll", asking)));
-    front(Box::pin(vital::task("the address watch", tell_addresses(office, running))));
+    front(Box::pin(vital::task("the address watch", publish_addresses(controller, running))));
 }
 
 /// Tells the cluster where this node is, when that is not where its roster or `cluster init` has
@@ -157,30 +157,32 @@ pub(crate) fn start(office: &Arc<Office>, running: &Arc<Running>) {
 ///
 /// Only a process that is this node says where it is. Another address than the one that it was
 /// found to be gone from can only come from a twin (`twin.rs`): when that answers, this one ends.
-async fn tell_addresses(office: Weak<Office>, running: Weak<Running>) {
-    let mut gone_from = running.upgrade().and_then(|part| part.gone_from.clone());
+async fn publish_addresses(controller: Weak<NodeController>, running: Weak<Running>) {
+    let mut vacated_addr = running.upgrade().and_then(|live| live.vacated_addr.clone());
     loop {
-        let (Some(office), Some(part)) = (office.upgrade(), running.upgrade()) else { return };
-        let (_, network, members) = part.clock_parts();
+        let (Some(controller), Some(live)) = (controller.upgrade(), running.upgrade()) else {
+            return;
+        };
+        let (_, network, members) = live.clock_parts();
         let (peer_addr, http_addr) =
-            (office.config.peer.advertised(), office.config.http.advertised());
-        let own = members.into_iter().find(|member| member.node == part.identity.node);
+            (controller.config.peer.advertised(), controller.config.http.advertised());
+        let own = members.into_iter().find(|member| member.node == live.identity.node);
         if let Some(own) = own {
             let addr = own.peer_addr.clone();
             let is_here = addr == peer_addr;
             if !is_here
-                && gone_from.as_ref() != Some(&addr)
+                && vacated_addr.as_ref() != Some(&addr)
                 && duplicate::answers(&network, &addr).await
             {
-                drop(part);
+                drop(live);
                 let why = NodeError::Twin { node: own.node, addr };
-                return office.end(why.to_string(), false).await;
+                return controller.end(why.to_string(), false).await;
             }
             if is_here {
-                gone_from = None;
+                vacated_addr = None;
             }
             if !is_here || own.http_addr != http_addr {
-                match part.router.tell_moved(MemberSpec { peer_addr, http_addr, ..own }).await {
+                match live.router.tell_moved(MemberSpec { peer_addr, http_addr, ..own }).await {
                     Ok(()) => tracing::info!("the cluster was told of this node's new addresses"),
                     Err(why) => {
                         tracing::warn!(why, "the cluster does not know where this node is now");
@@ -188,103 +190,116 @@ async fn tell_addresses(office: Weak<Office>, running: Weak<Running>) {
                 }
             }
         }
-        drop((office, part));
-        runtime::sleep(ASK_EVERY).await;
+        drop((controller, live));
+        runtime::sleep(QUERY_INTERVAL).await;
     }
 }
 
 /// `taken` is the revision of the roster that was taken last, from wherever.
-async fn follow(office: Weak<Office>, running: Weak<Running>, taken: Arc<Mutex<u64>>) {
+async fn follow(
+    controller: Weak<NodeController>,
+    running: Weak<Running>,
+    applied_revision: Arc<Mutex<u64>>,
+) {
     let mut schema = SchemaVersion::FIRST;
     loop {
-        let Some(part) = running.upgrade() else { return };
-        let mut known = taken.lock().await;
-        let read = part.router.with_roster(|roster| {
-            (roster.revision > *known).then(|| (roster.revision, said(roster), roster.clone()))
+        let Some(live) = running.upgrade() else { return };
+        let mut known = applied_revision.lock().await;
+        let read = live.router.with_roster(|roster| {
+            (roster.revision > *known).then(|| (roster.revision, view(roster), roster.clone()))
         });
-        if let Some((revision, said, roster)) = read
-            && let Some(office) = office.upgrade()
+        if let Some((revision, view, roster)) = read
+            && let Some(controller) = controller.upgrade()
         {
-            take(&office, &part, said, &roster).await;
+            apply_roster(&controller, &live, view, &roster).await;
             *known = revision;
         }
         drop(known);
-        let (active, beyond) = part.router.schema_here();
-        part.shards.iter().for_each(|shard| shard.write_as(active));
+        let (active, beyond) = live.router.schema_here();
+        live.shards.iter().for_each(|shard| shard.write_as(active));
         if active.max(beyond.unwrap_or_default()) > schema
-            && let Some(office) = office.upgrade()
+            && let Some(controller) = controller.upgrade()
         {
             schema = active.max(beyond.unwrap_or_default());
             tracing::info!(%schema, "the cluster's schema version");
-            office.keep_schema(schema);
+            controller.save_schema(schema);
         }
         if let Some(beyond) = beyond
-            && let Some(office) = office.upgrade()
+            && let Some(controller) = controller.upgrade()
         {
-            let why = crate::node::files::schema::reads(&office.config).beyond(beyond);
-            drop(part);
-            return office.end(why, false).await;
+            let why = crate::node::files::schema::reads(&controller.config).beyond(beyond);
+            drop(live);
+            return controller.end(why, false).await;
         }
-        let told = part.router.dismissed().borrow().clone();
-        drop(part);
-        if let Some(why) = told
-            && let Some(office) = office.upgrade()
+        let reported = live.router.dismissed().borrow().clone();
+        drop(live);
+        if let Some(why) = reported
+            && let Some(controller) = controller.upgrade()
         {
-            office.end_for_good(why).await;
+            controller.leave_cluster(why).await;
             return;
         }
-        runtime::sleep(LOOK_EVERY).await;
+        runtime::sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Takes a roster: the members, who may lead, and how this node stands.
-async fn take(office: &Arc<Office>, part: &Arc<Running>, said: Said, roster: &Roster) {
-    let own = part.identity.node;
+async fn apply_roster(
+    controller: &Arc<NodeController>,
+    live: &Arc<Running>,
+    view: RosterView,
+    roster: &Roster,
+) {
+    let own = live.identity.node;
     match roster.nodes.get(&own).map(|seat| seat.role) {
-        Some(SeatRole::Removed) => return part.router.dismiss_self(),
+        Some(SeatRole::Removed) => return live.router.dismiss_self(),
         // A replica that lags may show a roster from before this node's time.
         Some(SeatRole::Invited) | None => return,
         Some(SeatRole::Learner | SeatRole::Voter | SeatRole::Leaving) => {}
     }
     let book: BTreeMap<NodeId, Member> =
-        said.members.iter().filter_map(crate::node::running::member_of).collect_tree();
-    part.book.replace(book);
-    part.router.follow_members(said.members.clone(), said.turns.clone());
-    part.set_drained(said.barred.get(&own).map(|why| why.words().to_owned()));
-    if let Err(error) = office.keep_members(&said.members) {
+        view.members.iter().filter_map(crate::node::running::member_of).collect_tree();
+    live.book.replace(book);
+    live.router.follow_members(view.members.clone(), view.turns.clone());
+    live.set_drained(view.ban.get(&own).map(|why| why.message().to_owned()));
+    if let Err(error) = controller.save_members(&view.members) {
         tracing::error!(%error, "the members could not be kept: it is tried with the next change");
     }
-    let nodes = said.members.len();
+    let nodes = view.members.len();
     tracing::info!(revision = roster.revision, nodes, "the roster of nodes has changed");
 }
 
 /// Asks the others how this node stands, at the start and as long as some shard has no leader: one
 /// that was removed while it was away is told by nobody else.
-async fn ask_standing(office: Weak<Office>, running: Weak<Running>, taken: Arc<Mutex<u64>>) {
+async fn poll_membership(
+    controller: Weak<NodeController>,
+    running: Weak<Running>,
+    applied_revision: Arc<Mutex<u64>>,
+) {
     let mut first = true;
     loop {
-        let Some(part) = running.upgrade() else { return };
-        if first || part.is_leaderless() {
-            let ended = part.router.ask_standing().await;
+        let Some(live) = running.upgrade() else { return };
+        if first || live.is_leaderless() {
+            let ended = live.router.ask_standing().await;
             if let Some(why) = ended {
-                drop(part);
-                if let Some(office) = office.upgrade() {
-                    office.end_for_good(why).await;
+                drop(live);
+                if let Some(controller) = controller.upgrade() {
+                    controller.leave_cluster(why).await;
                 }
                 return;
             }
-            let told = part.router.ask_roster().await;
-            let mut known = taken.lock().await;
-            if let Some(roster) = told.filter(|roster| roster.revision > *known)
-                && let Some(office) = office.upgrade()
+            let reported = live.router.ask_roster().await;
+            let mut known = applied_revision.lock().await;
+            if let Some(roster) = reported.filter(|roster| roster.revision > *known)
+                && let Some(controller) = controller.upgrade()
             {
-                take(&office, &part, said(&roster), &roster).await;
+                apply_roster(&controller, &live, view(&roster), &roster).await;
                 *known = roster.revision;
             }
         }
         first = false;
-        drop(part);
-        runtime::sleep(ASK_EVERY).await;
+        drop(live);
+        runtime::sleep(QUERY_INTERVAL).await;
     }
 }
 
@@ -313,15 +328,15 @@ mod tests {
             Roster { nodes: [(NodeId(2), seat)].into(), operations, ..Roster::default() }
         };
         for (kind, role, expected) in [
-            (None, SeatRole::Voter, Barred::Drained),
-            (Some(OperationKind::Drain), SeatRole::Voter, Barred::Drained),
-            (Some(OperationKind::Demote), SeatRole::Voter, Barred::Demoted),
-            (Some(OperationKind::Remove), SeatRole::Voter, Barred::Removed),
-            (None, SeatRole::Leaving, Barred::Removed),
+            (None, SeatRole::Voter, LeadershipBan::Drained),
+            (Some(OperationKind::Drain), SeatRole::Voter, LeadershipBan::Drained),
+            (Some(OperationKind::Demote), SeatRole::Voter, LeadershipBan::Demoted),
+            (Some(OperationKind::Remove), SeatRole::Voter, LeadershipBan::Removed),
+            (None, SeatRole::Leaving, LeadershipBan::Removed),
         ] {
-            let told = said(&roster(kind, role)).barred.get(&NodeId(2)).copied();
-            assert_eq!(told, Some(expected), "{kind:?} {role:?}");
+            let reported = view(&roster(kind, role)).ban.get(&NodeId(2)).copied();
+            assert_eq!(reported, Some(expected), "{kind:?} {role:?}");
         }
-        assert!(!Barred::Removed.words().contains("drain"));
+        assert!(!LeadershipBan::Removed.message().contains("drain"));
     }
 }

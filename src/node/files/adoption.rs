@@ -10,7 +10,7 @@ use std::path::Path;
 use crate::storage::Disk;
 use crate::storage::identity::IDENTITY_FILE;
 
-const MARK: &str = "adopting";
+const MARKER: &str = "adopting";
 
 /// Sets the mark, durably.
 ///
@@ -18,7 +18,7 @@ const MARK: &str = "adopting";
 ///
 /// What the disk said.
 pub(crate) fn begin(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
-    disk.create(&dir.join(MARK))?.sync_data()?;
+    disk.create(&dir.join(MARKER))?.sync_data()?;
     disk.sync_dir(dir)
 }
 
@@ -28,7 +28,7 @@ pub(crate) fn begin(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
 ///
 /// What the disk said.
 pub(crate) fn end(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
-    disk.remove(&dir.join(MARK))?;
+    disk.remove(&dir.join(MARKER))?;
     disk.sync_dir(dir)
 }
 
@@ -39,7 +39,7 @@ pub(crate) fn end(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
 ///
 /// What the disk said; the mark stays then.
 pub(crate) fn undo(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
-    if !has(disk, &dir.join(MARK))? {
+    if !has(disk, &dir.join(MARKER))? {
         return Ok(());
     }
     if !has(disk, &dir.join(IDENTITY_FILE))? {

@@ -30,11 +30,11 @@ use crate::shard::{Abstaining, ClockStatus, ForwardConversation, MemberSpec, uui
 /// The frame kind of the question for the time. The body is empty.
 pub(crate) const CLOCK_FRAME: u16 = 33;
 /// How often the others are asked.
-pub(crate) const ASK_EVERY: Duration = Duration::from_millis(500);
+pub(crate) const QUERY_INTERVAL: Duration = Duration::from_millis(500);
 /// How soon they are asked again while no majority agrees.
-pub(crate) const ASK_AGAIN: Duration = Duration::from_millis(50);
+pub(crate) const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 /// How long an answer may take: half of it is the error of the offset, far below the tolerance.
-const ANSWER_MAX: Duration = Duration::from_millis(400);
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(400);
 /// Answers kept of each member; the one with the shortest round trip counts.
 const SAMPLES_KEPT: usize = 4;
 /// So many answers in a row that did not come are said once.
@@ -44,15 +44,15 @@ const SAMPLE_AGE_MAX: Duration = Duration::from_secs(5);
 
 /// What a member says when it is asked.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-struct Told {
+struct ClockReport {
     wall: UnixMs,
     /// Whether it stands for election.
-    stands: bool,
+    electable: bool,
 }
 
 /// One answer of a member.
 #[derive(Debug, Clone, Copy)]
-struct Sample {
+struct ClockSample {
     /// Its wall clock minus this node's monotonic clock, in ms.
     against_monotonic: i64,
     round_trip: Duration,
@@ -61,7 +61,7 @@ struct Sample {
 
 /// What the offsets of the other members say.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Verdict {
+pub(crate) struct ClockAgreement {
     /// A majority of all members, this one included, agrees with this clock.
     pub(crate) agrees: bool,
     /// A majority of all members disagrees with it.
@@ -70,18 +70,18 @@ pub(crate) struct Verdict {
 
 /// Judges this clock by the offsets of all other members to it, in ms; `None` for those not known.
 /// Clocks agree when they are no further apart than `offset_ms_max`.
-pub(crate) fn judge(others: &[Option<i64>], offset_ms_max: u64) -> Verdict {
+pub(crate) fn agreement(others: &[Option<i64>], offset_ms_max: u64) -> ClockAgreement {
     let majority = others.len().div_ceil(2) + 1;
     let near = |offset: &i64| offset.unsigned_abs() <= offset_ms_max;
     let known = || others.iter().flatten();
     let agreeing = 1 + known().filter(|offset| near(offset)).count();
     let differing = known().filter(|offset| !near(offset)).count();
-    Verdict { agrees: agreeing >= majority, wild: differing >= majority }
+    ClockAgreement { agrees: agreeing >= majority, wild: differing >= majority }
 }
 
 #[derive(Debug, Default)]
 struct Seen {
-    others: BTreeMap<NodeId, VecDeque<Sample>>,
+    others: BTreeMap<NodeId, VecDeque<ClockSample>>,
 }
 
 /// This node's wall clock beside those of the other members. One for all threads.
@@ -91,13 +91,13 @@ pub(crate) struct Clocks {
     /// How far apart clocks may be and still agree, in ms.
     offset_ms_max: u64,
     begun: Instant,
-    seen: Mutex<Seen>,
+    samples: Mutex<Seen>,
     links: Mutex<BTreeMap<NodeId, Link>>,
     wild: AtomicBool,
     /// How many answers in a row each member has failed to give.
     missed: Mutex<BTreeMap<NodeId, u32>>,
     /// Whether this node stands for election, for those who ask.
-    stands: AtomicBool,
+    electable: AtomicBool,
     abstaining: Abstaining,
 }
 
@@ -117,11 +117,11 @@ impl Clocks {
             wall,
             offset_ms_max,
             begun: runtime::now(),
-            seen: Mutex::new(Seen { others }),
+            samples: Mutex::new(Seen { others }),
             links: Mutex::default(),
             wild: AtomicBool::new(false),
             missed: Mutex::default(),
-            stands: AtomicBool::new(true),
+            electable: AtomicBool::new(true),
             abstaining,
         }
     }
@@ -129,30 +129,30 @@ impl Clocks {
     /// Returns the wall clock if a majority of all members' clocks agrees with it now.
     pub(crate) fn agreed(&self) -> Option<UnixMs> {
         let wall = self.wall.now();
-        judge(&self.offsets(wall, suspend::now()), self.offset_ms_max).agrees.then_some(wall)
+        agreement(&self.offsets(wall, suspend::now()), self.offset_ms_max).agrees.then_some(wall)
     }
 
     /// Tells whether this node's clock is more than the tolerance from a majority of all members.
     /// Once it was, it is until a majority agrees with it again.
-    pub(crate) fn is_wild(&self) -> bool {
+    pub(crate) fn is_skewed(&self) -> bool {
         self.wild.load(Ordering::Relaxed)
     }
 
     /// Says whether this node stands for election, for those who ask.
-    pub(crate) fn set_stands(&self, stands: bool) {
-        self.stands.store(stands, Ordering::Relaxed);
+    pub(crate) fn set_electable(&self, electable: bool) {
+        self.electable.store(electable, Ordering::Relaxed);
     }
 
     /// Returns how the clocks are.
     pub(crate) fn status(&self) -> ClockStatus {
         let (wall, now) = (self.wall.now(), runtime::now());
         let offsets = self.offsets(wall, now);
-        let nodes: Vec<NodeId> = self.seen.lock().others.keys().copied().collect();
+        let nodes: Vec<NodeId> = self.samples.lock().others.keys().copied().collect();
         let known = nodes.into_iter().zip(&offsets).filter_map(|(node, ms)| Some((node, (*ms)?)));
         ClockStatus {
             offset_ms: known.collect(),
-            agrees: judge(&offsets, self.offset_ms_max).agrees,
-            wild: self.is_wild(),
+            agrees: agreement(&offsets, self.offset_ms_max).agrees,
+            wild: self.is_skewed(),
             offset_ms_max: self.offset_ms_max,
             silent: self.silent(),
         }
@@ -173,12 +173,12 @@ impl Clocks {
     fn offsets(&self, wall: UnixMs, now: Instant) -> Vec<Option<i64>> {
         let own = signed(wall).saturating_sub(self.monotonic_ms(now));
         // A suspension shifts every wall clock against the monotonic one.
-        let fresh = |sample: &&Sample| {
+        let fresh = |sample: &&ClockSample| {
             (now <= sample.at || now - sample.at <= SAMPLE_AGE_MAX)
                 && !suspend::spans(sample.at, now)
         };
-        let seen = self.seen.lock();
-        let best = seen
+        let samples = self.samples.lock();
+        let best = samples
             .others
             .values()
             .map(|samples| samples.iter().filter(fresh).min_by_key(|sample| sample.round_trip));
@@ -186,36 +186,36 @@ impl Clocks {
     }
 
     /// Asks every other member once, all at the same time, and judges.
-    pub(crate) async fn ask_all(&self, members: Vec<MemberSpec>, network: &Network) {
+    pub(crate) async fn poll_members(&self, members: Vec<MemberSpec>, network: &Network) {
         self.follow(&members);
         let asked = members.iter().filter(|member| member.node != self.own).map(|member| async {
             let Some(link) = self.link(member, network) else { return };
             let sent_at = runtime::now();
-            let answer = link.send(CLOCK_FRAME, Bytes::new(), sent_at + ANSWER_MAX).await;
+            let answer = link.send(CLOCK_FRAME, Bytes::new(), sent_at + RESPONSE_TIMEOUT).await;
             let now = runtime::now();
-            let told = answer
-                .map_err(|error| error.to_string())
-                .and_then(|bytes| codec::decode::<Told>(&bytes).map_err(|error| error.to_string()));
-            match told {
-                Ok(told) => {
-                    self.note_heard(member);
-                    self.hear(member.node, told, sent_at, now);
+            let report = answer.map_err(|error| error.to_string()).and_then(|bytes| {
+                codec::decode::<ClockReport>(&bytes).map_err(|error| error.to_string())
+            });
+            match report {
+                Ok(report) => {
+                    self.record_response(member);
+                    self.record_sample(member.node, report, sent_at, now);
                 }
-                Err(why) => self.note_missed(member, &why),
+                Err(why) => self.record_miss(member, &why),
             }
         });
         futures_util::future::join_all(asked).await;
-        self.rejudge();
+        self.update_skew();
     }
 
-    fn note_heard(&self, member: &MemberSpec) {
+    fn record_response(&self, member: &MemberSpec) {
         let missed = self.missed.lock().remove(&member.node).unwrap_or_default();
         if missed >= SILENT_AFTER {
             tracing::info!(node = %member.node, addr = %member.peer_addr, "a node answers again");
         }
     }
 
-    fn note_missed(&self, member: &MemberSpec, why: &str) {
+    fn record_miss(&self, member: &MemberSpec, why: &str) {
         let missed = {
             let mut missed = self.missed.lock();
             let missed = missed.entry(member.node).or_default();
@@ -228,10 +228,10 @@ impl Clocks {
         }
     }
 
-    fn rejudge(&self) {
+    fn update_skew(&self) {
         let offsets = self.offsets(self.wall.now(), suspend::now());
-        let Verdict { agrees, wild } = judge(&offsets, self.offset_ms_max);
-        let was = self.is_wild();
+        let ClockAgreement { agrees, wild } = agreement(&offsets, self.offset_ms_max);
+        let was = self.is_skewed();
         if wild && !was {
             tracing::error!(
                 ?offsets,
@@ -249,18 +249,18 @@ impl Clocks {
     /// Knows these members and no others.
     fn follow(&self, members: &[MemberSpec]) {
         let is_member = |node: &NodeId| members.iter().any(|member| member.node == *node);
-        let mut seen = self.seen.lock();
-        seen.others.retain(|node, _| is_member(node));
+        let mut samples = self.samples.lock();
+        samples.others.retain(|node, _| is_member(node));
         for member in members.iter().filter(|member| member.node != self.own) {
-            seen.others.entry(member.node).or_default();
+            samples.others.entry(member.node).or_default();
         }
-        drop(seen);
+        drop(samples);
         self.links.lock().retain(|node, _| is_member(node));
         self.missed.lock().retain(|node, _| is_member(node));
     }
 
-    fn hear(&self, node: NodeId, told: Told, sent_at: Instant, now: Instant) {
-        self.abstaining.note(node, told.stands);
+    fn record_sample(&self, node: NodeId, report: ClockReport, sent_at: Instant, now: Instant) {
+        self.abstaining.note(node, report.electable);
         if !suspend::since(sent_at).is_zero() {
             // The member may have read its clock before or after the suspension.
             return;
@@ -268,12 +268,12 @@ impl Clocks {
         let round_trip = now - sent_at;
         let half = i64::try_from(round_trip.as_millis() / 2).unwrap_or(0);
         let against_monotonic =
-            signed(told.wall).saturating_sub(self.monotonic_ms(now).saturating_sub(half));
-        let sample = Sample { against_monotonic, round_trip, at: now };
-        let mut seen = self.seen.lock();
-        let Some(samples) = seen.others.get_mut(&node) else { return };
+            signed(report.wall).saturating_sub(self.monotonic_ms(now).saturating_sub(half));
+        let sample = ClockSample { against_monotonic, round_trip, at: now };
+        let mut samples = self.samples.lock();
+        let Some(samples) = samples.others.get_mut(&node) else { return };
         // A clock that was set is another clock: what it said before says nothing of it.
-        let jumped = |old: &Sample| {
+        let jumped = |old: &ClockSample| {
             old.against_monotonic.abs_diff(against_monotonic) > self.offset_ms_max / 2
         };
         samples.retain(|old| !jumped(old));
@@ -297,8 +297,8 @@ impl Clocks {
         Some(link)
     }
 
-    fn tell(&self) -> Told {
-        Told { wall: self.wall.now(), stands: self.stands.load(Ordering::Relaxed) }
+    fn report(&self) -> ClockReport {
+        ClockReport { wall: self.wall.now(), electable: self.electable.load(Ordering::Relaxed) }
     }
 }
 
@@ -325,7 +325,7 @@ impl Conversation for NodeConversation {
             self.forward.frame(kind, body, reply);
             return;
         }
-        match codec::encode(&self.clocks.tell()) {
+        match codec::encode(&self.clocks.report()) {
             Ok(bytes) => reply.send(Bytes::from(bytes)),
             Err(error) => reply.refuse(error.to_string()),
         }
@@ -357,7 +357,7 @@ mod tests {
             (vec![near, near, none, none], true, false),
             (vec![far, far, none, none], false, false),
         ] {
-            assert_eq!(judge(&others, BOUND), Verdict { agrees, wild }, "{others:?}");
+            assert_eq!(agreement(&others, BOUND), ClockAgreement { agrees, wild }, "{others:?}");
         }
     }
 
@@ -368,8 +368,8 @@ mod tests {
         (1..=count).map(member).collect()
     }
 
-    fn told(wall: UnixMs, ahead_ms: i64) -> Told {
-        Told { wall: UnixMs(wall.0.saturating_add_signed(ahead_ms)), stands: true }
+    fn report(wall: UnixMs, ahead_ms: i64) -> ClockReport {
+        ClockReport { wall: UnixMs(wall.0.saturating_add_signed(ahead_ms)), electable: true }
     }
 
     #[test]
@@ -381,16 +381,16 @@ mod tests {
         assert_eq!(clocks.agreed(), None, "nobody was asked yet");
         let now = runtime::now();
         for node in [2, 3] {
-            clocks.hear(NodeId(node), told(wall.now(), 100), now, now);
+            clocks.record_sample(NodeId(node), report(wall.now(), 100), now, now);
         }
         assert!(clocks.agreed().is_some());
         offset.store(-3_600_000, Ordering::Relaxed);
         assert_eq!(clocks.agreed(), None);
-        clocks.rejudge();
-        assert!(clocks.is_wild());
+        clocks.update_skew();
+        assert!(clocks.is_skewed());
         offset.store(0, Ordering::Relaxed);
-        clocks.rejudge();
-        assert!(!clocks.is_wild());
+        clocks.update_skew();
+        assert!(!clocks.is_skewed());
     }
 
     #[test]
@@ -400,11 +400,11 @@ mod tests {
             Clocks::new(NodeId(1), wall.clone(), BOUND, &members(2), Abstaining::default());
         let now = runtime::now();
         let later = |ms| now + Duration::from_millis(ms);
-        clocks.hear(NodeId(2), told(wall.now(), 40), now, now);
-        clocks.hear(NodeId(2), told(wall.now(), 700), now, later(300));
+        clocks.record_sample(NodeId(2), report(wall.now(), 40), now, now);
+        clocks.record_sample(NodeId(2), report(wall.now(), 700), now, later(300));
         let offset = clocks.status().offset_ms[0].1;
         assert!((0..=80).contains(&offset), "{offset}");
-        clocks.hear(NodeId(2), told(wall.now(), 90_000), now, later(300));
+        clocks.record_sample(NodeId(2), report(wall.now(), 90_000), now, later(300));
         let offset = clocks.status().offset_ms[0].1;
         assert!((89_000..=91_000).contains(&offset), "{offset}");
     }
@@ -414,10 +414,10 @@ mod tests {
         let wall = WallClock::system();
         let clocks =
             Clocks::new(NodeId(1), wall.clone(), BOUND, &members(3), Abstaining::default());
-        let (sent_at, stale) = (suspend::now(), told(wall.now(), -3_600_000));
-        clocks.hear(NodeId(2), stale, sent_at, sent_at);
+        let (sent_at, stale) = (suspend::now(), report(wall.now(), -3_600_000));
+        clocks.record_sample(NodeId(2), stale, sent_at, sent_at);
         suspend::tests::suspend_for_an_hour();
-        clocks.hear(NodeId(3), stale, sent_at, suspend::now());
+        clocks.record_sample(NodeId(3), stale, sent_at, suspend::now());
         assert_eq!(clocks.status().offset_ms, []);
     }
 
@@ -427,10 +427,10 @@ mod tests {
         let wall = WallClock::system();
         let clocks = Clocks::new(NodeId(1), wall.clone(), BOUND, &members(3), abstaining.clone());
         let now = runtime::now();
-        let said = |stands| Told { wall: wall.now(), stands };
-        clocks.hear(NodeId(3), said(false), now, now);
+        let reported = |electable| ClockReport { wall: wall.now(), electable };
+        clocks.record_sample(NodeId(3), reported(false), now, now);
         assert!(abstaining.has(NodeId(3)) && !abstaining.has(NodeId(2)));
-        clocks.hear(NodeId(3), said(true), now, now);
+        clocks.record_sample(NodeId(3), reported(true), now, now);
         assert!(!abstaining.has(NodeId(3)));
     }
 }

@@ -18,7 +18,7 @@ pub(crate) fn floor_bytes(config: &Config) -> u64 {
 
 /// Gives the ballast up when there may be too little room to load what is here. The watch takes it
 /// back when there is more.
-pub(crate) fn make_room(config: &Config, parts: &Parts) {
+pub(crate) fn release_ballast_for_start(config: &Config, parts: &Parts) {
     let (disk, dir) = (Arc::clone(&parts.disk), config.node.data_dir.clone());
     match Ballast::new(disk, dir, config.log.ballast_bytes).release_for_start() {
         Ok(true) => tracing::warn!("the disk is nearly full: the ballast was given up to start"),

@@ -14,14 +14,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use super::clocks::{ASK_AGAIN, ASK_EVERY};
-use crate::node::controller::Office;
+use super::clocks::{QUERY_INTERVAL, RETRY_INTERVAL};
+use crate::node::controller::NodeController;
 use crate::node::running::{Running, run_on};
 use crate::runtime::{self, Instant, vital};
 use crate::shard::Bar;
 
 /// How often log and clock are looked at.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How often the room on the disk is looked at.
 const SPACE_EVERY: Duration = Duration::from_secs(1);
 /// How long a leadership that nobody took rests before it is offered again.
@@ -29,19 +29,19 @@ const OFFER_AGAIN_AFTER: Duration = Duration::from_secs(1);
 /// The same on a node whose disk is full: it sheds placements, which others need not.
 const OFFER_AGAIN_WHEN_FULL: Duration = Duration::from_secs(10);
 /// How long a disk must be well before the node stands again.
-const WELL_FOR: Duration = Duration::from_secs(2);
+const HEALTHY_FOR: Duration = Duration::from_secs(2);
 
 /// After so many looks in a row at an append that is too old, with no sync between them, the disk
 /// hangs for good: half a second. One look proves nothing, since a process that was stopped finds
 /// that its appends are old before the disk could take them.
-const DEAD_LOOKS: u32 = 10;
+const DEAD_POLLS: u32 = 10;
 
 /// After so many leases without a leader a shard is led by whoever can.
 const VACANT_LEASES: u32 = 5;
 
 /// What the watch goes by.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct WatchRules {
+pub(crate) struct HealthLimits {
     /// The age of the oldest unsynced append at which leaderships are handed over.
     pub(crate) hung: Duration,
     /// The age of the oldest unsynced append at which the node's part ends.
@@ -69,24 +69,24 @@ impl Vacancy {
 
 /// How often in a row an append was too old.
 #[derive(Debug, Clone, Copy, Default)]
-struct Hang {
-    looks: u32,
+struct HangDetector {
+    polls: u32,
     /// Syncs that the log had done by then.
     syncs: u64,
 }
 
-impl Hang {
+impl HangDetector {
     /// Takes note of a look, and tells whether the disk hangs for good.
-    fn is_for_good(&mut self, too_old: bool, syncs: u64) -> bool {
-        let before = if self.syncs == syncs { self.looks } else { 0 };
-        *self = Hang { looks: if too_old { before + 1 } else { 0 }, syncs };
-        self.looks >= DEAD_LOOKS
+    fn is_permanent(&mut self, too_old: bool, syncs: u64) -> bool {
+        let before = if self.syncs == syncs { self.polls } else { 0 };
+        *self = HangDetector { polls: if too_old { before + 1 } else { 0 }, syncs };
+        self.polls >= DEAD_POLLS
     }
 }
 
 /// What the room on the disk asks for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Space {
+enum DiskSpace {
     /// Nothing.
     Enough,
     /// Shed, give up the ballast, purge.
@@ -96,156 +96,164 @@ enum Space {
 }
 
 /// Judges the room on the disk. `holds_ballast` tells whether the ballast is in place.
-fn judge_space(free: u64, full: bool, holds_ballast: bool, rules: &WatchRules) -> Space {
+fn classify_space(free: u64, full: bool, holds_ballast: bool, rules: &HealthLimits) -> DiskSpace {
     let ballast = if holds_ballast { 0 } else { rules.ballast_bytes };
     // Going back takes a quarter more than staying, so that it does not flutter.
     let enough = rules.floor_bytes.saturating_add(rules.floor_bytes / 4);
     // The ballast is only taken back when the disk has it twice over.
     let back = enough.saturating_add(ballast.saturating_mul(2));
     match (free < rules.floor_bytes, free >= back) {
-        (true, _) => Space::Full,
-        (false, true) if full || !holds_ballast => Space::Recovered,
-        (false, true | false) => Space::Enough,
+        (true, _) => DiskSpace::Full,
+        (false, true) if full || !holds_ballast => DiskSpace::Recovered,
+        (false, true | false) => DiskSpace::Enough,
     }
 }
 
 /// Starts the watch of a node's part. It ends when the part does.
-pub(crate) fn start(office: &Arc<Office>, running: &Arc<Running>, rules: WatchRules) {
+pub(crate) fn start(controller: &Arc<NodeController>, running: &Arc<Running>, rules: HealthLimits) {
     let front = running.front();
-    let part = Arc::downgrade(running);
+    let live = Arc::downgrade(running);
     front(Box::pin(vital::task(
         "the health watch",
-        watch_health(Arc::downgrade(office), part.clone(), rules),
+        watch_health(Arc::downgrade(controller), live.clone(), rules),
     )));
-    front(Box::pin(vital::task("the disk watch", watch_space(part.clone(), rules))));
-    front(Box::pin(vital::task("the clock watch", watch_clocks(part))));
+    front(Box::pin(vital::task("the disk watch", watch_space(live.clone(), rules))));
+    front(Box::pin(vital::task("the clock watch", watch_clocks(live))));
 }
 
 async fn watch_clocks(running: Weak<Running>) {
     loop {
-        let Some(part) = running.upgrade() else { return };
-        let (clocks, network, members) = part.clock_parts();
-        drop(part);
-        clocks.ask_all(members, &network).await;
+        let Some(live) = running.upgrade() else { return };
+        let (clocks, network, members) = live.clock_parts();
+        drop(live);
+        clocks.poll_members(members, &network).await;
         // After a restart of all, the first leaders wait for what a majority says.
-        runtime::sleep(if clocks.agreed().is_some() { ASK_EVERY } else { ASK_AGAIN }).await;
+        runtime::sleep(if clocks.agreed().is_some() { QUERY_INTERVAL } else { RETRY_INTERVAL })
+            .await;
     }
 }
 
-async fn watch_health(office: Weak<Office>, running: Weak<Running>, rules: WatchRules) {
-    let mut ill_at: Option<Instant> = None;
+async fn watch_health(
+    controller: Weak<NodeController>,
+    running: Weak<Running>,
+    rules: HealthLimits,
+) {
+    let mut hung_at: Option<Instant> = None;
     let mut offered_at: Option<Instant> = None;
     let offering = Arc::new(AtomicBool::new(false));
     let mut vacancies = Vec::new();
-    let mut hang = Hang::default();
+    let mut hang = HangDetector::default();
     loop {
-        runtime::sleep(LOOK_EVERY).await;
-        let Some(part) = running.upgrade() else { return };
-        let health = part.log.health();
+        runtime::sleep(POLL_INTERVAL).await;
+        let Some(live) = running.upgrade() else { return };
+        let health = live.log.health();
         let age = health.oldest_unsynced.unwrap_or_default();
         let too_old = age > rules.dead && health.waits_for_room.is_none();
-        let is_dead = hang.is_for_good(too_old, health.syncs);
+        let is_dead = hang.is_permanent(too_old, health.syncs);
         let end = if let Some(why) = health.failed {
-            let words = format!(
+            let message = format!(
                 "the write-ahead log takes nothing any more: {why}. The process exits: mend the \
                  disk and restart this node; nothing that was acknowledged is lost"
             );
-            Some((words, false))
+            Some((message, false))
         } else if is_dead {
-            let words = format!("the disk hangs: an append has waited for {} ms", age.as_millis());
-            Some((words, true))
+            let message =
+                format!("the disk hangs: an append has waited for {} ms", age.as_millis());
+            Some((message, true))
         } else {
             None
         };
         if let Some((why, is_fatal)) = end {
-            drop(part);
-            if let Some(office) = office.upgrade() {
-                office.fail(why, is_fatal).await;
+            drop(live);
+            if let Some(controller) = controller.upgrade() {
+                controller.fail(why, is_fatal).await;
             }
             return;
         }
         let now = runtime::now();
         if age > rules.hung && health.waits_for_room.is_none() {
-            ill_at = Some(now);
+            hung_at = Some(now);
         }
-        let is_ill = ill_at.is_some_and(|at| now - at < WELL_FOR);
-        let is_able = health.waits_for_room.is_none() && !is_ill;
+        let is_hung = hung_at.is_some_and(|at| now - at < HEALTHY_FOR);
+        let is_able = health.waits_for_room.is_none() && !is_hung;
         let reason = if health.waits_for_room.is_some() {
             Some("its disk is full: the write-ahead log waits for room".to_owned())
-        } else if is_ill {
+        } else if is_hung {
             Some("the disk hangs: it takes too long to sync the log".to_owned())
-        } else if part.clocks.is_wild() {
-            let apart_max = part.clocks.status().offset_ms_max;
-            Some(format!("its clock is more than {apart_max} ms from a majority of the members"))
+        } else if live.clocks.is_skewed() {
+            let offset_ms_max = live.clocks.status().offset_ms_max;
+            Some(format!(
+                "its clock is more than {offset_ms_max} ms from a majority of the members"
+            ))
         } else {
-            part.drained()
+            live.drained()
         };
-        let (abstains, full) = (reason.is_some(), part.disk_full.load(Ordering::Relaxed));
-        part.abstain(reason);
-        part.tell_stands();
-        vacancies.resize(part.shards.len(), Vacancy::default());
-        for (shard, vacancy) in part.shards.iter().zip(&mut vacancies) {
+        let (abstains, full) = (reason.is_some(), live.disk_full.load(Ordering::Relaxed));
+        live.abstain(reason);
+        live.publish_electability();
+        vacancies.resize(live.shards.len(), Vacancy::default());
+        for (shard, vacancy) in live.shards.iter().zip(&mut vacancies) {
             let is_long = vacancy.is_long(shard.is_leaderless(), now, rules.lease);
-            part.fill_in(shard, is_long && is_able);
+            live.stand_as_last_resort(shard, is_long && is_able);
         }
         let rest = if abstains { OFFER_AGAIN_AFTER } else { OFFER_AGAIN_WHEN_FULL };
         let rested = offered_at.is_none_or(|at| now - at >= rest);
         if (abstains || full)
             && rested
-            && part.shards.iter().any(|shard| shard.is_leader())
+            && live.shards.iter().any(|shard| shard.is_leader())
             && !offering.swap(true, Ordering::AcqRel)
         {
             offered_at = Some(now);
-            let (part, offering) = (Arc::clone(&part), Arc::clone(&offering));
+            let (live, offering) = (Arc::clone(&live), Arc::clone(&offering));
             drop(runtime::spawn(async move {
-                part.hand_all_over().await;
+                live.transfer_leaderships().await;
                 offering.store(false, Ordering::Release);
             }));
         }
     }
 }
 
-async fn watch_space(running: Weak<Running>, rules: WatchRules) {
+async fn watch_space(running: Weak<Running>, rules: HealthLimits) {
     loop {
-        let Some(part) = running.upgrade() else { return };
-        let ballast = Arc::clone(&part.ballast);
-        let looked = part.desk.run(move || Ok((ballast.free_bytes()?, ballast.is_there()))).await;
-        let looked: std::io::Result<(u64, bool)> = looked.and_then(|looked| looked);
-        match looked {
+        let Some(live) = running.upgrade() else { return };
+        let ballast = Arc::clone(&live.ballast);
+        let probed = live.desk.run(move || Ok((ballast.free_bytes()?, ballast.is_there()))).await;
+        let probed: std::io::Result<(u64, bool)> = probed.and_then(|probed| probed);
+        match probed {
             Ok((free, held)) => {
                 let holds_ballast = rules.ballast_bytes == 0 || held;
-                part.ballast_released.store(!holds_ballast, Ordering::Relaxed);
-                let full = part.disk_full.load(Ordering::Relaxed);
-                match judge_space(free, full, holds_ballast, &rules) {
-                    Space::Enough => {}
-                    Space::Full => make_room(&part, free, full).await,
-                    Space::Recovered => recover(&part, full).await,
+                live.ballast_released.store(!holds_ballast, Ordering::Relaxed);
+                let full = live.disk_full.load(Ordering::Relaxed);
+                match classify_space(free, full, holds_ballast, &rules) {
+                    DiskSpace::Enough => {}
+                    DiskSpace::Full => make_room(&live, free, full).await,
+                    DiskSpace::Recovered => recover(&live, full).await,
                 }
             }
             Err(error) => tracing::warn!(%error, "the room on the disk is not known"),
         }
-        drop(part);
+        drop(live);
         runtime::sleep(SPACE_EVERY).await;
     }
 }
 
 /// Sheds new places; the first time, gives the ballast up and makes every shard purge its log.
-async fn make_room(part: &Running, free: u64, was_full: bool) {
-    for shard in &part.shards {
+async fn make_room(live: &Running, free: u64, was_full: bool) {
+    for shard in &live.shards {
         shard.shed_places(true);
     }
-    part.disk_full.store(true, Ordering::Relaxed);
+    live.disk_full.store(true, Ordering::Relaxed);
     if was_full {
         return;
     }
     tracing::error!(free, "the disk is full: new places are shed until there is room again");
-    let ballast = Arc::clone(&part.ballast);
-    match part.desk.run(move || ballast.release()).await.and_then(|released| released) {
+    let ballast = Arc::clone(&live.ballast);
+    match live.desk.run(move || ballast.release()).await.and_then(|released| released) {
         Ok(true) => tracing::warn!("the ballast was given up, for one checkpoint of each shard"),
         Ok(false) => {}
         Err(error) => tracing::error!(%error, "the ballast could not be given up"),
     }
-    for (shard, spawner) in part.shards.iter().zip(part.spawners()) {
+    for (shard, spawner) in live.shards.iter().zip(live.spawners()) {
         let group = shard.group().clone();
         match run_on(spawner, async move { group.checkpoint_to_make_room().await }).await {
             Ok(Ok(position)) => {
@@ -260,10 +268,10 @@ async fn make_room(part: &Running, free: u64, was_full: bool) {
 }
 
 /// Takes the ballast back, and new places again.
-async fn recover(part: &Running, was_full: bool) {
-    let ballast = Arc::clone(&part.ballast);
-    match part.desk.run(move || ballast.restore()).await.and_then(|restored| restored) {
-        Ok(held) => part.ballast_released.store(!held, Ordering::Relaxed),
+async fn recover(live: &Running, was_full: bool) {
+    let ballast = Arc::clone(&live.ballast);
+    match live.desk.run(move || ballast.restore()).await.and_then(|restored| restored) {
+        Ok(held) => live.ballast_released.store(!held, Ordering::Relaxed),
         Err(error) => {
             tracing::warn!(%error, "the ballast could not be taken back");
             return;
@@ -271,8 +279,8 @@ async fn recover(part: &Running, was_full: bool) {
     }
     if was_full {
         tracing::warn!("there is room on the disk again: new places are taken");
-        part.disk_full.store(false, Ordering::Relaxed);
-        for shard in &part.shards {
+        live.disk_full.store(false, Ordering::Relaxed);
+        for shard in &live.shards {
             shard.shed_places(false);
         }
     }
@@ -315,18 +323,18 @@ mod tests {
     /// when it went on, before its disk could answer.
     #[test]
     fn a_disk_is_given_up_only_when_many_looks_in_a_row_find_no_sync_between_them() {
-        let mut hang = Hang::default();
-        let mut look = |too_old, syncs| hang.is_for_good(too_old, syncs);
+        let mut hang = HangDetector::default();
+        let mut look = |too_old, syncs| hang.is_permanent(too_old, syncs);
         assert!(!look(false, 7));
-        for _ in 1..DEAD_LOOKS {
+        for _ in 1..DEAD_POLLS {
             assert!(!look(true, 7), "it may have been the process that was stopped");
         }
         assert!(!look(true, 8), "what waited behind it is old too, and the disk works");
-        for _ in 2..DEAD_LOOKS {
+        for _ in 2..DEAD_POLLS {
             assert!(!look(true, 8));
         }
         assert!(!look(false, 8), "all of it is synced");
-        for _ in 1..DEAD_LOOKS {
+        for _ in 1..DEAD_POLLS {
             assert!(!look(true, 8));
         }
         assert!(look(true, 8), "nothing happens any more");
@@ -334,7 +342,7 @@ mod tests {
 
     #[test]
     fn a_full_disk_sheds_until_there_is_room_for_the_ballast_and_a_quarter_more() {
-        let rules = WatchRules {
+        let rules = HealthLimits {
             hung: Duration::from_millis(500),
             dead: Duration::from_secs(10),
             floor_bytes: 100,
@@ -342,18 +350,18 @@ mod tests {
             lease: Duration::from_millis(400),
         };
         for (free, full, held, expected) in [
-            (1_000, false, true, Space::Enough),
-            (100, false, true, Space::Enough),
-            (99, false, true, Space::Full),
-            (149, true, false, Space::Enough),
-            (99, true, false, Space::Full),
-            (224, true, false, Space::Enough),
-            (225, true, false, Space::Recovered),
-            (225, false, false, Space::Recovered),
-            (124, true, true, Space::Enough),
-            (125, true, true, Space::Recovered),
+            (1_000, false, true, DiskSpace::Enough),
+            (100, false, true, DiskSpace::Enough),
+            (99, false, true, DiskSpace::Full),
+            (149, true, false, DiskSpace::Enough),
+            (99, true, false, DiskSpace::Full),
+            (224, true, false, DiskSpace::Enough),
+            (225, true, false, DiskSpace::Recovered),
+            (225, false, false, DiskSpace::Recovered),
+            (124, true, true, DiskSpace::Enough),
+            (125, true, true, DiskSpace::Recovered),
         ] {
-            let judged = judge_space(free, full, held, &rules);
+            let judged = classify_space(free, full, held, &rules);
             assert_eq!(judged, expected, "{free} free, full: {full}, ballast: {held}");
         }
     }

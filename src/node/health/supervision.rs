@@ -6,7 +6,7 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use crate::node::controller::Office;
+use crate::node::controller::NodeController;
 use crate::node::running::Running;
 use crate::raft::Group;
 use crate::runtime::{self, vital};
@@ -18,14 +18,14 @@ const PROBE_EVERY: Duration = Duration::from_millis(500);
 const SILENT_PERIODS_MAX: u32 = 30;
 
 /// Starts probing the Raft core of every shard.
-pub(crate) fn start(office: &Arc<Office>, running: &Arc<Running>) {
+pub(crate) fn start(controller: &Arc<NodeController>, running: &Arc<Running>) {
     for (shard, spawner) in running.shards.iter().zip(running.spawners()) {
-        let (office, running) = (Arc::downgrade(office), Arc::downgrade(running));
-        spawner(Box::pin(supervise(office, running, shard.group().clone())));
+        let (controller, running) = (Arc::downgrade(controller), Arc::downgrade(running));
+        spawner(Box::pin(supervise(controller, running, shard.group().clone())));
     }
 }
 
-async fn supervise(office: Weak<Office>, running: Weak<Running>, group: Group) {
+async fn supervise(controller: Weak<NodeController>, running: Weak<Running>, group: Group) {
     let cause = loop {
         runtime::sleep(PROBE_EVERY).await;
         if running.strong_count() == 0 {
@@ -34,7 +34,7 @@ async fn supervise(office: Weak<Office>, running: Weak<Running>, group: Group) {
         let mut applied = group.replica().read().applied;
         let is_busy = || {
             let before = std::mem::replace(&mut applied, group.replica().read().applied);
-            let log = running.upgrade().map(|part| part.log.health());
+            let log = running.upgrade().map(|live| live.log.health());
             before != applied || log.and_then(|log| log.oldest_unsynced) >= Some(PROBE_EVERY)
         };
         if let Err(cause) = await_probe(group.probe(), PROBE_EVERY, is_busy).await {
@@ -42,17 +42,17 @@ async fn supervise(office: Weak<Office>, running: Weak<Running>, group: Group) {
         }
     };
     // A failed log and an unknown schema version stop the core too, and have their own messages.
-    let log_works = running.upgrade().is_some_and(|part| part.log.health().failed.is_none());
+    let log_works = running.upgrade().is_some_and(|live| live.log.health().failed.is_none());
     if log_works
         && group.replica().beyond().is_none()
-        && let Some(office) = office.upgrade()
+        && let Some(controller) = controller.upgrade()
     {
         let why = format!(
             "the replica of shard {} has stopped: {cause}. The process exits; start it again, and \
              run `holdfast doctor DATA_DIR` if this repeats",
             group.shard()
         );
-        office.fail(why, false).await;
+        controller.fail(why, false).await;
     }
 }
 
@@ -75,7 +75,7 @@ async fn await_probe(
 
 /// Installs a panic hook that reports the loss of a vital thread, or of any task on one. This
 /// covers the tasks and threads that openraft and sled start themselves.
-pub(crate) fn watch_panics() {
+pub(crate) fn install_panic_hook() {
     let print = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         let thread = std::thread::current();

@@ -8,7 +8,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use crate::config::Config;
 use crate::http::{Connections, TURNED_AWAY_MAX};
 use crate::node::NodeError;
-use crate::node::controller::Office;
+use crate::node::controller::NodeController;
 use crate::peer::PeerLimits;
 use crate::runtime;
 
@@ -77,8 +77,12 @@ impl DescriptorBudget {
     }
 
     /// Keeps the ceiling of `connections` up to date until the node is dropped.
-    pub(crate) async fn enforce(mut self, office: Weak<Office>, connections: Connections) {
-        while let Some(running) = office.upgrade().map(|office| office.running()) {
+    pub(crate) async fn enforce(
+        mut self,
+        controller: Weak<NodeController>,
+        connections: Connections,
+    ) {
+        while let Some(running) = controller.upgrade().map(|controller| controller.running()) {
             if let Some(running) = running {
                 let before = (self.shards, self.peers);
                 self.shards = running.shards.len();

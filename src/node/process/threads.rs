@@ -18,14 +18,14 @@ use tokio::sync::watch;
 
 use super::descriptors::DescriptorBudget;
 use super::memory::warm;
-use super::startup_log::announce;
+use super::startup_log::log_startup;
 use crate::clock::WallClock;
 use crate::config::Config;
 use crate::http::{self, ServiceStage};
 use crate::ledger::ShardId;
 use crate::node::NodeError;
-use crate::node::controller::{Ended, Office};
-use crate::node::handle::Counter;
+use crate::node::controller::{NodeController, StopReason};
+use crate::node::handle::NodeHandle;
 use crate::node::parts::{NetworkOf, Parts, sled_pages};
 use crate::peer::{LaneBytes, Network, PeerLimits, Spawner};
 #[cfg(feature = "sim")]
@@ -36,7 +36,7 @@ use crate::storage::{Ballast, DataDir, PageWorker, RealDisk};
 
 /// A running node of this process.
 pub struct Node {
-    office: Arc<Office>,
+    controller: Arc<NodeController>,
     front: Arc<http::Front>,
     /// Says that HTTP ends.
     stop: watch::Sender<bool>,
@@ -47,13 +47,13 @@ pub struct Node {
 
 impl std::fmt::Debug for Node {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Node").field("office", &self.office).finish_non_exhaustive()
+        f.debug_struct("Node").field("controller", &self.controller).finish_non_exhaustive()
     }
 }
 
 /// How long each of the two ends of a shutdown may take: the handing over, and the stop of the
 /// shards.
-const PART_MAX: Duration = Duration::from_millis(900);
+const SHUTDOWN_STEP_TIMEOUT: Duration = Duration::from_millis(900);
 /// How much longer than they promise the HTTP threads may take.
 const GRACE: Duration = Duration::from_millis(200);
 
@@ -68,9 +68,9 @@ fn thread(name: String, warm_bytes: u64) -> std::io::Result<Spawner> {
         warm(warm_bytes);
         let made = event_loop();
         let handle = made.as_ref().map(|runtime| runtime.handle().clone());
-        let told = ready
+        let sent = ready
             .send(handle.map_err(|error| std::io::Error::new(error.kind(), error.to_string())));
-        if let (Ok(()), Ok(runtime)) = (told, made) {
+        if let (Ok(()), Ok(runtime)) = (sent, made) {
             runtime.block_on(std::future::pending::<()>());
         }
     })?;
@@ -80,7 +80,7 @@ fn thread(name: String, warm_bytes: u64) -> std::io::Result<Spawner> {
 
 /// How many threads carry so many shards: as many as are wanted, or as there are cores, and never
 /// more than shards.
-fn seats_for(wanted: u16, shards: u16) -> u16 {
+fn shard_thread_count(wanted: u16, shards: u16) -> u16 {
     let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     let cores = u16::try_from(cores).unwrap_or(u16::MAX);
     let wanted = if wanted > 0 { wanted } else { cores };
@@ -88,22 +88,22 @@ fn seats_for(wanted: u16, shards: u16) -> u16 {
 }
 
 /// The threads of the shards, each started when its first shard is.
-struct Seats {
+struct ShardThreads {
     threads: u16,
     /// Memory that each touches at its start.
     warm_bytes: u64,
-    taken: Mutex<BTreeMap<u16, Spawner>>,
+    started: Mutex<BTreeMap<u16, Spawner>>,
 }
 
-impl Seats {
+impl ShardThreads {
     fn of(&self, shard: ShardId) -> std::io::Result<Spawner> {
         let at = shard.0 % self.threads;
-        let mut taken = self.taken.lock();
-        if let Some(thread) = taken.get(&at) {
+        let mut started = self.started.lock();
+        if let Some(thread) = started.get(&at) {
             return Ok(Arc::clone(thread));
         }
         let thread = thread(format!("shard-{at}"), self.warm_bytes)?;
-        taken.insert(at, Arc::clone(&thread));
+        started.insert(at, Arc::clone(&thread));
         Ok(thread)
     }
 }
@@ -126,10 +126,10 @@ impl Node {
     /// [`NodeError`], in words that say what mends it.
     pub async fn start(config: Config) -> Result<Node, NodeError> {
         if cfg!(feature = "sim") {
-            let words = "this binary was built for the simulator, which runs no real node";
-            return Err(NodeError::Mismatch(words.to_owned()));
+            let message = "this binary was built for the simulator, which runs no real node";
+            return Err(NodeError::Mismatch(message.to_owned()));
         }
-        let threads = seats_for(config.node.shard_threads, config.cluster.shards);
+        let threads = shard_thread_count(config.node.shard_threads, config.cluster.shards);
         let budget = DescriptorBudget::claim(&config, threads)?;
         let data_dir = DataDir::lock(config.node.data_dir.clone())?;
         if data_dir.path().join(RETIRED_FILE).exists() {
@@ -148,29 +148,31 @@ impl Node {
         let desk = PageWorker::start().map_err(|e| NodeError::io("the pages' thread", e))?;
         let limits = peer_limits(&config);
         let warm_bytes = config.memory.warm_bytes / u64::from(threads);
-        let seats = Seats { threads, warm_bytes, taken: Mutex::default() };
+        let shard_threads = ShardThreads { threads, warm_bytes, started: Mutex::default() };
         let parts = Parts {
             disk,
             pages: Arc::new(sled_pages),
             desk,
-            network: wire(limits),
+            network: network_factory(limits),
             clock: WallClock::system(),
-            place: Arc::new(move |shard| seats.of(shard)),
+            place: Arc::new(move |shard| shard_threads.of(shard)),
             random: Arc::new(rand::random),
         };
         let (stop, stopped) = watch::channel(false);
-        let house = spawner(Handle::current());
-        let (office, members) = Office::prepare(config.clone(), parts, Arc::clone(&house))?;
-        let front = http::Front::new(Arc::new(Counter(Arc::clone(&office))), http_limits(&config));
+        let control = spawner(Handle::current());
+        let (controller, members) =
+            NodeController::prepare(config.clone(), parts, Arc::clone(&control))?;
+        let front =
+            http::Front::new(Arc::new(NodeHandle(Arc::clone(&controller))), http_limits(&config));
         front.connections().set_ceiling(budget.clients());
         if members.is_some() {
             front.lifecycle.enter(ServiceStage::Loading);
         }
         let http = serve_http(&config, socket, &front, &stopped)?;
         let drain_max = Duration::from_millis(config.http.drain_ms);
-        let node = Node { office, front, stop, http, drain_max, _data_dir: data_dir };
+        let node = Node { controller, front, stop, http, drain_max, _data_dir: data_dir };
         let loaded = match members {
-            Some(members) => node.office.start(members).await.map(drop),
+            Some(members) => node.controller.start(members).await.map(drop),
             None => Ok(()),
         };
         node.front.lifecycle.enter(ServiceStage::Serving);
@@ -178,8 +180,10 @@ impl Node {
             node.shutdown().await;
             return Err(error);
         }
-        house(Box::pin(announce(Arc::downgrade(&node.office))));
-        house(Box::pin(budget.enforce(Arc::downgrade(&node.office), node.front.connections())));
+        control(Box::pin(log_startup(Arc::downgrade(&node.controller))));
+        control(Box::pin(
+            budget.enforce(Arc::downgrade(&node.controller), node.front.connections()),
+        ));
         Ok(node)
     }
 
@@ -190,22 +194,22 @@ impl Node {
     }
 
     /// Returns the node's desk.
-    pub fn office(&self) -> &Arc<Office> {
-        &self.office
+    pub fn office(&self) -> &Arc<NodeController> {
+        &self.controller
     }
 
     /// Waits until the node can do nothing any more for its cluster and its process should end.
-    pub async fn failed(&self) -> Ended {
+    pub async fn failed(&self) -> StopReason {
         tokio::select! {
-            end = self.office.failed() => end,
-            why = vital::lost() => Ended { why, is_fatal: true },
+            end = self.controller.failed() => end,
+            why = vital::lost() => StopReason { why, is_fatal: true },
         }
     }
 
     /// Stops the node: hands leaderships over, answers what is under way, within `http.drain_ms`
     /// and two seconds.
     pub async fn shutdown(self) {
-        if runtime::timeout(PART_MAX, self.office.drain()).await.is_err() {
+        if runtime::timeout(SHUTDOWN_STEP_TIMEOUT, self.controller.drain()).await.is_err() {
             tracing::warn!("a leadership was not handed over in time");
         }
         self.stop.send_replace(true);
@@ -223,7 +227,7 @@ impl Node {
         if runtime::timeout(self.drain_max + GRACE, joined).await.is_err() {
             tracing::warn!("requests were still under way when the node stopped");
         }
-        if runtime::timeout(PART_MAX, self.office.stop()).await.is_err() {
+        if runtime::timeout(SHUTDOWN_STEP_TIMEOUT, self.controller.stop()).await.is_err() {
             tracing::warn!("the node's part did not stop in time");
         }
     }
@@ -237,7 +241,7 @@ fn serve_http(
     stopped: &watch::Receiver<bool>,
 ) -> Result<Vec<std::thread::JoinHandle<()>>, NodeError> {
     let listener =
-        http::listen(socket).map_err(|e| unusable("http.listen", config.http.listen, e))?;
+        http::listen(socket).map_err(|e| listen_error("http.listen", config.http.listen, e))?;
     if let Ok(bound) = listener.local_addr() {
         tracing::info!("HTTP on {bound}, told to others as {}", config.http.advertised());
     }
@@ -270,29 +274,29 @@ fn serve_http(
 
 /// The kernel's sockets.
 #[cfg(not(feature = "sim"))]
-pub(crate) fn wire(limits: PeerLimits) -> NetworkOf {
+pub(crate) fn network_factory(limits: PeerLimits) -> NetworkOf {
     Arc::new(move |local| Network::tcp(local, limits.clone()))
 }
 
 /// A wire with nobody on it: [`Node::start`] refuses to run in a simulated build.
 #[cfg(feature = "sim")]
-pub(crate) fn wire(limits: PeerLimits) -> NetworkOf {
+pub(crate) fn network_factory(limits: PeerLimits) -> NetworkOf {
     let nobody = SimNetwork::new(0, SimDefaults::default());
     Arc::new(move |local| Network::sim(&nobody, local, limits.clone()))
 }
 
-fn unusable(key: &str, address: SocketAddr, error: std::io::Error) -> NodeError {
-    let words =
+fn listen_error(key: &str, address: SocketAddr, error: std::io::Error) -> NodeError {
+    let message =
         format!("cannot listen on {address}: stop what listens there, or change the key `{key}`");
-    NodeError::io(words, error)
+    NodeError::io(message, error)
 }
 
 /// Takes the address for HTTP and makes sure that the peer port can be opened, which an empty node
 /// does only when it belongs to a cluster.
 fn addresses(config: &Config) -> Result<Socket, NodeError> {
     let (peer, http) = (config.peer.listen, config.http.listen);
-    let tried = bind_only(peer).map_err(|error| unusable("peer.listen", peer, error))?;
-    let socket = http::bind(http).map_err(|error| unusable("http.listen", http, error))?;
+    let tried = bind_only(peer).map_err(|error| listen_error("peer.listen", peer, error))?;
+    let socket = http::bind(http).map_err(|error| listen_error("http.listen", http, error))?;
     tracing::info!("peers on {peer}, told to others as {}", config.peer.advertised());
     drop(tried);
     Ok(socket)
@@ -311,16 +315,16 @@ fn peer_limits(config: &Config) -> PeerLimits {
     let bytes = |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX);
     let peer = &config.peer;
     /// Room for what stands around the entries or pages of a message.
-    const AROUND: u64 = 64 << 10;
+    const FRAME_OVERHEAD: u64 = 64 << 10;
     /// The longest entry that any node's `batch.entry_bytes_max` lets into the log.
     const ENTRY_MAX: u64 = 4 << 20;
     let lanes = PeerLimits::default().frame_bytes_max;
     PeerLimits {
         frame_bytes_max: LaneBytes {
             // Less is no less to take: the others send pieces of their own size.
-            append: bytes(peer.append_bytes_max.max(ENTRY_MAX) + AROUND),
+            append: bytes(peer.append_bytes_max.max(ENTRY_MAX) + FRAME_OVERHEAD),
             // This lane carries entries too, for a node that has lost its pages.
-            snapshot: bytes(peer.chunk_bytes_max.max(ENTRY_MAX) + AROUND),
+            snapshot: bytes(peer.chunk_bytes_max.max(ENTRY_MAX) + FRAME_OVERHEAD),
             forward: bytes(peer.frame_bytes_max),
             ..lanes
         },

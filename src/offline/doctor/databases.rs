@@ -4,9 +4,9 @@ use std::path::Path;
 
 use serde::Serialize;
 
-use super::{Closeness, ShardFacts};
+use super::{InspectOptions, ShardFacts};
 use crate::ledger::{Ledger, ShardId, Turn};
-use crate::raft::MembersTold;
+use crate::raft::StoredMembers;
 use crate::storage::pages::{AtRest, PageError, PageStore, SledPages};
 use crate::storage::{CheckpointHeader, Identity, ShardLogState};
 
@@ -63,16 +63,16 @@ pub struct DatabaseFacts {
 }
 
 /// Looks at both databases of a shard and says which of them a start would load.
-pub(super) fn look(
+pub(super) fn inspect(
     facts: &mut ShardFacts,
     dir: &Path,
     identity: &Identity,
     log: Option<&ShardLogState>,
-    how: &Closeness,
+    options: &InspectOptions,
 ) {
-    let store = SledPages::to_look_at(dir.join(format!("shard-{}", facts.shard)), &how.scratch);
+    let store = SledPages::to_look_at(dir.join(format!("shard-{}", facts.shard)), &options.scratch);
     for (turn, name) in [(Turn::A, "a"), (Turn::B, "b")] {
-        facts.databases.push(look_at(&store, turn, name, facts.shard, identity, how));
+        facts.databases.push(inspect_database(&store, turn, name, facts.shard, identity, options));
     }
     let purged = log.and_then(|log| log.purged).map(|at| at.index.0);
     let reaches = |database: &&DatabaseFacts| {
@@ -82,13 +82,13 @@ pub(super) fn look(
     facts.starts_from = good.max_by_key(|database| database.sequence).map(|database| database.name);
 }
 
-fn look_at(
+fn inspect_database(
     store: &SledPages,
     turn: Turn,
     name: &'static str,
     shard: ShardId,
     identity: &Identity,
-    how: &Closeness,
+    options: &InspectOptions,
 ) -> DatabaseFacts {
     let mut facts = DatabaseFacts {
         name,
@@ -139,43 +139,43 @@ fn look_at(
     facts.ledger_now_ms = Some(header.state.ledger_now.0);
     facts.digest = Some(format!("{:032x}", header.state.digest));
     (facts.pages, facts.page_bytes) = (header.page_count, header.page_bytes);
-    match MembersTold::read(&header) {
-        Ok(told) => facts.voters = told.voters.iter().map(|node| node.0).collect(),
+    match StoredMembers::read(&header) {
+        Ok(stored) => facts.voters = stored.voters.iter().map(|node| node.0).collect(),
         Err(error) => {
             facts.state = DatabaseState::Damaged;
             facts.why = Some(format!("its members: {error}"));
             return facts;
         }
     }
-    if how.reads_pages {
-        read_through(&mut facts, store, turn, shard, identity, &header, how);
+    if options.reads_pages {
+        verify_pages(&mut facts, store, turn, shard, identity, &header, options);
     }
     facts
 }
 
 /// Compares every byte with the seal and recomputes the digest from a private copy.
-fn read_through(
+fn verify_pages(
     facts: &mut DatabaseFacts,
     store: &SledPages,
     turn: Turn,
     shard: ShardId,
     identity: &Identity,
     header: &CheckpointHeader,
-    how: &Closeness,
+    options: &InspectOptions,
 ) {
     if let Err(error) = store.verify(turn) {
         facts.state = DatabaseState::Damaged;
         facts.why = Some(error.to_string());
         return;
     }
-    let free = crate::storage::Disk::free_bytes(&crate::storage::ReadOnlyDisk, &how.scratch);
+    let free = crate::storage::Disk::free_bytes(&crate::storage::ReadOnlyDisk, &options.scratch);
     let need = facts.file_bytes.saturating_add(COPY_SLACK_BYTES);
     if free.as_ref().is_ok_and(|free| *free < need) {
-        let at = how.scratch.display();
+        let at = options.scratch.display();
         facts.not_read = Some(format!("{need} bytes are needed in {at} to copy it"));
         return;
     }
-    match recomputed(store, turn, shard, identity) {
+    match recompute_digest(store, turn, shard, identity) {
         Ok(digest) if digest == header.state.digest => facts.digest_holds = Some(true),
         Ok(_) => {
             facts.digest_holds = Some(false);
@@ -193,7 +193,7 @@ fn read_through(
     }
 }
 
-fn recomputed(
+fn recompute_digest(
     store: &SledPages,
     turn: Turn,
     shard: ShardId,

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use serde::Serialize;
 
-use super::{DatabaseState, Kind, LogVerdict, Seen, ShardFacts};
+use super::{DatabaseState, DirectoryKind, DirectoryScan, LogVerdict, ShardFacts};
 use crate::ledger::{NodeId, SchemaRange, SchemaVersion};
 use crate::shard::{MemberSpec, uuid_hex};
 use crate::storage::IdentityError;
@@ -37,32 +37,32 @@ pub struct Finding {
 /// What a start needs on a disk beside the ballast, in segments.
 const SEGMENTS_FREE_MIN: u64 = 2;
 /// What a node keeps as ballast unless it is configured otherwise, in bytes.
-const BALLAST_USUAL: u64 = crate::storage::data_dir::BALLAST_BYTES_DEFAULT;
+const BALLAST_DEFAULT: u64 = crate::storage::data_dir::BALLAST_BYTES_DEFAULT;
 
 /// Judges everything that was seen; the worst first.
-pub(super) fn judge(seen: &Seen, dir: &Path) -> Vec<Finding> {
+pub(super) fn diagnose(scan: &DirectoryScan, dir: &Path) -> Vec<Finding> {
     let mut findings = Vec::new();
-    if seen.kind != Kind::Node {
+    if scan.kind != DirectoryKind::Node {
         return findings;
     }
-    let judge = Judge { seen, dir };
-    findings.extend(given_up(seen));
-    findings.extend(schema(seen));
-    findings.extend(judge.identity());
-    findings.extend(judge.log());
-    findings.extend(judge.members());
-    for shard in &seen.shards {
-        findings.extend(judge.shard(shard));
+    let diagnosis = Diagnosis { scan, dir };
+    findings.extend(retired_or_removed(scan));
+    findings.extend(schema(scan));
+    findings.extend(diagnosis.identity());
+    findings.extend(diagnosis.log());
+    findings.extend(diagnosis.members());
+    for shard in &scan.shards {
+        findings.extend(diagnosis.shard(shard));
     }
-    findings.extend(judge.room());
+    findings.extend(diagnosis.disk_space());
     findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
     findings
 }
 
 /// Whether the node has left its cluster, or the cluster it.
-fn given_up(seen: &Seen) -> Vec<Finding> {
+fn retired_or_removed(scan: &DirectoryScan) -> Vec<Finding> {
     let mut findings = Vec::new();
-    if seen.is_retired {
+    if scan.is_retired {
         findings.push(finding(
             Severity::Broken,
             "the directory was given up: its state went to a new cluster",
@@ -70,7 +70,7 @@ fn given_up(seen: &Seen) -> Vec<Finding> {
             "run the new cluster; keep this directory for as long as sales may be questioned",
         ));
     }
-    if let Some(why) = &seen.removed {
+    if let Some(why) = &scan.removed {
         findings.push(finding(
             Severity::Broken,
             format!("the node was removed from its cluster: {why}"),
@@ -83,9 +83,9 @@ fn given_up(seen: &Seen) -> Vec<Finding> {
 }
 
 /// Whether this build reads what the cluster writes.
-fn schema(seen: &Seen) -> Option<Finding> {
+fn schema(scan: &DirectoryScan) -> Option<Finding> {
     let reads = SchemaRange::up_to(SchemaVersion::NEWEST);
-    match &seen.schema {
+    match &scan.schema {
         Ok(active) if reads.has(*active) => None,
         Ok(active) => Some(finding(
             Severity::Broken,
@@ -102,8 +102,8 @@ fn schema(seen: &Seen) -> Option<Finding> {
     }
 }
 
-struct Judge<'a> {
-    seen: &'a Seen,
+struct Diagnosis<'a> {
+    scan: &'a DirectoryScan,
     dir: &'a Path,
 }
 
@@ -116,9 +116,9 @@ fn finding(
     Finding { severity, what: what.into(), why: why.into(), act: act.into() }
 }
 
-impl Judge<'_> {
+impl Diagnosis<'_> {
     fn known_members(&self) -> &[MemberSpec] {
-        match &self.seen.members {
+        match &self.scan.members {
             Ok(Some(members)) => members,
             Ok(None) | Err(_) => &[],
         }
@@ -126,16 +126,16 @@ impl Judge<'_> {
 
     /// The node whose directory this is, by its identity or by the log that lies in it.
     fn node(&self) -> Option<NodeId> {
-        if let Some(Ok(identity)) = &self.seen.identity {
+        if let Some(Ok(identity)) = &self.scan.identity {
             return Some(identity.node);
         }
-        let uuid = uuid_hex(&self.seen.uuid_found?);
+        let uuid = uuid_hex(&self.scan.uuid_found?);
         let own = self.known_members().iter().find(|member| member.log_uuid == uuid);
         own.map(|member| member.node)
     }
 
     /// The way back for a node that may not vote under its id any more.
-    fn replace(&self) -> String {
+    fn replacement_advice(&self) -> String {
         let own = self.node();
         let Some(node) = own else {
             return "keep this directory as it is; on a node that runs, find this node's id with \
@@ -157,7 +157,7 @@ impl Judge<'_> {
     }
 
     fn identity(&self) -> Option<Finding> {
-        let error = self.seen.identity.as_ref()?.as_ref().err()?;
+        let error = self.scan.identity.as_ref()?.as_ref().err()?;
         let what = match error {
             IdentityError::NotInitialised => "there is no identity in here",
             IdentityError::Lost(_) => "the file `identity` is missing",
@@ -184,20 +184,20 @@ impl Judge<'_> {
             Severity::Broken,
             what,
             "without it nobody knows whose promises the log holds, so the node does not start",
-            format!("put the very file back if you have it; else {}", self.replace()),
+            format!("put the very file back if you have it; else {}", self.replacement_advice()),
         ))
     }
 
     fn log(&self) -> Option<Finding> {
-        let Some(log) = &self.seen.log else {
-            let has_identity = matches!(&self.seen.identity, Some(Ok(_)));
+        let Some(log) = &self.scan.log else {
+            let has_identity = matches!(&self.scan.identity, Some(Ok(_)));
             return (!has_identity).then(|| {
                 finding(
                     Severity::Broken,
                     "the log is lost, or its first segment cannot be read",
                     "what this node promised to its peers is gone: it must not vote under its id \
                      again",
-                    self.replace(),
+                    self.replacement_advice(),
                 )
             });
         };
@@ -215,13 +215,16 @@ impl Judge<'_> {
                 why,
                 "what this node promised to its peers is gone: it must not vote under its id \
                  again. The cluster goes on with the others",
-                self.replace(),
+                self.replacement_advice(),
             )),
             LogVerdict::Foreign => Some(finding(
                 Severity::Broken,
                 why,
                 "the log of another node lies here: directories or disks were mixed up",
-                format!("put this node's own log back; if it is gone, {}", self.replace()),
+                format!(
+                    "put this node's own log back; if it is gone, {}",
+                    self.replacement_advice()
+                ),
             )),
             LogVerdict::Unreadable => Some(finding(
                 Severity::Broken,
@@ -233,8 +236,8 @@ impl Judge<'_> {
     }
 
     fn members(&self) -> Option<Finding> {
-        let Some(Ok(identity)) = &self.seen.identity else { return None };
-        let has_begun = self.seen.shards.iter().any(|shard| {
+        let Some(Ok(identity)) = &self.scan.identity else { return None };
+        let has_begun = self.scan.shards.iter().any(|shard| {
             shard.vote.is_some()
                 || shard.last.is_some()
                 || shard.databases.iter().any(|database| database.state != DatabaseState::Empty)
@@ -244,7 +247,7 @@ impl Judge<'_> {
              same on every node): scp OTHER:DATA_DIR/members {}/members",
             self.dir.display()
         );
-        match &self.seen.members {
+        match &self.scan.members {
             Err(error) => Some(finding(
                 Severity::Broken,
                 error.to_string(),
@@ -329,7 +332,7 @@ impl Judge<'_> {
     /// Whether the shard can start from what is here.
     fn start_of(&self, shard: &ShardFacts) -> Option<Finding> {
         let log_is_whole = self
-            .seen
+            .scan
             .log
             .as_ref()
             .is_some_and(|log| matches!(log.verdict, LogVerdict::Whole | LogVerdict::Torn));
@@ -368,10 +371,10 @@ impl Judge<'_> {
         })
     }
 
-    fn room(&self) -> Option<Finding> {
-        let log = self.seen.log.as_ref()?;
-        let free = self.seen.disk.free_bytes?;
-        let ballast = self.seen.disk.ballast_bytes.max(BALLAST_USUAL);
+    fn disk_space(&self) -> Option<Finding> {
+        let log = self.scan.log.as_ref()?;
+        let free = self.scan.disk.free_bytes?;
+        let ballast = self.scan.disk.ballast_bytes.max(BALLAST_DEFAULT);
         let floor = log.segment_bytes.saturating_mul(SEGMENTS_FREE_MIN).saturating_add(ballast);
         (log.segment_bytes > 0 && free < floor).then(|| {
             finding(

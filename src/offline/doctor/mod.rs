@@ -14,7 +14,7 @@ use serde::Serialize;
 
 use crate::ledger::{LeaderId, NodeId, SchemaVersion, ShardId};
 use crate::node::files::{members, schema};
-use crate::raft::VoteTold;
+use crate::raft::StoredVote;
 use crate::shard::{MemberSpec, uuid_hex};
 use crate::storage::identity::{FORMAT, IDENTITY_FILE};
 use crate::storage::{
@@ -25,7 +25,7 @@ pub use findings::{Finding, Severity};
 
 /// How closely to look.
 #[derive(Debug, Clone)]
-pub struct Closeness {
+pub struct InspectOptions {
     /// Where page databases are copied to, one at a time, to recompute their digests.
     pub scratch: PathBuf,
     /// Whether every byte of the page databases is read and their digests are recomputed.
@@ -35,7 +35,7 @@ pub struct Closeness {
 /// What a directory is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Kind {
+pub enum DirectoryKind {
     /// A node's, initialised or with something left of that.
     Node,
     /// A node's that belongs to no cluster yet, or nothing at all.
@@ -50,7 +50,7 @@ pub struct Inspection {
     /// The directory.
     pub dir: String,
     /// What it is.
-    pub kind: Kind,
+    pub kind: DirectoryKind,
     /// The worst of the findings; `None` when there are none.
     pub worst: Option<Severity>,
     /// What is wrong, what it means, what to do; the worst first.
@@ -184,7 +184,7 @@ pub struct DiskFacts {
 }
 
 /// Names that a node makes in its directory.
-const OURS: [&str; 16] = [
+const KNOWN_FILES: [&str; 16] = [
     "schema",
     "schema.tmp",
     "joining",
@@ -209,31 +209,31 @@ const OURS: [&str; 16] = [
 ///
 /// [`DataDirError::InUse`] while a node runs in it; [`DataDirError::Io`] when it cannot be looked
 /// at.
-pub fn inspect(dir: &Path, how: &Closeness) -> Result<Inspection, DataDirError> {
+pub fn inspect(dir: &Path, options: &InspectOptions) -> Result<Inspection, DataDirError> {
     let visit = ReadOnlyDir::begin(dir)?;
     let failed = |error| DataDirError::Io { dir: dir.to_path_buf(), error };
     let disk = visit.disk();
     let names = disk.list(dir).map_err(failed)?;
-    let mut seen = Seen { kind: kind_of(&names), ..Seen::default() };
-    seen.disk = DiskFacts {
+    let mut scan = DirectoryScan { kind: kind_of(&names), ..DirectoryScan::default() };
+    scan.disk = DiskFacts {
         free_bytes: disk.free_bytes(dir).ok(),
         used_bytes: visit.bytes().map_err(failed)?,
         ballast_bytes: length_of(disk.as_ref(), &dir.join("ballast")),
     };
-    seen.removed = crate::node::cluster::roster::read_removal(disk.as_ref(), dir)
+    scan.removed = crate::node::cluster::roster::read_removal(disk.as_ref(), dir)
         .unwrap_or_else(|error| Some(format!("the file that says why cannot be read: {error}")));
-    seen.schema = schema::read(disk.as_ref(), dir);
-    seen.is_retired = names.iter().any(|name| name == crate::storage::read_only::RETIRED_FILE);
-    if seen.kind == Kind::Node {
-        look_into(&mut seen, disk.as_ref(), dir, how);
+    scan.schema = schema::read(disk.as_ref(), dir);
+    scan.is_retired = names.iter().any(|name| name == crate::storage::read_only::RETIRED_FILE);
+    if scan.kind == DirectoryKind::Node {
+        inspect_node(&mut scan, disk.as_ref(), dir, options);
     }
-    Ok(seen.judged(dir))
+    Ok(scan.into_report(dir))
 }
 
 /// What was seen, before it is judged.
 #[derive(Debug)]
-struct Seen {
-    kind: Kind,
+struct DirectoryScan {
+    kind: DirectoryKind,
     disk: DiskFacts,
     identity: Option<Result<Identity, IdentityError>>,
     members: Result<Option<Vec<MemberSpec>>, io::Error>,
@@ -249,10 +249,10 @@ struct Seen {
     schema: Result<SchemaVersion, io::Error>,
 }
 
-impl Default for Seen {
-    fn default() -> Seen {
-        Seen {
-            kind: Kind::Empty,
+impl Default for DirectoryScan {
+    fn default() -> DirectoryScan {
+        DirectoryScan {
+            kind: DirectoryKind::Empty,
             disk: DiskFacts::default(),
             identity: None,
             members: Ok(None),
@@ -266,9 +266,9 @@ impl Default for Seen {
     }
 }
 
-impl Seen {
-    fn judged(self, dir: &Path) -> Inspection {
-        let findings = findings::judge(&self, dir);
+impl DirectoryScan {
+    fn into_report(self, dir: &Path) -> Inspection {
+        let findings = findings::diagnose(&self, dir);
         let members = self.members.as_ref().ok().and_then(Option::as_ref);
         let member = |spec: &MemberSpec| MemberFacts {
             node: spec.node,
@@ -300,18 +300,18 @@ impl Seen {
     }
 }
 
-fn kind_of(names: &[String]) -> Kind {
+fn kind_of(names: &[String]) -> DirectoryKind {
     let is_shard = |name: &String| name.starts_with("shard-");
-    let is_ours = |name: &String| OURS.contains(&name.as_str()) || is_shard(name);
+    let is_ours = |name: &String| KNOWN_FILES.contains(&name.as_str()) || is_shard(name);
     let is_data = |name: &String| is_shard(name) || name == IDENTITY_FILE || name == "log";
     if names.iter().any(is_data) {
-        Kind::Node
+        DirectoryKind::Node
     } else if names.iter().all(|name| is_ours(name) || name == "lost+found") {
-        Kind::Empty
+        DirectoryKind::Empty
     } else if names.iter().any(is_ours) {
-        Kind::Node
+        DirectoryKind::Node
     } else {
-        Kind::NotOurs
+        DirectoryKind::NotOurs
     }
 }
 
@@ -319,35 +319,35 @@ fn length_of(disk: &dyn Disk, path: &Path) -> u64 {
     disk.open(path).and_then(|file| file.length()).unwrap_or(0)
 }
 
-fn look_into(seen: &mut Seen, disk: &dyn Disk, dir: &Path, how: &Closeness) {
+fn inspect_node(scan: &mut DirectoryScan, disk: &dyn Disk, dir: &Path, options: &InspectOptions) {
     let log_dir = dir.join("log");
     let identity = Identity::read(disk, dir);
-    seen.members = members::read(disk, dir);
-    seen.uuid_found = ReadOnlyLog::uuid_in(disk, &log_dir);
-    let uuid = identity.as_ref().ok().map(|identity| identity.log_uuid).or(seen.uuid_found);
+    scan.members = members::read(disk, dir);
+    scan.uuid_found = ReadOnlyLog::uuid_in(disk, &log_dir);
+    let uuid = identity.as_ref().ok().map(|identity| identity.log_uuid).or(scan.uuid_found);
     let read = uuid.map(|uuid| ReadOnlyLog::open(disk, &log_dir, uuid));
-    seen.log = read.as_ref().map(|read| log_facts(read.as_ref(), &log_dir));
+    scan.log = read.as_ref().map(|read| log_facts(read.as_ref(), &log_dir));
     if let Ok(identity) = &identity {
         let shards = read.as_ref().and_then(|read| read.as_ref().ok()).map(ReadOnlyLog::shards);
         for shard in (0..identity.settings.shards).map(ShardId) {
             let state = shards.as_ref().and_then(|shards| shards.get(&shard));
             let mut facts = shard_facts(shard, state);
-            databases::look(&mut facts, dir, identity, state, how);
-            seen.shards.push(facts);
+            databases::inspect(&mut facts, dir, identity, state, options);
+            scan.shards.push(facts);
         }
     }
-    seen.identity = Some(identity);
+    scan.identity = Some(identity);
 }
 
 fn shard_facts(shard: ShardId, log: Option<&crate::storage::ShardLogState>) -> ShardFacts {
-    let vote = log.and_then(|log| log.vote.as_ref()).and_then(|bytes| VoteTold::read(bytes).ok());
+    let vote = log.and_then(|log| log.vote.as_ref()).and_then(|bytes| StoredVote::read(bytes).ok());
     let index = |at: Option<LogPosition>| at.map(|at| at.index.0);
     ShardFacts {
         shard,
-        vote: vote.map(|told| VoteFacts {
-            term: told.leader.term,
-            node: told.leader.node,
-            committed: told.committed,
+        vote: vote.map(|stored| VoteFacts {
+            term: stored.leader.term,
+            node: stored.leader.node,
+            committed: stored.committed,
         }),
         purged: index(log.and_then(|log| log.purged)),
         last: index(log.and_then(|log| log.last)),

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
-use super::Salvage;
+use super::ClusterRecovery;
 use crate::collect::CollectTree;
 use crate::ledger::SeatRole;
 use crate::node::files::members;
@@ -24,7 +24,7 @@ pub(crate) fn members_in(dir: &Path) -> std::io::Result<Vec<MemberSpec>> {
     members::read(&ReadOnlyDisk, dir)?.ok_or_else(missing)
 }
 
-impl Salvage {
+impl ClusterRecovery {
     /// Returns every member on record. A node that has moved may appear with each of its addresses.
     pub(crate) fn members(&self) -> BTreeSet<MemberSpec> {
         let listed = self.sources.iter().flat_map(|source| source.members.iter().cloned());
@@ -44,7 +44,7 @@ impl Salvage {
         };
         let id = PeerId { node: source.identity.node, log_uuid: source.identity.log_uuid };
         let local = LocalIdentity { cluster_id: source.identity.cluster_id, id };
-        let network = threads::wire(PeerLimits::default())(local);
+        let network = threads::network_factory(PeerLimits::default())(local);
         let to = Address { node: member.node, log_uuid, addr: member.peer_addr.clone() };
         let link = network.link(to, None, Lane::Forward);
         let answer = link.send(ERRAND_FRAME, request.into(), runtime::now() + within).await;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::Serialize;
 
-use super::Source;
+use super::SourceDirectory;
 use crate::collect::CollectTree;
 use crate::ledger::{NodeId, Roster, SeatRole};
 
@@ -21,24 +21,24 @@ pub struct Voters {
 
 impl Voters {
     /// Counts the nodes whose directories are here.
-    pub(super) fn count(sources: &[Source], roster: &Roster) -> Voters {
+    pub(super) fn count(sources: &[SourceDirectory], roster: &Roster) -> Voters {
         let sound = sources.iter().filter(|source| source.can_start);
         let sound = sound.map(|source| source.identity.node).collect_tree();
         // Nobody has changed the membership: all that `cluster init` named vote.
         let founders = sources.iter().flat_map(|source| &source.members).map(|one| one.node);
         if roster.revision == 0 {
-            return judge(founders.collect_tree(), &[], &sound);
+            return tally(founders.collect_tree(), &[], &sound);
         }
         let running = roster.running().map(|(_, one)| one);
         let moving = running.into_iter().flat_map(|one| [Some(one.node), one.replaces]);
         let moving: Vec<NodeId> = moving.flatten().collect();
-        judge(roster.seated(SeatRole::Voter).collect_tree(), &moving, &sound)
+        tally(roster.seated(SeatRole::Voter).collect_tree(), &moving, &sound)
     }
 }
 
 /// Counts the votes. The operation that runs is about those who are `moving`: one of them votes,
 /// in one shard perhaps another than in the next. So they never help, and one may be missing.
-fn judge(all: BTreeSet<NodeId>, moving: &[NodeId], here: &BTreeSet<NodeId>) -> Voters {
+fn tally(all: BTreeSet<NodeId>, moving: &[NodeId], here: &BTreeSet<NodeId>) -> Voters {
     let sure = all.iter().filter(|node| !moving.contains(node));
     let (present, absent): (Vec<&NodeId>, Vec<&NodeId>) =
         sure.partition(|node| here.contains(node));
@@ -66,8 +66,8 @@ mod tests {
             (&[1], &[1], true),
             (&[], &[], false),
         ] {
-            let judged = judge(nodes(all), &[], &nodes(here));
-            assert_eq!(judged.is_majority, is_majority, "{here:?} of {all:?}");
+            let tallied = tally(nodes(all), &[], &nodes(here));
+            assert_eq!(tallied.is_majority, is_majority, "{here:?} of {all:?}");
         }
     }
 
@@ -75,8 +75,8 @@ mod tests {
     #[test]
     fn node_that_is_being_replaced_does_not_make_a_majority() {
         let moving = [NodeId(4), NodeId(3)];
-        let judged = |here: &[u64]| judge(nodes(&[1, 2, 4]), &moving, &nodes(here)).is_majority;
-        assert!(!judged(&[1, 4]) && !judged(&[1, 3]));
-        assert!(judged(&[1, 2]), "they are two of three, whoever the third is");
+        let tallied = |here: &[u64]| tally(nodes(&[1, 2, 4]), &moving, &nodes(here)).is_majority;
+        assert!(!tallied(&[1, 4]) && !tallied(&[1, 3]));
+        assert!(tallied(&[1, 2]), "they are two of three, whoever the third is");
     }
 }

@@ -32,7 +32,7 @@ use serde::Serialize;
 
 pub(crate) use self::addresses::members_in;
 pub use self::majority::Voters;
-pub use self::retirement::GivenUp;
+pub use self::retirement::RetiredDirectory;
 use crate::clock::WallClock;
 use crate::collect::CollectTree;
 use crate::config::Config;
@@ -42,7 +42,7 @@ use crate::ledger::{
 };
 use crate::node::files::members;
 use crate::node::running::{log_options, member_of};
-use crate::raft::{VoteTold, found_anew, replay};
+use crate::raft::{StoredVote, bootstrap_recovered, replay};
 use crate::shard::{MemberSpec, uuid_hex};
 use crate::storage::pages::{AtRest, PageError, PageStore, SledPages};
 use crate::storage::read_only::RETIRED_FILE;
@@ -56,7 +56,7 @@ const READ_BYTES: usize = 4 << 20;
 
 /// Why nothing was salvaged.
 #[derive(Debug, thiserror::Error)]
-pub enum SalvageError {
+pub enum RecoverError {
     /// A directory cannot be looked at, or a node runs in it.
     #[error(transparent)]
     Dir(#[from] DataDirError),
@@ -65,13 +65,13 @@ pub enum SalvageError {
     Words(String),
 }
 
-fn words(what: impl Into<String>) -> SalvageError {
-    SalvageError::Words(what.into())
+fn refusal(what: impl Into<String>) -> RecoverError {
+    RecoverError::Words(what.into())
 }
 
 /// What is left of one shard.
 #[derive(Debug, Clone, Serialize)]
-pub struct ShardLeft {
+pub struct RecoveredShard {
     /// The shard.
     pub shard: ShardId,
     /// The directory in which it goes furthest.
@@ -92,7 +92,7 @@ pub struct ShardLeft {
     pub sold: u64,
 }
 
-impl ShardLeft {
+impl RecoveredShard {
     /// Where its log ends.
     fn end(&self) -> LogPosition {
         LogPosition { leader: self.leader, index: LogIndex(self.last) }
@@ -101,7 +101,7 @@ impl ShardLeft {
 
 /// An item that a human has to decide about before it is resumed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Doubt {
+pub struct ItemWarning {
     /// Whose it is.
     pub tenant: String,
     /// What it is called.
@@ -112,15 +112,15 @@ pub struct Doubt {
     pub why: String,
 }
 
-impl Doubt {
-    fn new(name: &ItemName, units_over: u64, why: String) -> Doubt {
-        Doubt { tenant: name.tenant.clone(), item: name.item.clone(), units_over, why }
+impl ItemWarning {
+    fn new(name: &ItemName, units_over: u64, why: String) -> ItemWarning {
+        ItemWarning { tenant: name.tenant.clone(), item: name.item.clone(), units_over, why }
     }
 }
 
 /// What is left of a cluster.
 #[derive(Debug, Clone, Serialize)]
-pub struct Left {
+pub struct RecoveryPlan {
     /// The cluster, in hex.
     pub cluster_id: String,
     /// Its members, as the directories have them.
@@ -128,20 +128,20 @@ pub struct Left {
     /// The nodes whose directories were given.
     pub given: Vec<u64>,
     /// The shards, in order.
-    pub shards: Vec<ShardLeft>,
+    pub shards: Vec<RecoveredShard>,
     /// Items that are paused by the recovery.
     pub paused: usize,
     /// Those that need more than a look.
-    pub doubts: Vec<Doubt>,
+    pub doubts: Vec<ItemWarning>,
     /// Directories that were given up for a new cluster before.
-    pub given_up: Vec<GivenUp>,
+    pub given_up: Vec<RetiredDirectory>,
     /// Who votes, and whether a majority is here after all.
     pub voters: Voters,
 }
 
 /// What an operator has said of a new cluster that would otherwise be refused.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct Consent {
+pub struct RecoverOverrides {
     /// The one that was made of the same directories before is gone for good.
     pub again: bool,
     /// It is wanted although a majority of the old one is here.
@@ -150,7 +150,7 @@ pub struct Consent {
 
 /// What was made.
 #[derive(Debug, Clone, Serialize)]
-pub struct Made {
+pub struct RecoveredCluster {
     /// The new cluster, in hex.
     pub cluster_id: String,
     /// Its one node.
@@ -160,77 +160,80 @@ pub struct Made {
 }
 
 /// One directory that is left.
-struct Source {
+struct SourceDirectory {
     visit: ReadOnlyDir,
     identity: Identity,
     log: ReadOnlyLog,
     /// What is missing in the log ends it, instead of making it useless.
-    to_the_damage: bool,
+    stop_at_damage: bool,
     members: Vec<MemberSpec>,
     /// A node started here would take part with all that it ever promised.
     can_start: bool,
 }
 
 /// The state of every shard, with every item paused, ready to be written.
-pub struct Salvage {
-    left: Left,
+pub struct ClusterRecovery {
+    left: RecoveryPlan,
     settings: Settings,
     region: String,
     own: Option<MemberSpec>,
     node: NodeId,
     term: u64,
     ledgers: Vec<Ledger>,
-    sources: Vec<Source>,
+    sources: Vec<SourceDirectory>,
 }
 
-impl std::fmt::Debug for Salvage {
+impl std::fmt::Debug for ClusterRecovery {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Salvage").field("left", &self.left).finish_non_exhaustive()
+        f.debug_struct("ClusterRecovery").field("left", &self.left).finish_non_exhaustive()
     }
 }
 
-impl Salvage {
+impl ClusterRecovery {
     /// Reads the directories and works out the state of every shard. Writes only copies, in
     /// `scratch`. With `damaged_logs` also logs that are damaged are read, up to the damage.
     ///
     /// # Errors
     ///
-    /// [`SalvageError`]: nothing was changed.
+    /// [`RecoverError`]: nothing was changed.
     pub fn read(
         dirs: &[PathBuf],
         scratch: &Path,
         damaged_logs: bool,
-    ) -> Result<Salvage, SalvageError> {
+    ) -> Result<ClusterRecovery, RecoverError> {
         let mut sources = Vec::new();
         for dir in dirs {
-            sources.push(Source::open(dir, damaged_logs)?);
+            sources.push(SourceDirectory::open(dir, damaged_logs)?);
         }
-        let first = sources.first().ok_or_else(|| words("name a data directory"))?;
+        let first = sources.first().ok_or_else(|| refusal("name a data directory"))?;
         let (cluster, settings) = (first.identity.cluster_id, first.identity.settings.clone());
         for other in &sources[1..] {
             if other.identity.cluster_id != cluster || other.identity.settings != settings {
                 let dir = other.visit.path().display();
-                return Err(words(format!("{dir} is of another cluster than the first directory")));
+                return Err(refusal(format!(
+                    "{dir} is of another cluster than the first directory"
+                )));
             }
             if sources.iter().filter(|one| one.identity.node == other.identity.node).count() > 1 {
-                return Err(words("two of the directories are the same node's"));
+                return Err(refusal("two of the directories are the same node's"));
             }
         }
         let (mut shards, mut ledgers, mut term) = (Vec::new(), Vec::new(), 0);
         for shard in (0..settings.shards).map(ShardId) {
-            let (left, ledger) = best_of(&sources, shard, &settings, scratch)?;
+            let (left, ledger) = recover_shard(&sources, shard, &settings, scratch)?;
             term = term.max(left.leader.term);
             shards.push(left);
             ledgers.push(ledger);
         }
         let votes = sources.iter().flat_map(|source| source.log.shards().into_values());
-        let votes = votes.filter_map(|log| VoteTold::read(&log.vote?).ok());
+        let votes = votes.filter_map(|log| StoredVote::read(&log.vote?).ok());
         let term = votes.map(|vote| vote.leader.term).fold(term, u64::max) + 1;
         let end = ledgers.iter().map(Ledger::now).max().unwrap_or_default();
         ledgers.iter_mut().for_each(|ledger| ledger.set_lost_ids_aside(end));
-        let (paused, mut doubts) = pause::pause_all(&mut ledgers).map_err(words)?;
-        doubts.extend(transfers::square(&mut ledgers));
-        let given_up = sources.iter().filter_map(|one| GivenUp::read(one.visit.path())).collect();
+        let (paused, mut doubts) = pause::pause_all(&mut ledgers).map_err(refusal)?;
+        doubts.extend(transfers::reconcile(&mut ledgers));
+        let given_up =
+            sources.iter().filter_map(|one| RetiredDirectory::read(one.visit.path())).collect();
         let roster = ledgers.first().map(|ledger| ledger.roster().clone()).unwrap_or_default();
         let members = sources.iter().flat_map(|source| &source.members);
         let members: BTreeMap<NodeId, MemberSpec> =
@@ -240,8 +243,8 @@ impl Salvage {
         // Ids are never used again, also not by another cluster: it is easier to tell apart.
         let last = members.keys().copied().chain(sources.iter().map(|one| one.identity.node));
         let node = NodeId(last.map(|node| node.0 + 1).max().unwrap_or(1).max(roster.next_node));
-        Ok(Salvage {
-            left: Left {
+        Ok(ClusterRecovery {
+            left: RecoveryPlan {
                 cluster_id: uuid_hex(&cluster),
                 members: members.keys().map(|node| node.0).collect(),
                 given: given.collect(),
@@ -262,7 +265,7 @@ impl Salvage {
     }
 
     /// Returns what is left.
-    pub fn left(&self) -> &Left {
+    pub fn left(&self) -> &RecoveryPlan {
         &self.left
     }
 
@@ -272,31 +275,31 @@ impl Salvage {
     ///
     /// # Errors
     ///
-    /// [`SalvageError`]: the new directory is not there then, and the same can be tried again. Also
-    /// when the directories were given up before, or a majority is here, without that [`Consent`].
+    /// [`RecoverError`]: the new directory is not there then, and the same can be tried again. Also
+    /// when the directories were given up before, or a majority is here, without that [`RecoverOverrides`].
     pub async fn write(
         mut self,
         to: &Path,
         wall: &WallClock,
-        consent: Consent,
-    ) -> Result<Made, SalvageError> {
+        overrides: RecoverOverrides,
+    ) -> Result<RecoveredCluster, RecoverError> {
         // A name without a folder has no parent that could be synced.
-        let to = &absolute(to).map_err(|error| words(format!("{}: {error}", to.display())))?;
-        if !consent.again {
-            retirement::refuse_a_second(&self.left.given_up, to)?;
+        let to = &absolute(to).map_err(|error| refusal(format!("{}: {error}", to.display())))?;
+        if !overrides.again {
+            retirement::refuse_second_recovery(&self.left.given_up, to)?;
         }
-        if self.left.voters.is_majority && !consent.despite_majority {
-            return Err(words(
+        if self.left.voters.is_majority && !overrides.despite_majority {
+            return Err(refusal(
                 "a majority of the nodes is here with whole logs, so no new cluster was made: \
                  start these nodes as they are, and nothing is lost. For a new one all the same, \
                  in which every item is paused: the same command with --despite-majority",
             ));
         }
-        let failed = |error: io::Error| words(format!("{}: {error}", to.display()));
+        let failed = |error: io::Error| refusal(format!("{}: {error}", to.display()));
         if to.exists() && std::fs::read_dir(to).map_err(failed)?.next().is_some() {
-            return Err(words(format!("{} is there already, and not empty", to.display())));
+            return Err(refusal(format!("{} is there already, and not empty", to.display())));
         }
-        let beside = beside(to);
+        let staging_dir = staging_dir(to);
         let identity = Identity {
             cluster_id: rand::random(),
             node: self.node,
@@ -310,39 +313,39 @@ impl Salvage {
             log_uuid: uuid_hex(&identity.log_uuid),
             ..self.own.clone().unwrap_or_default()
         };
-        roster::begin_anew(&mut self.ledgers, &spec, identity.log_uuid).map_err(words)?;
-        if beside.exists() {
-            std::fs::remove_dir_all(&beside).map_err(failed)?;
+        roster::reset(&mut self.ledgers, &spec, identity.log_uuid).map_err(refusal)?;
+        if staging_dir.exists() {
+            std::fs::remove_dir_all(&staging_dir).map_err(failed)?;
         }
-        let written = write_new(&beside, &identity, &spec, self.ledgers, self.term).await;
+        let written = write_new(&staging_dir, &identity, &spec, self.ledgers, self.term).await;
         written.map_err(failed)?;
         let cluster_id = uuid_hex(&identity.cluster_id);
-        if let Err(error) = retirement::give_up(&self.sources, &cluster_id, to) {
+        if let Err(error) = retirement::retire(&self.sources, &cluster_id, to) {
             // A whole directory beside the one that was asked for could be taken for it.
-            std::fs::remove_dir_all(&beside).map_err(failed)?;
+            std::fs::remove_dir_all(&staging_dir).map_err(failed)?;
             return Err(error);
         }
         if to.exists() {
             std::fs::remove_dir(to).map_err(failed)?;
         }
-        std::fs::rename(&beside, to).map_err(failed)?;
+        std::fs::rename(&staging_dir, to).map_err(failed)?;
         RealDisk.sync_dir(to.parent().unwrap_or(Path::new("."))).map_err(failed)?;
-        retirement::note_made(&self.sources, &cluster_id, to);
-        Ok(Made { cluster_id, node: self.node, dir: to.display().to_string() })
+        retirement::mark_complete(&self.sources, &cluster_id, to);
+        Ok(RecoveredCluster { cluster_id, node: self.node, dir: to.display().to_string() })
     }
 }
 
-fn beside(to: &Path) -> PathBuf {
+fn staging_dir(to: &Path) -> PathBuf {
     let mut name = to.file_name().unwrap_or_default().to_os_string();
     name.push(".unfinished");
     to.with_file_name(name)
 }
 
-impl Source {
-    fn open(dir: &Path, damaged_logs: bool) -> Result<Source, SalvageError> {
+impl SourceDirectory {
+    fn open(dir: &Path, damaged_logs: bool) -> Result<SourceDirectory, RecoverError> {
         let visit = ReadOnlyDir::begin(dir)?;
         let disk = visit.disk();
-        let in_dir = |what: String| words(format!("{}: {what}", dir.display()));
+        let in_dir = |what: String| refusal(format!("{}: {what}", dir.display()));
         let identity =
             Identity::read(disk.as_ref(), dir).map_err(|error| in_dir(error.to_string()))?;
         let active = crate::node::files::schema::read(disk.as_ref(), dir);
@@ -371,7 +374,14 @@ impl Source {
             && !members.is_empty()
             && !dir.join(RETIRED_FILE).exists()
             && matches!(crate::node::cluster::roster::read_removal(disk.as_ref(), dir), Ok(None));
-        Ok(Source { visit, identity, log, to_the_damage: damaged_logs, members, can_start })
+        Ok(SourceDirectory {
+            visit,
+            identity,
+            log,
+            stop_at_damage: damaged_logs,
+            members,
+            can_start,
+        })
     }
 
     fn pages(&self, shard: ShardId, scratch: &Path) -> SledPages {
@@ -393,7 +403,7 @@ impl Source {
 
     /// Returns how far a shard goes here, if all that is here is sound: to the end of its log or to
     /// its newest database, which a damaged log may not reach.
-    fn promises(&self, shard: ShardId, scratch: &Path) -> Option<LogPosition> {
+    fn last_position(&self, shard: ShardId, scratch: &Path) -> Option<LogPosition> {
         let log = self.log.shards().get(&shard).and_then(|log| log.last);
         let databases = self.databases(&self.pages(shard, scratch), shard);
         let databases = databases.into_iter().filter_map(|(_, header)| header.state.position);
@@ -402,43 +412,43 @@ impl Source {
 }
 
 /// Finds the directory in which a shard goes furthest, and brings its ledger to its end.
-fn best_of(
-    sources: &[Source],
+fn recover_shard(
+    sources: &[SourceDirectory],
     shard: ShardId,
     settings: &Settings,
     scratch: &Path,
-) -> Result<(ShardLeft, Ledger), SalvageError> {
-    let promises = sources.iter().map(|source| (source.promises(shard, scratch), source));
-    let mut in_order: Vec<(Option<LogPosition>, &Source)> = promises.collect();
+) -> Result<(RecoveredShard, Ledger), RecoverError> {
+    let last_position = sources.iter().map(|source| (source.last_position(shard, scratch), source));
+    let mut in_order: Vec<(Option<LogPosition>, &SourceDirectory)> = last_position.collect();
     // Raft's order of logs: the later leadership, then the longer log.
-    in_order.sort_by_key(|(promised, _)| std::cmp::Reverse(*promised));
-    let mut best: Option<(ShardLeft, Ledger)> = None;
-    let mut troubles = Vec::new();
-    for (promised, source) in in_order {
+    in_order.sort_by_key(|(expected, _)| std::cmp::Reverse(*expected));
+    let mut best: Option<(RecoveredShard, Ledger)> = None;
+    let mut errors = Vec::new();
+    for (expected, source) in in_order {
         let reached = best.as_ref().map(|(left, _)| left.end());
         // The one before may have kept less than it promised.
-        if reached.is_some() && reached >= promised {
+        if reached.is_some() && reached >= expected {
             break;
         }
-        match brought_to_its_end(source, shard, settings, scratch) {
+        match replay_shard(source, shard, settings, scratch) {
             Ok(found) if Some(found.0.end()) > reached => best = Some(found),
             Ok(_) => {}
-            Err(why) => troubles.push(format!("{}: {why}", source.visit.path().display())),
+            Err(why) => errors.push(format!("{}: {why}", source.visit.path().display())),
         }
     }
-    best.ok_or_else(|| words(format!("nothing is left of shard {shard}: {}", troubles.join("; "))))
+    best.ok_or_else(|| refusal(format!("nothing is left of shard {shard}: {}", errors.join("; "))))
 }
 
-fn brought_to_its_end(
-    source: &Source,
+fn replay_shard(
+    source: &SourceDirectory,
     shard: ShardId,
     settings: &Settings,
     scratch: &Path,
-) -> Result<(ShardLeft, Ledger), String> {
+) -> Result<(RecoveredShard, Ledger), String> {
     let state = source.log.shards().get(&shard).cloned().unwrap_or_default();
     let purged = state.purged.map(|at| at.index.0);
     let store = source.pages(shard, scratch);
-    let (mut ledger, begin) = match loaded(&store, source, shard, purged)? {
+    let (mut ledger, begin) = match load_newest(&store, source, shard, purged)? {
         Some((ledger, position)) => (ledger, Some(position)),
         None if purged.is_none() => (Ledger::new(shard, settings.clone()), None),
         None => return Err(format!("no good database reaches index {purged:?}")),
@@ -452,7 +462,7 @@ fn brought_to_its_end(
         // A log that lacks a segment goes on behind it; what is there must not be applied.
         let first = entries.first().map(|entry| entry.position.index.0);
         if first != Some(next) {
-            if source.to_the_damage && end.is_some() {
+            if source.stop_at_damage && end.is_some() {
                 break;
             }
             return Err(format!("its log has no entry {next}"));
@@ -463,7 +473,7 @@ fn brought_to_its_end(
     }
     let last = end.ok_or("its log is empty")?;
     let (figures, roll) = (ledger.figures(), ledger.roll());
-    let left = ShardLeft {
+    let left = RecoveredShard {
         shard,
         from: source.visit.path().display().to_string(),
         checkpoint: begin.map(|at| at.index.0),
@@ -478,9 +488,9 @@ fn brought_to_its_end(
 }
 
 /// Loads the newest good database that reaches the purge point.
-fn loaded(
+fn load_newest(
     store: &SledPages,
-    source: &Source,
+    source: &SourceDirectory,
     shard: ShardId,
     purged: Option<u64>,
 ) -> Result<Option<(Ledger, LogPosition)>, String> {
@@ -555,7 +565,8 @@ async fn write_new(
         let index = LogIndex(ledger.applied().0 + 1);
         let position = LogPosition { leader, index };
         let state = (shard, identity.settings.clone(), ledger);
-        found_anew(&log.shard(shard), &checkpoints, state, position, member.clone()).await?;
+        bootstrap_recovered(&log.shard(shard), &checkpoints, state, position, member.clone())
+            .await?;
         checkpoints.settle().await?;
     }
     log.close().await?;

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use super::Doubt;
+use super::ItemWarning;
 use crate::ledger::{
     Answer, Batch, Command, CopyAnswered, Define, Definition, Delete, Duty, Foreseen, Found,
     HoldRules, ItemName, ItemNumber, ItemRef, Ledger, LogIndex, Mode, Query, Refusal, Retire,
@@ -14,7 +14,7 @@ use crate::ledger::{
 };
 
 /// Duties that one look takes on.
-const DUTIES_A_LOOK: u32 = 4_096;
+const DUTIES_PER_QUERY: u32 = 4_096;
 
 /// Pauses every item of these ledgers, one a shard, in order. Returns how many items there are that
 /// grant nothing now and did before, and those of which a copy had to be paused by itself.
@@ -22,7 +22,7 @@ const DUTIES_A_LOOK: u32 = 4_096;
 /// # Errors
 ///
 /// Words, when something is open still: that is a fault of ours.
-pub(super) fn pause_all(ledgers: &mut [Ledger]) -> Result<(usize, Vec<Doubt>), String> {
+pub(super) fn pause_all(ledgers: &mut [Ledger]) -> Result<(usize, Vec<ItemWarning>), String> {
     let open = |ledgers: &[Ledger]| -> Vec<RollEntry> {
         let all = ledgers.iter().flat_map(Ledger::roll);
         all.filter(|entry| entry.mode == Mode::Open && !entry.is_going).collect()
@@ -31,18 +31,18 @@ pub(super) fn pause_all(ledgers: &mut [Ledger]) -> Result<(usize, Vec<Doubt>), S
     for entry in &homes {
         set_mode(ledgers, entry, Mode::Paused);
     }
-    let strays = loop {
-        let mut went_on = settle_copies(ledgers);
-        went_on |= give_up_deletions(ledgers);
-        let strays = strays(ledgers);
-        for (_, copy) in &strays {
-            went_on |= overtake(ledgers, copy);
+    let divergent_copies = loop {
+        let mut progressed = settle_copies(ledgers);
+        progressed |= abort_deletions(ledgers);
+        let divergent_copies = divergent_copies(ledgers);
+        for (_, copy) in &divergent_copies {
+            progressed |= advance_home_past(ledgers, copy);
         }
-        if !went_on {
-            break strays;
+        if !progressed {
+            break divergent_copies;
         }
     };
-    let doubts = pause_alone(ledgers, strays);
+    let doubts = pause_directly(ledgers, divergent_copies);
     match open(ledgers).first() {
         None => Ok((homes.len(), doubts)),
         Some(entry) => Err(format!(
@@ -54,15 +54,15 @@ pub(super) fn pause_all(ledgers: &mut [Ledger]) -> Result<(usize, Vec<Doubt>), S
 
 fn set_mode(ledgers: &mut [Ledger], entry: &RollEntry, mode: Mode) {
     let command = Command::SetMode(SetMode { name: entry.name.clone(), mode });
-    asked(ledgers, entry.item.home, command);
+    apply_command(ledgers, entry.item.home, command);
 }
 
 /// Brings every copy to the revision that its home wants, as far as that is a later one. Tells
 /// whether home has learned anything.
 fn settle_copies(ledgers: &mut [Ledger]) -> bool {
-    let mut has_learned = false;
+    let mut progressed = false;
     for home in 0..ledgers.len() {
-        let query = Query::Duties { after: None, limit: DUTIES_A_LOOK };
+        let query = Query::Duties { after: None, limit: DUTIES_PER_QUERY };
         let Found::Duties(duties) = ledgers[home].query(&query) else { continue };
         let home_shard = ShardId(u16::try_from(home).unwrap_or(u16::MAX));
         for duty in duties {
@@ -74,21 +74,21 @@ fn settle_copies(ledgers: &mut [Ledger]) -> bool {
                 // Stock on its way, and what was begun, go on when the cluster runs.
                 Duty::Deliver { .. } | Duty::Lower { .. } | Duty::Delete { .. } => continue,
             };
-            if let Some(Answer::Copy(state)) = asked(ledgers, shard, command) {
+            if let Some(Answer::Copy(state)) = apply_command(ledgers, shard, command) {
                 let answered = Command::CopyAnswered(CopyAnswered { item, shard, state });
                 if matches!(ledgers[home].foresee(&answered), Foreseen::Admit(_)) {
-                    asked(ledgers, home_shard, answered);
-                    has_learned = true;
+                    apply_command(ledgers, home_shard, answered);
+                    progressed = true;
                 }
             }
         }
     }
-    has_learned
+    progressed
 }
 
 /// Gives up the deletions that wait for holds, as the new cluster would at once: that brings back
 /// the mode before them, and nobody would have looked. Tells whether there were any.
-fn give_up_deletions(ledgers: &mut [Ledger]) -> bool {
+fn abort_deletions(ledgers: &mut [Ledger]) -> bool {
     let going: Vec<RollEntry> =
         ledgers.iter().flat_map(Ledger::roll).filter(|entry| entry.is_going).collect();
     let mut were_any = false;
@@ -97,7 +97,7 @@ fn give_up_deletions(ledgers: &mut [Ledger]) -> bool {
         let Some(home) = ledgers.get(usize::from(entry.item.home.0)) else { continue };
         let foreseen = home.foresee(&Command::DeleteCommit(delete.clone()));
         if let Foreseen::Answer(Answer::Refused(Refusal::OpenHolds { .. })) = foreseen {
-            asked(ledgers, entry.item.home, Command::DeleteAbort(delete));
+            apply_command(ledgers, entry.item.home, Command::DeleteAbort(delete));
             set_mode(ledgers, &entry, Mode::Paused);
             were_any = true;
         }
@@ -106,50 +106,54 @@ fn give_up_deletions(ledgers: &mut [Ledger]) -> bool {
 }
 
 /// Returns the revision that an item's home wants of its copies; `None` when it has no such item.
-fn wanted(ledgers: &[Ledger], item: ItemRef) -> Option<u64> {
+fn home_revision(ledgers: &[Ledger], item: ItemRef) -> Option<u64> {
     let found = ledgers.get(usize::from(item.home.0))?.query(&Query::Levels(item));
     let Found::Levels(levels) = found else { return None };
     levels.layout_version
 }
 
 /// Returns the copies that are not what their home wants, and where they are.
-fn strays(ledgers: &[Ledger]) -> Vec<(ShardId, RollEntry)> {
+fn divergent_copies(ledgers: &[Ledger]) -> Vec<(ShardId, RollEntry)> {
     let copies = (0_u16..).map(ShardId).zip(ledgers).flat_map(|(shard, ledger)| {
         let copies = ledger.roll().into_iter().filter(|entry| !entry.is_home);
         copies.map(move |copy| (shard, copy))
     });
-    let is_stray = |copy: &RollEntry| match wanted(ledgers, copy.item) {
+    let is_divergent = |copy: &RollEntry| match home_revision(ledgers, copy.item) {
         // What is closed stays so.
         Some(revision) => {
             copy.mode == Mode::Open || (copy.mode == Mode::Paused && copy.revision != revision)
         }
         None => true,
     };
-    copies.filter(|(_, copy)| is_stray(copy)).collect()
+    copies.filter(|(_, copy)| is_divergent(copy)).collect()
 }
 
 /// Brings home to a later revision than that of a copy which knows more. Tells whether it went on.
-fn overtake(ledgers: &mut [Ledger], copy: &RollEntry) -> bool {
-    let mut went_on = false;
-    while let Some(before) = wanted(ledgers, copy.item).filter(|home| *home <= copy.revision) {
+fn advance_home_past(ledgers: &mut [Ledger], copy: &RollEntry) -> bool {
+    let mut progressed = false;
+    while let Some(before) = home_revision(ledgers, copy.item).filter(|home| *home <= copy.revision)
+    {
         // The copy has outlived a deletion that home has under way; otherwise this does nothing.
         let delete = Delete { name: copy.name.clone(), item: copy.item.item };
-        asked(ledgers, copy.item.home, Command::DeleteAbort(delete));
+        apply_command(ledgers, copy.item.home, Command::DeleteAbort(delete));
         set_mode(ledgers, copy, Mode::Open);
         set_mode(ledgers, copy, Mode::Paused);
-        if wanted(ledgers, copy.item) == Some(before) {
+        if home_revision(ledgers, copy.item) == Some(before) {
             break;
         }
-        went_on = true;
+        progressed = true;
     }
-    went_on
+    progressed
 }
 
 /// Pauses copies that their home does not know, or that do not take what it wants.
-fn pause_alone(ledgers: &mut [Ledger], strays: Vec<(ShardId, RollEntry)>) -> Vec<Doubt> {
-    let mut doubts: BTreeMap<ItemRef, Doubt> = BTreeMap::new();
+fn pause_directly(
+    ledgers: &mut [Ledger],
+    divergent_copies: Vec<(ShardId, RollEntry)>,
+) -> Vec<ItemWarning> {
+    let mut doubts: BTreeMap<ItemRef, ItemWarning> = BTreeMap::new();
     let mut unknown: BTreeMap<ShardId, ItemNumber> = BTreeMap::new();
-    for (shard, copy) in strays {
+    for (shard, copy) in divergent_copies {
         let (mut held, mut sold) = (0_u64, 0_u64);
         if let Some(ledger) = ledgers.get(usize::from(shard.0)) {
             if let Found::Levels(levels) = ledger.query(&Query::Levels(copy.item)) {
@@ -159,10 +163,10 @@ fn pause_alone(ledgers: &mut [Ledger], strays: Vec<(ShardId, RollEntry)>) -> Vec
             if copy.mode == Mode::Open
                 && let Some(configure) = ledger.pause_of_copy(copy.item)
             {
-                asked(ledgers, shard, Command::Configure(Box::new(configure)));
+                apply_command(ledgers, shard, Command::Configure(Box::new(configure)));
             }
         }
-        let why = if wanted(ledgers, copy.item).is_none() {
+        let why = if home_revision(ledgers, copy.item).is_none() {
             let last = unknown.entry(copy.item.home).or_insert(copy.item.item);
             *last = copy.item.item.max(*last);
             format!(
@@ -176,17 +180,17 @@ fn pause_alone(ledgers: &mut [Ledger], strays: Vec<(ShardId, RollEntry)>) -> Vec
                  home shard, and stays paused. Sell the rest, or create it again under another name"
             )
         };
-        doubts.entry(copy.item).or_insert_with(|| Doubt::new(&copy.name, 0, why));
+        doubts.entry(copy.item).or_insert_with(|| ItemWarning::new(&copy.name, 0, why));
     }
     for (home, last) in unknown {
-        use_up(ledgers, home, last);
+        skip_item_numbers(ledgers, home, last);
     }
     doubts.into_values().collect()
 }
 
 /// Uses up the numbers of items that their home shard does not know. It would give them to other
 /// items, which would find the old ones' copies on other shards, with their counters.
-fn use_up(ledgers: &mut [Ledger], home: ShardId, last: ItemNumber) {
+fn skip_item_numbers(ledgers: &mut [Ledger], home: ShardId, last: ItemNumber) {
     let Some(ledger) = ledgers.get(usize::from(home.0)) else { return };
     let shards = u16::try_from(ledgers.len()).unwrap_or(u16::MAX);
     let names = (0_u64..).map(|number| ItemName {
@@ -213,9 +217,9 @@ fn use_up(ledgers: &mut [Ledger], home: ShardId, last: ItemNumber) {
         if_revision: None,
     };
     while let Some(Answer::Item { item, created: true, .. }) =
-        asked(ledgers, home, Command::Define(define.clone()))
+        apply_command(ledgers, home, Command::Define(define.clone()))
     {
-        asked(ledgers, home, Command::Retire(Retire { name: name.clone() }));
+        apply_command(ledgers, home, Command::Retire(Retire { name: name.clone() }));
         if item.number >= last {
             return;
         }
@@ -223,7 +227,11 @@ fn use_up(ledgers: &mut [Ledger], home: ShardId, last: ItemNumber) {
 }
 
 /// Applies one command as the next entry of a shard's log would.
-pub(super) fn asked(ledgers: &mut [Ledger], shard: ShardId, command: Command) -> Option<Answer> {
+pub(super) fn apply_command(
+    ledgers: &mut [Ledger],
+    shard: ShardId,
+    command: Command,
+) -> Option<Answer> {
     let ledger = ledgers.get_mut(usize::from(shard.0))?;
     let next = LogIndex(ledger.applied().0 + 1);
     let batch = Batch { stamp: ledger.now(), commands: vec![command] };

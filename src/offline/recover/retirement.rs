@@ -8,16 +8,16 @@ use std::path::{Path, PathBuf, absolute};
 
 use serde::Serialize;
 
-use super::{SalvageError, Source, words};
+use super::{RecoverError, SourceDirectory, refusal};
 use crate::storage::read_only::RETIRED_FILE;
 use crate::storage::{RealDisk, write_durably};
 
-const BEGINS: &str = "This directory was given up for the new cluster ";
-const MADE: &str = "That cluster was made, and has the stock that was here.";
+const MARKER_PREFIX: &str = "This directory was given up for the new cluster ";
+const COMPLETE: &str = "That cluster was made, and has the stock that was here.";
 
 /// A directory that was given up for a new cluster before.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct GivenUp {
+pub struct RetiredDirectory {
     /// The directory.
     pub dir: String,
     /// The new cluster, in hex; absent when the mark cannot be read.
@@ -28,34 +28,35 @@ pub struct GivenUp {
     pub made: bool,
 }
 
-impl GivenUp {
+impl RetiredDirectory {
     /// Reads the mark of a directory; `None` when it has none.
-    pub(super) fn read(dir: &Path) -> Option<GivenUp> {
+    pub(super) fn read(dir: &Path) -> Option<RetiredDirectory> {
         let file = dir.join(RETIRED_FILE);
         if !file.is_file() {
             return None;
         }
         let text = std::fs::read_to_string(file).unwrap_or_default();
         let (first, more) = text.split_once('\n').unwrap_or((&text, ""));
-        let named = first.strip_prefix(BEGINS).and_then(|rest| rest.strip_suffix('.'));
+        let named = first.strip_prefix(MARKER_PREFIX).and_then(|rest| rest.strip_suffix('.'));
         let (cluster_id, to) = named.and_then(|rest| rest.split_once(" in ")).unzip();
-        Some(GivenUp {
+        Some(RetiredDirectory {
             dir: dir.display().to_string(),
             cluster_id: cluster_id.map(str::to_owned),
             to: to.map(PathBuf::from),
-            made: more.starts_with(MADE),
+            made: more.starts_with(COMPLETE),
         })
     }
 
     /// Tells whether `to` was to be made when this directory was given up, and was not.
     fn is_interrupted(&self, to: &Path) -> bool {
-        let same = self.to.as_ref().is_some_and(|marked| whole(marked) == whole(to));
+        let same =
+            self.to.as_ref().is_some_and(|marked| absolute_path(marked) == absolute_path(to));
         same && !self.made && !has_files(to)
     }
 
     /// Says what was made before, and where.
     pub fn words(&self) -> String {
-        let GivenUp { dir, cluster_id, to, made } = self;
+        let RetiredDirectory { dir, cluster_id, to, made } = self;
         let (Some(cluster), Some(to)) = (cluster_id, to) else {
             return format!(
                 "{dir} was given up for a new cluster before (see {dir}/{RETIRED_FILE})"
@@ -75,10 +76,13 @@ impl GivenUp {
 /// # Errors
 ///
 /// When a directory was given up before, unless the same run was interrupted.
-pub(super) fn refuse_a_second(given_up: &[GivenUp], to: &Path) -> Result<(), SalvageError> {
+pub(super) fn refuse_second_recovery(
+    given_up: &[RetiredDirectory],
+    to: &Path,
+) -> Result<(), RecoverError> {
     match given_up.iter().find(|one| !one.is_interrupted(to)) {
         None => Ok(()),
-        Some(one) => Err(words(format!(
+        Some(one) => Err(refusal(format!(
             "{}.\nA second new cluster would sell the same stock again, so none was made. Start \
              the one that was made before. Only when that one is gone for good, wherever its \
              directory may have been moved or copied to: the same command with --again",
@@ -92,12 +96,16 @@ pub(super) fn refuse_a_second(given_up: &[GivenUp], to: &Path) -> Result<(), Sal
 /// # Errors
 ///
 /// When one of them cannot be marked.
-pub(super) fn give_up(sources: &[Source], cluster_id: &str, to: &Path) -> Result<(), SalvageError> {
+pub(super) fn retire(
+    sources: &[SourceDirectory],
+    cluster_id: &str,
+    to: &Path,
+) -> Result<(), RecoverError> {
     let more = "If that is not there, `holdfast recover` was interrupted: run it again.";
     for source in sources {
         let dir = source.visit.path();
         mark(dir, cluster_id, to, more).map_err(|error| {
-            words(format!(
+            refusal(format!(
                 "{} cannot be marked as given up ({error}), and a node that starts there would \
                  sell the same stock again. No new cluster was made. Make the directory writable \
                  (mount its disk so) and run the same command again",
@@ -109,20 +117,20 @@ pub(super) fn give_up(sources: &[Source], cluster_id: &str, to: &Path) -> Result
 }
 
 /// Writes into the marks that the new cluster is there.
-pub(super) fn note_made(sources: &[Source], cluster_id: &str, to: &Path) {
+pub(super) fn mark_complete(sources: &[SourceDirectory], cluster_id: &str, to: &Path) {
     for source in sources {
         // The first mark stays when this fails: no node starts there, and `to` is looked at.
-        let _ = mark(source.visit.path(), cluster_id, to, MADE);
+        let _ = mark(source.visit.path(), cluster_id, to, COMPLETE);
     }
 }
 
 fn mark(dir: &Path, cluster_id: &str, to: &Path, more: &str) -> std::io::Result<()> {
-    let text = format!("{BEGINS}{cluster_id} in {}.\n{more}\n", whole(to).display());
+    let text = format!("{MARKER_PREFIX}{cluster_id} in {}.\n{more}\n", absolute_path(to).display());
     write_durably(&RealDisk, dir, RETIRED_FILE, text.as_bytes())
 }
 
 /// The same path from wherever the command is run.
-fn whole(path: &Path) -> PathBuf {
+fn absolute_path(path: &Path) -> PathBuf {
     absolute(path).unwrap_or_else(|_| path.to_owned())
 }
 

@@ -3,7 +3,7 @@
 //! What the old cluster wanted of its nodes stands in the ledger of shard 0. Left as it is, it
 //! would make the new cluster take the old one's nodes in again.
 
-use super::pause::asked;
+use super::pause::apply_command;
 use crate::ledger::{
     Answer, Command, Ledger, OperationState, ROSTER_SHARD, Seat, SeatRole, SetRoster,
 };
@@ -15,7 +15,7 @@ use crate::shard::MemberSpec;
 /// # Errors
 ///
 /// Words, when the ledger does not take it.
-pub(super) fn begin_anew(
+pub(super) fn reset(
     ledgers: &mut [Ledger],
     own: &MemberSpec,
     log_uuid: [u8; 16],
@@ -47,7 +47,7 @@ pub(super) fn begin_anew(
     roster.nodes.insert(own.node, seat);
     roster.next_node = own.node.0 + 1;
     let set = SetRoster { if_revision: known.revision, before: None, roster };
-    match asked(ledgers, ROSTER_SHARD, Command::SetRoster(Box::new(set))) {
+    match apply_command(ledgers, ROSTER_SHARD, Command::SetRoster(Box::new(set))) {
         Some(Answer::Noted) => Ok(()),
         other => Err(format!("the roster of nodes cannot be begun anew: {other:?}")),
     }

@@ -6,8 +6,8 @@ mod directories;
 
 use std::collections::BTreeMap;
 
-use super::pause::{asked, pause_all};
-use super::transfers::square;
+use super::pause::{apply_command, pause_all};
+use super::transfers::reconcile;
 use crate::ledger::{
     AcceptStock, Answer, BucketId, BucketRef, Command, CopyAnswered, Define, DefineSpread,
     Definition, Delete, Found, HoldId, HoldRules, ItemName, ItemNumber, ItemRef, Ledger, Level,
@@ -30,25 +30,25 @@ fn settings(shards: u16) -> Settings {
 }
 
 /// Two shards, and all that was ever applied to them.
-struct Story {
+struct Scenario {
     ledgers: Vec<Ledger>,
     logs: [Vec<Command>; 2],
     name: ItemName,
 }
 
-impl Story {
+impl Scenario {
     /// An item of ten units, all in bucket 0 on its home shard; bucket 1 is on the other one.
-    fn begin() -> Story {
+    fn begin() -> Scenario {
         let named = |n: u32| ItemName { tenant: "t".to_owned(), item: format!("i{n}") };
         let is_at_home = |name: &ItemName| home_shard(name.borrowed(), 2) == HOME;
         let name = (0..).map(named).find(is_at_home).expect("one of them lives there");
         let ledgers = [HOME, OTHER].map(|shard| Ledger::new(shard, settings(2))).into();
-        let mut story = Story { ledgers, logs: [Vec::new(), Vec::new()], name };
-        let define = story.definition();
-        let answer = story.apply(HOME, define);
+        let mut scenario = Scenario { ledgers, logs: [Vec::new(), Vec::new()], name };
+        let define = scenario.definition();
+        let answer = scenario.apply(HOME, define);
         assert!(matches!(answer, Answer::Item { created: true, .. }), "{answer:?}");
-        story.bring_copy();
-        story
+        scenario.bring_copy();
+        scenario
     }
 
     fn definition(&self) -> Command {
@@ -73,7 +73,7 @@ impl Story {
 
     fn apply(&mut self, shard: ShardId, command: Command) -> Answer {
         self.logs[usize::from(shard.0)].push(command.clone());
-        asked(&mut self.ledgers, shard, command).expect("there is such a shard")
+        apply_command(&mut self.ledgers, shard, command).expect("there is such a shard")
     }
 
     /// Brings the copy to what home wants, and tells home.
@@ -143,7 +143,7 @@ impl Story {
         let home = self.logs[0][..end_of_home].iter().map(|command| (HOME, command));
         let other = self.logs[1].iter().map(|command| (OTHER, command));
         for (shard, command) in home.chain(other) {
-            asked(&mut left, shard, command.clone());
+            apply_command(&mut left, shard, command.clone());
         }
         left
     }
@@ -176,14 +176,14 @@ fn modes(ledgers: &[Ledger]) -> Vec<Mode> {
 /// be sold in both buckets, and the audit's sum was right all the same.
 #[test]
 fn units_that_were_accepted_are_taken_from_a_donor_that_does_not_know_it() {
-    let mut story = Story::begin();
-    let end = story.end_of_home();
-    story.send(4);
-    let mut left = story.cut(end);
+    let mut scenario = Scenario::begin();
+    let end = scenario.end_of_home();
+    scenario.send(4);
+    let mut left = scenario.cut(end);
     assert_eq!(units(&left), 14, "the same four in both buckets");
     let (paused, doubts) = pause_all(&mut left).expect("paused");
     assert_eq!((paused, doubts), (1, vec![]));
-    assert_eq!(square(&mut left), []);
+    assert_eq!(reconcile(&mut left), []);
     let levels = levels(&left);
     assert_eq!(levels.iter().map(|level| level.free).collect::<Vec<_>>(), [6, 4]);
     assert!(levels.iter().all(|level| level.in_transit == 0), "{levels:?}");
@@ -194,32 +194,32 @@ fn units_that_were_accepted_are_taken_from_a_donor_that_does_not_know_it() {
 /// has them free: it gives them up.
 #[test]
 fn donor_without_free_units_is_helped_by_the_bucket_that_has_them() {
-    let mut story = Story::begin();
-    let hold = story.hold(HOME, 10);
-    let end = story.end_of_home();
-    story.release(hold);
-    story.send(4);
-    let mut left = story.cut(end);
+    let mut scenario = Scenario::begin();
+    let hold = scenario.hold(HOME, 10);
+    let end = scenario.end_of_home();
+    scenario.release(hold);
+    scenario.send(4);
+    let mut left = scenario.cut(end);
     assert_eq!(units(&left), 14);
     pause_all(&mut left).expect("paused");
-    assert_eq!(square(&mut left), []);
+    assert_eq!(reconcile(&mut left), []);
     let levels = levels(&left);
     assert_eq!((levels[0].held, levels[0].free, levels[1].free), (10, 0, 0), "{levels:?}");
 }
 
 #[test]
 fn item_whose_units_are_taken_in_both_buckets_is_named() {
-    let mut story = Story::begin();
-    let hold = story.hold(HOME, 10);
-    let end = story.end_of_home();
-    story.release(hold);
-    story.send(4);
-    story.hold(OTHER, 3);
-    let mut left = story.cut(end);
+    let mut scenario = Scenario::begin();
+    let hold = scenario.hold(HOME, 10);
+    let end = scenario.end_of_home();
+    scenario.release(hold);
+    scenario.send(4);
+    scenario.hold(OTHER, 3);
+    let mut left = scenario.cut(end);
     pause_all(&mut left).expect("paused");
-    let doubts = square(&mut left);
+    let doubts = reconcile(&mut left);
     assert_eq!(doubts.len(), 1, "{doubts:?}");
-    assert_eq!((&doubts[0].item, doubts[0].units_over), (&story.name.item, 3), "{doubts:?}");
+    assert_eq!((&doubts[0].item, doubts[0].units_over), (&scenario.name.item, 3), "{doubts:?}");
     assert_eq!(units(&left), 13, "nothing is free beyond what was promised");
     assert_eq!(modes(&left), [Mode::Paused, Mode::Paused]);
 }
@@ -227,16 +227,16 @@ fn item_whose_units_are_taken_in_both_buckets_is_named() {
 /// One such item made the whole recovery impossible.
 #[test]
 fn copy_that_its_home_does_not_know_is_paused_and_named() {
-    let story = Story::begin();
-    let mut left = story.cut(0);
+    let scenario = Scenario::begin();
+    let mut left = scenario.cut(0);
     assert_eq!(modes(&left), [Mode::Open]);
     let (paused, doubts) = pause_all(&mut left).expect("no item keeps the others back");
     assert_eq!((paused, doubts.len()), (0, 1), "{doubts:?}");
-    assert_eq!(doubts[0].item, story.name.item);
+    assert_eq!(doubts[0].item, scenario.name.item);
     assert_eq!(modes(&left), [Mode::Paused]);
-    assert_eq!(square(&mut left), []);
+    assert_eq!(reconcile(&mut left), []);
     // Its number is never given again: another item would find its copy, with its counters.
-    let created = asked(&mut left, HOME, story.definition());
+    let created = apply_command(&mut left, HOME, scenario.definition());
     let Some(Answer::Item { item, created: true, .. }) = created else { panic!("{created:?}") };
     assert!(item.number > ITEM.item, "{item:?}");
 }
@@ -244,14 +244,14 @@ fn copy_that_its_home_does_not_know_is_paused_and_named() {
 /// The copy was resumed at a revision that the home shard's log does not have any more.
 #[test]
 fn copy_that_knows_a_later_revision_than_its_home_is_paused_by_it() {
-    let mut story = Story::begin();
-    let end = story.end_of_home();
+    let mut scenario = Scenario::begin();
+    let end = scenario.end_of_home();
     for mode in [Mode::Paused, Mode::Open, Mode::Paused, Mode::Open] {
-        let set = SetMode { name: story.name.clone(), mode };
-        story.apply(HOME, Command::SetMode(set));
-        story.bring_copy();
+        let set = SetMode { name: scenario.name.clone(), mode };
+        scenario.apply(HOME, Command::SetMode(set));
+        scenario.bring_copy();
     }
-    let mut left = story.cut(end);
+    let mut left = scenario.cut(end);
     let (paused, doubts) = pause_all(&mut left).expect("paused");
     assert_eq!((paused, doubts), (1, vec![]));
     assert_eq!(modes(&left), [Mode::Paused, Mode::Paused]);
@@ -264,13 +264,13 @@ fn copy_that_knows_a_later_revision_than_its_home_is_paused_by_it() {
 /// before it: the item would have been sold again without anybody's look.
 #[test]
 fn item_whose_deletion_waits_for_holds_is_paused_for_good() {
-    let mut story = Story::begin();
-    story.hold(HOME, 1);
-    let delete = Delete { name: story.name.clone(), item: ITEM.item };
-    story.apply(HOME, Command::DeleteBegin(delete.clone()));
-    story.bring_copy();
-    let mut left = story.cut(story.end_of_home());
+    let mut scenario = Scenario::begin();
+    scenario.hold(HOME, 1);
+    let delete = Delete { name: scenario.name.clone(), item: ITEM.item };
+    scenario.apply(HOME, Command::DeleteBegin(delete.clone()));
+    scenario.bring_copy();
+    let mut left = scenario.cut(scenario.end_of_home());
     pause_all(&mut left).expect("paused");
-    asked(&mut left, HOME, Command::DeleteAbort(delete));
+    apply_command(&mut left, HOME, Command::DeleteAbort(delete));
     assert_eq!(modes(&left), [Mode::Paused, Mode::Paused]);
 }

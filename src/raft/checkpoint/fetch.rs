@@ -10,18 +10,18 @@ use bytes::Bytes;
 use openraft::EntryPayload;
 use openraft::type_config::alias::{EntryOf, StoredMembershipOf};
 
-use super::snapshot::{Incoming, Received, WHOLE_MAX, WireEntry, WirePage};
+use super::snapshot::{DATABASE_TIMEOUT, IncomingSnapshot, Received, WireEntry, WirePage};
 use crate::codec::{self, CodecError};
 use crate::ledger::LogIndex;
 use crate::peer::{Lane, Link, Network};
 use crate::raft::entry::{TypeConfig, from_log, position_of};
-use crate::raft::group::start::{Loaded, StartError, StartOptions, checked_membership};
+use crate::raft::group::start::{LoadedState, StartError, StartOptions, checked_membership};
 use crate::raft::network::client::kind;
 use crate::runtime;
 use crate::storage::{CheckpointHeader, Checkpoints, LogEntry, LogPosition, PageWorker, is_full};
 
 /// How long to wait before everybody is asked again.
-const ASK_AGAIN_AFTER: Duration = Duration::from_millis(100);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Fetches a checkpoint from any member that has one at or past the purge point.
 pub(crate) async fn fetch(
@@ -30,7 +30,7 @@ pub(crate) async fn fetch(
     network: &Network,
     options: &StartOptions,
     purged: LogPosition,
-) -> Result<Loaded, StartError> {
+) -> Result<LoadedState, StartError> {
     let shard = options.shard;
     let until = runtime::now() + options.fetch_max;
     loop {
@@ -48,10 +48,10 @@ pub(crate) async fn fetch(
                 Err(error) => tracing::warn!(%shard, from = %node, %error, "no checkpoint there"),
             }
         }
-        if runtime::now() + ASK_AGAIN_AFTER >= until {
+        if runtime::now() + RETRY_INTERVAL >= until {
             return Err(StartError::NoCheckpoint { shard, purged });
         }
-        runtime::sleep(ASK_AGAIN_AFTER).await;
+        runtime::sleep(RETRY_INTERVAL).await;
     }
 }
 
@@ -62,12 +62,12 @@ pub(crate) async fn fetch_from(
     desk: &PageWorker,
     options: &StartOptions,
     reach: LogIndex,
-) -> io::Result<Loaded> {
+) -> io::Result<LoadedState> {
     let header = header_from(link, reach).await?;
     if header.state.position.map(|at| at.index) < Some(reach) {
         return Err(io::Error::other("that member's checkpoint ends before this log begins"));
     }
-    take(link, checkpoints, desk, options, header).await
+    download(link, checkpoints, desk, options, header).await
 }
 
 /// As [`fetch_from`], for a log that was purged up to `purged`; a checkpoint that ends before is
@@ -82,16 +82,16 @@ async fn fetch_up_to(
     desk: &PageWorker,
     options: &StartOptions,
     purged: LogPosition,
-) -> io::Result<Loaded> {
+) -> io::Result<LoadedState> {
     let header = header_from(link, purged.index).await?;
     if header.state.position.map(|at| at.index) < Some(purged.index) {
         let there = entries_from(link, purged.index, purged.index).await?;
         if there.first().map(|entry| entry.0) != Some(purged) {
-            let words = "that member's checkpoint and log end before this log begins";
-            return Err(io::Error::other(words));
+            let message = "that member's checkpoint and log end before this log begins";
+            return Err(io::Error::other(message));
         }
     }
-    let mut loaded = take(link, checkpoints, desk, options, header).await?;
+    let mut loaded = download(link, checkpoints, desk, options, header).await?;
     while loaded.position.map(|at| at.index) < Some(purged.index) {
         let mut next = loaded.position.map_or(0, |at| at.index.0.saturating_add(1));
         let entries = entries_from(link, LogIndex(next), purged.index).await?;
@@ -111,38 +111,38 @@ async fn fetch_up_to(
     Ok(loaded)
 }
 
-async fn ask(link: &Link, kind: u16, body: Result<Vec<u8>, CodecError>) -> io::Result<Bytes> {
+async fn request(link: &Link, kind: u16, body: Result<Vec<u8>, CodecError>) -> io::Result<Bytes> {
     // The first may make a checkpoint there and the second copies it; any may wait for others.
-    let deadline = runtime::now() + WHOLE_MAX;
+    let deadline = runtime::now() + DATABASE_TIMEOUT;
     let body = body.map_err(io::Error::other)?;
     link.send(kind, body.into(), deadline).await.map_err(io::Error::other)
 }
 
 async fn header_from(link: &Link, reach: LogIndex) -> io::Result<CheckpointHeader> {
-    let header = ask(link, kind::FETCH_HEADER, codec::encode(&reach)).await?;
+    let header = request(link, kind::FETCH_HEADER, codec::encode(&reach)).await?;
     let header: Option<CheckpointHeader> = codec::decode(&header).map_err(io::Error::other)?;
     header.ok_or_else(|| io::Error::other("that member has no checkpoint"))
 }
 
 /// The first of a member's entries from one index to another, both included: as many as fit.
 async fn entries_from(link: &Link, from: LogIndex, to: LogIndex) -> io::Result<Vec<WireEntry>> {
-    let entries = ask(link, kind::FETCH_ENTRIES, codec::encode(&(from, to))).await?;
+    let entries = request(link, kind::FETCH_ENTRIES, codec::encode(&(from, to))).await?;
     codec::decode(&entries).map_err(io::Error::other)
 }
 
 /// Takes the pages behind a header over, and makes them current here.
-async fn take(
+async fn download(
     link: &Link,
     checkpoints: &Checkpoints,
     desk: &PageWorker,
     options: &StartOptions,
     header: CheckpointHeader,
-) -> io::Result<Loaded> {
+) -> io::Result<LoadedState> {
     let membership = checked_membership(&header)?;
-    let mut incoming = Incoming::begin(checkpoints, header).await?;
+    let mut incoming = IncomingSnapshot::begin(checkpoints, header).await?;
     let mut after: Option<Vec<u8>> = None;
     loop {
-        let pages = ask(link, kind::FETCH_PAGES, codec::encode(&after)).await?;
+        let pages = request(link, kind::FETCH_PAGES, codec::encode(&after)).await?;
         let pages: Vec<WirePage> = codec::decode(&pages).map_err(io::Error::other)?;
         let Some((last, _)) = pages.last() else { break };
         after = Some(last.clone());
@@ -152,10 +152,10 @@ async fn take(
     let verified = desk.run(move || incoming.finish(shard, settings)).await??;
     let Received { checkpoint, ledger } = verified.close().await?;
     let header = checkpoint.make_current();
-    Ok(Loaded { ledger, position: header.state.position, membership })
+    Ok(LoadedState { ledger, position: header.state.position, membership })
 }
 
-impl Loaded {
+impl LoadedState {
     /// Applies the next entry, for nobody who waits.
     fn apply(&mut self, entry: &EntryOf<TypeConfig>) -> Result<(), CodecError> {
         let position = position_of(&entry.log_id);

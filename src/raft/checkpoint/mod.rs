@@ -14,9 +14,9 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use openraft::type_config::alias::{SnapshotMetaOf, SnapshotOf};
 
 use self::snapshot::{
-    CHUNK_BYTES, Incoming, Received, SnapshotHandle, header_of, membership_of, meta_of,
+    CHUNK_BYTES, IncomingSnapshot, Received, SnapshotHandle, header_of, membership_of, meta_of,
 };
-use self::throttle::Pace;
+use self::throttle::Throttle;
 use super::entry::{TypeConfig, position_of};
 use super::group::Group;
 use super::replica::Replica;
@@ -43,35 +43,35 @@ impl Group {
         };
         changed > covered
             || applied > covered.map(|at| at.saturating_add(IDLE_ENTRIES_MAX))
-            || (applied > covered && self.origin.log.segments_of_node() > 1)
+            || (applied > covered && self.context.log.segments_of_node() > 1)
     }
 }
 
 /// Whose turn it is to write a replica's pages: one at a time, and nobody rests while others wait.
 #[derive(Debug, Default)]
-pub(super) struct Turns {
+pub(super) struct CheckpointLock {
     writer: tokio::sync::Mutex<()>,
     waiting: AtomicU32,
 }
 
 /// Somebody waits until it is dropped.
-struct Waits<'a>(&'a AtomicU32);
+struct WaiterGuard<'a>(&'a AtomicU32);
 
-impl Drop for Waits<'_> {
+impl Drop for WaiterGuard<'_> {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
-impl Turns {
+impl CheckpointLock {
     /// Waits for the checkpoint that is being made, if any, and keeps others from beginning one.
     pub(super) async fn take(&self) -> tokio::sync::MutexGuard<'_, ()> {
         self.waiting.fetch_add(1, Ordering::Relaxed);
-        let _waits = Waits(&self.waiting);
+        let _waits = WaiterGuard(&self.waiting);
         self.writer.lock().await
     }
 
-    fn is_waited_for(&self) -> bool {
+    fn is_contended(&self) -> bool {
         self.waiting.load(Ordering::Relaxed) > 0
     }
 }
@@ -82,10 +82,10 @@ pub(super) async fn make_checkpoint(
     replica: &Replica,
     checkpoints: &Checkpoints,
     cut_pages: usize,
-    pace: Option<&Pace>,
+    throttle: Option<&Throttle>,
 ) -> io::Result<Option<LogPosition>> {
-    let turn = replica.turns.take().await;
-    let made = try_checkpoint(replica, checkpoints, cut_pages, pace).await;
+    let turn = replica.checkpoint_lock.take().await;
+    let made = try_checkpoint(replica, checkpoints, cut_pages, throttle).await;
     drop(turn);
     replica.note_checkpoint(made.as_ref().err().map(ToString::to_string));
     made
@@ -95,17 +95,17 @@ async fn try_checkpoint(
     replica: &Replica,
     checkpoints: &Checkpoints,
     cut_pages: usize,
-    pace: Option<&Pace>,
+    throttle: Option<&Throttle>,
 ) -> io::Result<Option<LogPosition>> {
     let suspect = || io::Error::other("the state in memory is being built anew: it is not kept");
     if replica.is_suspect() {
         return Err(suspect());
     }
     let (mut writer, whole) = begin(checkpoints).await?;
-    let cut = Cut::begin(replica, writer.turn(), whole)?;
+    let cut = CutGuard::begin(replica, writer.turn(), whole)?;
     let position = cut.state.position;
     let mut gathered = Vec::new();
-    let mut stride = pace.map(Pace::begin);
+    let mut step = throttle.map(Throttle::begin);
     while let Some(mut pages) = cut.take(cut_pages)? {
         gathered.append(&mut pages);
         if gathered.len() >= STEP_PAGES_MAX {
@@ -113,11 +113,11 @@ async fn try_checkpoint(
             if replica.is_suspect() {
                 return Err(suspect());
             }
-            if let (Some(pace), Some(stride)) = (pace, &mut stride) {
-                if !replica.turns.is_waited_for() {
-                    runtime::sleep(pace.rest_of_own(*stride)).await;
+            if let (Some(throttle), Some(step)) = (throttle, &mut step) {
+                if !replica.checkpoint_lock.is_contended() {
+                    runtime::sleep(throttle.checkpoint_pause(*step)).await;
                 }
-                *stride = pace.begin();
+                *step = throttle.begin();
             }
         }
         runtime::yield_now().await;
@@ -143,18 +143,18 @@ async fn begin(checkpoints: &Checkpoints) -> io::Result<(CheckpointWriter, bool)
 }
 
 /// A cut under way. Dropped before it is durable, its pages stay dirty.
-struct Cut<'a> {
+struct CutGuard<'a> {
     replica: &'a Replica,
     generation: u64,
     state: CheckpointState,
     is_durable: bool,
 }
 
-impl Cut<'_> {
-    fn begin(replica: &Replica, turn: Turn, whole: bool) -> io::Result<Cut<'_>> {
+impl CutGuard<'_> {
+    fn begin(replica: &Replica, turn: Turn, whole: bool) -> io::Result<CutGuard<'_>> {
         let membership = codec::encode(&replica.membership()).map_err(io::Error::other)?;
         let (generation, state) = replica.begin_cut(turn, whole, membership);
-        Ok(Cut { replica, generation, state, is_durable: false })
+        Ok(CutGuard { replica, generation, state, is_durable: false })
     }
 
     /// Encodes some more pages; `None` when the cut is complete.
@@ -169,7 +169,7 @@ impl Cut<'_> {
     }
 }
 
-impl Drop for Cut<'_> {
+impl Drop for CutGuard<'_> {
     fn drop(&mut self) {
         self.replica.end_cut(self.generation, self.is_durable);
     }
@@ -196,7 +196,8 @@ pub(super) async fn install(
         SnapshotHandle::Received(received) => *received,
         SnapshotHandle::Current(pinned) => {
             let header = header_of(&pinned);
-            let mut incoming = Incoming::begin(checkpoints, header.as_ref().clone()).await?;
+            let mut incoming =
+                IncomingSnapshot::begin(checkpoints, header.as_ref().clone()).await?;
             let mut after = None;
             loop {
                 let pages = pinned.read_chunk(after, CHUNK_BYTES).await?;
@@ -218,7 +219,7 @@ pub(super) async fn install(
     if header.state.position != position {
         return Err(io::Error::other("the checkpoint received is not the one announced"));
     }
-    replica.must_read(ledger.schema())?;
+    replica.require_schema(ledger.schema())?;
     // Everything that may fail comes before the checkpoint is current: a ledger that is behind the
     // pages that count as its own would write the next ones upon the wrong base.
     let membership = membership_of(header)?;

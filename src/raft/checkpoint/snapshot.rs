@@ -22,7 +22,7 @@ pub(crate) const CHUNK_BYTES: usize = 768 << 10;
 
 /// How long a message may take for which a member copies, writes or loads a whole database: twice
 /// what one such piece of work may take, as another shard's may come first.
-pub(crate) const WHOLE_MAX: Duration = Duration::from_secs(600);
+pub(crate) const DATABASE_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Returns how many bytes of pages a node with these limits puts into one message.
 pub(crate) fn chunk_bytes(limits: &PeerLimits) -> usize {
@@ -43,13 +43,13 @@ pub(crate) enum SnapshotHandle {
 
 /// A checkpoint that came whole, and the ledger that its pages make.
 #[derive(Debug)]
-pub(crate) struct Verified {
+pub(crate) struct VerifiedSnapshot {
     receiver: CheckpointReceiver,
     pub(crate) header: CheckpointHeader,
     ledger: Ledger,
 }
 
-impl Verified {
+impl VerifiedSnapshot {
     /// Closes its database. Whatever fails on a disk has failed before openraft hears of it: an
     /// error in its hands ends the core.
     pub(crate) async fn close(self) -> io::Result<Received> {
@@ -73,20 +73,20 @@ pub(crate) type WireEntry = (LogPosition, Bytes);
 
 /// Writes a checkpoint that comes in chunks and makes its ledger.
 #[derive(Debug)]
-pub(crate) struct Incoming {
+pub(crate) struct IncomingSnapshot {
     receiver: CheckpointReceiver,
     header: CheckpointHeader,
     pages: Vec<(PageKey, Vec<u8>)>,
 }
 
-impl Incoming {
+impl IncomingSnapshot {
     /// Begins to receive the checkpoint that `header` describes.
     pub(crate) async fn begin(
         checkpoints: &Checkpoints,
         header: CheckpointHeader,
-    ) -> io::Result<Incoming> {
+    ) -> io::Result<IncomingSnapshot> {
         let receiver = checkpoints.begin_receive().await?;
-        Ok(Incoming { receiver, header, pages: Vec::new() })
+        Ok(IncomingSnapshot { receiver, header, pages: Vec::new() })
     }
 
     /// Takes the next pages, in the order of their keys.
@@ -99,15 +99,15 @@ impl Incoming {
     }
 
     /// Makes the ledger and compares its digest with the header's.
-    pub(crate) fn finish(self, shard: ShardId, settings: Settings) -> io::Result<Verified> {
+    pub(crate) fn finish(self, shard: ShardId, settings: Settings) -> io::Result<VerifiedSnapshot> {
         let ledger = Ledger::load(shard, settings, self.pages.into_iter())
             .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
         let (made, sent) = (ledger.digest(), self.header.state.digest);
         if made != sent && !planted(Fault::DigestUnchecked) {
-            let words = format!("received pages have digest {made:032x}, not {sent:032x}");
-            return Err(io::Error::new(io::ErrorKind::InvalidData, words));
+            let message = format!("received pages have digest {made:032x}, not {sent:032x}");
+            return Err(io::Error::new(io::ErrorKind::InvalidData, message));
         }
-        Ok(Verified { receiver: self.receiver, header: self.header, ledger })
+        Ok(VerifiedSnapshot { receiver: self.receiver, header: self.header, ledger })
     }
 }
 
@@ -156,8 +156,9 @@ mod tests {
             for lie in [0, 1] {
                 let mut header = header.clone();
                 header.state.digest = header.state.digest.wrapping_add(lie);
-                let mut incoming =
-                    Incoming::begin(&opened.checkpoints, header).await.expect("a free place");
+                let mut incoming = IncomingSnapshot::begin(&opened.checkpoints, header)
+                    .await
+                    .expect("a free place");
                 let pages = pages.iter().map(|(key, page)| (key.0.clone(), page.clone()));
                 incoming.write(pages.collect()).await.expect("a healthy store");
                 let received = incoming.finish(SHARD, settings());

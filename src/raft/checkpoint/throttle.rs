@@ -21,28 +21,28 @@ use crate::runtime::{self, Instant};
 use crate::storage::ShardLog;
 
 /// The length of a rest, in lengths of what the message before it took.
-const RESTS: u32 = 6;
+const PAUSE_FACTOR: u32 = 6;
 /// The same for the steps of a node's own regular checkpoint. It must be done before the next one
 /// is due, however busy the node is: under batches its steps take a sixth of their processor.
-const RESTS_OF_OWN: u32 = 2;
+const CHECKPOINT_PAUSE_FACTOR: u32 = 2;
 /// The longest rest: well below what a receiver waits for the next message.
-const REST_MAX: Duration = Duration::from_secs(1);
+const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// A node that writes a frame of its log less often than this is not busy.
 const FRAME_EVERY: Duration = Duration::from_millis(20);
 
 /// What the senders of one shard share. Clones are the same.
 #[derive(Clone)]
-pub(crate) struct Pace {
+pub(crate) struct Throttle {
     replica: Arc<Replica>,
     log: ShardLog,
     /// The checkpoints on their way, by the node that they go to.
-    under_way: Arc<Mutex<BTreeMap<u64, LogIndex>>>,
+    in_flight: Arc<Mutex<BTreeMap<u64, LogIndex>>>,
 }
 
 /// A message that is being prepared, sent and answered.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Stride {
+pub(crate) struct ThrottledStep {
     began: Instant,
     /// Frames in the node's log when it began.
     frames: u64,
@@ -50,37 +50,37 @@ pub(crate) struct Stride {
 
 /// Keeps the log behind a checkpoint that is on its way, until it is dropped.
 #[derive(Debug)]
-pub(crate) struct Kept {
-    under_way: Arc<Mutex<BTreeMap<u64, LogIndex>>>,
+pub(crate) struct LogPin {
+    in_flight: Arc<Mutex<BTreeMap<u64, LogIndex>>>,
     target: u64,
 }
 
-impl Drop for Kept {
+impl Drop for LogPin {
     fn drop(&mut self) {
-        self.under_way.lock().remove(&self.target);
+        self.in_flight.lock().remove(&self.target);
     }
 }
 
-impl Pace {
-    pub(crate) fn new(replica: Arc<Replica>, log: ShardLog) -> Pace {
-        Pace { replica, log, under_way: Arc::default() }
+impl Throttle {
+    pub(crate) fn new(replica: Arc<Replica>, log: ShardLog) -> Throttle {
+        Throttle { replica, log, in_flight: Arc::default() }
     }
 
     /// Begins a message.
-    pub(crate) fn begin(&self) -> Stride {
-        Stride { began: runtime::now(), frames: self.log.frames_of_node() }
+    pub(crate) fn begin(&self) -> ThrottledStep {
+        ThrottledStep { began: runtime::now(), frames: self.log.frames_of_node() }
     }
 
     /// Returns how long to rest after a message that has been answered: not at all when the node
     /// had hardly anything else to do meanwhile.
-    pub(crate) fn rest_after(&self, stride: Stride) -> Duration {
-        let frames = self.log.frames_of_node().saturating_sub(stride.frames);
-        rest(runtime::now() - stride.began, frames)
+    pub(crate) fn pause_after(&self, step: ThrottledStep) -> Duration {
+        let frames = self.log.frames_of_node().saturating_sub(step.frames);
+        pause(runtime::now() - step.began, frames)
     }
 
     /// Returns how long to rest after a step of this node's own regular checkpoint.
-    pub(crate) fn rest_of_own(&self, stride: Stride) -> Duration {
-        self.rest_after(stride) * RESTS_OF_OWN / RESTS
+    pub(crate) fn checkpoint_pause(&self, step: ThrottledStep) -> Duration {
+        self.pause_after(step) * CHECKPOINT_PAUSE_FACTOR / PAUSE_FACTOR
     }
 
     /// Tells whether this node follows without a vote.
@@ -90,43 +90,47 @@ impl Pace {
     }
 
     /// Keeps the log behind `index`, where a checkpoint ends that is sent to `target`.
-    pub(crate) fn keep(&self, target: u64, index: LogIndex) -> Kept {
-        self.under_way.lock().insert(target, index);
-        Kept { under_way: Arc::clone(&self.under_way), target }
+    pub(crate) fn pin_log(&self, target: u64, index: LogIndex) -> LogPin {
+        self.in_flight.lock().insert(target, index);
+        LogPin { in_flight: Arc::clone(&self.in_flight), target }
     }
 
     /// Returns the lowest index behind which the log is needed by a member that is sent a
     /// checkpoint now.
-    pub(crate) fn kept_from(&self) -> Option<LogIndex> {
-        self.under_way.lock().values().min().copied()
+    pub(crate) fn lowest_pin(&self) -> Option<LogIndex> {
+        self.in_flight.lock().values().min().copied()
     }
 
     /// Gives that log up: the disk has no room for it. The members will need another checkpoint.
-    pub(crate) fn give_up(&self) {
-        self.under_way.lock().clear();
+    pub(crate) fn drop_pins(&self) {
+        self.in_flight.lock().clear();
     }
 }
 
-fn rest(took: Duration, frames: u64) -> Duration {
+fn pause(took: Duration, frames: u64) -> Duration {
     let idle = took.as_millis() / FRAME_EVERY.as_millis();
-    if u128::from(frames) <= idle.max(1) { Duration::ZERO } else { (took * RESTS).min(REST_MAX) }
+    if u128::from(frames) <= idle.max(1) {
+        Duration::ZERO
+    } else {
+        (took * PAUSE_FACTOR).min(PAUSE_MAX)
+    }
 }
 
 /// Rests of one stream of appends: as many as bring it nearer to the end of the log.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Approach {
+pub(crate) struct CatchUpProgress {
     nearest: u64,
 }
 
-impl Default for Approach {
-    fn default() -> Approach {
-        Approach { nearest: u64::MAX }
+impl Default for CatchUpProgress {
+    fn default() -> CatchUpProgress {
+        CatchUpProgress { nearest: u64::MAX }
     }
 }
 
-impl Approach {
+impl CatchUpProgress {
     /// Takes note of how many entries are missing; true when it has never been so near.
-    pub(crate) fn comes_nearer(&mut self, missing: u64) -> bool {
+    pub(crate) fn has_improved(&mut self, missing: u64) -> bool {
         let nearer = missing < self.nearest;
         self.nearest = self.nearest.min(missing);
         nearer
@@ -147,11 +151,11 @@ mod tests {
 
     #[test]
     fn a_sender_rests_in_lengths_of_its_message_while_its_node_is_busy() {
-        assert_eq!(rest(ms(30), 0), Duration::ZERO);
-        assert_eq!(rest(ms(30), 1), Duration::ZERO, "a frame now and then is no sale");
-        assert_eq!(rest(ms(30), 9), ms(180));
-        assert_eq!(rest(ms(2_000), 99), Duration::ZERO);
-        assert_eq!(rest(ms(2_000), 900), REST_MAX);
+        assert_eq!(pause(ms(30), 0), Duration::ZERO);
+        assert_eq!(pause(ms(30), 1), Duration::ZERO, "a frame now and then is no sale");
+        assert_eq!(pause(ms(30), 9), ms(180));
+        assert_eq!(pause(ms(2_000), 99), Duration::ZERO);
+        assert_eq!(pause(ms(2_000), 900), PAUSE_MAX);
     }
 
     #[test]
@@ -159,15 +163,15 @@ mod tests {
         run(async {
             let site = Site::simulated(NodeId(1), &SimDisk::new(), &SimPages::new(3));
             let opened = site.open().await.expect("the site opens");
-            let pace = Pace::new(opened.empty_replica(), opened.log.shard(ShardId(77)));
-            let stride = pace.begin();
-            assert_eq!(pace.rest_after(stride), Duration::ZERO);
+            let throttle = Throttle::new(opened.empty_replica(), opened.log.shard(ShardId(77)));
+            let step = throttle.begin();
+            assert_eq!(throttle.pause_after(step), Duration::ZERO);
             for index in 0..=40 {
                 opened.append(&entry(1, index)).await;
             }
-            assert!(pace.log.frames_of_node() >= stride.frames + 41);
-            let stride = Stride { began: stride.began - ms(30), ..stride };
-            let (own, sender) = (pace.rest_of_own(stride), pace.rest_after(stride));
+            assert!(throttle.log.frames_of_node() >= step.frames + 41);
+            let step = ThrottledStep { began: step.began - ms(30), ..step };
+            let (own, sender) = (throttle.checkpoint_pause(step), throttle.pause_after(step));
             assert!(own >= ms(60), "a step of its own checkpoint rests too: {own:?}");
             assert!(own * 3 <= sender, "but not as long: {own:?}, {sender:?}");
             opened.close().await;
@@ -179,15 +183,15 @@ mod tests {
         run(async {
             let site = Site::simulated(NodeId(1), &SimDisk::new(), &SimPages::new(3));
             let opened = site.open().await.expect("the site opens");
-            let pace = Pace::new(opened.empty_replica(), opened.log.shard(ShardId(77)));
-            assert_eq!(pace.kept_from(), None);
-            let older = pace.keep(4, LogIndex(7));
-            let newer = pace.keep(5, LogIndex(9));
-            assert_eq!(pace.kept_from(), Some(LogIndex(7)));
+            let throttle = Throttle::new(opened.empty_replica(), opened.log.shard(ShardId(77)));
+            assert_eq!(throttle.lowest_pin(), None);
+            let older = throttle.pin_log(4, LogIndex(7));
+            let newer = throttle.pin_log(5, LogIndex(9));
+            assert_eq!(throttle.lowest_pin(), Some(LogIndex(7)));
             drop(older);
-            assert_eq!(pace.kept_from(), Some(LogIndex(9)));
-            pace.give_up();
-            assert_eq!(pace.kept_from(), None, "the disk is full");
+            assert_eq!(throttle.lowest_pin(), Some(LogIndex(9)));
+            throttle.drop_pins();
+            assert_eq!(throttle.lowest_pin(), None, "the disk is full");
             drop(newer);
             opened.close().await;
         });
@@ -202,7 +206,7 @@ mod tests {
                 alone.group.checkpoint().await.expect("a checkpoint").index
             };
             let (sent, _) = (add(1).await, add(2).await);
-            let kept = alone.group.pace.keep(4, sent);
+            let kept = alone.group.throttle.pin_log(4, sent);
             for number in 3..6 {
                 add(number).await;
             }
@@ -219,8 +223,8 @@ mod tests {
 
     #[test]
     fn a_learner_s_sender_rests_only_when_it_has_come_nearer_than_ever() {
-        let mut approach = Approach::default();
-        let rests = [900, 700, 750, 700, 699, 0, 1].map(|missing| approach.comes_nearer(missing));
+        let mut catch_up = CatchUpProgress::default();
+        let rests = [900, 700, 750, 700, 699, 0, 1].map(|missing| catch_up.has_improved(missing));
         assert_eq!(rests, [true, true, false, false, true, true, false]);
     }
 }

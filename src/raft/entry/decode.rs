@@ -17,7 +17,7 @@ pub struct Unpacked<'a> {
     stamp: UnixMs,
     budget: Option<EntryBudget>,
     terms: Vec<Terms<'a>>,
-    commands: Vec<Read<'a>>,
+    commands: Vec<DecodedCommand<'a>>,
 }
 
 /// What placements in a row have in common: item, region, lifetime.
@@ -25,14 +25,14 @@ type Terms<'a> = (NameRef<'a>, Option<&'a str>, Option<u64>);
 
 /// One command.
 #[derive(Debug)]
-enum Read<'a> {
-    Place(Row<'a>),
+enum DecodedCommand<'a> {
+    Place(DecodedPlacement<'a>),
     Other(Box<Command>),
 }
 
 /// A placement.
 #[derive(Debug)]
-struct Row<'a> {
+struct DecodedPlacement<'a> {
     key: &'a str,
     buyer: Option<&'a str>,
     reference: Option<&'a str>,
@@ -57,16 +57,16 @@ impl Commands for Unpacked<'_> {
     }
 
     fn placing(&self, at: usize) -> Option<PlaceRef<'_>> {
-        let Some(Read::Place(row)) = self.commands.get(at) else { return None };
-        let Row { key, buyer, reference, quantity, terms } = *row;
+        let Some(DecodedCommand::Place(row)) = self.commands.get(at) else { return None };
+        let DecodedPlacement { key, buyer, reference, quantity, terms } = *row;
         let (name, region, ttl_ms) = *self.terms.get(terms as usize)?;
         Some(PlaceRef { name, region, buyer, key, quantity, ttl_ms, reference })
     }
 
     fn other(&self, at: usize) -> Option<&Command> {
         match self.commands.get(at)? {
-            Read::Place(_) => None,
-            Read::Other(command) => Some(command),
+            DecodedCommand::Place(_) => None,
+            DecodedCommand::Other(command) => Some(command),
         }
     }
 }
@@ -95,40 +95,46 @@ impl<'a> Unpacked<'a> {
         }
         // An entry has less than 4 GiB, and no more terms than bytes.
         let terms = self.terms.len() as u32 - 1;
-        self.commands.push(Read::Place(Row { key, buyer, reference, quantity, terms }));
+        self.commands.push(DecodedCommand::Place(DecodedPlacement {
+            key,
+            buyer,
+            reference,
+            quantity,
+            terms,
+        }));
     }
 }
 
 /// Reads what `write_texts` wrote of as many texts as are `there`.
-fn read_texts<'a>(rest: &mut &'a [u8], there: [bool; 3]) -> Option<[Option<&'a str>; 3]> {
+fn read_texts<'a>(rest: &mut &'a [u8], present: [bool; 3]) -> Option<[Option<&'a str>; 3]> {
     let mut lengths = [0_usize; 3];
-    for (length, _) in lengths.iter_mut().zip(there).filter(|(_, there)| *there) {
-        let (short, behind) = rest.split_first()?;
-        *rest = behind;
+    for (length, _) in lengths.iter_mut().zip(present).filter(|(_, present)| *present) {
+        let (short, tail) = rest.split_first()?;
+        *rest = tail;
         *length = usize::from(*short);
         if *short == LONG {
-            let (long, behind) = rest.split_first_chunk::<4>()?;
-            *rest = behind;
+            let (long, tail) = rest.split_first_chunk::<4>()?;
+            *rest = tail;
             *length = usize::try_from(u32::from_le_bytes(*long)).ok()?;
         }
     }
     let all = lengths.iter().try_fold(0_usize, |sum, length| sum.checked_add(*length))?;
-    let (text, behind) = rest.split_at_checked(all)?;
-    *rest = behind;
+    let (text, tail) = rest.split_at_checked(all)?;
+    *rest = tail;
     let text = std::str::from_utf8(text).ok()?;
     let (first, text) = text.split_at_checked(lengths[0])?;
     let (second, third) = text.split_at_checked(lengths[1])?;
-    Some([there[0].then_some(first), there[1].then_some(second), there[2].then_some(third)])
+    Some([present[0].then_some(first), present[1].then_some(second), present[2].then_some(third)])
 }
 
 /// Reads a placement in the short form off the front, behind its marks; `before` are the terms of
 /// the one before it.
-fn read_in_row<'a>(
-    marks: u8,
+fn read_compact<'a>(
+    flags: u8,
     before: Option<Terms<'a>>,
     rest: &mut &'a [u8],
 ) -> Option<PlaceRef<'a>> {
-    let has = |mark: u8| marks & mark != 0;
+    let has = |flag: u8| flags & flag != 0;
     let (name, region, ttl_ms) = if has(TERMS) {
         let [tenant, item, region] = read_texts(rest, [true, true, has(REGION)])?;
         let ttl_ms = if has(TTL) { Some(read_number(rest)?) } else { None };
@@ -183,17 +189,17 @@ fn read_optional<'a, T>(
 
 /// Reads a command in the long form off the front; a placement borrows from the bytes.
 fn read_command<'a>(rest: &mut &'a [u8], into: &mut Unpacked<'a>) -> Result<(), CodecError> {
-    let (number, behind) = rest.split_first_chunk::<NUMBER_BYTES>().ok_or_else(cut_short)?;
+    let (number, tail) = rest.split_first_chunk::<NUMBER_BYTES>().ok_or_else(truncated)?;
     if u32::from_le_bytes(*number) == PLACE_NUMBER {
-        *rest = behind;
+        *rest = tail;
         into.add(read_place(rest).ok_or_else(no_placement)?);
     } else {
-        into.commands.push(Read::Other(Box::new(codec::decode_front(rest)?)));
+        into.commands.push(DecodedCommand::Other(Box::new(codec::decode_front(rest)?)));
     }
     Ok(())
 }
 
-fn cut_short() -> CodecError {
+fn truncated() -> CodecError {
     CodecError::Envelope("a batch that is cut short")
 }
 
@@ -212,13 +218,13 @@ pub(crate) fn read_rows(bytes: &[u8]) -> Result<Unpacked<'_>, CodecError> {
     const ROW_BYTES_MIN: usize = 2;
     let mut before = None;
     read_all(bytes, ROW_BYTES_MIN, |rest, into| {
-        let (marks, behind) = rest.split_first().ok_or_else(cut_short)?;
-        *rest = behind;
-        if *marks == 0 {
+        let (flags, tail) = rest.split_first().ok_or_else(truncated)?;
+        *rest = tail;
+        if *flags == 0 {
             return read_command(rest, into);
         }
-        let is_place = marks & PLACE != 0 && marks & UNUSED == 0;
-        let place = is_place.then(|| read_in_row(*marks, before, rest)).flatten();
+        let is_place = flags & PLACE != 0 && flags & UNUSED == 0;
+        let place = is_place.then(|| read_compact(*flags, before, rest)).flatten();
         into.add(place.ok_or_else(no_placement)?);
         before = into.terms.last().copied();
         Ok(())
@@ -227,7 +233,7 @@ pub(crate) fn read_rows(bytes: &[u8]) -> Result<Unpacked<'_>, CodecError> {
 
 /// Reads a batch in the short form that ends with its budget.
 pub(crate) fn read_budgeted(bytes: &[u8]) -> Result<Unpacked<'_>, CodecError> {
-    let (rows, budget) = bytes.split_last_chunk::<BUDGET_BYTES>().ok_or_else(cut_short)?;
+    let (rows, budget) = bytes.split_last_chunk::<BUDGET_BYTES>().ok_or_else(truncated)?;
     Ok(Unpacked { budget: Some(codec::decode(budget)?), ..read_rows(rows)? })
 }
 
@@ -238,11 +244,11 @@ fn read_all<'a>(
     mut read: impl FnMut(&mut &'a [u8], &mut Unpacked<'a>) -> Result<(), CodecError>,
 ) -> Result<Unpacked<'a>, CodecError> {
     let mut rest = bytes;
-    let stamp = UnixMs(read_number(&mut rest).ok_or_else(cut_short)?);
-    let count = read_number(&mut rest).ok_or_else(cut_short)?;
+    let stamp = UnixMs(read_number(&mut rest).ok_or_else(truncated)?);
+    let count = read_number(&mut rest).ok_or_else(truncated)?;
     // A count that is a lie allocates no more than there is.
     let count = usize::try_from(count).ok().filter(|count| *count <= rest.len() / bytes_min);
-    let count = count.ok_or_else(cut_short)?;
+    let count = count.ok_or_else(truncated)?;
     let mut into =
         Unpacked { stamp, budget: None, terms: Vec::new(), commands: Vec::with_capacity(count) };
     for _ in 0..count {

@@ -27,7 +27,7 @@ pub struct EntryBuilder {
     bytes_max: usize,
     /// The placement whose terms the next one may share, in the short form.
     terms: Option<PackedPlace>,
-    is_short: bool,
+    is_compact: bool,
     has_budget: bool,
 }
 
@@ -73,9 +73,9 @@ impl EntryBuilder {
     pub fn new(bytes_max: usize, writes: SchemaVersion) -> EntryBuilder {
         let mut bytes = Vec::with_capacity(bytes_max.min(8 << 10));
         bytes.resize(BATCH_HEADER_BYTES, 0);
-        let is_short = writes >= SchemaVersion::PLACES_IN_ROWS;
+        let is_compact = writes >= SchemaVersion::PLACES_IN_ROWS;
         let has_budget =
-            writes >= SchemaVersion::BUDGET_IN_ENTRY || is_short && planted(Fault::EarlyFormat);
+            writes >= SchemaVersion::BUDGET_IN_ENTRY || is_compact && planted(Fault::EarlyFormat);
         let bytes_max = bytes_max.saturating_sub(if has_budget { BUDGET_BYTES } else { 0 });
         EntryBuilder {
             bytes,
@@ -83,7 +83,7 @@ impl EntryBuilder {
             last: BATCH_HEADER_BYTES,
             bytes_max,
             terms: None,
-            is_short,
+            is_compact,
             has_budget,
         }
     }
@@ -92,8 +92,8 @@ impl EntryBuilder {
     pub fn push(&mut self, command: &PackedCommand) -> bool {
         let before = self.bytes.len();
         let encoded = match command {
-            PackedCommand::Place(place) if self.is_short => {
-                self.write_in_row(place);
+            PackedCommand::Place(place) if self.is_compact => {
+                self.write_compact(place);
                 true
             }
             PackedCommand::Place(place) => {
@@ -102,14 +102,14 @@ impl EntryBuilder {
                 true
             }
             PackedCommand::Other(command) => {
-                if self.is_short {
+                if self.is_compact {
                     self.bytes.push(0);
                 }
                 codec::encode_into(&mut self.bytes, command).is_ok()
             }
         };
         if !encoded || (self.count > 0 && self.bytes.len() > self.bytes_max) {
-            self.take_back(before);
+            self.truncate(before);
             return false;
         }
         self.count += 1;
@@ -119,11 +119,11 @@ impl EntryBuilder {
 
     /// Takes the command back that was added last. Only once after each [`EntryBuilder::push`].
     pub fn pop(&mut self) {
-        self.take_back(self.last);
+        self.truncate(self.last);
         self.count -= 1;
     }
 
-    fn take_back(&mut self, from: usize) {
+    fn truncate(&mut self, from: usize) {
         self.bytes.truncate(from);
         // They may have been those of what is gone.
         self.terms = None;
@@ -141,7 +141,7 @@ impl EntryBuilder {
 
     /// Stamps the entry and closes it.
     pub fn finish(mut self, stamp: UnixMs) -> Payload {
-        self.bytes[0] = if self.is_short { TAG_ROWS } else { TAG_BATCH };
+        self.bytes[0] = if self.is_compact { TAG_ROWS } else { TAG_BATCH };
         self.bytes[1..9].copy_from_slice(&stamp.0.to_le_bytes());
         self.bytes[9..17].copy_from_slice(&self.count.to_le_bytes());
         if self.has_budget {
@@ -153,20 +153,20 @@ impl EntryBuilder {
     }
 
     /// Writes a placement in the short form.
-    fn write_in_row(&mut self, packed: &PackedPlace) {
+    fn write_compact(&mut self, packed: &PackedPlace) {
         let place = packed.asked();
         let PlaceRef { name, region, buyer, key, quantity, ttl_ms, reference } = place;
         let is_new = !self.terms.as_ref().is_some_and(|terms| share_terms(packed, terms));
-        let mark = |mark: u8, is: bool| if is { mark } else { 0 };
+        let flag = |flag: u8, is: bool| if is { flag } else { 0 };
         let out = &mut self.bytes;
         out.push(
             PLACE
-                | mark(TERMS, is_new)
-                | mark(REGION, is_new && region.is_some())
-                | mark(TTL, is_new && ttl_ms.is_some())
-                | mark(BUYER, buyer.is_some())
-                | mark(REFERENCE, reference.is_some())
-                | mark(QUANTITY, quantity != 1),
+                | flag(TERMS, is_new)
+                | flag(REGION, is_new && region.is_some())
+                | flag(TTL, is_new && ttl_ms.is_some())
+                | flag(BUYER, buyer.is_some())
+                | flag(REFERENCE, reference.is_some())
+                | flag(QUANTITY, quantity != 1),
         );
         if is_new {
             write_texts([Some(name.tenant), Some(name.item), region], out);

@@ -13,21 +13,21 @@ use crate::ledger::{
 /// A placement among those that came with it.
 #[derive(Clone)]
 pub struct PackedPlace {
-    all: Arc<Rows>,
+    all: Arc<PlacementBuffer>,
     at: u32,
 }
 
 /// The placements of one request.
 #[derive(Debug, Default)]
-struct Rows {
+struct PlacementBuffer {
     text: String,
-    rows: Vec<Row>,
+    rows: Vec<PlacementSpan>,
 }
 
 /// What one placement says. Its texts stand in a row: tenant, item and region, which the next
 /// placements may share, and elsewhere buyer, key and reference.
 #[derive(Debug, Clone, Copy)]
-struct Row {
+struct PlacementSpan {
     terms: u32,
     own: u32,
     tenant: u32,
@@ -41,9 +41,9 @@ struct Row {
 }
 
 /// Reads texts that stand in a row.
-struct Texts<'a>(&'a str);
+struct TextCursor<'a>(&'a str);
 
-impl<'a> Texts<'a> {
+impl<'a> TextCursor<'a> {
     fn next(&mut self, length: u32) -> &'a str {
         let (text, rest) = self.0.split_at(length as usize);
         self.0 = rest;
@@ -58,7 +58,7 @@ fn length(text: &str) -> u32 {
     u32::try_from(text.len()).expect("bounded by the request")
 }
 
-impl Rows {
+impl PlacementBuffer {
     /// # Panics
     ///
     /// When the texts have 4 GiB: no request is as large.
@@ -68,7 +68,7 @@ impl Rows {
         let terms =
             shared.map_or_else(|| self.write([name.tenant, name.item], region), |r| r.terms);
         let own = self.write([buyer.unwrap_or_default(), key], reference);
-        self.rows.push(Row {
+        self.rows.push(PlacementSpan {
             terms,
             own,
             tenant: length(name.tenant),
@@ -100,15 +100,15 @@ impl Rows {
     }
 
     /// Item and region.
-    fn terms(&self, row: &Row) -> (NameRef<'_>, Option<&str>) {
-        let mut terms = Texts(&self.text[row.terms as usize..]);
+    fn terms(&self, row: &PlacementSpan) -> (NameRef<'_>, Option<&str>) {
+        let mut terms = TextCursor(&self.text[row.terms as usize..]);
         let name = NameRef { tenant: terms.next(row.tenant), item: terms.next(row.item) };
         (name, row.region.map(|length| terms.next(length)))
     }
 
-    fn read(&self, row: &Row) -> PlaceRef<'_> {
+    fn read(&self, row: &PlacementSpan) -> PlaceRef<'_> {
         let (name, region) = self.terms(row);
-        let mut own = Texts(&self.text[row.own as usize..]);
+        let mut own = TextCursor(&self.text[row.own as usize..]);
         PlaceRef {
             name,
             region,
@@ -127,7 +127,8 @@ impl PackedPlace {
     /// they say.
     pub fn is_beside(&self, other: &PackedPlace) -> bool {
         let terms = |place: &PackedPlace| {
-            let Row { terms, tenant, item, region, ttl_ms, .. } = place.all.rows[place.at as usize];
+            let PlacementSpan { terms, tenant, item, region, ttl_ms, .. } =
+                place.all.rows[place.at as usize];
             (terms, tenant, item, region, ttl_ms)
         };
         Arc::ptr_eq(&self.all, &other.all) && terms(self) == terms(other)
@@ -138,7 +139,7 @@ impl PackedPlace {
         /// Names, key and buyer rarely have more.
         const TEXT_BYTES: usize = 128;
         let text = String::with_capacity(TEXT_BYTES);
-        let mut rows = Rows { text, rows: Vec::with_capacity(1) };
+        let mut rows = PlacementBuffer { text, rows: Vec::with_capacity(1) };
         rows.add(place);
         PackedPlace { all: Arc::new(rows), at: 0 }
     }
@@ -178,7 +179,7 @@ impl<'de> Deserialize<'de> for PackedPlace {
 
 /// Packs the placements of one request.
 #[derive(Debug, Default)]
-pub struct Packer(Rows);
+pub struct Packer(PlacementBuffer);
 
 impl Packer {
     /// Adds a placement.
@@ -209,7 +210,7 @@ impl Packer {
 
 /// The placements of one request, in the order in which they were added.
 #[derive(Debug, Clone)]
-pub struct PackedPlaces(Arc<Rows>);
+pub struct PackedPlaces(Arc<PlacementBuffer>);
 
 impl PackedPlaces {
     /// Returns each of them.

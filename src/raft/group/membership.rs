@@ -89,9 +89,9 @@ impl Group {
     /// way or was left half-way. Leadership is handed over under it only: handed to a voter that
     /// is just becoming none, it would be nobody's.
     pub fn keep_members(&self) -> Option<tokio::sync::OwnedMutexGuard<()>> {
-        let turn = Arc::clone(&self.turn).try_lock_owned().ok()?;
+        let membership_lock = Arc::clone(&self.membership_lock).try_lock_owned().ok()?;
         let membership = self.membership();
-        (membership.committed && !membership.is_joint()).then_some(turn)
+        (membership.committed && !membership.is_joint()).then_some(membership_lock)
     }
 
     /// Returns the last index that is known to be committed here.
@@ -103,7 +103,7 @@ impl Group {
 
     /// Returns the time between two heartbeats.
     pub fn heartbeat(&self) -> Duration {
-        self.origin.options.heartbeat
+        self.context.options.heartbeat
     }
 
     /// Changes the members, under this leadership and if the membership is still the one at `at`.
@@ -146,7 +146,7 @@ impl Group {
             return Err("refused: no entry of this leadership is applied yet".to_owned());
         }
         let changed = Box::pin(async {
-            let _turn = self.turn.lock().await;
+            let _guard = self.membership_lock.lock().await;
             self.raft.change_membership_if(change, retain, guards).await
         });
         match runtime::timeout_at(deadline, changed).await {

@@ -22,11 +22,11 @@ use serde::{Deserialize, Serialize};
 
 use self::start::StartOptions;
 use super::checkpoint::make_checkpoint;
-use super::checkpoint::throttle::Pace;
+use super::checkpoint::throttle::Throttle;
 use super::entry::{Applied, Member, Payload, TypeConfig, position_of, raft_leader};
 use super::replica::Replica;
-use super::replica::leader_contact::Heard;
-use super::replica::state_machine::Machine;
+use super::replica::leader_contact::LeaderContact;
+use super::replica::state_machine::StateMachine;
 use crate::collect::CollectTree;
 use crate::ledger::{LeaderId, LogIndex, NodeId, ShardId};
 use crate::peer::{Link, Network};
@@ -34,7 +34,7 @@ use crate::planted::{Fault, planted};
 use crate::runtime::{self, Instant};
 use crate::storage::{Checkpoints, LogPosition, PageWorker, ShardLog};
 
-pub(crate) type Raft = openraft::Raft<TypeConfig, Machine>;
+pub(crate) type Raft = openraft::Raft<TypeConfig, StateMachine>;
 
 /// One shard's Raft group on this node. Clones share it.
 #[derive(Clone)]
@@ -43,15 +43,15 @@ pub struct Group {
     pub(super) replica: Arc<Replica>,
     pub(super) checkpoints: Arc<Checkpoints>,
     pub(super) cut_pages: usize,
-    pub(super) heard: Arc<Heard>,
-    pub(super) origin: Arc<Origin>,
-    pub(super) pace: Pace,
+    pub(super) leader_contact: Arc<LeaderContact>,
+    pub(super) context: Arc<GroupContext>,
+    pub(super) throttle: Throttle,
     /// Whoever changes the members, or hands leadership to one of them.
-    pub(super) turn: Arc<tokio::sync::Mutex<()>>,
+    pub(super) membership_lock: Arc<tokio::sync::Mutex<()>>,
 }
 
 /// What a group was started from, and needs again to compare and rebuild its state.
-pub(super) struct Origin {
+pub(super) struct GroupContext {
     pub(super) log: ShardLog,
     pub(super) desk: PageWorker,
     pub(super) network: Network,
@@ -201,7 +201,7 @@ impl Group {
 
     /// Tells whether the leader that this node follows was heard within this time.
     pub fn heard_leader_within(&self, time: Duration) -> bool {
-        self.heard.within(time)
+        self.leader_contact.within(time)
     }
 
     /// Hands an entry to the log under this very leadership and no other: one that came between
@@ -269,13 +269,13 @@ impl Group {
 
     /// Lets this node stand for election, or not.
     pub fn set_electable(&self, electable: bool) {
-        self.origin.electable.store(electable, Ordering::Release);
+        self.context.electable.store(electable, Ordering::Release);
         self.raft.runtime_config().elect(electable);
     }
 
     /// Tells whether this node may stand for election.
     pub fn is_electable(&self) -> bool {
-        self.origin.electable.load(Ordering::Acquire)
+        self.context.electable.load(Ordering::Acquire)
     }
 
     /// Founds the group with these voters. Founding it again with the same is no error.
@@ -288,7 +288,7 @@ impl Group {
             members.into_iter().map(|(node, member)| (node.0, member)).collect_tree();
         match self.raft.initialize(members).await {
             Ok(()) => {
-                runtime::spawn(self.clone().ask_for_the_first_votes());
+                runtime::spawn(self.clone().retry_first_election());
                 Ok(())
             }
             Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Ok(()),
@@ -300,9 +300,9 @@ impl Group {
     /// openraft stands at once, but the members begin one after the other: whom it asks too early
     /// it would ask again only after an election timeout. Asks beforehand whether they would vote,
     /// and less and less often, so that it does not overtake an election that is under way.
-    async fn ask_for_the_first_votes(self) {
-        let mut every = self.origin.options.heartbeat;
-        while every < self.origin.options.election_max {
+    async fn retry_first_election(self) {
+        let mut every = self.context.options.heartbeat;
+        while every < self.context.options.election_max {
             runtime::sleep(every).await;
             if self.leader().is_some() || self.raft.trigger().elect(true).await.is_err() {
                 return;
@@ -327,12 +327,12 @@ impl Group {
     ///
     /// As [`Group::checkpoint`].
     pub async fn regular_checkpoint(&self) -> std::io::Result<LogPosition> {
-        self.checkpoint_at(Some(&self.pace)).await
+        self.checkpoint_at(Some(&self.throttle)).await
     }
 
-    async fn checkpoint_at(&self, pace: Option<&Pace>) -> std::io::Result<LogPosition> {
+    async fn checkpoint_at(&self, throttle: Option<&Throttle>) -> std::io::Result<LogPosition> {
         let nothing = || std::io::Error::other("nothing is applied yet that could be kept");
-        let made = make_checkpoint(&self.replica, &self.checkpoints, self.cut_pages, pace);
+        let made = make_checkpoint(&self.replica, &self.checkpoints, self.cut_pages, throttle);
         let position = made.await?.ok_or_else(nothing)?;
         let gone = |fatal: openraft::errors::Fatal<TypeConfig>| std::io::Error::other(fatal);
         self.raft.trigger().snapshot().await.map_err(gone)?;
@@ -348,7 +348,7 @@ impl Group {
     /// Words, when the core has stopped.
     pub async fn purge(&self) -> Result<(), String> {
         if let Some(limit) = self.checkpoints.purge_limit() {
-            let kept = self.pace.kept_from();
+            let kept = self.throttle.lowest_pin();
             let upto = kept.map_or(limit.index, |kept| kept.min(limit.index));
             let purge = self.raft.trigger().purge_log(upto.0).await;
             purge.map_err(|fatal| fatal.to_string())?;
@@ -370,7 +370,7 @@ impl Group {
     ///
     /// As [`Group::checkpoint`].
     pub async fn checkpoint_to_make_room(&self) -> std::io::Result<LogPosition> {
-        self.pace.give_up();
+        self.throttle.drop_pins();
         self.checkpoint().await
     }
 
@@ -412,7 +412,7 @@ impl Group {
             id.as_ref().map(|id| position_of(id).index).unwrap_or_default()
         };
         let matched = metrics.replication.iter().flatten();
-        let heard = metrics.heartbeat.iter().flatten();
+        let leader_contact = metrics.heartbeat.iter().flatten();
         GroupState {
             term: metrics.current_term,
             role,
@@ -420,7 +420,7 @@ impl Group {
             voters: membership.voter_ids().map(NodeId).collect(),
             learners: membership.learner_ids().map(NodeId).collect(),
             matched: matched.map(|(node, id)| (NodeId(*node), index(id))).collect_tree(),
-            heard_ms: heard
+            heard_ms: leader_contact
                 .filter_map(|(node, at)| {
                     let age = at.as_ref()?.elapsed();
                     Some((NodeId(*node), u64::try_from(age.as_millis()).unwrap_or(u64::MAX)))

@@ -15,7 +15,7 @@ use openraft::type_config::alias::StoredMembershipOf;
 use openraft::{Config, SnapshotPolicy};
 use parking_lot::Mutex;
 
-use super::{Group, Origin};
+use super::{Group, GroupContext};
 use crate::ledger::{
     Ledger, LogIndex, NodeId, PageKey, SchemaRange, SchemaVersion, Settings, ShardId,
 };
@@ -24,12 +24,12 @@ use crate::planted::{Fault, planted};
 use crate::raft::checkpoint::fetch::fetch;
 use crate::raft::checkpoint::make_checkpoint;
 use crate::raft::checkpoint::snapshot::membership_of;
-use crate::raft::checkpoint::throttle::Pace;
+use crate::raft::checkpoint::throttle::Throttle;
 use crate::raft::entry::TypeConfig;
 use crate::raft::log::store::LogStore;
-use crate::raft::network::client::{APPEND_ENTRIES_MAX, PeerBook, Peers};
+use crate::raft::network::client::{APPEND_ENTRIES_MAX, PeerDirectory, RaftClientFactory};
 use crate::raft::replica::Replica;
-use crate::raft::replica::state_machine::Machine;
+use crate::raft::replica::state_machine::StateMachine;
 use crate::storage::{
     CheckpointError, CheckpointHeader, Checkpoints, LogPosition, PageWorker, ShardLog, is_full,
 };
@@ -44,7 +44,7 @@ pub struct StartOptions {
     /// What every replica agrees on.
     pub settings: Settings,
     /// The members, to fetch a checkpoint from when none is left here.
-    pub peers: PeerBook,
+    pub peers: PeerDirectory,
     /// Time between heartbeats.
     pub heartbeat: Duration,
     /// The shortest election timeout.
@@ -139,10 +139,10 @@ pub async fn start_group(
 ) -> Result<Group, StartError> {
     let shard = options.shard;
     let loaded = prepare(&log, &checkpoints, &desk, &network, &options).await?;
-    let Loaded { ledger, position, membership } = loaded;
+    let LoadedState { ledger, position, membership } = loaded;
     let settings = options.settings.clone();
     let replica = Arc::new(Replica::new(shard, settings, ledger, position, membership));
-    replica.read_only(options.reads);
+    replica.set_readable_schemas(options.reads);
     let kept = checkpoints.current().and_then(|(_, header)| header.state.position);
     if log.state().purged.map(|at| at.index) > kept.map(|at| at.index) {
         // What was fetched went on from a checkpoint to there. openraft relies on one that does.
@@ -150,8 +150,9 @@ pub async fn start_group(
         made.map_err(|error| StartError::io(shard, error))?;
     }
     let checkpoints = Arc::new(checkpoints);
-    let machine = Machine::new(Arc::clone(&replica), Arc::clone(&checkpoints), options.cut_pages);
-    let origin = Origin {
+    let machine =
+        StateMachine::new(Arc::clone(&replica), Arc::clone(&checkpoints), options.cut_pages);
+    let context = GroupContext {
         log: log.clone(),
         desk: desk.clone(),
         network: network.clone(),
@@ -159,10 +160,10 @@ pub async fn start_group(
         links: Mutex::default(),
         electable: AtomicBool::new(options.electable),
     };
-    let pace = Pace::new(Arc::clone(&replica), log.clone());
-    let heard = Arc::clone(&replica.heard);
-    let store = LogStore::new(log, options.append_bytes_max, options.node, heard);
-    let peers = Peers::new(network, shard, store.appended(), pace.clone());
+    let throttle = Throttle::new(Arc::clone(&replica), log.clone());
+    let leader_contact = Arc::clone(&replica.leader_contact);
+    let store = LogStore::new(log, options.append_bytes_max, options.node, leader_contact);
+    let peers = RaftClientFactory::new(network, shard, store.appended(), throttle.clone());
     let config = config(&options).map_err(|error| StartError::Raft { shard, why: error })?;
     let ticks = store.ticks.clone();
     let raft = openraft::Raft::new(options.node.0, Arc::new(config), peers, store, machine)
@@ -170,10 +171,18 @@ pub async fn start_group(
         .map_err(|fatal| StartError::Raft { shard, why: fatal.to_string() })?;
     let raft = Arc::new(raft);
     ticks.connect(&raft);
-    let (heard, cut_pages, origin) =
-        (Arc::clone(&replica.heard), options.cut_pages, Arc::new(origin));
-    let group =
-        Group { raft, replica, checkpoints, cut_pages, heard, origin, pace, turn: Arc::default() };
+    let (leader_contact, cut_pages, context) =
+        (Arc::clone(&replica.leader_contact), options.cut_pages, Arc::new(context));
+    let group = Group {
+        raft,
+        replica,
+        checkpoints,
+        cut_pages,
+        leader_contact,
+        context,
+        throttle,
+        membership_lock: Arc::default(),
+    };
     group.set_electable(options.electable);
     Ok(group)
 }
@@ -208,7 +217,7 @@ fn config(options: &StartOptions) -> Result<Config, String> {
 
 /// What a shard's state machine begins with.
 #[derive(Debug)]
-pub(crate) struct Loaded {
+pub(crate) struct LoadedState {
     pub(crate) ledger: Ledger,
     pub(crate) position: Option<LogPosition>,
     pub(crate) membership: StoredMembershipOf<TypeConfig>,
@@ -222,7 +231,7 @@ pub(crate) async fn prepare(
     desk: &PageWorker,
     network: &Network,
     options: &StartOptions,
-) -> Result<Loaded, StartError> {
+) -> Result<LoadedState, StartError> {
     let shard = options.shard;
     let loaded = load(log, checkpoints, desk, network, options).await?;
     let (active, reads) = (loaded.ledger.schema(), options.reads);
@@ -241,7 +250,7 @@ async fn load(
     desk: &PageWorker,
     network: &Network,
     options: &StartOptions,
-) -> Result<Loaded, StartError> {
+) -> Result<LoadedState, StartError> {
     let shard = options.shard;
     let io = |error: io::Error| StartError::io(shard, error);
     let purged = log.state().purged;
@@ -273,7 +282,7 @@ async fn load(
                 | CheckpointError::Refused(_)),
             ) => return Err(io(error.into())),
         };
-        match made_of(shard, &options.settings, &header, pages) {
+        match load_verified(shard, &options.settings, &header, pages) {
             Ok(loaded) => return Ok(loaded),
             Err(why) => {
                 checkpoints.mark_damaged(turn, &why).await.map_err(|e| io(e.into()))?;
@@ -284,7 +293,7 @@ async fn load(
         // Nothing was ever purged, so the log has everything from its first entry on.
         let ledger = Ledger::new(shard, options.settings.clone());
         let membership = StoredMembershipOf::<TypeConfig>::default();
-        return Ok(Loaded { ledger, position: None, membership });
+        return Ok(LoadedState { ledger, position: None, membership });
     };
     fetch(checkpoints, desk, network, options, purged).await
 }
@@ -295,19 +304,19 @@ fn is_failing_device(error: &io::Error) -> bool {
     error.raw_os_error() == Some(EIO)
 }
 
-fn made_of(
+fn load_verified(
     shard: ShardId,
     settings: &Settings,
     header: &CheckpointHeader,
     pages: Vec<(PageKey, Vec<u8>)>,
-) -> Result<Loaded, String> {
+) -> Result<LoadedState, String> {
     let ledger = Ledger::load(shard, settings.clone(), pages.into_iter())
         .map_err(|error| error.to_string())?;
     if ledger.digest() != header.state.digest {
         return Err("its pages do not have the digest of its header".to_owned());
     }
     let membership = checked_membership(header).map_err(|error| error.to_string())?;
-    Ok(Loaded { ledger, position: header.state.position, membership })
+    Ok(LoadedState { ledger, position: header.state.position, membership })
 }
 
 /// Reads the membership of a checkpoint. It is never empty: a group's first entry names its

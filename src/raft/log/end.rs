@@ -14,16 +14,16 @@ use parking_lot::Mutex;
 
 /// The last index of a shard's log, and who waits for a greater one. Clones share it.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Appended(Arc<Shared>);
+pub(crate) struct LogEnd(Arc<LogEndState>);
 
 #[derive(Debug, Default)]
-struct Shared {
+struct LogEndState {
     last: AtomicU64,
     /// By the node that they send to.
     waiting: Mutex<BTreeMap<u64, Waker>>,
 }
 
-impl Appended {
+impl LogEnd {
     /// Takes note of an append and wakes those who wait for it.
     pub(crate) fn note(&self, last: u64) {
         self.0.last.store(last, Ordering::Release);

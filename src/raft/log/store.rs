@@ -9,21 +9,21 @@ use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::type_config::alias::{EntryOf, LogIdOf, VoteOf};
 use openraft::{LogState, OptionalSend, RaftLogReader};
 
-use super::end::Appended;
+use super::end::LogEnd;
 use super::ticks::TickSwitch;
 use crate::codec;
 use crate::ledger::{LogIndex, NodeId};
 use crate::raft::entry::{TypeConfig, from_log, log_id_of, position_of, to_log};
-use crate::raft::replica::leader_contact::Heard;
+use crate::raft::replica::leader_contact::LeaderContact;
 use crate::storage::{LogEntry, LogPosition, ShardLog};
 
 /// One shard's log as openraft sees it. Clones share it.
 #[derive(Clone, Debug)]
 pub(crate) struct LogStore {
     log: ShardLog,
-    appended: Appended,
+    appended: LogEnd,
     node: NodeId,
-    heard: Arc<Heard>,
+    leader_contact: Arc<LeaderContact>,
     /// The most bytes of entries that one read for replication returns.
     read_bytes_max: usize,
     pub(crate) ticks: TickSwitch,
@@ -35,20 +35,20 @@ impl LogStore {
         log: ShardLog,
         read_bytes_max: usize,
         node: NodeId,
-        heard: Arc<Heard>,
+        leader_contact: Arc<LeaderContact>,
     ) -> LogStore {
         LogStore {
             log,
-            appended: Appended::default(),
+            appended: LogEnd::default(),
             node,
-            heard,
+            leader_contact,
             read_bytes_max,
             ticks: TickSwitch::default(),
         }
     }
 
     /// Returns how far the log goes, for those who send it on.
-    pub(crate) fn appended(&self) -> Appended {
+    pub(crate) fn appended(&self) -> LogEnd {
         self.appended.clone()
     }
 
@@ -58,9 +58,9 @@ impl LogStore {
         let (Some(first), Some(last)) = (entries.first(), entries.last()) else { return };
         let (first, LogPosition { leader, index }) = (first.position.index, last.position);
         let of_leader = entries.iter().find(|entry| entry.position.leader == leader);
-        let is_new = leader.node == self.node || self.heard.keeps_up();
+        let is_new = leader.node == self.node || self.leader_contact.is_caught_up();
         let new = of_leader.filter(|_| is_new).map(|entry| entry.position.index..=index);
-        self.heard.appended(first, new);
+        self.leader_contact.appended(first, new);
     }
 
     fn read(&self, from: u64, to: u64, bytes: usize) -> io::Result<Vec<EntryOf<TypeConfig>>> {

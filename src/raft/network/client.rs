@@ -29,11 +29,11 @@ use crate::codec;
 use crate::ledger::{LogIndex, NodeId, ShardId};
 use crate::peer::{Address, Lane, Link, Network, PeerError, PeerId, Pending};
 use crate::raft::checkpoint::snapshot::{
-    SnapshotHandle, WHOLE_MAX, WirePage, chunk_bytes, header_of,
+    DATABASE_TIMEOUT, SnapshotHandle, WirePage, chunk_bytes, header_of,
 };
-use crate::raft::checkpoint::throttle::{Approach, Pace, Stride};
+use crate::raft::checkpoint::throttle::{CatchUpProgress, Throttle, ThrottledStep};
 use crate::raft::entry::{Member, TypeConfig};
-use crate::raft::log::end::Appended;
+use crate::raft::log::end::LogEnd;
 use crate::runtime;
 use crate::storage::{CheckpointError, PinnedCheckpoint};
 
@@ -59,7 +59,7 @@ pub(crate) const APPEND_ENTRIES_MAX: u16 = 300;
 const FULL_BYTES: usize = 512 << 10;
 
 /// How long a member is waited for before a checkpoint is prepared for it.
-const HELLO_MAX: Duration = Duration::from_secs(1);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Appends under way on one connection.
 const APPENDS_IN_FLIGHT: usize = 16;
@@ -69,14 +69,14 @@ const BYTES_IN_FLIGHT: usize = 4 << 20;
 
 /// Who the members are and where: (node id, log uuid) pairs from which votes and appends are taken.
 #[derive(Debug, Clone, Default)]
-pub struct PeerBook {
+pub struct PeerDirectory {
     members: Arc<RwLock<BTreeMap<NodeId, Member>>>,
 }
 
-impl PeerBook {
+impl PeerDirectory {
     /// Returns a book of these members.
-    pub fn new(members: BTreeMap<NodeId, Member>) -> PeerBook {
-        PeerBook { members: Arc::new(RwLock::new(members)) }
+    pub fn new(members: BTreeMap<NodeId, Member>) -> PeerDirectory {
+        PeerDirectory { members: Arc::new(RwLock::new(members)) }
     }
 
     /// Puts these members in the place of all others.
@@ -109,47 +109,52 @@ fn address(node: NodeId, member: &Member) -> Address {
 
 /// Makes connections for one shard.
 #[derive(Clone)]
-pub(crate) struct Peers {
+pub(crate) struct RaftClientFactory {
     network: Network,
     shard: ShardId,
-    appended: Appended,
-    pace: Pace,
+    appended: LogEnd,
+    throttle: Throttle,
 }
 
-impl Peers {
-    pub(crate) fn new(network: Network, shard: ShardId, appended: Appended, pace: Pace) -> Peers {
-        Peers { network, shard, appended, pace }
+impl RaftClientFactory {
+    pub(crate) fn new(
+        network: Network,
+        shard: ShardId,
+        appended: LogEnd,
+        throttle: Throttle,
+    ) -> RaftClientFactory {
+        RaftClientFactory { network, shard, appended, throttle }
     }
 
-    fn client(&self, target: u64, member: &Member, appends: Lane) -> Client {
+    fn client(&self, target: u64, member: &Member, appends: Lane) -> RaftClient {
         let link =
             |lane| self.network.link(address(NodeId(target), member), Some(self.shard), lane);
-        Client {
+        RaftClient {
             votes: link(Lane::Vote),
             appends: link(appends),
             snapshots: link(Lane::Snapshot),
             chunk_bytes: chunk_bytes(self.network.limits()),
-            under_way: None,
+            in_flight: None,
             appended: self.appended.clone(),
-            pace: self.pace.clone(),
+            throttle: self.throttle.clone(),
         }
     }
 }
 
-impl RaftNetworkFactory<TypeConfig> for Peers {
-    type Network = Client;
+impl RaftNetworkFactory<TypeConfig> for RaftClientFactory {
+    type Network = RaftClient;
 
-    async fn new_client(&mut self, target: u64, node: &Member) -> Client {
+    async fn new_client(&mut self, target: u64, node: &Member) -> RaftClient {
         self.client(target, node, Lane::Append)
     }
 
-    async fn new_heartbeat_client(&mut self, target: u64, node: &Member) -> Client {
+    async fn new_heartbeat_client(&mut self, target: u64, node: &Member) -> RaftClient {
         self.client(target, node, Lane::Vote)
     }
 }
 
 /// One peer of one shard. Its connections are dialled on first use.
-pub(crate) struct Client {
+pub(crate) struct RaftClient {
     votes: Link,
     appends: Link,
     snapshots: Link,
@@ -157,9 +162,9 @@ pub(crate) struct Client {
     chunk_bytes: usize,
     /// The checkpoint that is being sent. Its private copy stays while it is held here: the next
     /// attempt need not make it again.
-    under_way: Option<PinnedCheckpoint>,
-    appended: Appended,
-    pace: Pace,
+    in_flight: Option<PinnedCheckpoint>,
+    appended: LogEnd,
+    throttle: Throttle,
 }
 
 type RpcResult<T> = Result<T, RPCError<TypeConfig>>;
@@ -200,7 +205,7 @@ fn decode<T: DeserializeOwned>(bytes: &[u8]) -> RpcResult<T> {
 /// Returns how much longer a message may take for the bytes that go before its answer: a
 /// microsecond each, as on a line of 8 Mbit/s. With the time of a heartbeat alone a peer that is
 /// behind would be sent the same entries for ever, if its line does not carry them in that time.
-fn passage(bytes: usize) -> Duration {
+fn transmission_time(bytes: usize) -> Duration {
     Duration::from_micros(u64::try_from(bytes).unwrap_or(u64::MAX))
 }
 
@@ -211,12 +216,12 @@ async fn call<Q: Serialize, A: DeserializeOwned>(
     limit: Duration,
 ) -> RpcResult<A> {
     let body = encode(question)?;
-    let deadline = runtime::now() + limit + passage(body.len());
+    let deadline = runtime::now() + limit + transmission_time(body.len());
     let answer = link.send(kind, body, deadline).await.map_err(rpc_error)?;
     decode(&answer)
 }
 
-impl RaftNetworkV2<TypeConfig> for Client {
+impl RaftNetworkV2<TypeConfig> for RaftClient {
     type SnapshotData = SnapshotHandle;
 
     async fn append_entries(
@@ -237,13 +242,13 @@ impl RaftNetworkV2<TypeConfig> for Client {
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
-        let appends = Appends {
+        let appends = AppendStream {
             link: self.appends.clone(),
             appended: self.appended.clone(),
-            pace: self.pace.clone(),
-            stride: None,
-            approach: Approach::default(),
-            rest: None,
+            throttle: self.throttle.clone(),
+            step: None,
+            catch_up: CatchUpProgress::default(),
+            pause: None,
             option,
             input: Some(input),
             sent: VecDeque::new(),
@@ -289,23 +294,23 @@ impl RaftNetworkV2<TypeConfig> for Client {
         let pinned = match snapshot.snapshot {
             SnapshotHandle::Current(pinned) => pinned,
             SnapshotHandle::Received(_) => {
-                let words = "a received checkpoint is not sent on";
-                return Err(StreamingError::Network(NetworkError::from_string(words)));
+                let message = "a received checkpoint is not sent on";
+                return Err(StreamingError::Network(NetworkError::from_string(message)));
             }
             SnapshotHandle::Absent => {
-                self.under_way = None;
-                let words = "no checkpoint is good now: the next one is sent";
-                return Err(StreamingError::Unreachable(Unreachable::from_string(words)));
+                self.in_flight = None;
+                let message = "no checkpoint is good now: the next one is sent";
+                return Err(StreamingError::Unreachable(Unreachable::from_string(message)));
             }
         };
         // Nobody copies a database for a node that is down, nor keeps the copy for it.
         let hello = encode(&LogIndex::default()).map_err(streaming)?;
-        let answered = self.votes.send(kind::DIGEST, hello, runtime::now() + HELLO_MAX).await;
+        let answered = self.votes.send(kind::DIGEST, hello, runtime::now() + PROBE_TIMEOUT).await;
         if let Err(error) = answered {
-            self.under_way = None;
+            self.in_flight = None;
             return Err(StreamingError::Unreachable(Unreachable::from_string(error)));
         }
-        self.under_way = Some(pinned.clone());
+        self.in_flight = Some(pinned.clone());
         let send = self.send_checkpoint(vote, &pinned, option.hard_ttl());
         let (mut send, mut cancel) = (std::pin::pin!(send), std::pin::pin!(cancel));
         std::future::poll_fn(|cx| {
@@ -318,7 +323,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
     }
 }
 
-impl Client {
+impl RaftClient {
     async fn request_vote(
         &self,
         kind: u16,
@@ -343,25 +348,25 @@ impl Client {
             |error: CheckpointError| StreamingError::Unreachable(Unreachable::from_string(error));
         let (link, header) = (&self.snapshots, header_of(pinned));
         let end = header.state.position.map(|at| at.index).unwrap_or_default();
-        let _kept = self.pace.keep(link.to().node.0, end);
-        let mut stride = self.pace.begin();
+        let _pin = self.throttle.pin_log(link.to().node.0, end);
+        let mut step = self.throttle.begin();
         // The first reading copies the whole database. A receiver that was told before would have
         // given up meanwhile.
         let mut pages = pinned.read_chunk(None, self.chunk_bytes).await.map_err(unread)?;
         let begin = (vote, header.as_ref());
-        let () = call(link, kind::SNAPSHOT_BEGIN, &begin, limit.max(WHOLE_MAX))
+        let () = call(link, kind::SNAPSHOT_BEGIN, &begin, limit.max(DATABASE_TIMEOUT))
             .await
             .map_err(streaming)?;
         while let Some((last, _)) = pages.last() {
             let after = Some(last.clone());
             let wire: Vec<WirePage> = pages.into_iter().map(|(key, page)| (key.0, page)).collect();
             let () = call(link, kind::SNAPSHOT_PAGES, &wire, limit).await.map_err(streaming)?;
-            runtime::sleep(self.pace.rest_after(stride)).await;
-            stride = self.pace.begin();
+            runtime::sleep(self.throttle.pause_after(step)).await;
+            step = self.throttle.begin();
             pages = pinned.read_chunk(after, self.chunk_bytes).await.map_err(unread)?;
         }
         // It loads the ledger, closes the database and installs both before it answers.
-        call(link, kind::SNAPSHOT_END, &(), limit.max(WHOLE_MAX)).await.map_err(streaming)
+        call(link, kind::SNAPSHOT_END, &(), limit.max(DATABASE_TIMEOUT)).await.map_err(streaming)
     }
 }
 
@@ -374,22 +379,22 @@ impl Client {
 /// and trusts that date when it answers from memory: it must be a date that the peer has seen.
 ///
 /// A learner that is far behind is sent one full request at a time, at the shard's pace.
-struct Appends<S> {
+struct AppendStream<S> {
     link: Link,
-    appended: Appended,
-    pace: Pace,
+    appended: LogEnd,
+    throttle: Throttle,
     /// The full request to a learner that is under way, and the index that it goes up to.
-    stride: Option<(Stride, u64)>,
-    approach: Approach,
-    rest: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
+    step: Option<(ThrottledStep, u64)>,
+    catch_up: CatchUpProgress,
+    pause: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
     option: RPCOption,
     input: Option<S>,
-    sent: VecDeque<Sent<Pending>>,
+    sent: VecDeque<SentAppend<Pending>>,
     ended: bool,
 }
 
 /// A request under way, or answered and waiting for those up to the same index.
-struct Sent<A> {
+struct SentAppend<A> {
     /// The index that the request went up to.
     last: u64,
     bytes: usize,
@@ -400,7 +405,7 @@ struct Sent<A> {
 /// Takes the answers that have come, in order, and returns the first result that may be given out.
 /// After an error nothing is: what was answered before it is known again by the next stream.
 fn poll_sent<A>(
-    sent: &mut VecDeque<Sent<A>>,
+    sent: &mut VecDeque<SentAppend<A>>,
     cx: &mut Context<'_>,
 ) -> Poll<RpcResult<StreamAppendResult<TypeConfig>>>
 where
@@ -424,64 +429,65 @@ where
     result.map_or(Poll::Pending, |result| Poll::Ready(Ok(result)))
 }
 
-impl<S> Appends<S> {
+impl<S> AppendStream<S> {
     fn send(&mut self, request: &AppendEntriesRequest<TypeConfig>) -> RpcResult<()> {
         let body = encode(request)?;
         let bytes = body.len();
         // Acknowledgements are dated by when their requests were made: a late one renews no lease.
-        let deadline =
-            runtime::now() + self.option.hard_ttl() + passage(self.bytes_under_way() + bytes);
+        let deadline = runtime::now()
+            + self.option.hard_ttl()
+            + transmission_time(self.bytes_in_flight() + bytes);
         let is_full =
             request.entries.len() >= usize::from(APPEND_ENTRIES_MAX) || body.len() >= FULL_BYTES;
-        let is_paced = is_full && self.pace.is_learner(self.link.to().node.0);
-        let stride = is_paced.then(|| self.pace.begin());
+        let is_throttled = is_full && self.throttle.is_learner(self.link.to().node.0);
+        let step = is_throttled.then(|| self.throttle.begin());
         let answer = self.link.send(kind::APPEND, body, deadline);
         let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
         let last = last.map_or(0, |last| last.index());
-        self.stride = stride.map(|stride| (stride, last));
-        self.sent.push_back(Sent { last, bytes, answer, result: None });
+        self.step = step.map(|step| (step, last));
+        self.sent.push_back(SentAppend { last, bytes, answer, result: None });
         Ok(())
     }
 
-    fn bytes_under_way(&self) -> usize {
+    fn bytes_in_flight(&self) -> usize {
         self.sent.iter().map(|sent| sent.bytes).sum()
     }
 
     /// Tells whether the next request may be asked for; if not, `cx` is woken when it may.
     fn takes_more(&mut self, cx: &mut Context<'_>) -> bool {
-        if self.is_resting(cx) {
+        if self.is_paused(cx) {
             return false;
         }
         let Some(newest) = self.sent.back() else { return true };
         let is_held = self.sent.front().is_some_and(|first| first.result.is_some());
         self.sent.len() < APPENDS_IN_FLIGHT
-            && self.bytes_under_way() < BYTES_IN_FLIGHT
+            && self.bytes_in_flight() < BYTES_IN_FLIGHT
             && !is_held
             && self.appended.is_beyond(newest.last, self.link.to().node.0, cx.waker())
     }
 
     /// Tells whether a learner's full request is under way or its rest not over; if it rests, `cx`
     /// is woken when that is over.
-    fn is_resting(&mut self, cx: &mut Context<'_>) -> bool {
-        if let Some((stride, reached)) = self.stride {
+    fn is_paused(&mut self, cx: &mut Context<'_>) -> bool {
+        if let Some((step, reached)) = self.step {
             if !self.sent.is_empty() {
                 return true;
             }
-            self.stride = None;
-            let rest = self.pace.rest_after(stride);
-            if self.approach.comes_nearer(self.appended.beyond(reached)) && !rest.is_zero() {
-                self.rest = Some(Box::pin(runtime::sleep(rest)));
+            self.step = None;
+            let pause = self.throttle.pause_after(step);
+            if self.catch_up.has_improved(self.appended.beyond(reached)) && !pause.is_zero() {
+                self.pause = Some(Box::pin(runtime::sleep(pause)));
             }
         }
-        if self.rest.as_mut().is_some_and(|rest| rest.as_mut().poll(cx).is_pending()) {
+        if self.pause.as_mut().is_some_and(|pause| pause.as_mut().poll(cx).is_pending()) {
             return true;
         }
-        self.rest = None;
+        self.pause = None;
         false
     }
 }
 
-impl<S> Stream for Appends<S>
+impl<S> Stream for AppendStream<S>
 where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin,
 {

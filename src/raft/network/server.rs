@@ -20,12 +20,12 @@ use crate::codec;
 use crate::ledger::{LogIndex, PageKey};
 use crate::peer::{Conversation, ReplyTo};
 use crate::raft::checkpoint::snapshot::{
-    Incoming, SnapshotHandle, WireEntry, WirePage, chunk_bytes, header_of, meta_of,
+    IncomingSnapshot, SnapshotHandle, WireEntry, WirePage, chunk_bytes, header_of, meta_of,
 };
 use crate::raft::entry::{TypeConfig, position_of};
 use crate::raft::group::{Group, Raft};
-use crate::raft::replica::Accusation;
-use crate::raft::replica::leader_contact::Heard;
+use crate::raft::replica::DigestMismatch;
+use crate::raft::replica::leader_contact::LeaderContact;
 use crate::runtime::{self, suspend};
 use crate::storage::{CheckpointHeader, LogPosition, PageWorker, PinnedCheckpoint};
 
@@ -37,7 +37,7 @@ const SNAPSHOT_WAITING_MAX: usize = 4;
 /// to wait for another shard's work on its pages.
 const TRANSFER_IDLE_MAX: Duration = Duration::from_secs(60);
 /// How often it is looked whether a silent sender is still the leader.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 fn answer<T: Serialize>(reply: ReplyTo, value: &T) {
     match codec::encode(value) {
@@ -60,7 +60,7 @@ fn parsed<T: DeserializeOwned>(body: &[u8], reply: ReplyTo) -> Option<(T, ReplyT
 pub struct RaftConversation {
     group: Group,
     raft: Raft,
-    heard: Arc<Heard>,
+    leader_contact: Arc<LeaderContact>,
     appends: Option<mpsc::Sender<(AppendEntriesRequest<TypeConfig>, ReplyTo)>>,
 }
 
@@ -70,16 +70,16 @@ impl RaftConversation {
         RaftConversation {
             group: group.clone(),
             raft: Raft::clone(&group.raft),
-            heard: Arc::clone(&group.heard),
+            leader_contact: Arc::clone(&group.leader_contact),
             appends: None,
         }
     }
 
     fn append(&mut self, request: AppendEntriesRequest<TypeConfig>, reply: ReplyTo) {
-        let (raft, heard) = (&self.raft, &self.heard);
+        let (raft, leader_contact) = (&self.raft, &self.leader_contact);
         let appends = self.appends.get_or_insert_with(|| {
             let (sender, receiver) = mpsc::channel(APPENDS_WAITING_MAX);
-            runtime::spawn(serve_appends(raft.clone(), Arc::clone(heard), receiver));
+            runtime::spawn(serve_appends(raft.clone(), Arc::clone(leader_contact), receiver));
             sender
         });
         if let Err(error) = appends.try_send((request, reply)) {
@@ -91,14 +91,14 @@ impl RaftConversation {
 /// Hands appends to the core in order and answers them in order; they are under way together.
 async fn serve_appends(
     raft: Raft,
-    heard: Arc<Heard>,
+    leader_contact: Arc<LeaderContact>,
     mut requests: mpsc::Receiver<(AppendEntriesRequest<TypeConfig>, ReplyTo)>,
 ) {
-    let mut under_way = FuturesOrdered::new();
+    let mut in_flight = FuturesOrdered::new();
     loop {
         tokio::select! {
             biased;
-            Some((result, reply)) = under_way.next(), if !under_way.is_empty() => {
+            Some((result, reply)) = in_flight.next(), if !in_flight.is_empty() => {
                 let reply: ReplyTo = reply;
                 let result: Result<StreamAppendResult<TypeConfig>, String> = result;
                 match result {
@@ -108,8 +108,8 @@ async fn serve_appends(
             }
             request = requests.recv() => {
                 let Some((request, reply)) = request else { return };
-                let (raft, heard, came_at) = (raft.clone(), Arc::clone(&heard), suspend::now());
-                under_way.push_back(async move {
+                let (raft, leader_contact, arrived_at) = (raft.clone(), Arc::clone(&leader_contact), suspend::now());
+                in_flight.push_back(async move {
                     let previous = request.prev_log_id;
                     let last = request.entries.last().map(|entry| entry.log_id).or(previous);
                     let index = |id: &Option<LogIdOf<TypeConfig>>| {
@@ -118,7 +118,7 @@ async fn serve_appends(
                     let (sent, committed) = (index(&last), index(&request.leader_commit));
                     let result = raft.append_entries(request).await;
                     if matches!(&result, Ok(response) if !is_of_the_past(response)) {
-                        heard.note(came_at, sent, committed);
+                        leader_contact.note(arrived_at, sent, committed);
                     }
                     let result = result.map(|response| response.into_stream_result(previous, last));
                     (result.map_err(|error| error.to_string()), reply)
@@ -161,7 +161,7 @@ impl Conversation for RaftConversation {
                 let parsed = parsed::<TransferLeaderRequest<TypeConfig>>(&body, reply);
                 let Some((request, reply)) = parsed else { return };
                 // openraft would stand at once, whatever it was told about elections.
-                if request.to_node_id() == &self.group.origin.options.node.0
+                if request.to_node_id() == &self.group.context.options.node.0
                     && !self.group.is_electable()
                 {
                     reply.refuse("this node does not stand for election now");
@@ -176,11 +176,11 @@ impl Conversation for RaftConversation {
             }
             kind::DIGEST => {
                 if let Some((index, reply)) = parsed::<LogIndex>(&body, reply) {
-                    answer(reply, &self.group.tell_digest(index));
+                    answer(reply, &self.group.digest_response(index));
                 }
             }
             kind::ACCUSE => {
-                if let Some((accusation, reply)) = parsed::<Accusation>(&body, reply) {
+                if let Some((accusation, reply)) = parsed::<DigestMismatch>(&body, reply) {
                     self.group.replica().accuse(accusation);
                     answer(reply, &());
                 }
@@ -211,7 +211,9 @@ impl Conversation for SnapshotConversation {
         let messages = self.messages.get_or_insert_with(|| {
             let (messages, receiver) = mpsc::channel(SNAPSHOT_WAITING_MAX);
             let (group, desk) = (self.group.clone(), self.desk.clone());
-            runtime::spawn(Serving { group, desk, incoming: None, lent: None }.run(receiver));
+            runtime::spawn(
+                SnapshotServer { group, desk, incoming: None, outgoing: None }.run(receiver),
+            );
             messages
         });
         if let Err(error) = messages.try_send((kind, body, reply)) {
@@ -220,14 +222,14 @@ impl Conversation for SnapshotConversation {
     }
 }
 
-struct Serving {
+struct SnapshotServer {
     group: Group,
     desk: PageWorker,
-    incoming: Option<(VoteOf<TypeConfig>, Incoming)>,
-    lent: Option<Arc<PinnedCheckpoint>>,
+    incoming: Option<(VoteOf<TypeConfig>, IncomingSnapshot)>,
+    outgoing: Option<Arc<PinnedCheckpoint>>,
 }
 
-impl Serving {
+impl SnapshotServer {
     async fn run(mut self, mut messages: mpsc::Receiver<Message>) {
         while let Some((kind, body, reply)) = self.next(&mut messages).await {
             match self.serve(kind, &body).await {
@@ -244,20 +246,20 @@ impl Serving {
     /// would be taken for ever: the next leader, and this node's own checkpoints, need it.
     async fn next(&mut self, messages: &mut mpsc::Receiver<Message>) -> Option<Message> {
         let since = runtime::now();
-        while runtime::now() - since < TRANSFER_IDLE_MAX && !self.is_outvoted() {
-            if let Ok(message) = runtime::timeout(LOOK_EVERY, messages.recv()).await {
+        while runtime::now() - since < TRANSFER_IDLE_MAX && !self.is_sender_superseded() {
+            if let Ok(message) = runtime::timeout(POLL_INTERVAL, messages.recv()).await {
                 return message;
             }
         }
         if self.incoming.take().is_some() {
             tracing::warn!(shard = %self.group.shard(), "a checkpoint's sender fell silent");
         }
-        self.lent = None;
+        self.outgoing = None;
         messages.recv().await
     }
 
     /// Tells whether a later leader than the sender is known: that one needs the place.
-    fn is_outvoted(&self) -> bool {
+    fn is_sender_superseded(&self) -> bool {
         let term = self.incoming.as_ref().map(|(vote, _)| vote.leader_id().term);
         term.is_some_and(|term| self.group.state().term > term)
     }
@@ -269,7 +271,7 @@ impl Serving {
                 let (vote, header) = codec::decode::<(VoteOf<TypeConfig>, CheckpointHeader)>(body)
                     .map_err(invalid)?;
                 self.incoming = None;
-                let incoming = Incoming::begin(&self.group.checkpoints, header).await?;
+                let incoming = IncomingSnapshot::begin(&self.group.checkpoints, header).await?;
                 self.incoming = Some((vote, incoming));
                 codec::encode(&())
             }
@@ -282,31 +284,32 @@ impl Serving {
             kind::SNAPSHOT_END => codec::encode(&self.install().await?),
             kind::FETCH_HEADER => {
                 let reach: LogIndex = codec::decode(body).map_err(invalid)?;
-                reach_to(&self.group, reach).await;
-                self.lent = self.group.checkpoints.pin_current().map(Arc::new);
-                let header = self.lent.as_ref().map(|pinned| header_of(pinned));
+                ensure_checkpoint(&self.group, reach).await;
+                self.outgoing = self.group.checkpoints.pin_current().map(Arc::new);
+                let header = self.outgoing.as_ref().map(|pinned| header_of(pinned));
                 codec::encode(&header.as_deref())
             }
             kind::FETCH_PAGES => {
                 let after: Option<Vec<u8>> = codec::decode(body).map_err(invalid)?;
-                let lent = self.lent.clone().ok_or_else(out_of_order)?;
-                let bytes_max = chunk_bytes(self.group.origin.network.limits());
-                let pages = lent.read_chunk(after.map(PageKey), bytes_max).await?;
+                let outgoing = self.outgoing.clone().ok_or_else(out_of_order)?;
+                let bytes_max = chunk_bytes(self.group.context.network.limits());
+                let pages = outgoing.read_chunk(after.map(PageKey), bytes_max).await?;
                 let wire: Vec<WirePage> =
                     pages.into_iter().map(|(key, page)| (key.0, page)).collect();
                 codec::encode(&wire)
             }
             kind::FETCH_ENTRIES => {
                 let (from, to): (LogIndex, LogIndex) = codec::decode(body).map_err(invalid)?;
-                let bytes_max = chunk_bytes(self.group.origin.network.limits());
-                let entries = self.group.origin.log.read(from.0..to.0.saturating_add(1), bytes_max);
+                let bytes_max = chunk_bytes(self.group.context.network.limits());
+                let entries =
+                    self.group.context.log.read(from.0..to.0.saturating_add(1), bytes_max);
                 let wire: Vec<WireEntry> =
                     entries?.into_iter().map(|entry| (entry.position, entry.payload)).collect();
                 codec::encode(&wire)
             }
             unknown => {
-                let words = format!("frame kind {unknown} has no place on this lane");
-                return Err(std::io::Error::other(words));
+                let message = format!("frame kind {unknown} has no place on this lane");
+                return Err(std::io::Error::other(message));
             }
         };
         encoded.map(Bytes::from).map_err(invalid)
@@ -335,7 +338,7 @@ impl Serving {
 
 /// Makes a checkpoint for a member that lost its own, when ours ends before its log begins and more
 /// than that is applied here.
-async fn reach_to(group: &Group, wanted: LogIndex) {
+async fn ensure_checkpoint(group: &Group, wanted: LogIndex) {
     let current = group.checkpoints.current().and_then(|(_, header)| header.state.position);
     let applied = group.replica.read().applied;
     let reaches = |at: Option<LogPosition>| at.is_some_and(|at| at.index >= wanted);
@@ -358,7 +361,7 @@ mod tests {
 
     use super::*;
     use crate::ledger::NodeId;
-    use crate::raft::PeerBook;
+    use crate::raft::PeerDirectory;
     use crate::raft::checkpoint::snapshot::CHUNK_BYTES;
     use crate::raft::fixtures::{Site, apply, checkpoint, entry, network, options, run};
     use crate::raft::group::start::start_group;
@@ -387,10 +390,11 @@ mod tests {
             let here = Site::simulated(node, &SimDisk::new(), &disk);
             let here = here.open().await.expect("the site opens");
             let (log, desk) = (here.shard_log(), here.desk.clone());
-            let options = options(node, PeerBook::default());
+            let options = options(node, PeerDirectory::default());
             let started = start_group(log, here.checkpoints, desk.clone(), network(node), options);
             let group = started.await.expect("it starts");
-            let mut serving = Serving { group: group.clone(), desk, incoming: None, lent: None };
+            let mut serving =
+                SnapshotServer { group: group.clone(), desk, incoming: None, outgoing: None };
             // What is sent once more after it was installed is taken for known.
             for is_full in [true, false, false] {
                 serving.serve(kind::SNAPSHOT_BEGIN, &begin).await.expect("a free place");

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::Accusation;
+use super::DigestMismatch;
 use crate::codec;
 use crate::collect::CollectTree;
 use crate::ledger::{LogIndex, NodeId};
@@ -18,11 +18,11 @@ use crate::raft::network::client::kind;
 use crate::runtime::{self, Instant};
 
 /// How long a replica that is behind rests before it is asked again.
-const AGAIN_AFTER: Duration = Duration::from_millis(50);
+const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// What a replica says of its digest at an index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Told {
+pub(crate) enum DigestResponse {
     /// It was this.
     At(u128),
     /// The entry is not applied yet.
@@ -33,24 +33,24 @@ pub(crate) enum Told {
 
 impl Group {
     /// Tells this replica's digest at an index.
-    pub(crate) fn tell_digest(&self, index: LogIndex) -> Told {
+    pub(crate) fn digest_response(&self, index: LogIndex) -> DigestResponse {
         let state = self.replica.read();
         match state.digest_at(index) {
-            Some(digest) => Told::At(digest),
-            None if state.applied.is_none_or(|at| at.index < index) => Told::NotYet,
-            None => Told::Forgotten,
+            Some(digest) => DigestResponse::At(digest),
+            None if state.applied.is_none_or(|at| at.index < index) => DigestResponse::NotYet,
+            None => DigestResponse::Forgotten,
         }
     }
 
     /// Asks every voter for its digest at an index, this node included, until `deadline`. Those
     /// that do not know it are left out.
     pub async fn digests_at(&self, index: LogIndex, deadline: Instant) -> BTreeMap<NodeId, u128> {
-        let own = self.origin.options.node;
+        let own = self.context.options.node;
         let asked = self.state().voters.into_iter().map(|voter| async move {
             let digest = if voter == own {
-                match self.tell_digest(index) {
-                    Told::At(digest) => Some(digest),
-                    Told::NotYet | Told::Forgotten => None,
+                match self.digest_response(index) {
+                    DigestResponse::At(digest) => Some(digest),
+                    DigestResponse::NotYet | DigestResponse::Forgotten => None,
                 }
             } else {
                 self.digest_of(voter, index, deadline).await
@@ -65,10 +65,10 @@ impl Group {
         let body = codec::encode(&index).ok()?;
         while runtime::now() < deadline {
             let answer = link.send(kind::DIGEST, body.clone().into(), deadline).await;
-            match answer.ok().and_then(|bytes| codec::decode::<Told>(&bytes).ok()) {
-                Some(Told::At(digest)) => return Some(digest),
-                Some(Told::NotYet) => runtime::sleep(AGAIN_AFTER).await,
-                Some(Told::Forgotten) | None => return None,
+            match answer.ok().and_then(|bytes| codec::decode::<DigestResponse>(&bytes).ok()) {
+                Some(DigestResponse::At(digest)) => return Some(digest),
+                Some(DigestResponse::NotYet) => runtime::sleep(RETRY_INTERVAL).await,
+                Some(DigestResponse::Forgotten) | None => return None,
             }
         }
         None
@@ -82,10 +82,10 @@ impl Group {
     pub async fn accuse(
         &self,
         node: NodeId,
-        accusation: Accusation,
+        accusation: DigestMismatch,
         deadline: Instant,
     ) -> Result<(), String> {
-        if node == self.origin.options.node {
+        if node == self.context.options.node {
             self.replica.accuse(accusation);
             return Ok(());
         }
@@ -99,13 +99,13 @@ impl Group {
     fn compare_link(&self, node: NodeId) -> Option<Link> {
         let member = self.replica.read().member(node)?;
         let to = Address { node, log_uuid: member.log_uuid, addr: member.peer_addr };
-        let mut links = self.origin.links.lock();
+        let mut links = self.context.links.lock();
         if let Some(link) = links.get(&node)
             && link.to() == &to
         {
             return Some(link.clone());
         }
-        let link = self.origin.network.link(to, Some(self.shard()), Lane::Vote);
+        let link = self.context.network.link(to, Some(self.shard()), Lane::Vote);
         links.insert(node, link.clone());
         Some(link)
     }

@@ -17,17 +17,17 @@ use crate::ledger::LogIndex;
 use crate::runtime::{Instant, suspend};
 
 /// A silence that is longer begins a new contact.
-const SILENCE: Duration = Duration::from_secs(1);
+const SILENCE_MAX: Duration = Duration::from_secs(1);
 /// How long a contact is new: what could not be committed before it comes then.
-const NEW_FOR: Duration = Duration::from_millis(200);
+const SETTLE_TIME: Duration = Duration::from_millis(200);
 
 /// Arrivals that are remembered until their entries are applied.
 const ARRIVALS_MAX: usize = 256;
 
 /// What came from leaders.
 #[derive(Debug, Default)]
-pub(crate) struct Heard {
-    contact: Mutex<Contact>,
+pub(crate) struct LeaderContact {
+    contact: Mutex<ContactState>,
     arrivals: Mutex<VecDeque<Arrival>>,
 }
 
@@ -39,29 +39,30 @@ struct Arrival {
 }
 
 #[derive(Debug, Default)]
-struct Contact {
+struct ContactState {
     /// When the last append or heartbeat came that was taken.
     last: Option<Instant>,
     /// The greatest index that was sent here.
     sent: LogIndex,
     /// Since when everything committed has been here, with no break longer than a silence, and when
     /// that was last so.
-    level: Option<(Instant, Instant)>,
+    caught_up: Option<(Instant, Instant)>,
 }
 
-impl Heard {
+impl LeaderContact {
     /// Notes an append that came at this moment, with entries up to `sent`, of a leader that had
     /// committed up to `committed`.
-    pub(crate) fn note(&self, came_at: Instant, sent: LogIndex, committed: LogIndex) {
+    pub(crate) fn note(&self, arrived_at: Instant, sent: LogIndex, committed: LogIndex) {
         let mut contact = self.contact.lock();
-        if contact.last.is_none_or(|known| known < came_at) {
-            contact.last = Some(came_at);
+        if contact.last.is_none_or(|known| known < arrived_at) {
+            contact.last = Some(arrived_at);
         }
         contact.sent = contact.sent.max(sent);
         if committed <= contact.sent {
-            let lasts = |(_, at): &(Instant, Instant)| suspend::elapsed(*at, came_at) <= SILENCE;
-            let since = contact.level.filter(lasts).map_or(came_at, |(since, _)| since);
-            contact.level = Some((since, came_at));
+            let lasts =
+                |(_, at): &(Instant, Instant)| suspend::elapsed(*at, arrived_at) <= SILENCE_MAX;
+            let since = contact.caught_up.filter(lasts).map_or(arrived_at, |(since, _)| since);
+            contact.caught_up = Some((since, arrived_at));
         }
     }
 
@@ -72,10 +73,10 @@ impl Heard {
     }
 
     /// Tells whether what is committed comes here as it happens.
-    pub(crate) fn keeps_up(&self) -> bool {
-        let (level, now) = (self.contact.lock().level, suspend::now());
+    pub(crate) fn is_caught_up(&self) -> bool {
+        let (caught_up, now) = (self.contact.lock().caught_up, suspend::now());
         let age = |at: Instant| suspend::elapsed(at, now);
-        level.is_some_and(|(since, at)| age(since) >= NEW_FOR && age(at) <= SILENCE)
+        caught_up.is_some_and(|(since, at)| age(since) >= SETTLE_TIME && age(at) <= SILENCE_MAX)
     }
 
     /// Notes that the log goes on from `first` with entries that are appended now, in place of any
@@ -95,7 +96,7 @@ impl Heard {
 
     /// Returns when the entry at `index`, which is applied now, was appended here; `None` when it
     /// had been stamped long before, or nobody knows when.
-    pub(crate) fn came_at(&self, index: LogIndex) -> Option<Instant> {
+    pub(crate) fn arrived_at(&self, index: LogIndex) -> Option<Instant> {
         let mut arrivals = self.arrivals.lock();
         while arrivals.front().is_some_and(|arrival| *arrival.new.end() < index) {
             arrivals.pop_front();
@@ -111,50 +112,53 @@ mod tests {
 
     #[test]
     fn suspension_breaks_the_contact_with_the_leader() {
-        let heard = Heard::default();
-        heard.note(suspend::now() - NEW_FOR, LogIndex(7), LogIndex(7));
+        let leader_contact = LeaderContact::default();
+        leader_contact.note(suspend::now() - SETTLE_TIME, LogIndex(7), LogIndex(7));
         suspend::tests::suspend_for_an_hour();
-        assert!(!heard.within(Duration::from_secs(600)));
-        assert!(!heard.keeps_up(), "entries that arrive now may be an hour old");
+        assert!(!leader_contact.within(Duration::from_secs(600)));
+        assert!(!leader_contact.is_caught_up(), "entries that arrive now may be an hour old");
     }
 
     #[test]
     fn entry_is_as_old_as_its_last_arrival() {
-        let heard = Heard::default();
+        let leader_contact = LeaderContact::default();
         let (from, to) = (LogIndex, LogIndex);
-        heard.appended(from(1), Some(from(1)..=to(4)));
+        leader_contact.appended(from(1), Some(from(1)..=to(4)));
         let before = runtime::now();
         // Another leader puts others in the place of the last two.
-        heard.appended(from(3), Some(from(3)..=to(5)));
-        heard.appended(from(6), None);
-        assert!(heard.came_at(LogIndex(3)).is_some_and(|at| at >= before));
-        assert!(heard.came_at(LogIndex(5)).is_some_and(|at| at >= before));
-        assert_eq!(heard.came_at(LogIndex(6)), None, "it was stamped long before");
+        leader_contact.appended(from(3), Some(from(3)..=to(5)));
+        leader_contact.appended(from(6), None);
+        assert!(leader_contact.arrived_at(LogIndex(3)).is_some_and(|at| at >= before));
+        assert!(leader_contact.arrived_at(LogIndex(5)).is_some_and(|at| at >= before));
+        assert_eq!(leader_contact.arrived_at(LogIndex(6)), None, "it was stamped long before");
     }
 
     #[test]
     fn a_follower_keeps_up_once_everything_committed_has_been_there_for_a_moment() {
         let ago = |ms| runtime::now() - Duration::from_millis(ms);
-        let heard = Heard::default();
-        assert!(!heard.keeps_up(), "nobody has been heard");
-        heard.note(ago(900), LogIndex(10), LogIndex(500));
-        assert!(!heard.keeps_up(), "it is sent what happened long ago");
-        heard.note(ago(800), LogIndex(500), LogIndex(500));
-        assert!(heard.keeps_up());
+        let leader_contact = LeaderContact::default();
+        assert!(!leader_contact.is_caught_up(), "nobody has been heard");
+        leader_contact.note(ago(900), LogIndex(10), LogIndex(500));
+        assert!(!leader_contact.is_caught_up(), "it is sent what happened long ago");
+        leader_contact.note(ago(800), LogIndex(500), LogIndex(500));
+        assert!(leader_contact.is_caught_up());
         // A heartbeat that overtakes the entries is no backlog.
-        heard.note(ago(100), LogIndex(0), LogIndex(501));
-        assert!(heard.keeps_up());
+        leader_contact.note(ago(100), LogIndex(0), LogIndex(501));
+        assert!(leader_contact.is_caught_up());
     }
 
     #[test]
     fn a_contact_after_a_silence_is_a_new_one() {
         let ago = |ms| runtime::now() - Duration::from_millis(ms);
-        let heard = Heard::default();
-        heard.note(ago(5_000), LogIndex(7), LogIndex(7));
-        assert!(!heard.keeps_up(), "it was cut off");
-        heard.note(ago(50), LogIndex(8), LogIndex(7));
-        assert!(!heard.keeps_up(), "what comes now may have waited for a quorum for hours");
-        heard.note(ago(0), LogIndex(9), LogIndex(8));
-        assert!(!heard.keeps_up());
+        let leader_contact = LeaderContact::default();
+        leader_contact.note(ago(5_000), LogIndex(7), LogIndex(7));
+        assert!(!leader_contact.is_caught_up(), "it was cut off");
+        leader_contact.note(ago(50), LogIndex(8), LogIndex(7));
+        assert!(
+            !leader_contact.is_caught_up(),
+            "what comes now may have waited for a quorum for hours"
+        );
+        leader_contact.note(ago(0), LogIndex(9), LogIndex(8));
+        assert!(!leader_contact.is_caught_up());
     }
 }

@@ -23,8 +23,8 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 use self::active_schema::ActiveSchema;
-use self::leader_contact::Heard;
-use super::checkpoint::Turns;
+use self::leader_contact::LeaderContact;
+use super::checkpoint::CheckpointLock;
 use super::entry::{Applied, Member, TypeConfig};
 use crate::ledger::{
     CommandOf, Commands, Ledger, LogIndex, NodeId, PageKey, SchemaRange, SchemaVersion, Settings,
@@ -78,7 +78,7 @@ pub type EntryTimer = Box<dyn Fn(Duration) + Send + Sync>;
 
 /// A word that this replica's digest at an index is not a majority's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Accusation {
+pub struct DigestMismatch {
     /// The index.
     pub index: LogIndex,
     /// What a majority has there.
@@ -99,7 +99,7 @@ pub struct Replica {
     /// Bytes of entries applied since the start, for the same rule.
     bytes: AtomicU64,
     /// What comes from the leader.
-    pub(super) heard: Arc<Heard>,
+    pub(super) leader_contact: Arc<LeaderContact>,
     timer: OnceLock<EntryTimer>,
     /// The schema version in which new entries are written.
     pub(crate) schema: ActiveSchema,
@@ -110,13 +110,13 @@ pub struct Replica {
     /// The state in memory is not what the log says: nothing of it is kept in pages.
     suspect: AtomicBool,
     /// Whose turn it is to write its pages.
-    pub(super) turns: Turns,
-    accusation: Mutex<Option<Accusation>>,
+    pub(super) checkpoint_lock: CheckpointLock,
+    accusation: Mutex<Option<DigestMismatch>>,
     checkpoint_failures: AtomicU64,
     /// When the last checkpoint was made or received.
     checkpoint_made: Mutex<Option<Instant>>,
     /// Why the last checkpoint was not made, when it was not.
-    checkpoint_trouble: Mutex<Option<String>>,
+    checkpoint_error: Mutex<Option<String>>,
 }
 
 impl std::fmt::Debug for Replica {
@@ -149,17 +149,17 @@ impl Replica {
             progress: watch::Sender::new(applied),
             commands: AtomicU64::new(0),
             bytes: AtomicU64::new(0),
-            heard: Arc::default(),
+            leader_contact: Arc::default(),
             timer: OnceLock::new(),
             schema: ActiveSchema::default(),
             reads: OnceLock::new(),
             beyond: OnceLock::new(),
             suspect: AtomicBool::new(false),
-            turns: Turns::default(),
+            checkpoint_lock: CheckpointLock::default(),
             accusation: Mutex::new(None),
             checkpoint_failures: AtomicU64::new(0),
             checkpoint_made: Mutex::new(None),
-            checkpoint_trouble: Mutex::new(None),
+            checkpoint_error: Mutex::new(None),
         }
     }
 
@@ -170,13 +170,13 @@ impl Replica {
         } else {
             *self.checkpoint_made.lock() = Some(runtime::now());
         }
-        *self.checkpoint_trouble.lock() = failed;
+        *self.checkpoint_error.lock() = failed;
     }
 
     /// Returns how many checkpoints failed since the start, and why the last one did, if it did.
     pub fn checkpoint_failures(&self) -> (u64, Option<String>) {
         let count = self.checkpoint_failures.load(Ordering::Relaxed);
-        (count, self.checkpoint_trouble.lock().clone())
+        (count, self.checkpoint_error.lock().clone())
     }
 
     /// Returns how long ago this node made or received its last checkpoint; `None` when it has not
@@ -192,7 +192,7 @@ impl Replica {
     }
 
     /// Says which schema versions this node reads. Only the first is heard.
-    pub(super) fn read_only(&self, reads: SchemaRange) {
+    pub(super) fn set_readable_schemas(&self, reads: SchemaRange) {
         self.reads.set(reads).ok();
     }
 
@@ -209,7 +209,7 @@ impl Replica {
     }
 
     /// Fails, and remembers it, when this node does not read a version.
-    pub(super) fn must_read(&self, active: SchemaVersion) -> std::io::Result<()> {
+    pub(super) fn require_schema(&self, active: SchemaVersion) -> std::io::Result<()> {
         if self.reads().has(active) {
             return Ok(());
         }
@@ -234,12 +234,12 @@ impl Replica {
     }
 
     /// Takes note that another node found this replica different from a majority.
-    pub fn accuse(&self, accusation: Accusation) {
+    pub fn accuse(&self, accusation: DigestMismatch) {
         *self.accusation.lock() = Some(accusation);
     }
 
     /// Takes the last accusation, to be looked into.
-    pub fn take_accusation(&self) -> Option<Accusation> {
+    pub fn take_accusation(&self) -> Option<DigestMismatch> {
         self.accusation.lock().take()
     }
 
@@ -338,13 +338,13 @@ impl Replica {
         if !(0..batch.count()).all(is_advance) || due.is_some_and(|due| due <= now) {
             state.changed = Some(position);
         }
-        if let Some(came_at) = self.heard.came_at(position.index) {
-            state.stamped = Some((now, came_at));
+        if let Some(arrived_at) = self.leader_contact.arrived_at(position.index) {
+            state.stamped = Some((now, arrived_at));
         }
         self.schema.raise(state.ledger.schema());
         state.digest_marks.note(position.index, batch, &state.ledger);
         #[cfg(feature = "sim")]
-        self::observer::show(self.shard, position, &state.ledger);
+        self::observer::notify(self.shard, position, &state.ledger);
         drop(guard);
         if let Some(timer) = self.timer.get() {
             timer(runtime::now() - began);
@@ -359,7 +359,7 @@ impl Replica {
         state.applied = Some(position);
         state.changed = Some(position);
         #[cfg(feature = "sim")]
-        self::observer::show(self.shard, position, &state.ledger);
+        self::observer::notify(self.shard, position, &state.ledger);
         Applied { position, now: state.ledger.now(), answers: Vec::new() }
     }
 
@@ -373,7 +373,7 @@ impl Replica {
         state.changed = Some(position);
         state.membership = membership;
         #[cfg(feature = "sim")]
-        self::observer::show(self.shard, position, &state.ledger);
+        self::observer::notify(self.shard, position, &state.ledger);
         Applied { position, now: state.ledger.now(), answers: Vec::new() }
     }
 
@@ -399,7 +399,7 @@ impl Replica {
         state.digest_marks = DigestMarks::default();
         #[cfg(feature = "sim")]
         if let Some(position) = applied {
-            self::observer::show(self.shard, position, &state.ledger);
+            self::observer::notify(self.shard, position, &state.ledger);
         }
         drop(state);
         *self.checkpoint_made.lock() = Some(runtime::now());
@@ -488,8 +488,11 @@ mod tests {
     impl Follower {
         fn new(opened: &Opened, node: NodeId) -> Follower {
             let replica = opened.empty_replica();
-            let heard = Arc::clone(&replica.heard);
-            Follower { store: LogStore::new(opened.shard_log(), 1 << 20, node, heard), replica }
+            let leader_contact = Arc::clone(&replica.leader_contact);
+            Follower {
+                store: LogStore::new(opened.shard_log(), 1 << 20, node, leader_contact),
+                replica,
+            }
         }
 
         async fn append(&mut self, entries: &[EntryOf<TypeConfig>]) {
@@ -515,7 +518,7 @@ mod tests {
             follower.apply(&entries[0]);
             assert_eq!(follower.apply(&entries[1]), None, "nobody knows how old it is");
             let ago = |ms| runtime::now() - Duration::from_millis(ms);
-            follower.replica.heard.note(ago(300), LogIndex(2), LogIndex(2));
+            follower.replica.leader_contact.note(ago(300), LogIndex(2), LogIndex(2));
             follower.append(&entries[2..=2]).await;
             let told = follower.apply(&entries[2]).map(|(stamp, _)| stamp);
             assert_eq!(told, Some(UnixMs(2_000)), "it follows from moment to moment");

@@ -11,21 +11,21 @@ use crate::storage::LogPosition;
 
 /// Is shown a shard's position and ledger after each entry, on whichever replica it was applied;
 /// [`Life::present`](crate::runtime::life::Life::present) tells on which node.
-pub type Witness = Rc<dyn Fn(ShardId, LogPosition, &Ledger)>;
+pub type ApplyObserver = Rc<dyn Fn(ShardId, LogPosition, &Ledger)>;
 
 thread_local! {
-    static WITNESS: RefCell<Option<Witness>> = const { RefCell::new(None) };
+    static OBSERVER: RefCell<Option<ApplyObserver>> = const { RefCell::new(None) };
 }
 
 /// Lets `witness` see every entry that is applied on this thread, or nobody.
-pub fn bear_witness(witness: Option<Witness>) {
-    WITNESS.set(witness);
+pub fn set_apply_observer(observer: Option<ApplyObserver>) {
+    OBSERVER.set(observer);
 }
 
 /// Shows the state after an entry.
-pub(crate) fn show(shard: ShardId, position: LogPosition, ledger: &Ledger) {
-    let witness = WITNESS.with_borrow(Clone::clone);
-    if let Some(witness) = witness {
-        witness(shard, position, ledger);
+pub(crate) fn notify(shard: ShardId, position: LogPosition, ledger: &Ledger) {
+    let observer = OBSERVER.with_borrow(Clone::clone);
+    if let Some(observer) = observer {
+        observer(shard, position, ledger);
     }
 }

@@ -43,10 +43,10 @@ impl Group {
     /// What could not be read, fetched or written; the state is suspect still, try again.
     pub async fn rebuild(&self, from: &BTreeSet<NodeId>) -> io::Result<()> {
         self.replica.set_suspect(true);
-        self.condemn_pages().await?;
-        let (ledger, position) = match self.origin.log.state().purged {
+        self.invalidate_pages().await?;
+        let (ledger, position) = match self.context.log.state().purged {
             None => {
-                let settings = self.origin.options.settings.clone();
+                let settings = self.context.options.settings.clone();
                 (Ledger::new(self.shard(), settings), None)
             }
             Some(purged) => self.fetch_base(from, purged).await?,
@@ -56,9 +56,9 @@ impl Group {
         Ok(())
     }
 
-    async fn condemn_pages(&self) -> io::Result<()> {
+    async fn invalidate_pages(&self) -> io::Result<()> {
         // A checkpoint of the wrong state that is being made ends first: it would be a good one.
-        let _turn = self.replica.turns.take().await;
+        let _turn = self.replica.checkpoint_lock.take().await;
         for turn in [Turn::A, Turn::B] {
             let mut waits = 0;
             while matches!(self.checkpoints.place(turn), DatabaseState::Good(_)) {
@@ -81,14 +81,14 @@ impl Group {
         from: &BTreeSet<NodeId>,
         purged: LogPosition,
     ) -> io::Result<(Ledger, Option<LogPosition>)> {
-        let options = &self.origin.options;
+        let options = &self.context.options;
         let mut last = io::Error::other("no member that agrees with a majority is known");
         for peer in options.peers.others(options.node) {
             if !from.contains(&peer.node) {
                 continue;
             }
-            let link = self.origin.network.link(peer, Some(self.shard()), Lane::Snapshot);
-            let desk = &self.origin.desk;
+            let link = self.context.network.link(peer, Some(self.shard()), Lane::Snapshot);
+            let desk = &self.context.desk;
             match fetch_from(&link, &self.checkpoints, desk, options, purged.index).await {
                 Ok(loaded) => return Ok((loaded.ledger, loaded.position)),
                 Err(error) => last = error,
@@ -122,12 +122,12 @@ impl Group {
                 continue;
             }
             let begin = if position.is_some() { at.0 + 1 } else { 0 };
-            let entries = self.origin.log.read(begin..target.0 + 1, READ_BYTES)?;
+            let entries = self.context.log.read(begin..target.0 + 1, READ_BYTES)?;
             // What was purged meanwhile is missing at the beginning; the rest must not be applied.
             if entries.first().is_none_or(|first| first.position.index.0 != begin) {
-                let words =
+                let message =
                     format!("the log has no entry {begin} any more, on the way to {target}");
-                return Err(io::Error::other(words));
+                return Err(io::Error::other(message));
             }
             for (done, entry) in entries.into_iter().enumerate() {
                 position = Some(entry.position);
@@ -166,7 +166,7 @@ mod tests {
             }
             let applied = alone.group.replica().read().applied.expect("entries are applied");
             let upto = LogPosition { index: LogIndex(applied.index.0 - 2), ..applied };
-            alone.group.origin.log.purge(upto).await.expect("it is purged");
+            alone.group.context.log.purge(upto).await.expect("it is purged");
             let rebuilt = alone.group.replay_and_swap(Ledger::new(SHARD, settings()), None).await;
             let error = rebuilt.expect_err("the first entries are missing");
             assert!(error.to_string().contains("no entry 0"), "{error}");

@@ -23,41 +23,41 @@ const TURN_MAX: Duration = Duration::from_micros(500);
 
 /// The state machine of one shard. Clones share the state.
 #[derive(Clone, Debug)]
-pub(crate) struct Machine {
+pub(crate) struct StateMachine {
     replica: Arc<Replica>,
     checkpoints: Arc<Checkpoints>,
     cut_pages: usize,
     /// The last checkpoint that openraft was shown.
-    shown: Arc<Mutex<Option<SnapshotMetaOf<TypeConfig>>>>,
+    published: Arc<Mutex<Option<SnapshotMetaOf<TypeConfig>>>>,
 }
 
 /// Builds what openraft calls a snapshot: shows a checkpoint.
 #[derive(Debug)]
-pub(crate) struct Builder {
-    machine: Machine,
+pub(crate) struct SnapshotBuilder {
+    machine: StateMachine,
     /// The one that was current when openraft asked for a builder. Held from then on, as an error
     /// while building ends the core. `None`: openraft insists, and one is made if it must be.
     current: Option<PinnedCheckpoint>,
 }
 
-impl Machine {
+impl StateMachine {
     pub(crate) fn new(
         replica: Arc<Replica>,
         checkpoints: Arc<Checkpoints>,
         cut_pages: usize,
-    ) -> Machine {
-        Machine { replica, checkpoints, cut_pages, shown: Arc::default() }
+    ) -> StateMachine {
+        StateMachine { replica, checkpoints, cut_pages, published: Arc::default() }
     }
 
     /// Fails before an entry that takes the cluster to a schema version that this node does not
     /// read: what comes after it may mean something else here than it does elsewhere.
-    fn must_read(&self, batch: &impl Commands) -> io::Result<()> {
+    fn require_schema(&self, batch: &impl Commands) -> io::Result<()> {
         if self.replica.shard() != ROSTER_SHARD {
             return Ok(());
         }
         for command in (0..batch.count()).filter_map(|at| batch.other(at)) {
             if let CommandOf::SetSchema(set) = command {
-                self.replica.must_read(set.to)?;
+                self.replica.require_schema(set.to)?;
             }
         }
         Ok(())
@@ -68,16 +68,19 @@ impl Machine {
         if self.replica.is_suspect() { None } else { self.checkpoints.pin_current() }
     }
 
-    fn show(&self, pinned: PinnedCheckpoint) -> io::Result<SnapshotOf<TypeConfig, SnapshotHandle>> {
+    fn publish(
+        &self,
+        pinned: PinnedCheckpoint,
+    ) -> io::Result<SnapshotOf<TypeConfig, SnapshotHandle>> {
         let snapshot = snapshot_of(pinned)?;
-        *self.shown.lock() = Some(snapshot.meta.clone());
+        *self.published.lock() = Some(snapshot.meta.clone());
         Ok(snapshot)
     }
 }
 
-impl RaftStateMachine<TypeConfig> for Machine {
+impl RaftStateMachine<TypeConfig> for StateMachine {
     type SnapshotData = SnapshotHandle;
-    type SnapshotBuilder = Builder;
+    type SnapshotBuilder = SnapshotBuilder;
 
     async fn applied_state(
         &mut self,
@@ -97,7 +100,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
                 EntryPayload::Blank => self.replica.apply_blank(position),
                 EntryPayload::Normal(payload) => {
                     let batch = payload.batch().map_err(io::Error::other)?;
-                    self.must_read(&batch)?;
+                    self.require_schema(&batch)?;
                     let (bytes, answered) = (payload.0.len(), responder.is_some());
                     self.replica.apply_batch(position, &batch, bytes, answered)
                 }
@@ -122,16 +125,16 @@ impl RaftStateMachine<TypeConfig> for Machine {
     }
 
     /// Puts openraft off while there is no checkpoint to show: it is told again of the next one.
-    async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Builder> {
+    async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<SnapshotBuilder> {
         if force {
             return Some(self.get_snapshot_builder().await);
         }
         let current = Some(self.pin_current()?);
-        Some(Builder { machine: self.clone(), current })
+        Some(SnapshotBuilder { machine: self.clone(), current })
     }
 
-    async fn get_snapshot_builder(&mut self) -> Builder {
-        Builder { machine: self.clone(), current: None }
+    async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
+        SnapshotBuilder { machine: self.clone(), current: None }
     }
 
     async fn install_snapshot(
@@ -140,7 +143,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
         snapshot: SnapshotHandle,
     ) -> io::Result<()> {
         install(&self.replica, &self.checkpoints, meta, snapshot).await?;
-        *self.shown.lock() = Some(meta.clone());
+        *self.published.lock() = Some(meta.clone());
         Ok(())
     }
 
@@ -150,33 +153,33 @@ impl RaftStateMachine<TypeConfig> for Machine {
         &mut self,
     ) -> io::Result<Option<SnapshotOf<TypeConfig, SnapshotHandle>>> {
         if let Some(pinned) = self.pin_current() {
-            return self.show(pinned).map(Some);
+            return self.publish(pinned).map(Some);
         }
-        let shown = self.shown.lock().clone();
-        Ok(shown.map(|meta| SnapshotOf::<TypeConfig, SnapshotHandle> {
+        let published = self.published.lock().clone();
+        Ok(published.map(|meta| SnapshotOf::<TypeConfig, SnapshotHandle> {
             meta,
             snapshot: SnapshotHandle::Absent,
         }))
     }
 }
 
-impl RaftSnapshotBuilder<TypeConfig> for Builder {
+impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
     type SnapshotData = SnapshotHandle;
 
     /// Tells openraft of the checkpoint that the steward has made. When openraft insists, there is
     /// none that it does not know, and more is applied, one is made; that it cannot be made is no
     /// reason to stop while an older one stands.
     async fn build_snapshot(&mut self) -> io::Result<SnapshotOf<TypeConfig, SnapshotHandle>> {
-        let Machine { replica, checkpoints, cut_pages, shown } = &self.machine;
+        let StateMachine { replica, checkpoints, cut_pages, published } = &self.machine;
         if let Some(current) = self.current.take() {
-            return self.machine.show(current);
+            return self.machine.publish(current);
         }
         let index = |at: Option<LogPosition>| at.map(|at| at.index);
         let current = checkpoints.current().and_then(|(_, header)| header.state.position);
-        let shown =
-            shown.lock().as_ref().and_then(|meta| meta.last_log_id.as_ref().map(position_of));
+        let published =
+            published.lock().as_ref().and_then(|meta| meta.last_log_id.as_ref().map(position_of));
         let applied = replica.read().applied;
-        let is_behind = index(current) <= index(shown) && index(applied) > index(current);
+        let is_behind = index(current) <= index(published) && index(applied) > index(current);
         if current.is_none() || is_behind {
             match make_checkpoint(replica, checkpoints, *cut_pages, None).await {
                 Err(error) if current.is_some() => {
@@ -188,7 +191,7 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
             }
         }
         let nothing = || io::Error::other("there is no checkpoint to show");
-        self.machine.show(checkpoints.pin_current().ok_or_else(nothing)?)
+        self.machine.publish(checkpoints.pin_current().ok_or_else(nothing)?)
     }
 }
 

@@ -12,9 +12,9 @@ use crate::ledger::{
     UnixMs,
 };
 use crate::node::files::members;
-use crate::offline::recover::pause::asked;
-use crate::offline::recover::retirement::give_up;
-use crate::offline::recover::{Consent, GivenUp, Salvage, write_new};
+use crate::offline::recover::pause::apply_command;
+use crate::offline::recover::retirement::retire;
+use crate::offline::recover::{ClusterRecovery, RecoverOverrides, RetiredDirectory, write_new};
 use crate::raft::fixtures::{define, run};
 use crate::shard::{MemberSpec, uuid_hex};
 use crate::storage::read_only::RETIRED_FILE;
@@ -22,14 +22,14 @@ use crate::storage::{Identity, LogEntry, LogOptions, LogPosition, NodeLog, RealD
 
 const SHARD: ShardId = ShardId(0);
 /// These directories are of clusters of one node, which is a majority.
-const CONSENT: Consent = Consent { again: false, despite_majority: true };
+const OVERRIDES: RecoverOverrides = RecoverOverrides { again: false, despite_majority: true };
 
 /// Writes the directory of a node whose shard stands at `last`, in a database and not in its log.
 async fn write_node(dir: &Path, node: u8, last: u64) {
     let mut ledgers = vec![Ledger::new(SHARD, settings(1))];
     // The entry that names the only member comes last.
     while ledgers[0].applied().0 + 1 < last {
-        asked(&mut ledgers, SHARD, Command::Advance);
+        apply_command(&mut ledgers, SHARD, Command::Advance);
     }
     write_ledger(dir, node, ledgers).await;
 }
@@ -77,10 +77,10 @@ fn no_new_cluster_is_made_before_the_old_directories_are_marked() {
     let (old, new) = (files.path().join("old"), files.path().join("new"));
     run(async {
         write_node(&old, 1, 10).await;
-        let read = || Salvage::read(std::slice::from_ref(&old), files.path(), false);
+        let read = || ClusterRecovery::read(std::slice::from_ref(&old), files.path(), false);
         // Nothing can be written under that name.
         std::fs::create_dir(old.join(RETIRED_FILE)).expect("made");
-        let refused = read().expect("it reads").write(&new, &WallClock::system(), CONSENT).await;
+        let refused = read().expect("it reads").write(&new, &WallClock::system(), OVERRIDES).await;
         let words = refused.expect_err("it cannot be marked").to_string();
         assert!(words.contains("cannot be marked"), "{words}");
         let names = std::fs::read_dir(files.path()).expect("listed");
@@ -88,7 +88,7 @@ fn no_new_cluster_is_made_before_the_old_directories_are_marked() {
         assert!(!names.iter().any(|name| name.to_string_lossy().starts_with("new")), "{names:?}");
 
         std::fs::remove_dir(old.join(RETIRED_FILE)).expect("removed");
-        let made = read().expect("it reads").write(&new, &WallClock::system(), CONSENT).await;
+        let made = read().expect("it reads").write(&new, &WallClock::system(), OVERRIDES).await;
         made.expect("it is made");
         assert!(new.exists() && old.join(RETIRED_FILE).is_file());
     });
@@ -104,12 +104,12 @@ fn directory_that_was_given_up_makes_no_second_cluster() {
     run(async {
         write_node(&old, 1, 10).await;
         let recover = async |to: &Path, again: bool| {
-            let consent = Consent { again, ..CONSENT };
-            let salvage = Salvage::read(std::slice::from_ref(&old), files.path(), false);
-            salvage.expect("it reads").write(to, &WallClock::system(), consent).await
+            let overrides = RecoverOverrides { again, ..OVERRIDES };
+            let recovery = ClusterRecovery::read(std::slice::from_ref(&old), files.path(), false);
+            recovery.expect("it reads").write(to, &WallClock::system(), overrides).await
         };
         let made = recover(&new, false).await.expect("the first one");
-        let given_up = GivenUp::read(&old).expect("it is marked");
+        let given_up = RetiredDirectory::read(&old).expect("it is marked");
         assert_eq!(given_up.cluster_id.as_ref(), Some(&made.cluster_id));
         assert_eq!((given_up.to.as_ref(), given_up.made), (Some(&new), true));
         for to in [&other, &new] {
@@ -124,7 +124,7 @@ fn directory_that_was_given_up_makes_no_second_cluster() {
         recover(&new, false).await.expect_err("the same command once more");
         let again = recover(&other, true).await.expect("the operator says that it is gone");
         assert_ne!(again.cluster_id, made.cluster_id);
-        assert_eq!(GivenUp::read(&old).expect("marked").to, Some(other));
+        assert_eq!(RetiredDirectory::read(&old).expect("marked").to, Some(other));
     });
 }
 
@@ -134,17 +134,17 @@ fn recovery_that_was_interrupted_is_done_by_the_same_command_and_by_no_other() {
     let (old, new) = (files.path().join("old"), files.path().join("new"));
     run(async {
         write_node(&old, 1, 10).await;
-        let read = || Salvage::read(std::slice::from_ref(&old), files.path(), false);
+        let read = || ClusterRecovery::read(std::slice::from_ref(&old), files.path(), false);
         // It ended between the marks and the new directory.
-        give_up(&read().expect("it reads").sources, "c1", &new).expect("marked");
-        let salvage = read().expect("it reads again");
-        assert!(!salvage.left().voters.is_majority, "no node starts there any more");
+        retire(&read().expect("it reads").sources, "c1", &new).expect("marked");
+        let recovery = read().expect("it reads again");
+        assert!(!recovery.left().voters.is_majority, "no node starts there any more");
         let elsewhere = files.path().join("elsewhere");
-        let refused = salvage.write(&elsewhere, &WallClock::system(), CONSENT).await;
+        let refused = recovery.write(&elsewhere, &WallClock::system(), OVERRIDES).await;
         let words = refused.expect_err("another place").to_string();
         assert!(words.contains(&format!("--to {}", new.display())), "{words}");
-        let salvage = read().expect("it reads again");
-        let made = salvage.write(&new, &WallClock::system(), CONSENT).await;
+        let recovery = read().expect("it reads again");
+        let made = recovery.write(&new, &WallClock::system(), OVERRIDES).await;
         assert!(new.exists(), "{made:?}");
     });
 }
@@ -164,16 +164,17 @@ fn majority_that_is_here_is_to_be_started_and_not_recovered() {
             write_node(dir, node, 10).await;
             members::write(&RealDisk, dir, &[1, 2, 3].map(spec)).expect("written");
         }
-        let read = |dirs: &[PathBuf]| Salvage::read(dirs, files.path(), true).expect("it reads");
+        let read =
+            |dirs: &[PathBuf]| ClusterRecovery::read(dirs, files.path(), true).expect("it reads");
         assert!(!read(&dirs[..1]).left().voters.is_majority);
         let both = read(&dirs);
         let voters = &both.left().voters;
         assert_eq!((voters.sound.len(), voters.all.len(), voters.is_majority), (2, 3, true));
         let new = files.path().join("new");
-        let refused = both.write(&new, &WallClock::system(), Consent::default()).await;
+        let refused = both.write(&new, &WallClock::system(), RecoverOverrides::default()).await;
         let words = refused.expect_err("nothing is lost").to_string();
         assert!(words.contains("start these nodes") && !new.exists(), "{words}");
-        assert_eq!(GivenUp::read(&dirs[0]), None);
+        assert_eq!(RetiredDirectory::read(&dirs[0]), None);
     });
 }
 
@@ -193,23 +194,23 @@ fn hold_of_the_new_cluster_never_has_the_id_of_a_lost_one() {
             ttl_ms: None,
             reference: None,
         };
-        match asked(ledgers, SHARD, Command::Place(place)) {
+        match apply_command(ledgers, SHARD, Command::Place(place)) {
             Some(Answer::Placed(placed)) => placed.id,
             answer => panic!("expected a hold, got {answer:?}"),
         }
     };
     let begun = || {
         let mut ledgers = vec![Ledger::new(SHARD, settings(1))];
-        asked(&mut ledgers, SHARD, define(name.clone(), 10));
+        apply_command(&mut ledgers, SHARD, define(name.clone(), 10));
         ledgers
     };
     let lost = place(&mut begun());
     run(async {
         write_ledger(&dir, 1, begun()).await;
-        let mut salvage = Salvage::read(&[dir], files.path(), false).expect("it reads");
+        let mut recovery = ClusterRecovery::read(&[dir], files.path(), false).expect("it reads");
         let resume = SetMode { name: name.clone(), mode: Mode::Open };
-        asked(&mut salvage.ledgers, SHARD, Command::SetMode(resume));
-        assert_ne!(place(&mut salvage.ledgers), lost);
+        apply_command(&mut recovery.ledgers, SHARD, Command::SetMode(resume));
+        assert_ne!(place(&mut recovery.ledgers), lost);
     });
 }
 
@@ -223,8 +224,9 @@ fn database_that_goes_further_than_every_log_is_taken() {
         write_node(&x, 2, 50).await;
         replace_log(&x, 2, 0..=34).await;
         write_node(&y, 1, 40).await;
-        let salvage = Salvage::read(&[y, x.clone()], files.path(), true).expect("it reads");
-        let shard = &salvage.left().shards[0];
+        let recovery =
+            ClusterRecovery::read(&[y, x.clone()], files.path(), true).expect("it reads");
+        let shard = &recovery.left().shards[0];
         assert_eq!((shard.last, &shard.from), (50, &x.display().to_string()), "{shard:?}");
     });
 }
@@ -237,10 +239,11 @@ fn entries_behind_a_missing_segment_are_not_applied() {
     run(async {
         write_node(&dir, 1, 10).await;
         replace_log(&dir, 1, 15..=20).await;
-        let read = |damaged| Salvage::read(std::slice::from_ref(&dir), files.path(), damaged);
+        let read =
+            |damaged| ClusterRecovery::read(std::slice::from_ref(&dir), files.path(), damaged);
         let words = read(false).expect_err("a hole is no end").to_string();
         assert!(words.contains("no entry 11"), "{words}");
-        let salvage = read(true).expect("what is before the hole is taken");
-        assert_eq!(salvage.left().shards[0].last, 10);
+        let recovery = read(true).expect("what is before the hole is taken");
+        assert_eq!(recovery.left().shards[0].last, 10);
     });
 }

@@ -61,7 +61,7 @@ impl World {
     /// digest at the end.
     async fn start(&self) -> Result<(Option<LogPosition>, u128), StartError> {
         let opened = self.open().await;
-        let loaded = opened.prepare(&options(NODE, PeerBook::default())).await;
+        let loaded = opened.prepare(&options(NODE, PeerDirectory::default())).await;
         let result = loaded.map(|loaded| {
             let begins = loaded.position;
             if opened.shard_log().state().purged.is_some() {
@@ -75,8 +75,8 @@ impl World {
 }
 
 /// Applies what the log has behind the loaded checkpoint.
-fn replay(opened: &Opened, loaded: Loaded) -> Arc<Replica> {
-    let Loaded { ledger, position, membership } = loaded;
+fn replay(opened: &Opened, loaded: LoadedState) -> Arc<Replica> {
+    let LoadedState { ledger, position, membership } = loaded;
     let from = position.map_or(0, |at| at.index.0 + 1);
     let replica = Arc::new(Replica::new(SHARD, settings(), ledger, position, membership));
     let tail = opened.shard_log().read(from..u64::MAX, usize::MAX).expect("readable");
@@ -112,7 +112,7 @@ fn with_the_newer_database_damaged_the_older_is_loaded_and_made_current() {
             assert_eq!(started, (Some(position(1, 3)), digest(&whole)), "{damage:?}");
             // The newer one never comes back, not by another start either.
             let opened = world.open().await;
-            opened.prepare(&options(NODE, PeerBook::default())).await.expect("starts");
+            opened.prepare(&options(NODE, PeerDirectory::default())).await.expect("starts");
             let current = opened.checkpoints.current().expect("one is current");
             assert_eq!(current.1.state.position, Some(position(1, 3)), "{damage:?}");
             opened.close().await;
@@ -262,12 +262,12 @@ fn a_checkpoint_that_cannot_be_read_for_want_of_means_is_not_passed_over() {
         let whole = world.history(9, &[3, 6]).await;
         world.pages.fail_after(2, io::ErrorKind::StorageFull);
         let opened = world.open().await;
-        let failed = opened.prepare(&options(NODE, PeerBook::default())).await;
+        let failed = opened.prepare(&options(NODE, PeerDirectory::default())).await;
         let error = failed.map(|loaded| loaded.position).expect_err("there is no room");
         assert!(matches!(error, StartError::DiskFull { .. }), "{error}");
-        let words = error.to_string();
-        assert!(words.contains("the disk is full: free space and start again"), "{words}");
-        assert!(!words.contains("replace"), "{words}");
+        let message = error.to_string();
+        assert!(message.contains("the disk is full: free space and start again"), "{message}");
+        assert!(!message.contains("replace"), "{message}");
         opened.close().await;
         // With room again the newer one is loaded: nothing was condemned.
         assert_eq!(world.start().await.expect("starts"), (Some(position(1, 6)), digest(&whole)));
@@ -303,7 +303,7 @@ fn a_start_may_be_killed_between_any_two_steps_and_done_again() {
             with_another_tail(&world, 5, 9).await;
             let opened = world.open().await;
             world.disk.power_off_after(at);
-            let first = opened.prepare(&options(NODE, PeerBook::default())).await;
+            let first = opened.prepare(&options(NODE, PeerDirectory::default())).await;
             let failed = first.is_err();
             opened.checkpoints.settle().await.expect("the desk is there");
             drop((first, opened));
@@ -336,7 +336,7 @@ fn a_kill_while_a_damaged_database_is_condemned_loses_nothing() {
             world.pages.damage(Turn::B, SimDamage::Silent);
             let opened = world.open().await;
             world.pages.fail_after(calls, io::ErrorKind::Other);
-            drop(opened.prepare(&options(NODE, PeerBook::default())).await);
+            drop(opened.prepare(&options(NODE, PeerDirectory::default())).await);
             opened.close().await;
             world.pages.fail_after(u32::MAX, io::ErrorKind::Other);
             let started = world.start().await.expect("starts again");

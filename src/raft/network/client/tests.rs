@@ -13,13 +13,13 @@ type Answer = Result<Bytes, PeerError>;
 type Under = Pin<Box<dyn Future<Output = Answer>>>;
 
 /// Requests up to these indices, and who answers them.
-fn under_way(to: &[u64]) -> (VecDeque<Sent<Under>>, Vec<Option<oneshot::Sender<Answer>>>) {
+fn in_flight(to: &[u64]) -> (VecDeque<SentAppend<Under>>, Vec<Option<oneshot::Sender<Answer>>>) {
     let mut answers = Vec::new();
     let sent = to.iter().map(|last| {
         let (sender, receiver) = oneshot::channel::<Answer>();
         answers.push(Some(sender));
         let answer = Box::pin(async { receiver.await.expect("the test answers") });
-        Sent { last: *last, bytes: 0, answer: answer as Under, result: None }
+        SentAppend { last: *last, bytes: 0, answer: answer as Under, result: None }
     });
     (sent.collect(), answers)
 }
@@ -37,7 +37,7 @@ fn accepted(index: u64) -> Answer {
 }
 
 /// The index of the result that may be given out now.
-fn given(sent: &mut VecDeque<Sent<Under>>) -> Option<u64> {
+fn given(sent: &mut VecDeque<SentAppend<Under>>) -> Option<u64> {
     let waker = noop_waker();
     match poll_sent(sent, &mut Context::from_waker(&waker)) {
         Poll::Pending => None,
@@ -51,7 +51,7 @@ fn given(sent: &mut VecDeque<Sent<Under>>) -> Option<u64> {
 #[test]
 fn a_result_is_given_out_when_all_requests_up_to_its_index_are_answered() {
     // Entries up to 7, then a commit told without entries, then entries up to 9.
-    let (mut sent, mut answers) = under_way(&[7, 7, 9]);
+    let (mut sent, mut answers) = in_flight(&[7, 7, 9]);
     assert_eq!(given(&mut sent), None);
     answer(&mut answers, 0, accepted(7));
     assert_eq!(given(&mut sent), None, "the request that openraft dates it by is unanswered");
@@ -66,14 +66,14 @@ fn a_result_is_given_out_when_all_requests_up_to_its_index_are_answered() {
 
 #[test]
 fn a_result_does_not_wait_for_requests_beyond_its_index() {
-    let (mut sent, mut answers) = under_way(&[7, 9]);
+    let (mut sent, mut answers) = in_flight(&[7, 9]);
     answer(&mut answers, 0, accepted(7));
     assert_eq!(given(&mut sent), Some(7));
 }
 
 #[test]
 fn a_failed_request_ends_the_stream_before_the_result_that_waited_for_it() {
-    let (mut sent, mut answers) = under_way(&[7, 7]);
+    let (mut sent, mut answers) = in_flight(&[7, 7]);
     answer(&mut answers, 0, accepted(7));
     assert_eq!(given(&mut sent), None);
     answer(&mut answers, 1, Err(PeerError::Unknown("cut".to_owned())));
@@ -84,7 +84,7 @@ fn a_failed_request_ends_the_stream_before_the_result_that_waited_for_it() {
 
 #[test]
 fn a_refusal_is_given_out_in_its_turn() {
-    let (mut sent, mut answers) = under_way(&[7, 9]);
+    let (mut sent, mut answers) = in_flight(&[7, 9]);
     let refusal: StreamAppendResult<TypeConfig> =
         Err(StreamAppendError::HigherVote(VoteOf::<TypeConfig>::new(2, 3)));
     answer(&mut answers, 1, Ok(encode(&refusal).expect("a refusal")));
@@ -124,17 +124,17 @@ mod over_the_wire {
     /// A message's kind, and the way to answer it if that is left to the test.
     type Seen = (u16, Option<ReplyTo>);
 
-    struct Scribe(mpsc::Sender<Seen>);
+    struct Recorder(mpsc::Sender<Seen>);
 
-    impl ConnectionHandler for Scribe {
+    impl ConnectionHandler for Recorder {
         fn open(&self, _: &Hello) -> Result<AcceptedConnection, String> {
-            let conversation = Box::new(Scribe(self.0.clone()));
+            let conversation = Box::new(Recorder(self.0.clone()));
             let spawner: crate::peer::Spawner = Arc::new(|work| drop(runtime::spawn(work)));
             Ok(AcceptedConnection { conversation, spawner })
         }
     }
 
-    impl Conversation for Scribe {
+    impl Conversation for Recorder {
         fn frame(&mut self, kind: u16, _: Bytes, reply: ReplyTo) {
             let mut left = None;
             match kind {
@@ -150,7 +150,7 @@ mod over_the_wire {
     struct Pair {
         opened: fixtures::Opened,
         pages: SimPages,
-        peers: Peers,
+        peers: RaftClientFactory,
         listener: Listener,
         seen: mpsc::Receiver<Seen>,
     }
@@ -167,23 +167,26 @@ mod over_the_wire {
             checkpoint(&opened, &replica).await;
             let id = PeerId { node: NodeId(1), log_uuid: fixtures::uuid(NodeId(1)) };
             let network = Network::tcp(LocalIdentity { cluster_id: CLUSTER, id }, limits);
-            let pace = Pace::new(replica, opened.shard_log());
-            let peers = Peers::new(network, SHARD, Appended::default(), pace);
+            let throttle = Throttle::new(replica, opened.shard_log());
+            let peers = RaftClientFactory::new(network, SHARD, LogEnd::default(), throttle);
             let (sender, seen) = mpsc::channel(1024);
             let other = fixtures::network(NodeId(2));
-            let listening = other.listen("127.0.0.1:0", Arc::new(Scribe(sender)));
+            let listening = other.listen("127.0.0.1:0", Arc::new(Recorder(sender)));
             let listener = listening.await.expect("the loopback binds");
             Pair { opened, pages, peers, listener, seen }
         }
 
-        fn client(&self) -> Client {
+        fn client(&self) -> RaftClient {
             let to = member(NodeId(2), self.listener.local_addr());
             self.peers.client(2, &to, Lane::Append)
         }
 
         /// Sends the current checkpoint as openraft does, and returns why that ended and the kinds
         /// of the messages that came.
-        async fn send(&mut self, client: &mut Client) -> (StreamingError<TypeConfig>, Vec<u16>) {
+        async fn send(
+            &mut self,
+            client: &mut RaftClient,
+        ) -> (StreamingError<TypeConfig>, Vec<u16>) {
             let pinned = self.opened.checkpoints.pin_current().expect("there is one");
             let snapshot = snapshot_of(pinned).expect("it has members");
             let vote = VoteOf::<TypeConfig>::new_committed(1, 1);
@@ -233,7 +236,7 @@ mod over_the_wire {
             pair.pages.fail_after(0, io::ErrorKind::Other);
             let (error, _) = pair.send(&mut client).await;
             assert!(matches!(error, StreamingError::Unreachable(_)), "{error}");
-            assert!(client.under_way.is_none(), "no copy is kept");
+            assert!(client.in_flight.is_none(), "no copy is kept");
             let mut client = pair.client();
             let (_, kinds) = pair.send(&mut client).await;
             assert!(kinds.is_empty(), "the first reading is the one that fails: {kinds:?}");
