@@ -11,18 +11,18 @@ use std::sync::Arc;
 
 use smallvec::SmallVec;
 
-use super::ask::{Ask, GateLane, Lanes, Outgoing};
-use super::desk::{Consistency, Outcome, Question, Reply};
-use super::fence::Fence;
-use super::flight::{Claim, FlightBoard, FlightKey, Flights};
-use super::home::reply;
-use super::meter::Meter;
 use crate::ledger::{
     Answer, CommitPoint, Demand, Foreseen, Found, LOOKED_AT_MAX, LeaderId, Ledger, PauseReason,
     Query, Receipt, Refusal, Scope, Seen, ShardId,
 };
 use crate::planted::{Fault, planted};
 use crate::raft::{AppliedState, PackedCommand, Replica};
+use crate::shard::call::{Ask, GateLane, Lanes, Outgoing};
+use crate::shard::fence::Fence;
+use crate::shard::in_flight::{Claim, FlightBoard, FlightKey, Flights};
+use crate::shard::meter::Meter;
+use crate::shard::pending_calls::reply;
+use crate::shard::question::{Consistency, Outcome, Question, Reply};
 use crate::storage::LogPosition;
 
 /// A question that was admitted and waits for its entry.

@@ -11,9 +11,9 @@ use std::time::Duration;
 
 use parking_lot::RwLock;
 
-use super::router::Place;
 use crate::ledger::{LeaderId, LogIndex, NodeId};
 use crate::raft::GroupState;
+use crate::routing::router::Place;
 use crate::runtime;
 
 /// How long a transfer may take before the gate opens again.

@@ -3,10 +3,10 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use super::ask::GateLane;
-use super::desk::Outcome;
-use super::status::{Histogram, Traffic};
 use crate::ledger::{Answer, Refusal};
+use crate::shard::call::GateLane;
+use crate::shard::question::Outcome;
+use crate::shard::status::{Histogram, Traffic};
 
 /// Upper bounds of times, in seconds.
 const SECONDS: [f64; 14] = [

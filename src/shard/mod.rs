@@ -1,46 +1,32 @@
-//! One Raft group as the node sees it: router, gate, batcher, watchdog, answers.
+//! One Raft group as its leader sees it.
+//!
+//! A question waits in the `pending_calls` of its caller's thread and crosses to the shard's
+//! thread. There the `gate` answers it from memory or admits it, and the `batcher` proposes it.
+//! The `fence` decides whether this leader may answer at all.
 
-mod ask;
-mod desk;
-mod directory;
-mod double_collect;
-mod fence;
-mod flight;
-mod forward;
-mod gate;
-mod handover;
-mod home;
-mod learning;
-mod ledger_time;
-mod meter;
-mod nodes;
-mod opening;
-mod parley;
-mod placement;
-mod replies;
-mod router;
-mod slake;
-mod sold_out;
-mod status;
-mod stock_meter;
-mod supply;
-#[cfg(all(test, not(feature = "sim")))]
-mod tests;
-mod thirst;
-mod trade;
-mod turns;
-mod writer;
+pub(crate) mod batcher;
+pub(crate) mod call;
+pub(crate) mod fence;
+pub(crate) mod gate;
+pub(crate) mod handle;
+pub(crate) mod handover;
+pub(crate) mod in_flight;
+pub(crate) mod ledger_time;
+pub(crate) mod meter;
+pub(crate) mod pending_calls;
+pub(crate) mod question;
+pub(crate) mod status;
 
-pub use desk::*;
-pub use fence::Bar;
-pub use forward::{FORWARD_FRAME, ForwardConversation};
-pub use handover::Abstaining;
-pub use nodes::*;
-pub use opening::{ShardLimits, ShardService, open_shard};
-pub use router::Router;
-pub use status::*;
-pub use supply::{Asked, Donor, Rank, StockPolicy, Supply};
-pub use thirst::ThirstLimits;
-pub(crate) use trade::Spreading;
-pub use turns::Turns;
-pub use writer::AgreedClock;
+pub use crate::membership::*;
+pub use crate::routing::forward::{FORWARD_FRAME, ForwardConversation};
+pub use crate::routing::leader_preference::Turns;
+pub use crate::routing::router::Router;
+pub use crate::shard::batcher::AgreedClock;
+pub use crate::shard::fence::Bar;
+pub use crate::shard::handle::{ShardLimits, ShardService, open_shard};
+pub use crate::shard::handover::Abstaining;
+pub use crate::shard::question::*;
+pub use crate::shard::status::*;
+pub use crate::transfer::policy::{Asked, Donor, Rank, StockPolicy, Supply};
+pub(crate) use crate::transfer::spreading::Spreading;
+pub use crate::transfer::waiters::ThirstLimits;
