@@ -11,13 +11,15 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
-use super::maintenance::{LOOK_EVERY, StewardRules};
+use super::maintenance::MaintenanceConfig;
 use crate::ledger::{NodeId, ShardId};
 use crate::raft::Group;
 use crate::runtime::{self, Instant};
 
+/// Interval between checks for a due checkpoint.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// How long a failed checkpoint rests before the next attempt.
-const CHECKPOINT_AGAIN_AFTER: Duration = Duration::from_secs(5);
+const RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// Parts of a period.
 const PARTS: u32 = 1_000;
@@ -35,41 +37,45 @@ fn first_part(node: NodeId, shard: ShardId) -> u32 {
 }
 
 /// Makes one replica's checkpoints.
-pub(crate) struct Keeping {
+pub(crate) struct CheckpointSchedule {
     group: Group,
-    rules: StewardRules,
+    config: MaintenanceConfig,
     stop: watch::Receiver<bool>,
     /// The volume applied, in commands and bytes, at which the next checkpoint is due.
     due: (u64, u64),
     /// When it is due at the latest.
     due_at: Instant,
-    rest_until: Instant,
+    retry_at: Instant,
 }
 
-impl Keeping {
-    pub(crate) fn new(group: Group, rules: StewardRules, stop: watch::Receiver<bool>) -> Keeping {
+impl CheckpointSchedule {
+    pub(crate) fn new(
+        group: Group,
+        config: MaintenanceConfig,
+        stop: watch::Receiver<bool>,
+    ) -> CheckpointSchedule {
         let now = runtime::now();
-        let part = first_part(rules.own, group.shard());
+        let part = first_part(config.own, group.shard());
         let of = |volume: u64| {
             let (parts, part) = (u64::from(PARTS), u64::from(part));
             volume / parts * part + volume % parts * part / parts
         };
-        let due = (of(rules.checkpoint_commands), of(rules.checkpoint_log_bytes));
-        let due_at = now + rules.checkpoint_every / PARTS * part;
-        Keeping { group, rules, stop, due, due_at, rest_until: now }
+        let due = (of(config.checkpoint_commands), of(config.checkpoint_log_bytes));
+        let due_at = now + config.checkpoint_every / PARTS * part;
+        CheckpointSchedule { group, config, stop, due, due_at, retry_at: now }
     }
 
     /// Makes checkpoints until the node stops. One that has begun is finished.
     pub(crate) async fn run(mut self) {
         while !*self.stop.borrow() {
-            self.look(runtime::now()).await;
-            runtime::sleep(LOOK_EVERY).await;
+            self.poll(runtime::now()).await;
+            runtime::sleep(POLL_INTERVAL).await;
         }
     }
 
     /// Makes a checkpoint if one is due: by volume, or by time unless the shard is idle.
-    async fn look(&mut self, now: Instant) {
-        if now < self.rest_until {
+    async fn poll(&mut self, now: Instant) {
+        if now < self.retry_at {
             return;
         }
         let (commands, bytes) = self.group.replica().volume();
@@ -89,15 +95,15 @@ impl Keeping {
             Ok(position) => {
                 let (commands, bytes) = volume;
                 self.due = (
-                    commands.saturating_add(self.rules.checkpoint_commands),
-                    bytes.saturating_add(self.rules.checkpoint_log_bytes),
+                    commands.saturating_add(self.config.checkpoint_commands),
+                    bytes.saturating_add(self.config.checkpoint_log_bytes),
                 );
-                self.due_at = runtime::now() + self.rules.checkpoint_every;
+                self.due_at = runtime::now() + self.config.checkpoint_every;
                 tracing::debug!(shard = %self.group.shard(), index = %position.index, "checkpoint");
             }
             Err(_) if *self.stop.borrow() => {}
             Err(error) => {
-                self.rest_until = runtime::now() + CHECKPOINT_AGAIN_AFTER;
+                self.retry_at = runtime::now() + RETRY_DELAY;
                 tracing::warn!(shard = %self.group.shard(), %error, "no checkpoint was made");
             }
         }
@@ -106,7 +112,7 @@ impl Keeping {
     /// Makes up for a purge that had to stop short, since a member was being sent a checkpoint or
     /// openraft did not know the last one yet: no other checkpoint comes to do it.
     async fn purge(&mut self) {
-        self.due_at = runtime::now() + self.rules.checkpoint_every;
+        self.due_at = runtime::now() + self.config.checkpoint_every;
         if let Err(why) = self.group.purge().await
             && !*self.stop.borrow()
         {
@@ -123,7 +129,7 @@ mod tests {
     use tokio::sync::oneshot;
 
     use super::*;
-    use crate::ledger::{Command, NodeId, ShardId};
+    use crate::ledger::Command;
     use crate::raft::fixtures::{
         Alone, Site, define, item, member, network, options, position, run, until,
     };
@@ -186,7 +192,7 @@ mod tests {
             assert!(opened.log.health().segments > 2, "the quiet shard needs the first");
 
             let every = Duration::from_secs(3_600);
-            let rules = StewardRules {
+            let config = MaintenanceConfig {
                 checkpoint_log_bytes: u64::MAX,
                 checkpoint_commands: u64::MAX,
                 checkpoint_every: every,
@@ -195,22 +201,22 @@ mod tests {
                 own: node,
             };
             let (_stop, stopped) = watch::channel(false);
-            let mut keeping = Keeping::new(group.clone(), rules, stopped);
+            let mut schedule = CheckpointSchedule::new(group.clone(), config, stopped);
             let newest = || group.checkpoints().current().map(|(_, header)| header.sequence);
-            keeping.look(runtime::now()).await;
+            schedule.poll(runtime::now()).await;
             assert_eq!(newest(), None, "it is not due yet");
-            keeping.look(runtime::now() + every).await;
-            keeping.look(runtime::now()).await;
+            schedule.poll(runtime::now() + every).await;
+            schedule.poll(runtime::now()).await;
             assert_eq!(newest(), Some(1), "no more often than that");
             let deadline = runtime::now() + Duration::from_secs(10);
             while opened.log.health().segments > 1 {
                 assert!(runtime::now() < deadline, "the log is kept: {:?}", group.state());
-                keeping.look(runtime::now() + every).await;
+                schedule.poll(runtime::now() + every).await;
                 runtime::yield_now().await;
             }
             let frames = busy.frames_of_node();
             for _ in 0..3 {
-                keeping.look(runtime::now() + every).await;
+                schedule.poll(runtime::now() + every).await;
             }
             assert_eq!(newest(), Some(2), "both databases cover everything");
             assert_eq!(busy.frames_of_node(), frames, "nothing more is written");
@@ -224,7 +230,7 @@ mod tests {
         run(async {
             let alone = Alone::start().await;
             let every = Duration::from_secs(3_600);
-            let rules = StewardRules {
+            let config = MaintenanceConfig {
                 checkpoint_log_bytes: u64::MAX,
                 checkpoint_commands: u64::MAX,
                 checkpoint_every: every,
@@ -233,11 +239,11 @@ mod tests {
                 own: NodeId(1),
             };
             let (_stop, stopped) = watch::channel(false);
-            let mut keeping = Keeping::new(alone.group.clone(), rules, stopped);
+            let mut schedule = CheckpointSchedule::new(alone.group.clone(), config, stopped);
             let mut checkpoints_after_idling = async || {
                 for _ in 0..5 {
                     alone.apply(&[Command::Advance]).await;
-                    keeping.look(runtime::now() + every).await;
+                    schedule.poll(runtime::now() + every).await;
                 }
                 alone.group.checkpoints().current().map(|(_, header)| header.sequence)
             };

@@ -14,28 +14,29 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
-use super::maintenance::StewardRules;
+use super::maintenance::MaintenanceConfig;
 use crate::collect::CollectTree;
 use crate::ledger::{Command, LeaderId, LogIndex, NodeId, PauseReason};
 use crate::planted::{Fault, planted};
 use crate::raft::DigestMismatch;
+use crate::routing::Router;
 use crate::runtime::{self, Instant};
-use crate::shard::{Bar, Reply, Router, ShardService};
+use crate::shard::{FenceCause, Reply, ShardHandle};
 
 /// How often the task looks whether there is something to do.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How long an entry may take that names an index.
-const MARK_MAX: Duration = Duration::from_secs(2);
+const MARK_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long the others may take to get there.
-const COLLECT_MAX: Duration = Duration::from_secs(2);
+const COLLECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a failed attempt to build a replica anew rests.
-const REBUILD_AGAIN_AFTER: Duration = Duration::from_secs(5);
+const REBUILD_RETRY_DELAY: Duration = Duration::from_secs(5);
 /// Why the pause after a comparison without a majority mostly ends.
 const AGREED: &str = "a majority of the replicas agrees again";
 
 /// What the digests of the voters at one index say.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Verdict {
+enum DigestVerdict {
     /// A majority is alike, and nobody who answered differs.
     Alike,
     /// Nobody differs, and too few answered.
@@ -52,32 +53,32 @@ pub(crate) enum Verdict {
 }
 
 /// Judges the digests of a group of `voters` at one index.
-pub(crate) fn judge(voters: usize, told: &BTreeMap<NodeId, u128>) -> Verdict {
+fn judge(voters: usize, reported: &BTreeMap<NodeId, u128>) -> DigestVerdict {
     if planted(Fault::DigestsAlike) {
-        return Verdict::Alike;
+        return DigestVerdict::Alike;
     }
     let majority = if planted(Fault::MinorityRules) { voters / 2 } else { voters / 2 + 1 };
     let mut counts: BTreeMap<u128, usize> = BTreeMap::new();
-    for digest in told.values() {
+    for digest in reported.values() {
         *counts.entry(*digest).or_default() += 1;
     }
     let most = counts.iter().find(|(_, count)| **count >= majority).map(|(digest, _)| *digest);
     match most {
-        Some(_) if counts.len() == 1 => Verdict::Alike,
+        Some(_) if counts.len() == 1 => DigestVerdict::Alike,
         Some(digest) => {
-            let differ = told.iter().filter(|(_, other)| **other != digest);
-            Verdict::Differ { digest, wrong: differ.map(|(node, _)| *node).collect_tree() }
+            let differ = reported.iter().filter(|(_, other)| **other != digest);
+            DigestVerdict::Differ { digest, wrong: differ.map(|(node, _)| *node).collect_tree() }
         }
-        None if counts.len() <= 1 => Verdict::TooFew,
-        None => Verdict::NoMajority,
+        None if counts.len() <= 1 => DigestVerdict::TooFew,
+        None => DigestVerdict::NoMajority,
     }
 }
 
 /// One shard's comparison on one node.
 pub struct Comparison {
-    shard: ShardService,
+    shard: ShardHandle,
     router: Arc<Router>,
-    rules: StewardRules,
+    config: MaintenanceConfig,
     stop: watch::Receiver<bool>,
     /// The leadership that made the last mark, and when.
     marked: Option<(LeaderId, Instant)>,
@@ -91,24 +92,24 @@ pub struct Comparison {
 impl Comparison {
     /// Makes the task; [`Comparison::run`] must be called on the shard's runtime.
     pub fn new(
-        shard: ShardService,
+        shard: ShardHandle,
         router: Arc<Router>,
-        rules: StewardRules,
+        config: MaintenanceConfig,
         stop: watch::Receiver<bool>,
     ) -> Comparison {
-        Comparison { shard, router, rules, stop, marked: None, commands: 0, undecided: None }
+        Comparison { shard, router, config, stop, marked: None, commands: 0, undecided: None }
     }
 
     /// Compares until the node stops.
     pub async fn run(mut self) {
         while !*self.stop.borrow() {
             if let Some(accusation) = self.shard.replica().take_accusation() {
-                self.look_into(accusation).await;
+                self.verify_accusation(accusation).await;
             }
             if let Some((leader, index)) = self.next_index().await {
                 self.compare(leader, index).await;
             }
-            runtime::sleep(LOOK_EVERY).await;
+            runtime::sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -121,9 +122,9 @@ impl Comparison {
             self.lift("the leadership that had no majority has ended");
         }
         let leader = leader?;
-        let is_due = self
-            .marked
-            .is_none_or(|(by, at)| by != leader || runtime::now() - at >= self.rules.compare_every);
+        let is_due = self.marked.is_none_or(|(by, at)| {
+            by != leader || runtime::now() - at >= self.config.compare_every
+        });
         if !is_due {
             return None;
         }
@@ -134,7 +135,7 @@ impl Comparison {
         if !self.shard.leads() || !self.has_changed(leader) {
             return None;
         }
-        let deadline = runtime::now() + MARK_MAX;
+        let deadline = runtime::now() + MARK_TIMEOUT;
         let reply = self.router.command_on(self.shard.shard(), Command::Advance, deadline).await;
         let Reply { commit: Some(at), .. } = reply else { return None };
         self.marked = Some((leader, runtime::now()));
@@ -152,18 +153,18 @@ impl Comparison {
 
     async fn compare(&mut self, leader: LeaderId, index: LogIndex) {
         let group = self.shard.group().clone();
-        let told = group.digests_at(index, runtime::now() + COLLECT_MAX).await;
+        let reported = group.digests_at(index, runtime::now() + COLLECT_TIMEOUT).await;
         let voters = group.state().voters.len();
-        match judge(voters, &told) {
-            Verdict::TooFew => {}
-            Verdict::Alike => self.note_alike(index),
-            Verdict::Differ { digest, wrong } => {
+        match judge(voters, &reported) {
+            DigestVerdict::TooFew => {}
+            DigestVerdict::Alike => self.note_alike(index),
+            DigestVerdict::Differ { digest, wrong } => {
                 self.lift(AGREED);
                 for node in wrong {
                     self.accuse(node, DigestMismatch { index, digest }).await;
                 }
             }
-            Verdict::NoMajority => self.pause((leader, index), &told),
+            DigestVerdict::NoMajority => self.pause((leader, index), &reported),
         }
     }
 
@@ -180,25 +181,25 @@ impl Comparison {
         if self.undecided.take().is_some() {
             let shard = self.shard.shard();
             tracing::warn!(%shard, why, "the pause for want of a majority ends");
-            self.shard.bar(Bar::Digest, None);
+            self.shard.bar(FenceCause::Digest, None);
             self.shard.note_digests(|digests| digests.trouble = None);
         }
     }
 
-    fn pause(&mut self, at: (LeaderId, LogIndex), told: &BTreeMap<NodeId, u128>) {
+    fn pause(&mut self, at: (LeaderId, LogIndex), reported: &BTreeMap<NodeId, u128>) {
         if self.undecided.replace(at) == Some(at) {
             return;
         }
         let index = at.1;
         let digests: Vec<String> =
-            told.iter().map(|(node, digest)| format!("node {node}: {digest:032x}")).collect();
+            reported.iter().map(|(node, digest)| format!("node {node}: {digest:032x}")).collect();
         let words = format!(
             "the replicas differ at index {index} and no majority agrees ({}): the shard is paused \
              until a human decides which one is right",
             digests.join(", ")
         );
         tracing::error!(shard = %self.shard.shard(), "{words}");
-        self.shard.bar(Bar::Digest, Some(PauseReason::Invariant));
+        self.shard.bar(FenceCause::Digest, Some(PauseReason::Invariant));
         self.shard.note_digests(|digests| {
             digests.mismatches += 1;
             digests.trouble = Some(words);
@@ -210,45 +211,48 @@ impl Comparison {
         let shard = self.shard.shard();
         tracing::error!(%shard, %node, %index, "a replica differs from a majority");
         self.shard.note_digests(|digests| digests.mismatches += 1);
-        let deadline = runtime::now() + COLLECT_MAX;
+        let deadline = runtime::now() + COLLECT_TIMEOUT;
         if let Err(why) = self.shard.group().accuse(node, accusation, deadline).await {
             tracing::warn!(shard = %self.shard.shard(), %node, %why, "it could not be told");
         }
     }
 
     /// Asks the others itself whether this replica is wrong, and builds it anew if it is.
-    async fn look_into(&mut self, accusation: DigestMismatch) {
+    async fn verify_accusation(&mut self, accusation: DigestMismatch) {
         let DigestMismatch { index, .. } = accusation;
         let group = self.shard.group().clone();
-        let told = group.digests_at(index, runtime::now() + COLLECT_MAX).await;
-        match judge(group.state().voters.len(), &told) {
-            Verdict::Differ { digest, wrong } if wrong.contains(&self.rules.own) => {
-                let right = told.into_iter().filter(|(_, other)| *other == digest);
+        let reported = group.digests_at(index, runtime::now() + COLLECT_TIMEOUT).await;
+        match judge(group.state().voters.len(), &reported) {
+            DigestVerdict::Differ { digest, wrong } if wrong.contains(&self.config.own) => {
+                let right = reported.into_iter().filter(|(_, other)| *other == digest);
                 let right: BTreeSet<NodeId> = right.map(|(node, _)| node).collect_tree();
-                self.heal(index, digest, &right).await;
+                self.rebuild(index, digest, &right).await;
             }
-            Verdict::Differ { .. } | Verdict::Alike | Verdict::TooFew | Verdict::NoMajority => {
+            DigestVerdict::Differ { .. }
+            | DigestVerdict::Alike
+            | DigestVerdict::TooFew
+            | DigestVerdict::NoMajority => {
                 let shard = self.shard.shard();
                 tracing::info!(%shard, %index, "this replica is not known to differ");
             }
         }
     }
 
-    async fn heal(&mut self, index: LogIndex, digest: u128, right: &BTreeSet<NodeId>) {
+    async fn rebuild(&mut self, index: LogIndex, digest: u128, right: &BTreeSet<NodeId>) {
         let shard = self.shard.shard();
         let words =
             format!("this replica differs from a majority at index {index}: it is built anew");
         tracing::error!(%shard, "{words}");
         // From here on nothing is answered, though leadership may still be here.
-        self.shard.bar(Bar::Digest, Some(PauseReason::Restoring));
+        self.shard.bar(FenceCause::Digest, Some(PauseReason::Restoring));
         self.shard.note_digests(|digests| {
             digests.mismatches += 1;
             digests.trouble = Some(words);
         });
-        self.shard.stand(Bar::Digest, false);
+        self.shard.stand(FenceCause::Digest, false);
         let group = self.shard.group().clone();
         while !*self.stop.borrow() {
-            if let Err(why) = self.shard.hand_over(self.rules.own, None).await {
+            if let Err(why) = self.shard.hand_over(self.config.own, None).await {
                 tracing::warn!(%shard, %why, "a wrong leader could not hand over yet");
             }
             match group.rebuild(right).await {
@@ -262,7 +266,7 @@ impl Comparison {
                     tracing::error!(%shard, %error, "the replica could not be built anew")
                 }
             }
-            runtime::sleep(REBUILD_AGAIN_AFTER).await;
+            runtime::sleep(REBUILD_RETRY_DELAY).await;
         }
         if *self.stop.borrow() {
             return;
@@ -272,8 +276,8 @@ impl Comparison {
             digests.rebuilt += 1;
             digests.trouble = None;
         });
-        self.shard.bar(Bar::Digest, None);
-        self.shard.stand(Bar::Digest, true);
+        self.shard.bar(FenceCause::Digest, None);
+        self.shard.stand(FenceCause::Digest, true);
     }
 
     /// Tells whether the replica that was built anew has the majority's digest, if it still knows
@@ -287,8 +291,10 @@ impl Comparison {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::shard::{ShardLimits, open_shard};
+    use crate::transfer::{SalesRatePolicy, TransferLimits};
 
-    fn told(digests: &[u128]) -> BTreeMap<NodeId, u128> {
+    fn reported(digests: &[u128]) -> BTreeMap<NodeId, u128> {
         digests.iter().zip(1..).map(|(digest, node)| (NodeId(node), *digest)).collect()
     }
 
@@ -296,30 +302,34 @@ mod tests {
     fn a_replica_that_differs_from_a_majority_is_named_and_never_the_majority() {
         let nodes = |nodes: &[u64]| nodes.iter().map(|node| NodeId(*node)).collect();
         for (voters, digests, expected) in [
-            (1, vec![7], Verdict::Alike),
-            (3, vec![7, 7, 7], Verdict::Alike),
-            (3, vec![7, 7], Verdict::Alike),
-            (3, vec![7], Verdict::TooFew),
-            (3, vec![], Verdict::TooFew),
-            (5, vec![7, 7], Verdict::TooFew),
-            (3, vec![7, 8, 7], Verdict::Differ { digest: 7, wrong: nodes(&[2]) }),
-            (5, vec![9, 8, 7, 7, 7], Verdict::Differ { digest: 7, wrong: nodes(&[1, 2]) }),
-            (3, vec![7, 8], Verdict::NoMajority),
-            (3, vec![7, 8, 9], Verdict::NoMajority),
-            (2, vec![7, 8], Verdict::NoMajority),
-            (5, vec![7, 7, 8, 8], Verdict::NoMajority),
+            (1, vec![7], DigestVerdict::Alike),
+            (3, vec![7, 7, 7], DigestVerdict::Alike),
+            (3, vec![7, 7], DigestVerdict::Alike),
+            (3, vec![7], DigestVerdict::TooFew),
+            (3, vec![], DigestVerdict::TooFew),
+            (5, vec![7, 7], DigestVerdict::TooFew),
+            (3, vec![7, 8, 7], DigestVerdict::Differ { digest: 7, wrong: nodes(&[2]) }),
+            (5, vec![9, 8, 7, 7, 7], DigestVerdict::Differ { digest: 7, wrong: nodes(&[1, 2]) }),
+            (3, vec![7, 8], DigestVerdict::NoMajority),
+            (3, vec![7, 8, 9], DigestVerdict::NoMajority),
+            (2, vec![7, 8], DigestVerdict::NoMajority),
+            (5, vec![7, 7, 8, 8], DigestVerdict::NoMajority),
         ] {
-            assert_eq!(judge(voters, &told(&digests)), expected, "{voters} voters, {digests:?}");
+            assert_eq!(
+                judge(voters, &reported(&digests)),
+                expected,
+                "{voters} voters, {digests:?}"
+            );
         }
     }
 
     /// Has a shard of three led by the one at this place.
     #[cfg(not(feature = "sim"))]
-    async fn lead(three: &crate::raft::fixtures::Three, shards: &[ShardService], place: usize) {
+    async fn lead(three: &crate::raft::fixtures::Three, shards: &[ShardHandle], place: usize) {
         let deadline = runtime::now() + Duration::from_secs(10);
         while !shards[place].is_leader() {
             assert!(runtime::now() < deadline, "the leadership did not move in time");
-            if let Some(at) = shards.iter().position(ShardService::is_leader) {
+            if let Some(at) = shards.iter().position(ShardHandle::is_leader) {
                 let to = Some(three.seats[place].node);
                 // One that has just come to lead has heard nobody yet: it is asked again.
                 shards[at].hand_over(three.seats[at].node, to).await.ok();
@@ -335,7 +345,6 @@ mod tests {
     fn pause_without_a_majority_ends_with_the_leadership() {
         use crate::ledger::UnixMs;
         use crate::raft::fixtures::{Three, run, until};
-        use crate::shard::{ShardLimits, ThirstLimits, open_shard};
         const LONG: Duration = Duration::from_secs(3_600);
         let limits = ShardLimits::trial();
         run(async {
@@ -348,13 +357,13 @@ mod tests {
                     Default::default(),
                 )
             };
-            let shards: Vec<ShardService> = three.seats.iter().map(open).collect();
+            let shards: Vec<ShardHandle> = three.seats.iter().map(open).collect();
             let place = three.led().await;
             let (shard, own) = (shards[place].clone(), three.seats[place].node);
             let (services, network) = (&shards[place..=place], three.seats[place].network.clone());
-            let (thirst, policy) = (ThirstLimits::trial(), Arc::new(crate::steward::RunOut));
-            let router = Router::open(own, services, Vec::new(), network, thirst, policy);
-            let rules = StewardRules {
+            let (waiters, policy) = (TransferLimits::trial(), Arc::new(SalesRatePolicy));
+            let router = Router::open(own, services, Vec::new(), network, waiters, policy);
+            let config = MaintenanceConfig {
                 checkpoint_log_bytes: u64::MAX,
                 checkpoint_commands: u64::MAX,
                 checkpoint_every: LONG,
@@ -363,10 +372,10 @@ mod tests {
                 own,
             };
             let (_stop, stopped) = watch::channel(false);
-            let mut comparison = Comparison::new(shard.clone(), router, rules, stopped);
+            let mut comparison = Comparison::new(shard.clone(), router, config, stopped);
             until("a fresh quorum", || shard.leads()).await;
             let first = comparison.next_index().await.expect("a new leadership compares");
-            comparison.pause(first, &told(&[7, 8]));
+            comparison.pause(first, &reported(&[7, 8]));
             assert!(!shard.leads(), "nobody knows who is right");
             assert_eq!(comparison.next_index().await, None);
             assert!(!shard.leads(), "as long as this leadership lasts");

@@ -7,19 +7,20 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
-use crate::duties::checkpoints::Keeping;
+use super::checkpoints::CheckpointSchedule;
 use crate::ledger::{Answer, Command, LeaderId, NodeId};
+use crate::routing::Router;
 use crate::runtime::{self, Instant};
-use crate::shard::{Outcome, Reply, Router, ShardService};
+use crate::shard::{Outcome, Reply, ShardHandle};
 
 /// How often a steward looks around.
-pub(super) const LOOK_EVERY: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// How long an entry of the steward may take.
-const COMMAND_MAX: Duration = Duration::from_secs(2);
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// What a steward goes by.
 #[derive(Debug, Clone, Copy)]
-pub struct StewardRules {
+pub struct MaintenanceConfig {
     /// A checkpoint is due after so many bytes of log.
     pub checkpoint_log_bytes: u64,
     /// A checkpoint is due after so many commands.
@@ -35,60 +36,68 @@ pub struct StewardRules {
 }
 
 /// One shard's steward.
-pub struct Steward {
-    shard: ShardService,
+pub struct Maintenance {
+    shard: ShardHandle,
     router: Arc<Router>,
-    rules: StewardRules,
+    config: MaintenanceConfig,
     stop: watch::Receiver<bool>,
-    stay: Stay,
+    tenure: Tenure,
     /// The leadership for which time was asked to advance once, so that it has a stamp to go by.
     timed: Option<LeaderId>,
 }
 
 /// How long leadership has been as it is: it came here, or a move from here was tried.
 #[derive(Debug, Clone, Copy)]
-struct Stay {
+struct Tenure {
     led: Option<LeaderId>,
     since: Instant,
 }
 
-impl Stay {
+impl Tenure {
     /// Tells whether it has lasted for longer than that. What has just come, by hand or by an
     /// election, begins anew.
     fn is_over(&mut self, led: Option<LeaderId>, now: Instant, lasts: Duration) -> bool {
         if self.led != led {
-            *self = Stay { led, since: now };
+            *self = Tenure { led, since: now };
         }
         now - self.since > lasts
     }
 }
 
-impl Steward {
-    /// Makes a steward; [`Steward::run`] must be called on the shard's runtime.
+impl Maintenance {
+    /// Makes a steward; [`Maintenance::run`] must be called on the shard's runtime.
     pub fn new(
-        shard: ShardService,
+        shard: ShardHandle,
         router: Arc<Router>,
-        rules: StewardRules,
+        config: MaintenanceConfig,
         stop: watch::Receiver<bool>,
-    ) -> Steward {
+    ) -> Maintenance {
         let now = runtime::now();
-        Steward { shard, router, rules, stop, stay: Stay { led: None, since: now }, timed: None }
+        Maintenance {
+            shard,
+            router,
+            config,
+            stop,
+            tenure: Tenure { led: None, since: now },
+            timed: None,
+        }
     }
 
     /// Looks after the shard until the node stops.
     pub async fn run(self) {
-        let keeping = Keeping::new(self.shard.group().clone(), self.rules, self.stop.clone());
-        futures_util::future::join(keeping.run(), self.look_around()).await;
+        let schedule =
+            CheckpointSchedule::new(self.shard.group().clone(), self.config, self.stop.clone());
+        futures_util::future::join(schedule.run(), self.poll_loop()).await;
     }
 
-    async fn look_around(mut self) {
+    async fn poll_loop(mut self) {
         while !*self.stop.borrow() {
             let swept_to_the_limit = self.advance_time().await;
             self.move_leadership().await;
             if swept_to_the_limit {
                 runtime::yield_now().await;
             } else {
-                runtime::sleep(LOOK_EVERY).await;
+                runtime::sleep(POLL_INTERVAL).await;
             }
         }
     }
@@ -114,7 +123,7 @@ impl Steward {
             return false;
         }
         self.timed = leader;
-        let deadline = runtime::now() + COMMAND_MAX;
+        let deadline = runtime::now() + COMMAND_TIMEOUT;
         let reply = self.router.command_on(self.shard.shard(), Command::Advance, deadline).await;
         match reply {
             Reply { outcome: Outcome::Answered(Answer::Advanced { swept }), .. } => swept > 0,
@@ -125,9 +134,9 @@ impl Steward {
     /// Brings leadership to its preferred node when that is caught up, at most every so often:
     /// what has just come here, by hand or by an election, stays for as long.
     async fn move_leadership(&mut self) {
-        let own = self.rules.own;
+        let own = self.config.own;
         let led = self.shard.group().leadership().map(|leadership| leadership.id);
-        let rested = self.stay.is_over(led, runtime::now(), self.rules.prefer_every);
+        let rested = self.tenure.is_over(led, runtime::now(), self.config.prefer_every);
         let Some(preferred) = self.router.preferred(self.shard.shard()) else { return };
         self.shard.prefer(preferred);
         if own == preferred || !rested || !self.shard.leads() {
@@ -136,7 +145,7 @@ impl Steward {
         if !self.shard.could_lead(own, preferred) {
             return;
         }
-        self.stay.since = runtime::now();
+        self.tenure.since = runtime::now();
         if let Err(why) = self.shard.hand_over(own, Some(preferred)).await {
             tracing::info!(shard = %self.shard.shard(), to = %preferred, %why, "no transfer");
             return;
@@ -156,7 +165,7 @@ mod tests {
         crate::raft::fixtures::run(async {
             let (at, minute) = (runtime::now(), Duration::from_secs(60));
             let led = |term| Some(LeaderId { term, node: NodeId(1) });
-            let mut stay = Stay { led: None, since: at };
+            let mut tenure = Tenure { led: None, since: at };
             for (after_s, led, over) in [
                 (70, None, true),
                 (71, led(2), false),
@@ -166,7 +175,7 @@ mod tests {
                 (193, led(4), false),
                 (194, led(4), true),
             ] {
-                let judged = stay.is_over(led, at + Duration::from_secs(after_s), minute);
+                let judged = tenure.is_over(led, at + Duration::from_secs(after_s), minute);
                 assert_eq!(judged, over, "after {after_s} s");
             }
         });

@@ -1,5 +1,8 @@
 //! Background work of a shard: expiry, checkpoints, leader placement and replica comparison.
 
-pub(crate) mod checkpoints;
-pub(crate) mod comparison;
-pub(crate) mod maintenance;
+mod checkpoints;
+mod comparison;
+mod maintenance;
+
+pub use comparison::Comparison;
+pub use maintenance::{Maintenance, MaintenanceConfig};

@@ -27,7 +27,7 @@ use super::{
 use crate::api::{self, ProblemKind};
 use crate::ledger::{Answer, Command, Found, OperationKind, Query, SchemaVersion, ShardId};
 use crate::runtime::{self, Instant};
-use crate::shard::{Consistency, Desk, Hop, Question, Reply, Request as Ask};
+use crate::shard::{Consistency, Hop, NodeApi, Question, Reply, Request as Ask};
 
 /// A body above its limit is read on up to so many times the limit, and thrown away.
 const DRAIN_FACTOR: usize = 4;
@@ -36,7 +36,7 @@ const CATCH_UP_MAX: Duration = Duration::from_millis(500);
 
 /// What the calls of one node share.
 pub struct Front {
-    pub(crate) desk: Arc<dyn Desk>,
+    pub(crate) desk: Arc<dyn NodeApi>,
     pub(crate) limits: Limits,
     pub(crate) counts: Counts,
     pub(crate) lifecycle: Lifecycle,
@@ -111,7 +111,7 @@ pub fn empty_handler_router() -> Router {
 
 impl Front {
     /// Makes the front of a node.
-    pub fn new(desk: Arc<dyn Desk>, limits: Limits) -> Arc<Front> {
+    pub fn new(desk: Arc<dyn NodeApi>, limits: Limits) -> Arc<Front> {
         Arc::new(Front {
             desk,
             limits,

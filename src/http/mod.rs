@@ -1,6 +1,6 @@
 //! HTTP v1: the router, the calls, the mapping to problems, metrics and the server.
 //!
-//! The room turns requests into [`crate::shard::Request`]s for a [`Desk`], and replies into
+//! The room turns requests into [`crate::shard::Request`]s for a [`NodeApi`], and replies into
 //! answers. It checks everything that comes from outside and decides nothing about stock. Handlers
 //! use no timers or sockets but [`crate::runtime`]'s, so the [`router`] also runs in the simulator
 //! through `Router::oneshot`; only `serve` knows tokio's.
@@ -61,7 +61,7 @@ pub use serve::{Connections, serve};
 use std::time::Duration;
 
 #[allow(unused_imports)]
-use crate::shard::Desk;
+use crate::shard::NodeApi;
 
 /// The bounds of the HTTP room.
 #[derive(Debug, Clone, PartialEq, Eq)]

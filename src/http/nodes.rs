@@ -20,8 +20,11 @@ use crate::ledger::{
     NodeId, NodeOperation, OperationKind, OperationState, OperationStep, SchemaRange,
     SchemaVersion, Seat, SeatRole, ShardId,
 };
+use crate::membership::{
+    ClusterView, JoinClaim, Order, OrderError, OrderOutcome, OrderPlan, describe_step, progress,
+};
 use crate::runtime;
-use crate::shard::{Claim, Order, Ordered, Plan, Rejected, Sight, progress, step_words, uuid_hex};
+use crate::shard::uuid_hex;
 
 /// How long a token lets somebody in when nobody says.
 const VALID_MS: u64 = 3_600_000;
@@ -30,9 +33,9 @@ const VALID_MS_BOUNDS: (u64, u64) = (1_000, 604_800_000);
 /// The longest address, region or token, in bytes.
 const TEXT_BYTES_MAX: usize = 255;
 
-fn failure(rejected: Rejected) -> Failure {
+fn failure(rejected: OrderError) -> Failure {
     match rejected {
-        Rejected::Rule(rule) => {
+        OrderError::Rule(rule) => {
             let known = ["node-is-known", "operation-is-known", "shard-is-known"];
             let kind = if known.contains(&rule.name) {
                 ProblemKind::NotFound
@@ -43,8 +46,8 @@ fn failure(rejected: Rejected) -> Failure {
             failure.problem.reason = Some(rule.name.to_owned());
             failure
         }
-        Rejected::Unavailable(words) => Failure::new(ProblemKind::NotServing, words),
-        Rejected::Unknown(words) => Failure::new(ProblemKind::OutcomeUnknown, words),
+        OrderError::Unavailable(words) => Failure::new(ProblemKind::NotServing, words),
+        OrderError::Unknown(words) => Failure::new(ProblemKind::OutcomeUnknown, words),
     }
 }
 
@@ -218,15 +221,15 @@ async fn give(
     })?;
     let ordered = ordered.map_err(failure)?;
     Ok(match ordered {
-        Ordered::Planned(plan) => {
-            let Plan { steps, warnings } = plan;
+        OrderOutcome::Planned(plan) => {
+            let OrderPlan { steps, warnings } = plan;
             let plan = api::NodePlan { steps, warnings };
             wire::json(StatusCode::OK, &plan, &Stamp::default())
         }
-        Ordered::Done(done) => {
+        OrderOutcome::Done(done) => {
             wire::json(StatusCode::OK, &api::NodeDone { done }, &Stamp::default())
         }
-        Ordered::Begun(ruling) => {
+        OrderOutcome::Begun(ruling) => {
             let operation = ruling.sight.roster.operations.get(&ruling.id);
             let operation = operation.map(|one| operation_of(ruling.id, one, &ruling.sight));
             let change = api::NodeChange {
@@ -263,7 +266,7 @@ pub(crate) async fn join(front: &Front, call: &Call) -> Result<Response, Failure
     let reads = SchemaRange::up_to(newest.unwrap_or_default());
     fields.end(&mut broken);
     let claim = (|| {
-        Some(Claim {
+        Some(JoinClaim {
             token: token?,
             log_uuid: log_uuid?,
             peer_addr: peer_addr?,
@@ -299,7 +302,7 @@ pub(crate) async fn join(front: &Front, call: &Call) -> Result<Response, Failure
     Ok(wire::json(StatusCode::OK, &joined, &Stamp::default()))
 }
 
-fn node_of(node: NodeId, seat: &Seat, sight: &Sight) -> api::NodeSeat {
+fn node_of(node: NodeId, seat: &Seat, sight: &ClusterView) -> api::NodeSeat {
     let leader_is = |shard: &ShardId| sight.leader(*shard).is_some_and(|(lead, _)| lead == node);
     let votes_in = |shard: &ShardId| {
         let leader = sight.leader(*shard).map(|(_, replica)| replica);
@@ -336,13 +339,13 @@ fn node_of(node: NodeId, seat: &Seat, sight: &Sight) -> api::NodeSeat {
     }
 }
 
-fn operations_of(sight: &Sight) -> Vec<api::NodeOperation> {
+fn operations_of(sight: &ClusterView) -> Vec<api::NodeOperation> {
     let all = sight.roster.operations.iter();
     all.map(|(id, operation)| operation_of(*id, operation, sight)).collect()
 }
 
 fn kind_word(kind: OperationKind) -> &'static str {
-    crate::shard::kind_word(kind)
+    crate::membership::operation_name(kind)
 }
 
 fn step_word(step: OperationStep) -> &'static str {
@@ -359,7 +362,7 @@ fn step_word(step: OperationStep) -> &'static str {
     }
 }
 
-fn operation_of(id: u64, operation: &NodeOperation, sight: &Sight) -> api::NodeOperation {
+fn operation_of(id: u64, operation: &NodeOperation, sight: &ClusterView) -> api::NodeOperation {
     let state = match operation.state {
         OperationState::Waiting => "waiting",
         OperationState::Queued => "queued",
@@ -370,7 +373,7 @@ fn operation_of(id: u64, operation: &NodeOperation, sight: &Sight) -> api::NodeO
     let steps = progress(operation, sight).into_iter();
     let steps = steps.map(|view| api::OperationStep {
         step: step_word(view.step).to_owned(),
-        title: step_words(view.step).to_owned(),
+        title: describe_step(view.step).to_owned(),
         state: match (view.done, view.step == operation.step) {
             // It is left a moment after it is done; until then it is where the operation stands.
             (true | false, true) if !operation.state.has_ended() => "running",
@@ -397,7 +400,7 @@ fn operation_of(id: u64, operation: &NodeOperation, sight: &Sight) -> api::NodeO
     }
 }
 
-fn shard_of(shard: ShardId, sight: &Sight) -> api::ShardMembers {
+fn shard_of(shard: ShardId, sight: &ClusterView) -> api::ShardMembers {
     let leader = sight.leader(shard);
     let replicas = sight.told.iter().filter_map(|(node, told)| {
         let replica = told.replica(shard)?;

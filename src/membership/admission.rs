@@ -2,26 +2,26 @@
 
 use std::sync::Arc;
 
+use super::member_rpc::member_spec;
+use super::operation::cancel;
+use super::order::OrderError;
+use super::preflight::RuleViolation;
+use super::progress::enter_step;
+use super::token::read_token;
 use crate::ledger::{
-    NodeId, OperationKind, OperationState, OperationStep, Roster, SchemaRange, SchemaVersion,
-    SeatRole, UnixMs,
+    NodeId, NodeOperation, OperationKind, OperationState, OperationStep, Roster, SchemaRange,
+    SchemaVersion, Seat, SeatRole, UnixMs,
 };
-use crate::membership::member_rpc::spec;
-use crate::membership::operation::cancel;
-use crate::membership::order::Rejected;
-use crate::membership::preflight::Rule;
-use crate::membership::progress::enter;
-use crate::membership::token::read_token;
-use crate::routing::router::Router;
+use crate::routing::Router;
 use crate::runtime::Instant;
-use crate::shard::question::MemberSpec;
+use crate::shard::MemberSpec;
 
 /// How often a claim is judged anew when another change came first.
-const TRIES: usize = 8;
+const ATTEMPTS_MAX: usize = 8;
 
 /// What a new machine says of itself.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Claim {
+pub struct JoinClaim {
     /// The token.
     pub token: String,
     /// The log that it will vote with, which it has drawn and written down before it asks: the
@@ -48,18 +48,18 @@ pub struct Admission {
     pub members: Vec<MemberSpec>,
 }
 
-fn rule<T>(name: &'static str, words: impl Into<String>) -> Result<T, Rule> {
-    Err(Rule { name, words: words.into() })
+fn rule<T>(name: &'static str, words: impl Into<String>) -> Result<T, RuleViolation> {
+    Err(RuleViolation { name, words: words.into() })
 }
 
 /// Writes a claim into a roster of a cluster that writes this schema version. `None`: it stands
 /// there already.
 pub(crate) fn admit(
     (roster, active): (&Roster, SchemaVersion),
-    claim: &Claim,
+    claim: &JoinClaim,
     (operation, print): (u64, u128),
     now: UnixMs,
-) -> Result<(NodeId, Option<(Roster, UnixMs)>), Rule> {
+) -> Result<(NodeId, Option<(Roster, UnixMs)>), RuleViolation> {
     const ANOTHER: &str = "run `holdfast node add` for another one";
     let Some(known) = roster.operations.get(&operation) else {
         return rule("token-is-known", format!("the cluster knows no such token: {ANOTHER}"));
@@ -123,18 +123,17 @@ pub(crate) fn admit(
     if let Some(operation) = next.operations.get_mut(&operation) {
         operation.state = if idle { OperationState::Running } else { OperationState::Queued };
     }
-    enter(&mut next, operation, OperationStep::Learn, "", now);
-    forget_the_gone(&mut next, operation);
+    enter_step(&mut next, operation, OperationStep::Learn, "", now);
+    drop_stale_replacement(&mut next, operation);
     Ok((node, Some((next, expires_at))))
 }
 
 /// Makes an operation whose other node was removed meanwhile what is left of it: a node more.
-pub(crate) fn forget_the_gone(roster: &mut Roster, id: u64) {
+pub(crate) fn drop_stale_replacement(roster: &mut Roster, id: u64) {
     let Roster { operations, nodes, .. } = roster;
     let Some(operation) = operations.get_mut(&id) else { return };
     let Some(replaced) = operation.replaces else { return };
-    let stays =
-        |seat: &crate::ledger::Seat| matches!(seat.role, SeatRole::Voter | SeatRole::Learner);
+    let stays = |seat: &Seat| matches!(seat.role, SeatRole::Voter | SeatRole::Learner);
     if operation.step <= OperationStep::CatchUp && !nodes.get(&replaced).is_some_and(stays) {
         operation.kind = OperationKind::Add;
         operation.replaces = None;
@@ -144,8 +143,8 @@ pub(crate) fn forget_the_gone(roster: &mut Roster, id: u64) {
 }
 
 /// Gives up every invitation whose token has run out; tells whether there was one.
-pub(crate) fn expire(roster: &mut Roster, now: UnixMs) -> bool {
-    let late = |one: &&crate::ledger::NodeOperation| {
+pub(crate) fn expire_invitations(roster: &mut Roster, now: UnixMs) -> bool {
+    let late = |one: &&NodeOperation| {
         one.state == OperationState::Waiting
             && one.ticket.is_some_and(|ticket| now >= ticket.expires_at)
     };
@@ -166,22 +165,22 @@ impl Router {
     ///
     /// # Errors
     ///
-    /// [`Rejected`].
+    /// [`OrderError`].
     pub async fn admit(
         self: Arc<Router>,
-        claim: Claim,
+        claim: JoinClaim,
         deadline: Instant,
-    ) -> Result<Admission, Rejected> {
+    ) -> Result<Admission, OrderError> {
         let Some((operation, token)) = read_token(&claim.token) else {
-            return Err(Rejected::Rule(Rule {
+            return Err(OrderError::Rule(RuleViolation {
                 name: "token-is-known",
                 words: "this is no token: `holdfast node add` prints one".to_owned(),
             }));
         };
-        self.advance_roster(deadline).await.map_err(Rejected::Unavailable)?;
-        for _ in 0..TRIES {
+        self.advance_roster(deadline).await.map_err(OrderError::Unavailable)?;
+        for _ in 0..ATTEMPTS_MAX {
             let read = self.read_roster(deadline).await;
-            let (roster, now) = read.map_err(Rejected::Unavailable)?;
+            let (roster, now) = read.map_err(OrderError::Unavailable)?;
             let token = (operation, self.ticket_print(operation, &token));
             let active = self.schema_of(&roster, deadline).await?;
             let (node, change) = admit((&roster, active), &claim, token, now)?;
@@ -194,18 +193,18 @@ impl Router {
                     next
                 }
             };
-            let members = seated.present().map(|(node, seat)| spec(node, seat)).collect();
+            let members = seated.present().map(|(node, seat)| member_spec(node, seat)).collect();
             return Ok(Admission { node, operation, members });
         }
         let words = "others change the nodes at the same time: try again";
-        Err(Rejected::Unavailable(words.to_owned()))
+        Err(OrderError::Unavailable(words.to_owned()))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ledger::{NodeOperation, Seat, Ticket};
+    use crate::ledger::Ticket;
 
     const PRINT: u128 = 77;
     const FIRST: SchemaVersion = SchemaVersion::FIRST;
@@ -238,8 +237,8 @@ mod tests {
         }
     }
 
-    fn claim(log: u8, at: &str) -> Claim {
-        Claim {
+    fn claim(log: u8, at: &str) -> JoinClaim {
+        JoinClaim {
             token: String::new(),
             log_uuid: [log; 16],
             peer_addr: format!("{at}:1"),
@@ -271,7 +270,7 @@ mod tests {
     #[test]
     fn wrong_late_and_doubled_claims_are_refused_each_for_its_reason() {
         let before = roster();
-        let judged = |claim: &Claim, operation, print, now| {
+        let judged = |claim: &JoinClaim, operation, print, now| {
             let judged = admit((&before, FIRST), claim, (operation, print), UnixMs(now));
             judged.expect_err("refused").name
         };
@@ -332,8 +331,8 @@ mod tests {
     #[test]
     fn invitation_that_nobody_took_ends_with_its_token_and_its_id_is_not_given_again() {
         let mut roster = roster();
-        assert!(!expire(&mut roster, UnixMs(999)));
-        assert!(expire(&mut roster, UnixMs(1_000)));
+        assert!(!expire_invitations(&mut roster, UnixMs(999)));
+        assert!(expire_invitations(&mut roster, UnixMs(1_000)));
         assert_eq!(roster.operations[&2].state, OperationState::Cancelled);
         assert!(!roster.nodes.contains_key(&NodeId(4)));
         assert_eq!(roster.next_node, 5);

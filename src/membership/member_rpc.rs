@@ -10,26 +10,26 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::report::{ClusterView, NodeReport, ReplicaReport};
 use crate::codec;
 use crate::collect::CollectTree;
-use crate::ledger::{NodeId, ROSTER_SHARD, Roster, SchemaRange, SeatRole, ShardId};
-use crate::membership::report::{NodeReport, ReplicaReport, Sight};
+use crate::ledger::{NodeId, ROSTER_SHARD, Roster, SchemaRange, Seat, SeatRole, ShardId};
 use crate::peer::{Conversation, PeerId, ReplyTo};
-use crate::routing::router::Router;
+use crate::routing::Router;
 use crate::runtime::{self, Instant};
-use crate::shard::question::MemberSpec;
+use crate::shard::{MemberSpec, uuid_hex};
 
 /// The frame kind of errands.
-pub(crate) const ERRAND_FRAME: u16 = 36;
+pub(crate) const MEMBER_RPC_FRAME: u16 = 36;
 /// How long a node may take to tell how its replicas are.
-pub(crate) const REPORT_MAX: Duration = Duration::from_millis(500);
+pub(crate) const REPORT_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// How long it may take to write new addresses down.
-const MOVE_MAX: Duration = Duration::from_secs(1);
+const MOVE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// What one node asks of another.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Errand {
+pub(crate) enum MemberRequest {
     /// How its replicas are.
     Report,
     /// Hand the leadership of a shard over, to this node or to whoever can win.
@@ -41,7 +41,7 @@ pub(crate) enum Errand {
     /// I am at other addresses now. One whom no leader finds can reach the others all the same.
     Moved(MemberSpec),
     /// How do I stand? The only one that a stranger may ask.
-    Standing,
+    Status,
     /// Which schema versions it reads.
     Schema,
     /// The roster, as far as it has applied it.
@@ -50,17 +50,17 @@ pub(crate) enum Errand {
 
 /// What is answered.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Errands {
+pub(crate) enum MemberResponse {
     Report(NodeReport),
     Done(Result<String, String>),
-    Standing(Standing),
+    Status(MemberStatus),
     Schema(SchemaRange),
     Roster(Box<Roster>),
 }
 
 /// How a node stands in the cluster, as another knows it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Standing {
+pub enum MemberStatus {
     /// It belongs to it, or this node knows nothing against it.
     Member,
     /// It was removed, or its log is not the one on record; in words.
@@ -68,24 +68,24 @@ pub enum Standing {
 }
 
 /// Judges how a peer stands by a roster.
-pub fn standing(roster: &Roster, peer: &PeerId) -> Standing {
+pub fn member_status(roster: &Roster, peer: &PeerId) -> MemberStatus {
     let node = peer.node;
     match roster.nodes.get(&node) {
-        Some(seat) if seat.role == SeatRole::Removed => Standing::Ended(removed_words(node)),
+        Some(seat) if seat.role == SeatRole::Removed => MemberStatus::Ended(removal_message(node)),
         Some(seat) if seat.log_uuid != peer.log_uuid && seat.log_uuid != [0; 16] => {
-            Standing::Ended(format!(
+            MemberStatus::Ended(format!(
                 "the cluster has another log on record for node {node}: this one was wiped or \
                  made anew, so it has forgotten what the node promised and may not vote. Bring \
                  this machine back under a new id: `holdfast node replace {node}`, then empty its \
                  data directory and start it with the token"
             ))
         }
-        Some(_) | None => Standing::Member,
+        Some(_) | None => MemberStatus::Member,
     }
 }
 
 /// Says to a node that it was removed.
-pub(crate) fn removed_words(node: NodeId) -> String {
+pub(crate) fn removal_message(node: NodeId) -> String {
     format!(
         "node {node} was removed from the cluster, and its id is never used again. To bring this \
          machine back: run `holdfast node add` on another node, empty this one's data directory, \
@@ -95,9 +95,9 @@ pub(crate) fn removed_words(node: NodeId) -> String {
 
 /// Says to a peer why it is not let in.
 fn stranger_words(roster: &Roster, peer: &PeerId) -> String {
-    match standing(roster, peer) {
-        Standing::Ended(why) => why,
-        Standing::Member => format!(
+    match member_status(roster, peer) {
+        MemberStatus::Ended(why) => why,
+        MemberStatus::Member => format!(
             "{peer} is no member of this cluster: a node whose log was lost or made anew is let in \
              under a new id only: `holdfast node replace {}` gives it one",
             peer.node
@@ -136,15 +136,17 @@ impl Conversation for Lobby {
         if let Some(inside) = &mut self.inside {
             return inside.frame(kind, body, reply);
         }
-        let asked = (kind == ERRAND_FRAME).then(|| codec::decode::<Errand>(&body).ok()).flatten();
+        let asked = (kind == MEMBER_RPC_FRAME)
+            .then(|| codec::decode::<MemberRequest>(&body).ok())
+            .flatten();
         let known = self.router.with_roster(|roster| match asked {
-            Some(Errand::Standing) if roster.nodes.contains_key(&self.peer.node) => {
-                Ok(standing(roster, &self.peer))
+            Some(MemberRequest::Status) if roster.nodes.contains_key(&self.peer.node) => {
+                Ok(member_status(roster, &self.peer))
             }
             Some(_) | None => Err(stranger_words(roster, &self.peer)),
         });
         match known {
-            Ok(standing) => answer(reply, &Errands::Standing(standing)),
+            Ok(member_status) => answer(reply, &MemberResponse::Status(member_status)),
             Err(why) => reply.refuse(why),
         }
     }
@@ -156,7 +158,7 @@ impl Conversation for Lobby {
     }
 }
 
-fn answer(reply: ReplyTo, told: &Errands) {
+fn answer(reply: ReplyTo, told: &MemberResponse) {
     match codec::encode(told) {
         Ok(bytes) => reply.send(Bytes::from(bytes)),
         Err(error) => reply.refuse(error.to_string()),
@@ -179,30 +181,38 @@ impl Router {
 
     /// Serves an errand of a member.
     pub(crate) fn attend(self: &Arc<Router>, body: &Bytes, reply: ReplyTo) {
-        let errand: Errand = match codec::decode(body) {
-            Ok(errand) => errand,
+        let request: MemberRequest = match codec::decode(body) {
+            Ok(request) => request,
             Err(error) => return reply.refuse(error.to_string()),
         };
         let router = Arc::clone(self);
         runtime::spawn(async move {
-            let told = router.run_errand(errand).await;
+            let told = router.handle(request).await;
             answer(reply, &told);
         });
     }
 
-    async fn run_errand(self: &Arc<Router>, errand: Errand) -> Errands {
-        match errand {
-            Errand::Report => Errands::Report(self.report()),
-            Errand::HandOver { shard, to } => Errands::Done(self.hand_over_here(shard, to).await),
-            Errand::Checkpoint { shard } => Errands::Done(self.checkpoint_here(shard).await),
-            Errand::Dismiss { why } => {
-                self.dismiss(why);
-                Errands::Done(Ok("told".to_owned()))
+    async fn handle(self: &Arc<Router>, request: MemberRequest) -> MemberResponse {
+        match request {
+            MemberRequest::Report => MemberResponse::Report(self.report()),
+            MemberRequest::HandOver { shard, to } => {
+                MemberResponse::Done(self.hand_over_here(shard, to).await)
             }
-            Errand::Moved(member) => Errands::Done(self.move_seat(member).await),
-            Errand::Standing => Errands::Standing(Standing::Member),
-            Errand::Schema => Errands::Schema(self.reads_here()),
-            Errand::Roster => Errands::Roster(Box::new(self.with_roster(Roster::clone))),
+            MemberRequest::Checkpoint { shard } => {
+                MemberResponse::Done(self.checkpoint_here(shard).await)
+            }
+            MemberRequest::Dismiss { why } => {
+                self.dismiss(why);
+                MemberResponse::Done(Ok("told".to_owned()))
+            }
+            MemberRequest::Moved(member) => {
+                MemberResponse::Done(self.update_addresses(member).await)
+            }
+            MemberRequest::Status => MemberResponse::Status(MemberStatus::Member),
+            MemberRequest::Schema => MemberResponse::Schema(self.reads_here()),
+            MemberRequest::Roster => {
+                MemberResponse::Roster(Box::new(self.with_roster(Roster::clone)))
+            }
         }
     }
 
@@ -233,7 +243,7 @@ impl Router {
                     let checkpoint = place.group.checkpoints().current();
                     let checkpoint = checkpoint.and_then(|(_, header)| header.state.position);
                     ReplicaReport {
-                        shard: place.door.shard,
+                        shard: place.sender.shard,
                         leads: place.fence.may_propose().ok(),
                         settled: membership.committed,
                         members: membership.members.keys().copied().collect_tree(),
@@ -254,17 +264,17 @@ impl Router {
     }
 
     /// Sends an errand to a node and waits for what comes of it.
-    pub(crate) async fn send_errand(
+    pub(crate) async fn send_request(
         self: &Arc<Router>,
         to: &MemberSpec,
-        errand: Errand,
+        request: MemberRequest,
         deadline: Instant,
-    ) -> Result<Errands, String> {
+    ) -> Result<MemberResponse, String> {
         if to.node == self.own() {
-            return Ok(self.run_errand(errand).await);
+            return Ok(self.handle(request).await);
         }
-        let body = codec::encode(&errand).map_err(|error| error.to_string())?;
-        let sent = self.link(to).send(ERRAND_FRAME, Bytes::from(body), deadline);
+        let body = codec::encode(&request).map_err(|error| error.to_string())?;
+        let sent = self.link(to).send(MEMBER_RPC_FRAME, Bytes::from(body), deadline);
         let answer = sent.await.map_err(|error| error.to_string())?;
         codec::decode(&answer).map_err(|error| error.to_string())
     }
@@ -274,14 +284,14 @@ impl Router {
     async fn ask_all<T>(
         self: &Arc<Router>,
         to: impl IntoIterator<Item = MemberSpec>,
-        errand: Errand,
-        take: fn(Errands) -> Option<T>,
+        request: MemberRequest,
+        take: fn(MemberResponse) -> Option<T>,
     ) -> BTreeMap<NodeId, T> {
         let asked = to.into_iter().map(|member| {
-            let errand = errand.clone();
+            let request = request.clone();
             async move {
-                let deadline = runtime::now() + REPORT_MAX;
-                let told = self.send_errand(&member, errand, deadline).await.ok()?;
+                let deadline = runtime::now() + REPORT_TIMEOUT;
+                let told = self.send_request(&member, request, deadline).await.ok()?;
                 Some((member.node, take(told)?))
             }
         });
@@ -292,8 +302,9 @@ impl Router {
         self: &Arc<Router>,
         of: impl IntoIterator<Item = MemberSpec>,
     ) -> BTreeMap<NodeId, NodeReport> {
-        let report = |told| if let Errands::Report(report) = told { Some(report) } else { None };
-        self.ask_all(of, Errand::Report, report).await
+        let report =
+            |told| if let MemberResponse::Report(report) = told { Some(report) } else { None };
+        self.ask_all(of, MemberRequest::Report, report).await
     }
 
     fn others(&self) -> impl Iterator<Item = MemberSpec> + use<> {
@@ -302,20 +313,17 @@ impl Router {
     }
 
     /// Asks every node of a roster how its replicas are.
-    pub async fn look_at(self: &Arc<Router>, roster: Roster) -> Sight {
+    pub async fn look_at(self: &Arc<Router>, roster: Roster) -> ClusterView {
         let told = self.ask_reports(present(&roster)).await;
         let (schema, reads) = (self.schema_here().0, BTreeMap::new());
-        Sight { roster, shards: self.shard_count(), told, schema, reads }
+        ClusterView { roster, shards: self.shard_count(), told, schema, reads }
     }
 
     /// Asks every member whether it leads a shard, and returns the one that says so, its quorum
     /// fresh, of the newest leadership.
-    pub(crate) async fn leader_by_its_own_word(
-        self: &Arc<Router>,
-        shard: ShardId,
-    ) -> Option<NodeId> {
+    pub(crate) async fn poll_leader(self: &Arc<Router>, shard: ShardId) -> Option<NodeId> {
         let told = self.ask_reports(self.members()).await;
-        let sight = Sight { told, ..Sight::default() };
+        let sight = ClusterView { told, ..ClusterView::default() };
         sight.leader(shard).map(|(node, _)| node)
     }
 
@@ -324,8 +332,9 @@ impl Router {
         self: &Arc<Router>,
         roster: &Roster,
     ) -> BTreeMap<NodeId, SchemaRange> {
-        let reads = |told| if let Errands::Schema(reads) = told { Some(reads) } else { None };
-        self.ask_all(present(roster), Errand::Schema, reads).await
+        let reads =
+            |told| if let MemberResponse::Schema(reads) = told { Some(reads) } else { None };
+        self.ask_all(present(roster), MemberRequest::Schema, reads).await
     }
 
     /// Tells a node that it was removed.
@@ -334,17 +343,17 @@ impl Router {
     ///
     /// Words, when it did not answer.
     pub async fn tell_removed(self: &Arc<Router>, member: &MemberSpec) -> Result<(), String> {
-        let why = removed_words(member.node);
-        let deadline = runtime::now() + REPORT_MAX;
-        self.send_errand(member, Errand::Dismiss { why }, deadline).await.map(|_| ())
+        let why = removal_message(member.node);
+        let deadline = runtime::now() + REPORT_TIMEOUT;
+        self.send_request(member, MemberRequest::Dismiss { why }, deadline).await.map(|_| ())
     }
 
     /// Writes the new addresses of a member into the roster.
-    async fn move_seat(self: &Arc<Router>, member: MemberSpec) -> Result<String, String> {
-        let deadline = runtime::now() + MOVE_MAX;
+    async fn update_addresses(self: &Arc<Router>, member: MemberSpec) -> Result<String, String> {
+        let deadline = runtime::now() + MOVE_TIMEOUT;
         let (mut roster, _) = self.read_roster(deadline).await?;
         let seat = roster.nodes.get_mut(&member.node).ok_or("the roster has no such node")?;
-        if crate::shard::uuid_hex(&seat.log_uuid) != member.log_uuid {
+        if uuid_hex(&seat.log_uuid) != member.log_uuid {
             return Err("the roster has another log for that node".to_owned());
         }
         if (&seat.peer_addr, &seat.http_addr) != (&member.peer_addr, &member.http_addr) {
@@ -366,20 +375,20 @@ impl Router {
     /// Words, when nobody could write it down.
     pub async fn tell_moved(self: &Arc<Router>, own: MemberSpec) -> Result<(), String> {
         // It may lead the roster's shard itself: then no other member reaches that leader.
-        let mut last = match self.move_seat(own.clone()).await {
+        let mut last = match self.update_addresses(own.clone()).await {
             Ok(_) => return Ok(()),
             Err(why) => why,
         };
         for member in self.others() {
-            let deadline = runtime::now() + MOVE_MAX;
-            match self.send_errand(&member, Errand::Moved(own.clone()), deadline).await {
-                Ok(Errands::Done(Ok(_))) => return Ok(()),
-                Ok(Errands::Done(Err(why))) | Err(why) => last = why,
+            let deadline = runtime::now() + MOVE_TIMEOUT;
+            match self.send_request(&member, MemberRequest::Moved(own.clone()), deadline).await {
+                Ok(MemberResponse::Done(Ok(_))) => return Ok(()),
+                Ok(MemberResponse::Done(Err(why))) | Err(why) => last = why,
                 Ok(
-                    Errands::Report(_)
-                    | Errands::Standing(_)
-                    | Errands::Schema(_)
-                    | Errands::Roster(_),
+                    MemberResponse::Report(_)
+                    | MemberResponse::Status(_)
+                    | MemberResponse::Schema(_)
+                    | MemberResponse::Roster(_),
                 ) => {}
             }
         }
@@ -390,31 +399,36 @@ impl Router {
     /// them knows.
     pub async fn ask_standing(self: &Arc<Router>) -> Option<String> {
         let ended = |told| {
-            if let Errands::Standing(Standing::Ended(why)) = told { Some(why) } else { None }
+            if let MemberResponse::Status(MemberStatus::Ended(why)) = told {
+                Some(why)
+            } else {
+                None
+            }
         };
-        let told = self.ask_all(self.others(), Errand::Standing, ended).await;
+        let told = self.ask_all(self.others(), MemberRequest::Status, ended).await;
         told.into_values().next()
     }
 
     /// Asks the other members for the roster, and returns the newest that any has applied: what a
     /// member has applied is committed.
     pub async fn ask_roster(self: &Arc<Router>) -> Option<Roster> {
-        let roster = |told| if let Errands::Roster(roster) = told { Some(*roster) } else { None };
-        let told = self.ask_all(self.others(), Errand::Roster, roster).await;
+        let roster =
+            |told| if let MemberResponse::Roster(roster) = told { Some(*roster) } else { None };
+        let told = self.ask_all(self.others(), MemberRequest::Roster, roster).await;
         told.into_values().max_by_key(|roster| roster.revision)
     }
 }
 
 /// The nodes of a roster that are there.
 fn present(roster: &Roster) -> impl Iterator<Item = MemberSpec> + '_ {
-    roster.present().map(|(node, seat)| spec(node, seat))
+    roster.present().map(|(node, seat)| member_spec(node, seat))
 }
 
 /// A seat as the rest of the node knows a member.
-pub fn spec(node: NodeId, seat: &crate::ledger::Seat) -> MemberSpec {
+pub fn member_spec(node: NodeId, seat: &Seat) -> MemberSpec {
     MemberSpec {
         node,
-        log_uuid: crate::shard::uuid_hex(&seat.log_uuid),
+        log_uuid: uuid_hex(&seat.log_uuid),
         peer_addr: seat.peer_addr.clone(),
         http_addr: seat.http_addr.clone(),
         region: seat.region.clone(),

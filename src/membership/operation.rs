@@ -1,18 +1,17 @@
 //! Operations as they are written into a roster: begun, queued behind nobody, given up.
 
+use super::order::{Order, OrderError};
+use super::preemption::preempt;
+use super::preflight::RuleViolation;
+use super::progress::{enter_step, steps_of};
+use super::report::ClusterView;
+use super::token::token_fingerprint;
 use crate::collect::CollectTree;
 use crate::ledger::{
     NodeId, NodeOperation, OperationKind, OperationState, OperationStep, Roster, Seat, SeatRole,
     Ticket, UnixMs,
 };
-use crate::membership::order::{Order, Rejected};
-use crate::membership::preemption::give_way;
-use crate::membership::preflight::Rule;
-use crate::membership::progress::{enter, steps_of};
-use crate::membership::report::Sight;
-use crate::membership::token::print_of;
-use crate::shard::question::MemberSpec;
-use crate::shard::uuid_bytes;
+use crate::shard::{MemberSpec, uuid_bytes};
 
 /// Makes the roster of a cluster whose membership was never changed.
 pub(crate) fn first_roster(members: &[MemberSpec], now: UnixMs) -> Roster {
@@ -39,7 +38,7 @@ pub(crate) fn first_roster(members: &[MemberSpec], now: UnixMs) -> Roster {
 pub(crate) fn begin(
     roster: &mut Roster,
     order: &Order,
-    sight: &Sight,
+    sight: &ClusterView,
     now: UnixMs,
     secret: &[u8; 16],
     tag_key: &[u8; 16],
@@ -50,7 +49,7 @@ pub(crate) fn begin(
     let superseded = roster.running().filter(|(_, running)| order.supersedes(running, sight));
     let superseded = superseded.map(|(other, _)| other);
     if let Some(other) = superseded {
-        give_way(roster, other, id, sight, now);
+        preempt(roster, other, id, sight, now);
     }
     let (node, replaces, valid) = match order {
         Order::Add { valid, region, .. } => {
@@ -68,7 +67,7 @@ pub(crate) fn begin(
         | Order::Upgrade => (NodeId(0), None, None),
     };
     let ticket = valid.map(|valid| Ticket {
-        print: print_of(tag_key, id, secret),
+        print: token_fingerprint(tag_key, id, secret),
         expires_at: UnixMs(
             now.0.saturating_add(u64::try_from(valid.as_millis()).unwrap_or(u64::MAX)),
         ),
@@ -100,9 +99,9 @@ pub(crate) fn begin(
             other.ticket = None;
         }
         roster.nodes.remove(&node);
-        enter(roster, id, OperationStep::End, "it had not come", now);
+        enter_step(roster, id, OperationStep::End, "it had not come", now);
     } else {
-        enter(roster, id, first, "", now);
+        enter_step(roster, id, first, "", now);
     }
     id
 }
@@ -117,8 +116,8 @@ fn invite(roster: &mut Roster, region: Option<&str>, now: UnixMs) -> NodeId {
 }
 
 /// Gives up an operation whose machine has not come, or that waits for its turn.
-pub(crate) fn cancel(roster: &mut Roster, id: u64, now: UnixMs) -> Result<(), Rejected> {
-    let rule = |name, words| Rejected::Rule(Rule { name, words });
+pub(crate) fn cancel(roster: &mut Roster, id: u64, now: UnixMs) -> Result<(), OrderError> {
+    let rule = |name, words| OrderError::Rule(RuleViolation { name, words });
     let Some(operation) = roster.operations.get_mut(&id) else {
         return Err(rule("operation-is-known", format!("there is no operation {id}")));
     };

@@ -3,32 +3,32 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::member_rpc::{MemberRequest, MemberResponse, REPORT_TIMEOUT};
+use super::operation::{begin, cancel, first_roster};
+use super::preflight::{OrderPlan, RuleViolation, may_lead, plan};
+use super::report::ClusterView;
+use super::token::{token_fingerprint, token_of};
 use crate::ledger::{
     Answer, Command, Found, NodeId, NodeOperation, OperationKind, Query, ROSTER_SHARD, Refusal,
     Roster, SetRoster, ShardId, UnixMs,
 };
-use crate::membership::member_rpc::{Errand, Errands, REPORT_MAX};
-use crate::membership::operation::{begin, cancel, first_roster};
-use crate::membership::preflight::{Plan, Rule, may_lead, plan};
-use crate::membership::report::Sight;
-use crate::membership::token::{print_of, token_of};
-use crate::routing::router::Router;
+use crate::routing::Router;
 use crate::runtime::{self, Instant};
-use crate::shard::question::{MemberSpec, Outcome, Question};
+use crate::shard::{MemberSpec, Outcome, Question};
 
 /// How often an order is judged anew when another change came first.
-const TRIES: usize = 8;
+const ATTEMPTS_MAX: usize = 8;
 /// How often it is looked who leads a shard that was handed over.
-const LOOK_EVERY: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// How long what may pass by itself is looked at before it refuses an order: longer than an
 /// election with default timers takes.
-const PASSES_WITHIN: Duration = Duration::from_secs(2);
+const TRANSIENT_WAIT_MAX: Duration = Duration::from_secs(2);
 /// How long the nodes rest before they are asked again.
-const ASK_AGAIN_AFTER: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// How long the roster is waited for by an order that can do without.
-const SIGHT_MAX: Duration = Duration::from_secs(1);
+const VIEW_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a checkpoint may take.
-const CHECKPOINT_MAX: Duration = Duration::from_secs(60);
+const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// What an operator asks for.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -139,56 +139,56 @@ impl Order {
 
 /// What came of an order.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Ordered {
+pub enum OrderOutcome {
     /// What it would do.
-    Planned(Plan),
+    Planned(OrderPlan),
     /// It is an operation now.
-    Begun(Box<Ruling>),
+    Begun(Box<StartedOperation>),
     /// It is done, in words.
     Done(String),
 }
 
 /// An operation that was taken.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Ruling {
+pub struct StartedOperation {
     /// The operation.
     pub id: u64,
     /// What it will do.
-    pub plan: Plan,
+    pub plan: OrderPlan,
     /// The token for the machine that is awaited.
     pub token: Option<String>,
     /// What was seen.
-    pub sight: Sight,
+    pub sight: ClusterView,
 }
 
 /// Why an order was not taken.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Rejected {
+pub enum OrderError {
     /// It would break a rule; nothing was changed.
-    Rule(Rule),
+    Rule(RuleViolation),
     /// Nothing was changed: nobody could act.
     Unavailable(String),
     /// It may have been taken.
     Unknown(String),
 }
 
-impl std::fmt::Display for Rejected {
+impl std::fmt::Display for OrderError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Rejected::Rule(rule) => write!(f, "{}: {}", rule.name, rule.words),
-            Rejected::Unavailable(words) | Rejected::Unknown(words) => f.write_str(words),
+            OrderError::Rule(rule) => write!(f, "{}: {}", rule.name, rule.words),
+            OrderError::Unavailable(words) | OrderError::Unknown(words) => f.write_str(words),
         }
     }
 }
 
-impl From<Rule> for Rejected {
-    fn from(rule: Rule) -> Rejected {
-        Rejected::Rule(rule)
+impl From<RuleViolation> for OrderError {
+    fn from(rule: RuleViolation) -> OrderError {
+        OrderError::Rule(rule)
     }
 }
 
 /// Says in a word what came of a question instead of its answer.
-fn said(outcome: &Outcome) -> String {
+fn describe(outcome: &Outcome) -> String {
     match outcome {
         Outcome::Paused(reason) => format!("shard {ROSTER_SHARD} is paused: {}", reason.word()),
         Outcome::Overloaded => "too much is queued".to_owned(),
@@ -202,18 +202,18 @@ fn said(outcome: &Outcome) -> String {
 }
 
 /// Says what came of a handover by who leads afterwards.
-fn who_took(
+fn handover_outcome(
     shard: ShardId,
     to: Option<NodeId>,
     leader: NodeId,
     preferred: Option<NodeId>,
-) -> Result<Ordered, Rejected> {
+) -> Result<OrderOutcome, OrderError> {
     if let Some(to) = to.filter(|to| *to != leader) {
         let words = format!(
             "node {leader} leads shard {shard} now, and not node {to}: an election came between. \
              Ask again"
         );
-        return Err(Rejected::Rule(Rule { name: "leader-is-the-one-named", words }));
+        return Err(OrderError::Rule(RuleViolation { name: "leader-is-the-one-named", words }));
     }
     let back = match preferred.filter(|preferred| *preferred != leader) {
         Some(home) => format!(
@@ -222,7 +222,7 @@ fn who_took(
         ),
         None => String::new(),
     };
-    Ok(Ordered::Done(format!("node {leader} leads shard {shard} now{back}")))
+    Ok(OrderOutcome::Done(format!("node {leader} leads shard {shard} now{back}")))
 }
 
 impl Router {
@@ -238,7 +238,10 @@ impl Router {
         let question = Question::query(Query::Roster, Some(ROSTER_SHARD));
         let outcome = self.ask_shard(ROSTER_SHARD, question, deadline).await.outcome;
         let Outcome::Found(Found::Roster { roster, now }) = outcome else {
-            return Err(format!("the roster cannot be read now ({}): try again", said(&outcome)));
+            return Err(format!(
+                "the roster cannot be read now ({}): try again",
+                describe(&outcome)
+            ));
         };
         let is_new = roster.revision == 0;
         Ok((if is_new { first_roster(&self.members(), now) } else { *roster }, now))
@@ -249,7 +252,7 @@ impl Router {
         self: &Arc<Router>,
         deadline: Instant,
     ) -> Result<(), String> {
-        let until = patience(deadline);
+        let until = retry_until(deadline);
         loop {
             let question = Question::from(Command::Advance);
             let outcome = self.ask_shard(ROSTER_SHARD, question, deadline).await.outcome;
@@ -258,10 +261,10 @@ impl Router {
             }
             // Nothing was taken, and an election is soon over.
             if matches!(outcome, Outcome::Paused(_)) && runtime::now() < until {
-                runtime::sleep(ASK_AGAIN_AFTER).await;
+                runtime::sleep(RETRY_DELAY).await;
                 continue;
             }
-            let why = said(&outcome);
+            let why = describe(&outcome);
             return Err(format!("shard {ROSTER_SHARD} does not answer now ({why}): try again"));
         }
     }
@@ -270,13 +273,13 @@ impl Router {
     ///
     /// # Errors
     ///
-    /// [`Rejected`].
+    /// [`OrderError`].
     pub async fn set_roster(
         self: &Arc<Router>,
         roster: Roster,
         before: Option<UnixMs>,
         deadline: Instant,
-    ) -> Result<bool, Rejected> {
+    ) -> Result<bool, OrderError> {
         let set = SetRoster { if_revision: roster.revision, before, roster };
         self.set(Command::SetRoster(Box::new(set)), deadline).await
     }
@@ -286,7 +289,7 @@ impl Router {
         self: &Arc<Router>,
         command: Command,
         deadline: Instant,
-    ) -> Result<bool, Rejected> {
+    ) -> Result<bool, OrderError> {
         let question = Question::from(command);
         let reply = self.ask_shard(ROSTER_SHARD, question, deadline).await;
         match reply.outcome {
@@ -294,9 +297,9 @@ impl Router {
             Outcome::Answered(Answer::Refused(Refusal::RevisionMismatch { .. })) => Ok(false),
             Outcome::Answered(Answer::Refused(Refusal::Invalid { field, rule })) => {
                 let words = format!("{field} {rule}");
-                Err(Rejected::Rule(Rule { name: "roster-law", words }))
+                Err(OrderError::Rule(RuleViolation { name: "roster-law", words }))
             }
-            Outcome::Unknown => Err(Rejected::Unknown(
+            Outcome::Unknown => Err(OrderError::Unknown(
                 "it is not known whether it was taken: look at `holdfast node list`".to_owned(),
             )),
             other @ (Outcome::Answered(_)
@@ -307,8 +310,8 @@ impl Router {
             | Outcome::Late
             | Outcome::Elsewhere { .. }
             | Outcome::NotServing(_)) => {
-                let words = format!("nothing was changed ({}): try again", said(&other));
-                Err(Rejected::Unavailable(words))
+                let words = format!("nothing was changed ({}): try again", describe(&other));
+                Err(OrderError::Unavailable(words))
             }
         }
     }
@@ -318,14 +321,17 @@ impl Router {
     /// # Errors
     ///
     /// Words, when nobody leads shard 0 now.
-    pub async fn sight(self: &Arc<Router>, deadline: Instant) -> Result<(Sight, UnixMs), Rejected> {
+    pub async fn sight(
+        self: &Arc<Router>,
+        deadline: Instant,
+    ) -> Result<(ClusterView, UnixMs), OrderError> {
         let read = self.read_roster(deadline).await;
-        let (roster, now) = read.map_err(Rejected::Unavailable)?;
+        let (roster, now) = read.map_err(OrderError::Unavailable)?;
         let schema = self.schema_of(&roster, deadline).await?;
         let (seen, reads) =
             futures_util::future::join(self.look_at(roster.clone()), self.ask_schemas(&roster))
                 .await;
-        Ok((Sight { schema, reads, ..seen }, now))
+        Ok((ClusterView { schema, reads, ..seen }, now))
     }
 
     /// Judges what is seen of the nodes. A rule that speaks of a passing moment is looked at again
@@ -333,19 +339,19 @@ impl Router {
     ///
     /// # Errors
     ///
-    /// [`Rejected`].
-    pub(crate) async fn judge<T>(
+    /// [`OrderError`].
+    pub(crate) async fn check<T>(
         self: &Arc<Router>,
         deadline: Instant,
-        judge: impl Fn(&Sight) -> Result<T, Rule>,
-    ) -> Result<(T, Sight, UnixMs), Rejected> {
-        let until = patience(deadline);
+        check: impl Fn(&ClusterView) -> Result<T, RuleViolation>,
+    ) -> Result<(T, ClusterView, UnixMs), OrderError> {
+        let until = retry_until(deadline);
         loop {
             let (sight, now) = self.sight(deadline).await?;
-            match judge(&sight) {
+            match check(&sight) {
                 Ok(judged) => return Ok((judged, sight, now)),
-                Err(rule) if rule.may_pass() && runtime::now() < until => {
-                    runtime::sleep(ASK_AGAIN_AFTER).await;
+                Err(rule) if rule.is_transient() && runtime::now() < until => {
+                    runtime::sleep(RETRY_DELAY).await;
                 }
                 Err(rule) => return Err(rule.into()),
             }
@@ -356,22 +362,22 @@ impl Router {
     ///
     /// # Errors
     ///
-    /// [`Rejected`].
+    /// [`OrderError`].
     pub async fn order(
         self: Arc<Router>,
         order: Order,
-        rehearsal: bool,
+        dry_run: bool,
         secret: [u8; 16],
         deadline: Instant,
-    ) -> Result<Ordered, Rejected> {
+    ) -> Result<OrderOutcome, OrderError> {
         match &order {
             Order::Transfer { shard, to } => {
-                return self.transfer(*shard, *to, rehearsal, deadline).await;
+                return self.transfer(*shard, *to, dry_run, deadline).await;
             }
             Order::Checkpoint { shard } => {
-                return self.checkpoint_of(*shard, rehearsal, deadline).await;
+                return self.checkpoint_of(*shard, dry_run, deadline).await;
             }
-            Order::Upgrade => return self.upgrade(rehearsal, deadline).await,
+            Order::Upgrade => return self.upgrade(dry_run, deadline).await,
             Order::Cancel { .. }
             | Order::Add { .. }
             | Order::Promote { .. }
@@ -381,20 +387,25 @@ impl Router {
             | Order::Remove { .. }
             | Order::Replace { .. } => {}
         }
-        self.advance_roster(deadline).await.map_err(Rejected::Unavailable)?;
-        for _ in 0..TRIES {
+        self.advance_roster(deadline).await.map_err(OrderError::Unavailable)?;
+        for _ in 0..ATTEMPTS_MAX {
             // Who asks for what runs already is shown it: the answer to the first may be lost.
-            let running = |sight: &Sight| {
+            let running = |sight: &ClusterView| {
                 let same = sight.roster.running().filter(|(_, running)| order.is(running));
-                same.filter(|_| !rehearsal).map(|(id, _)| id)
+                same.filter(|_| !dry_run).map(|(id, _)| id)
             };
-            let judge = |sight: &Sight| match running(sight) {
-                Some(id) => Ok((Some(id), Plan::default())),
+            let check = |sight: &ClusterView| match running(sight) {
+                Some(id) => Ok((Some(id), OrderPlan::default())),
                 None => Ok((None, plan(&order, sight)?)),
             };
-            let ((runs, plan), sight, now) = self.judge(deadline, judge).await?;
+            let ((runs, plan), sight, now) = self.check(deadline, check).await?;
             if let Some(id) = runs {
-                return Ok(Ordered::Begun(Box::new(Ruling { id, plan, token: None, sight })));
+                return Ok(OrderOutcome::Begun(Box::new(StartedOperation {
+                    id,
+                    plan,
+                    token: None,
+                    sight,
+                })));
             }
             let mut roster = sight.roster.clone();
             let begun = if let Order::Cancel { operation } = &order {
@@ -403,8 +414,8 @@ impl Router {
             } else {
                 Some(begin(&mut roster, &order, &sight, now, &secret, &self.tag_key()))
             };
-            if rehearsal {
-                return Ok(Ordered::Planned(plan));
+            if dry_run {
+                return Ok(OrderOutcome::Planned(plan));
             }
             let token = begun
                 .filter(|id| roster.operations.get(id).is_some_and(|one| one.ticket.is_some()));
@@ -414,14 +425,14 @@ impl Router {
             }
             return Ok(match begun {
                 Some(id) => {
-                    let sight = Sight { roster, ..sight };
-                    Ordered::Begun(Box::new(Ruling { id, plan, token, sight }))
+                    let sight = ClusterView { roster, ..sight };
+                    OrderOutcome::Begun(Box::new(StartedOperation { id, plan, token, sight }))
                 }
-                None => Ordered::Done("the operation was cancelled".to_owned()),
+                None => OrderOutcome::Done("the operation was cancelled".to_owned()),
             });
         }
         let words = "others change the nodes at the same time: try again";
-        Err(Rejected::Unavailable(words.to_owned()))
+        Err(OrderError::Unavailable(words.to_owned()))
     }
 
     fn tag_key(&self) -> [u8; 16] {
@@ -429,111 +440,117 @@ impl Router {
     }
 
     pub(crate) fn ticket_print(&self, operation: u64, token: &[u8; 16]) -> u128 {
-        print_of(&self.tag_key(), operation, token)
+        token_fingerprint(&self.tag_key(), operation, token)
     }
 
     async fn transfer(
         self: &Arc<Router>,
         shard: ShardId,
         to: Option<NodeId>,
-        rehearsal: bool,
+        dry_run: bool,
         deadline: Instant,
-    ) -> Result<Ordered, Rejected> {
+    ) -> Result<OrderOutcome, OrderError> {
         let (leader, _) = self.leading(shard)?;
         if to == Some(leader.node) {
-            return Ok(Ordered::Done(format!("node {} leads shard {shard} already", leader.node)));
+            return Ok(OrderOutcome::Done(format!(
+                "node {} leads shard {shard} already",
+                leader.node
+            )));
         }
         // A shard may be moved also while the roster's has no leader.
-        let look_until = deadline.min(runtime::now() + SIGHT_MAX);
+        let look_until = deadline.min(runtime::now() + VIEW_TIMEOUT);
         if let Some(to) = to
-            && let Err(refused @ Rejected::Rule(_)) =
-                self.judge(look_until, |sight| may_lead(to, sight)).await
+            && let Err(refused @ OrderError::Rule(_)) =
+                self.check(look_until, |sight| may_lead(to, sight)).await
         {
             return Err(refused);
         }
-        if rehearsal {
+        if dry_run {
             let to = to.map_or("whoever can win".to_owned(), |to| format!("node {to}"));
             let steps = vec![format!("node {} hands shard {shard} to {to}", leader.node)];
-            return Ok(Ordered::Planned(Plan { steps, warnings: Vec::new() }));
+            return Ok(OrderOutcome::Planned(OrderPlan { steps, warnings: Vec::new() }));
         }
         let deadline = deadline.min(runtime::now() + Duration::from_secs(3));
-        self.errand_done(&leader, Errand::HandOver { shard, to }, deadline).await?;
-        self.taken_over(shard, to, deadline).await
+        self.run_on(&leader, MemberRequest::HandOver { shard, to }, deadline).await?;
+        self.await_new_leader(shard, to, deadline).await
     }
 
     /// Waits until somebody leads a shard that was handed over, with a fresh quorum, and says who.
-    async fn taken_over(
+    async fn await_new_leader(
         self: &Arc<Router>,
         shard: ShardId,
         to: Option<NodeId>,
         deadline: Instant,
-    ) -> Result<Ordered, Rejected> {
+    ) -> Result<OrderOutcome, OrderError> {
         loop {
-            if let Some(leader) = self.leader_by_its_own_word(shard).await {
-                return who_took(shard, to, leader, self.preferred(shard));
+            if let Some(leader) = self.poll_leader(shard).await {
+                return handover_outcome(shard, to, leader, self.preferred(shard));
             }
             if runtime::now() >= deadline {
                 let words = format!(
                     "shard {shard} was handed over, and nobody leads it yet with a fresh quorum: \
                      look at `holdfast shard list`"
                 );
-                return Err(Rejected::Unknown(words));
+                return Err(OrderError::Unknown(words));
             }
-            runtime::sleep(LOOK_EVERY).await;
+            runtime::sleep(POLL_INTERVAL).await;
         }
     }
 
     async fn checkpoint_of(
         self: &Arc<Router>,
         shard: ShardId,
-        rehearsal: bool,
+        dry_run: bool,
         deadline: Instant,
-    ) -> Result<Ordered, Rejected> {
+    ) -> Result<OrderOutcome, OrderError> {
         let (leader, _) = self.leading(shard)?;
-        if rehearsal {
+        if dry_run {
             let steps = vec![format!("node {} makes a checkpoint of shard {shard}", leader.node)];
-            return Ok(Ordered::Planned(Plan { steps, warnings: Vec::new() }));
+            return Ok(OrderOutcome::Planned(OrderPlan { steps, warnings: Vec::new() }));
         }
-        let deadline = deadline.min(runtime::now() + CHECKPOINT_MAX);
-        self.errand_done(&leader, Errand::Checkpoint { shard }, deadline).await
+        let deadline = deadline.min(runtime::now() + CHECKPOINT_TIMEOUT);
+        self.run_on(&leader, MemberRequest::Checkpoint { shard }, deadline).await
     }
 
-    async fn errand_done(
+    async fn run_on(
         self: &Arc<Router>,
         to: &MemberSpec,
-        errand: Errand,
+        request: MemberRequest,
         deadline: Instant,
-    ) -> Result<Ordered, Rejected> {
+    ) -> Result<OrderOutcome, OrderError> {
         // The caller is answered in time; the errand goes on: a handover is not left half-way.
         let (router, to) = (Arc::clone(self), to.clone());
-        let work = runtime::spawn(async move { router.send_errand(&to, errand, deadline).await });
+        let work = runtime::spawn(async move { router.send_request(&to, request, deadline).await });
         let Ok(Ok(told)) = runtime::timeout_at(deadline, work).await else {
-            return Err(Rejected::Unknown("it was begun and did not end in time".to_owned()));
+            return Err(OrderError::Unknown("it was begun and did not end in time".to_owned()));
         };
         match told {
-            Ok(Errands::Done(Ok(words))) => Ok(Ordered::Done(words)),
-            Ok(Errands::Done(Err(words))) => {
-                Err(Rejected::Rule(Rule { name: "leader-can-change", words }))
+            Ok(MemberResponse::Done(Ok(words))) => Ok(OrderOutcome::Done(words)),
+            Ok(MemberResponse::Done(Err(words))) => {
+                Err(OrderError::Rule(RuleViolation { name: "leader-can-change", words }))
             }
             Ok(
-                Errands::Report(_) | Errands::Standing(_) | Errands::Schema(_) | Errands::Roster(_),
-            ) => Err(Rejected::Unknown("another question was answered".to_owned())),
-            Err(error) => Err(Rejected::Unavailable(error)),
+                MemberResponse::Report(_)
+                | MemberResponse::Status(_)
+                | MemberResponse::Schema(_)
+                | MemberResponse::Roster(_),
+            ) => Err(OrderError::Unknown("another question was answered".to_owned())),
+            Err(error) => Err(OrderError::Unavailable(error)),
         }
     }
 
     /// Returns the member that leads a shard, as far as this node knows.
-    fn leading(&self, shard: ShardId) -> Result<(MemberSpec, ShardId), Rejected> {
+    fn leading(&self, shard: ShardId) -> Result<(MemberSpec, ShardId), OrderError> {
         let Some(place) = self.place(shard) else {
             let words = format!("there is no shard {shard}: 0 to {}", self.shard_count() - 1);
-            return Err(Rejected::Rule(Rule { name: "shard-is-known", words }));
+            return Err(OrderError::Rule(RuleViolation { name: "shard-is-known", words }));
         };
         // Whoever has lost its quorum, or is silent, may be the leader of the past.
         let is_heard = !place.fence.is_stale() && !place.fence.leader_is_silent();
         let leader = place.group.leader().filter(|_| is_heard);
         let leader = self.members().into_iter().find(|member| Some(member.node) == leader);
         let leader = leader.ok_or_else(|| {
-            Rejected::Unavailable(format!("shard {shard} has no leader now: try again"))
+            OrderError::Unavailable(format!("shard {shard} has no leader now: try again"))
         })?;
         Ok((leader, shard))
     }
@@ -541,10 +558,10 @@ impl Router {
 
 /// Until when something that may pass is looked at again for a caller with this deadline, who must
 /// still hear the refusal when the last look takes its longest.
-fn patience(deadline: Instant) -> Instant {
+fn retry_until(deadline: Instant) -> Instant {
     let now = runtime::now();
     let left = if deadline > now { deadline - now } else { Duration::ZERO };
-    now + left.saturating_sub(2 * ASK_AGAIN_AFTER + REPORT_MAX).min(PASSES_WITHIN)
+    now + left.saturating_sub(2 * RETRY_DELAY + REPORT_TIMEOUT).min(TRANSIENT_WAIT_MAX)
 }
 
 #[cfg(test)]
@@ -555,14 +572,14 @@ mod tests {
     #[test]
     fn transfer_is_done_only_when_the_one_named_leads_and_tells_who_does() {
         let took = |to: Option<u64>, leader, home| {
-            who_took(ShardId(1), to.map(NodeId), NodeId(leader), Some(NodeId(home)))
+            handover_outcome(ShardId(1), to.map(NodeId), NodeId(leader), Some(NodeId(home)))
         };
-        let done = |words: &str| Ok(Ordered::Done(words.to_owned()));
+        let done = |words: &str| Ok(OrderOutcome::Done(words.to_owned()));
         assert_eq!(took(Some(3), 3, 3), done("node 3 leads shard 1 now"));
         assert_eq!(took(None, 2, 2), done("node 2 leads shard 1 now"));
-        let Ok(Ordered::Done(words)) = took(Some(3), 3, 2) else { panic!("it leads") };
+        let Ok(OrderOutcome::Done(words)) = took(Some(3), 3, 2) else { panic!("it leads") };
         assert!(words.contains("meant for node 2"), "{words}");
-        let Err(Rejected::Rule(rule)) = took(Some(3), 1, 2) else { panic!("another leads") };
+        let Err(OrderError::Rule(rule)) = took(Some(3), 1, 2) else { panic!("another leads") };
         assert!(rule.words.contains("node 1 leads shard 1 now, and not node 3"), "{rule:?}");
     }
 }

@@ -9,18 +9,18 @@
 //! Nothing here changes a membership: each shard's leader asks before it does so whether a quorum
 //! of the new voters is alive.
 
+use super::order::Order;
+use super::preflight::{RuleViolation, violation};
+use super::progress::{enter_step, votes};
+use super::report::{ClusterView, quorum};
 use crate::ledger::{
     NodeId, NodeOperation, OperationKind, OperationState, OperationStep, Roster, SeatRole, UnixMs,
 };
-use crate::membership::order::Order;
-use crate::membership::preflight::{Rule, broken};
-use crate::membership::progress::{enter, votes};
-use crate::membership::report::{Sight, quorum};
 
 impl Order {
     /// Tells whether it takes out the very node that an operation is bringing in or waits for, or
     /// lets lead again the one that is being drained: then that operation is given up for it.
-    pub fn supersedes(&self, running: &NodeOperation, sight: &Sight) -> bool {
+    pub fn supersedes(&self, running: &NodeOperation, sight: &ClusterView) -> bool {
         match self {
             Order::Remove { node, .. } => {
                 (brings_in(running) && *node == running.node) || waits_for(running, *node, sight)
@@ -54,7 +54,7 @@ fn brings_in(running: &NodeOperation) -> bool {
 }
 
 /// Returns the node whose vote an operation is taking.
-fn deposed(running: &NodeOperation) -> Option<NodeId> {
+fn losing_vote(running: &NodeOperation) -> Option<NodeId> {
     match running.kind {
         OperationKind::Remove | OperationKind::Demote => Some(running.node),
         OperationKind::Replace if running.step >= OperationStep::Promote => running.replaces,
@@ -69,8 +69,8 @@ fn deposed(running: &NodeOperation) -> Option<NodeId> {
 
 /// Tells whether an operation that takes a vote waits for a dead node: the voters that stay have no
 /// quorum without it, or it would have to catch up somewhere before it votes.
-fn waits_for(running: &NodeOperation, node: NodeId, sight: &Sight) -> bool {
-    let Some(leaver) = deposed(running) else { return false };
+fn waits_for(running: &NodeOperation, node: NodeId, sight: &ClusterView) -> bool {
+    let Some(leaver) = losing_vote(running) else { return false };
     let mut left = sight.voters();
     left.remove(&leaver);
     if running.step == OperationStep::Tell || sight.is_alive(node) || !left.contains(&node) {
@@ -83,26 +83,26 @@ fn waits_for(running: &NodeOperation, node: NodeId, sight: &Sight) -> bool {
 
 /// Tells whether a node whose vote was being taken can have it back without waiting for anybody.
 /// One that votes nowhere any more has nothing to keep, and may have been a learner all along.
-fn can_vote_on(node: NodeId, sight: &Sight) -> bool {
+fn can_keep_vote(node: NodeId, sight: &ClusterView) -> bool {
     let has_it = |shard| sight.leader(shard).is_some_and(|(_, leader)| votes(leader, node));
     let (mut all, mut any) = (sight.all_shards(), sight.all_shards());
     all.all(has_it) || (sight.is_alive(node) && any.any(has_it))
 }
 
 /// Gives an operation up for another one, `by`.
-pub(crate) fn give_way(roster: &mut Roster, id: u64, by: u64, sight: &Sight, now: UnixMs) {
+pub(crate) fn preempt(roster: &mut Roster, id: u64, by: u64, sight: &ClusterView, now: UnixMs) {
     let Some(running) = roster.operations.get(&id).cloned() else { return };
     let (mut state, mut note) = (OperationState::Cancelled, format!("given up for operation {by}"));
-    match deposed(&running) {
+    match losing_vote(&running) {
         None => {}
-        Some(leaver) if can_vote_on(leaver, sight) => {
+        Some(leaver) if can_keep_vote(leaver, sight) => {
             if let Some(seat) = roster.nodes.get_mut(&leaver) {
                 (seat.role, seat.drained, seat.since) = (SeatRole::Voter, false, now);
             }
             note = format!("{note}: node {leaver} votes as before");
         }
         Some(_) if running.kind == OperationKind::Demote => {
-            enter(roster, id, OperationStep::Demote, "", now);
+            enter_step(roster, id, OperationStep::Demote, "", now);
         }
         Some(leaver) => {
             // What is left of it, also of a replacement, is a removal.
@@ -110,7 +110,7 @@ pub(crate) fn give_way(roster: &mut Roster, id: u64, by: u64, sight: &Sight, now
                 operation.kind = OperationKind::Remove;
                 (operation.node, operation.replaces, operation.ticket) = (leaver, None, None);
             }
-            enter(roster, id, OperationStep::Forget, "", now);
+            enter_step(roster, id, OperationStep::Forget, "", now);
             state = OperationState::Queued;
             note = format!("node {leaver} goes when operation {by} is done");
         }
@@ -122,19 +122,22 @@ pub(crate) fn give_way(roster: &mut Roster, id: u64, by: u64, sight: &Sight, now
 
 /// Returns what is seen as it will be when the operation that runs has given way to an order;
 /// `None` when none does.
-pub(crate) fn after_giving_way(order: &Order, sight: &Sight) -> Option<Sight> {
+pub(crate) fn after_preemption(order: &Order, sight: &ClusterView) -> Option<ClusterView> {
     let (id, running) = sight.roster.running()?;
     if !order.supersedes(running, sight) {
         return None;
     }
     let mut after = sight.clone();
-    give_way(&mut after.roster, id, sight.roster.next_operation, sight, UnixMs::default());
+    preempt(&mut after.roster, id, sight.roster.next_operation, sight, UnixMs::default());
     Some(after)
 }
 
 /// Says which node goes as well when an operation gives way: the one that was being replaced, if it
 /// can do nothing to keep its vote.
-pub(crate) fn goes_as_well(sight: &Sight, after: Option<&Sight>) -> Option<String> {
+pub(crate) fn collateral_removal(
+    sight: &ClusterView,
+    after: Option<&ClusterView>,
+) -> Option<String> {
     let (id, running) = sight.roster.running()?;
     let left = after?.roster.operations.get(&id)?;
     let goes = running.kind == OperationKind::Replace && left.state == OperationState::Queued;
@@ -147,26 +150,28 @@ pub(crate) fn goes_as_well(sight: &Sight, after: Option<&Sight>) -> Option<Strin
     })
 }
 
-impl Rule {
+impl RuleViolation {
     /// Adds what the order would do beside.
-    pub(crate) fn beside(self, company: Option<&str>) -> Rule {
-        match company {
+    pub(crate) fn with_side_effect(self, side_effect: Option<&str>) -> RuleViolation {
+        match side_effect {
             None => self,
-            Some(company) => Rule { words: format!("{}. Beside, {company}", self.words), ..self },
+            Some(side_effect) => {
+                RuleViolation { words: format!("{}. Beside, {side_effect}", self.words), ..self }
+            }
         }
     }
 }
 
 /// Refuses to replace a node that does not vote yet, or does not come: another machine would wait
 /// for its turn behind it, for ever.
-pub(crate) fn may_be_replaced(node: NodeId, sight: &Sight) -> Result<(), Rule> {
+pub(crate) fn may_be_replaced(node: NodeId, sight: &ClusterView) -> Result<(), RuleViolation> {
     let learns = sight.roster.nodes.get(&node).is_some_and(|seat| seat.role == SeatRole::Learner);
     if learns {
         let words = format!(
             "node {node} does not vote: `holdfast node remove {node}` takes it out, and `holdfast \
              node add` brings another one in"
         );
-        return broken("node-votes", words);
+        return violation("node-votes", words);
     }
     let Some((id, running)) = sight.roster.running() else { return Ok(()) };
     if !brings_in(running) || running.node != node || sight.is_alive(node) {
@@ -176,7 +181,7 @@ pub(crate) fn may_be_replaced(node: NodeId, sight: &Sight) -> Result<(), Rule> {
         "operation {id} is bringing node {node} in and waits for it: `holdfast node remove {node}` \
          ends both. Then `holdfast node list` tells what is still missing"
     );
-    broken("one-operation-at-a-time", words)
+    violation("one-operation-at-a-time", words)
 }
 
 #[cfg(test)]
@@ -198,7 +203,7 @@ mod tests {
         (kind, step, node, replaces): (OperationKind, OperationStep, u64, Option<u64>),
         shards: &[&[u64]],
         alive: &[u64],
-    ) -> Sight {
+    ) -> ClusterView {
         let running = NodeOperation {
             kind,
             node: NodeId(node),
@@ -238,7 +243,7 @@ mod tests {
         };
         let told = alive.iter().map(|node| (NodeId(*node), report(node))).collect();
         let count = u16::try_from(shards.len()).expect("few shards");
-        Sight { roster, shards: count, told, ..Sight::default() }
+        ClusterView { roster, shards: count, told, ..ClusterView::default() }
     }
 
     fn remove(node: u64, fewer: bool) -> Order {
@@ -246,7 +251,7 @@ mod tests {
     }
 
     /// Takes an order that passes the preflight.
-    fn take(order: &Order, sight: &Sight) -> Roster {
+    fn take(order: &Order, sight: &ClusterView) -> Roster {
         plan(order, sight).expect("it may");
         let mut roster = sight.roster.clone();
         let id = begin(&mut roster, order, sight, UnixMs(9), &[0; 16], &[0; 16]);
@@ -330,10 +335,10 @@ mod tests {
         let refused = plan(&remove(4, false), &seen).expect_err("two are left");
         assert_eq!(refused.name, "three-voters", "{refused:?}");
         // An operator took it for the removal of node 4 alone, and lost node 3, which rebooted.
-        let company = "node 3, which operation 4 replaces, does not answer";
-        assert!(refused.words.contains(company), "{refused:?}");
+        let side_effect = "node 3, which operation 4 replaces, does not answer";
+        assert!(refused.words.contains(side_effect), "{refused:?}");
         let planned = plan(&remove(4, true), &seen).expect("it was insisted on");
-        assert!(planned.warnings.iter().any(|one| one.contains(company)), "{planned:?}");
+        assert!(planned.warnings.iter().any(|one| one.contains(side_effect)), "{planned:?}");
         let after = take(&remove(4, true), &seen);
         assert_eq!(role(&after, 3), (SeatRole::Leaving, true));
         let left = &after.operations[&RUNNING];

@@ -5,65 +5,65 @@
 
 use std::collections::BTreeSet;
 
+use super::order::Order;
+use super::preemption::{after_preemption, collateral_removal, may_be_replaced};
+use super::progress::{describe_step, steps_of};
+use super::report::{ClusterView, quorum};
 use crate::ledger::{
     NodeId, NodeOperation, OperationKind, OperationState, SchemaVersion, SeatRole,
 };
-use crate::membership::order::Order;
-use crate::membership::preemption::{after_giving_way, goes_as_well, may_be_replaced};
-use crate::membership::progress::{step_words, steps_of};
-use crate::membership::report::{Sight, quorum};
 
 /// Fewer voters survive no death.
 const VOTERS_MIN: usize = 3;
 
 /// A rule that an order would break.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Rule {
+pub struct RuleViolation {
     /// Its name.
     pub name: &'static str,
     /// What would happen, with the figures, and what to do instead.
     pub words: String,
 }
 
-impl Rule {
+impl RuleViolation {
     /// Tells whether it speaks of a moment that may pass by itself, as an election does, or the
     /// start of a node.
-    pub(crate) fn may_pass(&self) -> bool {
-        const PASSING: [&str; 5] = [
+    pub(crate) fn is_transient(&self) -> bool {
+        const TRANSIENT: [&str; 5] = [
             "every-shard-has-a-leader",
             "node-answers",
             "node-stands",
             "quorum",
             "somebody-may-lead",
         ];
-        PASSING.contains(&self.name)
+        TRANSIENT.contains(&self.name)
     }
 }
 
 /// What an order would do.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Plan {
+pub struct OrderPlan {
     /// Steps, in words.
     pub steps: Vec<String>,
     /// What the operator should know before.
     pub warnings: Vec<String>,
 }
 
-pub(crate) fn broken<T>(name: &'static str, words: String) -> Result<T, Rule> {
-    Err(Rule { name, words })
+pub(crate) fn violation<T>(name: &'static str, words: String) -> Result<T, RuleViolation> {
+    Err(RuleViolation { name, words })
 }
 
 /// Judges an order that changes nodes, and says what it would do.
 ///
 /// # Errors
 ///
-/// The [`Rule`] that it would break.
-pub fn plan(order: &Order, sight: &Sight) -> Result<Plan, Rule> {
-    let Some(kind) = order.kind() else { return Ok(Plan::default()) };
-    not_beside_another(order, sight)?;
+/// The [`RuleViolation`] that it would break.
+pub fn plan(order: &Order, sight: &ClusterView) -> Result<OrderPlan, RuleViolation> {
+    let Some(kind) = order.kind() else { return Ok(OrderPlan::default()) };
+    no_other_operation(order, sight)?;
     every_shard_is_led(sight)?;
-    let after = after_giving_way(order, sight);
-    let company = goes_as_well(sight, after.as_ref());
+    let after = after_preemption(order, sight);
+    let side_effect = collateral_removal(sight, after.as_ref());
     let sight = after.as_ref().unwrap_or(sight);
     let mut warnings = Vec::new();
     let names = match order {
@@ -80,24 +80,24 @@ pub fn plan(order: &Order, sight: &Sight) -> Result<Plan, Rule> {
         Order::Drain { node } => drain(*node, sight)?,
         Order::Undrain { node } => undrain(*node, sight)?,
         Order::Remove { node, fewer } => remove(*node, *fewer, sight, &mut warnings)
-            .map_err(|rule| rule.beside(company.as_deref()))?,
+            .map_err(|rule| rule.with_side_effect(side_effect.as_deref()))?,
         Order::Replace { node, .. } => replace(*node, sight, &mut warnings)?,
         Order::Cancel { .. }
         | Order::Transfer { .. }
         | Order::Checkpoint { .. }
         | Order::Upgrade => String::new(),
     };
-    warnings.extend(company);
-    let steps = steps_of(kind).iter().map(|step| format!("{names}: {}", step_words(*step)));
-    Ok(Plan { steps: steps.collect(), warnings })
+    warnings.extend(side_effect);
+    let steps = steps_of(kind).iter().map(|step| format!("{names}: {}", describe_step(*step)));
+    Ok(OrderPlan { steps: steps.collect(), warnings })
 }
 
 /// Nothing is changed through a minority.
-pub(crate) fn every_shard_is_led(sight: &Sight) -> Result<(), Rule> {
+pub(crate) fn every_shard_is_led(sight: &ClusterView) -> Result<(), RuleViolation> {
     let lacks = sight.all_shards().find(|shard| sight.leader(*shard).is_none());
     match lacks {
         None => Ok(()),
-        Some(shard) => broken(
+        Some(shard) => violation(
             "every-shard-has-a-leader",
             format!(
                 "shard {shard} has no leader with a fresh quorum: a change of the nodes needs \
@@ -108,7 +108,7 @@ pub(crate) fn every_shard_is_led(sight: &Sight) -> Result<(), Rule> {
 }
 
 /// One operation at a time; but one that holds a node up is no reason to keep it.
-fn not_beside_another(order: &Order, sight: &Sight) -> Result<(), Rule> {
+fn no_other_operation(order: &Order, sight: &ClusterView) -> Result<(), RuleViolation> {
     let Some((id, running)) = sight.roster.running() else { return Ok(()) };
     if order.supersedes(running, sight) {
         return Ok(());
@@ -117,19 +117,19 @@ fn not_beside_another(order: &Order, sight: &Sight) -> Result<(), Rule> {
     if let Order::Add { .. } | Order::Replace { .. } = order {
         return Ok(());
     }
-    broken(
+    violation(
         "one-operation-at-a-time",
         format!(
             "operation {id} ({} of node {}) runs: wait for it (`holdfast node wait {id}`), or take \
              out the node that holds it up",
-            kind_word(running.kind),
+            operation_name(running.kind),
             running.node
         ),
     )
 }
 
 /// Returns the word of a kind of operation.
-pub fn kind_word(kind: OperationKind) -> &'static str {
+pub fn operation_name(kind: OperationKind) -> &'static str {
     match kind {
         OperationKind::Add => "add",
         OperationKind::AddLearner => "add-learner",
@@ -142,32 +142,36 @@ pub fn kind_word(kind: OperationKind) -> &'static str {
     }
 }
 
-fn role_of(node: NodeId, sight: &Sight) -> Result<SeatRole, Rule> {
+fn role_of(node: NodeId, sight: &ClusterView) -> Result<SeatRole, RuleViolation> {
     match sight.roster.nodes.get(&node) {
         Some(seat) => Ok(seat.role),
         None => {
             let known: Vec<String> = sight.roster.nodes.keys().map(ToString::to_string).collect();
-            broken("node-is-known", format!("there is no node {node}: {}", known.join(", ")))
+            violation("node-is-known", format!("there is no node {node}: {}", known.join(", ")))
         }
     }
 }
 
-fn voter(node: NodeId, sight: &Sight) -> Result<String, Rule> {
+fn voter(node: NodeId, sight: &ClusterView) -> Result<String, RuleViolation> {
     match role_of(node, sight)? {
         SeatRole::Voter => Ok(format!("node {node}")),
-        SeatRole::Learner => broken("node-votes", format!("node {node} does not vote")),
-        SeatRole::Invited => broken("node-votes", format!("node {node} has not come yet")),
-        SeatRole::Leaving => broken("node-votes", format!("node {node} is being removed")),
-        SeatRole::Removed => broken("node-votes", format!("node {node} was removed")),
+        SeatRole::Learner => violation("node-votes", format!("node {node} does not vote")),
+        SeatRole::Invited => violation("node-votes", format!("node {node} has not come yet")),
+        SeatRole::Leaving => violation("node-votes", format!("node {node} is being removed")),
+        SeatRole::Removed => violation("node-votes", format!("node {node} was removed")),
     }
 }
 
-fn add(region: Option<&str>, sight: &Sight, warnings: &mut Vec<String>) -> Result<(), Rule> {
+fn add(
+    region: Option<&str>,
+    sight: &ClusterView,
+    warnings: &mut Vec<String>,
+) -> Result<(), RuleViolation> {
     let needs = SchemaVersion::REGION_INVITED;
     if let Some(region) = region.filter(|_| sight.schema < needs) {
         let what = format!("an invitation for region {region}");
         let danger = "an older node would let any machine in by it";
-        return broken("schema-version", sight.schema.lacks(&what, needs, danger));
+        return violation("schema-version", sight.schema.lacks(&what, needs, danger));
     }
     let voters = sight.voters().len();
     if voters % 2 == 1 {
@@ -179,7 +183,7 @@ fn add(region: Option<&str>, sight: &Sight, warnings: &mut Vec<String>) -> Resul
     let waiting = sight.roster.operations.values();
     let waiting = waiting.filter(|one| one.state == OperationState::Waiting).count();
     if waiting >= 4 {
-        return broken(
+        return violation(
             "few-invitations",
             format!("{waiting} machines are awaited: start them, or cancel their operations"),
         );
@@ -187,17 +191,23 @@ fn add(region: Option<&str>, sight: &Sight, warnings: &mut Vec<String>) -> Resul
     Ok(())
 }
 
-fn promote(node: NodeId, sight: &Sight, warnings: &mut Vec<String>) -> Result<String, Rule> {
+fn promote(
+    node: NodeId,
+    sight: &ClusterView,
+    warnings: &mut Vec<String>,
+) -> Result<String, RuleViolation> {
     match role_of(node, sight)? {
         SeatRole::Learner => {}
-        SeatRole::Voter => return broken("node-learns", format!("node {node} votes already")),
-        SeatRole::Invited => return broken("node-learns", format!("node {node} has not come yet")),
+        SeatRole::Voter => return violation("node-learns", format!("node {node} votes already")),
+        SeatRole::Invited => {
+            return violation("node-learns", format!("node {node} has not come yet"));
+        }
         SeatRole::Leaving | SeatRole::Removed => {
-            return broken("node-learns", format!("node {node} was removed"));
+            return violation("node-learns", format!("node {node} was removed"));
         }
     }
     if !sight.is_alive(node) {
-        return broken(
+        return violation(
             "node-answers",
             format!("node {node} does not answer: a vote that never comes only costs quorum"),
         );
@@ -206,7 +216,7 @@ fn promote(node: NodeId, sight: &Sight, warnings: &mut Vec<String>) -> Result<St
     let (after, alive) = (voters.len() + 1, alive_of(&voters, sight) + 1);
     if alive < quorum(after) {
         let needs = quorum(after);
-        return broken(
+        return violation(
             "quorum",
             format!("would leave {alive} of {after} voters alive: needs {needs}"),
         );
@@ -218,7 +228,10 @@ fn promote(node: NodeId, sight: &Sight, warnings: &mut Vec<String>) -> Result<St
 }
 
 /// Judges an operation whose machine came while another one ran, when its turn has come.
-pub(crate) fn may_take_its_turn(operation: &NodeOperation, sight: &Sight) -> Result<(), Rule> {
+pub(crate) fn check_queued(
+    operation: &NodeOperation,
+    sight: &ClusterView,
+) -> Result<(), RuleViolation> {
     every_shard_is_led(sight)?;
     let mut after = sight.voters();
     match operation.kind {
@@ -237,12 +250,12 @@ pub(crate) fn may_take_its_turn(operation: &NodeOperation, sight: &Sight) -> Res
     let (all, alive, needs) = (after.len(), alive_of(&after, sight), quorum(after.len()));
     if alive < needs {
         let words = format!("would leave {alive} of {all} voters alive: needs {needs}");
-        return broken("quorum", words);
+        return violation("quorum", words);
     }
     Ok(())
 }
 
-fn alive_of(voters: &BTreeSet<NodeId>, sight: &Sight) -> usize {
+fn alive_of(voters: &BTreeSet<NodeId>, sight: &ClusterView) -> usize {
     voters.iter().filter(|voter| sight.is_alive(**voter)).count()
 }
 
@@ -251,17 +264,17 @@ fn shrink(
     doing: &str,
     node: NodeId,
     fewer: bool,
-    sight: &Sight,
+    sight: &ClusterView,
     warnings: &mut Vec<String>,
-) -> Result<(), Rule> {
+) -> Result<(), RuleViolation> {
     let mut left = sight.voters();
     left.remove(&node);
     let (after, alive, needs) = (left.len(), alive_of(&left, sight), quorum(left.len()));
     if after == 0 {
-        return broken("quorum", format!("{doing} node {node} would leave no voter"));
+        return violation("quorum", format!("{doing} node {node} would leave no voter"));
     }
     if alive < needs {
-        return broken(
+        return violation(
             "quorum",
             format!(
                 "{doing} node {node} would leave {alive} of {after} voters alive: needs {needs}. \
@@ -270,7 +283,7 @@ fn shrink(
         );
     }
     if after < VOTERS_MIN && sight.voters().len() >= VOTERS_MIN && !fewer {
-        return broken(
+        return violation(
             "three-voters",
             format!(
                 "{doing} node {node} would leave {after} voters, which survive no death: needs \
@@ -284,7 +297,7 @@ fn shrink(
     let (leading, needs_leading) =
         (left.iter().filter(may_lead).count(), if after == 1 { 1 } else { needs });
     if leading < needs_leading {
-        return broken(
+        return violation(
             "somebody-may-lead",
             format!(
                 "{doing} node {node} would leave {leading} of {after} voters that may lead: needs \
@@ -301,17 +314,17 @@ fn shrink(
 }
 
 /// Judges whether a shard may be handed to a node by its name.
-pub(crate) fn may_lead(node: NodeId, sight: &Sight) -> Result<(), Rule> {
+pub(crate) fn may_lead(node: NodeId, sight: &ClusterView) -> Result<(), RuleViolation> {
     let named = voter(node, sight)?;
     if sight.roster.nodes.get(&node).is_some_and(|seat| seat.drained) {
-        return broken(
+        return violation(
             "node-leads",
             format!("{named} is drained: `holdfast node undrain {node}` lets it lead again"),
         );
     }
     match sight.told.get(&node) {
-        None => broken("node-answers", format!("{named} does not answer: it could not win")),
-        Some(report) if !report.stands => broken(
+        None => violation("node-answers", format!("{named} does not answer: it could not win")),
+        Some(report) if !report.stands => violation(
             "node-stands",
             format!("{named} does not stand for election now: `holdfast status` says why"),
         ),
@@ -319,11 +332,11 @@ pub(crate) fn may_lead(node: NodeId, sight: &Sight) -> Result<(), Rule> {
     }
 }
 
-fn drain(node: NodeId, sight: &Sight) -> Result<String, Rule> {
+fn drain(node: NodeId, sight: &ClusterView) -> Result<String, RuleViolation> {
     let named = voter(node, sight)?;
     let drained = |node: &NodeId| sight.roster.nodes.get(node).is_some_and(|seat| seat.drained);
     if drained(&node) {
-        return broken("node-leads", format!("node {node} is drained already"));
+        return violation("node-leads", format!("node {node} is drained already"));
     }
     let voters = sight.voters();
     let stands = |voter: &&NodeId| {
@@ -331,24 +344,24 @@ fn drain(node: NodeId, sight: &Sight) -> Result<String, Rule> {
             && !drained(voter)
             && sight.told.get(voter).is_some_and(|report| report.stands)
     };
-    let (standing, all) = (voters.iter().filter(stands).count(), voters.len());
+    let (eligible, all) = (voters.iter().filter(stands).count(), voters.len());
     // As many as a quorum: else the death of one more could leave a quorum without a leader.
     let needs = if all == 1 { 1 } else { quorum(all) };
-    if standing < needs {
-        return broken(
+    if eligible < needs {
+        return violation(
             "somebody-may-lead",
-            format!("would leave {standing} of {all} voters that may lead: needs {needs}"),
+            format!("would leave {eligible} of {all} voters that may lead: needs {needs}"),
         );
     }
     Ok(named)
 }
 
-fn undrain(node: NodeId, sight: &Sight) -> Result<String, Rule> {
+fn undrain(node: NodeId, sight: &ClusterView) -> Result<String, RuleViolation> {
     let named = voter(node, sight)?;
     match sight.roster.nodes.get(&node) {
         Some(seat) if seat.drained => Ok(named),
         Some(_) | None => {
-            broken("node-is-drained", format!("node {node} is not drained: it may lead"))
+            violation("node-is-drained", format!("node {node} is not drained: it may lead"))
         }
     }
 }
@@ -356,17 +369,17 @@ fn undrain(node: NodeId, sight: &Sight) -> Result<String, Rule> {
 fn remove(
     node: NodeId,
     fewer: bool,
-    sight: &Sight,
+    sight: &ClusterView,
     warnings: &mut Vec<String>,
-) -> Result<String, Rule> {
+) -> Result<String, RuleViolation> {
     match role_of(node, sight)? {
         SeatRole::Voter => shrink("removing", node, fewer, sight, warnings)?,
         SeatRole::Invited | SeatRole::Learner => {}
         SeatRole::Leaving => {
-            return broken("node-is-there", format!("node {node} is being removed already"));
+            return violation("node-is-there", format!("node {node} is being removed already"));
         }
         SeatRole::Removed => {
-            return broken("node-is-there", format!("node {node} was removed already"));
+            return violation("node-is-there", format!("node {node} was removed already"));
         }
     }
     if !sight.is_alive(node) {
@@ -377,12 +390,16 @@ fn remove(
     Ok(format!("node {node}"))
 }
 
-fn replace(node: NodeId, sight: &Sight, warnings: &mut Vec<String>) -> Result<String, Rule> {
+fn replace(
+    node: NodeId,
+    sight: &ClusterView,
+    warnings: &mut Vec<String>,
+) -> Result<String, RuleViolation> {
     may_be_replaced(node, sight)?;
     let named = voter(node, sight)?;
     let other = |one: &NodeOperation| one.replaces == Some(node) && !one.state.has_ended();
     if let Some((id, _)) = sight.roster.operations.iter().find(|(_, one)| other(one)) {
-        return broken(
+        return violation(
             "one-replacement",
             format!("operation {id} replaces node {node} already: cancel it first"),
         );
@@ -393,7 +410,7 @@ fn replace(node: NodeId, sight: &Sight, warnings: &mut Vec<String>) -> Result<St
     let (all, alive) = (left.len() + 1, alive_of(&left, sight));
     let needs = quorum(all);
     if alive < needs && !sight.is_alive(node) {
-        return broken(
+        return violation(
             "quorum",
             format!(
                 "only {alive} of {all} voters are alive: needs {needs}. Start the others first"
@@ -421,7 +438,7 @@ mod tests {
     }
 
     /// Nodes with their roles, of which those answer; node 1 leads both shards when it answers.
-    fn sight(seats: &[(u64, SeatRole)], alive: &[u64]) -> Sight {
+    fn sight(seats: &[(u64, SeatRole)], alive: &[u64]) -> ClusterView {
         let nodes = seats.iter().map(|(node, role)| (NodeId(*node), seat(*role))).collect();
         let roster = Roster {
             revision: 3,
@@ -441,7 +458,7 @@ mod tests {
             shards: (0..2).map(|shard| replica(*node, shard)).collect(),
         };
         let told = alive.iter().map(|node| (NodeId(*node), report(node))).collect();
-        Sight { roster, shards: 2, told, ..Sight::default() }
+        ClusterView { roster, shards: 2, told, ..ClusterView::default() }
     }
 
     const VOTERS: [(u64, SeatRole); 5] = [
@@ -484,7 +501,7 @@ mod tests {
         let replace = |node| Order::Replace { node: NodeId(node), valid };
         let drain = |node| Order::Drain { node: NodeId(node) };
         type Expected = Result<usize, (&'static str, &'static str)>;
-        let cases: Vec<(&str, Order, Sight, Expected)> = vec![
+        let cases: Vec<(&str, Order, ClusterView, Expected)> = vec![
             ("five to four", remove(5), sight(&VOTERS, &[1, 2, 3, 4, 5]), Ok(3)),
             ("a dead one of five", remove(5), sight(&VOTERS, &[1, 2, 3, 4]), Ok(3)),
             ("four voters of which three live", remove(4), sight(&VOTERS[..4], &[1, 2, 3]), Ok(3)),
@@ -555,7 +572,8 @@ mod tests {
         let mut seats = VOTERS[..3].to_vec();
         seats.push((4, SeatRole::Learner));
         let mut seen = sight(&seats, &[1, 2]);
-        let words = |node, seen: &Sight| may_lead(NodeId(node), seen).expect_err("refused").words;
+        let words =
+            |node, seen: &ClusterView| may_lead(NodeId(node), seen).expect_err("refused").words;
         assert!(may_lead(NodeId(2), &seen).is_ok());
         assert!(words(3, &seen).contains("does not answer"));
         assert!(words(4, &seen).contains("does not vote"));
@@ -576,7 +594,7 @@ mod tests {
     #[test]
     fn second_operation_is_refused_unless_it_unblocks_the_first() {
         let mut seen = sight(&VOTERS, &[1, 2, 3, 4, 5]);
-        let running = crate::ledger::NodeOperation {
+        let running = NodeOperation {
             kind: OperationKind::Add,
             node: NodeId(5),
             replaces: None,

@@ -5,11 +5,11 @@
 
 use std::collections::BTreeSet;
 
+use super::report::{ClusterView, ReplicaReport};
 use crate::ledger::{
     NodeId, NodeOperation, OperationKind, OperationState, OperationStep, Roster, SeatRole, ShardId,
     UnixMs,
 };
-use crate::membership::report::{ReplicaReport, Sight};
 
 /// A node lacks no more than so many entries when it has caught up. The leader asks once more, and
 /// exactly, before it gives the vote.
@@ -49,7 +49,7 @@ pub fn steps_of(kind: OperationKind) -> &'static [OperationStep] {
 }
 
 /// Says what a step does.
-pub fn step_words(step: OperationStep) -> &'static str {
+pub fn describe_step(step: OperationStep) -> &'static str {
     match step {
         OperationStep::AwaitMachine => "a machine starts with the token",
         OperationStep::Learn => "every shard takes the node in as a learner",
@@ -77,7 +77,7 @@ fn leaver(operation: &NodeOperation) -> NodeId {
 }
 
 /// Takes an operation to a step: changes what is wanted of the nodes.
-pub fn enter(roster: &mut Roster, id: u64, step: OperationStep, note: &str, now: UnixMs) {
+pub fn enter_step(roster: &mut Roster, id: u64, step: OperationStep, note: &str, now: UnixMs) {
     let Some(operation) = roster.operations.get_mut(&id) else { return };
     operation.step = step;
     operation.note = note.to_owned();
@@ -114,7 +114,7 @@ pub fn enter(roster: &mut Roster, id: u64, step: OperationStep, note: &str, now:
 }
 
 /// Shows the steps of an operation.
-pub fn progress(operation: &NodeOperation, sight: &Sight) -> Vec<StepView> {
+pub fn progress(operation: &NodeOperation, sight: &ClusterView) -> Vec<StepView> {
     let steps = steps_of(operation.kind);
     let at = steps.iter().position(|step| *step == operation.step).unwrap_or(steps.len());
     let view = |(place, step): (usize, &OperationStep)| {
@@ -122,7 +122,7 @@ pub fn progress(operation: &NodeOperation, sight: &Sight) -> Vec<StepView> {
         let (done, detail) = if past {
             (true, String::new())
         } else if place == at && !operation.state.has_ended() {
-            standing_of(*step, operation, sight)
+            step_status(*step, operation, sight)
         } else {
             (false, String::new())
         };
@@ -132,10 +132,10 @@ pub fn progress(operation: &NodeOperation, sight: &Sight) -> Vec<StepView> {
 }
 
 /// Tells whether a step is done, and how far it has come.
-pub fn standing_of(
+pub fn step_status(
     step: OperationStep,
     operation: &NodeOperation,
-    sight: &Sight,
+    sight: &ClusterView,
 ) -> (bool, String) {
     let node = operation.node;
     match step {
@@ -143,11 +143,13 @@ pub fn standing_of(
             Some(_) => (false, "waiting for `holdfast serve --join URL --token TOKEN`".to_owned()),
             None => (true, String::new()),
         },
-        OperationStep::Learn => everywhere(sight, |one| one.settled && one.members.contains(&node)),
+        OperationStep::Learn => {
+            on_all_shards(sight, |one| one.settled && one.members.contains(&node))
+        }
         OperationStep::CatchUp => caught_up(node, sight),
         OperationStep::Promote => {
             let wanted = sight.voters();
-            everywhere(sight, |one| one.settled && one.voters.as_slice() == [wanted.clone()])
+            on_all_shards(sight, |one| one.settled && one.voters.as_slice() == [wanted.clone()])
         }
         OperationStep::HandOver => {
             let leads = |shard: &ShardId| {
@@ -164,11 +166,11 @@ pub fn standing_of(
             }
         }
         OperationStep::Demote => {
-            everywhere(sight, |one| one.settled && is_uniform(one) && !votes(one, node))
+            on_all_shards(sight, |one| one.settled && is_uniform(one) && !votes(one, node))
         }
         OperationStep::Forget => {
             let leaver = leaver(operation);
-            everywhere(sight, |one| {
+            on_all_shards(sight, |one| {
                 one.settled && is_uniform(one) && !one.members.contains(&leaver)
             })
         }
@@ -187,7 +189,7 @@ pub(crate) fn votes(replica: &ReplicaReport, node: NodeId) -> bool {
 }
 
 /// Tells in how many shards the leader's word passes.
-fn everywhere(sight: &Sight, passes: impl Fn(&ReplicaReport) -> bool) -> (bool, String) {
+fn on_all_shards(sight: &ClusterView, passes: impl Fn(&ReplicaReport) -> bool) -> (bool, String) {
     let (mut done, mut missing) = (0_u16, None);
     for shard in sight.all_shards() {
         match sight.leader(shard) {
@@ -206,7 +208,7 @@ fn everywhere(sight: &Sight, passes: impl Fn(&ReplicaReport) -> bool) -> (bool, 
     }
 }
 
-fn caught_up(node: NodeId, sight: &Sight) -> (bool, String) {
+fn caught_up(node: NodeId, sight: &ClusterView) -> (bool, String) {
     if !sight.is_alive(node) {
         let words = format!("node {node} does not answer: start it, or take it out again");
         return (false, words);

@@ -16,28 +16,34 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
+use super::admission::{drop_stale_replacement, expire_invitations};
+use super::member_rpc::member_spec;
+use super::preflight::check_queued;
+use super::progress::{enter_step, next_step, step_status};
+use super::report::{ClusterView, quorum};
 use crate::collect::CollectTree;
 use crate::ledger::{
     LeaderId, NodeId, OperationState, OperationStep, ROSTER_SHARD, Roster, Seat, SeatRole, UnixMs,
 };
 use crate::raft::{Member, MemberChange, Membership};
+use crate::routing::Router;
 use crate::runtime::{self, Instant};
-use crate::shard::{Router, ShardService, Sight, enter, quorum, spec};
+use crate::shard::ShardHandle;
 
 /// How often it is looked whether a membership is as the roster wants it.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How often an operation is looked at.
 const DRIVE_EVERY: Duration = Duration::from_millis(100);
 /// How long a change of a membership may take before it is looked at anew.
-const CHANGE_MAX: Duration = Duration::from_secs(5);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a question to another leader may take.
-const ASK_MAX: Duration = Duration::from_secs(2);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a node may take to apply what is committed when it is to get its vote.
 const CATCH_UP_MAX: Duration = Duration::from_millis(500);
 /// A member that acknowledged nothing for so long does not count as alive.
 const SILENT_AFTER: Duration = Duration::from_secs(1);
 /// How long a change that did not come about rests.
-const AGAIN_AFTER: Duration = Duration::from_millis(200);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// How often a leadership is offered that does not reach a member which has moved.
 const OFFER_EVERY: Duration = Duration::from_secs(1);
 /// How long it is offered before it is given up though nobody can take it: that costs the shard an
@@ -45,31 +51,35 @@ const OFFER_EVERY: Duration = Duration::from_secs(1);
 const OFFER_MAX: Duration = Duration::from_secs(5);
 
 /// One shard's part.
-pub struct Resize {
-    shard: ShardService,
+pub struct Reconciler {
+    shard: ShardHandle,
     router: Arc<Router>,
     stop: watch::Receiver<bool>,
     driven_at: Option<Instant>,
-    sending: Sending,
+    targets: ReplicationTargets,
     /// The last thing said about a change that waits.
-    said: String,
+    last_logged: String,
 }
 
 /// Where a leadership sends to. openraft goes on sending to where a member was when this leadership
 /// first had it: the next one begins anew.
 #[derive(Debug, Default)]
-struct Sending {
+struct ReplicationTargets {
     leader: Option<LeaderId>,
     to: BTreeMap<NodeId, String>,
     /// Since when the leadership is offered, and when it was offered last.
     offered: Option<(Instant, Instant)>,
 }
 
-impl Sending {
+impl ReplicationTargets {
     /// Takes note of a leadership's members, and names one that is not where it is sent to.
-    fn misses(&mut self, leader: LeaderId, members: &BTreeMap<NodeId, Member>) -> Option<NodeId> {
+    fn stale_target(
+        &mut self,
+        leader: LeaderId,
+        members: &BTreeMap<NodeId, Member>,
+    ) -> Option<NodeId> {
         if self.leader != Some(leader) {
-            *self = Sending { leader: Some(leader), ..Sending::default() };
+            *self = ReplicationTargets { leader: Some(leader), ..ReplicationTargets::default() };
         }
         self.to.retain(|node, _| members.contains_key(node));
         for (node, member) in members {
@@ -168,11 +178,11 @@ fn hands_over_first(own: NodeId, change: &MemberChange, membership: &Membership)
     }
 }
 
-impl Resize {
-    /// Makes it; [`Resize::run`] must be called on the shard's runtime.
-    pub fn new(shard: ShardService, router: Arc<Router>, stop: watch::Receiver<bool>) -> Resize {
-        let sending = Sending::default();
-        Resize { shard, router, stop, driven_at: None, sending, said: String::new() }
+impl Reconciler {
+    /// Makes it; [`Reconciler::run`] must be called on the shard's runtime.
+    pub fn new(shard: ShardHandle, router: Arc<Router>, stop: watch::Receiver<bool>) -> Reconciler {
+        let targets = ReplicationTargets::default();
+        Reconciler { shard, router, stop, driven_at: None, targets, last_logged: String::new() }
     }
 
     /// Looks after the shard's membership until the node stops.
@@ -182,49 +192,52 @@ impl Resize {
                 return;
             }
             // Also without a fresh quorum: the member that is missed may be what it lacks.
-            self.follow_the_moved().await;
+            self.resign_if_member_moved().await;
             if self.shard.leads() {
-                self.settle_members().await;
+                self.reconcile().await;
                 self.drive().await;
             }
-            runtime::sleep(LOOK_EVERY).await;
+            runtime::sleep(POLL_INTERVAL).await;
         }
     }
 
-    fn say(&mut self, words: String) {
-        if self.said != words {
+    fn log_once(&mut self, words: String) {
+        if self.last_logged != words {
             tracing::info!(shard = %self.shard.shard(), "{words}");
-            self.said = words;
+            self.last_logged = words;
         }
     }
 
     /// Lets go of a leadership that sends to where a member is no more.
-    async fn follow_the_moved(&mut self) {
+    async fn resign_if_member_moved(&mut self) {
         let group = self.shard.group();
         let Some(leadership) = group.leadership() else { return };
-        let missed = self.sending.misses(leadership.id, &group.membership().members);
+        let missed = self.targets.stale_target(leadership.id, &group.membership().members);
         let Some(missed) = missed else { return };
         let now = runtime::now();
-        let offered = self.sending.offered;
+        let offered = self.targets.offered;
         if offered.is_some_and(|(_, last)| now - last < OFFER_EVERY) {
             return;
         }
         let since = offered.map_or(now, |(since, _)| since);
-        self.sending.offered = Some((since, now));
+        self.targets.offered = Some((since, now));
         let Err(why) = self.shard.hand_over(self.router.own(), None).await else {
-            return self.said.clear();
+            return self.last_logged.clear();
         };
         if now - since < OFFER_MAX {
-            return self.say(format!("node {missed} has moved, and is not followed yet: {why}"));
+            return self
+                .log_once(format!("node {missed} has moved, and is not followed yet: {why}"));
         }
-        self.say(format!("node {missed} has moved, and nobody can take over: an election follows"));
+        self.log_once(format!(
+            "node {missed} has moved, and nobody can take over: an election follows"
+        ));
         if let Err(why) = self.shard.give_up(missed).await {
-            self.say(format!("node {missed} has moved, and this node leads on: {why}"));
+            self.log_once(format!("node {missed} has moved, and this node leads on: {why}"));
         }
     }
 
     /// Makes the membership what the roster wants, one change at a time.
-    async fn settle_members(&mut self) {
+    async fn reconcile(&mut self) {
         // Cheap, and mostly the end: what is applied here says that nothing is due.
         let membership = self.shard.group().membership();
         if self.router.with_roster(|roster| due(roster, &membership)) == Due::Nothing {
@@ -232,23 +245,23 @@ impl Resize {
         }
         let Some(leadership) = self.shard.group().leadership() else { return };
         let (leader, membership) = (leadership.id, self.shard.group().membership());
-        let read = self.router.read_roster(runtime::now() + ASK_MAX).await;
+        let read = self.router.read_roster(runtime::now() + REQUEST_TIMEOUT).await;
         let roster = match read {
             Ok((roster, _)) => roster,
-            Err(why) => return self.say(why),
+            Err(why) => return self.log_once(why),
         };
         let Due::Change(change) = due(&roster, &membership) else { return };
         if let MemberChange::Voters(target) = &change
             && let Err(why) = self.may_vote(target, &membership, &roster).await
         {
-            return self.say(format!("the voters are not changed yet: {why}"));
+            return self.log_once(format!("the voters are not changed yet: {why}"));
         }
         if hands_over_first(self.router.own(), &change, &membership) {
             let words = match self.leave(&change, &membership).await {
                 Ok(next) => format!("node {next} leads now, and changes the members"),
                 Err(why) => format!("the members are not changed yet: {why}"),
             };
-            return self.say(words);
+            return self.log_once(words);
         }
         self.change(change, leader, &membership).await;
     }
@@ -257,15 +270,15 @@ impl Resize {
         let shard = self.shard.shard();
         tracing::info!(%shard, ?change, "changing the members");
         let group = self.shard.group().clone();
-        match group.change_members(change, leader, membership.at, CHANGE_MAX).await {
-            Ok(()) => self.said.clear(),
+        match group.change_members(change, leader, membership.at, CHANGE_TIMEOUT).await {
+            Ok(()) => self.last_logged.clear(),
             Err(why) => {
-                self.say(format!("the members were not changed: {why}"));
-                runtime::sleep(AGAIN_AFTER).await;
+                self.log_once(format!("the members were not changed: {why}"));
+                runtime::sleep(RETRY_DELAY).await;
             }
         }
         // At once when they have moved: until then they get nothing.
-        self.follow_the_moved().await;
+        self.resign_if_member_moved().await;
     }
 
     /// Hands leadership to a voter that stays, and returns which.
@@ -331,7 +344,7 @@ impl Resize {
                 let lacks = committed.0.saturating_sub(applied.0);
                 return Err(format!("node {node} lacks {lacks} entries"));
             }
-            runtime::sleep(LOOK_EVERY).await;
+            runtime::sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -352,16 +365,16 @@ impl Resize {
         let Some(roster) = self.router.with_roster(open) else { return };
         let ledger_time = self.shard.ledger_time().unwrap_or_default();
         if let Some(next) = self.next(roster, ledger_time).await {
-            let deadline = runtime::now() + ASK_MAX;
+            let deadline = runtime::now() + REQUEST_TIMEOUT;
             if let Err(why) = self.router.set_roster(next, None, deadline).await {
-                self.say(format!("the roster was not changed: {why}"));
+                self.log_once(format!("the roster was not changed: {why}"));
             }
         }
     }
 
     /// Returns the roster after the next step of an operation, if one is due.
     async fn next(&mut self, mut roster: Roster, now: UnixMs) -> Option<Roster> {
-        if crate::shard::expire(&mut roster, now) {
+        if expire_invitations(&mut roster, now) {
             return Some(roster);
         }
         let Some((id, operation)) = roster.running() else {
@@ -369,18 +382,18 @@ impl Resize {
         };
         let operation = operation.clone();
         if operation.step == OperationStep::Tell {
-            return Some(self.tell(roster, id, now).await);
+            return Some(self.finish_removal(roster, id, now).await);
         }
-        let sight: Sight = self.router.look_at(roster.clone()).await;
-        let (done, detail) = crate::shard::standing_of(operation.step, &operation, &sight);
+        let sight: ClusterView = self.router.look_at(roster.clone()).await;
+        let (done, detail) = step_status(operation.step, &operation, &sight);
         if !done {
             let kind = operation.kind;
-            self.say(format!("operation {id} ({kind:?}, {:?}): {detail}", operation.step));
+            self.log_once(format!("operation {id} ({kind:?}, {:?}): {detail}", operation.step));
             return None;
         }
-        let step = crate::shard::next_step(operation.kind, operation.step);
+        let step = next_step(operation.kind, operation.step);
         tracing::info!(operation = id, kind = ?operation.kind, ?step, "an operation goes on");
-        enter(&mut roster, id, step, "", now);
+        enter_step(&mut roster, id, step, "", now);
         Some(roster)
     }
 
@@ -389,11 +402,11 @@ impl Resize {
         let mut all = roster.operations.iter();
         let (id, _) = all.find(|(_, one)| one.state == OperationState::Queued)?;
         let id = *id;
-        crate::shard::forget_the_gone(&mut roster, id);
+        drop_stale_replacement(&mut roster, id);
         let operation = roster.operations.get(&id)?.clone();
         let sight = self.router.look_at(roster.clone()).await;
-        if let Err(rule) = crate::shard::may_take_its_turn(&operation, &sight) {
-            self.say(format!("operation {id} waits: {}: {}", rule.name, rule.words));
+        if let Err(rule) = check_queued(&operation, &sight) {
+            self.log_once(format!("operation {id} waits: {}: {}", rule.name, rule.words));
             return None;
         }
         let next = roster.operations.get_mut(&id)?;
@@ -403,17 +416,17 @@ impl Resize {
     }
 
     /// Tells a node that it was removed. One that does not answer learns it when it comes back.
-    async fn tell(&mut self, mut roster: Roster, id: u64, now: UnixMs) -> Roster {
+    async fn finish_removal(&mut self, mut roster: Roster, id: u64, now: UnixMs) -> Roster {
         let leaver = roster.operations.get(&id);
         let leaver = leaver.map(|one| one.replaces.unwrap_or(one.node)).unwrap_or_default();
-        let note = match roster.nodes.get(&leaver).map(|seat| spec(leaver, seat)) {
+        let note = match roster.nodes.get(&leaver).map(|seat| member_spec(leaver, seat)) {
             Some(member) => match self.router.tell_removed(&member).await {
                 Ok(()) => format!("node {leaver} was told that it is removed"),
                 Err(_) => format!("node {leaver} did not answer: it is told when it comes back"),
             },
             None => String::new(),
         };
-        enter(&mut roster, id, OperationStep::End, &note, now);
+        enter_step(&mut roster, id, OperationStep::End, &note, now);
         tracing::info!(operation = id, note, "an operation is done");
         roster
     }
@@ -487,23 +500,27 @@ mod tests {
     fn a_leadership_misses_a_member_that_moved_until_it_ends() {
         let leader = |term| LeaderId { term, node: NodeId(1) };
         let mut members = group(&[&[1, 2]], &[1, 2, 3]).members;
-        let mut sending = Sending::default();
+        let mut targets = ReplicationTargets::default();
         let move_to = |node, to: &str, members: &mut BTreeMap<NodeId, Member>| {
             members.get_mut(&NodeId(node)).expect("a member").peer_addr = to.to_owned();
         };
-        assert_eq!(sending.misses(leader(4), &members), None);
+        assert_eq!(targets.stale_target(leader(4), &members), None);
         move_to(1, "own", &mut members);
-        assert_eq!(sending.misses(leader(4), &members), None, "it sends nothing to itself");
+        assert_eq!(targets.stale_target(leader(4), &members), None, "it sends nothing to itself");
         move_to(3, "elsewhere", &mut members);
-        assert_eq!(sending.misses(leader(4), &members), Some(NodeId(3)));
-        assert_eq!(sending.misses(leader(4), &members), Some(NodeId(3)), "as long as it lasts");
-        assert_eq!(sending.misses(leader(5), &members), None, "the next one begins anew");
+        assert_eq!(targets.stale_target(leader(4), &members), Some(NodeId(3)));
+        assert_eq!(
+            targets.stale_target(leader(4), &members),
+            Some(NodeId(3)),
+            "as long as it lasts"
+        );
+        assert_eq!(targets.stale_target(leader(5), &members), None, "the next one begins anew");
         // A member that was taken out and comes back is sent to where it is then.
         let three = members.remove(&NodeId(3)).expect("a member");
-        assert_eq!(sending.misses(leader(5), &members), None);
+        assert_eq!(targets.stale_target(leader(5), &members), None);
         members.insert(NodeId(3), three);
         move_to(3, "third", &mut members);
-        assert_eq!(sending.misses(leader(5), &members), None);
+        assert_eq!(targets.stale_target(leader(5), &members), None);
     }
 
     #[test]

@@ -45,7 +45,7 @@ pub struct ReplicaReport {
 
 /// What a change of the membership goes by: the roster, and who said what.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Sight {
+pub struct ClusterView {
     /// The roster.
     pub roster: Roster,
     /// How many shards the cluster has.
@@ -58,7 +58,7 @@ pub struct Sight {
     pub reads: BTreeMap<NodeId, SchemaRange>,
 }
 
-impl Sight {
+impl ClusterView {
     /// Returns the word of a shard's leader.
     pub fn leader(&self, shard: ShardId) -> Option<(NodeId, &ReplicaReport)> {
         let all = self.told.iter().filter_map(|(node, told)| Some((*node, told.replica(shard)?)));

@@ -4,10 +4,10 @@ use std::hash::Hasher;
 
 use siphasher::sip128::{Hasher128, SipHasher24};
 
-use crate::shard::uuid_bytes;
+use crate::shard::{uuid_bytes, uuid_hex};
 
 /// Returns the print of a token under the cluster's secret.
-pub(crate) fn print_of(secret: &[u8; 16], operation: u64, token: &[u8; 16]) -> u128 {
+pub(crate) fn token_fingerprint(secret: &[u8; 16], operation: u64, token: &[u8; 16]) -> u128 {
     let mut hasher = SipHasher24::new_with_key(secret);
     hasher.write(b"holdfast join token");
     hasher.write(&operation.to_le_bytes());
@@ -17,7 +17,7 @@ pub(crate) fn print_of(secret: &[u8; 16], operation: u64, token: &[u8; 16]) -> u
 
 /// Writes a token.
 pub fn token_of(operation: u64, secret: &[u8; 16]) -> String {
-    format!("hfj-{operation}-{}", crate::shard::uuid_hex(secret))
+    format!("hfj-{operation}-{}", uuid_hex(secret))
 }
 
 /// Reads a token.

@@ -7,28 +7,28 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::order::{OrderError, OrderOutcome};
+use super::preflight::{OrderPlan, RuleViolation, every_shard_is_led, violation};
+use super::report::ClusterView;
 use crate::collect::CollectTree;
 use crate::ledger::{
     Command, NodeId, ROSTER_SHARD, Roster, SchemaRange, SchemaVersion, SetRoster, SetSchema,
 };
-use crate::membership::order::{Ordered, Rejected};
-use crate::membership::preflight::{Plan, Rule, broken, every_shard_is_led};
-use crate::membership::report::Sight;
-use crate::routing::router::Router;
+use crate::routing::Router;
 use crate::runtime::{self, Instant};
 
 /// How often it is looked whether this node has applied what it has read from the leader.
-const LOOK_EVERY: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// How often a raise is judged anew when another change came first.
-const TRIES: usize = 8;
+const ATTEMPTS_MAX: usize = 8;
 
 /// Returns the version that the cluster may go on to; `None` when no node reads more than it
 /// writes.
 ///
 /// # Errors
 ///
-/// The [`Rule`] that stands in the way.
-pub(crate) fn next_version(sight: &Sight) -> Result<Option<SchemaVersion>, Rule> {
+/// The [`RuleViolation`] that stands in the way.
+pub(crate) fn next_version(sight: &ClusterView) -> Result<Option<SchemaVersion>, RuleViolation> {
     let next = sight.schema.next();
     every_shard_is_led(sight)?;
     let mut members: BTreeSet<NodeId> = sight.roster.present().map(|(node, _)| node).collect_tree();
@@ -55,7 +55,10 @@ pub(crate) fn next_version(sight: &Sight) -> Result<Option<SchemaVersion>, Rule>
         ),
     };
     let rule = "every-node-reads-it";
-    broken(rule, format!("{count} of {all} nodes read schema version {next}: needs {all}. {why}"))
+    violation(
+        rule,
+        format!("{count} of {all} nodes read schema version {next}: needs {all}. {why}"),
+    )
 }
 
 impl Router {
@@ -79,14 +82,14 @@ impl Router {
         self: &Arc<Router>,
         roster: &Roster,
         deadline: Instant,
-    ) -> Result<SchemaVersion, Rejected> {
+    ) -> Result<SchemaVersion, OrderError> {
         // A raise raises the roster's revision too.
         while self.with_roster(|here| here.revision < roster.revision) {
             if runtime::now() >= deadline {
                 let words = "this node has not applied yet what its leader has: try again";
-                return Err(Rejected::Unavailable(words.to_owned()));
+                return Err(OrderError::Unavailable(words.to_owned()));
             }
-            runtime::sleep(LOOK_EVERY).await;
+            runtime::sleep(POLL_INTERVAL).await;
         }
         Ok(self.schema_here().0)
     }
@@ -94,26 +97,26 @@ impl Router {
     /// Takes the cluster to the next schema version.
     pub(crate) async fn upgrade(
         self: &Arc<Router>,
-        rehearsal: bool,
+        dry_run: bool,
         deadline: Instant,
-    ) -> Result<Ordered, Rejected> {
-        for _ in 0..TRIES {
-            let (next, sight, _) = self.judge(deadline, next_version).await?;
+    ) -> Result<OrderOutcome, OrderError> {
+        for _ in 0..ATTEMPTS_MAX {
+            let (next, sight, _) = self.check(deadline, next_version).await?;
             let active = sight.schema;
             let Some(to) = next else {
                 let words =
                     format!("the schema version is {active}, the newest that any node reads");
-                return Ok(Ordered::Done(words));
+                return Ok(OrderOutcome::Done(words));
             };
-            if rehearsal {
+            if dry_run {
                 let steps = vec![format!("the schema version goes from {active} to {to}")];
                 let warning = format!(
                     "there is no way back: a holdfast that reads only up to {active} does not \
                      start any more in this cluster"
                 );
-                return Ok(Ordered::Planned(Plan { steps, warnings: vec![warning] }));
+                return Ok(OrderOutcome::Planned(OrderPlan { steps, warnings: vec![warning] }));
             }
-            let after = Sight { schema: to, ..sight };
+            let after = ClusterView { schema: to, ..sight };
             let further = match next_version(&after) {
                 Ok(Some(next)) => format!("; every node reads {next} too: run it again"),
                 Ok(None) | Err(_) => String::new(),
@@ -123,11 +126,11 @@ impl Router {
             let set = Command::SetSchema(Box::new(SetSchema { to, members }));
             if self.set(set, deadline).await? {
                 let words = format!("the schema version is {to} now, and was {active}{further}");
-                return Ok(Ordered::Done(words));
+                return Ok(OrderOutcome::Done(words));
             }
         }
         let words = "others change the nodes at the same time: try again";
-        Err(Rejected::Unavailable(words.to_owned()))
+        Err(OrderError::Unavailable(words.to_owned()))
     }
 }
 
@@ -139,7 +142,7 @@ mod tests {
 
     const TWO: SchemaVersion = SchemaVersion(2);
 
-    fn sight(newest: &[(u64, Option<u16>)]) -> Sight {
+    fn sight(newest: &[(u64, Option<u16>)]) -> ClusterView {
         let voter = Seat { role: SeatRole::Voter, log_uuid: [1; 16], ..Seat::default() };
         let nodes = newest.iter().map(|(node, _)| (NodeId(*node), voter.clone())).collect();
         let members: BTreeSet<NodeId> = newest.iter().map(|(node, _)| NodeId(*node)).collect();
@@ -160,7 +163,7 @@ mod tests {
             let newest = newest.filter(|newest| *newest > 0)?;
             Some((NodeId(*node), SchemaRange::up_to(SchemaVersion(newest))))
         });
-        Sight {
+        ClusterView {
             roster: Roster { revision: 1, nodes, ..Roster::default() },
             shards: 1,
             told: alive.map(|(node, _)| (NodeId(*node), report(*node))).collect(),
@@ -198,7 +201,7 @@ mod tests {
 
     #[test]
     fn without_a_leader_of_every_shard_nothing_is_raised() {
-        let seen = Sight { shards: 2, ..sight(&[(1, Some(2))]) };
+        let seen = ClusterView { shards: 2, ..sight(&[(1, Some(2))]) };
         let rule = next_version(&seen).expect_err("shard 1 has no leader");
         assert_eq!(rule.name, "every-shard-has-a-leader");
     }

@@ -20,11 +20,10 @@ use super::parts::Parts;
 use super::running::{NodeStartup, Running, log_options};
 use crate::config::Config;
 use crate::ledger::{SchemaVersion, ShardId};
+use crate::membership::OrderError;
 use crate::peer::Spawner;
 use crate::runtime::{self, Instant};
-use crate::shard::{
-    Adopt, Adopted, LogStatus, MemberSpec, Outcome, Rejected, Reply, uuid_bytes, uuid_hex,
-};
+use crate::shard::{Adopt, Adopted, LogStatus, MemberSpec, Outcome, Reply, uuid_bytes, uuid_hex};
 use crate::storage::{Disk, Identity, IdentityError, NodeLog, ShardLogState, create_dir_durably};
 
 /// How long a failed node stays up, so that `/readyz` and the metrics can show the reason.
@@ -475,8 +474,8 @@ impl NodeController {
         }
     }
 
-    pub(super) fn unavailable(&self) -> Rejected {
-        Rejected::Unavailable(self.unavailable_reason())
+    pub(super) fn unavailable(&self) -> OrderError {
+        OrderError::Unavailable(self.unavailable_reason())
     }
 
     pub(super) fn not_serving(&self) -> Reply {

@@ -8,10 +8,11 @@ use super::controller::{NodeController, NodePhase};
 use super::health::full_disk::{floor_bytes, log_status, sync_seconds};
 use super::running::run_on;
 use crate::ledger::{Ledger, LogIndex, SchemaVersion, ShardId, UnixMs};
+use crate::membership::{ClusterView, JoinClaim, Order, OrderError, OrderOutcome};
 use crate::runtime::{self, Instant};
 use crate::shard::{
-    Admitted, Adopt, Adopted, Claim, Desk, Histogram, MemberSpec, NodeStatus, Order, Ordered,
-    Rejected, Reply, Request, SchemaStatus, Sight, Timers, uuid_hex,
+    Adopt, Adopted, Histogram, JoinGrant, MemberSpec, NodeApi, NodeStatus, Reply, Request,
+    SchemaStatus, Timers, uuid_hex,
 };
 
 /// A handle to a node's desk, as HTTP holds it.
@@ -37,7 +38,7 @@ impl NodeHandle {
     }
 }
 
-impl Desk for NodeHandle {
+impl NodeApi for NodeHandle {
     fn ask(&self, request: Request) -> BoxFuture<'static, Reply> {
         match self.0.running() {
             Some(running) => {
@@ -146,7 +147,7 @@ impl Desk for NodeHandle {
         self.run_to_completion(|controller| async move { controller.initialize(members).await })
     }
 
-    fn sight(&self, deadline: Instant) -> BoxFuture<'static, Result<Sight, Rejected>> {
+    fn sight(&self, deadline: Instant) -> BoxFuture<'static, Result<ClusterView, OrderError>> {
         let running = self.0.running().ok_or_else(|| self.0.unavailable());
         Box::pin(async move {
             let router = Arc::clone(&running?.router);
@@ -159,7 +160,7 @@ impl Desk for NodeHandle {
         order: Order,
         rehearsal: bool,
         deadline: Instant,
-    ) -> BoxFuture<'static, Result<Ordered, Rejected>> {
+    ) -> BoxFuture<'static, Result<OrderOutcome, OrderError>> {
         let running = self.0.running().ok_or_else(|| self.0.unavailable());
         let secret = (self.0.parts.random)();
         Box::pin(async move {
@@ -170,9 +171,9 @@ impl Desk for NodeHandle {
 
     fn admit(
         &self,
-        claim: Claim,
+        claim: JoinClaim,
         deadline: Instant,
-    ) -> BoxFuture<'static, Result<Admitted, Rejected>> {
+    ) -> BoxFuture<'static, Result<JoinGrant, OrderError>> {
         let running = self.0.running().ok_or_else(|| self.0.unavailable());
         Box::pin(async move {
             let running = running?;
@@ -181,7 +182,7 @@ impl Desk for NodeHandle {
             let router = Arc::clone(&running.router);
             drop(running);
             let admission = router.admit(claim, deadline).await?;
-            Ok(Admitted { cluster_id, settings, admission })
+            Ok(JoinGrant { cluster_id, settings, admission })
         })
     }
 }

@@ -16,7 +16,9 @@ use super::health::clocks::{Clocks, NodeConversation};
 use super::parts::Parts;
 use crate::collect::CollectTree;
 use crate::config::Config;
+use crate::duties::{Comparison, Maintenance, MaintenanceConfig};
 use crate::ledger::{NodeId, ShardId};
+use crate::membership::{Lobby, Reconciler};
 use crate::peer::{
     AcceptedConnection, ConnectionHandler, Conversation, Hello, Lane, Listener, LocalIdentity,
     Network, PeerId, Spawner,
@@ -25,19 +27,20 @@ use crate::planted::{Fault, planted};
 use crate::raft::{
     Group, Member, PeerDirectory, RaftConversation, SnapshotConversation, StartOptions, start_group,
 };
+use crate::routing::{ForwardConversation, LeaderPreference, Router};
 use crate::runtime::{self, Instant};
 use crate::shard::{
-    Abstaining, AgreedClock, Bar, ForwardConversation, Lobby, MemberSpec, Router, ShardLimits,
-    ShardService, ThirstLimits, Turns, open_shard, uuid_bytes,
+    Abstaining, AgreedClock, FenceCause, MemberSpec, ShardHandle, ShardLimits, open_shard,
+    uuid_bytes,
 };
-use crate::steward::{Balance, Comparison, Delivery, Resize, RunOut, Steward, StewardRules};
 use crate::storage::{Ballast, Checkpoints, Identity, LogOptions, NodeLog, PageWorker};
+use crate::transfer::{Balancer, Delivery, SalesRatePolicy, TransferLimits};
 
 /// A node's part in its cluster.
 pub(crate) struct Running {
     pub(super) identity: Identity,
     pub(super) router: Arc<Router>,
-    pub(super) shards: Vec<ShardService>,
+    pub(super) shards: Vec<ShardHandle>,
     pub(super) log: NodeLog,
     pub(super) clocks: Arc<Clocks>,
     pub(super) ballast: Arc<Ballast>,
@@ -125,7 +128,9 @@ pub(crate) fn member_of(spec: &MemberSpec) -> Option<(NodeId, Member)> {
 
 /// Names the node that leads a shard when all is well.
 pub(crate) fn preferred(members: &[MemberSpec], shard: ShardId) -> NodeId {
-    Turns::of(members.iter().map(|member| member.node)).preferred(shard).unwrap_or_default()
+    LeaderPreference::of(members.iter().map(|member| member.node))
+        .preferred(shard)
+        .unwrap_or_default()
 }
 
 pub(crate) fn log_options(config: &Config) -> LogOptions {
@@ -182,21 +187,22 @@ impl NodeStartup {
             self.members.clone(),
             network.clone(),
             self.thirst_limits(),
-            Arc::new(RunOut),
+            Arc::new(SalesRatePolicy),
         );
         let (stop, stopped) = watch::channel(false);
         for (shard, spawner) in shards.iter().zip(&spawners) {
             let rules = self.steward_rules();
-            let steward = Steward::new(shard.clone(), Arc::clone(&router), rules, stopped.clone());
+            let steward =
+                Maintenance::new(shard.clone(), Arc::clone(&router), rules, stopped.clone());
             let comparison =
                 Comparison::new(shard.clone(), Arc::clone(&router), rules, stopped.clone());
             spawner(Box::pin(steward.run()));
             spawner(Box::pin(comparison.run()));
             let delivery = Delivery::new(shard.clone(), Arc::clone(&router), stopped.clone());
-            let balance = Balance::new(shard.clone(), Arc::clone(&router), stopped.clone());
+            let balance = Balancer::new(shard.clone(), Arc::clone(&router), stopped.clone());
             spawner(Box::pin(delivery.run()));
             spawner(Box::pin(balance.run()));
-            let resize = Resize::new(shard.clone(), Arc::clone(&router), stopped.clone());
+            let resize = Reconciler::new(shard.clone(), Arc::clone(&router), stopped.clone());
             spawner(Box::pin(resize.run()));
         }
         let vacated_addr = if self.has_granted_no_lease() {
@@ -219,7 +225,7 @@ impl NodeStartup {
             .await
             .map_err(|error| NodeError::io(format!("listening for peers on {addr}"), error))?;
         for shard in &shards {
-            shard.stand(Bar::Node, true);
+            shard.stand(FenceCause::Node, true);
         }
         Ok(Running {
             ballast: Arc::new(self.ballast()),
@@ -292,7 +298,7 @@ impl NodeStartup {
         spawner: &Spawner,
         context: ShardContext<'_>,
         abstaining: Abstaining,
-    ) -> Result<ShardService, NodeError> {
+    ) -> Result<ShardHandle, NodeError> {
         let ShardContext { log, network, book, clocks } = context;
         let dir = self.dir().join(format!("shard-{shard}"));
         let store = (self.parts.pages)(shard, dir)
@@ -310,7 +316,7 @@ impl NodeStartup {
             let group = start_group(log, checkpoints, desk, network, options).await?;
             let service = open_shard(group, limits, agreed, abstaining);
             // A bar of its own: whoever lifts another one meanwhile does not let it stand.
-            service.stand(Bar::Node, stands);
+            service.stand(FenceCause::Node, stands);
             Ok::<_, crate::raft::StartError>(service)
         });
         let opened = opened
@@ -353,9 +359,9 @@ impl NodeStartup {
         }
     }
 
-    fn thirst_limits(&self) -> ThirstLimits {
+    fn thirst_limits(&self) -> TransferLimits {
         let stock = &self.config.stock;
-        ThirstLimits {
+        TransferLimits {
             wait_max: ms(stock.wait_ms_max),
             waiters_max: stock.waiters_max,
             sold_out_age_max: ms(stock.sold_out_age_ms_max),
@@ -364,9 +370,9 @@ impl NodeStartup {
         }
     }
 
-    fn steward_rules(&self) -> StewardRules {
+    fn steward_rules(&self) -> MaintenanceConfig {
         let checkpoint = &self.config.checkpoint;
-        StewardRules {
+        MaintenanceConfig {
             checkpoint_log_bytes: checkpoint.log_bytes,
             checkpoint_commands: checkpoint.commands,
             checkpoint_every: ms(checkpoint.interval_ms),
@@ -423,7 +429,7 @@ impl Running {
             None => tracing::warn!("this node stands for election again"),
         }
         for shard in &self.shards {
-            shard.stand(Bar::Node, reason.is_none());
+            shard.stand(FenceCause::Node, reason.is_none());
         }
         *abstains = reason;
         drop(abstains);
@@ -432,10 +438,10 @@ impl Running {
 
     /// Lets this node stand for one shard although it abstains, or not any more. What it tells
     /// the others stays: leadership is handed to whoever else can have it.
-    pub(super) fn stand_as_last_resort(&self, shard: &ShardService, stands: bool) {
+    pub(super) fn stand_as_last_resort(&self, shard: &ShardHandle, stands: bool) {
         let abstains = self.abstains.lock();
         if abstains.is_some() && !self.stopping.load(Ordering::Acquire) {
-            shard.stand(Bar::Node, stands);
+            shard.stand(FenceCause::Node, stands);
         }
     }
 
@@ -458,7 +464,7 @@ impl Running {
 
     /// Tells whether some shard has no leader that this node hears.
     pub(super) fn is_leaderless(&self) -> bool {
-        self.shards.iter().any(ShardService::is_leaderless)
+        self.shards.iter().any(ShardHandle::is_leaderless)
     }
 
     /// Returns why this node does not stand for election, when it does not.

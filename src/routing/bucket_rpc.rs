@@ -11,24 +11,23 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 
+use super::router::Router;
 use crate::codec;
 use crate::ledger::{
     Answer, BucketId, BucketRef, Command, Found, ItemRef, ItemView, Level, Levels, PairLevel,
     Query, RegionOrdinal, SendStock, ShardId,
 };
 use crate::peer::ReplyTo;
-use crate::routing::router::Router;
 use crate::runtime::{self, Instant};
-use crate::shard::question::{Outcome, Reply};
-use crate::transfer::double_collect::Finding;
-use crate::transfer::policy::{Asked, Donor, Rank};
+use crate::shard::{Outcome, Reply};
+use crate::transfer::{Donor, Rank, StockFinding, TransferRequest};
 
 /// The frame kind of these questions.
-pub(crate) const PARLEY_FRAME: u16 = 34;
+pub(crate) const BUCKET_RPC_FRAME: u16 = 34;
 
 /// A question between leaders.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Parley {
+pub(crate) enum BucketRequest {
     /// The levels of an item's buckets on a shard.
     Levels(ItemRef),
     /// A thirsty bucket asks a donor on the shard.
@@ -55,12 +54,12 @@ pub(crate) struct Pull {
     /// The largest quantity that waits, for the same.
     pub(crate) largest: u64,
     /// What it asks for.
-    pub(crate) asked: Asked,
+    pub(crate) asked: TransferRequest,
 }
 
 /// What waits at a bucket.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Waiting {
+pub(crate) struct WaitingUnits {
     /// The bucket.
     pub(crate) bucket: BucketId,
     /// Units that wait.
@@ -71,9 +70,9 @@ pub(crate) struct Waiting {
 
 /// An answer between leaders.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Told {
+pub(crate) enum BucketResponse {
     /// The levels, and who waits there.
-    Levels(Levels, Vec<Waiting>),
+    Levels(Levels, Vec<WaitingUnits>),
     /// The donor has sent so much in all: S and F.
     Sent {
         /// Units ever sent.
@@ -86,7 +85,7 @@ pub(crate) enum Told {
     /// The verdict, how old its moment is, and the credits that it was judged by.
     Verdict {
         /// What was found.
-        finding: Finding,
+        finding: StockFinding,
         /// How long ago the first of its two rounds ended, in µs, rounded up.
         age_us: u64,
         /// Each bucket's credits.
@@ -99,10 +98,10 @@ pub(crate) enum Told {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-struct Spoken {
+struct BucketEnvelope {
     left_ms: u64,
     shard: ShardId,
-    parley: Parley,
+    parley: BucketRequest,
 }
 
 impl Router {
@@ -110,9 +109,9 @@ impl Router {
     pub(crate) async fn parley(
         self: &Arc<Router>,
         shard: ShardId,
-        parley: Parley,
+        parley: BucketRequest,
         deadline: Instant,
-    ) -> Option<Told> {
+    ) -> Option<BucketResponse> {
         if self.leads(shard) {
             return Some(Arc::clone(self).serve(shard, parley, deadline).await);
         }
@@ -120,25 +119,25 @@ impl Router {
         let now = runtime::now();
         let left = if deadline > now { deadline - now } else { Duration::ZERO };
         let left_ms = u64::try_from(left.as_millis()).unwrap_or(u64::MAX);
-        let body = codec::encode(&Spoken { left_ms, shard, parley }).ok()?;
-        let answer = link.send(PARLEY_FRAME, Bytes::from(body), deadline).await.ok()?;
+        let body = codec::encode(&BucketEnvelope { left_ms, shard, parley }).ok()?;
+        let answer = link.send(BUCKET_RPC_FRAME, Bytes::from(body), deadline).await.ok()?;
         match codec::decode(&answer) {
-            Ok(Told::NotHere) | Err(_) => None,
-            Ok(told) => Some(told),
+            Ok(BucketResponse::NotHere) | Err(_) => None,
+            Ok(response) => Some(response),
         }
     }
 
     /// Answers a frame of another node.
     pub(crate) fn hear(self: &Arc<Router>, body: &Bytes, reply_to: ReplyTo) {
-        let spoken: Spoken = match codec::decode(body) {
+        let spoken: BucketEnvelope = match codec::decode(body) {
             Ok(spoken) => spoken,
             Err(error) => return reply_to.refuse(error.to_string()),
         };
         let router = Arc::clone(self);
         runtime::spawn(async move {
             let deadline = runtime::now() + Duration::from_millis(spoken.left_ms.min(60_000));
-            let told = router.serve(spoken.shard, spoken.parley, deadline).await;
-            match codec::encode(&told) {
+            let response = router.serve(spoken.shard, spoken.parley, deadline).await;
+            match codec::encode(&response) {
                 Ok(bytes) => reply_to.send(Bytes::from(bytes)),
                 Err(error) => tracing::error!(%error, "an answer that cannot be sent"),
             }
@@ -148,31 +147,31 @@ impl Router {
     fn serve(
         self: Arc<Router>,
         shard: ShardId,
-        parley: Parley,
+        parley: BucketRequest,
         deadline: Instant,
-    ) -> BoxFuture<'static, Told> {
+    ) -> BoxFuture<'static, BucketResponse> {
         Box::pin(async move {
             match parley {
-                Parley::Levels(item) => match self.levels_here(shard, item) {
-                    Some((levels, waiting)) => Told::Levels(levels, waiting),
-                    None => Told::NotHere,
+                BucketRequest::Levels(item) => match self.local_levels(shard, item) {
+                    Some((levels, waiting)) => BucketResponse::Levels(levels, waiting),
+                    None => BucketResponse::NotHere,
                 },
-                Parley::Pull(pull) => self.give(shard, pull, deadline).await,
-                Parley::SoldOut(item, region) if item.home == shard => {
+                BucketRequest::Pull(pull) => self.give(shard, pull, deadline).await,
+                BucketRequest::SoldOut(item, region) if item.home == shard => {
                     self.sold_out_verdict(item, region, deadline).await
                 }
-                Parley::SoldOut(_, _) => Told::NotHere,
-                Parley::Layout(item) => self.layout_here(shard, item),
+                BucketRequest::SoldOut(_, _) => BucketResponse::NotHere,
+                BucketRequest::Layout(item) => self.local_layout(shard, item),
             }
         })
     }
 
     /// Reads the levels of an item's buckets on a shard that is led here, and who waits there.
-    pub(crate) fn levels_here(
+    pub(crate) fn local_levels(
         &self,
         shard: ShardId,
         item: ItemRef,
-    ) -> Option<(Levels, Vec<Waiting>)> {
+    ) -> Option<(Levels, Vec<WaitingUnits>)> {
         let place = self.place(shard)?;
         let state = place.replica.read();
         if state.is_behind() {
@@ -185,45 +184,56 @@ impl Router {
         let Found::Levels(levels) = found else { return None };
         let waiting = levels.buckets.iter().filter_map(|level| {
             let bucket = BucketRef { home: item.home, item: item.item, bucket: level.bucket };
-            let queue = self.thirst.queue(bucket, level.free);
+            let queue = self.waiters.queue(bucket, level.free);
             let rank = queue.rank(bucket);
-            (queue.units > 0).then_some(Waiting { bucket: level.bucket, units: queue.units, rank })
+            (queue.units > 0).then_some(WaitingUnits {
+                bucket: level.bucket,
+                units: queue.units,
+                rank,
+            })
         });
         let waiting = waiting.collect();
         Some((*levels, waiting))
     }
 
-    fn layout_here(&self, shard: ShardId, item: ItemRef) -> Told {
-        let Some(place) = self.place(shard) else { return Told::NotHere };
+    fn local_layout(&self, shard: ShardId, item: ItemRef) -> BucketResponse {
+        let Some(place) = self.place(shard) else { return BucketResponse::NotHere };
         let state = place.replica.read();
         let view = state.ledger.item_numbered(item.home, item.item);
         let applied = state.applied;
         drop(state);
         match place.fence.may_answer(applied) {
-            Ok(_) => Told::Layout(view.map(Box::new)),
-            Err(_) => Told::NotHere,
+            Ok(_) => BucketResponse::Layout(view.map(Box::new)),
+            Err(_) => BucketResponse::NotHere,
         }
     }
 
     /// Decides what a donor here gives, sends it, and tells its counters once that is applied.
-    async fn give(self: &Arc<Router>, shard: ShardId, pull: Pull, deadline: Instant) -> Told {
+    async fn give(
+        self: &Arc<Router>,
+        shard: ShardId,
+        pull: Pull,
+        deadline: Instant,
+    ) -> BucketResponse {
         let item = ItemRef { home: pull.from.home, item: pull.from.item };
-        let Some((levels, _)) = self.levels_here(shard, item) else { return Told::NotHere };
+        let Some((levels, _)) = self.local_levels(shard, item) else {
+            return BucketResponse::NotHere;
+        };
         let Some(level) = levels.buckets.iter().find(|one| one.bucket == pull.from.bucket) else {
-            return Told::NotHere;
+            return BucketResponse::NotHere;
         };
         let pair = pair_of(level, pull.to);
         if pair.sent > pull.accepted {
             // It was sent before, and the word of it was lost.
-            return Told::Sent { sent: pair.sent, floor_sent: pair.floor_sent };
+            return BucketResponse::Sent { sent: pair.sent, floor_sent: pair.floor_sent };
         }
         if pair.sent < pull.accepted {
-            return Told::Nothing;
+            return BucketResponse::Nothing;
         }
         let donor = self.donor(level, &pull);
         let quantity = self.policy.gives(&donor, &pull.asked).min(donor.lendable).min(donor.room);
         if quantity == 0 {
-            return Told::Nothing;
+            return BucketResponse::Nothing;
         }
         let send = SendStock {
             from: pull.from,
@@ -241,7 +251,7 @@ impl Router {
         match outcome {
             Outcome::Answered(Answer::Sent { sent, floor_sent }) => {
                 self.stock.sent(quantity);
-                Told::Sent { sent, floor_sent }
+                BucketResponse::Sent { sent, floor_sent }
             }
             Outcome::Answered(_)
             | Outcome::Found(_)
@@ -251,13 +261,13 @@ impl Router {
             | Outcome::Late
             | Outcome::Unknown
             | Outcome::Elsewhere { .. }
-            | Outcome::NotServing(_) => Told::Nothing,
+            | Outcome::NotServing(_) => BucketResponse::Nothing,
         }
     }
 
     fn donor(&self, level: &Level, pull: &Pull) -> Donor {
         let own = pull.from;
-        let queue = self.thirst.queue(own, level.free);
+        let queue = self.waiters.queue(own, level.free);
         let pair = pair_of(level, pull.to);
         // What the puller has accepted is settled by this very send.
         let under_way = level.in_transit.saturating_sub(pull.accepted.saturating_sub(pair.acked));
@@ -273,7 +283,7 @@ impl Router {
 
     /// The most units that one bucket may have under way: what a partition can strand.
     pub(crate) fn bound(&self, total: u64, largest: u64) -> u64 {
-        let share = u128::from(total) * u128::from(self.thirst.limits.transit_percent_max);
+        let share = u128::from(total) * u128::from(self.waiters.limits.transit_percent_max);
         let share = u64::try_from(share.div_ceil(100)).unwrap_or(u64::MAX);
         share.max(largest).max(1)
     }

@@ -20,14 +20,14 @@ const LAYOUTS_MAX: usize = 65_536;
 
 /// The layout of one item that is spread over several buckets.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Layout {
+pub(crate) struct SpreadLayout {
     view: ItemView,
 }
 
-impl Layout {
+impl SpreadLayout {
     /// Takes the layout out of an item; `None` for an item of one bucket, which needs none.
-    pub(crate) fn of(view: &ItemView) -> Option<Layout> {
-        (view.buckets.len() > 1).then(|| Layout { view: view.clone() })
+    pub(crate) fn of(view: &ItemView) -> Option<SpreadLayout> {
+        (view.buckets.len() > 1).then(|| SpreadLayout { view: view.clone() })
     }
 
     /// Names the item by its number.
@@ -79,13 +79,13 @@ impl Layout {
 }
 
 #[derive(Debug, Default)]
-struct Known {
+struct Layouts {
     /// By tenant, then by item.
     by_name: HashMap<String, HashMap<String, ItemRef>>,
-    by_number: BTreeMap<ItemRef, Arc<Layout>>,
+    by_number: BTreeMap<ItemRef, Arc<SpreadLayout>>,
 }
 
-impl Known {
+impl Layouts {
     fn named(&self, name: NameRef<'_>) -> Option<ItemRef> {
         self.by_name.get(name.tenant)?.get(name.item).copied()
     }
@@ -94,7 +94,7 @@ impl Known {
 /// One node's directory of spread items. One for all threads.
 #[derive(Debug, Default)]
 pub(crate) struct Directory {
-    known: RwLock<Known>,
+    known: RwLock<Layouts>,
     count: AtomicUsize,
 }
 
@@ -105,7 +105,7 @@ impl Directory {
     }
 
     /// Returns the layout of an item, if it is spread and known here.
-    pub(crate) fn named(&self, name: NameRef<'_>) -> Option<Arc<Layout>> {
+    pub(crate) fn named(&self, name: NameRef<'_>) -> Option<Arc<SpreadLayout>> {
         if self.is_empty() {
             return None;
         }
@@ -114,7 +114,7 @@ impl Directory {
     }
 
     /// Returns the layout of the item with this number, if it is spread and known here.
-    pub(crate) fn numbered(&self, item: ItemRef) -> Option<Arc<Layout>> {
+    pub(crate) fn numbered(&self, item: ItemRef) -> Option<Arc<SpreadLayout>> {
         if self.is_empty() {
             return None;
         }
@@ -122,7 +122,7 @@ impl Directory {
     }
 
     /// Returns every layout known, one clone of a pointer each.
-    pub(crate) fn all(&self) -> Vec<Arc<Layout>> {
+    pub(crate) fn all(&self) -> Vec<Arc<SpreadLayout>> {
         if self.is_empty() {
             return Vec::new();
         }
@@ -132,16 +132,16 @@ impl Directory {
     /// Learns where an item's buckets live. What is older than what is known is passed over.
     pub(crate) fn learn(&self, view: &ItemView) {
         let name = view.name.borrowed();
-        let Some(layout) = Layout::of(view) else { return self.forget(name, view.number.0) };
+        let Some(layout) = SpreadLayout::of(view) else { return self.forget(name, view.number.0) };
         let item = layout.item();
-        let is_news = |known: &Known| {
+        let is_newer = |known: &Layouts| {
             known.by_number.get(&item).is_none_or(|old| old.view.revision < view.revision)
         };
-        if !is_news(&self.known.read()) {
+        if !is_newer(&self.known.read()) {
             return;
         }
         let mut known = self.known.write();
-        if !is_news(&known) {
+        if !is_newer(&known) {
             return;
         }
         if known.by_number.len() >= LAYOUTS_MAX {

@@ -9,15 +9,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::bucket_rpc::BUCKET_RPC_FRAME;
+use super::router::Router;
 use crate::codec;
 use crate::ledger::{PauseReason, ShardId};
-use crate::membership::ERRAND_FRAME;
+use crate::membership::MEMBER_RPC_FRAME;
 use crate::peer::{Conversation, Link, PeerError, ReplyTo};
-use crate::routing::bucket_rpc::PARLEY_FRAME;
-use crate::routing::router::Router;
 use crate::runtime::{self, Instant};
-use crate::shard::pending_calls::reply;
-use crate::shard::question::{Consistency, Outcome, Question, Reply};
+use crate::shard::{Consistency, Outcome, Question, Reply, reply};
 
 /// The frame kind of forwarded questions.
 pub const FORWARD_FRAME: u16 = 32;
@@ -56,14 +55,14 @@ pub(crate) async fn forward(
         },
         Err(error) => {
             tracing::debug!(%error, "a forwarded question was not answered");
-            all(of_failure(&error))
+            all(failure_outcome(&error))
         }
     }
 }
 
 /// What a question is answered that did not come back: "nothing was taken" only where the other
 /// node certainly has not got it.
-fn of_failure(error: &PeerError) -> Outcome {
+fn failure_outcome(error: &PeerError) -> Outcome {
     match error {
         PeerError::NotSent(_) | PeerError::Refused(_) => Outcome::Paused(PauseReason::QuorumLost),
         PeerError::Deadline { sent: false } => Outcome::Late,
@@ -86,11 +85,11 @@ impl ForwardConversation {
 
 impl Conversation for ForwardConversation {
     fn frame(&mut self, kind: u16, body: Bytes, reply_to: ReplyTo) {
-        if kind == PARLEY_FRAME {
+        if kind == BUCKET_RPC_FRAME {
             self.router.hear(&body, reply_to);
             return;
         }
-        if kind == ERRAND_FRAME {
+        if kind == MEMBER_RPC_FRAME {
             self.router.attend(&body, reply_to);
             return;
         }
@@ -134,13 +133,13 @@ mod tests {
     fn attempt_that_may_have_arrived_is_unknown_and_never_told_as_not_taken() {
         let lost = || "the connection broke".to_owned();
         for error in [PeerError::Unknown(lost()), PeerError::Deadline { sent: true }] {
-            assert_eq!(of_failure(&error), Outcome::Unknown, "{error}");
+            assert_eq!(failure_outcome(&error), Outcome::Unknown, "{error}");
             assert!(!error.is_definite(), "{error}");
         }
         let large = PeerError::TooLarge { bytes: 2, limit: 1 };
         let unsent = PeerError::Deadline { sent: false };
         for error in [PeerError::NotSent(lost()), PeerError::Refused(lost()), unsent, large] {
-            assert_ne!(of_failure(&error), Outcome::Unknown, "{error}");
+            assert_ne!(failure_outcome(&error), Outcome::Unknown, "{error}");
             assert!(error.is_definite(), "{error}");
         }
     }

@@ -11,17 +11,17 @@ use crate::ledger::{NodeId, ShardId};
 
 /// The voters, and which of them may lead.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Turns {
+pub struct LeaderPreference {
     /// Every voter, in the order of their ids.
     pub voters: BTreeSet<NodeId>,
     /// Those of them that are to lead nothing.
     pub drained: BTreeSet<NodeId>,
 }
 
-impl Turns {
+impl LeaderPreference {
     /// Makes the turns of voters of which each may lead.
-    pub fn of(voters: impl IntoIterator<Item = NodeId>) -> Turns {
-        Turns { voters: voters.into_iter().collect_tree(), drained: BTreeSet::new() }
+    pub fn of(voters: impl IntoIterator<Item = NodeId>) -> LeaderPreference {
+        LeaderPreference { voters: voters.into_iter().collect_tree(), drained: BTreeSet::new() }
     }
 
     /// Names the node that is to lead a shard; `None` when none may.
@@ -58,11 +58,11 @@ mod tests {
     #[test]
     fn drain_moves_only_the_drained_nodes_shards_until_it_ends() {
         for count in 1..=6 {
-            let all = Turns::of(nodes(count));
+            let all = LeaderPreference::of(nodes(count));
             for drained in 0..1_u64 << count {
                 let drained: BTreeSet<NodeId> =
                     nodes(count).filter(|node| drained >> (node.0 - 1) & 1 == 1).collect();
-                let before = Turns { drained: drained.clone(), ..all.clone() };
+                let before = LeaderPreference { drained: drained.clone(), ..all.clone() };
                 for node in nodes(count).filter(|node| !drained.contains(node)) {
                     let mut after = before.clone();
                     after.drained.insert(node);
@@ -83,7 +83,10 @@ mod tests {
     fn what_a_drained_node_leaves_is_shared_out_evenly() {
         for count in 2..=6 {
             for drained in nodes(count) {
-                let turns = Turns { drained: [drained].into(), ..Turns::of(nodes(count)) };
+                let turns = LeaderPreference {
+                    drained: [drained].into(),
+                    ..LeaderPreference::of(nodes(count))
+                };
                 let mut leads: BTreeMap<NodeId, u64> = BTreeMap::new();
                 for shard in (0..SHARDS).map(ShardId) {
                     *leads.entry(turns.preferred(shard).expect("another")).or_default() += 1;

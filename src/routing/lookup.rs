@@ -9,35 +9,33 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 
+use super::bucket_rpc::{BucketRequest, BucketResponse};
+use super::router::Router;
+use super::target::{item_of_key_lookup, item_routed_by_buyer, unlocated_bucket};
 use crate::collect::CollectTree;
 use crate::ledger::{
-    Answer, BucketRef, Found, ItemCursor, ItemName, ItemRef, NameRef, PauseReason, Query, Scope,
-    ShardId, home_shard,
+    Answer, BucketRef, Found, ItemCursor, ItemName, ItemRef, NameRef, PauseReason, Query, Refusal,
+    Scope, ShardId, home_shard,
 };
-use crate::routing::bucket_rpc::{Parley, Told};
-use crate::routing::router::Router;
-use crate::routing::target::{fate_asked, laid_out, missing};
 use crate::runtime::{self, Instant};
-use crate::shard::call::Addressed;
-use crate::shard::pending_calls::reply;
-use crate::shard::question::{Hop, Outcome, Question, Reply};
+use crate::shard::{Addressed, Hop, Outcome, Question, Reply, reply};
 
 /// What could not be learned.
 #[derive(Debug, Default)]
-pub(crate) struct Lost {
+pub(crate) struct LookupFailures {
     /// Buckets that certainly do not exist.
-    none: Vec<BucketRef>,
+    absent: Vec<BucketRef>,
     /// Items whose homes say nothing now.
     silent: BTreeSet<ItemName>,
     /// Whether the caller's deadline ended a lookup.
     is_late: bool,
 }
 
-impl Lost {
+impl LookupFailures {
     /// Whether a question is about the fate of a key that may live elsewhere by now.
-    pub(crate) fn has_fate_of(&self, question: &Question) -> bool {
+    pub(crate) fn blocks(&self, question: &Question) -> bool {
         !self.silent.is_empty()
-            && fate_asked(question).is_some_and(|name| self.silent.contains(&name.owned()))
+            && item_of_key_lookup(question).is_some_and(|name| self.silent.contains(&name.owned()))
     }
 }
 
@@ -51,40 +49,40 @@ impl Router {
         self: &Arc<Router>,
         questions: impl IntoIterator<Item = &Question>,
         deadline: Instant,
-    ) -> Lost {
+    ) -> LookupFailures {
         let mut asked: Vec<BucketRef> = Vec::new();
-        let mut fates: BTreeSet<ItemName> = BTreeSet::new();
+        let mut stale_layouts: BTreeSet<ItemName> = BTreeSet::new();
         for question in questions {
-            if let Some(bucket) = missing(question, &self.directory)
+            if let Some(bucket) = unlocated_bucket(question, &self.directory)
                 && !asked.contains(&bucket)
             {
                 asked.push(bucket);
             }
-            if let Some(name) = fate_asked(question)
+            if let Some(name) = item_of_key_lookup(question)
                 && self.directory.named(name).is_some()
             {
-                fates.insert(name.owned());
+                stale_layouts.insert(name.owned());
             }
         }
-        let mut lost = Lost::default();
+        let mut failures = LookupFailures::default();
         for bucket in asked {
-            if Box::pin(self.is_nowhere(bucket, deadline)).await {
-                lost.none.push(bucket);
+            if Box::pin(self.is_absent(bucket, deadline)).await {
+                failures.absent.push(bucket);
             }
-            lost.is_late = has_run_out(deadline);
+            failures.is_late = is_expired(deadline);
         }
-        for name in fates {
+        for name in stale_layouts {
             if !Box::pin(self.learn(name.borrowed(), deadline)).await {
-                lost.silent.insert(name);
-                lost.is_late = has_run_out(deadline);
+                failures.silent.insert(name);
+                failures.is_late = is_expired(deadline);
             }
         }
-        lost
+        failures
     }
 
     /// Looks for a bucket's shard: in this node's replica of its home, then at the home's leader.
     /// Tells whether that has said that there is no such bucket.
-    async fn is_nowhere(self: &Arc<Router>, bucket: BucketRef, deadline: Instant) -> bool {
+    async fn is_absent(self: &Arc<Router>, bucket: BucketRef, deadline: Instant) -> bool {
         let item = ItemRef { home: bucket.home, item: bucket.item };
         let Some(place) = self.place(item.home) else { return true };
         let here = place.replica.read().ledger.item_numbered(item.home, item.item);
@@ -94,25 +92,25 @@ impl Router {
         if self.shard_of_bucket(bucket).is_some() {
             return false;
         }
-        match self.parley(item.home, Parley::Layout(item), deadline).await {
-            Some(Told::Layout(Some(view))) => {
+        match self.parley(item.home, BucketRequest::Layout(item), deadline).await {
+            Some(BucketResponse::Layout(Some(view))) => {
                 self.directory.learn(&view);
                 self.shard_of_bucket(bucket).is_none()
             }
-            Some(Told::Layout(None)) => true,
+            Some(BucketResponse::Layout(None)) => true,
             Some(_) | None => false,
         }
     }
 
     /// The answer to a question that could not be routed.
-    pub(crate) fn nowhere(&self, question: &Question, lost: &Lost) -> Reply {
-        if lost.has_fate_of(question) {
-            return late_or_paused(lost.is_late, PauseReason::QuorumLost);
+    pub(crate) fn unroutable(&self, question: &Question, failures: &LookupFailures) -> Reply {
+        if failures.blocks(question) {
+            return late_or_paused(failures.is_late, PauseReason::QuorumLost);
         }
-        match missing(question, &self.directory) {
+        match unlocated_bucket(question, &self.directory) {
             // Where it lives is not known now. Nothing was taken.
-            Some(bucket) if !lost.none.contains(&bucket) => {
-                late_or_paused(lost.is_late, PauseReason::QuorumLost)
+            Some(bucket) if !failures.absent.contains(&bucket) => {
+                late_or_paused(failures.is_late, PauseReason::QuorumLost)
             }
             Some(_) | None => no_such_shard(),
         }
@@ -122,22 +120,24 @@ impl Router {
     /// what their items' homes say now. Each once; those that belong nowhere else are left out.
     pub(crate) async fn redirect(
         self: &Arc<Router>,
-        astray: Vec<(usize, Addressed)>,
+        misrouted: Vec<(usize, Addressed)>,
         deadline: Instant,
         hop: Hop,
     ) -> Vec<(usize, Reply)> {
-        if astray.is_empty() {
+        if misrouted.is_empty() {
             return Vec::new();
         }
         let instead = |asked: &Addressed| {
-            self.shard_named(&asked.question).filter(|shard| *shard != asked.shard)
+            self.shard_for(&asked.question).filter(|shard| *shard != asked.shard)
         };
-        let lost = astray.iter().filter(|(_, asked)| instead(asked).is_none());
-        let lost = lost.filter_map(|(_, asked)| laid_out(&asked.question)).map(|name| name.owned());
-        let lost: BTreeSet<ItemName> = lost.collect_tree();
-        let learning = lost.iter().map(|name| self.learn(name.borrowed(), deadline));
+        let failures = misrouted.iter().filter(|(_, asked)| instead(asked).is_none());
+        let failures = failures
+            .filter_map(|(_, asked)| item_routed_by_buyer(&asked.question))
+            .map(|name| name.owned());
+        let failures: BTreeSet<ItemName> = failures.collect_tree();
+        let learning = failures.iter().map(|name| self.learn(name.borrowed(), deadline));
         let learned = Box::pin(join_all(learning)).await;
-        let silent: BTreeSet<_> = lost
+        let silent: BTreeSet<_> = failures
             .iter()
             .zip(learned)
             .filter(|(_, learned)| !learned)
@@ -145,8 +145,8 @@ impl Router {
             .collect_tree();
         let mut by_shard: BTreeMap<ShardId, (Vec<usize>, Vec<Addressed>)> = BTreeMap::new();
         let mut unknown = Vec::new();
-        for (at, asked) in astray {
-            let Some(name) = laid_out(&asked.question) else {
+        for (at, asked) in misrouted {
+            let Some(name) = item_routed_by_buyer(&asked.question) else {
                 // A bucket stays on its shard for ever: when that does not have it, the item was
                 // deleted, and its holds with it. What else its layout does not route is answered
                 // by the shard that it names.
@@ -161,7 +161,7 @@ impl Router {
                 group.push(Addressed { shard, ..asked });
             } else if silent.contains(&name.owned()) {
                 // That shard does not have it, and nobody says which one does: that is no answer.
-                unknown.push((at, late_or_paused(has_run_out(deadline), PauseReason::Moving)));
+                unknown.push((at, late_or_paused(is_expired(deadline), PauseReason::Moving)));
             }
         }
         let groups = by_shard.into_iter().map(|(shard, (order, asked))| async move {
@@ -197,7 +197,7 @@ impl Router {
     /// node's own replica of its home: a new item's is not in the directory yet, and its buckets'
     /// shards would say that they do not own the buyers.
     pub(crate) fn learn_first(&self, question: &Question) {
-        let Some(name) = laid_out(question) else { return };
+        let Some(name) = item_routed_by_buyer(question) else { return };
         if self.directory.named(name).is_some() {
             return;
         }
@@ -242,7 +242,7 @@ impl Router {
 }
 
 /// Tells whether a deadline has passed. Peers get it in whole ms, and give up that much earlier.
-pub(crate) fn has_run_out(deadline: Instant) -> bool {
+pub(crate) fn is_expired(deadline: Instant) -> bool {
     runtime::now() + Duration::from_millis(1) >= deadline
 }
 
@@ -258,5 +258,5 @@ fn is_of_a_hold(question: &Question) -> bool {
 
 /// The answer to a question about a hold or bucket that is nowhere.
 pub(crate) fn no_such_shard() -> Reply {
-    reply(Outcome::Answered(Answer::Refused(crate::ledger::Refusal::HoldNotFound)))
+    reply(Outcome::Answered(Answer::Refused(Refusal::HoldNotFound)))
 }

@@ -1,10 +1,17 @@
 //! Finds the shard and the node that a question belongs to, and sends it there.
 
-pub(crate) mod bucket_rpc;
-pub(crate) mod directory;
-pub(crate) mod forward;
-pub(crate) mod leader_preference;
-pub(crate) mod lookup;
-pub(crate) mod replies;
-pub(crate) mod router;
-pub(crate) mod target;
+mod bucket_rpc;
+mod directory;
+mod forward;
+mod leader_preference;
+mod lookup;
+mod replies;
+mod router;
+mod target;
+
+pub(crate) use bucket_rpc::{BucketRequest, BucketResponse, Pull, WaitingUnits, pair_of};
+pub(crate) use directory::SpreadLayout;
+pub use forward::{FORWARD_FRAME, ForwardConversation};
+pub use leader_preference::LeaderPreference;
+pub(crate) use router::Place;
+pub use router::Router;

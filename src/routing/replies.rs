@@ -4,9 +4,7 @@
 //! shard does not own what the question names.
 
 use crate::ledger::{Answer, Found, PauseReason, Refusal};
-use crate::shard::call::Addressed;
-use crate::shard::pending_calls::reply;
-use crate::shard::question::{Outcome, Reply};
+use crate::shard::{Addressed, Outcome, Reply, reply};
 
 /// Tells whether a shard may have been asked that does not own what the question names. Of a key's
 /// receipt it says that there is nothing, as of an item that nobody knows.
@@ -19,11 +17,11 @@ pub(crate) fn is_misrouted(reply: &Reply) -> bool {
 
 /// Replies to many questions, put in their places as they come.
 #[derive(Debug)]
-pub(crate) struct Replies(Vec<Option<Reply>>);
+pub(crate) struct PartialReplies(Vec<Option<Reply>>);
 
-impl Replies {
-    pub(crate) fn new(count: usize) -> Replies {
-        Replies(std::iter::repeat_with(|| None).take(count).collect())
+impl PartialReplies {
+    pub(crate) fn new(count: usize) -> PartialReplies {
+        PartialReplies(std::iter::repeat_with(|| None).take(count).collect())
     }
 
     /// Tells whether there is none yet.
@@ -53,13 +51,13 @@ impl Replies {
 pub(crate) struct Answered {
     pub(crate) replies: Vec<Reply>,
     /// Those that the shard does not own, with their places.
-    pub(crate) astray: Vec<(usize, Addressed)>,
+    pub(crate) misrouted: Vec<(usize, Addressed)>,
 }
 
 impl Answered {
     /// Replies of which none says that the question went astray.
     pub(crate) fn all(replies: Vec<Reply>) -> Answered {
-        Answered { replies, astray: Vec::new() }
+        Answered { replies, misrouted: Vec::new() }
     }
 }
 

@@ -10,38 +10,31 @@ use futures_util::future::BoxFuture;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 
+use super::directory::Directory;
+use super::forward::forward;
+use super::leader_preference::LeaderPreference;
+use super::lookup::{is_expired, late_or_paused, no_such_shard};
+use super::replies::{Answered, Here, PartialReplies, is_misrouted, is_moving, those};
+use super::target::{LastRoute, shard_of};
 use crate::collect::CollectTree;
 use crate::ledger::{Foreseen, NodeId, PauseReason, Query, ShardId};
+use crate::membership::removal_message;
 use crate::peer::{Address, Lane, Link, Network};
 use crate::planted::{Fault, planted};
 use crate::raft::{Group, Replica};
-use crate::routing::directory::Directory;
-use crate::routing::forward::forward;
-use crate::routing::leader_preference::Turns;
-use crate::routing::lookup::{has_run_out, late_or_paused, no_such_shard};
-use crate::routing::replies::{Answered, Here, Replies, is_misrouted, is_moving, those};
-use crate::routing::target::{Homes, shard_of};
 use crate::runtime::{self, Instant};
-use crate::shard::call::Addressed;
-use crate::shard::fence::Fence;
-use crate::shard::gate::{flight_key, read, stand_on};
-use crate::shard::handover::Abstaining;
-use crate::shard::in_flight::FlightBoard;
-use crate::shard::meter::Meter;
-use crate::shard::pending_calls::{Door, Home, reply};
-use crate::shard::question::{Consistency, Hop, MemberSpec, Outcome, Question, Reply, Request};
-use crate::shard::status::DigestStatus;
-use crate::transfer::meter::StockMeter;
-use crate::transfer::policy::StockPolicy;
-use crate::transfer::pull::is_dry;
-use crate::transfer::sold_out::Collects;
-use crate::transfer::waiters::Thirst;
+use crate::shard::{
+    Abstaining, Addressed, Consistency, DigestStatus, Fence, Hop, InFlightFilter, MemberSpec,
+    Meter, Outcome, PendingCalls, Question, Reply, Request, ShardSender, flight_key, read, reply,
+    reply_at, uuid_bytes,
+};
+use crate::transfer::{StockMeter, StockPolicy, StockWaiters, VerdictCache, is_dry};
 
 /// How long after its start a node waits to hear who leads: its peer port opens late, and then
 /// leaders are elected.
-const NEW_FOR: Duration = Duration::from_millis(1_500);
+const STARTUP_GRACE: Duration = Duration::from_millis(1_500);
 /// How often it looks meanwhile.
-const LOOK_EVERY: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// One shard as the router sees it.
 #[derive(Debug, Clone)]
@@ -50,8 +43,8 @@ pub(crate) struct Place {
     pub(crate) replica: Arc<Replica>,
     pub(crate) fence: Arc<Fence>,
     pub(crate) meter: Arc<Meter>,
-    pub(crate) board: Arc<FlightBoard>,
-    pub(crate) door: Door,
+    pub(crate) filter: Arc<InFlightFilter>,
+    pub(crate) sender: ShardSender,
     pub(crate) abstaining: Abstaining,
     pub(crate) digests: Arc<Mutex<DigestStatus>>,
 }
@@ -67,25 +60,25 @@ pub struct Router {
     /// Where the buckets of spread items live.
     pub(crate) directory: Directory,
     /// Who waits at dry buckets of spread items.
-    pub(crate) thirst: Arc<Thirst>,
+    pub(crate) waiters: Arc<StockWaiters>,
     /// How much stock moves between buckets.
     pub(crate) policy: Arc<dyn StockPolicy>,
     pub(crate) stock: StockMeter,
     /// Verdicts on spread items whose home is led here.
-    pub(crate) collects: Collects,
+    pub(crate) collects: VerdictCache,
     /// Whose turn it is to lead when all is well.
-    turns: RwLock<Turns>,
+    turns: RwLock<LeaderPreference>,
     /// Why this node's part has ended, when another told it.
     dismissed: watch::Sender<Option<String>>,
     /// The homes of all threads. They live as long as the router, or until their runtime ends.
-    homes: Mutex<Vec<Arc<Home>>>,
+    homes: Mutex<Vec<Arc<PendingCalls>>>,
 }
 
-static ROUTERS: AtomicU64 = AtomicU64::new(0);
+static NEXT_ROUTER_ID: AtomicU64 = AtomicU64::new(0);
 
 thread_local! {
     /// This thread's homes, by router: a test process may run several nodes on one thread.
-    static HOMES: RefCell<BTreeMap<u64, Weak<Home>>> = const { RefCell::new(BTreeMap::new()) };
+    static THREAD_CALLS: RefCell<BTreeMap<u64, Weak<PendingCalls>>> = const { RefCell::new(BTreeMap::new()) };
 }
 
 impl std::fmt::Debug for Router {
@@ -100,26 +93,26 @@ impl Router {
         places: Vec<Place>,
         members: Vec<MemberSpec>,
         network: Network,
-        thirst: Arc<Thirst>,
+        waiters: Arc<StockWaiters>,
         policy: Arc<dyn StockPolicy>,
     ) -> Router {
         places.iter().for_each(|place| place.replica.schema.follow(&places[0].replica.schema));
-        let turns = Turns::of(members.iter().map(|member| member.node));
+        let turns = LeaderPreference::of(members.iter().map(|member| member.node));
         let members = members.into_iter().map(|member| (member.node, member)).collect_tree();
         Router {
             turns: RwLock::new(turns),
             dismissed: watch::Sender::new(None),
-            id: ROUTERS.fetch_add(1, Ordering::Relaxed),
+            id: NEXT_ROUTER_ID.fetch_add(1, Ordering::Relaxed),
             node,
             begun: runtime::now(),
             places,
             members: RwLock::new(members),
             network,
             directory: Directory::default(),
-            thirst,
+            waiters,
             policy,
             stock: StockMeter::default(),
-            collects: Collects::default(),
+            collects: VerdictCache::default(),
             homes: Mutex::default(),
         }
     }
@@ -130,7 +123,7 @@ impl Router {
     }
 
     /// Knows these members from now on, and whose turn it is to lead.
-    pub fn follow_members(&self, members: Vec<MemberSpec>, turns: Turns) {
+    pub fn follow_members(&self, members: Vec<MemberSpec>, turns: LeaderPreference) {
         let members: BTreeMap<NodeId, MemberSpec> =
             members.into_iter().map(|one| (one.node, one)).collect_tree();
         // Connections to those who went, or are elsewhere now, go with them.
@@ -155,7 +148,7 @@ impl Router {
 
     /// Notes that the roster has this node among the removed.
     pub fn dismiss_self(&self) {
-        self.dismiss(crate::membership::removed_words(self.node));
+        self.dismiss(removal_message(self.node));
     }
 
     /// Lets the caller wait until another node says that this one's part has ended.
@@ -174,20 +167,20 @@ impl Router {
 
     /// Forgets this thread's home. For a thread that carries no more requests.
     pub fn leave_thread(&self) {
-        let home = HOMES.with_borrow_mut(|homes| homes.remove(&self.id));
+        let home = THREAD_CALLS.with_borrow_mut(|homes| homes.remove(&self.id));
         if let Some(home) = home.and_then(|home| home.upgrade()) {
             self.homes.lock().retain(|other| !Arc::ptr_eq(other, &home));
         }
     }
 
     /// Returns this thread's home; another one when the runtime of the last has ended.
-    pub(crate) fn home(self: &Arc<Router>) -> Arc<Home> {
-        HOMES.with_borrow_mut(|homes| {
+    pub(crate) fn home(self: &Arc<Router>) -> Arc<PendingCalls> {
+        THREAD_CALLS.with_borrow_mut(|homes| {
             let known = homes.get(&self.id).and_then(Weak::upgrade);
-            if let Some(home) = known.filter(|home| !home.is_gone()) {
+            if let Some(home) = known.filter(|home| !home.is_closed()) {
                 return home;
             }
-            let home = self.open_home();
+            let home = self.open_calls();
             homes.retain(|_, home| home.strong_count() > 0);
             homes.insert(self.id, Arc::downgrade(&home));
             home
@@ -195,19 +188,19 @@ impl Router {
     }
 
     #[cfg(all(test, not(feature = "sim")))]
-    pub(crate) fn home_is_gone(&self) -> bool {
-        self.homes.lock().iter().all(|home| home.is_gone())
+    pub(crate) fn calls_are_closed(&self) -> bool {
+        self.homes.lock().iter().all(|home| home.is_closed())
     }
 
-    fn open_home(&self) -> Arc<Home> {
-        let doors = self.places.iter().map(|place| place.door.clone()).collect();
+    fn open_calls(&self) -> Arc<PendingCalls> {
+        let senders = self.places.iter().map(|place| place.sender.clone()).collect();
         let fences: Vec<_> = self.places.iter().map(|place| Arc::clone(&place.fence)).collect();
         let stale = move |shard: ShardId| {
             fences.get(usize::from(shard.0)).is_some_and(|fence| fence.is_stale())
         };
-        let home = Home::open(doors, Arc::new(stale));
+        let home = PendingCalls::open(senders, Arc::new(stale));
         let mut homes = self.homes.lock();
-        homes.retain(|home| !home.is_gone());
+        homes.retain(|home| !home.is_closed());
         homes.push(Arc::clone(&home));
         home
     }
@@ -216,17 +209,17 @@ impl Router {
     pub async fn answer(self: Arc<Router>, request: Request) -> Reply {
         let Request { question, deadline, consistency, hop } = request;
         // Most of a sold-out sale's answers end here.
-        if let Some(shard) = self.shard_named(&question)
-            && let Some(reply) = self.place(shard).and_then(|p| p.recall(&question, consistency))
+        if let Some(shard) = self.shard_for(&question)
+            && let Some(reply) =
+                self.place(shard).and_then(|p| p.answer_from_memory(&question, consistency))
             && !is_misrouted(&reply)
         {
             let asked = Addressed { shard, question, consistency };
-            return self.slake(asked, reply, deadline).await;
+            return self.wait_if_dry(asked, reply, deadline).await;
         }
         let lost = self.learn_missing([&question], deadline).await;
-        let Some(shard) = self.shard_named(&question).filter(|_| !lost.has_fate_of(&question))
-        else {
-            return self.nowhere(&question, &lost);
+        let Some(shard) = self.shard_for(&question).filter(|_| !lost.blocks(&question)) else {
+            return self.unroutable(&question, &lost);
         };
         let asked = Addressed { shard, question, consistency };
         if consistency == Consistency::Local
@@ -234,9 +227,10 @@ impl Router {
         {
             return reply;
         }
-        let Answered { mut replies, astray } =
+        let Answered { mut replies, misrouted } =
             self.answer_group(shard, vec![asked], deadline, hop).await;
-        replies.extend(self.redirect(astray, deadline, hop).await.into_iter().map(|(_, one)| one));
+        replies
+            .extend(self.redirect(misrouted, deadline, hop).await.into_iter().map(|(_, one)| one));
         let reply = replies.pop().unwrap_or_else(|| reply(Outcome::Unknown));
         self.learn_from(&reply.outcome);
         reply
@@ -249,23 +243,23 @@ impl Router {
         let questions = requests.iter().map(|request| &request.question);
         let lost = self.learn_missing(questions, deadline).await;
         self.learn_first(&first.question);
-        let (mut replies, mut homes) = (Replies::new(requests.len()), Homes::default());
+        let (mut replies, mut homes) = (PartialReplies::new(requests.len()), LastRoute::default());
         let mut by_shard: BTreeMap<ShardId, (Vec<usize>, Vec<Addressed>)> = BTreeMap::new();
         for (at, Request { question, consistency, .. }) in requests.into_iter().enumerate() {
             let shard = homes.shard_of(&question, self.shard_count(), &self.directory);
-            let shard = shard.filter(|_| !lost.has_fate_of(&question));
+            let shard = shard.filter(|_| !lost.blocks(&question));
             let Some(place) = shard.and_then(|shard| self.place(shard)) else {
-                replies.put(at, self.nowhere(&question, &lost));
+                replies.put(at, self.unroutable(&question, &lost));
                 continue;
             };
             // This node's replica, whoever leads and whether or not anybody does.
             if consistency == Consistency::Local
-                && let Some(reply) = place.recall(&question, consistency)
+                && let Some(reply) = place.answer_from_memory(&question, consistency)
             {
                 replies.put(at, reply);
                 continue;
             }
-            let shard = place.door.shard;
+            let shard = place.sender.shard;
             let (order, asked) = by_shard.entry(shard).or_default();
             order.push(at);
             asked.push(Addressed { shard, question, consistency });
@@ -273,9 +267,9 @@ impl Router {
         if by_shard.len() == 1 && replies.is_empty() {
             // Then they stand in the order in which they were asked.
             let Some((shard, (_, asked))) = by_shard.pop_first() else { return Vec::new() };
-            let Answered { mut replies, astray } =
+            let Answered { mut replies, misrouted } =
                 self.answer_group(shard, asked, deadline, hop).await;
-            for (at, reply) in self.redirect(astray, deadline, hop).await {
+            for (at, reply) in self.redirect(misrouted, deadline, hop).await {
                 replies[at] = reply;
             }
             return replies;
@@ -285,10 +279,10 @@ impl Router {
             async move { (order, router.answer_group(shard, asked, deadline, hop).await) }
         });
         let mut all_astray = Vec::new();
-        for (order, Answered { replies: answers, astray }) in
+        for (order, Answered { replies: answers, misrouted }) in
             futures_util::future::join_all(groups).await
         {
-            all_astray.extend(astray.into_iter().map(|(at, asked)| (order[at], asked)));
+            all_astray.extend(misrouted.into_iter().map(|(at, asked)| (order[at], asked)));
             replies.put_all(order, answers);
         }
         for (at, reply) in self.redirect(all_astray, deadline, hop).await {
@@ -307,17 +301,17 @@ impl Router {
     ) -> Answered {
         let place = &self.places[usize::from(shard.0)];
         if !place.leads_here() {
-            self.meet_leader(place, deadline).await;
+            self.await_first_leader(place, deadline).await;
         }
         if !place.leads_here() {
-            return self.elsewhere(shard, questions, deadline, hop).await;
+            return self.send_to_leader(shard, questions, deadline, hop).await;
         }
         let Here { mut answered, moved } = self.here(questions, deadline, false).await;
         if !moved.is_empty() {
             let (order, questions): (Vec<usize>, Vec<_>) = moved.into_iter().unzip();
-            let Answered { replies, astray } =
-                self.elsewhere(shard, questions, deadline, hop).await;
-            answered.astray.extend(astray.into_iter().map(|(at, asked)| (order[at], asked)));
+            let Answered { replies, misrouted } =
+                self.send_to_leader(shard, questions, deadline, hop).await;
+            answered.misrouted.extend(misrouted.into_iter().map(|(at, asked)| (order[at], asked)));
             for (at, reply) in order.into_iter().zip(replies) {
                 answered.replies[at] = reply;
             }
@@ -366,15 +360,15 @@ impl Router {
         deadline: Instant,
         recalls: bool,
     ) -> Here {
-        if !recalls && questions.iter().all(Addressed::needs_the_shard) {
+        if !recalls && questions.iter().all(Addressed::needs_shard_thread) {
             return self.ask_home(questions, deadline).await;
         }
-        let mut replies = Replies::new(questions.len());
+        let mut replies = PartialReplies::new(questions.len());
         let (mut order, mut sent) = (Vec::new(), Vec::with_capacity(questions.len()));
         for (at, asked) in questions.into_iter().enumerate() {
             let place = &self.places[usize::from(asked.shard.0)];
             match place.answer_now(&asked, recalls, deadline).await {
-                Some(reply) => replies.put(at, self.slake(asked, reply, deadline).await),
+                Some(reply) => replies.put(at, self.wait_if_dry(asked, reply, deadline).await),
                 None => {
                     order.push(at);
                     sent.push(asked);
@@ -385,12 +379,12 @@ impl Router {
             return Here::all(replies.finish());
         }
         let Here { answered, mut moved } = self.ask_home(sent, deadline).await;
-        let Answered { replies: answers, mut astray } = answered;
-        for (at, _) in moved.iter_mut().chain(&mut astray) {
+        let Answered { replies: answers, mut misrouted } = answered;
+        for (at, _) in moved.iter_mut().chain(&mut misrouted) {
             *at = order[*at];
         }
         replies.put_all(order, answers);
-        Here { answered: Answered { replies: replies.finish(), astray }, moved }
+        Here { answered: Answered { replies: replies.finish(), misrouted }, moved }
     }
 
     /// Puts questions to their shards' threads.
@@ -401,11 +395,11 @@ impl Router {
         };
         let unknown = |_| vec![reply(Outcome::Unknown); count];
         let mut replies = sent.answers.await.unwrap_or_else(unknown);
-        let asked = &sent.enquiry.questions;
+        let asked = &sent.call.questions;
         // Nothing was taken of these: leadership is on its way to another node.
         let moved = those(&replies, asked, is_moving, Addressed::clone);
-        let astray = those(&replies, asked, is_misrouted, Addressed::clone);
-        let dry = replies.iter().zip(&sent.enquiry.questions).enumerate();
+        let misrouted = those(&replies, asked, is_misrouted, Addressed::clone);
+        let dry = replies.iter().zip(&sent.call.questions).enumerate();
         let dry = dry.filter(|(_, (reply, _))| is_dry(reply));
         let dry: Vec<_> =
             dry.map(|(at, (reply, asked))| (at, asked.clone(), reply.clone())).collect();
@@ -414,22 +408,22 @@ impl Router {
                 replies[at] = reply;
             }
         }
-        Here { answered: Answered { replies, astray }, moved }
+        Here { answered: Answered { replies, misrouted }, moved }
     }
 
     /// Waits for the leader of a shard to be heard, when this node has only just started: others
     /// may be selling, and whoever asks here would be told that nobody does.
-    async fn meet_leader(&self, place: &Place, deadline: Instant) {
+    async fn await_first_leader(&self, place: &Place, deadline: Instant) {
         let is_new = || {
             let now = runtime::now();
-            now < self.begun + NEW_FOR && now + LOOK_EVERY * 2 < deadline
+            now < self.begun + STARTUP_GRACE && now + POLL_INTERVAL * 2 < deadline
         };
         while is_new() && !place.leads_here() && place.fence.leader_is_silent() {
-            runtime::sleep(LOOK_EVERY).await;
+            runtime::sleep(POLL_INTERVAL).await;
         }
     }
 
-    async fn elsewhere(
+    async fn send_to_leader(
         self: &Arc<Router>,
         shard: ShardId,
         questions: Vec<Addressed>,
@@ -463,12 +457,12 @@ impl Router {
                     questions.into_iter().map(|asked| (asked.question, asked.consistency));
                 let questions: Vec<_> = questions.collect();
                 let replies = forward(&link, shard, &questions, deadline).await;
-                let astray = those(&replies, &questions, is_misrouted, |asked| Addressed {
+                let misrouted = those(&replies, &questions, is_misrouted, |asked| Addressed {
                     shard,
                     question: asked.0.clone(),
                     consistency: asked.1,
                 });
-                Answered { replies, astray }
+                Answered { replies, misrouted }
             }
         }
     }
@@ -490,7 +484,7 @@ impl Router {
     }
 
     /// Finds the shard that a question names; `None` when there is none, or it is not known here.
-    pub(crate) fn shard_named(&self, question: &Question) -> Option<ShardId> {
+    pub(crate) fn shard_for(&self, question: &Question) -> Option<ShardId> {
         let shard = shard_of(question, self.shard_count(), &self.directory)?;
         self.place(shard).map(|_| shard)
     }
@@ -521,14 +515,14 @@ impl Router {
 
     /// Answers from memory here what a leader's memory can.
     pub(crate) fn recall_here(&self, asked: &Addressed) -> Option<Reply> {
-        self.place(asked.shard)?.recall(&asked.question, asked.consistency)
+        self.place(asked.shard)?.answer_from_memory(&asked.question, asked.consistency)
     }
 }
 
 fn address_of(member: &MemberSpec) -> Address {
     Address {
         node: member.node,
-        log_uuid: crate::shard::question::uuid_bytes(&member.log_uuid).unwrap_or_default(),
+        log_uuid: uuid_bytes(&member.log_uuid).unwrap_or_default(),
         addr: member.peer_addr.clone(),
     }
 }
@@ -541,10 +535,10 @@ impl Place {
     /// Answers on this thread what memory can: any query that may be stale, and a placement that
     /// applied state refuses or has granted before. It may only refuse or replay, never grant, and
     /// says `None` when anything is unclear.
-    fn recall(&self, question: &Question, consistency: Consistency) -> Option<Reply> {
+    fn answer_from_memory(&self, question: &Question, consistency: Consistency) -> Option<Reply> {
         let command = match question {
             Question::Query { query, .. } if consistency == Consistency::Local => {
-                let shard = self.door.shard;
+                let shard = self.sender.shard;
                 return Some(read(&self.replica, &self.fence, shard, query, consistency));
             }
             Question::Command(command) if command.is_place() => command,
@@ -552,7 +546,7 @@ impl Place {
         };
         let state = self.replica.try_read()?;
         let key = flight_key(&state.ledger, command.scope())?;
-        if self.board.may_hold(key) {
+        if self.filter.may_hold(key) {
             return None;
         }
         let Foreseen::Answer(answer) = command.foreseen_by(&state.ledger) else { return None };
@@ -563,7 +557,7 @@ impl Place {
         drop(state);
         self.fence.may_answer(applied).ok()?;
         self.meter.answered(&answer, true);
-        Some(stand_on(Outcome::Answered(answer), self.door.shard, applied))
+        Some(reply_at(Outcome::Answered(answer), self.sender.shard, applied))
     }
 
     /// Answers what needs no turn of the shard's thread: queries other than receipts and, of a
@@ -575,7 +569,7 @@ impl Place {
         deadline: Instant,
     ) -> Option<Reply> {
         let (question, consistency) = (&asked.question, asked.consistency);
-        if recalls && let Some(reply) = self.recall(question, consistency) {
+        if recalls && let Some(reply) = self.answer_from_memory(question, consistency) {
             return Some(reply);
         }
         if consistency == Consistency::Linearizable
@@ -583,14 +577,14 @@ impl Place {
             && let Err(why) = self.group.read_index(deadline).await
         {
             tracing::debug!(%why, "no read index");
-            let is_late = has_run_out(deadline) && self.fence.may_propose().is_ok();
+            let is_late = is_expired(deadline) && self.fence.may_propose().is_ok();
             return Some(late_or_paused(is_late, PauseReason::QuorumLost));
         }
         match question {
             Question::Command(_) => None,
             Question::Query { query, .. } if matches!(**query, Query::Receipt(_)) => None,
             Question::Query { query, .. } => {
-                Some(read(&self.replica, &self.fence, self.door.shard, query, consistency))
+                Some(read(&self.replica, &self.fence, self.sender.shard, query, consistency))
             }
         }
     }

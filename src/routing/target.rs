@@ -1,15 +1,15 @@
 //! Which shard a question belongs to.
 
+use super::directory::Directory;
 use crate::ledger::{
     BucketId, BucketRef, Change, CommandOf, HoldId, ItemName, ItemRef, NameRef, PlaceRef,
     Placement, Query, ROSTER_SHARD, ScopeRef, ShardId, home_shard,
 };
 use crate::raft::{PackedCommand, PackedPlace};
-use crate::routing::directory::Directory;
-use crate::shard::question::Question;
+use crate::shard::Question;
 
 /// What a question names that decides where it belongs.
-enum Named<'a> {
+enum Target<'a> {
     /// A shard.
     Shard(ShardId),
     /// An item's home.
@@ -22,41 +22,41 @@ enum Named<'a> {
     Nothing,
 }
 
-fn home(name: &ItemName) -> Named<'_> {
-    Named::Home(name.borrowed())
+fn home(name: &ItemName) -> Target<'_> {
+    Target::Home(name.borrowed())
 }
 
-fn of_place(place: PlaceRef<'_>) -> Named<'_> {
+fn of_place(place: PlaceRef<'_>) -> Target<'_> {
     let PlaceRef { name, region, buyer, key, .. } = place;
-    Named::Owner(ScopeRef { name, region, buyer, key })
+    Target::Owner(ScopeRef { name, region, buyer, key })
 }
 
-fn of_hold<'a>(hold: &HoldId) -> Named<'a> {
-    Named::Bucket(BucketRef { home: hold.home, item: hold.item, bucket: hold.bucket })
+fn of_hold<'a>(hold: &HoldId) -> Target<'a> {
+    Target::Bucket(BucketRef { home: hold.home, item: hold.item, bucket: hold.bucket })
 }
 
-fn named(question: &Question) -> Named<'_> {
+fn named(question: &Question) -> Target<'_> {
     match question {
-        Question::Query { shard: Some(shard), .. } => Named::Shard(*shard),
+        Question::Query { shard: Some(shard), .. } => Target::Shard(*shard),
         Question::Query { query, shard: None } => match &**query {
             Query::Hold { id, .. } => of_hold(id),
-            Query::Receipt(scope) => Named::Owner(scope.borrowed()),
+            Query::Receipt(scope) => Target::Owner(scope.borrowed()),
             Query::Item(name)
             | Query::Availability(name)
             | Query::Audit(name)
             | Query::Sums(name)
             | Query::Recount { name, .. }
             | Query::Holds { name, .. } => home(name),
-            Query::Levels(item) | Query::Copy { item, .. } => Named::Shard(item.home),
-            Query::Items { .. } | Query::SoldOut { .. } | Query::Duties { .. } => Named::Nothing,
-            Query::Roster => Named::Shard(ROSTER_SHARD),
+            Query::Levels(item) | Query::Copy { item, .. } => Target::Shard(item.home),
+            Query::Items { .. } | Query::SoldOut { .. } | Query::Duties { .. } => Target::Nothing,
+            Query::Roster => Target::Shard(ROSTER_SHARD),
         },
         Question::Command(PackedCommand::Place(place)) => of_place(place.asked()),
         Question::Command(PackedCommand::Other(command)) => match &**command {
             CommandOf::Define(define) => home(&define.name),
             CommandOf::DefineSpread(spread) => home(&spread.define.name),
             CommandOf::Adjust(adjust) => match &adjust.change {
-                Change::Move(send) => Named::Bucket(send.from),
+                Change::Move(send) => Target::Bucket(send.from),
                 Change::Raise(_)
                 | Change::Lower(_)
                 | Change::Set { .. }
@@ -72,22 +72,22 @@ fn named(question: &Question) -> Named<'_> {
             CommandOf::DeleteBegin(delete)
             | CommandOf::DeleteAbort(delete)
             | CommandOf::DeleteCommit(delete) => home(&delete.name),
-            CommandOf::CopyAnswered(answered) => Named::Shard(answered.item.home),
+            CommandOf::CopyAnswered(answered) => Target::Shard(answered.item.home),
             CommandOf::Place(place) => of_place(place.asked()),
-            CommandOf::Void(void) => Named::Owner(void.scope.borrowed()),
+            CommandOf::Void(void) => Target::Owner(void.scope.borrowed()),
             CommandOf::Extend(op) => of_hold(&op.hold),
             CommandOf::Confirm(op) => of_hold(&op.hold),
             CommandOf::Release(op) => of_hold(&op.hold),
             CommandOf::Return(op) => of_hold(&op.hold),
-            CommandOf::OpenBucket(open) => Named::Bucket(open.bucket),
-            CommandOf::SendStock(send) | CommandOf::MoveStock(send) => Named::Bucket(send.from),
-            CommandOf::AcceptStock(accept) => Named::Bucket(accept.to),
-            CommandOf::SettleStock(settle) => Named::Bucket(settle.from),
+            CommandOf::OpenBucket(open) => Target::Bucket(open.bucket),
+            CommandOf::SendStock(send) | CommandOf::MoveStock(send) => Target::Bucket(send.from),
+            CommandOf::AcceptStock(accept) => Target::Bucket(accept.to),
+            CommandOf::SettleStock(settle) => Target::Bucket(settle.from),
             // These name no shard: whoever proposes them says where.
             CommandOf::Configure(_) | CommandOf::EraseCopy(_) | CommandOf::Advance => {
-                Named::Nothing
+                Target::Nothing
             }
-            CommandOf::SetRoster(_) | CommandOf::SetSchema(_) => Named::Shard(ROSTER_SHARD),
+            CommandOf::SetRoster(_) | CommandOf::SetSchema(_) => Target::Shard(ROSTER_SHARD),
         },
     }
 }
@@ -96,9 +96,9 @@ fn named(question: &Question) -> Named<'_> {
 /// `None` for those that name none, and for a bucket of an item whose layout is not known here.
 pub(crate) fn shard_of(question: &Question, shards: u16, directory: &Directory) -> Option<ShardId> {
     match named(question) {
-        Named::Shard(shard) => Some(shard),
-        Named::Home(name) => Some(home_shard(name, shards)),
-        Named::Owner(scope) => {
+        Target::Shard(shard) => Some(shard),
+        Target::Home(name) => Some(home_shard(name, shards)),
+        Target::Owner(scope) => {
             let name = scope.name;
             let owner = directory.named(name).and_then(|layout| layout.owner(scope));
             // The home answers for an item of one bucket, for a region that nobody knows, and says
@@ -106,21 +106,21 @@ pub(crate) fn shard_of(question: &Question, shards: u16, directory: &Directory) 
             Some(owner.map_or_else(|| home_shard(name, shards), |place| place.shard))
         }
         // Bucket 0 lives on the home shard for ever.
-        Named::Bucket(BucketRef { home, bucket: BucketId(0), .. }) => Some(home),
-        Named::Bucket(bucket) => {
+        Target::Bucket(BucketRef { home, bucket: BucketId(0), .. }) => Some(home),
+        Target::Bucket(bucket) => {
             let layout = directory.numbered(ItemRef { home: bucket.home, item: bucket.item })?;
             Some(layout.place_of(bucket.bucket)?.shard)
         }
-        Named::Nothing => None,
+        Target::Nothing => None,
     }
 }
 
 /// Finds the shards that questions name which came together: neighbours mostly name one item, and
 /// its home is the same for all of them.
 #[derive(Debug, Default)]
-pub(crate) struct Homes(Option<(PackedPlace, ShardId)>);
+pub(crate) struct LastRoute(Option<(PackedPlace, ShardId)>);
 
-impl Homes {
+impl LastRoute {
     /// As [`shard_of`].
     pub(crate) fn shard_of(
         &mut self,
@@ -145,11 +145,11 @@ impl Homes {
 }
 
 /// Names the bucket whose shard must be known before a question can be routed, when it is not.
-pub(crate) fn missing(question: &Question, directory: &Directory) -> Option<BucketRef> {
+pub(crate) fn unlocated_bucket(question: &Question, directory: &Directory) -> Option<BucketRef> {
     if is_place(question) {
         return None;
     }
-    let Named::Bucket(bucket) = named(question) else { return None };
+    let Target::Bucket(bucket) = named(question) else { return None };
     if bucket.bucket == BucketId(0) {
         return None;
     }
@@ -163,14 +163,14 @@ fn is_place(question: &Question) -> bool {
 }
 
 /// Names the item of a placing key whose fate is asked for: to void it, or to learn of it.
-pub(crate) fn fate_asked(question: &Question) -> Option<NameRef<'_>> {
-    if is_place(question) { None } else { laid_out(question) }
+pub(crate) fn item_of_key_lookup(question: &Question) -> Option<NameRef<'_>> {
+    if is_place(question) { None } else { item_routed_by_buyer(question) }
 }
 
 /// Names the item whose layout decided where a question went.
-pub(crate) fn laid_out(question: &Question) -> Option<NameRef<'_>> {
+pub(crate) fn item_routed_by_buyer(question: &Question) -> Option<NameRef<'_>> {
     match named(question) {
-        Named::Owner(scope) => Some(scope.name),
-        Named::Shard(_) | Named::Home(_) | Named::Bucket(_) | Named::Nothing => None,
+        Target::Owner(scope) => Some(scope.name),
+        Target::Shard(_) | Target::Home(_) | Target::Bucket(_) | Target::Nothing => None,
     }
 }

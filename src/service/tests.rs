@@ -11,21 +11,20 @@ use crate::ledger::{
     Answer, Command, Found, HoldId, KeyScope, PauseReason, Place, Query, Refusal, ShardId,
 };
 use crate::raft::fixtures::{Three, apply_on, define, item, run, until, uuid};
-use crate::routing::forward::ForwardConversation;
-use crate::routing::router::Router;
+use crate::routing::{ForwardConversation, Router};
 use crate::runtime;
-use crate::shard::call::Addressed;
-use crate::shard::handle::{ShardLimits, ShardService, open_shard};
-use crate::shard::question::{Consistency, Hop, MemberSpec, Outcome, Question, Reply, Request};
-use crate::transfer::policy::NoTransfers;
-use crate::transfer::waiters::ThirstLimits;
+use crate::shard::{
+    Addressed, Consistency, Hop, MemberSpec, Outcome, Question, Reply, Request, ShardHandle,
+    ShardLimits, open_shard, uuid_hex,
+};
+use crate::transfer::{NoTransfers, TransferLimits};
 
 const LONG: Duration = Duration::from_secs(10);
 
 /// Three nodes with one shard, and an item of so many units.
 struct Cluster {
     three: Three,
-    shards: Vec<ShardService>,
+    shards: Vec<ShardHandle>,
     routers: Vec<Arc<Router>>,
 }
 
@@ -38,7 +37,7 @@ impl Cluster {
             .into_iter()
             .map(|(node, member)| MemberSpec {
                 node,
-                log_uuid: crate::shard::question::uuid_hex(&uuid(node)),
+                log_uuid: uuid_hex(&uuid(node)),
                 peer_addr: member.peer_addr,
                 ..MemberSpec::default()
             })
@@ -59,7 +58,7 @@ impl Cluster {
                 services,
                 members.clone(),
                 network,
-                ThirstLimits::trial(),
+                TransferLimits::trial(),
                 policy,
             );
             let answering = Arc::downgrade(&router);
@@ -367,7 +366,7 @@ fn a_thread_whose_runtime_ended_gets_a_home_that_is_heard() {
         router.home();
         router
     });
-    assert!(alone.home_is_gone());
+    assert!(alone.calls_are_closed());
     run(async {
         let command = Question::from(Command::Advance);
         let consistency = Consistency::Leader;
@@ -389,6 +388,6 @@ fn leader_that_was_suspended_answers_nothing_from_memory() {
         until("a fresh quorum", || may_answer().is_ok()).await;
         runtime::suspend::tests::suspend_for_an_hour();
         assert_eq!(may_answer(), Err(PauseReason::QuorumLost));
-        until("a fresh quorum again", || cluster.shards.iter().any(ShardService::leads)).await;
+        until("a fresh quorum again", || cluster.shards.iter().any(ShardHandle::leads)).await;
     });
 }

@@ -13,24 +13,24 @@ use futures_util::{FutureExt, StreamExt};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
-use self::linger::Company;
+use self::linger::Linger;
+use super::call::{CallBatch, GateLane, QueuedQuestion};
+use super::gate::{AdmittedCommand, Gate, receipt_of, reply_at};
+use super::in_flight::InFlightClaim;
+use super::ledger_time::StampSource;
+use super::pending_calls::reply;
+use super::question::{Outcome, Reply};
 use crate::ledger::{Demand, LeaderId, PauseReason, UnixMs};
 use crate::planted::{Fault, planted};
 use crate::raft::{Applied, EntryBuilder, Group, Payload, ProposeError};
 use crate::runtime::{self, Instant, suspend};
-use crate::shard::call::{Ask, Delivery, GateLane};
-use crate::shard::gate::{Admitted, Gate, receipt_of, stand_on};
-use crate::shard::in_flight::Claim;
-use crate::shard::ledger_time::StampSource;
-use crate::shard::pending_calls::reply;
-use crate::shard::question::{Outcome, Reply};
 
 /// The wall clock as this node may use it: `None` while no majority of the members' clocks agrees.
 pub type AgreedClock = Arc<dyn Fn() -> Option<UnixMs> + Send + Sync>;
 
 /// Bounds of the batcher.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct WriterLimits {
+pub(crate) struct BatcherLimits {
     /// The most bytes of one entry.
     pub(crate) entry_bytes_max: usize,
     /// Entries in flight.
@@ -41,65 +41,65 @@ pub(crate) struct WriterLimits {
 
 /// An entry that was handed to Raft and is not decided.
 #[derive(Debug)]
-struct Flying {
+struct ProposedEntry {
     ticket: u64,
     leader: LeaderId,
     proposed_at: Instant,
-    commands: Vec<Admitted>,
+    commands: Vec<AdmittedCommand>,
     /// Its failure was reported as unknown; only the log decides now.
-    in_limbo: bool,
+    in_doubt: bool,
 }
 
 /// An entry on its way to Raft.
 #[derive(Debug)]
-struct Gathered {
+struct PreparedEntry {
     ticket: u64,
     leader: LeaderId,
     payload: Payload,
 }
 
 /// One shard's single writer.
-pub(crate) struct Writer {
+pub(crate) struct Batcher {
     group: Group,
     gate: Gate,
-    limits: WriterLimits,
+    limits: BatcherLimits,
     clock: AgreedClock,
     stamps: StampSource,
-    flying: VecDeque<Flying>,
+    proposed: VecDeque<ProposedEntry>,
     next_ticket: u64,
-    company: Company,
+    linger: Linger,
     proposals: Mutex<FuturesUnordered<Decision>>,
 }
 
 type Decision = futures_util::future::BoxFuture<'static, (u64, Result<Applied, ProposeError>)>;
 
 /// Deliveries taken in before entries are proposed again.
-const DELIVERIES_A_LOOP: usize = 1024;
+const BATCHES_PER_LOOP: usize = 1024;
 /// How long the writer sleeps at most: it looks at the gate's health this often.
-const IDLE_LOOK: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-impl Writer {
+impl Batcher {
     pub(crate) fn new(
         group: Group,
         gate: Gate,
-        limits: WriterLimits,
+        limits: BatcherLimits,
         clock: AgreedClock,
-    ) -> Writer {
-        Writer {
+    ) -> Batcher {
+        Batcher {
             group,
             gate,
             limits,
             clock,
             stamps: StampSource::default(),
-            flying: VecDeque::new(),
+            proposed: VecDeque::new(),
             next_ticket: 0,
-            company: Company::default(),
+            linger: Linger::default(),
             proposals: Mutex::new(FuturesUnordered::new()),
         }
     }
 
     /// Runs until every home has gone.
-    pub(crate) async fn run(mut self, mut deliveries: mpsc::Receiver<Delivery>) {
+    pub(crate) async fn run(mut self, mut deliveries: mpsc::Receiver<CallBatch>) {
         let mut progress = self.group.replica().progress();
         let mut proposals = std::mem::take(&mut *self.proposals.lock());
         loop {
@@ -114,13 +114,13 @@ impl Writer {
                 delivery = deliveries.recv() => {
                     let Some(delivery) = delivery else { return };
                     self.receive(delivery);
-                    for _ in 1..DELIVERIES_A_LOOP {
+                    for _ in 1..BATCHES_PER_LOOP {
                         let Ok(delivery) = deliveries.try_recv() else { break };
                         self.receive(delivery);
                     }
                 }
-                _ = progress.changed(), if self.flying.iter().any(|entry| entry.in_limbo) => {}
-                () = runtime::sleep(self.next_look()), if self.is_waiting() => {}
+                _ = progress.changed(), if self.proposed.iter().any(|entry| entry.in_doubt) => {}
+                () = runtime::sleep(self.next_wakeup()), if self.is_waiting() => {}
             }
             self.work(&mut proposals).await;
         }
@@ -132,11 +132,11 @@ impl Writer {
         while let Some(Some((ticket, result))) = proposals.next().now_or_never() {
             self.decided(ticket, result);
         }
-        self.resolve_limbo();
+        self.resolve_in_doubt();
         if planted(Fault::KeyDropped) {
             self.drop_unwanted();
         }
-        self.look_at_health();
+        self.reject_if_paused();
         let (now, age_max) = (runtime::now(), self.limits.queue_age_max);
         self.gate.shed_old(|ask| now > ask.sent_at() && now - ask.sent_at() > age_max);
         loop {
@@ -148,29 +148,29 @@ impl Writer {
                 None => break,
             }
         }
-        self.gate.meter.depth(self.gate.flights.len(), self.gate.parked.len());
-        self.gate.send_home();
+        self.gate.meter.depth(self.gate.in_flight.len(), self.gate.parked.len());
+        self.gate.flush_replies();
     }
 
     /// How long until something may have to be done that nobody calls for.
-    fn next_look(&self) -> Duration {
-        let rest = self.company.rest(runtime::now());
-        if self.under_way().0 == 0 && !rest.is_zero() { rest } else { IDLE_LOOK }
+    fn next_wakeup(&self) -> Duration {
+        let remaining = self.linger.remaining(runtime::now());
+        if self.under_way().0 == 0 && !remaining.is_zero() { remaining } else { POLL_INTERVAL }
     }
 
     fn is_waiting(&self) -> bool {
-        !self.flying.is_empty()
+        !self.proposed.is_empty()
             || !self.gate.parked.is_empty()
             || !self.gate.places.is_empty()
             || !self.gate.finishes.is_empty()
     }
 
-    fn receive(&mut self, delivery: Delivery) {
+    fn receive(&mut self, delivery: CallBatch) {
         self.gate.take_all(delivery.asks);
     }
 
     /// Turns away what is queued when nothing can be granted here.
-    fn look_at_health(&mut self) {
+    fn reject_if_paused(&mut self) {
         if self.gate.places.is_empty()
             && self.gate.finishes.is_empty()
             && self.gate.parked.is_empty()
@@ -178,13 +178,13 @@ impl Writer {
             return;
         }
         if let Err(reason) = self.gate.fence.may_propose() {
-            self.gate.turn_away(reason);
+            self.gate.reject_queued(reason);
         }
     }
 
     /// Entries whose decision will come back, and their commands.
     fn under_way(&self) -> (usize, usize) {
-        let undecided = self.flying.iter().filter(|entry| !entry.in_limbo);
+        let undecided = self.proposed.iter().filter(|entry| !entry.in_doubt);
         undecided.fold((0, 0), |(count, sum), entry| (count + 1, sum + entry.commands.len()))
     }
 
@@ -195,8 +195,8 @@ impl Writer {
 
     /// Proposes one entry if there is something to propose and room in flight.
     async fn propose(&mut self) -> Option<Decision> {
-        let Gathered { ticket, leader, payload } = self.gather()?;
-        runtime::work(self.flying.back().map_or(0, |entry| entry.commands.len())).await;
+        let PreparedEntry { ticket, leader, payload } = self.gather()?;
+        runtime::work(self.proposed.back().map_or(0, |entry| entry.commands.len())).await;
         let proposal = self.group.propose(payload, leader).await;
         Some(Box::pin(async move {
             match proposal {
@@ -207,11 +207,11 @@ impl Writer {
     }
 
     /// Gathers what is queued into one entry. From here on it counts as proposed.
-    fn gather(&mut self) -> Option<Gathered> {
+    fn gather(&mut self) -> Option<PreparedEntry> {
         let (entries, commands) = self.under_way();
         let waiting = self.queued();
         if entries >= self.limits.entries_in_flight_max
-            || !self.company.is_enough(waiting, commands, runtime::now())
+            || !self.linger.is_enough(waiting, commands, runtime::now())
         {
             return None;
         }
@@ -237,8 +237,14 @@ impl Writer {
         self.next_ticket += 1;
         let proposed_at = runtime::now();
         self.gate.meter.proposed(builder.count());
-        self.flying.push_back(Flying { ticket, leader, proposed_at, commands, in_limbo: false });
-        Some(Gathered { ticket, leader, payload: builder.finish(stamp) })
+        self.proposed.push_back(ProposedEntry {
+            ticket,
+            leader,
+            proposed_at,
+            commands,
+            in_doubt: false,
+        });
+        Some(PreparedEntry { ticket, leader, payload: builder.finish(stamp) })
     }
 
     fn fill(
@@ -246,7 +252,7 @@ impl Writer {
         lane: GateLane,
         bytes_share: usize,
         builder: &mut EntryBuilder,
-        commands: &mut Vec<Admitted>,
+        commands: &mut Vec<AdmittedCommand>,
     ) {
         loop {
             if builder.bytes() >= bytes_share {
@@ -276,18 +282,20 @@ impl Writer {
     }
 
     fn decided(&mut self, ticket: u64, result: Result<Applied, ProposeError>) {
-        let Some(at) = self.flying.iter().position(|entry| entry.ticket == ticket) else { return };
+        let Some(at) = self.proposed.iter().position(|entry| entry.ticket == ticket) else {
+            return;
+        };
         match result {
             Ok(applied) => {
-                let Some(entry) = self.flying.remove(at) else { return };
+                let Some(entry) = self.proposed.remove(at) else { return };
                 let callers = entry.commands.len() + self.under_way().1 + self.queued();
-                self.company.answered(callers, runtime::now());
+                self.linger.answered(callers, runtime::now());
                 self.gate.meter.committed(runtime::now() - entry.proposed_at);
                 self.answer_all(entry, applied);
             }
             Err(ProposeError::NotAppended { .. }) => {
-                let Some(entry) = self.flying.remove(at) else { return };
-                for Admitted { ask, claim } in entry.commands {
+                let Some(entry) = self.proposed.remove(at) else { return };
+                for AdmittedCommand { ask, claim } in entry.commands {
                     // Definitely not taken, and not asked again here: openraft can refuse entries
                     // while this node still leads and its quorum is fresh (seed 1097 of
                     // tests/simulation.rs spun between the gate and openraft).
@@ -298,18 +306,18 @@ impl Writer {
             Err(ProposeError::Unknown(why)) => {
                 let shard = self.gate.shard;
                 tracing::warn!(%shard, %why, "the outcome of an entry is unknown");
-                self.flying[at].in_limbo = true;
+                self.proposed[at].in_doubt = true;
             }
         }
     }
 
-    fn answer_all(&mut self, entry: Flying, applied: Applied) {
+    fn answer_all(&mut self, entry: ProposedEntry, applied: Applied) {
         let mut answers = applied.answers.into_iter();
         self.gate.out.expect(entry.commands.len());
         // All of them stand on one entry.
         let Reply { commit, leader, .. } =
-            stand_on(Outcome::Unknown, self.gate.shard, Some(applied.position));
-        for Admitted { ask, claim } in entry.commands {
+            reply_at(Outcome::Unknown, self.gate.shard, Some(applied.position));
+        for AdmittedCommand { ask, claim } in entry.commands {
             // One answer a command, in order, by the ledger's contract.
             let outcome = match answers.next() {
                 Some(answer) => {
@@ -326,13 +334,13 @@ impl Writer {
 
     /// Decides what only the log can decide: an entry whose fate did not come back is decided once
     /// an entry of a greater leader id is applied here. Then the receipt speaks.
-    fn resolve_limbo(&mut self) {
+    fn resolve_in_doubt(&mut self) {
         let applied = self.group.replica().read().applied;
         let Some(applied) = applied else { return };
-        let is_decided = |entry: &Flying| entry.leader < applied.leader;
-        while let Some(at) = self.flying.iter().position(is_decided) {
-            let Some(entry) = self.flying.remove(at) else { return };
-            for Admitted { ask, claim } in entry.commands {
+        let is_decided = |entry: &ProposedEntry| entry.leader < applied.leader;
+        while let Some(at) = self.proposed.iter().position(is_decided) {
+            let Some(entry) = self.proposed.remove(at) else { return };
+            for AdmittedCommand { ask, claim } in entry.commands {
                 self.answer_from_receipt(&ask);
                 self.gate.settle(&claim);
             }
@@ -341,22 +349,22 @@ impl Writer {
 
     /// Ends the claims of proposed commands whose callers gave up, which must never be done.
     fn drop_unwanted(&mut self) {
-        for admitted in self.flying.iter_mut().flat_map(|entry| &mut entry.commands) {
+        for admitted in self.proposed.iter_mut().flat_map(|entry| &mut entry.commands) {
             if !admitted.ask.is_wanted() {
-                let nothing = Claim::new(None, &Demand::default());
+                let nothing = InFlightClaim::new(None, &Demand::default());
                 let claim = std::mem::replace(&mut admitted.claim, nothing);
                 self.gate.settle(&claim);
             }
         }
     }
 
-    fn answer_from_receipt(&mut self, ask: &Ask) {
+    fn answer_from_receipt(&mut self, ask: &QueuedQuestion) {
         let command = ask.command();
         match receipt_of(self.group.replica(), command) {
             Some((answer, position)) => {
                 self.gate.meter.answered(&answer, false);
                 let outcome = Outcome::Answered(answer);
-                let reply = stand_on(outcome, self.gate.shard, Some(position));
+                let reply = reply_at(outcome, self.gate.shard, Some(position));
                 self.gate.answer(ask, reply);
             }
             // Its entry is not in the log or changed nothing, and it never will: nothing was taken.

@@ -8,16 +8,16 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 
+use super::pending_calls::Inbox;
+use super::question::{Consistency, Question, Reply};
 use crate::ledger::{PlaceRef, Query, ShardId};
 use crate::raft::PackedCommand;
 use crate::runtime::Instant;
-use crate::shard::pending_calls::Inbox;
-use crate::shard::question::{Consistency, Question, Reply};
 
 /// How far a question has come.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
-pub(crate) enum Stage {
+pub(crate) enum QuestionStage {
     /// Nothing was proposed.
     Queued = 0,
     /// It waits for the outcome of another question with its key, which was proposed.
@@ -30,38 +30,38 @@ pub(crate) enum Stage {
 
 /// The stages of the questions of one enquiry.
 #[derive(Debug)]
-pub(crate) struct Stages(Box<[AtomicU8]>);
+pub(crate) struct QuestionStages(Box<[AtomicU8]>);
 
-impl Stages {
-    pub(crate) fn new(count: usize) -> Stages {
-        Stages((0..count).map(|_| AtomicU8::new(Stage::Queued as u8)).collect())
+impl QuestionStages {
+    pub(crate) fn new(count: usize) -> QuestionStages {
+        QuestionStages((0..count).map(|_| AtomicU8::new(QuestionStage::Queued as u8)).collect())
     }
 
-    pub(crate) fn at(&self, place: usize) -> Stage {
-        match self.0[place].load(Ordering::Acquire) {
-            0 => Stage::Queued,
-            1 => Stage::Joined,
-            2 => Stage::Proposed,
-            _ => Stage::Abandoned,
+    pub(crate) fn at(&self, position: usize) -> QuestionStage {
+        match self.0[position].load(Ordering::Acquire) {
+            0 => QuestionStage::Queued,
+            1 => QuestionStage::Joined,
+            2 => QuestionStage::Proposed,
+            _ => QuestionStage::Abandoned,
         }
     }
 
     /// Moves from one stage to another, or says `false` when the other side was first.
-    pub(crate) fn advance(&self, place: usize, from: Stage, to: Stage) -> bool {
-        let cell = &self.0[place];
+    pub(crate) fn advance(&self, position: usize, from: QuestionStage, to: QuestionStage) -> bool {
+        let cell = &self.0[position];
         cell.compare_exchange(from as u8, to as u8, Ordering::AcqRel, Ordering::Acquire).is_ok()
     }
 }
 
 /// Where an answer goes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Ticket {
+pub(crate) struct ReplyAddress {
     /// The slot in its home.
     pub(crate) slot: u32,
     /// The slot's generation: an answer that comes after the slot was given to another is dropped.
     pub(crate) generation: u32,
     /// The question's place within the slot.
-    pub(crate) place: u32,
+    pub(crate) position: u32,
 }
 
 /// A question and the shard it goes to.
@@ -74,7 +74,7 @@ pub(crate) struct Addressed {
 
 impl Addressed {
     /// Tells whether only the shard's thread can answer it.
-    pub(crate) fn needs_the_shard(&self) -> bool {
+    pub(crate) fn needs_shard_thread(&self) -> bool {
         let by_state = matches!(self.question, Question::Query { ref query, .. }
             if !matches!(**query, Query::Receipt(_)));
         self.consistency != Consistency::Linearizable && !by_state
@@ -84,9 +84,9 @@ impl Addressed {
 /// What one caller asked at once. Its questions stay here, wherever their asks go, so that a caller
 /// who was told that nothing was taken can ask elsewhere.
 #[derive(Debug)]
-pub(crate) struct Enquiry {
+pub(crate) struct ShardCall {
     pub(crate) questions: Vec<Addressed>,
-    pub(crate) stages: Stages,
+    pub(crate) stages: QuestionStages,
     pub(crate) inbox: Inbox,
     /// The slot in its home, and the slot's generation.
     pub(crate) slot: (u32, u32),
@@ -96,19 +96,19 @@ pub(crate) struct Enquiry {
 
 /// One question on its way.
 #[derive(Debug)]
-pub(crate) struct Ask {
-    pub(crate) enquiry: Arc<Enquiry>,
+pub(crate) struct QueuedQuestion {
+    pub(crate) call: Arc<ShardCall>,
     /// The question's place within the enquiry.
-    pub(crate) place: u32,
+    pub(crate) position: u32,
 }
 
-impl Ask {
+impl QueuedQuestion {
     fn at(&self) -> usize {
-        self.place as usize
+        self.position as usize
     }
 
     pub(crate) fn question(&self) -> &Question {
-        &self.enquiry.questions[self.at()].question
+        &self.call.questions[self.at()].question
     }
 
     /// What it asks when it is a placement.
@@ -120,7 +120,7 @@ impl Ask {
     }
 
     pub(crate) fn consistency(&self) -> Consistency {
-        self.enquiry.questions[self.at()].consistency
+        self.call.questions[self.at()].consistency
     }
 
     /// Returns the command that was admitted.
@@ -140,69 +140,69 @@ impl Ask {
     }
 
     pub(crate) fn sent_at(&self) -> Instant {
-        self.enquiry.sent_at
+        self.call.sent_at
     }
 
-    pub(crate) fn ticket(&self) -> Ticket {
-        let (slot, generation) = self.enquiry.slot;
-        Ticket { slot, generation, place: self.place }
+    pub(crate) fn reply_address(&self) -> ReplyAddress {
+        let (slot, generation) = self.call.slot;
+        ReplyAddress { slot, generation, position: self.position }
     }
 
     /// Tells whether its home still waits.
     pub(crate) fn is_wanted(&self) -> bool {
-        self.enquiry.stages.at(self.at()) != Stage::Abandoned
+        self.call.stages.at(self.at()) != QuestionStage::Abandoned
     }
 
-    fn advance(&self, from: Stage, to: Stage) -> bool {
-        self.enquiry.stages.advance(self.at(), from, to)
+    fn advance(&self, from: QuestionStage, to: QuestionStage) -> bool {
+        self.call.stages.advance(self.at(), from, to)
     }
 
     /// Marks it as proposed; `false`: its home has given up, it must not be.
     pub(crate) fn propose(&self) -> bool {
-        self.advance(Stage::Queued, Stage::Proposed)
+        self.advance(QuestionStage::Queued, QuestionStage::Proposed)
     }
 
     /// Marks it as waiting for another's outcome; `false`: its home has given up.
     pub(crate) fn join(&self) -> bool {
-        self.advance(Stage::Queued, Stage::Joined)
+        self.advance(QuestionStage::Queued, QuestionStage::Joined)
     }
 
     /// Marks it as queued again, since what it waited for is decided; `false`: its home has given
     /// up.
     pub(crate) fn requeue(&self) -> bool {
-        self.enquiry.stages.at(self.at()) == Stage::Queued
-            || self.advance(Stage::Joined, Stage::Queued)
-            || self.advance(Stage::Proposed, Stage::Queued)
+        self.call.stages.at(self.at()) == QuestionStage::Queued
+            || self.advance(QuestionStage::Joined, QuestionStage::Queued)
+            || self.advance(QuestionStage::Proposed, QuestionStage::Queued)
     }
 }
 
 /// What one turn of a home brought for one shard.
 #[derive(Debug)]
-pub(crate) struct Delivery {
-    pub(crate) asks: Vec<Ask>,
+pub(crate) struct CallBatch {
+    pub(crate) asks: Vec<QueuedQuestion>,
 }
 
 /// Answers on their way home, grouped so that each home gets one message for all of them.
 #[derive(Debug, Default)]
-pub(crate) struct Outgoing {
-    answers: Vec<(Inbox, Vec<(Ticket, Reply)>)>,
+pub(crate) struct ReplyBuffer {
+    answers: Vec<(Inbox, Vec<(ReplyAddress, Reply)>)>,
     /// How many the answers of one home may be, as far as is known.
     expected: usize,
 }
 
-impl Outgoing {
+impl ReplyBuffer {
     /// Tells that so many answers come next, most likely for one home.
     pub(crate) fn expect(&mut self, answers: usize) {
         self.expected = answers;
     }
 
-    pub(crate) fn push(&mut self, ask: &Ask, reply: Reply) {
-        let (ticket, inbox) = (ask.ticket(), &ask.enquiry.inbox);
-        match self.answers.iter_mut().find(|(home, _)| home.is_same(inbox)) {
-            Some((_, answers)) => answers.push((ticket, reply)),
+    pub(crate) fn push(&mut self, ask: &QueuedQuestion, reply: Reply) {
+        let (reply_address, inbox) = (ask.reply_address(), &ask.call.inbox);
+        match self.answers.iter_mut().find(|(known, _)| known.is_same(inbox)) {
+            Some((_, answers)) => answers.push((reply_address, reply)),
             None => {
                 let mut answers = Vec::with_capacity(self.expected.max(1));
-                answers.push((ticket, reply));
+                answers.push((reply_address, reply));
                 self.answers.push((inbox.clone(), answers));
             }
         }
@@ -211,8 +211,8 @@ impl Outgoing {
     /// Sends everything.
     pub(crate) fn flush(&mut self) {
         self.expected = 0;
-        for (home, answers) in self.answers.drain(..) {
-            home.send(answers);
+        for (known, answers) in self.answers.drain(..) {
+            known.send(answers);
         }
     }
 }

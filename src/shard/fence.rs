@@ -37,18 +37,18 @@ pub(crate) struct Fence {
 
 /// Who bars a node from answering for a shard. A bar holds until its own cause lifts it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Bar {
+pub enum FenceCause {
     /// The node's part in the cluster ends: its log failed or hangs.
     Node,
     /// The comparison of digests: the state in memory is not, or may not be, what the log says.
     Digest,
 }
 
-impl Bar {
+impl FenceCause {
     fn at(self) -> usize {
         match self {
-            Bar::Node => 0,
-            Bar::Digest => 1,
+            FenceCause::Node => 0,
+            FenceCause::Digest => 1,
         }
     }
 }
@@ -136,12 +136,12 @@ impl Fence {
     }
 
     /// Bars this node from answering anything, or lifts the bar of this cause.
-    pub(crate) fn bar(&self, cause: Bar, reason: Option<PauseReason>) {
+    pub(crate) fn bar(&self, cause: FenceCause, reason: Option<PauseReason>) {
         self.barred.lock()[cause.at()] = reason;
     }
 
     /// Lets this node stand for election, or not, as far as this cause is concerned.
-    pub(crate) fn stand(&self, cause: Bar, stands: bool) {
+    pub(crate) fn stand(&self, cause: FenceCause, stands: bool) {
         let mut abstains = self.abstains.lock();
         abstains[cause.at()] = !stands;
         self.group.set_electable(!abstains.contains(&true));

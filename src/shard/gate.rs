@@ -11,42 +11,43 @@ use std::sync::Arc;
 
 use smallvec::SmallVec;
 
+use super::call::{GateLane, Lanes, QueuedQuestion, ReplyBuffer};
+use super::fence::Fence;
+use super::in_flight::{FlightKey, InFlightClaim, InFlightFilter, InFlightTable};
+use super::meter::Meter;
+use super::pending_calls::reply;
+use super::question::{Consistency, Outcome, Question, Reply};
 use crate::ledger::{
     Answer, CommitPoint, Demand, Foreseen, Found, LOOKED_AT_MAX, LeaderId, Ledger, PauseReason,
     Query, Receipt, Refusal, Scope, Seen, ShardId,
 };
 use crate::planted::{Fault, planted};
 use crate::raft::{AppliedState, PackedCommand, Replica};
-use crate::shard::call::{Ask, GateLane, Lanes, Outgoing};
-use crate::shard::fence::Fence;
-use crate::shard::in_flight::{Claim, FlightBoard, FlightKey, Flights};
-use crate::shard::meter::Meter;
-use crate::shard::pending_calls::reply;
-use crate::shard::question::{Consistency, Outcome, Question, Reply};
 use crate::storage::LogPosition;
 
 /// A question that was admitted and waits for its entry.
 #[derive(Debug)]
-pub(crate) struct Admitted {
-    pub(crate) ask: Ask,
-    pub(crate) claim: Claim,
+pub(crate) struct AdmittedCommand {
+    pub(crate) ask: QueuedQuestion,
+    pub(crate) claim: InFlightClaim,
 }
 
 /// Questions that are taken at once, and what the state as it is borrowed once says of those that
 /// are placements.
 #[derive(Debug, Default)]
-pub(crate) struct Taken {
-    asks: Vec<Ask>,
+pub(crate) struct Intake {
+    asks: Vec<QueuedQuestion>,
     seen: Vec<Seen>,
     keys: Vec<Option<FlightKey>>,
     foreseen: Vec<Option<Foreseen>>,
 }
 
-impl Taken {
+impl Intake {
     /// Finds out what the ledger says of the placements.
-    fn look(&mut self, ledger: &Ledger) {
-        let Taken { asks, seen, keys, foreseen } = self;
-        let places: SmallVec<[_; LOOKED_AT_MAX]> = asks.iter().map(Ask::placing).collect();
+    fn prefetch(&mut self, ledger: &Ledger) {
+        let Intake { asks, seen, keys, foreseen } = self;
+        let places: SmallVec<[_; LOOKED_AT_MAX]> =
+            asks.iter().map(QueuedQuestion::placing).collect();
         let places = || places.iter().copied();
         ledger.look_at(places(), seen);
         let mut names = ledger.key_names();
@@ -67,60 +68,60 @@ pub(crate) struct Gate {
     pub(crate) replica: Arc<Replica>,
     pub(crate) fence: Arc<Fence>,
     pub(crate) meter: Arc<Meter>,
-    pub(crate) board: Arc<FlightBoard>,
-    pub(crate) flights: Flights,
-    pub(crate) places: VecDeque<Admitted>,
-    pub(crate) finishes: VecDeque<Admitted>,
-    pub(crate) parked: VecDeque<Ask>,
+    pub(crate) filter: Arc<InFlightFilter>,
+    pub(crate) in_flight: InFlightTable,
+    pub(crate) places: VecDeque<AdmittedCommand>,
+    pub(crate) finishes: VecDeque<AdmittedCommand>,
+    pub(crate) parked: VecDeque<QueuedQuestion>,
     /// How many of the parked are places: they never fill what the others may take.
     pub(crate) parked_places: usize,
     pub(crate) park_max: usize,
     /// A claim was given back since the parked were judged.
     pub(crate) has_released: bool,
-    pub(crate) out: Outgoing,
+    pub(crate) out: ReplyBuffer,
     /// Room for what is taken at once.
-    pub(crate) taken: Taken,
+    pub(crate) intake: Intake,
     /// Questions that left each lane since that was last told to the meter.
     pub(crate) left: Lanes<u64>,
 }
 
 /// What the gate makes of a question.
-enum Judged {
+enum GateDecision {
     Reply(Reply),
     Join(FlightKey),
     Park,
-    Admit(Claim),
+    Admit(InFlightClaim),
 }
 
 impl Gate {
     /// Takes a question in: answers, joins, parks or admits it.
-    pub(crate) fn take(&mut self, ask: Ask) {
+    pub(crate) fn take(&mut self, ask: QueuedQuestion) {
         self.take_all([ask]);
     }
 
     /// Takes many in. The state is borrowed for a few at a time: others wait for it.
-    pub(crate) fn take_all(&mut self, asks: impl IntoIterator<Item = Ask>) {
+    pub(crate) fn take_all(&mut self, asks: impl IntoIterator<Item = QueuedQuestion>) {
         let replica = Arc::clone(&self.replica);
         let mut asks = asks.into_iter();
-        let mut taken = std::mem::take(&mut self.taken);
+        let mut intake = std::mem::take(&mut self.intake);
         loop {
-            taken.asks.extend(asks.by_ref().take(LOOKED_AT_MAX));
-            if taken.asks.is_empty() {
+            intake.asks.extend(asks.by_ref().take(LOOKED_AT_MAX));
+            if intake.asks.is_empty() {
                 break;
             }
             let (state, may_propose) = (replica.read(), self.fence.may_propose());
-            taken.look(&state.ledger);
-            let known = taken.keys.drain(..).zip(taken.foreseen.drain(..));
-            for (ask, (key, foreseen)) in taken.asks.drain(..).zip(known) {
-                self.take_by(ask, key.zip(foreseen), &state, may_propose);
+            intake.prefetch(&state.ledger);
+            let known = intake.keys.drain(..).zip(intake.foreseen.drain(..));
+            for (ask, (key, foreseen)) in intake.asks.drain(..).zip(known) {
+                self.dispatch(ask, key.zip(foreseen), &state, may_propose);
             }
         }
-        self.taken = taken;
+        self.intake = intake;
     }
 
-    fn take_by(
+    fn dispatch(
         &mut self,
-        ask: Ask,
+        ask: QueuedQuestion,
         placing: Option<(FlightKey, Foreseen)>,
         state: &AppliedState,
         may_propose: Result<LeaderId, PauseReason>,
@@ -130,19 +131,19 @@ impl Gate {
             return;
         }
         match self.judge(&ask, placing, state, may_propose) {
-            Judged::Reply(reply) => self.answer(&ask, reply),
-            Judged::Join(key) => {
+            GateDecision::Reply(reply) => self.answer(&ask, reply),
+            GateDecision::Join(key) => {
                 if ask.join() {
-                    self.flights.join(key, ask);
+                    self.in_flight.join(key, ask);
                 } else {
                     self.leave(ask.lane());
                 }
             }
-            Judged::Park => self.park(ask),
-            Judged::Admit(claim) => {
-                self.flights.take(&claim, &self.board);
+            GateDecision::Park => self.park(ask),
+            GateDecision::Admit(claim) => {
+                self.in_flight.take(&claim, &self.filter);
                 let lane = ask.lane();
-                let admitted = Admitted { ask, claim };
+                let admitted = AdmittedCommand { ask, claim };
                 match lane {
                     GateLane::Place => self.places.push_back(admitted),
                     GateLane::Finish => self.finishes.push_back(admitted),
@@ -152,7 +153,7 @@ impl Gate {
     }
 
     /// Lets a question wait for the entries whose units stand in its way.
-    fn park(&mut self, ask: Ask) {
+    fn park(&mut self, ask: QueuedQuestion) {
         let is_place = ask.lane() == GateLane::Place;
         let lane =
             if is_place { self.parked_places } else { self.parked.len() - self.parked_places };
@@ -163,7 +164,7 @@ impl Gate {
         self.parked.push_back(ask);
     }
 
-    fn take_parked(&mut self) -> VecDeque<Ask> {
+    fn take_parked(&mut self) -> VecDeque<QueuedQuestion> {
         self.parked_places = 0;
         std::mem::take(&mut self.parked)
     }
@@ -174,7 +175,7 @@ impl Gate {
     }
 
     /// Sends the answers that are ready, and tells the meter who has left.
-    pub(crate) fn send_home(&mut self) {
+    pub(crate) fn flush_replies(&mut self) {
         for lane in [GateLane::Place, GateLane::Finish] {
             self.meter.leave(lane, std::mem::take(self.left.of_mut(lane)));
         }
@@ -182,25 +183,25 @@ impl Gate {
     }
 
     /// Makes an answer ready to go home.
-    pub(crate) fn answer(&mut self, ask: &Ask, reply: Reply) {
+    pub(crate) fn answer(&mut self, ask: &QueuedQuestion, reply: Reply) {
         self.leave(ask.lane());
         if ask.is_wanted() {
             // Else its home has answered, and counted.
-            self.meter.gave_up(&reply.outcome);
+            self.meter.count_failure(&reply.outcome);
         }
         self.out.push(ask, reply);
     }
 
     fn judge(
         &self,
-        ask: &Ask,
+        ask: &QueuedQuestion,
         placing: Option<(FlightKey, Foreseen)>,
         state: &AppliedState,
         may_propose: Result<LeaderId, PauseReason>,
-    ) -> Judged {
+    ) -> GateDecision {
         match ask.question() {
             Question::Query { query, .. } => {
-                Judged::Reply(self.query(query, ask.consistency(), state))
+                GateDecision::Reply(self.query(query, ask.consistency(), state))
             }
             Question::Command(command) => self.judge_command(command, placing, state, may_propose),
         }
@@ -212,41 +213,41 @@ impl Gate {
         placing: Option<(FlightKey, Foreseen)>,
         state: &AppliedState,
         may_propose: Result<LeaderId, PauseReason>,
-    ) -> Judged {
+    ) -> GateDecision {
         let (key, foreseen) = match placing {
             Some((key, foreseen)) => (Some(key), Some(foreseen)),
             None => (flight_key(&state.ledger, command.scope()), None),
         };
         if let Some(key) = key
-            && self.flights.holds(key)
+            && self.in_flight.holds(key)
             && !planted(Fault::KeyNotJoined)
         {
-            return Judged::Join(key);
+            return GateDecision::Join(key);
         }
         let applied = state.applied;
         match foreseen.unwrap_or_else(|| command.foreseen_by(&state.ledger)) {
             // The next entry brings the time or the new rules, and the answer.
             Foreseen::Answer(_) if self.replica.is_outdated(state) => match may_propose {
-                Ok(_) => Judged::Admit(Claim::new(key, &Demand::default())),
-                Err(reason) => Judged::Reply(reply(Outcome::Paused(reason))),
+                Ok(_) => GateDecision::Admit(InFlightClaim::new(key, &Demand::default())),
+                Err(reason) => GateDecision::Reply(reply(Outcome::Paused(reason))),
             },
             Foreseen::Answer(answer) => match self.fence.may_answer(applied) {
                 Ok(_) => {
                     self.meter.answered(&answer, true);
-                    Judged::Reply(self.stand_on(Outcome::Answered(answer), applied))
+                    GateDecision::Reply(self.reply_at(Outcome::Answered(answer), applied))
                 }
-                Err(reason) => Judged::Reply(reply(Outcome::Paused(reason))),
+                Err(reason) => GateDecision::Reply(reply(Outcome::Paused(reason))),
             },
-            Foreseen::Admit(demand) => match self.flights.weigh(&demand) {
-                Err(_) if refuses_in_flight(key.is_some_and(|key| self.flights.holds(key))) => {
+            Foreseen::Admit(demand) => match self.in_flight.weigh(&demand) {
+                Err(_) if refuses_in_flight(key.is_some_and(|key| self.in_flight.holds(key))) => {
                     let sold_out = Refusal::SoldOut { may_return: false };
                     let answer = Outcome::Answered(Answer::Refused(sold_out));
-                    Judged::Reply(self.stand_on(answer, applied))
+                    GateDecision::Reply(self.reply_at(answer, applied))
                 }
-                Err(_) => Judged::Park,
+                Err(_) => GateDecision::Park,
                 Ok(()) => match may_propose {
-                    Ok(_) => Judged::Admit(Claim::new(key, &demand)),
-                    Err(reason) => Judged::Reply(reply(Outcome::Paused(reason))),
+                    Ok(_) => GateDecision::Admit(InFlightClaim::new(key, &demand)),
+                    Err(reason) => GateDecision::Reply(reply(Outcome::Paused(reason))),
                 },
             },
         }
@@ -256,7 +257,7 @@ impl Gate {
     fn query(&self, query: &Query, consistency: Consistency, state: &AppliedState) -> Reply {
         if let Query::Receipt(scope) = query
             && flight_key(&state.ledger, Scope::Placing(scope.borrowed()))
-                .is_some_and(|key| self.flights.holds(key))
+                .is_some_and(|key| self.in_flight.holds(key))
         {
             return reply(Outcome::InFlight);
         }
@@ -273,7 +274,7 @@ impl Gate {
     }
 
     /// Sheds what has waited too long and is not proposed.
-    pub(crate) fn shed_old(&mut self, is_old: impl Fn(&Ask) -> bool) {
+    pub(crate) fn shed_old(&mut self, is_old: impl Fn(&QueuedQuestion) -> bool) {
         for lane in [GateLane::Place, GateLane::Finish] {
             while let Some(old) = self.queue(lane).pop_front_if(|next| is_old(&next.ask)) {
                 self.settle(&old.claim);
@@ -287,7 +288,7 @@ impl Gate {
         }
     }
 
-    pub(crate) fn queue(&mut self, lane: GateLane) -> &mut VecDeque<Admitted> {
+    pub(crate) fn queue(&mut self, lane: GateLane) -> &mut VecDeque<AdmittedCommand> {
         match lane {
             GateLane::Place => &mut self.places,
             GateLane::Finish => &mut self.finishes,
@@ -295,15 +296,15 @@ impl Gate {
     }
 
     /// Ends a claim, and judges again those who waited for its key.
-    pub(crate) fn settle(&mut self, claim: &Claim) {
+    pub(crate) fn settle(&mut self, claim: &InFlightClaim) {
         self.has_released = true;
-        for ask in self.flights.give_back(claim, &self.board) {
-            self.take_again(ask);
+        for ask in self.in_flight.give_back(claim, &self.filter) {
+            self.retry(ask);
         }
     }
 
     /// Judges a question again whose outcome was tied to an entry that is now decided.
-    pub(crate) fn take_again(&mut self, ask: Ask) {
+    pub(crate) fn retry(&mut self, ask: QueuedQuestion) {
         if ask.requeue() {
             self.take(ask);
         } else {
@@ -312,10 +313,10 @@ impl Gate {
     }
 
     /// Answers everything that is not proposed with the reason why nothing is granted here.
-    pub(crate) fn turn_away(&mut self, reason: PauseReason) {
+    pub(crate) fn reject_queued(&mut self, reason: PauseReason) {
         let queued = self.finishes.drain(..).chain(self.places.drain(..)).collect::<Vec<_>>();
-        for Admitted { ask, claim } in queued {
-            for waiting in self.flights.give_back(&claim, &self.board) {
+        for AdmittedCommand { ask, claim } in queued {
+            for waiting in self.in_flight.give_back(&claim, &self.filter) {
                 self.answer(&waiting, reply(Outcome::Paused(reason)));
             }
             self.answer(&ask, reply(Outcome::Paused(reason)));
@@ -326,8 +327,8 @@ impl Gate {
         self.has_released = false;
     }
 
-    fn stand_on(&self, outcome: Outcome, applied: Option<LogPosition>) -> Reply {
-        stand_on(outcome, self.shard, applied)
+    fn reply_at(&self, outcome: Outcome, applied: Option<LogPosition>) -> Reply {
+        reply_at(outcome, self.shard, applied)
     }
 }
 
@@ -342,7 +343,7 @@ pub(crate) fn flight_key(ledger: &Ledger, scope: Scope<'_>) -> Option<FlightKey>
 }
 
 /// Makes an answer that rests on applied state.
-pub(crate) fn stand_on(outcome: Outcome, shard: ShardId, applied: Option<LogPosition>) -> Reply {
+pub(crate) fn reply_at(outcome: Outcome, shard: ShardId, applied: Option<LogPosition>) -> Reply {
     let commit = |at: LogPosition| CommitPoint { shard, leader: at.leader, index: at.index };
     let commit = applied.map(|at| Arc::new(commit(at)));
     Reply { outcome, commit, leader: applied.map(|at| at.leader.node) }
@@ -386,7 +387,7 @@ fn checked(
         Consistency::Leader => fence.may_answer(applied).map(|_| ()),
     };
     match allowed {
-        Ok(()) => stand_on(Outcome::Found(found), shard, applied),
+        Ok(()) => reply_at(Outcome::Found(found), shard, applied),
         Err(reason) => reply(Outcome::Paused(reason)),
     }
 }

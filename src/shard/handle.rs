@@ -6,22 +6,22 @@ use std::time::Duration;
 
 use tokio::sync::mpsc;
 
+use super::batcher::{AgreedClock, Batcher, BatcherLimits};
+use super::call::{Addressed, CallBatch, ReplyBuffer};
+use super::fence::{Fence, FenceCause};
+use super::gate::Gate;
+use super::handover::Abstaining;
+use super::in_flight::{InFlightFilter, InFlightTable};
+use super::meter::{LaneLimits, Meter};
+use super::pending_calls::{ShardSender, reply};
+use super::question::{Consistency, MemberSpec, Outcome, Question, Reply};
+use super::status::{DigestStatus, ShardStatus, StockTraffic};
 use crate::ledger::{Command, NodeId, PauseReason, SchemaVersion, ShardId, UnixMs};
+use crate::peer::Network;
 use crate::raft::{Group, Replica};
-use crate::routing::router::{Place, Router};
+use crate::routing::{Place, Router};
 use crate::runtime::{self, Instant};
-use crate::shard::batcher::{AgreedClock, Writer, WriterLimits};
-use crate::shard::call::{Addressed, Delivery, Outgoing};
-use crate::shard::fence::{Bar, Fence};
-use crate::shard::gate::Gate;
-use crate::shard::handover::Abstaining;
-use crate::shard::in_flight::{FlightBoard, Flights};
-use crate::shard::meter::{LaneLimits, Meter};
-use crate::shard::pending_calls::{Door, reply};
-use crate::shard::question::{Consistency, MemberSpec, Outcome, Question, Reply};
-use crate::shard::status::{DigestStatus, ShardStatus, StockTraffic};
-use crate::transfer::policy::StockPolicy;
-use crate::transfer::waiters::{Thirst, ThirstLimits};
+use crate::transfer::{StockPolicy, StockWaiters, TransferLimits};
 
 /// The bounds of a shard's gate and batcher.
 #[derive(Debug, Clone, Copy)]
@@ -66,7 +66,7 @@ impl ShardLimits {
 
 /// One shard, opened: the router's way in, and the steward's.
 #[derive(Debug, Clone)]
-pub struct ShardService {
+pub struct ShardHandle {
     pub(crate) place: Place,
     limits: ShardLimits,
     preference: Arc<Preference>,
@@ -88,9 +88,9 @@ pub fn open_shard(
     limits: ShardLimits,
     clock: AgreedClock,
     abstaining: Abstaining,
-) -> ShardService {
-    let (service, writer, deliveries) = assemble(group, limits, clock, abstaining);
-    runtime::spawn(writer.run(deliveries));
+) -> ShardHandle {
+    let (service, batcher, deliveries) = assemble(group, limits, clock, abstaining);
+    runtime::spawn(batcher.run(deliveries));
     service
 }
 
@@ -100,12 +100,12 @@ pub(crate) fn assemble(
     limits: ShardLimits,
     clock: AgreedClock,
     abstaining: Abstaining,
-) -> (ShardService, Writer, mpsc::Receiver<Delivery>) {
+) -> (ShardHandle, Batcher, mpsc::Receiver<CallBatch>) {
     let shard = group.shard();
     let replica = Arc::clone(group.replica());
     let fence = Arc::new(Fence::new(group.clone(), limits.pause_after, limits.lease));
     let meter = Arc::new(Meter::default());
-    let board = Arc::new(FlightBoard::default());
+    let filter = Arc::new(InFlightFilter::default());
     // Each delivery carries at least one question that has a place in a lane: as many as both lanes
     // hold never fill it, so that places cannot keep the others out here either.
     let (deliveries, receiver) = mpsc::channel(limits.queue_max.saturating_mul(2).max(1));
@@ -114,37 +114,37 @@ pub(crate) fn assemble(
         replica: Arc::clone(&replica),
         fence: Arc::clone(&fence),
         meter: Arc::clone(&meter),
-        board: Arc::clone(&board),
-        flights: Flights::default(),
+        filter: Arc::clone(&filter),
+        in_flight: InFlightTable::default(),
         places: Default::default(),
         finishes: Default::default(),
         parked: Default::default(),
         parked_places: 0,
         park_max: limits.park_max,
         has_released: false,
-        out: Outgoing::default(),
+        out: ReplyBuffer::default(),
         taken: Default::default(),
         left: Default::default(),
     };
-    let writer_limits = WriterLimits {
+    let writer_limits = BatcherLimits {
         entry_bytes_max: limits.entry_bytes_max,
         entries_in_flight_max: limits.entries_in_flight_max,
         queue_age_max: limits.queue_age_max,
     };
-    let writer = Writer::new(group.clone(), gate, writer_limits, clock);
+    let batcher = Batcher::new(group.clone(), gate, writer_limits, clock);
     let lanes = LaneLimits { all_max: limits.queue_max, kept_for_finishes: limits.finish_lane };
-    let door = Door { shard, deliveries, meter: Arc::clone(&meter), lanes };
+    let sender = ShardSender { shard, deliveries, meter: Arc::clone(&meter), lanes };
     let applied = Arc::clone(&meter);
     replica.time_entries(Box::new(move |took| applied.applied(took)));
     let digests = Arc::default();
-    let place = Place { group, replica, fence, meter, board, door, abstaining, digests };
-    (ShardService { place, limits, preference: Arc::default() }, writer, receiver)
+    let place = Place { group, replica, fence, meter, filter, sender, abstaining, digests };
+    (ShardHandle { place, limits, preference: Arc::default() }, batcher, receiver)
 }
 
-impl ShardService {
+impl ShardHandle {
     /// Returns which shard it is.
     pub fn shard(&self) -> ShardId {
-        self.place.door.shard
+        self.place.sender.shard
     }
 
     /// Takes note of the schema version that the cluster writes now.
@@ -168,12 +168,12 @@ impl ShardService {
     }
 
     /// Bars this node from answering for the shard, or lifts the bar of this cause.
-    pub fn bar(&self, cause: Bar, reason: Option<PauseReason>) {
+    pub fn bar(&self, cause: FenceCause, reason: Option<PauseReason>) {
         self.place.fence.bar(cause, reason);
     }
 
     /// Lets this node stand for the shard's election, or not, as far as this cause is concerned.
-    pub fn stand(&self, cause: Bar, stands: bool) {
+    pub fn stand(&self, cause: FenceCause, stands: bool) {
         self.place.fence.stand(cause, stands);
     }
 
@@ -312,23 +312,23 @@ impl Router {
     /// Makes the router of a node from its opened shards, in the order of their numbers.
     pub fn open(
         node: NodeId,
-        shards: &[ShardService],
+        shards: &[ShardHandle],
         members: Vec<MemberSpec>,
-        network: crate::peer::Network,
-        thirst: ThirstLimits,
+        network: Network,
+        waiters: TransferLimits,
         policy: Arc<dyn StockPolicy>,
     ) -> Arc<Router> {
         let places = shards.iter().map(|shard| shard.place.clone()).collect();
-        let thirst = Thirst::new(thirst);
-        Arc::new(Router::new(node, places, members, network, thirst, policy))
+        let waiters = StockWaiters::new(waiters);
+        Arc::new(Router::new(node, places, members, network, waiters, policy))
     }
 
     /// Returns the counts of transfers between buckets on this node.
     pub fn stock_traffic(&self) -> StockTraffic {
         StockTraffic {
-            waiting: self.thirst.waiting() as u64,
+            waiting: self.waiters.waiting() as u64,
             in_transit: self.in_transit(),
-            transit_percent_max: self.thirst.limits.transit_percent_max,
+            transit_percent_max: self.waiters.limits.transit_percent_max,
             ..self.stock.traffic()
         }
     }

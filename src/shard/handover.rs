@@ -13,7 +13,7 @@ use parking_lot::RwLock;
 
 use crate::ledger::{LeaderId, LogIndex, NodeId};
 use crate::raft::GroupState;
-use crate::routing::router::Place;
+use crate::routing::Place;
 use crate::runtime;
 
 /// How long a transfer may take before the gate opens again.
@@ -21,7 +21,7 @@ const TRANSFER_MAX: Duration = Duration::from_secs(1);
 /// How long it may take until the next leader lacks nothing.
 const CATCH_UP_MAX: Duration = Duration::from_millis(250);
 /// How often it is looked whether the transfer happened.
-const LOOK_EVERY: Duration = Duration::from_millis(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Chooses who could lead instead of `own`: voters that answered within two heartbeats, least lag
 /// first. With `exact` only those that lack nothing.
@@ -98,7 +98,7 @@ impl Place {
         let kept = self.group.keep_members();
         let _kept = kept.ok_or_else(|| "a change of the members is under way".to_owned())?;
         let Some(closed) = self.fence.close() else { return Ok(()) };
-        let mut gate = Reopening { place: self, leadership: closed, is_armed: true };
+        let mut gate = ReopenGuard { place: self, leadership: closed, is_armed: true };
         let Some(to) = self.caught_up(own, to, heartbeat).await else {
             return Err(match to {
                 Some(to) => format!(
@@ -116,13 +116,13 @@ impl Place {
         let deadline = runtime::now() + TRANSFER_MAX;
         while asked.is_ok() && runtime::now() < deadline {
             if self.fence.leadership().map(|leadership| leadership.id) != Some(closed) {
-                tracing::info!(shard = %self.door.shard, %to, "leadership was handed over");
+                tracing::info!(shard = %self.sender.shard, %to, "leadership was handed over");
                 return Ok(());
             }
-            runtime::sleep(LOOK_EVERY).await;
+            runtime::sleep(POLL_INTERVAL).await;
         }
         asked?;
-        tracing::warn!(shard = %self.door.shard, %to, "leadership was not taken: it is given up");
+        tracing::warn!(shard = %self.sender.shard, %to, "leadership was not taken: it is given up");
         self.group.step_down(closed.term, to).await?;
         Err(format!("node {to} did not take the leadership"))
     }
@@ -139,7 +139,7 @@ impl Place {
         let _kept = kept.ok_or_else(|| "a change of the members is under way".to_owned())?;
         let Some(closed) = self.fence.close() else { return Ok(()) };
         // What was proposed before may be appended in between: then openraft leads on.
-        let _gate = Reopening { place: self, leadership: closed, is_armed: true };
+        let _gate = ReopenGuard { place: self, leadership: closed, is_armed: true };
         self.group.step_down(closed.term, vote).await
     }
 
@@ -161,20 +161,20 @@ impl Place {
             if chosen.is_some() || runtime::now() >= deadline {
                 return chosen;
             }
-            runtime::sleep(LOOK_EVERY).await;
+            runtime::sleep(POLL_INTERVAL).await;
         }
     }
 }
 
 /// Opens a gate again that was closed for a transfer which was never asked for, also when whoever
 /// wanted it went away.
-struct Reopening<'a> {
+struct ReopenGuard<'a> {
     place: &'a Place,
     leadership: LeaderId,
     is_armed: bool,
 }
 
-impl Drop for Reopening<'_> {
+impl Drop for ReopenGuard<'_> {
     fn drop(&mut self) {
         if self.is_armed {
             self.place.fence.reopen(self.leadership);

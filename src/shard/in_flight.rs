@@ -11,10 +11,10 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use smallvec::SmallVec;
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::call::QueuedQuestion;
 use crate::ledger::{
     BucketId, BucketRef, Demand, HoldId, ItemNumber, KeyNames, NameRef, Scope, Seen, ShardId,
 };
-use crate::shard::call::Ask;
 
 /// Names a command's idempotency scope by a hash of it. Two commands with one name are mostly one
 /// operation, so only one of them may be in flight: the other waits for its outcome, and is judged
@@ -24,9 +24,9 @@ pub(crate) struct FlightKey(NonZeroU64);
 
 /// Passes through a number that is a hash already, and spreads small ones.
 #[derive(Debug, Default)]
-pub(crate) struct Through(u64);
+pub(crate) struct PassThroughHasher(u64);
 
-impl Hasher for Through {
+impl Hasher for PassThroughHasher {
     fn finish(&self) -> u64 {
         self.0
     }
@@ -46,28 +46,28 @@ impl Hasher for Through {
     }
 }
 
-type Fast = BuildHasherDefault<Through>;
+type PassThrough = BuildHasherDefault<PassThroughHasher>;
 
 /// The parts of a scope in a row, to be hashed in one go. Sound scopes fit without an allocation.
-struct Parts(SmallVec<[u8; 704]>);
+struct ScopeBytes(SmallVec<[u8; 704]>);
 
-impl Parts {
-    fn new(kind: u8) -> Parts {
-        Parts(SmallVec::from_slice(&[kind]))
+impl ScopeBytes {
+    fn new(kind: u8) -> ScopeBytes {
+        ScopeBytes(SmallVec::from_slice(&[kind]))
     }
 
     /// Adds a part with its length, so that parts cannot run into each other.
-    fn part(&mut self, part: &str) -> &mut Parts {
+    fn part(&mut self, part: &str) -> &mut ScopeBytes {
         self.0.extend_from_slice(&(part.len() as u64).to_le_bytes());
         self.0.extend_from_slice(part.as_bytes());
         self
     }
 
-    fn item(&mut self, name: NameRef<'_>) -> &mut Parts {
+    fn item(&mut self, name: NameRef<'_>) -> &mut ScopeBytes {
         self.part(name.tenant).part(name.item)
     }
 
-    fn hold(&mut self, hold: &HoldId) -> &mut Parts {
+    fn hold(&mut self, hold: &HoldId) -> &mut ScopeBytes {
         for number in [hold.item.0, hold.sequence, hold.tag] {
             self.0.extend_from_slice(&number.to_le_bytes());
         }
@@ -93,9 +93,9 @@ impl FlightKey {
     pub(crate) fn of<'s>(scope: Scope<'s>, names: &mut KeyNames<'_, 's>) -> Option<FlightKey> {
         Some(match scope {
             Scope::Placing(scope) => FlightKey::placing(names.of(scope, Seen::default())),
-            Scope::Hold { hold, key } => Parts::new(1).hold(hold).part(key).key(),
-            Scope::Adjustment { name, key } => Parts::new(2).item(name).part(key).key(),
-            Scope::Item(name) => Parts::new(3).item(name).key(),
+            Scope::Hold { hold, key } => ScopeBytes::new(1).hold(hold).part(key).key(),
+            Scope::Adjustment { name, key } => ScopeBytes::new(2).item(name).part(key).key(),
+            Scope::Item(name) => ScopeBytes::new(3).item(name).key(),
             Scope::State => return None,
         })
     }
@@ -104,17 +104,17 @@ impl FlightKey {
 /// Lets a thread that is not the shard's ask whether a key may be in flight: counts by hash, so a
 /// `false` is certain and a `true` is a maybe.
 #[derive(Debug)]
-pub(crate) struct FlightBoard {
+pub(crate) struct InFlightFilter {
     cells: Box<[AtomicU32]>,
 }
 
-impl Default for FlightBoard {
-    fn default() -> FlightBoard {
-        FlightBoard { cells: (0..4096).map(|_| AtomicU32::new(0)).collect() }
+impl Default for InFlightFilter {
+    fn default() -> InFlightFilter {
+        InFlightFilter { cells: (0..4096).map(|_| AtomicU32::new(0)).collect() }
     }
 }
 
-impl FlightBoard {
+impl InFlightFilter {
     fn cell(&self, key: FlightKey) -> &AtomicU32 {
         &self.cells[key.0.get() as usize % self.cells.len()]
     }
@@ -133,18 +133,18 @@ impl FlightBoard {
 
 /// What one admitted command keeps in flight.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Claim {
+pub(crate) struct InFlightClaim {
     key: Option<FlightKey>,
-    buyer: Option<Buyer>,
+    buyer: Option<BuyerHash>,
     quantity: u64,
     /// The bucket in parts: whole it takes twice the room, and thousands are in flight.
     item: ItemNumber,
     bucket: Option<(ShardId, BucketId)>,
 }
 
-impl Claim {
-    pub(crate) fn new(key: Option<FlightKey>, demand: &Demand) -> Claim {
-        Claim {
+impl InFlightClaim {
+    pub(crate) fn new(key: Option<FlightKey>, demand: &Demand) -> InFlightClaim {
+        InFlightClaim {
             key,
             buyer: demand.buyer.map(|(buyer, _)| never_zero(buyer)),
             quantity: demand.quantity,
@@ -159,7 +159,7 @@ impl Claim {
 }
 
 /// A hash of a buyer whose count is limited.
-type Buyer = NonZeroU64;
+type BuyerHash = NonZeroU64;
 
 fn never_zero(hash: u64) -> NonZeroU64 {
     NonZeroU64::new(hash).unwrap_or(NonZeroU64::MIN)
@@ -169,34 +169,34 @@ fn never_zero(hash: u64) -> NonZeroU64 {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum InTheWay {
     /// Units, or a buyer's count, that are in flight and may yet not commit.
-    Units,
+    UnitsByBucket,
 }
 
 /// Units in flight by bucket. A sale is of one bucket for many commands in a row, so the one asked
 /// for last lies apart from the others.
 #[derive(Debug, Default)]
-struct Units {
-    near: Option<(BucketRef, u64)>,
-    others: HashMap<BucketRef, u64, Fast>,
+struct UnitsByBucket {
+    recent: Option<(BucketRef, u64)>,
+    others: HashMap<BucketRef, u64, PassThrough>,
 }
 
-impl Units {
+impl UnitsByBucket {
     fn of(&self, bucket: &BucketRef) -> u64 {
-        match &self.near {
-            Some((near, units)) if near == bucket => *units,
+        match &self.recent {
+            Some((recent, units)) if recent == bucket => *units,
             Some(_) | None => self.others.get(bucket).copied().unwrap_or(0),
         }
     }
 
     fn change(&mut self, bucket: BucketRef, change: impl FnOnce(u64) -> u64) {
-        match &mut self.near {
-            Some((near, units)) if *near == bucket => *units = change(*units),
+        match &mut self.recent {
+            Some((recent, units)) if *recent == bucket => *units = change(*units),
             Some(_) | None => {
                 let units = change(self.others.remove(&bucket).unwrap_or(0));
-                if let Some((near, units)) = self.near.replace((bucket, units))
+                if let Some((recent, units)) = self.recent.replace((bucket, units))
                     && units > 0
                 {
-                    self.others.insert(near, units);
+                    self.others.insert(recent, units);
                 }
             }
         }
@@ -205,15 +205,15 @@ impl Units {
 
 /// The in-flight table of one shard.
 #[derive(Debug, Default)]
-pub(crate) struct Flights {
-    keys: HashSet<FlightKey, Fast>,
+pub(crate) struct InFlightTable {
+    keys: HashSet<FlightKey, PassThrough>,
     /// Those who wait for the outcome of a key, if any do.
-    joined: HashMap<FlightKey, Vec<Ask>, Fast>,
-    units: Units,
-    buyers: HashMap<Buyer, u64, Fast>,
+    joined: HashMap<FlightKey, Vec<QueuedQuestion>, PassThrough>,
+    units: UnitsByBucket,
+    buyers: HashMap<BuyerHash, u64, PassThrough>,
 }
 
-impl Flights {
+impl InFlightTable {
     /// Tells whether a key is in flight.
     #[inline]
     pub(crate) fn holds(&self, key: FlightKey) -> bool {
@@ -226,7 +226,7 @@ impl Flights {
     }
 
     /// Lets a question wait for the outcome of the key that is in flight.
-    pub(crate) fn join(&mut self, key: FlightKey, ask: Ask) {
+    pub(crate) fn join(&mut self, key: FlightKey, ask: QueuedQuestion) {
         self.joined.entry(key).or_default().push(ask);
     }
 
@@ -235,22 +235,22 @@ impl Flights {
         if let Some(bucket) = &demand.bucket {
             let claimed = self.units.of(bucket);
             if demand.free.saturating_sub(claimed) < demand.quantity {
-                return Err(InTheWay::Units);
+                return Err(InTheWay::UnitsByBucket);
             }
         }
         if let Some((buyer, left)) = demand.buyer {
             let claimed = self.buyers.get(&never_zero(buyer)).copied().unwrap_or(0);
             if left.saturating_sub(claimed) < demand.quantity {
-                return Err(InTheWay::Units);
+                return Err(InTheWay::UnitsByBucket);
             }
         }
         Ok(())
     }
 
     /// Takes what an admitted command claims.
-    pub(crate) fn take(&mut self, claim: &Claim, board: &FlightBoard) {
+    pub(crate) fn take(&mut self, claim: &InFlightClaim, filter: &InFlightFilter) {
         if let Some(key) = claim.key {
-            board.change(key, |count| count + 1);
+            filter.change(key, |count| count + 1);
             self.keys.insert(key);
         }
         if let Some(bucket) = claim.bucket() {
@@ -262,7 +262,11 @@ impl Flights {
     }
 
     /// Gives a claim back, since its command is decided, and returns those who waited for it.
-    pub(crate) fn give_back(&mut self, claim: &Claim, board: &FlightBoard) -> Vec<Ask> {
+    pub(crate) fn give_back(
+        &mut self,
+        claim: &InFlightClaim,
+        filter: &InFlightFilter,
+    ) -> Vec<QueuedQuestion> {
         if let Some(bucket) = claim.bucket() {
             self.units.change(bucket, |units| units.saturating_sub(claim.quantity));
         }
@@ -275,7 +279,7 @@ impl Flights {
             }
         }
         let Some(key) = claim.key else { return Vec::new() };
-        board.change(key, |count| count - 1);
+        filter.change(key, |count| count - 1);
         self.keys.remove(&key);
         if self.joined.is_empty() {
             Vec::new()
@@ -296,7 +300,7 @@ mod tests {
             item: ItemNumber(u64::from(number / 4)),
             bucket: BucketId(number % 4 / 2),
         };
-        let (mut units, mut plain) = (Units::default(), [0_u64; 8]);
+        let (mut units, mut plain) = (UnitsByBucket::default(), [0_u64; 8]);
         let mut state = 1_u64;
         for _ in 0..2_000 {
             state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);

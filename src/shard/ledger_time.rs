@@ -19,7 +19,7 @@ use crate::runtime::{Instant, suspend};
 const SLEW_PART: u64 = 100;
 /// How long a leader without a monotonic base waits for a majority of the clocks before it goes on
 /// from applied time. Two rounds of asking the others take less than half of it.
-const PATIENCE: Duration = Duration::from_secs(3);
+const CLOCK_WAIT_MAX: Duration = Duration::from_secs(3);
 
 /// A moment of ledger time and when that was here.
 #[derive(Debug, Clone, Copy)]
@@ -28,7 +28,7 @@ struct Anchor {
     us: u64,
     at: Instant,
     /// Whether it came from entries or from agreed clocks, and not from where time stood still.
-    is_founded: bool,
+    is_reliable: bool,
 }
 
 /// Proposes stamps for one leadership after another.
@@ -38,7 +38,7 @@ pub(crate) struct StampSource {
     anchor: Option<Anchor>,
     last: UnixMs,
     /// Since when this leadership has had neither a base nor a wall clock to go by.
-    lost_since: Option<Instant>,
+    waiting_since: Option<Instant>,
 }
 
 impl StampSource {
@@ -59,12 +59,12 @@ impl StampSource {
         if self.leader != Some(leader) {
             *self = StampSource { last: self.last, leader: Some(leader), ..StampSource::default() };
         }
-        let base = |(base, at)| Anchor { us: us(base), at, is_founded: true };
+        let base = |(base, at)| Anchor { us: us(base), at, is_reliable: true };
         let anchor = match self.anchor.or_else(|| stamped.map(base)) {
-            Some(anchor) if anchor.is_founded => slewed(anchor, now, wall),
-            Some(anchor) => found(slewed(anchor, now, None), wall),
-            None if wall.is_none() && self.is_to_wait(now, applied) => return None,
-            None => found(Anchor { us: us(applied), at: now, is_founded: false }, wall),
+            Some(anchor) if anchor.is_reliable => slewed(anchor, now, wall),
+            Some(anchor) => jump_to_wall(slewed(anchor, now, None), wall),
+            None if wall.is_none() && self.should_wait(now, applied) => return None,
+            None => jump_to_wall(Anchor { us: us(applied), at: now, is_reliable: false }, wall),
         };
         // Two entries may be in flight: the second is never stamped before the first.
         self.last = UnixMs((anchor.us / 1_000).max(applied.0).max(self.last.0));
@@ -74,9 +74,9 @@ impl StampSource {
 
     /// Tells whether a leader with nothing to go by waits for the others' clocks. A ledger without
     /// any time has no other than the wall clock's.
-    fn is_to_wait(&mut self, now: Instant, applied: UnixMs) -> bool {
-        let since = *self.lost_since.get_or_insert(now);
-        applied == UnixMs(0) || now <= since || now - since < PATIENCE
+    fn should_wait(&mut self, now: Instant, applied: UnixMs) -> bool {
+        let since = *self.waiting_since.get_or_insert(now);
+        applied == UnixMs(0) || now <= since || now - since < CLOCK_WAIT_MAX
     }
 }
 
@@ -85,9 +85,9 @@ fn us(ms: UnixMs) -> u64 {
 }
 
 /// Follows agreed clocks at once, never back.
-fn found(anchor: Anchor, wall: Option<UnixMs>) -> Anchor {
+fn jump_to_wall(anchor: Anchor, wall: Option<UnixMs>) -> Anchor {
     match wall {
-        Some(wall) => Anchor { us: anchor.us.max(us(wall)), is_founded: true, ..anchor },
+        Some(wall) => Anchor { us: anchor.us.max(us(wall)), is_reliable: true, ..anchor },
         None => anchor,
     }
 }
@@ -218,7 +218,7 @@ mod tests {
     }
 
     fn leader(term: u64) -> LeaderId {
-        LeaderId { term, node: crate::ledger::NodeId(1) }
+        LeaderId { term, node: NodeId(1) }
     }
 
     fn later(now: Instant, ms: u64) -> Instant {
@@ -243,11 +243,11 @@ mod tests {
         let (mut old, mut new) = (StampSource::default(), StampSource::default());
         let begun = crate::runtime::now();
         let stamped = Some((at(0), begun));
-        let told = old.stamp(leader(1), later(begun, 9_000), at(0), stamped, None);
-        assert_eq!(told, Some(at(9_000)));
+        let stamp = old.stamp(leader(1), later(begun, 9_000), at(0), stamped, None);
+        assert_eq!(stamp, Some(at(9_000)));
         // The entry of 9,000 was lost with its leader; a follower applied only the one of 0.
-        let told = new.stamp(leader(2), later(begun, 9_700), at(0), stamped, None);
-        assert_eq!(told, Some(at(9_700)), "the time between elections has passed as well");
+        let stamp = new.stamp(leader(2), later(begun, 9_700), at(0), stamped, None);
+        assert_eq!(stamp, Some(at(9_700)), "the time between elections has passed as well");
     }
 
     #[test]

@@ -3,10 +3,10 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use super::call::GateLane;
+use super::question::Outcome;
+use super::status::{Histogram, Traffic};
 use crate::ledger::{Answer, Refusal};
-use crate::shard::call::GateLane;
-use crate::shard::question::Outcome;
-use crate::shard::status::{Histogram, Traffic};
 
 /// Upper bounds of times, in seconds.
 const SECONDS: [f64; 14] = [
@@ -82,7 +82,7 @@ fn refusal_kind(refusal: &Refusal) -> usize {
 }
 
 #[derive(Debug)]
-struct Buckets<const N: usize> {
+struct AtomicHistogram<const N: usize> {
     bounds: [f64; N],
     counts: [AtomicU64; N],
     above: AtomicU64,
@@ -90,10 +90,15 @@ struct Buckets<const N: usize> {
     sum_millionths: AtomicU64,
 }
 
-impl<const N: usize> Buckets<N> {
-    fn new(bounds: [f64; N]) -> Buckets<N> {
+impl<const N: usize> AtomicHistogram<N> {
+    fn new(bounds: [f64; N]) -> AtomicHistogram<N> {
         let counts = std::array::from_fn(|_| AtomicU64::new(0));
-        Buckets { bounds, counts, above: AtomicU64::new(0), sum_millionths: AtomicU64::new(0) }
+        AtomicHistogram {
+            bounds,
+            counts,
+            above: AtomicU64::new(0),
+            sum_millionths: AtomicU64::new(0),
+        }
     }
 
     fn record(&self, value: f64) {
@@ -141,9 +146,9 @@ pub(crate) struct Meter {
     queued_finishes: AtomicU64,
     in_flight: AtomicU64,
     parked: AtomicU64,
-    commit_seconds: Buckets<14>,
-    apply_seconds: Buckets<14>,
-    batch_commands: Buckets<11>,
+    commit_seconds: AtomicHistogram<14>,
+    apply_seconds: AtomicHistogram<14>,
+    batch_commands: AtomicHistogram<11>,
 }
 
 impl Default for Meter {
@@ -165,9 +170,9 @@ impl Default for Meter {
             queued_finishes: zero(),
             in_flight: zero(),
             parked: zero(),
-            commit_seconds: Buckets::new(SECONDS),
-            apply_seconds: Buckets::new(SECONDS),
-            batch_commands: Buckets::new(COMMANDS),
+            commit_seconds: AtomicHistogram::new(SECONDS),
+            apply_seconds: AtomicHistogram::new(SECONDS),
+            batch_commands: AtomicHistogram::new(COMMANDS),
         }
     }
 }
@@ -216,7 +221,7 @@ impl Meter {
     }
 
     /// Counts a question that was not answered.
-    pub(crate) fn gave_up(&self, outcome: &Outcome) {
+    pub(crate) fn count_failure(&self, outcome: &Outcome) {
         match outcome {
             Outcome::Unknown => self.unknown.fetch_add(1, Ordering::Relaxed),
             Outcome::Paused(_) => self.paused.fetch_add(1, Ordering::Relaxed),

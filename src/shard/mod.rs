@@ -4,29 +4,36 @@
 //! thread. There the `gate` answers it from memory or admits it, and the `batcher` proposes it.
 //! The `fence` decides whether this leader may answer at all.
 
-pub(crate) mod batcher;
-pub(crate) mod call;
-pub(crate) mod fence;
-pub(crate) mod gate;
-pub(crate) mod handle;
-pub(crate) mod handover;
-pub(crate) mod in_flight;
-pub(crate) mod ledger_time;
-pub(crate) mod meter;
-pub(crate) mod pending_calls;
-pub(crate) mod question;
-pub(crate) mod status;
+mod batcher;
+mod call;
+mod compat;
+mod fence;
+mod gate;
+mod handle;
+mod handover;
+mod in_flight;
+mod ledger_time;
+mod meter;
+mod pending_calls;
+mod question;
+mod status;
 
-pub use crate::membership::*;
-pub use crate::routing::forward::{FORWARD_FRAME, ForwardConversation};
-pub use crate::routing::leader_preference::Turns;
-pub use crate::routing::router::Router;
-pub use crate::shard::batcher::AgreedClock;
-pub use crate::shard::fence::Bar;
-pub use crate::shard::handle::{ShardLimits, ShardService, open_shard};
-pub use crate::shard::handover::Abstaining;
-pub use crate::shard::question::*;
-pub use crate::shard::status::*;
-pub use crate::transfer::policy::{Asked, Donor, Rank, StockPolicy, Supply};
-pub(crate) use crate::transfer::spreading::Spreading;
-pub use crate::transfer::waiters::ThirstLimits;
+pub use batcher::AgreedClock;
+pub(crate) use call::Addressed;
+pub use compat::*;
+pub(crate) use fence::Fence;
+pub use fence::FenceCause;
+pub(crate) use gate::{flight_key, read, reply_at};
+pub use handle::{ShardHandle, ShardLimits, open_shard};
+pub use handover::Abstaining;
+pub(crate) use in_flight::InFlightFilter;
+pub(crate) use meter::Meter;
+pub(crate) use pending_calls::{PendingCalls, ShardSender, reply};
+pub use question::{
+    Adopt, Adopted, Consistency, Hop, JoinGrant, MemberSpec, NodeApi, Outcome, Question, Reply,
+    Request, uuid_bytes, uuid_hex,
+};
+pub use status::{
+    ClockStatus, DigestStatus, Histogram, LogStatus, NodeStatus, Role, SchemaStatus, ShardStatus,
+    StockTraffic, Timers, Traffic,
+};

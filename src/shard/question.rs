@@ -5,14 +5,14 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 
+use super::status::{Histogram, NodeStatus};
 use crate::ledger::{
     Answer, Command, CommitPoint, Found, Ledger, LogIndex, NodeId, PauseReason, Query,
     SchemaVersion, ShardId,
 };
-use crate::membership::{Admission, Claim, Order, Ordered, Rejected, Sight};
+use crate::membership::{Admission, ClusterView, JoinClaim, Order, OrderError, OrderOutcome};
 use crate::raft::{PackedCommand, packed};
 use crate::runtime::Instant;
-use crate::shard::status::{Histogram, NodeStatus};
 
 /// One question with the time that its caller still has.
 #[derive(Debug, Clone)]
@@ -114,7 +114,7 @@ pub enum Outcome {
 }
 
 /// What a node offers to those who speak for its callers.
-pub trait Desk: Send + Sync + 'static {
+pub trait NodeApi: Send + Sync + 'static {
     /// Answers one question by its deadline, on whichever node it must be asked.
     fn ask(&self, request: Request) -> BoxFuture<'static, Reply>;
 
@@ -125,7 +125,7 @@ pub trait Desk: Send + Sync + 'static {
     /// Tells how the node and its shards are.
     fn status(&self) -> NodeStatus;
 
-    /// Names the node's shards. [`Desk::status`] walks every bucket, under the lock that the ledger
+    /// Names the node's shards. [`NodeApi::status`] walks every bucket, under the lock that the ledger
     /// is changed under: who only wants their numbers asks here.
     fn shards(&self) -> Vec<ShardId> {
         self.status().shards.iter().map(|shard| shard.shard).collect()
@@ -156,8 +156,8 @@ pub trait Desk: Send + Sync + 'static {
     fn begin(&self, members: Vec<MemberSpec>) -> BoxFuture<'static, Result<(), String>>;
 
     /// Reads the roster of nodes and asks each how its replicas are.
-    fn sight(&self, _deadline: Instant) -> BoxFuture<'static, Result<Sight, Rejected>> {
-        Box::pin(async { Err(Rejected::Unavailable(NO_NODES.to_owned())) })
+    fn sight(&self, _deadline: Instant) -> BoxFuture<'static, Result<ClusterView, OrderError>> {
+        Box::pin(async { Err(OrderError::Unavailable(NO_NODES.to_owned())) })
     }
 
     /// Judges an order that changes the nodes and, unless it is a rehearsal, takes it.
@@ -166,17 +166,17 @@ pub trait Desk: Send + Sync + 'static {
         _order: Order,
         _rehearsal: bool,
         _deadline: Instant,
-    ) -> BoxFuture<'static, Result<Ordered, Rejected>> {
-        Box::pin(async { Err(Rejected::Unavailable(NO_NODES.to_owned())) })
+    ) -> BoxFuture<'static, Result<OrderOutcome, OrderError>> {
+        Box::pin(async { Err(OrderError::Unavailable(NO_NODES.to_owned())) })
     }
 
     /// Lets a new machine in that has a token.
     fn admit(
         &self,
-        _claim: Claim,
+        _claim: JoinClaim,
         _deadline: Instant,
-    ) -> BoxFuture<'static, Result<Admitted, Rejected>> {
-        Box::pin(async { Err(Rejected::Unavailable(NO_NODES.to_owned())) })
+    ) -> BoxFuture<'static, Result<JoinGrant, OrderError>> {
+        Box::pin(async { Err(OrderError::Unavailable(NO_NODES.to_owned())) })
     }
 }
 
@@ -185,7 +185,7 @@ const NO_NODES: &str = "this node belongs to no cluster";
 
 /// What a new machine is told, with what only the node knows.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Admitted {
+pub struct JoinGrant {
     /// The cluster.
     pub cluster_id: [u8; 16],
     /// What every replica agrees on.

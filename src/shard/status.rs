@@ -2,11 +2,12 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::question::MemberSpec;
 use crate::ledger::{
     Figures, LeaderId, LogIndex, NodeId, PauseReason, SchemaRange, SchemaVersion, ShardId, UnixMs,
 };
+
 pub use crate::raft::Role;
-use crate::shard::question::MemberSpec;
 
 /// One node, as it sees itself and its cluster.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]

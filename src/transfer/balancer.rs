@@ -8,60 +8,62 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
+use super::spreading::Spreading;
 use crate::ledger::{BucketRef, ShardId};
+use crate::routing::Router;
 use crate::runtime::{self, Instant};
-use crate::shard::{Router, ShardService, Spreading};
+use crate::shard::ShardHandle;
 
 /// How often a leader looks at the buckets of its shard.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Quotas that nobody has units for are looked at again after so long.
-const QUOTAS_AGAIN_AFTER: Duration = Duration::from_secs(1);
+const QUOTA_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Spread items that one look takes on.
-const ITEMS_A_LOOK: usize = 128;
+const ITEMS_PER_POLL: usize = 128;
 
 /// One shard's balancing on one node.
-pub struct Balance {
-    shard: ShardService,
+pub struct Balancer {
+    shard: ShardHandle,
     router: Arc<Router>,
     stop: watch::Receiver<bool>,
     /// Buckets for which something is on its way to be done.
     busy: Arc<Mutex<BTreeSet<BucketRef>>>,
     /// Items whose quotas could not be met, and when that is tried again.
-    resting: Arc<Mutex<BTreeMap<BucketRef, Instant>>>,
+    retry_at: Arc<Mutex<BTreeMap<BucketRef, Instant>>>,
     /// Where the next look begins among the spread items.
     next: usize,
 }
 
-impl Balance {
-    /// Makes the task; [`Balance::run`] must be called on the shard's runtime.
-    pub fn new(shard: ShardService, router: Arc<Router>, stop: watch::Receiver<bool>) -> Balance {
-        let (busy, resting) = (Arc::default(), Arc::default());
-        Balance { shard, router, stop, busy, resting, next: 0 }
+impl Balancer {
+    /// Makes the task; [`Balancer::run`] must be called on the shard's runtime.
+    pub fn new(shard: ShardHandle, router: Arc<Router>, stop: watch::Receiver<bool>) -> Balancer {
+        let (busy, retry_at) = (Arc::default(), Arc::default());
+        Balancer { shard, router, stop, busy, retry_at, next: 0 }
     }
 
     /// Balances until the node stops.
     pub async fn run(mut self) {
         while !*self.stop.borrow() {
             if self.shard.leads() {
-                self.look();
+                self.poll();
             }
-            runtime::sleep(LOOK_EVERY).await;
+            runtime::sleep(POLL_INTERVAL).await;
         }
     }
 
-    fn look(&mut self) {
+    fn poll(&mut self) {
         let shard = self.shard.shard();
-        let items = self.router.spread_items(shard, self.next, ITEMS_A_LOOK);
-        self.next = if items.len() < ITEMS_A_LOOK { 0 } else { self.next + ITEMS_A_LOOK };
+        let items = self.router.spread_items(shard, self.next, ITEMS_PER_POLL);
+        self.next = if items.len() < ITEMS_PER_POLL { 0 } else { self.next + ITEMS_PER_POLL };
         for bucket in items {
             if !self.busy.lock().insert(bucket) {
                 continue;
             }
-            let done = Busy { busy: Arc::clone(&self.busy), bucket };
-            let (router, resting) = (Arc::clone(&self.router), Arc::clone(&self.resting));
+            let done = BusyGuard { busy: Arc::clone(&self.busy), bucket };
+            let (router, retry_at) = (Arc::clone(&self.router), Arc::clone(&self.retry_at));
             let work = async move {
                 if router.spread_out(shard, bucket).await == Spreading::Lacks {
-                    meet_quotas(&router, &resting, shard, bucket).await;
+                    meet_quotas(&router, &retry_at, shard, bucket).await;
                 }
                 router.refill(shard, bucket).await;
                 drop(done);
@@ -75,30 +77,30 @@ impl Balance {
 /// there is nothing to bring.
 async fn meet_quotas(
     router: &Arc<Router>,
-    resting: &Mutex<BTreeMap<BucketRef, Instant>>,
+    retry_at: &Mutex<BTreeMap<BucketRef, Instant>>,
     shard: ShardId,
     bucket: BucketRef,
 ) {
     let now = runtime::now();
-    if resting.lock().get(&bucket).is_some_and(|until| now < *until) {
+    if retry_at.lock().get(&bucket).is_some_and(|until| now < *until) {
         return;
     }
     if router.collect_surplus(shard, bucket).await {
         router.spread_out(shard, bucket).await;
         return;
     }
-    let mut resting = resting.lock();
-    resting.retain(|_, until| now < *until);
-    resting.insert(bucket, now + QUOTAS_AGAIN_AFTER);
+    let mut retry_at = retry_at.lock();
+    retry_at.retain(|_, until| now < *until);
+    retry_at.insert(bucket, now + QUOTA_RETRY_DELAY);
 }
 
 /// A bucket that is being looked after.
-struct Busy {
+struct BusyGuard {
     busy: Arc<Mutex<BTreeSet<BucketRef>>>,
     bucket: BucketRef,
 }
 
-impl Drop for Busy {
+impl Drop for BusyGuard {
     fn drop(&mut self) {
         self.busy.lock().remove(&self.bucket);
     }

@@ -12,90 +12,91 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
-use super::lowering;
+use super::lowering::advance_lowering;
 use crate::ledger::{
-    AcceptStock, Answer, Command, CopyAnswered, CopyState, Delete, Duty, DutyCursor, ItemCursor,
-    ItemRef, Refusal, SettleStock, ShardId,
+    AcceptStock, Answer, BucketId, BucketRef, Command, CopyAnswered, CopyState, Delete, Duty,
+    DutyCursor, ItemCursor, ItemRef, Refusal, SettleStock, ShardId,
 };
+use crate::routing::Router;
 use crate::runtime::{self, Instant};
-use crate::shard::{Outcome, Question, Router, ShardService};
+use crate::shard::{Outcome, Question, ShardHandle};
 
 /// How often a leader looks for what it owes.
-const LOOK_EVERY: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Stock that was sent this long ago and is not known to be accepted is announced again: whoever
 /// pulled it usually says so sooner.
 const DELIVER_AFTER: Duration = Duration::from_millis(40);
 /// An answer is waited for this long.
-const ANSWER_MAX: Duration = Duration::from_millis(500);
+const REPLY_TIMEOUT: Duration = Duration::from_millis(500);
 /// A question without an answer is asked again after so long at first, and at most.
-const AGAIN: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(1));
+const BACKOFF: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(1));
 /// Buckets that owe, and items, that one look takes on.
-const DUTIES_A_LOOK: usize = 256;
+const DUTIES_PER_POLL: usize = 256;
 /// Items that one look passes in search of spread ones, on every replica.
-const ITEMS_A_LOOK: usize = 512;
+const ITEMS_PER_POLL: usize = 512;
 /// Once all were passed, such a look is taken only every so many times, and only when something was
 /// applied: a new item's layout is mostly learned by whoever is asked for it.
-const LOOKS_APART: u32 = 8;
+const RESCAN_POLLS: u32 = 8;
 
 /// Names a duty, to keep its repetitions apart.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Name {
-    Deliver(AcceptName),
+enum DutyKey {
+    Deliver(BucketPair),
     Copy(ItemRef, ShardId),
     Item(ItemRef),
 }
 
-type AcceptName = (crate::ledger::BucketRef, crate::ledger::BucketId);
+type BucketPair = (BucketRef, BucketId);
 
 /// How a duty has gone so far.
 #[derive(Debug, Clone, Copy)]
-struct Tried {
+struct Attempt {
     /// What was to be said: S of a pair, the revision of a copy.
-    what: u64,
+    version: u64,
     next: Instant,
     pause: Duration,
     /// Whether it was met since its list began.
-    is_met: bool,
+    is_seen: bool,
 }
 
 /// How the duties have gone that are owed: in all no more than the ledger knows.
 #[derive(Debug, Default)]
-struct Attempts(BTreeMap<Name, Tried>);
+struct Attempts(BTreeMap<DutyKey, Attempt>);
 
 /// One shard's deliveries on one node.
 pub struct Delivery {
-    shard: ShardService,
+    shard: ShardHandle,
     router: Arc<Router>,
     stop: watch::Receiver<bool>,
     attempts: Attempts,
     /// Where the next look goes on.
     at: DutyCursor,
-    scan: Scan,
+    scan: LayoutScan,
 }
 
 /// The search for spread items among those of the shard.
 #[derive(Debug, Default)]
-struct Scan {
+struct LayoutScan {
     at: ItemCursor,
-    looks: u32,
+    polls: u32,
     /// Commands applied when the present pass began, and when the last whole one did.
     began: u64,
     passed: Option<u64>,
 }
 
-impl Scan {
+impl LayoutScan {
     /// Passes some more items.
-    fn go_on(&mut self, shard: &ShardService, router: &Router) {
-        self.looks = self.looks.wrapping_add(1);
+    fn advance(&mut self, shard: &ShardHandle, router: &Router) {
+        self.polls = self.polls.wrapping_add(1);
         let applied = shard.replica().volume().0;
         let is_at_rest = self.at == ItemCursor::default() && self.passed == Some(applied);
-        if is_at_rest || (self.passed.is_some() && !self.looks.is_multiple_of(LOOKS_APART)) {
+        if is_at_rest || (self.passed.is_some() && !self.polls.is_multiple_of(RESCAN_POLLS)) {
             return;
         }
         if self.at == ItemCursor::default() {
             self.began = applied;
         }
-        self.at = router.learn_some(shard.shard(), self.at, ITEMS_A_LOOK);
+        self.at = router.learn_some(shard.shard(), self.at, ITEMS_PER_POLL);
         if self.at == ItemCursor::default() {
             self.passed = Some(self.began);
         }
@@ -104,105 +105,107 @@ impl Scan {
 
 impl Delivery {
     /// Makes the task; [`Delivery::run`] must be called on the shard's runtime.
-    pub fn new(shard: ShardService, router: Arc<Router>, stop: watch::Receiver<bool>) -> Delivery {
-        let (attempts, at, scan) = (Attempts::default(), DutyCursor::default(), Scan::default());
+    pub fn new(shard: ShardHandle, router: Arc<Router>, stop: watch::Receiver<bool>) -> Delivery {
+        let (attempts, at, scan) =
+            (Attempts::default(), DutyCursor::default(), LayoutScan::default());
         Delivery { shard, router, stop, attempts, at, scan }
     }
 
     /// Delivers until the node stops.
     pub async fn run(mut self) {
         while !*self.stop.borrow() {
-            self.scan.go_on(&self.shard, &self.router);
+            self.scan.advance(&self.shard, &self.router);
             if self.shard.leads() {
-                self.look().await;
+                self.poll().await;
             } else {
                 self.attempts = Attempts::default();
                 self.at = DutyCursor::default();
             }
-            runtime::sleep(LOOK_EVERY).await;
+            runtime::sleep(POLL_INTERVAL).await;
         }
     }
 
-    async fn look(&mut self) {
-        let (duties, next) = self.shard.replica().read().ledger.duties_from(self.at, DUTIES_A_LOOK);
+    async fn poll(&mut self) {
+        let (duties, next) =
+            self.shard.replica().read().ledger.duties_from(self.at, DUTIES_PER_POLL);
         self.at = next;
         let now = runtime::now();
-        let due: Vec<(Name, Duty)> = duties
+        let due: Vec<(DutyKey, Duty)> = duties
             .into_iter()
             .filter_map(|duty| {
-                let (name, what) = name_of(&duty);
-                self.attempts.is_due(name, what, now).then_some((name, duty))
+                let (name, version) = key_of(&duty);
+                self.attempts.is_due(name, version, now).then_some((name, duty))
             })
             .collect();
         let attempts = due.into_iter().map(|(name, duty)| {
             let (router, shard) = (Arc::clone(&self.router), self.shard.shard());
-            async move { (name, Box::pin(carry_out(router, shard, duty)).await) }
+            async move { (name, Box::pin(perform(router, shard, duty)).await) }
         });
-        for (name, went_on) in futures_util::future::join_all(attempts).await {
-            if went_on {
+        for (name, progressed) in futures_util::future::join_all(attempts).await {
+            if progressed {
                 self.attempts.0.remove(&name);
             }
         }
         self.attempts.forget_settled(|name| match name {
-            Name::Deliver(_) => next.has_passed_buckets(),
-            Name::Copy(..) | Name::Item(_) => next.has_passed_items(),
+            DutyKey::Deliver(_) => next.has_passed_buckets(),
+            DutyKey::Copy(..) | DutyKey::Item(_) => next.has_passed_items(),
         });
     }
 }
 
 impl Attempts {
     /// Tells whether a duty is to be tried now, and notes that it is.
-    fn is_due(&mut self, name: Name, what: u64, now: Instant) -> bool {
-        let waits = matches!(name, Name::Deliver(_));
+    fn is_due(&mut self, name: DutyKey, version: u64, now: Instant) -> bool {
+        let waits = matches!(name, DutyKey::Deliver(_));
         let next = if waits { now + DELIVER_AFTER } else { now };
-        let begun = Tried { what, next, pause: AGAIN.0, is_met: true };
-        let tried = self.0.entry(name).or_insert(begun);
-        if tried.what != what {
-            *tried = begun;
+        let begun = Attempt { version, next, pause: BACKOFF.0, is_seen: true };
+        let attempt = self.0.entry(name).or_insert(begun);
+        if attempt.version != version {
+            *attempt = begun;
         }
-        tried.is_met = true;
-        if now < tried.next {
+        attempt.is_seen = true;
+        if now < attempt.next {
             return false;
         }
-        tried.next = now + tried.pause;
-        tried.pause = (tried.pause * 2).min(AGAIN.1);
+        attempt.next = now + attempt.pause;
+        attempt.pause = (attempt.pause * 2).min(BACKOFF.1);
         true
     }
 
     /// Forgets what is not owed any more: what was not met in its list, now that this was passed.
     /// Time says nothing of it, because many looks can lie between two at the same duty.
-    fn forget_settled(&mut self, is_passed: impl Fn(&Name) -> bool) {
-        self.0.retain(|name, tried| !is_passed(name) || std::mem::take(&mut tried.is_met));
+    fn forget_settled(&mut self, is_passed: impl Fn(&DutyKey) -> bool) {
+        self.0.retain(|name, attempt| !is_passed(name) || std::mem::take(&mut attempt.is_seen));
     }
 }
 
-fn name_of(duty: &Duty) -> (Name, u64) {
+fn key_of(duty: &Duty) -> (DutyKey, u64) {
     match duty {
-        Duty::Deliver { accept, .. } => (Name::Deliver((accept.to, accept.from)), accept.sent),
+        Duty::Deliver { accept, .. } => (DutyKey::Deliver((accept.to, accept.from)), accept.sent),
         Duty::Configure { shard, configure } => {
-            (Name::Copy(configure.item, *shard), configure.revision)
+            (DutyKey::Copy(configure.item, *shard), configure.revision)
         }
-        Duty::Erase { shard, erase } => (Name::Copy(erase.item, *shard), u64::MAX),
-        Duty::Lower { item, earmarked, .. } => (Name::Item(*item), *earmarked),
-        Duty::Delete { item, held, .. } => (Name::Item(*item), *held),
+        Duty::Erase { shard, erase } => (DutyKey::Copy(erase.item, *shard), u64::MAX),
+        Duty::Lower { item, earmarked, .. } => (DutyKey::Item(*item), *earmarked),
+        Duty::Delete { item, held, .. } => (DutyKey::Item(*item), *held),
     }
 }
 
 /// Carries one duty on; tells whether it went on.
-async fn carry_out(router: Arc<Router>, shard: ShardId, duty: Duty) -> bool {
+async fn perform(router: Arc<Router>, shard: ShardId, duty: Duty) -> bool {
     match duty {
         Duty::Deliver { accept, shard: to } => deliver(&router, shard, accept, to).await,
         Duty::Configure { shard: to, configure } => {
             let item = configure.item;
             let state = copy_state(&router, to, Command::Configure(configure)).await;
-            note(&router, shard, item, to, state).await
+            record_copy_state(&router, shard, item, to, state).await
         }
         Duty::Erase { shard: to, erase } => {
             let state = copy_state(&router, to, Command::EraseCopy(erase)).await;
-            note(&router, shard, erase.item, to, state).await
+            record_copy_state(&router, shard, erase.item, to, state).await
         }
         Duty::Lower { item, begun, earmarked, needed } => {
-            lowering::carry_on(&router, item, begun, earmarked, needed).await
+            advance_lowering(&router, item, begun, earmarked, needed).await
         }
         Duty::Delete { item, name, held } => {
             end_deletion(&router, shard, Delete { name, item: item.item }, held).await
@@ -212,7 +215,7 @@ async fn carry_out(router: Arc<Router>, shard: ShardId, duty: Duty) -> bool {
 
 /// Asks another shard, or this one, and returns what the ledger answered.
 async fn asked(router: &Arc<Router>, shard: ShardId, command: Command) -> Option<Answer> {
-    let deadline = runtime::now() + ANSWER_MAX;
+    let deadline = runtime::now() + REPLY_TIMEOUT;
     let reply = router.ask_shard(shard, Question::from(command), deadline).await;
     match reply.outcome {
         Outcome::Answered(answer) => Some(answer),
@@ -237,7 +240,7 @@ async fn deliver(
     let Some(to) = to.or_else(|| router.shard_of_bucket(accept.to)) else { return false };
     let answer = asked(router, to, Command::AcceptStock(accept)).await;
     let Some(Answer::Accepted { accepted }) = answer else { return false };
-    let from = crate::ledger::BucketRef { bucket: accept.from, ..accept.to };
+    let from = BucketRef { bucket: accept.from, ..accept.to };
     let settle = SettleStock { from, to: accept.to.bucket, accepted };
     matches!(asked(router, donor, Command::SettleStock(settle)).await, Some(Answer::Settled))
 }
@@ -250,7 +253,7 @@ async fn copy_state(router: &Arc<Router>, to: ShardId, command: Command) -> Opti
 }
 
 /// Logs at home what a copy has answered.
-async fn note(
+async fn record_copy_state(
     router: &Arc<Router>,
     home: ShardId,
     item: ItemRef,
@@ -279,14 +282,14 @@ async fn end_deletion(router: &Arc<Router>, home: ShardId, delete: Delete, held:
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ledger::{BucketId, BucketRef, ItemNumber};
+    use crate::ledger::ItemNumber;
 
     /// Stock waits a moment before it is announced again. If that were forgotten between two looks
     /// at it, each would be the first one.
     #[test]
     fn duty_is_remembered_until_all_others_were_looked_at_without_meeting_it() {
         let to = BucketRef { home: ShardId(0), item: ItemNumber(1), bucket: BucketId(1) };
-        let name = Name::Deliver((to, BucketId(0)));
+        let name = DutyKey::Deliver((to, BucketId(0)));
         let mut attempts = Attempts::default();
         let begun = runtime::now();
         assert!(!attempts.is_due(name, 5, begun), "whoever pulled it usually says so sooner");

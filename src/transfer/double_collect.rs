@@ -42,7 +42,7 @@ pub(crate) struct Round {
 
 /// What two rounds say.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Finding {
+pub(crate) enum StockFinding {
     /// At some moment between the rounds nothing was free.
     SoldOut {
         /// Whether something was held that may come back.
@@ -58,28 +58,28 @@ pub(crate) enum Finding {
 }
 
 /// Tells what a first round alone excludes: with something free or under way a second is idle.
-pub(crate) fn after_first(round: &Round, buckets: &[BucketId]) -> Finding {
+pub(crate) fn check_round(round: &Round, buckets: &[BucketId]) -> StockFinding {
     let free = round.buckets.values().fold(0_u64, |sum, one| sum.saturating_add(one.free));
     let whole = buckets.iter().all(|bucket| round.buckets.contains_key(bucket));
     let still = round.buckets.values().all(|one| !one.unsettled);
     if free > 0 {
-        Finding::SomeLeft { free }
+        StockFinding::SomeLeft { free }
     } else if whole && still && !buckets.is_empty() {
         let may_return = round.buckets.values().any(|one| one.held > 0);
-        Finding::SoldOut { may_return }
+        StockFinding::SoldOut { may_return }
     } else {
-        Finding::Unclear
+        StockFinding::Unclear
     }
 }
 
 /// Judges two rounds over the same buckets.
-pub(crate) fn judge(first: &Round, second: &Round, buckets: &[BucketId]) -> Finding {
-    let (one, two) = (after_first(first, buckets), after_first(second, buckets));
-    let Finding::SoldOut { .. } = one else { return one };
+pub(crate) fn compare_rounds(first: &Round, second: &Round, buckets: &[BucketId]) -> StockFinding {
+    let (one, two) = (check_round(first, buckets), check_round(second, buckets));
+    let StockFinding::SoldOut { .. } = one else { return one };
     if planted(Fault::CollectOnce) {
         return one;
     }
-    let Finding::SoldOut { may_return } = two else { return two };
+    let StockFinding::SoldOut { may_return } = two else { return two };
     let same = |bucket: &BucketId| {
         let credits = |round: &Round| round.buckets.get(bucket).map(|one| one.credits);
         credits(first) == credits(second)
@@ -88,9 +88,9 @@ pub(crate) fn judge(first: &Round, second: &Round, buckets: &[BucketId]) -> Find
         && first.buckets.len() == second.buckets.len()
         && first.buckets.len() == buckets.len();
     if same_layout && buckets.iter().all(same) {
-        Finding::SoldOut { may_return }
+        StockFinding::SoldOut { may_return }
     } else {
-        Finding::Unclear
+        StockFinding::Unclear
     }
 }
 
@@ -106,24 +106,28 @@ mod tests {
         Round { version: 3, buckets }
     }
 
-    fn sold_out(may_return: bool) -> Finding {
-        Finding::SoldOut { may_return }
+    fn sold_out(may_return: bool) -> StockFinding {
+        StockFinding::SoldOut { may_return }
     }
 
     #[test]
     fn two_rounds_of_nothing_without_a_credit_between_are_sold_out() {
         let dry = round(DRY, DRY);
-        assert_eq!(judge(&dry, &dry, &BOTH), sold_out(false));
+        assert_eq!(compare_rounds(&dry, &dry, &BOTH), sold_out(false));
         let held = round(DRY, Reading { held: 2, ..DRY });
-        assert_eq!(judge(&held, &held, &BOTH), sold_out(true), "what is held may come back");
+        assert_eq!(
+            compare_rounds(&held, &held, &BOTH),
+            sold_out(true),
+            "what is held may come back"
+        );
     }
 
     #[test]
     fn one_unit_free_in_either_round_is_not_sold_out() {
         let dry = round(DRY, DRY);
         let left = round(DRY, Reading { free: 1, ..DRY });
-        assert_eq!(judge(&left, &dry, &BOTH), Finding::SomeLeft { free: 1 });
-        assert_eq!(judge(&dry, &left, &BOTH), Finding::SomeLeft { free: 1 });
+        assert_eq!(compare_rounds(&left, &dry, &BOTH), StockFinding::SomeLeft { free: 1 });
+        assert_eq!(compare_rounds(&dry, &left, &BOTH), StockFinding::SomeLeft { free: 1 });
     }
 
     /// A unit walked from bucket 1 to bucket 0 behind the reader, and back before the second round:
@@ -132,15 +136,15 @@ mod tests {
     fn a_unit_that_walked_between_the_rounds_is_seen_by_its_credit() {
         let first = round(DRY, DRY);
         let second = round(Reading { credits: 8, ..DRY }, DRY);
-        assert_eq!(judge(&first, &second, &BOTH), Finding::Unclear);
+        assert_eq!(compare_rounds(&first, &second, &BOTH), StockFinding::Unclear);
     }
 
     #[test]
     fn one_round_of_zeros_with_a_unit_in_transit_behind_the_reader_is_not_sold_out() {
         let on_its_way = round(DRY, Reading { unsettled: true, ..DRY });
         let dry = round(DRY, DRY);
-        assert_eq!(judge(&on_its_way, &dry, &BOTH), Finding::Unclear);
-        assert_eq!(judge(&dry, &on_its_way, &BOTH), Finding::Unclear);
+        assert_eq!(compare_rounds(&on_its_way, &dry, &BOTH), StockFinding::Unclear);
+        assert_eq!(compare_rounds(&dry, &on_its_way, &BOTH), StockFinding::Unclear);
     }
 
     #[test]
@@ -148,37 +152,44 @@ mod tests {
         let dry = round(DRY, DRY);
         let mut half = dry.clone();
         half.buckets.remove(&BucketId(1));
-        assert_eq!(judge(&half, &dry, &BOTH), Finding::Unclear);
-        assert_eq!(judge(&dry, &half, &BOTH), Finding::Unclear);
-        assert_eq!(judge(&half, &half, &BOTH), Finding::Unclear);
+        assert_eq!(compare_rounds(&half, &dry, &BOTH), StockFinding::Unclear);
+        assert_eq!(compare_rounds(&dry, &half, &BOTH), StockFinding::Unclear);
+        assert_eq!(compare_rounds(&half, &half, &BOTH), StockFinding::Unclear);
     }
 
     #[test]
     fn bucket_zero_left_out_is_never_sold_out() {
         let mut rest = round(DRY, DRY);
         rest.buckets.remove(&BucketId(0));
-        assert_eq!(judge(&rest, &rest, &BOTH), Finding::Unclear);
+        assert_eq!(compare_rounds(&rest, &rest, &BOTH), StockFinding::Unclear);
     }
 
     #[test]
     fn layout_that_changed_between_the_rounds_leaves_it_unclear() {
         let (first, mut second) = (round(DRY, DRY), round(DRY, DRY));
         second.version = 4;
-        assert_eq!(judge(&first, &second, &BOTH), Finding::Unclear);
+        assert_eq!(compare_rounds(&first, &second, &BOTH), StockFinding::Unclear);
         let mut more = round(DRY, DRY);
         more.buckets.insert(BucketId(2), DRY);
-        assert_eq!(judge(&more, &more, &BOTH), Finding::Unclear, "a bucket of another layout");
+        assert_eq!(
+            compare_rounds(&more, &more, &BOTH),
+            StockFinding::Unclear,
+            "a bucket of another layout"
+        );
     }
 
     #[test]
     fn no_bucket_at_all_proves_nothing() {
-        assert_eq!(judge(&Round::default(), &Round::default(), &[]), Finding::Unclear);
+        assert_eq!(
+            compare_rounds(&Round::default(), &Round::default(), &[]),
+            StockFinding::Unclear
+        );
     }
 
     #[test]
     fn hold_that_is_due_counts_as_free_and_so_is_not_sold_out() {
         // The ledger counts due units as free; a reading that left them out would say zero.
         let due = round(Reading { free: 1, held: 0, ..DRY }, DRY);
-        assert_eq!(judge(&due, &due, &BOTH), Finding::SomeLeft { free: 1 });
+        assert_eq!(compare_rounds(&due, &due, &BOTH), StockFinding::SomeLeft { free: 1 });
     }
 }

@@ -5,14 +5,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::ledger::{Answer, BucketId, BucketRef, Command, ItemRef, LowerBegin, LowerEnd, UnixMs};
+use crate::routing::Router;
 use crate::runtime;
-use crate::shard::{Outcome, Question, Router};
+use crate::shard::{Outcome, Question};
 
 /// How long one step may take.
-const STEP_MAX: Duration = Duration::from_millis(500);
+const STEP_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Carries a lowering on. Tells whether it went on.
-pub(crate) async fn carry_on(
+pub(crate) async fn advance_lowering(
     router: &Arc<Router>,
     item: ItemRef,
     begun: LowerBegin,
@@ -26,7 +27,7 @@ pub(crate) async fn carry_on(
     }
     let bucket = BucketRef { home: item.home, item: item.item, bucket: BucketId(0) };
     let missing = needed - earmarked;
-    let gathered = router.gather(bucket, missing, runtime::now() + STEP_MAX).await;
+    let gathered = router.gather(bucket, missing, runtime::now() + STEP_TIMEOUT).await;
     if gathered.brought > 0 {
         return true;
     }
@@ -40,7 +41,7 @@ pub(crate) async fn carry_on(
 }
 
 async fn step(router: &Arc<Router>, item: ItemRef, command: Command) -> bool {
-    let deadline = runtime::now() + STEP_MAX;
+    let deadline = runtime::now() + STEP_TIMEOUT;
     let reply = router.ask_shard(item.home, Question::from(command), deadline).await;
     matches!(reply.outcome, Outcome::Answered(Answer::Item { .. }))
 }

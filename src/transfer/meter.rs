@@ -8,10 +8,10 @@ use parking_lot::Mutex;
 
 use crate::ledger::BucketRef;
 use crate::runtime::Instant;
-use crate::shard::status::StockTraffic;
+use crate::shard::StockTraffic;
 
 /// A rate is measured over at least so long.
-const RATE_OVER: Duration = Duration::from_millis(100);
+const RATE_WINDOW: Duration = Duration::from_millis(100);
 /// A bucket that was not looked at for so long is forgotten.
 const FORGET_AFTER: Duration = Duration::from_secs(60);
 
@@ -72,10 +72,10 @@ impl StockMeter {
     }
 
     /// Takes note of what a bucket has given so far (held and sold), for its rate of sale.
-    pub(crate) fn note_given(&self, bucket: BucketRef, given: u64, now: Instant) {
+    pub(crate) fn record_sales(&self, bucket: BucketRef, given: u64, now: Instant) {
         let mut rates = self.rates.lock();
         let rate = rates.entry(bucket).or_insert(Rate { given, at: now, per_second: 0 });
-        if now <= rate.at || now - rate.at < RATE_OVER {
+        if now <= rate.at || now - rate.at < RATE_WINDOW {
             return;
         }
         let micros = u64::try_from((now - rate.at).as_micros()).unwrap_or(u64::MAX).max(1);

@@ -4,14 +4,27 @@
 //! another bucket (`donor`). If no bucket has any, the item's home shard proves that (`sold_out`).
 //! Background tasks move stock ahead of demand (`balancer`) and repeat lost messages (`delivery`).
 
-pub(crate) mod balancer;
-pub(crate) mod delivery;
-pub(crate) mod double_collect;
-pub(crate) mod lowering;
-pub(crate) mod meter;
-pub(crate) mod policy;
-pub(crate) mod pull;
-pub(crate) mod sales_rate;
-pub(crate) mod sold_out;
-pub(crate) mod spreading;
-pub(crate) mod waiters;
+mod balancer;
+mod delivery;
+mod double_collect;
+mod lowering;
+mod meter;
+mod policy;
+mod pull;
+mod sales_rate;
+mod sold_out;
+mod spreading;
+mod waiters;
+
+pub use balancer::Balancer;
+pub use delivery::Delivery;
+pub(crate) use double_collect::StockFinding;
+pub(crate) use meter::StockMeter;
+#[cfg(test)]
+pub(crate) use policy::NoTransfers;
+pub use policy::{Donor, Rank, StockPolicy, Supply, TransferRequest};
+pub(crate) use pull::is_dry;
+pub use sales_rate::SalesRatePolicy;
+pub(crate) use sold_out::VerdictCache;
+pub(crate) use waiters::StockWaiters;
+pub use waiters::TransferLimits;

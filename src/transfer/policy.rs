@@ -30,7 +30,7 @@ pub struct Supply {
 
 /// What a bucket is asked for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Asked {
+pub struct TransferRequest {
     /// Units that would help.
     pub wanted: u64,
     /// Of those, units that buyers wait for at this moment.
@@ -64,7 +64,7 @@ pub trait StockPolicy: Send + Sync + std::fmt::Debug {
     fn wants(&self, own: &Supply) -> u64;
 
     /// Units that a donor should send; at most `lendable` and `room`.
-    fn gives(&self, donor: &Donor, asked: &Asked) -> u64;
+    fn gives(&self, donor: &Donor, asked: &TransferRequest) -> u64;
 }
 
 /// The policy of tests with one bucket an item: nothing is ever moved.
@@ -78,7 +78,7 @@ impl StockPolicy for NoTransfers {
         0
     }
 
-    fn gives(&self, _: &Donor, _: &Asked) -> u64 {
+    fn gives(&self, _: &Donor, _: &TransferRequest) -> u64 {
         0
     }
 }

@@ -8,31 +8,29 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::double_collect::StockFinding;
+use super::policy::{Supply, TransferRequest};
+use super::waiters::{QueueSummary, SoldOutVerdict, StockWaiters, WaiterNotice};
 use crate::ledger::{
-    AcceptStock, Answer, BucketId, BucketRef, Command, Level, Levels, PlaceRef, Refusal,
+    AcceptStock, Answer, BucketId, BucketRef, Command, ItemRef, Level, Levels, PlaceRef, Refusal,
     RegionOrdinal, ScopeRef, SettleStock, ShardId, UnixMs, home_shard,
 };
-use crate::routing::bucket_rpc::{Parley, Pull, Told as Heard, Waiting, pair_of};
-use crate::routing::directory::Layout;
-use crate::routing::router::Router;
+use crate::routing::{
+    BucketRequest, BucketResponse, Pull, Router, SpreadLayout, WaitingUnits, pair_of,
+};
 use crate::runtime::{self, Instant};
-use crate::shard::call::Addressed;
-use crate::shard::pending_calls::reply;
-use crate::shard::question::{Outcome, Question, Reply};
-use crate::transfer::double_collect::Finding;
-use crate::transfer::policy::{Asked, Supply};
-use crate::transfer::waiters::{Queue, Thirst, Told, Word};
+use crate::shard::{Addressed, Outcome, Question, Reply, reply};
 
 /// How long one question to another leader may take.
-const PARLEY_MAX: Duration = Duration::from_millis(200);
+const RPC_TIMEOUT: Duration = Duration::from_millis(200);
 /// How long a pull that brought nothing rests at first, and at most.
-const REST: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(25));
+const BACKOFF: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(25));
 /// A wait ends so long before its request's deadline, to be answered in time.
-const ANSWER_WITHIN: Duration = Duration::from_millis(30);
+const REPLY_MARGIN: Duration = Duration::from_millis(30);
 /// How long a request that waited in vain waits for a verdict.
-const VERDICT_MAX: Duration = Duration::from_millis(500);
+const VERDICT_TIMEOUT: Duration = Duration::from_millis(500);
 /// Donors that one pull asks before it looks at the levels again.
-const DONORS_A_PULL: usize = 4;
+const DONORS_PER_PULL: usize = 4;
 
 /// Tells whether a placement found too little in its bucket.
 pub(crate) fn is_dry(reply: &Reply) -> bool {
@@ -58,7 +56,7 @@ impl Router {
 
     /// Passes an answer on, unless it says that a spread item's bucket is dry: then the placement
     /// waits for stock, within bounds, and is asked again.
-    pub(crate) async fn slake(
+    pub(crate) async fn wait_if_dry(
         self: &Arc<Router>,
         asked: Addressed,
         first: Reply,
@@ -78,7 +76,7 @@ impl Router {
     ) -> Vec<(usize, Reply)> {
         let waits = dry.into_iter().map(|(at, asked, first)| {
             let router = Arc::clone(self);
-            async move { (at, router.slake(asked, first, deadline).await) }
+            async move { (at, router.wait_if_dry(asked, first, deadline).await) }
         });
         futures_util::future::join_all(waits).await
     }
@@ -94,7 +92,8 @@ impl Router {
         let (arrived, shard) = (runtime::now(), asked.shard);
         let PlaceRef { name, region, buyer, key, quantity, .. } = place;
         let scope = ScopeRef { name, region, buyer, key };
-        let owned = |layout: &Arc<Layout>| layout.owner(scope).filter(|one| one.shard == shard);
+        let owned =
+            |layout: &Arc<SpreadLayout>| layout.owner(scope).filter(|one| one.shard == shard);
         // This shard owns the buyer: a layout that does not say so is an old one.
         let known = self.directory.named(name).filter(|layout| owned(layout).is_some());
         let layout = match known {
@@ -109,36 +108,36 @@ impl Router {
         };
         let Some(owner) = owned(&layout) else { return last };
         let bucket = layout.bucket(owner.bucket);
-        let mut until = arrived + self.thirst.limits.wait_max;
+        let mut until = arrived + self.waiters.limits.wait_max;
         // A request that has little time waits no longer than that.
-        if deadline < until + ANSWER_WITHIN {
+        if deadline < until + REPLY_MARGIN {
             let left = if deadline > arrived { deadline - arrived } else { Duration::ZERO };
-            until = arrived + left.saturating_sub(ANSWER_WITHIN);
+            until = arrived + left.saturating_sub(REPLY_MARGIN);
         }
         let since = self.ledger_time(shard);
         loop {
-            if let Some(word) = self.remembered(shard, bucket) {
+            if let Some(notice) = self.cached_verdict(shard, bucket) {
                 self.stock.waited(true);
-                return self.last_word(&asked, last, word, deadline).await;
+                return self.final_reply(&asked, last, notice, deadline).await;
             }
-            let Some(mut wait) = self.thirst.wait(bucket, quantity, since, arrived) else {
+            let Some(mut wait) = self.waiters.wait(bucket, quantity, since, arrived) else {
                 return last;
             };
             if wait.begins_pull {
                 let (router, layout) = (Arc::clone(self), Arc::clone(&layout));
                 runtime::spawn(router.pull_for(shard, layout, bucket));
             }
-            match runtime::timeout_at(until, wait.word()).await {
-                Ok(Some(Word::AskAgain)) => {
+            match runtime::timeout_at(until, wait.notice()).await {
+                Ok(Some(WaiterNotice::Retry)) => {
                     last = self.ask_again(&asked, deadline).await;
                     if !is_dry(&last) {
                         self.stock.waited(false);
                         return last;
                     }
                 }
-                Ok(Some(word)) => {
+                Ok(Some(notice)) => {
                     self.stock.waited(true);
-                    return self.last_word(&asked, last, word, deadline).await;
+                    return self.final_reply(&asked, last, notice, deadline).await;
                 }
                 // Whoever pulled has gone: another begins.
                 Ok(None) => {}
@@ -152,30 +151,30 @@ impl Router {
         self.stock.waited(true);
         let region = layout.region_of(bucket.bucket).unwrap_or_default();
         // A verdict that comes with the deadline would be told too late.
-        let asked_by = (runtime::now() + VERDICT_MAX).min(deadline - ANSWER_WITHIN);
-        self.tell_if_sold_out(shard, &layout, bucket, region, asked_by).await;
-        match self.remembered(shard, bucket) {
-            Some(word) => self.last_word(&asked, last, word, deadline).await,
+        let asked_by = (runtime::now() + VERDICT_TIMEOUT).min(deadline - REPLY_MARGIN);
+        self.check_sold_out(shard, &layout, bucket, region, asked_by).await;
+        match self.cached_verdict(shard, bucket) {
+            Some(notice) => self.final_reply(&asked, last, notice, deadline).await,
             None => last,
         }
     }
 
     /// The verdict that this node remembers on a bucket that is still dry.
-    fn remembered(&self, shard: ShardId, bucket: BucketRef) -> Option<Word> {
-        let item = crate::ledger::ItemRef { home: bucket.home, item: bucket.item };
-        let (levels, _) = self.levels_here(shard, item)?;
+    fn cached_verdict(&self, shard: ShardId, bucket: BucketRef) -> Option<WaiterNotice> {
+        let item = ItemRef { home: bucket.home, item: bucket.item };
+        let (levels, _) = self.local_levels(shard, item)?;
         let own = level_in(&levels, bucket.bucket)?;
-        let word = self.thirst.verdict(bucket, own.credits, runtime::now())?;
-        (own.free == 0).then_some(word)
+        let notice = self.waiters.verdict(bucket, own.credits, runtime::now())?;
+        (own.free == 0).then_some(notice)
     }
 
     /// Answers a waiter that was told what is left. Its key may have been granted meanwhile, to
     /// another copy of the request: the gate is asked last.
-    async fn last_word(
+    async fn final_reply(
         self: &Arc<Router>,
         asked: &Addressed,
         last: Reply,
-        word: Word,
+        notice: WaiterNotice,
         deadline: Instant,
     ) -> Reply {
         let now = match self.recall_here(asked) {
@@ -185,10 +184,10 @@ impl Router {
         if !is_dry(&now) {
             return now;
         }
-        let refusal = match word {
-            Word::SoldOut { may_return } => Refusal::SoldOut { may_return },
-            Word::TooLittle { free } => Refusal::InsufficientStock { available: free },
-            Word::AskAgain => return last,
+        let refusal = match notice {
+            WaiterNotice::SoldOut { may_return } => Refusal::SoldOut { may_return },
+            WaiterNotice::TooLittle { free } => Refusal::InsufficientStock { available: free },
+            WaiterNotice::Retry => return last,
         };
         Reply { outcome: Outcome::Answered(Answer::Refused(refusal)), ..now }
     }
@@ -209,27 +208,32 @@ impl Router {
     }
 
     /// Pulls stock to a bucket here until nobody waits there.
-    async fn pull_for(self: Arc<Router>, shard: ShardId, layout: Arc<Layout>, bucket: BucketRef) {
-        let mut pulling = Pulling { thirst: Arc::clone(&self.thirst), bucket, is_over: false };
-        let mut rest = REST.0;
+    async fn pull_for(
+        self: Arc<Router>,
+        shard: ShardId,
+        layout: Arc<SpreadLayout>,
+        bucket: BucketRef,
+    ) {
+        let mut pulling = PullGuard { waiters: Arc::clone(&self.waiters), bucket, is_over: false };
+        let mut backoff = BACKOFF.0;
         loop {
-            let Some((levels, _)) = self.levels_here(shard, layout.item()) else { return };
+            let Some((levels, _)) = self.local_levels(shard, layout.item()) else { return };
             let Some(mut own) = level_in(&levels, bucket.bucket).cloned() else { return };
             // What was promised to some is not there for the others.
-            own.free = own.free.saturating_sub(self.thirst.serve(bucket, own.free));
-            let queue = self.thirst.queue(bucket, own.free);
+            own.free = own.free.saturating_sub(self.waiters.serve(bucket, own.free));
+            let queue = self.waiters.queue(bucket, own.free);
             if queue.units == 0 {
-                if self.thirst.end_pull(bucket) {
+                if self.waiters.end_pull(bucket) {
                     pulling.is_over = true;
                     return;
                 }
                 continue;
             }
             match self.pull_once(shard, &layout, &own, queue).await {
-                Brought::Units(_) => rest = REST.0,
+                Brought::Units(_) => backoff = BACKOFF.0,
                 Brought::Nothing => {
-                    runtime::sleep(rest).await;
-                    rest = (rest * 2).min(REST.1);
+                    runtime::sleep(backoff).await;
+                    backoff = (backoff * 2).min(BACKOFF.1);
                 }
             }
         }
@@ -239,11 +243,11 @@ impl Router {
     async fn pull_once(
         self: &Arc<Router>,
         shard: ShardId,
-        layout: &Arc<Layout>,
+        layout: &Arc<SpreadLayout>,
         own: &Level,
-        queue: Queue,
+        queue: QueueSummary,
     ) -> Brought {
-        let deadline = runtime::now() + PARLEY_MAX;
+        let deadline = runtime::now() + RPC_TIMEOUT;
         let bucket = layout.bucket(own.bucket);
         let region = own.region;
         let survey = self.survey(layout, deadline).await;
@@ -253,7 +257,7 @@ impl Router {
             per_second: self.stock.per_second(bucket),
         };
         let wanted = self.policy.wants(&supply);
-        let asked = Asked {
+        let asked = TransferRequest {
             wanted,
             waiting: queue.units.saturating_sub(own.free),
             free: own.free,
@@ -265,8 +269,8 @@ impl Router {
         }
         self.stock.pulled_nothing();
         match survey.left_for(region, layout.buckets().len()) {
-            Some(0) => self.tell_if_sold_out(shard, layout, bucket, region, deadline).await,
-            Some(free) => self.thirst.tell_too_little(bucket, free),
+            Some(0) => self.check_sold_out(shard, layout, bucket, region, deadline).await,
+            Some(free) => self.waiters.notify_too_little(bucket, free),
             None => {}
         }
         Brought::Nothing
@@ -276,18 +280,18 @@ impl Router {
     /// time: a silent one must leave some for what the others have.
     pub(crate) async fn survey(
         self: &Arc<Router>,
-        layout: &Arc<Layout>,
+        layout: &Arc<SpreadLayout>,
         deadline: Instant,
-    ) -> Survey {
+    ) -> LevelSurvey {
         let (item, now) = (layout.item(), runtime::now());
         let deadline = if deadline > now { now + (deadline - now) / 2 } else { deadline };
         let asks = layout.shards().into_iter().map(|shard| {
             let router = Arc::clone(self);
-            async move { router.parley(shard, Parley::Levels(item), deadline).await }
+            async move { router.parley(shard, BucketRequest::Levels(item), deadline).await }
         });
-        let mut survey = Survey::default();
-        for told in futures_util::future::join_all(asks).await {
-            let Some(Heard::Levels(levels, waiting)) = told else { continue };
+        let mut survey = LevelSurvey::default();
+        for response in futures_util::future::join_all(asks).await {
+            let Some(BucketResponse::Levels(levels, waiting)) = response else { continue };
             survey.total = levels.total.or(survey.total);
             survey.levels.extend(levels.buckets);
             survey.waiting.extend(waiting);
@@ -299,16 +303,16 @@ impl Router {
     /// the units that came.
     pub(crate) async fn pull_from(
         self: &Arc<Router>,
-        layout: &Arc<Layout>,
+        layout: &Arc<SpreadLayout>,
         own: &Level,
-        survey: &Survey,
-        asked: Asked,
+        survey: &LevelSurvey,
+        asked: TransferRequest,
         largest: u64,
         deadline: Instant,
     ) -> u64 {
         let mut left = asked;
         let mut pulls = Vec::new();
-        for donor in survey.donors(own, DONORS_A_PULL) {
+        for donor in survey.donors(own, DONORS_PER_PULL) {
             let Some(place) = layout.place_of(donor.bucket) else { continue };
             if left.wanted == 0 {
                 break;
@@ -336,20 +340,20 @@ impl Router {
     /// Asks one donor and accepts what it sent.
     async fn pull(
         self: &Arc<Router>,
-        layout: &Arc<Layout>,
+        layout: &Arc<SpreadLayout>,
         donor_shard: ShardId,
         pull: Pull,
         deadline: Instant,
     ) -> u64 {
-        let told = self.parley(donor_shard, Parley::Pull(pull), deadline).await;
-        let Some(Heard::Sent { sent, floor_sent }) = told else { return 0 };
+        let response = self.parley(donor_shard, BucketRequest::Pull(pull), deadline).await;
+        let Some(BucketResponse::Sent { sent, floor_sent }) = response else { return 0 };
         self.accept(layout, pull, (sent, floor_sent), donor_shard).await
     }
 
     /// Accepts what a donor has sent, and lets it know.
     async fn accept(
         self: &Arc<Router>,
-        layout: &Arc<Layout>,
+        layout: &Arc<SpreadLayout>,
         pull: Pull,
         (sent, floor_sent): (u64, u64),
         donor_shard: ShardId,
@@ -357,7 +361,7 @@ impl Router {
         let Some(shard) = layout.place_of(pull.to).map(|place| place.shard) else { return 0 };
         let accept =
             AcceptStock { to: layout.bucket(pull.to), from: pull.from.bucket, sent, floor_sent };
-        let deadline = runtime::now() + PARLEY_MAX;
+        let deadline = runtime::now() + RPC_TIMEOUT;
         let Reply { outcome, .. } =
             self.command_on(shard, Command::AcceptStock(accept), deadline).await;
         let Outcome::Answered(Answer::Accepted { accepted }) = outcome else { return 0 };
@@ -378,59 +382,62 @@ impl Router {
     }
 
     /// Asks the item's home whether nothing is free, and tells those who wait.
-    async fn tell_if_sold_out(
+    async fn check_sold_out(
         self: &Arc<Router>,
         shard: ShardId,
-        layout: &Arc<Layout>,
+        layout: &Arc<SpreadLayout>,
         bucket: BucketRef,
         region: RegionOrdinal,
         deadline: Instant,
     ) {
         let asked_at = runtime::now();
-        let parley = Parley::SoldOut(layout.item(), region);
-        let told = self.parley(bucket.home, parley, deadline).await;
-        let Some(Heard::Verdict { finding: Finding::SoldOut { may_return }, age_us, credits }) =
-            told
+        let parley = BucketRequest::SoldOut(layout.item(), region);
+        let response = self.parley(bucket.home, parley, deadline).await;
+        let Some(BucketResponse::Verdict {
+            finding: StockFinding::SoldOut { may_return },
+            age_us,
+            credits,
+        }) = response
         else {
             return;
         };
         let judged_by = credits.iter().find(|(one, _)| *one == bucket.bucket);
         let Some((_, credits)) = judged_by.copied() else { return };
-        let Some((levels, _)) = self.levels_here(shard, layout.item()) else { return };
+        let Some((levels, _)) = self.local_levels(shard, layout.item()) else { return };
         let own = level_in(&levels, bucket.bucket);
         if own.is_none_or(|own| own.credits != credits || own.free > 0) {
             return;
         }
         let age = Duration::from_micros(age_us);
-        let told = Told { may_return, credits, asked_at, age };
-        self.thirst.tell_sold_out(bucket, told, runtime::now());
+        let verdict = SoldOutVerdict { may_return, credits, asked_at, age };
+        self.waiters.notify_sold_out(bucket, verdict, runtime::now());
     }
 }
 
 /// Ends a pull however it ends.
-struct Pulling {
-    thirst: Arc<Thirst>,
+struct PullGuard {
+    waiters: Arc<StockWaiters>,
     bucket: BucketRef,
     is_over: bool,
 }
 
-impl Drop for Pulling {
+impl Drop for PullGuard {
     fn drop(&mut self) {
         if !self.is_over {
-            self.thirst.abandon_pull(self.bucket);
+            self.waiters.abandon_pull(self.bucket);
         }
     }
 }
 
 /// The levels of an item's buckets, each of its own moment.
 #[derive(Debug, Default)]
-pub(crate) struct Survey {
+pub(crate) struct LevelSurvey {
     total: Option<u64>,
     pub(crate) levels: Vec<Level>,
-    waiting: Vec<Waiting>,
+    waiting: Vec<WaitingUnits>,
 }
 
-impl Survey {
+impl LevelSurvey {
     /// The buckets that may give something to `own`, best first: those where nobody waits before
     /// the others, then by what they can lend.
     fn donors(&self, own: &Level, at_most: usize) -> Vec<&Level> {
@@ -454,7 +461,7 @@ impl Survey {
         donors
     }
 
-    /// What the other buckets together may give to `own`; `None` as for [`Survey::left_for`].
+    /// What the other buckets together may give to `own`; `None` as for [`LevelSurvey::left_for`].
     pub(crate) fn left_elsewhere(&self, own: &Level, buckets: usize) -> Option<u64> {
         let own_free = self.levels.iter().find(|one| one.bucket == own.bucket)?.free;
         Some(self.left_for(own.region, buckets)?.saturating_sub(own_free))

@@ -12,37 +12,36 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::Mutex as AsyncMutex;
 
+use super::double_collect::{Reading, Round, StockFinding, check_round, compare_rounds};
 use crate::ledger::{BucketId, ItemRef, ItemView, RegionOrdinal, ShardId};
-use crate::routing::bucket_rpc::{Parley, Told};
-use crate::routing::router::Router;
+use crate::routing::{BucketRequest, BucketResponse, Router};
 use crate::runtime::{self, Instant, suspend};
-use crate::transfer::double_collect::{Finding, Reading, Round, after_first, judge};
 
 /// Items whose collects are remembered; beyond it the memory begins anew.
 const ITEMS_MAX: usize = 4_096;
 
 /// A verdict and its moment.
 #[derive(Debug, Clone)]
-struct Judged {
+struct CachedVerdict {
     began: Instant,
     /// The end of the first round: nothing was free a moment later at the latest.
     first_ended: Instant,
-    finding: Finding,
+    finding: StockFinding,
     credits: Vec<(BucketId, u64)>,
 }
 
 /// What is asked: an item, for the buyers of a region.
-type Asked = (ItemRef, RegionOrdinal);
-type Cell = Arc<AsyncMutex<Option<Judged>>>;
+type VerdictKey = (ItemRef, RegionOrdinal);
+type VerdictCell = Arc<AsyncMutex<Option<CachedVerdict>>>;
 
 /// The collects of the items whose home is led here.
 #[derive(Debug, Default)]
-pub(crate) struct Collects {
-    cells: Mutex<HashMap<Asked, Cell>>,
+pub(crate) struct VerdictCache {
+    cells: Mutex<HashMap<VerdictKey, VerdictCell>>,
 }
 
-impl Collects {
-    fn cell(&self, asked: Asked) -> Cell {
+impl VerdictCache {
+    fn cell(&self, asked: VerdictKey) -> VerdictCell {
         let mut cells = self.cells.lock();
         if cells.len() >= ITEMS_MAX && !cells.contains_key(&asked) {
             cells.clear();
@@ -51,15 +50,15 @@ impl Collects {
     }
 }
 
-impl Judged {
+impl CachedVerdict {
     fn age(&self, now: Instant) -> Duration {
         let awake = if now > self.first_ended { now - self.first_ended } else { Duration::ZERO };
         awake + suspend::since(self.first_ended)
     }
 
-    fn told(&self, now: Instant) -> Told {
+    fn response(&self, now: Instant) -> BucketResponse {
         let age_us = u64::try_from(self.age(now).as_micros()).unwrap_or(u64::MAX).saturating_add(1);
-        Told::Verdict { finding: self.finding, age_us, credits: self.credits.clone() }
+        BucketResponse::Verdict { finding: self.finding, age_us, credits: self.credits.clone() }
     }
 
     /// Whether somebody who asked at this moment may have it now.
@@ -68,9 +67,9 @@ impl Judged {
             return true;
         }
         match self.finding {
-            Finding::SoldOut { .. } => self.age(now) <= age_max / 2,
+            StockFinding::SoldOut { .. } => self.age(now) <= age_max / 2,
             // It claims nothing; it only keeps collects apart.
-            Finding::SomeLeft { .. } | Finding::Unclear => now - self.began < every,
+            StockFinding::SomeLeft { .. } | StockFinding::Unclear => now - self.began < every,
         }
     }
 }
@@ -82,25 +81,25 @@ impl Router {
         item: ItemRef,
         region: RegionOrdinal,
         deadline: Instant,
-    ) -> Told {
+    ) -> BucketResponse {
         let asked_at = runtime::now();
         let cell = self.collects.cell((item, region));
         let Ok(mut last) = runtime::timeout_at(deadline, cell.lock()).await else {
-            return Told::NotHere;
+            return BucketResponse::NotHere;
         };
-        let limits = self.thirst.limits;
+        let limits = self.waiters.limits;
         let now = runtime::now();
-        if let Some(judged) = last.as_ref()
-            && judged.serves(asked_at, now, limits.sold_out_age_max, limits.collect_every)
+        if let Some(verdict) = last.as_ref()
+            && verdict.serves(asked_at, now, limits.sold_out_age_max, limits.collect_every)
         {
-            return judged.told(now);
+            return verdict.response(now);
         }
-        let Some(view) = self.home_view(item) else { return Told::NotHere };
-        let judged = self.collect(&view, region, deadline).await;
-        self.stock.collected(matches!(judged.finding, Finding::SoldOut { .. }));
-        let told = judged.told(runtime::now());
-        *last = Some(judged);
-        told
+        let Some(view) = self.home_view(item) else { return BucketResponse::NotHere };
+        let verdict = self.collect(&view, region, deadline).await;
+        self.stock.collected(matches!(verdict.finding, StockFinding::SoldOut { .. }));
+        let response = verdict.response(runtime::now());
+        *last = Some(verdict);
+        response
     }
 
     fn home_view(&self, item: ItemRef) -> Option<ItemView> {
@@ -114,21 +113,21 @@ impl Router {
         view: &ItemView,
         region: RegionOrdinal,
         deadline: Instant,
-    ) -> Judged {
+    ) -> CachedVerdict {
         let began = runtime::now();
         let buckets: Vec<BucketId> = view.buckets.iter().map(|place| place.bucket).collect();
         let first = self.round(view, region, deadline).await;
         let first_ended = runtime::now();
-        let mut finding = after_first(&first, &buckets);
+        let mut finding = check_round(&first, &buckets);
         let mut credits = Vec::new();
         if first.version != view.config {
-            finding = Finding::Unclear;
-        } else if let Finding::SoldOut { .. } = finding {
+            finding = StockFinding::Unclear;
+        } else if let StockFinding::SoldOut { .. } = finding {
             let second = self.round(view, region, deadline).await;
-            finding = judge(&first, &second, &buckets);
+            finding = compare_rounds(&first, &second, &buckets);
             credits = second.buckets.iter().map(|(bucket, one)| (*bucket, one.credits)).collect();
         }
-        Judged { began, first_ended, finding, credits }
+        CachedVerdict { began, first_ended, finding, credits }
     }
 
     /// Reads every bucket once.
@@ -145,11 +144,11 @@ impl Router {
         shards.dedup();
         let asks = shards.into_iter().map(|shard| {
             let router = Arc::clone(self);
-            async move { router.parley(shard, Parley::Levels(item), deadline).await }
+            async move { router.parley(shard, BucketRequest::Levels(item), deadline).await }
         });
         let mut round = Round { version: u64::MAX, buckets: BTreeMap::new() };
-        for told in futures_util::future::join_all(asks).await {
-            let Some(Told::Levels(levels, _)) = told else { continue };
+        for response in futures_util::future::join_all(asks).await {
+            let Some(BucketResponse::Levels(levels, _)) = response else { continue };
             if let Some(version) = levels.layout_version {
                 round.version = version;
             }

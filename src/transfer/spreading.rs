@@ -6,23 +6,21 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::policy::{Rank, Supply, TransferRequest};
+use super::pull::level_in;
 use crate::collect::CollectTree;
 use crate::ledger::{
     AcceptStock, Answer, BucketId, BucketRef, Command, Duty, Found, ItemRef, Level, Query,
     SendStock, SettleStock, ShardId, UnixMs,
 };
-use crate::routing::bucket_rpc::pair_of;
-use crate::routing::directory::Layout;
-use crate::routing::router::Router;
+use crate::routing::{Router, SpreadLayout, pair_of};
 use crate::runtime::{self, Instant};
-use crate::shard::question::{Outcome, Question, Reply};
-use crate::transfer::policy::{Asked, Rank, Supply};
-use crate::transfer::pull::level_in;
+use crate::shard::{Outcome, Question, Reply};
 
 /// How long one step of it may take.
-const STEP_MAX: Duration = Duration::from_millis(500);
+const STEP_TIMEOUT: Duration = Duration::from_millis(500);
 /// Sends of one spreading before it lets others have a turn.
-const SENDS_A_TURN: usize = 32;
+const SENDS_PER_TURN: usize = 32;
 
 /// Duties that the figure of what is in transit is taken from.
 const DUTIES_MAX: u32 = 1_000;
@@ -106,7 +104,7 @@ impl Router {
         units
     }
 
-    fn layout_of(&self, bucket: BucketRef) -> Option<Arc<Layout>> {
+    fn layout_of(&self, bucket: BucketRef) -> Option<Arc<SpreadLayout>> {
         self.directory.numbered(ItemRef { home: bucket.home, item: bucket.item })
     }
 
@@ -120,9 +118,9 @@ impl Router {
         if bucket.bucket != BucketId(0) {
             return Spreading::Done;
         }
-        for _ in 0..SENDS_A_TURN {
+        for _ in 0..SENDS_PER_TURN {
             let Some(layout) = self.fresh_layout(shard, bucket) else { return Spreading::Done };
-            let Some((levels, _)) = self.levels_here(shard, layout.item()) else {
+            let Some((levels, _)) = self.local_levels(shard, layout.item()) else {
                 return Spreading::Done;
             };
             let Some(own) = level_in(&levels, bucket.bucket) else { return Spreading::Done };
@@ -149,9 +147,9 @@ impl Router {
         bucket: BucketRef,
     ) -> bool {
         let Some(layout) = self.fresh_layout(shard, bucket) else { return false };
-        let Some((levels, _)) = self.levels_here(shard, layout.item()) else { return false };
+        let Some((levels, _)) = self.local_levels(shard, layout.item()) else { return false };
         let Some(own) = level_in(&levels, bucket.bucket) else { return false };
-        let deadline = runtime::now() + STEP_MAX;
+        let deadline = runtime::now() + STEP_TIMEOUT;
         let mut survey = self.survey(&layout, deadline).await;
         let lacking = survey.levels.iter().filter_map(|one| lack_of(&layout, own, one));
         let wanted = lacking.fold(0_u64, u64::saturating_add);
@@ -171,7 +169,7 @@ impl Router {
                 break;
             }
             survey.levels = vec![donor];
-            let asked = Asked { wanted, waiting: wanted, free: own.free, rank };
+            let asked = TransferRequest { wanted, waiting: wanted, free: own.free, rank };
             let came = self.pull_from(&layout, own, &survey, asked, 0, deadline).await;
             brought = brought.saturating_add(came);
         }
@@ -179,7 +177,7 @@ impl Router {
     }
 
     /// The layout with the quotas of now: this node has the home's replica when it leads the home.
-    fn fresh_layout(&self, shard: ShardId, bucket: BucketRef) -> Option<Arc<Layout>> {
+    fn fresh_layout(&self, shard: ShardId, bucket: BucketRef) -> Option<Arc<SpreadLayout>> {
         let known = self.layout_of(bucket)?;
         let state = self.place(shard)?.replica.read();
         let view = state.ledger.item_numbered(bucket.home, bucket.item)?;
@@ -195,7 +193,7 @@ impl Router {
     async fn push(
         self: &Arc<Router>,
         shard: ShardId,
-        layout: &Arc<Layout>,
+        layout: &Arc<SpreadLayout>,
         own: &Level,
         to: BucketId,
         quantity: u64,
@@ -215,7 +213,7 @@ impl Router {
         };
         let is_beside = place.shard == shard;
         let command = if is_beside { Command::MoveStock(send) } else { Command::SendStock(send) };
-        let deadline = runtime::now() + STEP_MAX;
+        let deadline = runtime::now() + STEP_TIMEOUT;
         let sent = self.command_on(shard, command, deadline).await;
         let Reply { outcome: Outcome::Answered(Answer::Sent { sent, floor_sent }), .. } = sent
         else {
@@ -240,18 +238,18 @@ impl Router {
     /// Pulls stock to a bucket here ahead of need, when the policy says so.
     pub(crate) async fn refill(self: &Arc<Router>, shard: ShardId, bucket: BucketRef) {
         let item = ItemRef { home: bucket.home, item: bucket.item };
-        let Some((levels, _)) = self.levels_here(shard, item) else { return };
+        let Some((levels, _)) = self.local_levels(shard, item) else { return };
         let Some(own) = level_in(&levels, bucket.bucket) else { return };
-        self.stock.note_given(bucket, own.held.saturating_add(own.sold), runtime::now());
-        if self.thirst.queue(bucket, own.free).units > 0 {
+        self.stock.record_sales(bucket, own.held.saturating_add(own.sold), runtime::now());
+        if self.waiters.queue(bucket, own.free).units > 0 {
             return;
         }
         let per_second = self.stock.per_second(bucket);
         let supply = Supply { free: own.free, waiting: 0, per_second };
         let wanted = self.policy.wants(&supply);
         let Some(layout) = self.layout_of(bucket).filter(|_| wanted > 0) else { return };
-        let asked = Asked { wanted, waiting: 0, free: own.free, rank: None };
-        let deadline = runtime::now() + STEP_MAX;
+        let asked = TransferRequest { wanted, waiting: 0, free: own.free, rank: None };
+        let deadline = runtime::now() + STEP_TIMEOUT;
         let survey = self.survey(&layout, deadline).await;
         self.pull_from(&layout, own, &survey, asked, 0, deadline).await;
     }
@@ -266,12 +264,12 @@ impl Router {
         let nothing = Gathered { brought: 0, left: None };
         let Some(layout) = self.layout_of(bucket) else { return nothing };
         let Some(shard) = self.shard_of_bucket(bucket) else { return nothing };
-        let Some((levels, _)) = self.levels_here(shard, layout.item()) else { return nothing };
+        let Some((levels, _)) = self.local_levels(shard, layout.item()) else { return nothing };
         let Some(own) = level_in(&levels, bucket.bucket) else { return nothing };
         let survey = self.survey(&layout, deadline).await;
         // Before every buyer who cannot be served by what is there anyway.
         let rank = Some(Rank { since: UnixMs(0), bucket: bucket.bucket });
-        let asked = Asked { wanted: missing, waiting: missing, free: own.free, rank };
+        let asked = TransferRequest { wanted: missing, waiting: missing, free: own.free, rank };
         let brought = self.pull_from(&layout, own, &survey, asked, 0, deadline).await;
         let left = survey.left_elsewhere(own, layout.buckets().len());
         Gathered { brought, left }
@@ -279,14 +277,14 @@ impl Router {
 }
 
 /// Everything that a bucket has of its item.
-fn has(level: &Level) -> u64 {
+fn total_units(level: &Level) -> u64 {
     [level.free, level.held, level.sold, level.earmarked].into_iter().fold(0, u64::saturating_add)
 }
 
 /// What a bucket has free beyond its share.
-fn spare_of(layout: &Layout, level: &Level) -> u64 {
+fn spare_of(layout: &SpreadLayout, level: &Level) -> u64 {
     let share = share_of(layout, level.bucket).unwrap_or(u64::MAX);
-    has(level).saturating_sub(share).min(level.free)
+    total_units(level).saturating_sub(share).min(level.free)
 }
 
 /// What may still go under way from a bucket.
@@ -295,22 +293,22 @@ fn room_of(own: &Level, bound: u64) -> u64 {
 }
 
 /// What a bucket lacks of its share, of which bucket 0 (`own`) has not sent it as much before.
-fn lack_of(layout: &Layout, own: &Level, one: &Level) -> Option<u64> {
+fn lack_of(layout: &SpreadLayout, own: &Level, one: &Level) -> Option<u64> {
     if one.bucket == own.bucket {
         return None;
     }
     let share = share_of(layout, one.bucket)?;
     let sent = pair_of(own, one.bucket).sent;
-    Some(share.saturating_sub(sent).min(share.saturating_sub(has(one))))
+    Some(share.saturating_sub(sent).min(share.saturating_sub(total_units(one))))
 }
 
 /// The next send of a spreading: to whom, and how much that one has never been sent of its share.
 /// `None` when it is done.
-fn next_share(layout: &Layout, own: &Level) -> Option<(BucketId, u64)> {
+fn next_share(layout: &SpreadLayout, own: &Level) -> Option<(BucketId, u64)> {
     let others = layout.buckets().iter().filter(|place| place.bucket != own.bucket);
     let missing = others.filter_map(|place| {
         let sent = pair_of(own, place.bucket).sent;
-        Some(Missing {
+        Some(Shortfall {
             of_floor: floor_at(layout, place.bucket).saturating_sub(sent),
             of_share: share_of(layout, place.bucket)?.saturating_sub(sent),
             bucket: place.bucket,
@@ -321,7 +319,7 @@ fn next_share(layout: &Layout, own: &Level) -> Option<(BucketId, u64)> {
 
 /// What a bucket was never sent.
 #[derive(Debug, Clone, Copy)]
-struct Missing {
+struct Shortfall {
     of_floor: u64,
     of_share: u64,
     bucket: BucketId,
@@ -329,7 +327,7 @@ struct Missing {
 
 /// Floors before shares: until its units are there, a region's floor keeps nothing from the buyers
 /// of bucket 0.
-fn most_needed(all: impl Iterator<Item = Missing>) -> Option<(BucketId, u64)> {
+fn most_needed(all: impl Iterator<Item = Shortfall>) -> Option<(BucketId, u64)> {
     let lacks = all.filter(|missing| missing.of_share > 0);
     let next = lacks.max_by_key(|missing| (missing.of_floor, missing.of_share))?;
     let floor_first = if next.of_floor > 0 { next.of_floor } else { next.of_share };
@@ -337,7 +335,7 @@ fn most_needed(all: impl Iterator<Item = Missing>) -> Option<(BucketId, u64)> {
 }
 
 /// The floor that is granted to a bucket: to its region's first one.
-fn floor_at(layout: &Layout, bucket: BucketId) -> u64 {
+fn floor_at(layout: &SpreadLayout, bucket: BucketId) -> u64 {
     let Some(region) = layout.region_of(bucket) else { return 0 };
     let first = layout.buckets().iter().find(|place| place.region == region);
     let info = layout.view().region_list.iter().find(|info| info.ordinal == region);
@@ -348,7 +346,7 @@ fn floor_at(layout: &Layout, bucket: BucketId) -> u64 {
 }
 
 /// What a bucket has of its region's quota.
-fn share_of(layout: &Layout, bucket: BucketId) -> Option<u64> {
+fn share_of(layout: &SpreadLayout, bucket: BucketId) -> Option<u64> {
     let region = layout.region_of(bucket)?;
     let buckets: Vec<BucketId> = layout
         .buckets()
@@ -387,9 +385,9 @@ mod tests {
     fn spreading_sends_every_floor_before_it_fills_the_shares() {
         let missing = |bucket, of_floor, of_share| {
             let bucket = BucketId(bucket);
-            Missing { of_floor, of_share, bucket }
+            Shortfall { of_floor, of_share, bucket }
         };
-        let next = |all: &[Missing]| most_needed(all.iter().copied());
+        let next = |all: &[Shortfall]| most_needed(all.iter().copied());
         let all = [missing(1, 0, 90), missing(2, 4, 10), missing(3, 6, 6)];
         assert_eq!(next(&all), Some((BucketId(3), 6)));
         assert_eq!(next(&all[..2]), Some((BucketId(2), 4)), "of its share only the floor first");

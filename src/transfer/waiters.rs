@@ -11,14 +11,14 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
+use super::policy::Rank;
 use crate::ledger::{BucketRef, UnixMs};
 use crate::planted::{Fault, planted};
 use crate::runtime::{Instant, suspend};
-use crate::transfer::policy::Rank;
 
 /// Bounds of the waiting, and of what is said when it was in vain.
 #[derive(Debug, Clone, Copy)]
-pub struct ThirstLimits {
+pub struct TransferLimits {
     /// How long a request waits for stock.
     pub wait_max: Duration,
     /// Requests that wait on this node at once.
@@ -32,11 +32,11 @@ pub struct ThirstLimits {
 }
 
 #[cfg(test)]
-impl ThirstLimits {
+impl TransferLimits {
     /// The bounds of tests.
-    pub(crate) fn trial() -> ThirstLimits {
+    pub(crate) fn trial() -> TransferLimits {
         let ms = Duration::from_millis;
-        ThirstLimits {
+        TransferLimits {
             wait_max: ms(250),
             waiters_max: 64,
             sold_out_age_max: ms(100),
@@ -48,9 +48,9 @@ impl ThirstLimits {
 
 /// What a waiter is told.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Word {
+pub(crate) enum WaiterNotice {
     /// There may be stock: ask again.
-    AskAgain,
+    Retry,
     /// At some moment since it came, or just before, nothing was free anywhere.
     SoldOut {
         /// Whether something was held that may come back.
@@ -68,12 +68,12 @@ struct Waiter {
     quantity: u64,
     since: UnixMs,
     arrived: Instant,
-    told: oneshot::Sender<Word>,
+    sender: oneshot::Sender<WaiterNotice>,
 }
 
 /// A verdict that this node was told, and until when it may be repeated.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Told {
+pub(crate) struct SoldOutVerdict {
     pub(crate) may_return: bool,
     /// The bucket's credits when it was judged: another figure ends it.
     pub(crate) credits: u64,
@@ -83,7 +83,7 @@ pub(crate) struct Told {
     pub(crate) age: Duration,
 }
 
-impl Told {
+impl SoldOutVerdict {
     fn age(&self, now: Instant) -> Duration {
         let since = if now > self.asked_at { now - self.asked_at } else { Duration::ZERO };
         self.age + since + suspend::since(self.asked_at)
@@ -96,22 +96,22 @@ impl Told {
 }
 
 #[derive(Debug, Default)]
-struct Dry {
+struct DryBucket {
     waiters: BTreeMap<u64, Waiter>,
     is_pulling: bool,
-    told: Option<Told>,
+    verdict: Option<SoldOutVerdict>,
 }
 
 #[derive(Debug, Default)]
-struct Board {
-    buckets: BTreeMap<BucketRef, Dry>,
+struct WaiterTable {
+    buckets: BTreeMap<BucketRef, DryBucket>,
     next: u64,
     waiting: usize,
 }
 
 /// What waits at one bucket.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) struct Queue {
+pub(crate) struct QueueSummary {
     /// Units asked for.
     pub(crate) units: u64,
     /// The largest quantity.
@@ -122,7 +122,7 @@ pub(crate) struct Queue {
     pub(crate) since: Option<UnixMs>,
 }
 
-impl Queue {
+impl QueueSummary {
     /// The rank of the bucket whose queue this is.
     pub(crate) fn rank(&self, bucket: BucketRef) -> Option<Rank> {
         self.since.map(|since| Rank { since, bucket: bucket.bucket })
@@ -131,96 +131,96 @@ impl Queue {
 
 /// The thirsty buckets of one node. One for all threads.
 #[derive(Debug)]
-pub(crate) struct Thirst {
-    pub(crate) limits: ThirstLimits,
-    board: Mutex<Board>,
+pub(crate) struct StockWaiters {
+    pub(crate) limits: TransferLimits,
+    table: Mutex<WaiterTable>,
 }
 
 /// One wait. Dropped, it waits no longer.
 #[derive(Debug)]
 pub(crate) struct Wait {
-    thirst: Arc<Thirst>,
+    waiters: Arc<StockWaiters>,
     bucket: BucketRef,
     number: u64,
-    told: oneshot::Receiver<Word>,
+    receiver: oneshot::Receiver<WaiterNotice>,
     /// Whether nobody pulls for this bucket yet: whoever waits has to begin.
     pub(crate) begins_pull: bool,
 }
 
 impl Wait {
     /// Waits for a word; `None` when whoever pulled has gone.
-    pub(crate) async fn word(&mut self) -> Option<Word> {
-        (&mut self.told).await.ok()
+    pub(crate) async fn notice(&mut self) -> Option<WaiterNotice> {
+        (&mut self.receiver).await.ok()
     }
 }
 
 impl Drop for Wait {
     fn drop(&mut self) {
-        let mut board = self.thirst.board.lock();
-        let Some(dry) = board.buckets.get_mut(&self.bucket) else { return };
+        let mut table = self.waiters.table.lock();
+        let Some(dry) = table.buckets.get_mut(&self.bucket) else { return };
         if dry.waiters.remove(&self.number).is_some() {
-            board.waiting = board.waiting.saturating_sub(1);
+            table.waiting = table.waiting.saturating_sub(1);
         }
     }
 }
 
-impl Thirst {
-    pub(crate) fn new(limits: ThirstLimits) -> Arc<Thirst> {
-        Arc::new(Thirst { limits, board: Mutex::default() })
+impl StockWaiters {
+    pub(crate) fn new(limits: TransferLimits) -> Arc<StockWaiters> {
+        Arc::new(StockWaiters { limits, table: Mutex::default() })
     }
 
     /// Lets a request wait at a bucket; `None` when too many wait here already.
     pub(crate) fn wait(
-        self: &Arc<Thirst>,
+        self: &Arc<StockWaiters>,
         bucket: BucketRef,
         quantity: u64,
         since: UnixMs,
         arrived: Instant,
     ) -> Option<Wait> {
-        let mut board = self.board.lock();
-        if board.waiting >= self.limits.waiters_max {
+        let mut table = self.table.lock();
+        if table.waiting >= self.limits.waiters_max {
             return None;
         }
-        board.waiting += 1;
-        board.next += 1;
-        let number = board.next;
-        let (told, word) = oneshot::channel();
-        let dry = board.buckets.entry(bucket).or_default();
-        dry.waiters.insert(number, Waiter { quantity, since, arrived, told });
+        table.waiting += 1;
+        table.next += 1;
+        let number = table.next;
+        let (sender, receiver) = oneshot::channel();
+        let dry = table.buckets.entry(bucket).or_default();
+        dry.waiters.insert(number, Waiter { quantity, since, arrived, sender });
         let begins_pull = !std::mem::replace(&mut dry.is_pulling, true);
-        Some(Wait { thirst: Arc::clone(self), bucket, number, told: word, begins_pull })
+        Some(Wait { waiters: Arc::clone(self), bucket, number, receiver, begins_pull })
     }
 
     /// Says that nobody pulls for a bucket any more, unless somebody waits there. Tells whether it
     /// was said.
     pub(crate) fn end_pull(&self, bucket: BucketRef) -> bool {
-        let mut board = self.board.lock();
-        let Some(dry) = board.buckets.get_mut(&bucket) else { return true };
+        let mut table = self.table.lock();
+        let Some(dry) = table.buckets.get_mut(&bucket) else { return true };
         if !dry.waiters.is_empty() {
             return false;
         }
         dry.is_pulling = false;
-        if dry.told.is_none() {
-            board.buckets.remove(&bucket);
+        if dry.verdict.is_none() {
+            table.buckets.remove(&bucket);
         }
         true
     }
 
     /// Says that nobody pulls for a bucket any more, and sends all who wait there to ask again.
     pub(crate) fn abandon_pull(&self, bucket: BucketRef) {
-        let mut board = self.board.lock();
-        let Some(dry) = board.buckets.remove(&bucket) else { return };
-        board.waiting = board.waiting.saturating_sub(dry.waiters.len());
+        let mut table = self.table.lock();
+        let Some(dry) = table.buckets.remove(&bucket) else { return };
+        table.waiting = table.waiting.saturating_sub(dry.waiters.len());
         for waiter in dry.waiters.into_values() {
-            waiter.told.send(Word::AskAgain).ok();
+            waiter.sender.send(WaiterNotice::Retry).ok();
         }
     }
 
     /// Tells how many units wait at a bucket, and which of them `free` units can serve.
-    pub(crate) fn queue(&self, bucket: BucketRef, free: u64) -> Queue {
-        let board = self.board.lock();
-        let Some(dry) = board.buckets.get(&bucket) else { return Queue::default() };
-        let mut queue = Queue::default();
+    pub(crate) fn queue(&self, bucket: BucketRef, free: u64) -> QueueSummary {
+        let table = self.table.lock();
+        let Some(dry) = table.buckets.get(&bucket) else { return QueueSummary::default() };
+        let mut queue = QueueSummary::default();
         let mut is_served = true;
         for waiter in dry.waiters.values() {
             queue.units = queue.units.saturating_add(waiter.quantity);
@@ -237,79 +237,84 @@ impl Thirst {
     /// Sends as many waiters to ask again as `free` units can serve, first come, first served.
     /// Returns how many units they ask for.
     pub(crate) fn serve(&self, bucket: BucketRef, free: u64) -> u64 {
-        let word = |waiter: &Waiter, left: &mut u64| {
+        let notice = |waiter: &Waiter, left: &mut u64| {
             *left = left.checked_sub(waiter.quantity)?;
-            Some(Word::AskAgain)
+            Some(WaiterNotice::Retry)
         };
-        free - self.tell(bucket, word, free, true)
+        free - self.notify(bucket, notice, free, true)
     }
 
     /// Tells those who ask for more than all buckets together have.
-    pub(crate) fn tell_too_little(&self, bucket: BucketRef, free: u64) {
-        let word = |waiter: &Waiter, free: &mut u64| {
-            (waiter.quantity > *free).then_some(Word::TooLittle { free: *free })
+    pub(crate) fn notify_too_little(&self, bucket: BucketRef, free: u64) {
+        let notice = |waiter: &Waiter, free: &mut u64| {
+            (waiter.quantity > *free).then_some(WaiterNotice::TooLittle { free: *free })
         };
-        self.tell(bucket, word, free, false);
+        self.notify(bucket, notice, free, false);
     }
 
     /// Tells that nothing was free, to those for whom that is true: who came before the judgement
     /// began, or lately enough.
-    pub(crate) fn tell_sold_out(&self, bucket: BucketRef, told: Told, now: Instant) {
-        if let Some(dry) = self.board.lock().buckets.get_mut(&bucket) {
-            dry.told = Some(told);
+    pub(crate) fn notify_sold_out(&self, bucket: BucketRef, verdict: SoldOutVerdict, now: Instant) {
+        if let Some(dry) = self.table.lock().buckets.get_mut(&bucket) {
+            dry.verdict = Some(verdict);
         }
-        let is_young = told.age(now) <= self.limits.sold_out_age_max;
-        let word = |waiter: &Waiter, _: &mut u64| {
-            let holds = is_young || told.is_after(waiter.arrived);
-            holds.then_some(Word::SoldOut { may_return: told.may_return })
+        let is_young = verdict.age(now) <= self.limits.sold_out_age_max;
+        let notice = |waiter: &Waiter, _: &mut u64| {
+            let holds = is_young || verdict.is_after(waiter.arrived);
+            holds.then_some(WaiterNotice::SoldOut { may_return: verdict.may_return })
         };
-        self.tell(bucket, word, 0, false);
+        self.notify(bucket, notice, 0, false);
     }
 
-    fn tell(
+    fn notify(
         &self,
         bucket: BucketRef,
-        word: impl Fn(&Waiter, &mut u64) -> Option<Word>,
+        notice: impl Fn(&Waiter, &mut u64) -> Option<WaiterNotice>,
         mut state: u64,
         in_order: bool,
     ) -> u64 {
-        let mut board = self.board.lock();
-        let Some(dry) = board.buckets.get_mut(&bucket) else { return state };
-        let mut told = Vec::new();
+        let mut table = self.table.lock();
+        let Some(dry) = table.buckets.get_mut(&bucket) else { return state };
+        let mut woken = Vec::new();
         for (number, waiter) in &dry.waiters {
-            match word(waiter, &mut state) {
-                Some(word) => told.push((*number, word)),
+            match notice(waiter, &mut state) {
+                Some(notice) => woken.push((*number, notice)),
                 None if in_order => break,
                 None => {}
             }
         }
-        let count = told.len();
-        for (number, word) in told {
+        let count = woken.len();
+        for (number, notice) in woken {
             if let Some(waiter) = dry.waiters.remove(&number) {
-                waiter.told.send(word).ok();
+                waiter.sender.send(notice).ok();
             }
         }
-        board.waiting = board.waiting.saturating_sub(count);
+        table.waiting = table.waiting.saturating_sub(count);
         state
     }
 
     /// Returns the last verdict on a bucket's item while it may be repeated: it is young, and the
     /// bucket was not credited since.
-    pub(crate) fn verdict(&self, bucket: BucketRef, credits: u64, now: Instant) -> Option<Word> {
-        let mut board = self.board.lock();
-        let dry = board.buckets.get_mut(&bucket)?;
-        let told = dry.told?;
-        let is_young = told.age(now) <= self.limits.sold_out_age_max;
-        if is_young && told.credits == credits || planted(Fault::SoldOutForever) {
-            return Some(Word::SoldOut { may_return: told.may_return });
+    pub(crate) fn verdict(
+        &self,
+        bucket: BucketRef,
+        credits: u64,
+        now: Instant,
+    ) -> Option<WaiterNotice> {
+        let mut table = self.table.lock();
+        let dry = table.buckets.get_mut(&bucket)?;
+        let verdict = dry.verdict?;
+        let is_young = verdict.age(now) <= self.limits.sold_out_age_max;
+        if is_young && verdict.credits == credits || planted(Fault::SoldOutForever) {
+            return Some(WaiterNotice::SoldOut { may_return: verdict.may_return });
         }
-        dry.told = None;
+        dry.verdict = None;
         None
     }
 
     /// Returns how many requests wait on this node.
     pub(crate) fn waiting(&self) -> usize {
-        self.board.lock().waiting
+        self.table.lock().waiting
     }
 }
 
@@ -322,30 +327,30 @@ mod tests {
     const BUCKET: BucketRef =
         BucketRef { home: ShardId(0), item: ItemNumber(1), bucket: BucketId(2) };
 
-    fn thirst(waiters_max: usize) -> Arc<Thirst> {
-        Thirst::new(ThirstLimits { waiters_max, ..ThirstLimits::trial() })
+    fn waiters(waiters_max: usize) -> Arc<StockWaiters> {
+        StockWaiters::new(TransferLimits { waiters_max, ..TransferLimits::trial() })
     }
 
-    fn wait(thirst: &Arc<Thirst>, quantity: u64, since: u64) -> Wait {
-        thirst.wait(BUCKET, quantity, UnixMs(since), runtime::now()).expect("room")
+    fn wait(waiters: &Arc<StockWaiters>, quantity: u64, since: u64) -> Wait {
+        waiters.wait(BUCKET, quantity, UnixMs(since), runtime::now()).expect("room")
     }
 
-    fn told(wait: &mut Wait) -> Option<Word> {
-        wait.told.try_recv().ok()
+    fn received(wait: &mut Wait) -> Option<WaiterNotice> {
+        wait.receiver.try_recv().ok()
     }
 
     #[test]
     fn waiters_are_served_in_order_while_stock_lasts() {
         crate::raft::fixtures::run(async {
-            let thirst = thirst(9);
+            let waiters = waiters(9);
             let (mut one, mut two, mut three) =
-                (wait(&thirst, 1, 10), wait(&thirst, 3, 11), wait(&thirst, 1, 12));
+                (wait(&waiters, 1, 10), wait(&waiters, 3, 11), wait(&waiters, 1, 12));
             assert!(one.begins_pull && !two.begins_pull, "one pull serves all");
-            thirst.serve(BUCKET, 2);
-            assert_eq!(told(&mut one), Some(Word::AskAgain));
-            assert_eq!(told(&mut two), None, "three are not there");
-            assert_eq!(told(&mut three), None, "nobody overtakes");
-            let queue = thirst.queue(BUCKET, 3);
+            waiters.serve(BUCKET, 2);
+            assert_eq!(received(&mut one), Some(WaiterNotice::Retry));
+            assert_eq!(received(&mut two), None, "three are not there");
+            assert_eq!(received(&mut three), None, "nobody overtakes");
+            let queue = waiters.queue(BUCKET, 3);
             assert_eq!((queue.units, queue.largest, queue.servable), (4, 3, 3));
             assert_eq!(queue.since, Some(UnixMs(11)));
         });
@@ -354,14 +359,14 @@ mod tests {
     #[test]
     fn waiting_is_bounded_and_a_wait_that_is_dropped_gives_its_place_back() {
         crate::raft::fixtures::run(async {
-            let thirst = thirst(1);
-            let first = wait(&thirst, 1, 10);
-            assert!(thirst.wait(BUCKET, 1, UnixMs(11), runtime::now()).is_none());
-            assert!(!thirst.end_pull(BUCKET), "somebody waits");
+            let waiters = waiters(1);
+            let first = wait(&waiters, 1, 10);
+            assert!(waiters.wait(BUCKET, 1, UnixMs(11), runtime::now()).is_none());
+            assert!(!waiters.end_pull(BUCKET), "somebody waits");
             drop(first);
-            assert_eq!(thirst.waiting(), 0);
-            assert!(thirst.end_pull(BUCKET));
-            assert!(wait(&thirst, 1, 12).begins_pull);
+            assert_eq!(waiters.waiting(), 0);
+            assert!(waiters.end_pull(BUCKET));
+            assert!(wait(&waiters, 1, 12).begins_pull);
         });
     }
 
@@ -370,33 +375,33 @@ mod tests {
     #[test]
     fn verdict_answers_later_callers_only_while_fresh() {
         crate::raft::fixtures::run(async {
-            let thirst = thirst(9);
+            let waiters = waiters(9);
             let came = runtime::now();
             let ms = Duration::from_millis;
-            let mut early = wait(&thirst, 1, 10);
-            let old = Told { may_return: true, credits: 4, asked_at: came, age: ms(1) };
-            thirst.tell_sold_out(BUCKET, old, came + ms(200));
-            assert_eq!(told(&mut early), None, "it came after that moment, which is old");
-            let new = Told { asked_at: runtime::now() + ms(2), ..old };
-            thirst.tell_sold_out(BUCKET, new, came + ms(400));
-            assert_eq!(told(&mut early), Some(Word::SoldOut { may_return: true }));
+            let mut early = wait(&waiters, 1, 10);
+            let old = SoldOutVerdict { may_return: true, credits: 4, asked_at: came, age: ms(1) };
+            waiters.notify_sold_out(BUCKET, old, came + ms(200));
+            assert_eq!(received(&mut early), None, "it came after that moment, which is old");
+            let new = SoldOutVerdict { asked_at: runtime::now() + ms(2), ..old };
+            waiters.notify_sold_out(BUCKET, new, came + ms(400));
+            assert_eq!(received(&mut early), Some(WaiterNotice::SoldOut { may_return: true }));
             let now = new.asked_at + ms(99);
-            assert!(thirst.verdict(BUCKET, 4, now).is_some());
-            assert!(thirst.verdict(BUCKET, 4, now + ms(1)).is_none(), "it is too old");
-            thirst.tell_sold_out(BUCKET, new, now);
-            assert!(thirst.verdict(BUCKET, 5, now).is_none(), "a credit ends it");
-            assert!(thirst.verdict(BUCKET, 4, now).is_none(), "for good");
+            assert!(waiters.verdict(BUCKET, 4, now).is_some());
+            assert!(waiters.verdict(BUCKET, 4, now + ms(1)).is_none(), "it is too old");
+            waiters.notify_sold_out(BUCKET, new, now);
+            assert!(waiters.verdict(BUCKET, 5, now).is_none(), "a credit ends it");
+            assert!(waiters.verdict(BUCKET, 4, now).is_none(), "for good");
         });
     }
 
     #[test]
     fn only_who_asks_for_more_than_is_left_is_told_so() {
         crate::raft::fixtures::run(async {
-            let thirst = thirst(9);
-            let (mut large, mut small) = (wait(&thirst, 5, 10), wait(&thirst, 2, 11));
-            thirst.tell_too_little(BUCKET, 3);
-            assert_eq!(told(&mut large), Some(Word::TooLittle { free: 3 }));
-            assert_eq!(told(&mut small), None);
+            let waiters = waiters(9);
+            let (mut large, mut small) = (wait(&waiters, 5, 10), wait(&waiters, 2, 11));
+            waiters.notify_too_little(BUCKET, 3);
+            assert_eq!(received(&mut large), Some(WaiterNotice::TooLittle { free: 3 }));
+            assert_eq!(received(&mut small), None);
         });
     }
 }

@@ -206,7 +206,8 @@ mod tests {
 
     #[test]
     fn word_of_a_removed_node_ends_its_own_removal_and_no_other() {
-        let why = format!("this node takes no part: {}", crate::shard::removed_words(NodeId(3)));
+        let why =
+            format!("this node takes no part: {}", crate::membership::removal_message(NodeId(3)));
         let says = |last: Value| says_its_end(&why, &last);
         assert!(says(json!({"kind": "remove", "node": 3})));
         assert!(says(json!({"kind": "replace", "node": 4, "replaces": 3})));

@@ -24,12 +24,14 @@ use super::duplicate;
 use crate::codec;
 use crate::collect::CollectTree;
 use crate::ledger::{NodeId, OperationKind, Roster, SchemaVersion, Seat, SeatRole};
+use crate::membership::member_spec;
 use crate::node::NodeError;
 use crate::node::controller::NodeController;
 use crate::node::running::Running;
 use crate::raft::Member;
+use crate::routing::LeaderPreference;
 use crate::runtime::{self, vital};
-use crate::shard::{MemberSpec, Turns, spec};
+use crate::shard::MemberSpec;
 use crate::storage::{Disk, read_if_exists, write_durably};
 
 /// How often the roster is looked at.
@@ -70,7 +72,7 @@ struct RosterView {
     /// The members.
     members: Vec<MemberSpec>,
     /// Whose turn it is to lead.
-    turns: Turns,
+    turns: LeaderPreference,
     /// Why some of them are to lead nothing.
     ban: BTreeMap<NodeId, LeadershipBan>,
 }
@@ -135,7 +137,7 @@ fn view(roster: &Roster) -> RosterView {
             SeatRole::Learner | SeatRole::Leaving => {}
         }
         view.ban.extend(ban(roster, *node, seat).map(|why| (*node, why)));
-        view.members.push(spec(*node, seat));
+        view.members.push(member_spec(*node, seat));
     }
     view
 }

@@ -18,7 +18,7 @@ use super::clocks::{QUERY_INTERVAL, RETRY_INTERVAL};
 use crate::node::controller::NodeController;
 use crate::node::running::{Running, run_on};
 use crate::runtime::{self, Instant, vital};
-use crate::shard::Bar;
+use crate::shard::FenceCause;
 
 /// How often log and clock are looked at.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -289,8 +289,8 @@ async fn recover(live: &Running, was_full: bool) {
 /// Bars every shard of a part that ends: nothing is answered from its memory any more.
 pub(crate) fn bar_all(running: &Running) {
     for shard in &running.shards {
-        shard.bar(Bar::Node, Some(crate::ledger::PauseReason::Moving));
-        shard.stand(Bar::Node, false);
+        shard.bar(FenceCause::Node, Some(crate::ledger::PauseReason::Moving));
+        shard.stand(FenceCause::Node, false);
     }
 }
 

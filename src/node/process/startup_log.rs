@@ -8,7 +8,7 @@ use crate::http;
 use crate::node::controller::NodeController;
 use crate::node::handle::NodeHandle;
 use crate::runtime;
-use crate::shard::Desk;
+use crate::shard::NodeApi;
 
 /// How often it is looked whether there is something new to say.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

@@ -7,10 +7,11 @@ use std::time::Duration;
 use super::ClusterRecovery;
 use crate::collect::CollectTree;
 use crate::ledger::SeatRole;
+use crate::membership::{MEMBER_RPC_FRAME, MemberRequest, member_spec};
 use crate::node::files::members;
 use crate::node::process::threads;
 use crate::peer::{Address, Lane, LocalIdentity, PeerId, PeerLimits};
-use crate::shard::{ERRAND_FRAME, Errand, MemberSpec, spec, uuid_bytes};
+use crate::shard::{MemberSpec, uuid_bytes};
 use crate::storage::ReadOnlyDisk;
 use crate::{codec, runtime};
 
@@ -31,15 +32,17 @@ impl ClusterRecovery {
         let seats = self.ledgers.first().into_iter().flat_map(|ledger| &ledger.roster().nodes);
         let seats =
             seats.filter(|(_, seat)| !matches!(seat.role, SeatRole::Invited | SeatRole::Removed));
-        listed.chain(seats.map(|(node, seat)| spec(*node, seat))).collect_tree()
+        listed.chain(seats.map(|(node, seat)| member_spec(*node, seat))).collect_tree()
     }
 
     /// Returns whether a member answers on its peer port. The request changes nothing, and is
     /// answered even if the first directory's node was removed from the cluster.
     pub(crate) async fn peer_answers(&self, member: &MemberSpec, within: Duration) -> bool {
-        let (Some(source), Some(log_uuid), Ok(request)) =
-            (self.sources.first(), uuid_bytes(&member.log_uuid), codec::encode(&Errand::Standing))
-        else {
+        let (Some(source), Some(log_uuid), Ok(request)) = (
+            self.sources.first(),
+            uuid_bytes(&member.log_uuid),
+            codec::encode(&MemberRequest::Status),
+        ) else {
             return false;
         };
         let id = PeerId { node: source.identity.node, log_uuid: source.identity.log_uuid };
@@ -47,7 +50,7 @@ impl ClusterRecovery {
         let network = threads::network_factory(PeerLimits::default())(local);
         let to = Address { node: member.node, log_uuid, addr: member.peer_addr.clone() };
         let link = network.link(to, None, Lane::Forward);
-        let answer = link.send(ERRAND_FRAME, request.into(), runtime::now() + within).await;
+        let answer = link.send(MEMBER_RPC_FRAME, request.into(), runtime::now() + within).await;
         link.close();
         answer.is_ok()
     }

@@ -24,12 +24,12 @@ const WAIT_MAX: Duration = Duration::from_millis(2);
 
 /// Those who take part, as the last decided entry found them.
 #[derive(Debug, Default)]
-pub(crate) struct Company {
+pub(crate) struct Linger {
     callers: usize,
     until: Option<Instant>,
 }
 
-impl Company {
+impl Linger {
     /// Takes note that an entry was decided, when so many were answered, under way or waiting.
     pub(crate) fn answered(&mut self, callers: usize, now: Instant) {
         self.callers = callers;
@@ -37,20 +37,20 @@ impl Company {
     }
 
     /// Tells whether `waiting` commands make an entry while `flying` others are under way.
-    pub(crate) fn is_enough(&self, waiting: usize, flying: usize, now: Instant) -> bool {
-        if waiting >= flying.clamp(WELL_FILLED, AMPLE) {
+    pub(crate) fn is_enough(&self, waiting: usize, proposed: usize, now: Instant) -> bool {
+        if waiting >= proposed.clamp(WELL_FILLED, AMPLE) {
             return true;
         }
         if self.callers < FEW {
-            return waiting >= flying;
+            return waiting >= proposed;
         }
         // One in four may have had enough.
         let most = self.callers - self.callers / 4;
-        flying == 0 && (waiting >= most || self.rest(now).is_zero())
+        proposed == 0 && (waiting >= most || self.remaining(now).is_zero())
     }
 
     /// Returns how long what waits is kept at most.
-    pub(crate) fn rest(&self, now: Instant) -> Duration {
+    pub(crate) fn remaining(&self, now: Instant) -> Duration {
         self.until.filter(|until| *until > now).map_or(Duration::ZERO, |until| until - now)
     }
 }
@@ -64,28 +64,28 @@ mod tests {
     #[test]
     fn few_callers_wait_for_nobody() {
         run(async {
-            let (mut company, now) = (Company::default(), runtime::now());
-            assert!(company.is_enough(1, 0, now));
-            company.answered(FEW - 1, now);
-            assert!(company.is_enough(1, 0, now));
-            assert!(company.is_enough(3, 3, now));
-            assert!(!company.is_enough(3, 4, now), "another entry beside one carries as much");
+            let (mut linger, now) = (Linger::default(), runtime::now());
+            assert!(linger.is_enough(1, 0, now));
+            linger.answered(FEW - 1, now);
+            assert!(linger.is_enough(1, 0, now));
+            assert!(linger.is_enough(3, 3, now));
+            assert!(!linger.is_enough(3, 4, now), "another entry beside one carries as much");
         });
     }
 
     #[test]
     fn small_entry_waits_a_moment_for_those_who_come_back() {
         run(async {
-            let (mut company, now) = (Company::default(), runtime::now());
-            company.answered(16, now);
-            assert!(!company.is_enough(11, 0, now));
-            assert!(company.is_enough(12, 0, now), "most are back");
-            assert!(company.is_enough(1, 0, now + WAIT_MAX), "the others stay away");
-            assert!(!company.is_enough(12, 4, now + WAIT_MAX), "one small entry at a time");
-            company.answered(1_000, now);
-            assert!(company.is_enough(WELL_FILLED, 0, now), "as much as it costs");
-            assert!(company.is_enough(40, 40, now));
-            assert!(!company.is_enough(WELL_FILLED, 40, now));
+            let (mut linger, now) = (Linger::default(), runtime::now());
+            linger.answered(16, now);
+            assert!(!linger.is_enough(11, 0, now));
+            assert!(linger.is_enough(12, 0, now), "most are back");
+            assert!(linger.is_enough(1, 0, now + WAIT_MAX), "the others stay away");
+            assert!(!linger.is_enough(12, 4, now + WAIT_MAX), "one small entry at a time");
+            linger.answered(1_000, now);
+            assert!(linger.is_enough(WELL_FILLED, 0, now), "as much as it costs");
+            assert!(linger.is_enough(40, 40, now));
+            assert!(!linger.is_enough(WELL_FILLED, 40, now));
         });
     }
 }

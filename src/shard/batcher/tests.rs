@@ -17,10 +17,9 @@ use crate::ledger::{
 };
 use crate::raft::fixtures::{Alone, SHARD, define, item, run, until};
 use crate::shard::call::Addressed;
-use crate::shard::fence::Bar;
-use crate::shard::handle::{ShardLimits, ShardService, assemble};
-use crate::shard::pending_calls::Home;
-use crate::shard::question::{Consistency, Question, Reply};
+use crate::shard::handle::{ShardHandle, ShardLimits, assemble};
+use crate::shard::pending_calls::PendingCalls;
+use crate::shard::question::{Consistency, Question};
 use crate::storage::LogPosition;
 
 const LONG: Duration = Duration::from_secs(60);
@@ -42,32 +41,32 @@ fn limits() -> ShardLimits {
 type Answers = oneshot::Receiver<Vec<Reply>>;
 
 /// A shard whose writer and whose home take their steps when a test says so.
-struct Bench {
+struct Harness {
     alone: Alone,
-    service: ShardService,
-    writer: Writer,
-    deliveries: mpsc::Receiver<Delivery>,
+    service: ShardHandle,
+    batcher: Batcher,
+    deliveries: mpsc::Receiver<CallBatch>,
     proposals: FuturesUnordered<Decision>,
-    home: Arc<Home>,
+    calls: Arc<PendingCalls>,
 }
 
-impl Bench {
+impl Harness {
     /// Opens a shard with one item of so many units.
-    async fn open(limits: ShardLimits, total: u64) -> Bench {
+    async fn open(limits: ShardLimits, total: u64) -> Harness {
         let alone = Alone::start().await;
         alone.apply(&[define(item(1), total)]).await;
-        let (service, writer, deliveries) =
+        let (service, batcher, deliveries) =
             assemble(alone.group.clone(), limits, Arc::new(|| None), Default::default());
-        let home = Home::open(vec![service.place.door.clone()], Arc::new(|_| false));
+        let calls = PendingCalls::open(vec![service.place.sender.clone()], Arc::new(|_| false));
         let proposals = FuturesUnordered::new();
-        Bench { alone, service, writer, deliveries, proposals, home }
+        Harness { alone, service, batcher, deliveries, proposals, calls }
     }
 
     fn send(&self, questions: Vec<Question>, time: Duration) -> Answers {
         let addressed =
             |question| Addressed { shard: SHARD, question, consistency: Consistency::Leader };
         let questions = questions.into_iter().map(addressed).collect();
-        self.home.send(questions, runtime::now() + time).expect("a slot").answers
+        self.calls.send(questions, runtime::now() + time).expect("a slot").answers
     }
 
     /// Sends a command and lets the gate judge it.
@@ -83,17 +82,17 @@ impl Bench {
 
     async fn deliver(&mut self) {
         let delivery = runtime::timeout(LONG, self.deliveries.recv()).await.expect("in time");
-        self.writer.receive(delivery.expect("the home is there"));
-        self.writer.gate.send_home();
+        self.batcher.receive(delivery.expect("the home is there"));
+        self.batcher.gate.flush_replies();
     }
 
     /// Gathers an entry and keeps it from Raft.
-    fn gather(&mut self) -> Gathered {
-        self.writer.gather().expect("something is queued")
+    fn gather(&mut self) -> PreparedEntry {
+        self.batcher.gather().expect("something is queued")
     }
 
     async fn work(&mut self) {
-        self.writer.work(&mut self.proposals).await;
+        self.batcher.work(&mut self.proposals).await;
     }
 
     /// Proposes what is queued, for real, and takes in what became of it.
@@ -102,20 +101,20 @@ impl Bench {
         while !self.proposals.is_empty() {
             let next = runtime::timeout(LONG, self.proposals.next()).await.expect("in time");
             let (ticket, result) = next.expect("one is under way");
-            self.writer.decided(ticket, result);
+            self.batcher.decided(ticket, result);
             self.work().await;
         }
     }
 
     /// Gathers an entry whose fate does not come back.
-    fn lose_sight(&mut self) {
+    fn lose_result(&mut self) {
         let ticket = self.gather().ticket;
-        self.writer.decided(ticket, Err(ProposeError::Unknown("gone".to_owned())));
+        self.batcher.decided(ticket, Err(ProposeError::Unknown("gone".to_owned())));
     }
 
     /// Makes it so that every entry in flight is of an older leadership than what is applied.
     fn pass_leadership(&mut self) {
-        for entry in &mut self.writer.flying {
+        for entry in &mut self.batcher.proposed {
             entry.leader.term = 0;
         }
     }
@@ -125,8 +124,8 @@ impl Bench {
     }
 
     fn is_idle(&self) -> bool {
-        let gate = &self.writer.gate;
-        gate.flights.len() == 0 && gate.parked.is_empty() && self.queued() == 0
+        let gate = &self.batcher.gate;
+        gate.in_flight.len() == 0 && gate.parked.is_empty() && self.queued() == 0
     }
 }
 

@@ -3,48 +3,48 @@
 
 use super::*;
 use crate::ledger::NodeId;
-use crate::shard::pending_calls::WATCH_EVERY;
+use crate::shard::pending_calls::WATCH_INTERVAL;
 
 #[test]
 fn receipts_come_before_stock() {
     run(async {
-        let mut bench = Bench::open(limits(), 1).await;
-        let first = bench.take(place("k", 1)).await;
-        bench.commit().await;
+        let mut harness = Harness::open(limits(), 1).await;
+        let first = harness.take(place("k", 1)).await;
+        harness.commit().await;
         let (hold, _) = held(one(first).await);
-        let entries = bench.service.place.meter.traffic().entries;
-        let other = bench.take(place("other", 1)).await;
+        let entries = harness.service.place.meter.traffic().entries;
+        let other = harness.take(place("other", 1)).await;
         assert!(is_sold_out(&one(other).await));
-        let again = bench.take(place("k", 1)).await;
+        let again = harness.take(place("k", 1)).await;
         let (same, replayed) = held(one(again).await);
         assert_eq!((same, replayed), (hold, true));
-        assert_eq!(bench.service.place.meter.traffic().entries, entries, "nothing was proposed");
-        assert!(bench.is_idle());
+        assert_eq!(harness.service.place.meter.traffic().entries, entries, "nothing was proposed");
+        assert!(harness.is_idle());
     });
 }
 
 #[test]
 fn a_key_in_flight_is_joined_and_proposed_once() {
     run(async {
-        let mut bench = Bench::open(limits(), 5).await;
-        let first = bench.take(place("k", 1)).await;
-        let second = bench.take(place("k", 1)).await;
-        bench.commit().await;
+        let mut harness = Harness::open(limits(), 5).await;
+        let first = harness.take(place("k", 1)).await;
+        let second = harness.take(place("k", 1)).await;
+        harness.commit().await;
         let ((one_hold, _), (same, _)) = (held(one(first).await), held(one(second).await));
         assert_eq!(one_hold, same);
-        assert_eq!(bench.service.place.meter.traffic().commands, 1);
-        assert!(bench.is_idle());
+        assert_eq!(harness.service.place.meter.traffic().commands, 1);
+        assert!(harness.is_idle());
     });
 }
 
 #[test]
 fn a_different_body_waits_for_the_outcome_of_its_key_and_is_then_refused_as_reused() {
     run(async {
-        let mut bench = Bench::open(limits(), 5).await;
-        let first = bench.take(place("k", 1)).await;
-        let mut other = bench.take(place("k", 2)).await;
+        let mut harness = Harness::open(limits(), 5).await;
+        let first = harness.take(place("k", 1)).await;
+        let mut other = harness.take(place("k", 2)).await;
         assert!(other.try_recv().is_err(), "it waits");
-        bench.commit().await;
+        harness.commit().await;
         held(one(first).await);
         let refused = one(other).await;
         let reused =
@@ -56,106 +56,106 @@ fn a_different_body_waits_for_the_outcome_of_its_key_and_is_then_refused_as_reus
 #[test]
 fn a_key_stays_in_flight_when_its_caller_s_deadline_passes_and_a_retry_joins_it() {
     run(async {
-        let mut bench = Bench::open(limits(), 5).await;
-        let first = bench.take_for(place("k", 1), Duration::ZERO).await;
-        let gathered = bench.writer.gather();
+        let mut harness = Harness::open(limits(), 5).await;
+        let first = harness.take_for(place("k", 1), Duration::ZERO).await;
+        let gathered = harness.batcher.gather();
         // The home may have given up before the writer came: then nothing was proposed.
-        let Some(Gathered { ticket, leader, payload }) = gathered else {
+        let Some(PreparedEntry { ticket, leader, payload }) = gathered else {
             assert_eq!(one(first).await, Outcome::Late);
             return;
         };
         assert_eq!(one(first).await, Outcome::Unknown);
-        let mut retry = bench.take(place("k", 1)).await;
-        bench.work().await;
+        let mut retry = harness.take(place("k", 1)).await;
+        harness.work().await;
         assert!(retry.try_recv().is_err(), "it waits for the first copy");
-        assert_eq!(bench.writer.gate.flights.len(), 1);
-        let proposal = bench.alone.group.propose(payload, leader).await.expect("proposed");
+        assert_eq!(harness.batcher.gate.in_flight.len(), 1);
+        let proposal = harness.alone.group.propose(payload, leader).await.expect("proposed");
         let applied = proposal.await;
-        bench.writer.decided(ticket, applied);
-        bench.work().await;
+        harness.batcher.decided(ticket, applied);
+        harness.work().await;
         let (_, replayed) = held(one(retry).await);
         assert!(replayed);
-        assert!(bench.is_idle());
+        assert!(harness.is_idle());
     });
 }
 
 /// Lets the home look after those who wait there, more than once.
-async fn home_has_looked() {
+async fn await_watchdog() {
     let from = runtime::now();
-    until("time", || runtime::now() - from > 5 * WATCH_EVERY).await;
+    until("time", || runtime::now() - from > 5 * WATCH_INTERVAL).await;
 }
 
 #[test]
 fn a_client_that_went_away_does_not_cancel_its_write_and_its_key_still_answers() {
     run(async {
-        let mut bench = Bench::open(limits(), 5).await;
-        drop(bench.take(place("k", 1)).await);
-        home_has_looked().await;
-        bench.commit().await;
-        assert_eq!(bench.service.place.meter.traffic().commands, 1, "it was proposed");
-        let again = bench.take(place("k", 1)).await;
+        let mut harness = Harness::open(limits(), 5).await;
+        drop(harness.take(place("k", 1)).await);
+        await_watchdog().await;
+        harness.commit().await;
+        assert_eq!(harness.service.place.meter.traffic().commands, 1, "it was proposed");
+        let again = harness.take(place("k", 1)).await;
         let (_, replayed) = held(one(again).await);
         assert!(replayed);
-        assert!(bench.is_idle());
+        assert!(harness.is_idle());
     });
 }
 
 #[test]
 fn a_key_stays_in_flight_when_its_client_goes_away_and_a_retry_joins_it() {
     run(async {
-        let mut bench = Bench::open(limits(), 5).await;
-        let first = bench.take(place("k", 1)).await;
-        let Gathered { ticket, leader, payload } = bench.gather();
+        let mut harness = Harness::open(limits(), 5).await;
+        let first = harness.take(place("k", 1)).await;
+        let PreparedEntry { ticket, leader, payload } = harness.gather();
         drop(first);
-        home_has_looked().await;
-        bench.work().await;
-        assert_eq!(bench.writer.gate.flights.len(), 1, "its entry is not decided");
-        let mut retry = bench.take(place("k", 1)).await;
-        bench.work().await;
+        await_watchdog().await;
+        harness.work().await;
+        assert_eq!(harness.batcher.gate.in_flight.len(), 1, "its entry is not decided");
+        let mut retry = harness.take(place("k", 1)).await;
+        harness.work().await;
         assert!(retry.try_recv().is_err(), "it waits for the first copy");
-        let proposal = bench.alone.group.propose(payload, leader).await.expect("proposed");
+        let proposal = harness.alone.group.propose(payload, leader).await.expect("proposed");
         let applied = proposal.await;
-        bench.writer.decided(ticket, applied);
-        bench.work().await;
+        harness.batcher.decided(ticket, applied);
+        harness.work().await;
         let (_, replayed) = held(one(retry).await);
         assert!(replayed);
-        assert_eq!(bench.service.place.meter.traffic().commands, 1, "proposed once");
-        assert!(bench.is_idle());
+        assert_eq!(harness.service.place.meter.traffic().commands, 1, "proposed once");
+        assert!(harness.is_idle());
     });
 }
 
 #[test]
 fn unappended_entry_takes_nothing_and_joiners_are_judged_again() {
     run(async {
-        let mut bench = Bench::open(limits(), 5).await;
-        let first = bench.take(place("k", 1)).await;
-        let second = bench.take(place("k", 1)).await;
-        let ticket = bench.gather().ticket;
-        bench.writer.decided(ticket, Err(ProposeError::NotAppended { leader: None }));
-        bench.commit().await;
+        let mut harness = Harness::open(limits(), 5).await;
+        let first = harness.take(place("k", 1)).await;
+        let second = harness.take(place("k", 1)).await;
+        let ticket = harness.gather().ticket;
+        harness.batcher.decided(ticket, Err(ProposeError::NotAppended { leader: None }));
+        harness.commit().await;
         // Not asked again here: openraft may refuse while this node still leads.
         let refused = one(first).await;
         assert!(matches!(refused, Outcome::Paused(PauseReason::Moving)), "{refused:?}");
         let (_, replayed) = held(one(second).await);
         assert!(!replayed);
-        assert!(bench.is_idle());
+        assert!(harness.is_idle());
     });
 }
 
 #[test]
 fn an_entry_whose_fate_went_astray_is_answered_by_its_receipt() {
     run(async {
-        let mut bench = Bench::open(limits(), 1).await;
-        let first = bench.take(place("k", 1)).await;
-        bench.lose_sight();
+        let mut harness = Harness::open(limits(), 1).await;
+        let first = harness.take(place("k", 1)).await;
+        harness.lose_result();
         // It was committed all the same, and is applied by way of the next leader.
-        bench.alone.apply(&[place("k", 1)]).await;
-        bench.pass_leadership();
-        bench.work().await;
+        harness.alone.apply(&[place("k", 1)]).await;
+        harness.pass_leadership();
+        harness.work().await;
         let (hold, replayed) = held(one(first).await);
-        let again = bench.take(place("k", 1)).await;
+        let again = harness.take(place("k", 1)).await;
         assert_eq!((held(one(again).await), replayed), ((hold, true), true));
-        assert!(bench.is_idle());
+        assert!(harness.is_idle());
     });
 }
 
@@ -163,32 +163,32 @@ fn an_entry_whose_fate_went_astray_is_answered_by_its_receipt() {
 #[test]
 fn an_entry_in_doubt_is_decided_by_a_greater_leader_of_its_term_and_not_by_its_own() {
     run(async {
-        let mut bench = Bench::open(limits(), 5).await;
-        let mut first = bench.take(place("k", 1)).await;
-        bench.lose_sight();
-        bench.alone.apply(&[place("of-its-own-leadership", 1)]).await;
-        bench.work().await;
+        let mut harness = Harness::open(limits(), 5).await;
+        let mut first = harness.take(place("k", 1)).await;
+        harness.lose_result();
+        harness.alone.apply(&[place("of-its-own-leadership", 1)]).await;
+        harness.work().await;
         assert!(first.try_recv().is_err(), "it may still commit");
-        assert_eq!(bench.writer.gate.flights.len(), 1);
-        for entry in &mut bench.writer.flying {
+        assert_eq!(harness.batcher.gate.in_flight.len(), 1);
+        for entry in &mut harness.batcher.proposed {
             assert!(entry.leader.node > NodeId(0));
             entry.leader.node = NodeId(0);
         }
-        bench.work().await;
+        harness.work().await;
         assert_eq!(one(first).await, Outcome::Paused(PauseReason::Moving), "nothing was taken");
-        assert!(bench.is_idle());
+        assert!(harness.is_idle());
     });
 }
 
 #[test]
 fn key_taken_under_another_leader_refuses_a_different_body() {
     run(async {
-        let mut bench = Bench::open(limits(), 5).await;
-        let first = bench.take(place("k", 1)).await;
-        bench.lose_sight();
-        bench.alone.apply(&[place("k", 2)]).await;
-        bench.pass_leadership();
-        bench.work().await;
+        let mut harness = Harness::open(limits(), 5).await;
+        let first = harness.take(place("k", 1)).await;
+        harness.lose_result();
+        harness.alone.apply(&[place("k", 2)]).await;
+        harness.pass_leadership();
+        harness.work().await;
         let refused = one(first).await;
         let reused =
             matches!(refused, Outcome::Answered(Answer::Refused(Refusal::KeyReused { .. })));
@@ -199,37 +199,37 @@ fn key_taken_under_another_leader_refuses_a_different_body() {
 #[test]
 fn what_leaves_no_receipt_is_unknown_when_its_fate_went_astray() {
     run(async {
-        let mut bench = Bench::open(limits(), 5).await;
+        let mut harness = Harness::open(limits(), 5).await;
         let pause = SetMode { name: item(1), mode: crate::ledger::Mode::Paused };
-        let first = bench.take(Command::SetMode(pause)).await;
-        bench.lose_sight();
-        bench.pass_leadership();
-        bench.work().await;
+        let first = harness.take(Command::SetMode(pause)).await;
+        harness.lose_result();
+        harness.pass_leadership();
+        harness.work().await;
         assert_eq!(one(first).await, Outcome::Unknown);
-        assert!(bench.is_idle());
+        assert!(harness.is_idle());
     });
 }
 
 #[test]
 fn a_receipt_that_is_asked_for_while_its_key_is_in_flight_says_so() {
     run(async {
-        let mut bench = Bench::open(limits(), 5).await;
-        let placed = bench.take(place("k", 1)).await;
+        let mut harness = Harness::open(limits(), 5).await;
+        let placed = harness.take(place("k", 1)).await;
         let scope = KeyScope { name: item(1), region: None, buyer: None, key: "k".to_owned() };
         let ask = || Question::query(Query::Receipt(scope.clone()), None);
-        let early = bench.send(vec![ask()], LONG);
-        bench.deliver().await;
+        let early = harness.send(vec![ask()], LONG);
+        harness.deliver().await;
         assert_eq!(one(early).await, Outcome::InFlight);
-        bench.commit().await;
+        harness.commit().await;
         let (hold, _) = held(one(placed).await);
-        let late = bench.send(vec![ask()], LONG);
-        bench.deliver().await;
+        let late = harness.send(vec![ask()], LONG);
+        harness.deliver().await;
         match one(late).await {
             Outcome::Found(Found::Receipt(Receipt::Committed(found))) => {
                 assert_eq!(found.id, hold);
             }
             other => panic!("no receipt: {other:?}"),
         }
-        assert!(bench.is_idle());
+        assert!(harness.is_idle());
     });
 }

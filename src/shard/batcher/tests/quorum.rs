@@ -3,27 +3,27 @@
 use super::*;
 use crate::ledger::NodeId;
 use crate::raft::fixtures::network;
-use crate::routing::router::Router;
+use crate::routing::Router;
+use crate::shard::fence::FenceCause;
 use crate::shard::question::{Hop, Request};
-use crate::transfer::policy::NoTransfers;
-use crate::transfer::waiters::ThirstLimits;
+use crate::transfer::{NoTransfers, TransferLimits};
 
 #[test]
 fn without_a_fresh_quorum_what_is_queued_is_paused_at_once_and_nothing_is_taken() {
     run(async {
-        let mut bench = Bench::open(limits(), 1).await;
-        let first = bench.take(place("a", 1)).await;
-        let joined = bench.take(place("a", 1)).await;
-        let parked = bench.take(place("b", 1)).await;
-        bench.service.bar(Bar::Node, Some(PauseReason::QuorumLost));
-        bench.work().await;
+        let mut harness = Harness::open(limits(), 1).await;
+        let first = harness.take(place("a", 1)).await;
+        let joined = harness.take(place("a", 1)).await;
+        let parked = harness.take(place("b", 1)).await;
+        harness.service.bar(FenceCause::Node, Some(PauseReason::QuorumLost));
+        harness.work().await;
         for answers in [first, joined, parked] {
             assert_eq!(one(answers).await, Outcome::Paused(PauseReason::QuorumLost));
         }
-        let new = bench.take(place("c", 1)).await;
+        let new = harness.take(place("c", 1)).await;
         assert_eq!(one(new).await, Outcome::Paused(PauseReason::QuorumLost), "at once");
-        assert!(bench.is_idle());
-        let paused = bench.service.place.meter.traffic().paused;
+        assert!(harness.is_idle());
+        let paused = harness.service.place.meter.traffic().paused;
         assert_eq!(paused, 4);
     });
 }
@@ -32,9 +32,9 @@ fn without_a_fresh_quorum_what_is_queued_is_paused_at_once_and_nothing_is_taken(
 fn a_quorum_older_than_pause_after_grants_nothing_and_lets_no_answer_out() {
     run(async {
         let none = ShardLimits { pause_after: Duration::ZERO, ..limits() };
-        let bench = Bench::open(none, 1).await;
-        let fence = &bench.service.place.fence;
-        let applied = bench.alone.group.replica().read().applied;
+        let harness = Harness::open(none, 1).await;
+        let fence = &harness.service.place.fence;
+        let applied = harness.alone.group.replica().read().applied;
         // A voter alone is acknowledged now, and each look after it is later.
         until("a stale quorum", || fence.is_stale()).await;
         until("no grant", || fence.may_propose() == Err(PauseReason::QuorumLost)).await;
@@ -45,12 +45,12 @@ fn a_quorum_older_than_pause_after_grants_nothing_and_lets_no_answer_out() {
 #[test]
 fn memory_answers_nothing_before_an_entry_of_this_leadership_is_applied() {
     run(async {
-        let bench = Bench::open(limits(), 1).await;
-        let fence = &bench.service.place.fence;
-        let applied = bench.alone.group.replica().read().applied.expect("applied");
+        let harness = Harness::open(limits(), 1).await;
+        let fence = &harness.service.place.fence;
+        let applied = harness.alone.group.replica().read().applied.expect("applied");
         assert!(fence.may_answer(Some(applied)).is_ok());
         let older = LogPosition {
-            leader: LeaderId { term: applied.leader.term, node: crate::ledger::NodeId(0) },
+            leader: LeaderId { term: applied.leader.term, node: NodeId(0) },
             ..applied
         };
         assert_eq!(fence.may_answer(Some(older)), Err(PauseReason::Restoring), "the same term");
@@ -61,23 +61,23 @@ fn memory_answers_nothing_before_an_entry_of_this_leadership_is_applied() {
 #[test]
 fn a_leadership_marked_for_transfer_answers_nothing_and_proposes_nothing() {
     run(async {
-        let mut bench = Bench::open(limits(), 3).await;
-        let placed = bench.take(place("k", 1)).await;
-        bench.commit().await;
+        let mut harness = Harness::open(limits(), 3).await;
+        let placed = harness.take(place("k", 1)).await;
+        harness.commit().await;
         held(one(placed).await);
-        let queued = bench.take(place("waits", 1)).await;
-        let closed = bench.service.place.fence.close().expect("it leads");
+        let queued = harness.take(place("waits", 1)).await;
+        let closed = harness.service.place.fence.close().expect("it leads");
         for command in [place("k", 1), place("other", 1)] {
-            let answers = bench.take(command).await;
+            let answers = harness.take(command).await;
             assert_eq!(one(answers).await, Outcome::Paused(PauseReason::Moving));
         }
-        assert!(bench.writer.gather().is_none(), "what is queued is not proposed");
-        bench.work().await;
+        assert!(harness.batcher.gather().is_none(), "what is queued is not proposed");
+        harness.work().await;
         assert_eq!(one(queued).await, Outcome::Paused(PauseReason::Moving), "nothing was taken");
-        bench.service.place.fence.reopen(closed);
-        let fence = &bench.service.place.fence;
+        harness.service.place.fence.reopen(closed);
+        let fence = &harness.service.place.fence;
         until("a later acknowledgement", || fence.may_propose().is_ok()).await;
-        let again = bench.take(place("k", 1)).await;
+        let again = harness.take(place("k", 1)).await;
         assert!(held(one(again).await).1);
     });
 }
@@ -85,9 +85,9 @@ fn a_leadership_marked_for_transfer_answers_nothing_and_proposes_nothing() {
 #[test]
 fn a_voter_alone_is_its_own_fresh_quorum() {
     run(async {
-        let bench = Bench::open(limits(), 1).await;
+        let harness = Harness::open(limits(), 1).await;
         let begun = runtime::now();
-        let group = &bench.alone.group;
+        let group = &harness.alone.group;
         until("a second", || runtime::now() - begun > Duration::from_millis(500)).await;
         let acked = group.leadership().and_then(|leadership| leadership.acked);
         assert!(acked.is_some_and(|acked| acked > begun));
@@ -99,10 +99,10 @@ fn a_voter_alone_is_its_own_fresh_quorum() {
 fn watchdog_answers_callers_of_a_stuck_shard_without_quorum() {
     run(async {
         let none = ShardLimits { pause_after: Duration::ZERO, ..limits() };
-        let bench = Bench::open(none, 1).await;
-        let shards = [bench.service.clone()];
+        let harness = Harness::open(none, 1).await;
+        let shards = [harness.service.clone()];
         let network = network(NodeId(1));
-        let (limits, policy) = (ThirstLimits::trial(), Arc::new(NoTransfers));
+        let (limits, policy) = (TransferLimits::trial(), Arc::new(NoTransfers));
         let router = Router::open(NodeId(1), &shards, Vec::new(), network, limits, policy);
         let deadline = runtime::now() + LONG;
         let (question, consistency) = (Question::from(place("k", 1)), Consistency::Leader);
