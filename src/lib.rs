@@ -39,14 +39,33 @@
 //!
 //! # Map of the code
 //!
-//! A node is a ledger with adapters around it. Raft decides the order in which the ledger is
-//! asked; the write-ahead log remembers that order; sled keeps the ledger's pages; HTTP carries
-//! questions in and answers out; the steward, on the leader only, asks for what has fallen due.
+//! All other modules are the node's own. A node is a ledger with adapters around it: Raft orders
+//! the commands, the write-ahead log stores that order, and sled stores the ledger's pages. A
+//! request runs from [`http`] through [`service`], [`routing`] and [`shard`] to [`raft`].
 //!
-//! The rooms, from the top floor down (imports point down only; `tests/tidy.rs` enforces it):
-//! [`cli`] · [`node`] · [`http`], [`steward`] · [`shard`] · [`raft`] · [`storage`], [`peer`],
-//! [`client`] · [`ledger`], [`api`], [`codec`], [`config`], [`clock`], [`runtime`] · [`planted`],
-//! [`printable`], `collect`.
+//! A module imports only from rows below its own; `tests/tidy.rs` enforces this.
+//!
+//! | module | job |
+//! |---|---|
+//! | [`cli`] | the command line |
+//! | `offline` | `doctor` and `recover`, on the data directories of stopped nodes |
+//! | [`node`] | assembles, watches and stops one node |
+//! | [`http`] | routes, handlers, metrics and OpenAPI |
+//! | [`service`] | the entrance for requests from HTTP and from other nodes |
+//! | [`duties`] | expiry, checkpoints, leader placement and replica comparison |
+//! | [`membership`] | adds, drains and removes nodes |
+//! | [`transfer`] | moves stock to dry buckets and proves that an item is sold out |
+//! | [`routing`] | finds a request's shard and forwards it to the leader |
+//! | [`shard`] | one Raft group's gate, batcher and leadership fence |
+//! | [`raft`] | the adapter to openraft |
+//! | [`storage`], [`peer`], [`client`] | log and checkpoints; node connections; client library |
+//! | [`clock`] | the wall clock |
+//! | [`ledger`] | the deterministic state machine: items, holds and buckets |
+//! | [`api`], [`codec`], [`config`] | JSON types; binary encoding; configuration |
+//! | [`runtime`] | tasks and timers, real or simulated |
+//! | [`planted`], [`printable`], `collect` | injected faults; safe text; sorted collections |
+//!
+//! [`steward`] and the `compat.rs` files only keep deprecated names working.
 
 pub mod api;
 pub mod cli;

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
-use super::maintenance::MaintenanceConfig;
+use super::config::MaintenanceConfig;
 use crate::ledger::{NodeId, ShardId};
 use crate::raft::Group;
 use crate::runtime::{self, Instant};

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
-use super::maintenance::MaintenanceConfig;
+use super::config::MaintenanceConfig;
 use crate::collect::CollectTree;
 use crate::ledger::{Command, LeaderId, LogIndex, NodeId, PauseReason};
 use crate::planted::{Fault, planted};
@@ -91,7 +91,7 @@ pub struct Comparison {
 
 impl Comparison {
     /// Makes the task; [`Comparison::run`] must be called on the shard's runtime.
-    pub fn new(
+    pub(crate) fn for_shard(
         shard: ShardHandle,
         router: Arc<Router>,
         config: MaintenanceConfig,
@@ -292,7 +292,6 @@ impl Comparison {
 mod tests {
     use super::*;
     use crate::shard::{ShardLimits, open_shard};
-    use crate::transfer::{SalesRatePolicy, TransferLimits};
 
     fn reported(digests: &[u128]) -> BTreeMap<NodeId, u128> {
         digests.iter().zip(1..).map(|(digest, node)| (NodeId(node), *digest)).collect()
@@ -361,8 +360,7 @@ mod tests {
             let place = three.led().await;
             let (shard, own) = (shards[place].clone(), three.seats[place].node);
             let (services, network) = (&shards[place..=place], three.seats[place].network.clone());
-            let (waiters, policy) = (TransferLimits::trial(), Arc::new(SalesRatePolicy));
-            let router = Router::open(own, services, Vec::new(), network, waiters, policy);
+            let router = Arc::new(Router::new(own, services.to_vec(), Vec::new(), network));
             let config = MaintenanceConfig {
                 checkpoint_log_bytes: u64::MAX,
                 checkpoint_commands: u64::MAX,
@@ -372,7 +370,7 @@ mod tests {
                 own,
             };
             let (_stop, stopped) = watch::channel(false);
-            let mut comparison = Comparison::new(shard.clone(), router, config, stopped);
+            let mut comparison = Comparison::for_shard(shard.clone(), router, config, stopped);
             until("a fresh quorum", || shard.leads()).await;
             let first = comparison.next_index().await.expect("a new leadership compares");
             comparison.pause(first, &reported(&[7, 8]));

@@ -8,32 +8,16 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 use super::checkpoints::CheckpointSchedule;
-use crate::ledger::{Answer, Command, LeaderId, NodeId};
+use super::config::MaintenanceConfig;
+use crate::ledger::{Answer, Command, LeaderId};
 use crate::routing::Router;
 use crate::runtime::{self, Instant};
-use crate::shard::{Outcome, Reply, ShardHandle};
+use crate::shard::{Outcome, ShardHandle};
 
 /// How often a steward looks around.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// How long an entry of the steward may take.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// What a steward goes by.
-#[derive(Debug, Clone, Copy)]
-pub struct MaintenanceConfig {
-    /// A checkpoint is due after so many bytes of log.
-    pub checkpoint_log_bytes: u64,
-    /// A checkpoint is due after so many commands.
-    pub checkpoint_commands: u64,
-    /// A checkpoint is due after so long with a change that not both of the last two cover.
-    pub checkpoint_every: Duration,
-    /// Replicas are compared this often while anything changes.
-    pub compare_every: Duration,
-    /// Leadership moves to its preferred node at most this often.
-    pub prefer_every: Duration,
-    /// This node.
-    pub own: NodeId,
-}
 
 /// One shard's steward.
 pub struct Maintenance {
@@ -66,7 +50,7 @@ impl Tenure {
 
 impl Maintenance {
     /// Makes a steward; [`Maintenance::run`] must be called on the shard's runtime.
-    pub fn new(
+    pub(crate) fn for_shard(
         shard: ShardHandle,
         router: Arc<Router>,
         config: MaintenanceConfig,
@@ -125,10 +109,7 @@ impl Maintenance {
         self.timed = leader;
         let deadline = runtime::now() + COMMAND_TIMEOUT;
         let reply = self.router.command_on(self.shard.shard(), Command::Advance, deadline).await;
-        match reply {
-            Reply { outcome: Outcome::Answered(Answer::Advanced { swept }), .. } => swept > 0,
-            Reply { .. } => false,
-        }
+        matches!(reply.outcome, Outcome::Answered(Answer::Advanced { swept }) if swept > 0)
     }
 
     /// Brings leadership to its preferred node when that is caught up, at most every so often:
@@ -157,6 +138,7 @@ impl Maintenance {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ledger::NodeId;
 
     /// A leadership that was moved by hand went back within a second to the node that the shard
     /// prefers, when its steward had not moved anything for a minute.

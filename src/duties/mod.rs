@@ -2,7 +2,9 @@
 
 mod checkpoints;
 mod comparison;
+mod config;
 mod maintenance;
 
 pub use comparison::Comparison;
-pub use maintenance::{Maintenance, MaintenanceConfig};
+pub use config::MaintenanceConfig;
+pub use maintenance::Maintenance;

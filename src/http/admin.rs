@@ -14,7 +14,9 @@ use super::problem::{Failure, Stamp};
 use super::{trouble, wire};
 use crate::api::{self, ProblemKind};
 use crate::ledger::{NodeId, SchemaRange, Settings};
-use crate::shard::{Adopt, LogStatus, MemberSpec, NodeStatus, Role, ShardStatus};
+use crate::routing::MemberSpec;
+use crate::service::{Adopt, LogStatus, NodeStatus};
+use crate::shard::{Role, ShardStatus};
 
 /// The most members that `begin` takes.
 const MEMBERS_MAX: usize = 64;

@@ -27,7 +27,8 @@ use super::{
 use crate::api::{self, ProblemKind};
 use crate::ledger::{Answer, Command, Found, OperationKind, Query, SchemaVersion, ShardId};
 use crate::runtime::{self, Instant};
-use crate::shard::{Consistency, Hop, NodeApi, Question, Reply, Request as Ask};
+use crate::service::NodeApi;
+use crate::shard::{Consistency, Hop, Question, Reply, Request as Ask};
 
 /// A body above its limit is read on up to so many times the limit, and thrown away.
 const DRAIN_FACTOR: usize = 4;

@@ -13,7 +13,8 @@ use super::problem::Failure;
 use super::{trouble, wire};
 use crate::api::{Severity, Trouble};
 use crate::planted::Fault;
-use crate::shard::{NodeStatus, Role};
+use crate::service::NodeStatus;
+use crate::shard::Role;
 
 /// Says why a node has no shards to answer for, and what to do: it has stopped, or it belongs to no
 /// cluster yet.

@@ -22,7 +22,8 @@ use super::route::Route;
 use super::{health, wire};
 use crate::api::ProblemKind;
 use crate::ledger::PauseReason;
-use crate::shard::{Histogram, NodeStatus, Role, ShardStatus};
+use crate::service::NodeStatus;
+use crate::shard::{Histogram, Role, ShardStatus};
 
 /// `GET /metrics`
 pub(crate) fn answer(front: &Front, call: &Call) -> Result<Response, Failure> {

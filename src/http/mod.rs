@@ -61,7 +61,7 @@ pub use serve::{Connections, serve};
 use std::time::Duration;
 
 #[allow(unused_imports)]
-use crate::shard::NodeApi;
+use crate::service::NodeApi;
 
 /// The bounds of the HTTP room.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -23,8 +23,8 @@ use crate::ledger::{
 use crate::membership::{
     ClusterView, JoinClaim, Order, OrderError, OrderOutcome, OrderPlan, describe_step, progress,
 };
+use crate::routing::uuid_hex;
 use crate::runtime;
-use crate::shard::uuid_hex;
 
 /// How long a token lets somebody in when nobody says.
 const VALID_MS: u64 = 3_600_000;

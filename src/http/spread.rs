@@ -12,7 +12,8 @@ use crate::ledger::{
     home_shard,
 };
 use crate::runtime;
-use crate::shard::{Consistency, NodeStatus};
+use crate::service::NodeStatus;
+use crate::shard::Consistency;
 
 /// The region of an item that names none.
 pub(crate) const DEFAULT_REGION: &str = "default";

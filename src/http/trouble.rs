@@ -4,7 +4,9 @@
 use super::health;
 use crate::api::{Severity, Trouble};
 use crate::ledger::PauseReason;
-use crate::shard::{MemberSpec, NodeStatus, Role, ShardStatus};
+use crate::routing::MemberSpec;
+use crate::service::NodeStatus;
+use crate::shard::{Role, ShardStatus};
 
 /// A replica that has applied all of its log but so many entries is told of.
 const BEHIND_ENTRIES_MAX: u64 = 10_000;

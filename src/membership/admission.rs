@@ -1,23 +1,17 @@
 //! The admission of a new machine: a token, used once, for an id.
 
-use std::sync::Arc;
-
+use super::coordinator::Coordinator;
 use super::member_rpc::member_spec;
 use super::operation::cancel;
-use super::order::OrderError;
-use super::preflight::RuleViolation;
+use super::order::{ATTEMPTS_MAX, OrderError, RuleViolation, violation};
 use super::progress::enter_step;
-use super::token::read_token;
+use super::token::{read_token, token_fingerprint};
 use crate::ledger::{
     NodeId, NodeOperation, OperationKind, OperationState, OperationStep, Roster, SchemaRange,
     SchemaVersion, Seat, SeatRole, UnixMs,
 };
-use crate::routing::Router;
+use crate::routing::MemberSpec;
 use crate::runtime::Instant;
-use crate::shard::MemberSpec;
-
-/// How often a claim is judged anew when another change came first.
-const ATTEMPTS_MAX: usize = 8;
 
 /// What a new machine says of itself.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -48,10 +42,6 @@ pub struct Admission {
     pub members: Vec<MemberSpec>,
 }
 
-fn rule<T>(name: &'static str, words: impl Into<String>) -> Result<T, RuleViolation> {
-    Err(RuleViolation { name, words: words.into() })
-}
-
 /// Writes a claim into a roster of a cluster that writes this schema version. `None`: it stands
 /// there already.
 pub(crate) fn admit(
@@ -62,15 +52,15 @@ pub(crate) fn admit(
 ) -> Result<(NodeId, Option<(Roster, UnixMs)>), RuleViolation> {
     const ANOTHER: &str = "run `holdfast node add` for another one";
     let Some(known) = roster.operations.get(&operation) else {
-        return rule("token-is-known", format!("the cluster knows no such token: {ANOTHER}"));
+        return violation("token-is-known", format!("the cluster knows no such token: {ANOTHER}"));
     };
-    let used = || rule("token-is-new", format!("the token was used or given up: {ANOTHER}"));
+    let used = || violation("token-is-new", format!("the token was used or given up: {ANOTHER}"));
     let Some(ticket) = known.ticket else { return used() };
     if ticket.print != print {
-        return rule("token-is-known", format!("the cluster knows no such token: {ANOTHER}"));
+        return violation("token-is-known", format!("the cluster knows no such token: {ANOTHER}"));
     }
     if !claim.reads.has(active) {
-        return rule("schema-version", claim.reads.beyond(active));
+        return violation("schema-version", claim.reads.beyond(active));
     }
     let seat = roster.nodes.get(&known.node);
     // It has come before: the answer was lost, or it was restarted.
@@ -83,31 +73,27 @@ pub(crate) fn admit(
         return used();
     }
     if now >= ticket.expires_at {
-        return rule("token-is-valid", format!("the token has expired: {ANOTHER}"));
+        return violation("token-is-valid", format!("the token has expired: {ANOTHER}"));
     }
     if let Some(seat) = seat.filter(|seat| !seat.region.is_empty() && seat.region != claim.region) {
-        return rule(
-            "region-is-invited",
-            format!(
-                "the token is for a machine of region {}, and this one is of {}: set node.region, \
+        let message = format!(
+            "the token is for a machine of region {}, and this one is of {}: set node.region, \
                  or {ANOTHER}",
-                seat.region, claim.region
-            ),
+            seat.region, claim.region
         );
+        return violation("region-is-invited", message);
     }
     let taken = roster.present().find(|(node, seat)| {
         Some(*node) != known.replaces
             && (seat.peer_addr == claim.peer_addr || seat.http_addr == claim.http_addr)
     });
     if let Some((node, seat)) = taken {
-        return rule(
-            "address-is-free",
-            format!(
-                "node {node} is at {} and {}: set peer.advertise and http.advertise of this \
+        let message = format!(
+            "node {node} is at {} and {}: set peer.advertise and http.advertise of this \
                  machine to its own addresses",
-                seat.peer_addr, seat.http_addr
-            ),
+            seat.peer_addr, seat.http_addr
         );
+        return violation("address-is-free", message);
     }
     let mut next = roster.clone();
     let idle = next.running().is_none();
@@ -160,28 +146,28 @@ pub(crate) fn expire_invitations(roster: &mut Roster, now: UnixMs) -> bool {
     !late.is_empty()
 }
 
-impl Router {
+impl Coordinator {
     /// Lets a new machine in that has a token.
     ///
     /// # Errors
     ///
     /// [`OrderError`].
-    pub async fn admit(
-        self: Arc<Router>,
+    pub(crate) async fn admit(
+        &self,
         claim: JoinClaim,
         deadline: Instant,
     ) -> Result<Admission, OrderError> {
         let Some((operation, token)) = read_token(&claim.token) else {
-            return Err(OrderError::Rule(RuleViolation {
-                name: "token-is-known",
-                words: "this is no token: `holdfast node add` prints one".to_owned(),
-            }));
+            return Err(OrderError::rule(
+                "token-is-known",
+                "this is no token: `holdfast node add` prints one",
+            ));
         };
         self.advance_roster(deadline).await.map_err(OrderError::Unavailable)?;
         for _ in 0..ATTEMPTS_MAX {
-            let read = self.read_roster(deadline).await;
-            let (roster, now) = read.map_err(OrderError::Unavailable)?;
-            let token = (operation, self.ticket_print(operation, &token));
+            let (roster, now) =
+                self.read_roster(deadline).await.map_err(OrderError::Unavailable)?;
+            let token = (operation, token_fingerprint(&self.tag_key(), operation, &token));
             let active = self.schema_of(&roster, deadline).await?;
             let (node, change) = admit((&roster, active), &claim, token, now)?;
             let seated = match change {
@@ -196,8 +182,7 @@ impl Router {
             let members = seated.present().map(|(node, seat)| member_spec(node, seat)).collect();
             return Ok(Admission { node, operation, members });
         }
-        let words = "others change the nodes at the same time: try again";
-        Err(OrderError::Unavailable(words.to_owned()))
+        Err(OrderError::contended())
     }
 }
 

@@ -4,6 +4,8 @@
 //! which shard 0 stores. The `reconciler` of each shard then makes its Raft group match the roster.
 
 mod admission;
+mod coordinator;
+mod execution;
 mod member_rpc;
 mod operation;
 mod order;
@@ -11,18 +13,25 @@ mod preemption;
 mod preflight;
 mod progress;
 mod reconciler;
+mod removal;
 mod report;
 mod token;
 mod upgrade;
+mod view;
 
 pub use admission::{Admission, JoinClaim};
-pub use member_rpc::{Lobby, MemberStatus, member_spec, member_status};
-pub(crate) use member_rpc::{MEMBER_RPC_FRAME, MemberRequest, removal_message};
-pub use order::{Order, OrderError, OrderOutcome, StartedOperation};
-pub use preflight::{OrderPlan, RuleViolation, operation_name, plan};
+pub(crate) use coordinator::Coordinator;
+pub use member_rpc::member_spec;
+pub(crate) use member_rpc::{MEMBER_RPC_FRAME, MemberRequest, MemberResponse};
+pub use order::{Order, OrderError, OrderOutcome, OrderPlan, RuleViolation, StartedOperation};
+pub use preflight::{operation_name, plan};
 pub use progress::{
     StepView, describe_step, enter_step, next_step, progress, step_status, steps_of,
 };
 pub use reconciler::Reconciler;
+pub(crate) use removal::rejection_message;
+#[cfg(test)]
+pub(crate) use removal::removal_message;
+pub use removal::{MemberStatus, member_status};
 pub use report::{ClusterView, NodeReport, ReplicaReport, quorum};
 pub use token::token_of;

@@ -2,7 +2,6 @@
 
 use super::order::{Order, OrderError};
 use super::preemption::preempt;
-use super::preflight::RuleViolation;
 use super::progress::{enter_step, steps_of};
 use super::report::ClusterView;
 use super::token::token_fingerprint;
@@ -11,7 +10,8 @@ use crate::ledger::{
     NodeId, NodeOperation, OperationKind, OperationState, OperationStep, Roster, Seat, SeatRole,
     Ticket, UnixMs,
 };
-use crate::shard::{MemberSpec, uuid_bytes};
+use crate::routing::{MemberSpec, uuid_bytes};
+use crate::shard::millis;
 
 /// Makes the roster of a cluster whose membership was never changed.
 pub(crate) fn first_roster(members: &[MemberSpec], now: UnixMs) -> Roster {
@@ -38,7 +38,7 @@ pub(crate) fn first_roster(members: &[MemberSpec], now: UnixMs) -> Roster {
 pub(crate) fn begin(
     roster: &mut Roster,
     order: &Order,
-    sight: &ClusterView,
+    view: &ClusterView,
     now: UnixMs,
     secret: &[u8; 16],
     tag_key: &[u8; 16],
@@ -46,36 +46,26 @@ pub(crate) fn begin(
     let id = roster.next_operation;
     roster.next_operation = id.saturating_add(1);
     let kind = order.kind().unwrap_or(OperationKind::Undrain);
-    let superseded = roster.running().filter(|(_, running)| order.supersedes(running, sight));
+    let superseded = roster.running().filter(|(_, running)| order.supersedes(running, view));
     let superseded = superseded.map(|(other, _)| other);
     if let Some(other) = superseded {
-        preempt(roster, other, id, sight, now);
+        preempt(roster, other, id, view, now);
     }
-    let (node, replaces, valid) = match order {
-        Order::Add { valid, region, .. } => {
-            (invite(roster, region.as_deref(), now), None, Some(*valid))
-        }
-        Order::Replace { node, valid } => (invite(roster, None, now), Some(*node), Some(*valid)),
-        Order::Promote { node }
-        | Order::Demote { node, .. }
-        | Order::Drain { node }
-        | Order::Undrain { node }
-        | Order::Remove { node, .. } => (*node, None, None),
-        Order::Cancel { .. }
-        | Order::Transfer { .. }
-        | Order::Checkpoint { .. }
-        | Order::Upgrade => (NodeId(0), None, None),
+    let (node, replaces, valid) = if let Order::Add { valid, region, .. } = order {
+        (invite(roster, region.as_deref(), now), None, Some(*valid))
+    } else if let Order::Replace { node, valid } = order {
+        (invite(roster, None, now), Some(*node), Some(*valid))
+    } else {
+        (order.subject().unwrap_or_default(), None, None)
     };
     let ticket = valid.map(|valid| Ticket {
         print: token_fingerprint(tag_key, id, secret),
-        expires_at: UnixMs(
-            now.0.saturating_add(u64::try_from(valid.as_millis()).unwrap_or(u64::MAX)),
-        ),
+        expires_at: UnixMs(now.0.saturating_add(millis(valid))),
     });
     let state = if ticket.is_some() { OperationState::Waiting } else { OperationState::Running };
     let first = match superseded {
         // A dead node leads nothing, and its vote is waited for until it is to go.
-        Some(_) if kind == OperationKind::Remove && !sight.is_alive(node) => OperationStep::Forget,
+        Some(_) if kind == OperationKind::Remove && !view.is_alive(node) => OperationStep::Forget,
         Some(_) | None => steps_of(kind).first().copied().unwrap_or(OperationStep::End),
     };
     let operation = NodeOperation {
@@ -117,9 +107,8 @@ fn invite(roster: &mut Roster, region: Option<&str>, now: UnixMs) -> NodeId {
 
 /// Gives up an operation whose machine has not come, or that waits for its turn.
 pub(crate) fn cancel(roster: &mut Roster, id: u64, now: UnixMs) -> Result<(), OrderError> {
-    let rule = |name, words| OrderError::Rule(RuleViolation { name, words });
     let Some(operation) = roster.operations.get_mut(&id) else {
-        return Err(rule("operation-is-known", format!("there is no operation {id}")));
+        return Err(OrderError::rule("operation-is-known", format!("there is no operation {id}")));
     };
     match operation.state {
         OperationState::Waiting => {}
@@ -128,10 +117,10 @@ pub(crate) fn cancel(roster: &mut Roster, id: u64, now: UnixMs) -> Result<(), Or
                 "operation {id} has begun and goes on. To end it, take out the node that it brings \
                  in, or a dead one that it waits for: `holdfast node remove`"
             );
-            return Err(rule("operation-waits", words));
+            return Err(OrderError::rule("operation-waits", words));
         }
         OperationState::Done | OperationState::Cancelled => {
-            return Err(rule("operation-waits", format!("operation {id} has ended")));
+            return Err(OrderError::rule("operation-waits", format!("operation {id} has ended")));
         }
     }
     operation.state = OperationState::Cancelled;

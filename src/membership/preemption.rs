@@ -9,8 +9,7 @@
 //! Nothing here changes a membership: each shard's leader asks before it does so whether a quorum
 //! of the new voters is alive.
 
-use super::order::Order;
-use super::preflight::{RuleViolation, violation};
+use super::order::{Order, RuleViolation, violation};
 use super::progress::{enter_step, votes};
 use super::report::{ClusterView, quorum};
 use crate::ledger::{
@@ -20,24 +19,11 @@ use crate::ledger::{
 impl Order {
     /// Tells whether it takes out the very node that an operation is bringing in or waits for, or
     /// lets lead again the one that is being drained: then that operation is given up for it.
-    pub fn supersedes(&self, running: &NodeOperation, sight: &ClusterView) -> bool {
-        match self {
-            Order::Remove { node, .. } => {
-                (brings_in(running) && *node == running.node) || waits_for(running, *node, sight)
-            }
-            Order::Undrain { node } => {
-                running.kind == OperationKind::Drain && *node == running.node
-            }
-            Order::Add { .. }
-            | Order::Promote { .. }
-            | Order::Demote { .. }
-            | Order::Drain { .. }
-            | Order::Replace { .. }
-            | Order::Cancel { .. }
-            | Order::Transfer { .. }
-            | Order::Checkpoint { .. }
-            | Order::Upgrade => false,
+    pub fn supersedes(&self, running: &NodeOperation, view: &ClusterView) -> bool {
+        if let Order::Remove { node, .. } = *self {
+            return (brings_in(running) && node == running.node) || waits_for(running, node, view);
         }
+        running.kind == OperationKind::Drain && *self == Order::Undrain { node: running.node }
     }
 }
 
@@ -69,33 +55,33 @@ fn losing_vote(running: &NodeOperation) -> Option<NodeId> {
 
 /// Tells whether an operation that takes a vote waits for a dead node: the voters that stay have no
 /// quorum without it, or it would have to catch up somewhere before it votes.
-fn waits_for(running: &NodeOperation, node: NodeId, sight: &ClusterView) -> bool {
+fn waits_for(running: &NodeOperation, node: NodeId, view: &ClusterView) -> bool {
     let Some(leaver) = losing_vote(running) else { return false };
-    let mut left = sight.voters();
+    let mut left = view.voters();
     left.remove(&leaver);
-    if running.step == OperationStep::Tell || sight.is_alive(node) || !left.contains(&node) {
+    if running.step == OperationStep::Tell || view.is_alive(node) || !left.contains(&node) {
         return false;
     }
-    let alive = left.iter().filter(|voter| sight.is_alive(**voter)).count();
-    let lacks_it = |shard| sight.leader(shard).is_some_and(|(_, leader)| !votes(leader, node));
-    alive < quorum(left.len()) || sight.all_shards().any(lacks_it)
+    let alive = left.iter().filter(|voter| view.is_alive(**voter)).count();
+    let lacks_it = |shard| view.leader(shard).is_some_and(|(_, leader)| !votes(leader, node));
+    alive < quorum(left.len()) || view.all_shards().any(lacks_it)
 }
 
 /// Tells whether a node whose vote was being taken can have it back without waiting for anybody.
 /// One that votes nowhere any more has nothing to keep, and may have been a learner all along.
-fn can_keep_vote(node: NodeId, sight: &ClusterView) -> bool {
-    let has_it = |shard| sight.leader(shard).is_some_and(|(_, leader)| votes(leader, node));
-    let (mut all, mut any) = (sight.all_shards(), sight.all_shards());
-    all.all(has_it) || (sight.is_alive(node) && any.any(has_it))
+fn can_keep_vote(node: NodeId, view: &ClusterView) -> bool {
+    let has_it = |shard| view.leader(shard).is_some_and(|(_, leader)| votes(leader, node));
+    let (mut all, mut any) = (view.all_shards(), view.all_shards());
+    all.all(has_it) || (view.is_alive(node) && any.any(has_it))
 }
 
 /// Gives an operation up for another one, `by`.
-pub(crate) fn preempt(roster: &mut Roster, id: u64, by: u64, sight: &ClusterView, now: UnixMs) {
+pub(crate) fn preempt(roster: &mut Roster, id: u64, by: u64, view: &ClusterView, now: UnixMs) {
     let Some(running) = roster.operations.get(&id).cloned() else { return };
     let (mut state, mut note) = (OperationState::Cancelled, format!("given up for operation {by}"));
     match losing_vote(&running) {
         None => {}
-        Some(leaver) if can_keep_vote(leaver, sight) => {
+        Some(leaver) if can_keep_vote(leaver, view) => {
             if let Some(seat) = roster.nodes.get_mut(&leaver) {
                 (seat.role, seat.drained, seat.since) = (SeatRole::Voter, false, now);
             }
@@ -122,23 +108,23 @@ pub(crate) fn preempt(roster: &mut Roster, id: u64, by: u64, sight: &ClusterView
 
 /// Returns what is seen as it will be when the operation that runs has given way to an order;
 /// `None` when none does.
-pub(crate) fn after_preemption(order: &Order, sight: &ClusterView) -> Option<ClusterView> {
-    let (id, running) = sight.roster.running()?;
-    if !order.supersedes(running, sight) {
+pub(crate) fn after_preemption(order: &Order, view: &ClusterView) -> Option<ClusterView> {
+    let (id, running) = view.roster.running()?;
+    if !order.supersedes(running, view) {
         return None;
     }
-    let mut after = sight.clone();
-    preempt(&mut after.roster, id, sight.roster.next_operation, sight, UnixMs::default());
+    let mut after = view.clone();
+    preempt(&mut after.roster, id, view.roster.next_operation, view, UnixMs::default());
     Some(after)
 }
 
 /// Says which node goes as well when an operation gives way: the one that was being replaced, if it
 /// can do nothing to keep its vote.
 pub(crate) fn collateral_removal(
-    sight: &ClusterView,
+    view: &ClusterView,
     after: Option<&ClusterView>,
 ) -> Option<String> {
-    let (id, running) = sight.roster.running()?;
+    let (id, running) = view.roster.running()?;
     let left = after?.roster.operations.get(&id)?;
     let goes = running.kind == OperationKind::Replace && left.state == OperationState::Queued;
     goes.then(|| {
@@ -164,8 +150,8 @@ impl RuleViolation {
 
 /// Refuses to replace a node that does not vote yet, or does not come: another machine would wait
 /// for its turn behind it, for ever.
-pub(crate) fn may_be_replaced(node: NodeId, sight: &ClusterView) -> Result<(), RuleViolation> {
-    let learns = sight.roster.nodes.get(&node).is_some_and(|seat| seat.role == SeatRole::Learner);
+pub(crate) fn may_be_replaced(node: NodeId, view: &ClusterView) -> Result<(), RuleViolation> {
+    let learns = view.roster.nodes.get(&node).is_some_and(|seat| seat.role == SeatRole::Learner);
     if learns {
         let words = format!(
             "node {node} does not vote: `holdfast node remove {node}` takes it out, and `holdfast \
@@ -173,8 +159,8 @@ pub(crate) fn may_be_replaced(node: NodeId, sight: &ClusterView) -> Result<(), R
         );
         return violation("node-votes", words);
     }
-    let Some((id, running)) = sight.roster.running() else { return Ok(()) };
-    if !brings_in(running) || running.node != node || sight.is_alive(node) {
+    let Some((id, running)) = view.roster.running() else { return Ok(()) };
+    if !brings_in(running) || running.node != node || view.is_alive(node) {
         return Ok(());
     }
     let words = format!(
@@ -198,7 +184,7 @@ mod tests {
 
     /// What is seen while an operation runs: the voters of each shard, and who answers. Node 1
     /// leads everything.
-    fn sight(
+    fn view(
         seats: &[(u64, SeatRole)],
         (kind, step, node, replaces): (OperationKind, OperationStep, u64, Option<u64>),
         shards: &[&[u64]],
@@ -251,10 +237,10 @@ mod tests {
     }
 
     /// Takes an order that passes the preflight.
-    fn take(order: &Order, sight: &ClusterView) -> Roster {
-        plan(order, sight).expect("it may");
-        let mut roster = sight.roster.clone();
-        let id = begin(&mut roster, order, sight, UnixMs(9), &[0; 16], &[0; 16]);
+    fn take(order: &Order, view: &ClusterView) -> Roster {
+        plan(order, view).expect("it may");
+        let mut roster = view.roster.clone();
+        let id = begin(&mut roster, order, view, UnixMs(9), &[0; 16], &[0; 16]);
         let (running, operation) = roster.running().expect("it runs");
         assert_eq!((running, operation.step), (id, OperationStep::Forget), "a dead node");
         roster
@@ -273,7 +259,7 @@ mod tests {
     #[test]
     fn removal_that_waits_for_a_dead_voter_is_taken_back_for_the_removal_of_that_one() {
         let runs = (OperationKind::Remove, OperationStep::Forget, 3, None);
-        let seen = sight(&REMOVAL, runs, &[&[1, 2, 3], &[1, 2, 3]], &[1, 3]);
+        let seen = view(&REMOVAL, runs, &[&[1, 2, 3], &[1, 2, 3]], &[1, 3]);
         let refused = plan(&remove(2, false), &seen).expect_err("node 3 counts again");
         assert_eq!(refused.name, "three-voters", "{refused:?}");
         let after = take(&remove(2, true), &seen);
@@ -285,10 +271,10 @@ mod tests {
     #[test]
     fn operation_that_waits_for_nobody_gives_way_to_no_other() {
         let runs = (OperationKind::Remove, OperationStep::Forget, 3, None);
-        let all_alive = sight(&REMOVAL, runs, &[&[1, 2, 3]], &[1, 2, 3]);
+        let all_alive = view(&REMOVAL, runs, &[&[1, 2, 3]], &[1, 2, 3]);
         let mut five = REMOVAL.to_vec();
         five.extend([(4, SeatRole::Voter), (5, SeatRole::Voter)]);
-        let can_spare_it = sight(&five, runs, &[&[1, 2, 3, 4, 5]], &[1, 3, 4, 5]);
+        let can_spare_it = view(&five, runs, &[&[1, 2, 3, 4, 5]], &[1, 3, 4, 5]);
         for seen in [all_alive, can_spare_it] {
             let refused = plan(&remove(2, true), &seen).expect_err("it goes on");
             assert_eq!(refused.name, "one-operation-at-a-time", "{refused:?}");
@@ -303,7 +289,7 @@ mod tests {
         seats.push((4, SeatRole::Voter));
         let runs = (OperationKind::Replace, OperationStep::Promote, 4, Some(3));
         let refused = |alive: &[u64], seats: &[(u64, SeatRole)]| {
-            let seen = sight(seats, runs, &[&[1, 2, 3], &[1, 2, 4]], alive);
+            let seen = view(seats, runs, &[&[1, 2, 3], &[1, 2, 4]], alive);
             plan(&replace, &seen).err()
         };
         let dead = refused(&[1, 2], &seats).expect("it would wait for ever");
@@ -322,16 +308,16 @@ mod tests {
         let runs = (OperationKind::Replace, OperationStep::Promote, 4, Some(3));
         let (before, changed): (&[u64], &[u64]) = (&[1, 2, 3], &[1, 2, 4]);
         // Dead as well, but it has its vote everywhere: all is as it was.
-        let seen = sight(&seats, runs, &[before, before], &[1, 2]);
+        let seen = view(&seats, runs, &[before, before], &[1, 2]);
         let after = take(&remove(4, false), &seen);
         assert_eq!(role(&after, 3), (SeatRole::Voter, false));
         assert_eq!(role(&after, 4), (SeatRole::Leaving, true));
         // It answers, and can catch up where it has lost its vote.
-        let seen = sight(&seats, runs, &[before, changed], &[1, 2, 3]);
+        let seen = view(&seats, runs, &[before, changed], &[1, 2, 3]);
         let after = take(&remove(4, false), &seen);
         assert_eq!(role(&after, 3), (SeatRole::Voter, false));
         // It cannot: whoever waited for its return would wait for ever. So it goes, afterwards.
-        let seen = sight(&seats, runs, &[before, changed], &[1, 2]);
+        let seen = view(&seats, runs, &[before, changed], &[1, 2]);
         let refused = plan(&remove(4, false), &seen).expect_err("two are left");
         assert_eq!(refused.name, "three-voters", "{refused:?}");
         // An operator took it for the removal of node 4 alone, and lost node 3, which rebooted.

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use super::order::Order;
+use super::order::{Order, OrderPlan, RuleViolation, violation};
 use super::preemption::{after_preemption, collateral_removal, may_be_replaced};
 use super::progress::{describe_step, steps_of};
 use super::report::{ClusterView, quorum};
@@ -16,72 +16,35 @@ use crate::ledger::{
 /// Fewer voters survive no death.
 const VOTERS_MIN: usize = 3;
 
-/// A rule that an order would break.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RuleViolation {
-    /// Its name.
-    pub name: &'static str,
-    /// What would happen, with the figures, and what to do instead.
-    pub words: String,
-}
-
-impl RuleViolation {
-    /// Tells whether it speaks of a moment that may pass by itself, as an election does, or the
-    /// start of a node.
-    pub(crate) fn is_transient(&self) -> bool {
-        const TRANSIENT: [&str; 5] = [
-            "every-shard-has-a-leader",
-            "node-answers",
-            "node-stands",
-            "quorum",
-            "somebody-may-lead",
-        ];
-        TRANSIENT.contains(&self.name)
-    }
-}
-
-/// What an order would do.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct OrderPlan {
-    /// Steps, in words.
-    pub steps: Vec<String>,
-    /// What the operator should know before.
-    pub warnings: Vec<String>,
-}
-
-pub(crate) fn violation<T>(name: &'static str, words: String) -> Result<T, RuleViolation> {
-    Err(RuleViolation { name, words })
-}
-
 /// Judges an order that changes nodes, and says what it would do.
 ///
 /// # Errors
 ///
 /// The [`RuleViolation`] that it would break.
-pub fn plan(order: &Order, sight: &ClusterView) -> Result<OrderPlan, RuleViolation> {
+pub fn plan(order: &Order, view: &ClusterView) -> Result<OrderPlan, RuleViolation> {
     let Some(kind) = order.kind() else { return Ok(OrderPlan::default()) };
-    no_other_operation(order, sight)?;
-    every_shard_is_led(sight)?;
-    let after = after_preemption(order, sight);
-    let side_effect = collateral_removal(sight, after.as_ref());
-    let sight = after.as_ref().unwrap_or(sight);
+    no_other_operation(order, view)?;
+    every_shard_is_led(view)?;
+    let after = after_preemption(order, view);
+    let side_effect = collateral_removal(view, after.as_ref());
+    let view = after.as_ref().unwrap_or(view);
     let mut warnings = Vec::new();
     let names = match order {
         Order::Add { region, .. } => {
-            add(region.as_deref(), sight, &mut warnings)?;
+            add(region.as_deref(), view, &mut warnings)?;
             "the new node".to_owned()
         }
-        Order::Promote { node } => promote(*node, sight, &mut warnings)?,
+        Order::Promote { node } => promote(*node, view, &mut warnings)?,
         Order::Demote { node, fewer } => {
-            let seat = voter(*node, sight)?;
-            shrink("demoting", *node, *fewer, sight, &mut warnings)?;
+            let seat = voter(*node, view)?;
+            shrink("demoting", *node, *fewer, view, &mut warnings)?;
             seat
         }
-        Order::Drain { node } => drain(*node, sight)?,
-        Order::Undrain { node } => undrain(*node, sight)?,
-        Order::Remove { node, fewer } => remove(*node, *fewer, sight, &mut warnings)
+        Order::Drain { node } => drain(*node, view)?,
+        Order::Undrain { node } => undrain(*node, view)?,
+        Order::Remove { node, fewer } => remove(*node, *fewer, view, &mut warnings)
             .map_err(|rule| rule.with_side_effect(side_effect.as_deref()))?,
-        Order::Replace { node, .. } => replace(*node, sight, &mut warnings)?,
+        Order::Replace { node, .. } => replace(*node, view, &mut warnings)?,
         Order::Cancel { .. }
         | Order::Transfer { .. }
         | Order::Checkpoint { .. }
@@ -93,8 +56,8 @@ pub fn plan(order: &Order, sight: &ClusterView) -> Result<OrderPlan, RuleViolati
 }
 
 /// Nothing is changed through a minority.
-pub(crate) fn every_shard_is_led(sight: &ClusterView) -> Result<(), RuleViolation> {
-    let lacks = sight.all_shards().find(|shard| sight.leader(*shard).is_none());
+pub(crate) fn every_shard_is_led(view: &ClusterView) -> Result<(), RuleViolation> {
+    let lacks = view.all_shards().find(|shard| view.leader(*shard).is_none());
     match lacks {
         None => Ok(()),
         Some(shard) => violation(
@@ -108,9 +71,9 @@ pub(crate) fn every_shard_is_led(sight: &ClusterView) -> Result<(), RuleViolatio
 }
 
 /// One operation at a time; but one that holds a node up is no reason to keep it.
-fn no_other_operation(order: &Order, sight: &ClusterView) -> Result<(), RuleViolation> {
-    let Some((id, running)) = sight.roster.running() else { return Ok(()) };
-    if order.supersedes(running, sight) {
+fn no_other_operation(order: &Order, view: &ClusterView) -> Result<(), RuleViolation> {
+    let Some((id, running)) = view.roster.running() else { return Ok(()) };
+    if order.supersedes(running, view) {
         return Ok(());
     }
     // A machine that is invited waits for its turn.
@@ -142,18 +105,18 @@ pub fn operation_name(kind: OperationKind) -> &'static str {
     }
 }
 
-fn role_of(node: NodeId, sight: &ClusterView) -> Result<SeatRole, RuleViolation> {
-    match sight.roster.nodes.get(&node) {
+fn role_of(node: NodeId, view: &ClusterView) -> Result<SeatRole, RuleViolation> {
+    match view.roster.nodes.get(&node) {
         Some(seat) => Ok(seat.role),
         None => {
-            let known: Vec<String> = sight.roster.nodes.keys().map(ToString::to_string).collect();
+            let known: Vec<String> = view.roster.nodes.keys().map(ToString::to_string).collect();
             violation("node-is-known", format!("there is no node {node}: {}", known.join(", ")))
         }
     }
 }
 
-fn voter(node: NodeId, sight: &ClusterView) -> Result<String, RuleViolation> {
-    match role_of(node, sight)? {
+fn voter(node: NodeId, view: &ClusterView) -> Result<String, RuleViolation> {
+    match role_of(node, view)? {
         SeatRole::Voter => Ok(format!("node {node}")),
         SeatRole::Learner => violation("node-votes", format!("node {node} does not vote")),
         SeatRole::Invited => violation("node-votes", format!("node {node} has not come yet")),
@@ -164,39 +127,38 @@ fn voter(node: NodeId, sight: &ClusterView) -> Result<String, RuleViolation> {
 
 fn add(
     region: Option<&str>,
-    sight: &ClusterView,
+    view: &ClusterView,
     warnings: &mut Vec<String>,
 ) -> Result<(), RuleViolation> {
     let needs = SchemaVersion::REGION_INVITED;
-    if let Some(region) = region.filter(|_| sight.schema < needs) {
+    if let Some(region) = region.filter(|_| view.schema < needs) {
         let what = format!("an invitation for region {region}");
         let danger = "an older node would let any machine in by it";
-        return violation("schema-version", sight.schema.lacks(&what, needs, danger));
+        return violation("schema-version", view.schema.lacks(&what, needs, danger));
     }
-    let voters = sight.voters().len();
+    let voters = view.voters().len();
     if voters % 2 == 1 {
         warnings.push(format!(
             "{} voters survive as many deaths as {voters}: plan for an odd number",
             voters + 1
         ));
     }
-    let waiting = sight.roster.operations.values();
+    let waiting = view.roster.operations.values();
     let waiting = waiting.filter(|one| one.state == OperationState::Waiting).count();
     if waiting >= 4 {
-        return violation(
-            "few-invitations",
-            format!("{waiting} machines are awaited: start them, or cancel their operations"),
-        );
+        let message =
+            format!("{waiting} machines are awaited: start them, or cancel their operations");
+        return violation("few-invitations", message);
     }
     Ok(())
 }
 
 fn promote(
     node: NodeId,
-    sight: &ClusterView,
+    view: &ClusterView,
     warnings: &mut Vec<String>,
 ) -> Result<String, RuleViolation> {
-    match role_of(node, sight)? {
+    match role_of(node, view)? {
         SeatRole::Learner => {}
         SeatRole::Voter => return violation("node-learns", format!("node {node} votes already")),
         SeatRole::Invited => {
@@ -206,21 +168,15 @@ fn promote(
             return violation("node-learns", format!("node {node} was removed"));
         }
     }
-    if !sight.is_alive(node) {
-        return violation(
-            "node-answers",
-            format!("node {node} does not answer: a vote that never comes only costs quorum"),
-        );
+    if !view.is_alive(node) {
+        let message =
+            format!("node {node} does not answer: a vote that never comes only costs quorum");
+        return violation("node-answers", message);
     }
-    let voters = sight.voters();
-    let (after, alive) = (voters.len() + 1, alive_of(&voters, sight) + 1);
-    if alive < quorum(after) {
-        let needs = quorum(after);
-        return violation(
-            "quorum",
-            format!("would leave {alive} of {after} voters alive: needs {needs}"),
-        );
-    }
+    let mut voters = view.voters();
+    voters.insert(node);
+    has_live_quorum(&voters, view)?;
+    let after = voters.len();
     if after.is_multiple_of(2) {
         warnings.push(format!("{after} voters survive as many deaths as {}", after - 1));
     }
@@ -230,24 +186,22 @@ fn promote(
 /// Judges an operation whose machine came while another one ran, when its turn has come.
 pub(crate) fn check_queued(
     operation: &NodeOperation,
-    sight: &ClusterView,
+    view: &ClusterView,
 ) -> Result<(), RuleViolation> {
-    every_shard_is_led(sight)?;
-    let mut after = sight.voters();
-    match operation.kind {
-        OperationKind::Add => {}
-        OperationKind::Replace => {
-            after.retain(|node| Some(*node) != operation.replaces);
-        }
-        OperationKind::AddLearner
-        | OperationKind::Promote
-        | OperationKind::Demote
-        | OperationKind::Drain
-        | OperationKind::Undrain
-        | OperationKind::Remove => return Ok(()),
+    every_shard_is_led(view)?;
+    if !matches!(operation.kind, OperationKind::Add | OperationKind::Replace) {
+        return Ok(());
+    }
+    let mut after = view.voters();
+    if operation.kind == OperationKind::Replace {
+        after.retain(|node| Some(*node) != operation.replaces);
     }
     after.insert(operation.node);
-    let (all, alive, needs) = (after.len(), alive_of(&after, sight), quorum(after.len()));
+    has_live_quorum(&after, view)
+}
+
+fn has_live_quorum(voters: &BTreeSet<NodeId>, view: &ClusterView) -> Result<(), RuleViolation> {
+    let (all, alive, needs) = (voters.len(), alive_of(voters, view), quorum(voters.len()));
     if alive < needs {
         let words = format!("would leave {alive} of {all} voters alive: needs {needs}");
         return violation("quorum", words);
@@ -255,8 +209,8 @@ pub(crate) fn check_queued(
     Ok(())
 }
 
-fn alive_of(voters: &BTreeSet<NodeId>, sight: &ClusterView) -> usize {
-    voters.iter().filter(|voter| sight.is_alive(**voter)).count()
+fn alive_of(voters: &BTreeSet<NodeId>, view: &ClusterView) -> usize {
+    voters.iter().filter(|voter| view.is_alive(**voter)).count()
 }
 
 /// Judges what is left when a voter votes no more.
@@ -264,46 +218,38 @@ fn shrink(
     doing: &str,
     node: NodeId,
     fewer: bool,
-    sight: &ClusterView,
+    view: &ClusterView,
     warnings: &mut Vec<String>,
 ) -> Result<(), RuleViolation> {
-    let mut left = sight.voters();
+    let mut left = view.voters();
     left.remove(&node);
-    let (after, alive, needs) = (left.len(), alive_of(&left, sight), quorum(left.len()));
+    let (after, alive, needs) = (left.len(), alive_of(&left, view), quorum(left.len()));
     if after == 0 {
         return violation("quorum", format!("{doing} node {node} would leave no voter"));
     }
     if alive < needs {
-        return violation(
-            "quorum",
-            format!(
-                "{doing} node {node} would leave {alive} of {after} voters alive: needs {needs}. \
+        let message = format!(
+            "{doing} node {node} would leave {alive} of {after} voters alive: needs {needs}. \
                  Start the others first"
-            ),
         );
+        return violation("quorum", message);
     }
-    if after < VOTERS_MIN && sight.voters().len() >= VOTERS_MIN && !fewer {
-        return violation(
-            "three-voters",
-            format!(
-                "{doing} node {node} would leave {after} voters, which survive no death: needs \
+    if after < VOTERS_MIN && view.voters().len() >= VOTERS_MIN && !fewer {
+        let message = format!(
+            "{doing} node {node} would leave {after} voters, which survive no death: needs \
                  {VOTERS_MIN}. `holdfast node replace {node}` brings another machine in; \
                  --allow-fewer does it all the same"
-            ),
         );
+        return violation("three-voters", message);
     }
-    let may_lead =
-        |voter: &&NodeId| !sight.roster.nodes.get(*voter).is_some_and(|seat| seat.drained);
-    let (leading, needs_leading) =
-        (left.iter().filter(may_lead).count(), if after == 1 { 1 } else { needs });
-    if leading < needs_leading {
-        return violation(
-            "somebody-may-lead",
-            format!(
-                "{doing} node {node} would leave {leading} of {after} voters that may lead: needs \
-                 {needs_leading}. `holdfast node undrain` lets a drained one lead again"
-            ),
+    let may_lead = |voter: &&NodeId| !view.is_drained(**voter);
+    let leading = left.iter().filter(may_lead).count();
+    if leading < needs {
+        let message = format!(
+            "{doing} node {node} would leave {leading} of {after} voters that may lead: needs \
+                 {needs}. `holdfast node undrain` lets a drained one lead again"
         );
+        return violation("somebody-may-lead", message);
     }
     let spare = alive - needs;
     warnings.push(format!(
@@ -314,15 +260,14 @@ fn shrink(
 }
 
 /// Judges whether a shard may be handed to a node by its name.
-pub(crate) fn may_lead(node: NodeId, sight: &ClusterView) -> Result<(), RuleViolation> {
-    let named = voter(node, sight)?;
-    if sight.roster.nodes.get(&node).is_some_and(|seat| seat.drained) {
-        return violation(
-            "node-leads",
-            format!("{named} is drained: `holdfast node undrain {node}` lets it lead again"),
-        );
+pub(crate) fn may_lead(node: NodeId, view: &ClusterView) -> Result<(), RuleViolation> {
+    let named = voter(node, view)?;
+    if view.is_drained(node) {
+        let message =
+            format!("{named} is drained: `holdfast node undrain {node}` lets it lead again");
+        return violation("node-leads", message);
     }
-    match sight.told.get(&node) {
+    match view.told.get(&node) {
         None => violation("node-answers", format!("{named} does not answer: it could not win")),
         Some(report) if !report.stands => violation(
             "node-stands",
@@ -332,48 +277,44 @@ pub(crate) fn may_lead(node: NodeId, sight: &ClusterView) -> Result<(), RuleViol
     }
 }
 
-fn drain(node: NodeId, sight: &ClusterView) -> Result<String, RuleViolation> {
-    let named = voter(node, sight)?;
-    let drained = |node: &NodeId| sight.roster.nodes.get(node).is_some_and(|seat| seat.drained);
-    if drained(&node) {
+fn drain(node: NodeId, view: &ClusterView) -> Result<String, RuleViolation> {
+    let named = voter(node, view)?;
+    if view.is_drained(node) {
         return violation("node-leads", format!("node {node} is drained already"));
     }
-    let voters = sight.voters();
+    let voters = view.voters();
     let stands = |voter: &&NodeId| {
         **voter != node
-            && !drained(voter)
-            && sight.told.get(voter).is_some_and(|report| report.stands)
+            && !view.is_drained(**voter)
+            && view.told.get(voter).is_some_and(|report| report.stands)
     };
     let (eligible, all) = (voters.iter().filter(stands).count(), voters.len());
     // As many as a quorum: else the death of one more could leave a quorum without a leader.
-    let needs = if all == 1 { 1 } else { quorum(all) };
+    let needs = quorum(all);
     if eligible < needs {
-        return violation(
-            "somebody-may-lead",
-            format!("would leave {eligible} of {all} voters that may lead: needs {needs}"),
-        );
+        let message =
+            format!("would leave {eligible} of {all} voters that may lead: needs {needs}");
+        return violation("somebody-may-lead", message);
     }
     Ok(named)
 }
 
-fn undrain(node: NodeId, sight: &ClusterView) -> Result<String, RuleViolation> {
-    let named = voter(node, sight)?;
-    match sight.roster.nodes.get(&node) {
-        Some(seat) if seat.drained => Ok(named),
-        Some(_) | None => {
-            violation("node-is-drained", format!("node {node} is not drained: it may lead"))
-        }
+fn undrain(node: NodeId, view: &ClusterView) -> Result<String, RuleViolation> {
+    let named = voter(node, view)?;
+    if !view.is_drained(node) {
+        return violation("node-is-drained", format!("node {node} is not drained: it may lead"));
     }
+    Ok(named)
 }
 
 fn remove(
     node: NodeId,
     fewer: bool,
-    sight: &ClusterView,
+    view: &ClusterView,
     warnings: &mut Vec<String>,
 ) -> Result<String, RuleViolation> {
-    match role_of(node, sight)? {
-        SeatRole::Voter => shrink("removing", node, fewer, sight, warnings)?,
+    match role_of(node, view)? {
+        SeatRole::Voter => shrink("removing", node, fewer, view, warnings)?,
         SeatRole::Invited | SeatRole::Learner => {}
         SeatRole::Leaving => {
             return violation("node-is-there", format!("node {node} is being removed already"));
@@ -382,7 +323,7 @@ fn remove(
             return violation("node-is-there", format!("node {node} was removed already"));
         }
     }
-    if !sight.is_alive(node) {
+    if !view.is_alive(node) {
         warnings.push(format!(
             "node {node} does not answer: it is told when it comes back, and serves nothing then"
         ));
@@ -392,32 +333,28 @@ fn remove(
 
 fn replace(
     node: NodeId,
-    sight: &ClusterView,
+    view: &ClusterView,
     warnings: &mut Vec<String>,
 ) -> Result<String, RuleViolation> {
-    may_be_replaced(node, sight)?;
-    let named = voter(node, sight)?;
+    may_be_replaced(node, view)?;
+    let named = voter(node, view)?;
     let other = |one: &NodeOperation| one.replaces == Some(node) && !one.state.has_ended();
-    if let Some((id, _)) = sight.roster.operations.iter().find(|(_, one)| other(one)) {
-        return violation(
-            "one-replacement",
-            format!("operation {id} replaces node {node} already: cancel it first"),
-        );
+    if let Some((id, _)) = view.roster.operations.iter().find(|(_, one)| other(one)) {
+        let message = format!("operation {id} replaces node {node} already: cancel it first");
+        return violation("one-replacement", message);
     }
-    let mut left = sight.voters();
+    let mut left = view.voters();
     left.remove(&node);
     // Old and new set must each have a quorum without the node that goes.
-    let (all, alive) = (left.len() + 1, alive_of(&left, sight));
+    let (all, alive) = (left.len() + 1, alive_of(&left, view));
     let needs = quorum(all);
-    if alive < needs && !sight.is_alive(node) {
-        return violation(
-            "quorum",
-            format!(
-                "only {alive} of {all} voters are alive: needs {needs}. Start the others first"
-            ),
+    if alive < needs && !view.is_alive(node) {
+        let message = format!(
+            "only {alive} of {all} voters are alive: needs {needs}. Start the others first"
         );
+        return violation("quorum", message);
     }
-    if sight.is_alive(node) {
+    if view.is_alive(node) {
         warnings.push(format!(
             "node {node} still answers: it goes on until the new node has taken its place"
         ));
@@ -438,7 +375,7 @@ mod tests {
     }
 
     /// Nodes with their roles, of which those answer; node 1 leads both shards when it answers.
-    fn sight(seats: &[(u64, SeatRole)], alive: &[u64]) -> ClusterView {
+    fn view(seats: &[(u64, SeatRole)], alive: &[u64]) -> ClusterView {
         let nodes = seats.iter().map(|(node, role)| (NodeId(*node), seat(*role))).collect();
         let roster = Roster {
             revision: 3,
@@ -481,11 +418,11 @@ mod tests {
     /// learners, so that the only voter was one that does not lead.
     #[test]
     fn a_voter_that_may_lead_is_left() {
-        let mut sight = sight(&VOTERS[..3], &[1, 2, 3]);
-        sight.roster.nodes.get_mut(&NodeId(2)).expect("it has a seat").drained = true;
-        let refused = plan(&remove_all_the_same(3), &sight).map(drop).expect_err("only 1 may lead");
+        let mut view = view(&VOTERS[..3], &[1, 2, 3]);
+        view.roster.nodes.get_mut(&NodeId(2)).expect("it has a seat").drained = true;
+        let refused = plan(&remove_all_the_same(3), &view).map(drop).expect_err("only 1 may lead");
         assert_eq!(refused.name, "somebody-may-lead");
-        assert!(plan(&remove_all_the_same(2), &sight).is_ok(), "the drained one may go");
+        assert!(plan(&remove_all_the_same(2), &view).is_ok(), "the drained one may go");
     }
 
     #[test]
@@ -502,60 +439,60 @@ mod tests {
         let drain = |node| Order::Drain { node: NodeId(node) };
         type Expected = Result<usize, (&'static str, &'static str)>;
         let cases: Vec<(&str, Order, ClusterView, Expected)> = vec![
-            ("five to four", remove(5), sight(&VOTERS, &[1, 2, 3, 4, 5]), Ok(3)),
-            ("a dead one of five", remove(5), sight(&VOTERS, &[1, 2, 3, 4]), Ok(3)),
-            ("four voters of which three live", remove(4), sight(&VOTERS[..4], &[1, 2, 3]), Ok(3)),
+            ("five to four", remove(5), view(&VOTERS, &[1, 2, 3, 4, 5]), Ok(3)),
+            ("a dead one of five", remove(5), view(&VOTERS, &[1, 2, 3, 4]), Ok(3)),
+            ("four voters of which three live", remove(4), view(&VOTERS[..4], &[1, 2, 3]), Ok(3)),
             (
                 "a live one of three, one dead",
                 remove_all_the_same(2),
-                sight(three, &[1, 2]),
+                view(three, &[1, 2]),
                 Err(("quorum", "would leave 1 of 2 voters alive: needs 2")),
             ),
             (
                 "a live one of five, two dead",
                 remove(3),
-                sight(&VOTERS, &[1, 2, 3]),
+                view(&VOTERS, &[1, 2, 3]),
                 Err(("quorum", "would leave 2 of 4 voters alive: needs 3")),
             ),
             (
                 "three to two",
                 remove(3),
-                sight(three, &[1, 2, 3]),
+                view(three, &[1, 2, 3]),
                 Err(("three-voters", "would leave 2 voters, which survive no death: needs 3")),
             ),
-            ("three to two, insisted", remove_all_the_same(3), sight(three, &[1, 2, 3]), Ok(3)),
+            ("three to two, insisted", remove_all_the_same(3), view(three, &[1, 2, 3]), Ok(3)),
             (
                 "the last one",
                 remove_all_the_same(1),
-                sight(&VOTERS[..1], &[1]),
+                view(&VOTERS[..1], &[1]),
                 Err(("quorum", "would leave no voter")),
             ),
-            ("a learner goes freely", remove(6), sight(&learner(3), &[1, 2, 3]), Ok(3)),
-            ("a learner votes", promote(), sight(&learner(3), &[1, 2, 3, 6]), Ok(2)),
+            ("a learner goes freely", remove(6), view(&learner(3), &[1, 2, 3]), Ok(3)),
+            ("a learner votes", promote(), view(&learner(3), &[1, 2, 3, 6]), Ok(2)),
             (
                 "a learner that does not answer",
                 promote(),
-                sight(&learner(3), &[1, 2, 3]),
+                view(&learner(3), &[1, 2, 3]),
                 Err(("node-answers", "does not answer")),
             ),
-            ("a dead one is replaced", replace(3), sight(three, &[1, 2]), Ok(6)),
-            ("one of three is drained", drain(3), sight(three, &[1, 2, 3]), Ok(1)),
+            ("a dead one is replaced", replace(3), view(three, &[1, 2]), Ok(6)),
+            ("one of three is drained", drain(3), view(three, &[1, 2, 3]), Ok(1)),
             (
                 "one of three is drained, one dead",
                 drain(2),
-                sight(three, &[1, 2]),
+                view(three, &[1, 2]),
                 Err(("somebody-may-lead", "would leave 1 of 3 voters that may lead: needs 2")),
             ),
             (
                 "nobody leads",
                 remove(5),
-                sight(&VOTERS, &[]),
+                view(&VOTERS, &[]),
                 Err(("every-shard-has-a-leader", "shard 0 has no leader")),
             ),
-            ("unknown", remove(7), sight(three, &[1, 2, 3]), Err(("node-is-known", "1, 2, 3"))),
+            ("unknown", remove(7), view(three, &[1, 2, 3]), Err(("node-is-known", "1, 2, 3"))),
         ];
-        for (named, order, sight, expected) in cases {
-            match (plan(&order, &sight), expected) {
+        for (named, order, view, expected) in cases {
+            match (plan(&order, &view), expected) {
                 (Ok(plan), Ok(steps)) => assert_eq!(plan.steps.len(), steps, "{named}: {plan:?}"),
                 (Err(rule), Err((name, words))) => {
                     assert_eq!(rule.name, name, "{named}: {rule:?}");
@@ -571,7 +508,7 @@ mod tests {
     fn transfer_to_a_node_that_cannot_lead_is_refused_for_the_reason_that_it_has() {
         let mut seats = VOTERS[..3].to_vec();
         seats.push((4, SeatRole::Learner));
-        let mut seen = sight(&seats, &[1, 2]);
+        let mut seen = view(&seats, &[1, 2]);
         let words =
             |node, seen: &ClusterView| may_lead(NodeId(node), seen).expect_err("refused").words;
         assert!(may_lead(NodeId(2), &seen).is_ok());
@@ -593,7 +530,7 @@ mod tests {
 
     #[test]
     fn second_operation_is_refused_unless_it_unblocks_the_first() {
-        let mut seen = sight(&VOTERS, &[1, 2, 3, 4, 5]);
+        let mut seen = view(&VOTERS, &[1, 2, 3, 4, 5]);
         let running = NodeOperation {
             kind: OperationKind::Add,
             node: NodeId(5),

@@ -114,28 +114,28 @@ pub fn enter_step(roster: &mut Roster, id: u64, step: OperationStep, note: &str,
 }
 
 /// Shows the steps of an operation.
-pub fn progress(operation: &NodeOperation, sight: &ClusterView) -> Vec<StepView> {
+pub fn progress(operation: &NodeOperation, view: &ClusterView) -> Vec<StepView> {
     let steps = steps_of(operation.kind);
     let at = steps.iter().position(|step| *step == operation.step).unwrap_or(steps.len());
-    let view = |(place, step): (usize, &OperationStep)| {
+    let step_view = |(place, step): (usize, &OperationStep)| {
         let past = place < at || operation.state == OperationState::Done;
         let (done, detail) = if past {
             (true, String::new())
         } else if place == at && !operation.state.has_ended() {
-            step_status(*step, operation, sight)
+            step_status(*step, operation, view)
         } else {
             (false, String::new())
         };
         StepView { step: *step, done, detail }
     };
-    steps.iter().enumerate().map(view).collect()
+    steps.iter().enumerate().map(step_view).collect()
 }
 
 /// Tells whether a step is done, and how far it has come.
 pub fn step_status(
     step: OperationStep,
     operation: &NodeOperation,
-    sight: &ClusterView,
+    view: &ClusterView,
 ) -> (bool, String) {
     let node = operation.node;
     match step {
@@ -144,33 +144,25 @@ pub fn step_status(
             None => (true, String::new()),
         },
         OperationStep::Learn => {
-            on_all_shards(sight, |one| one.settled && one.members.contains(&node))
+            on_all_shards(view, |one| one.settled && one.members.contains(&node))
         }
-        OperationStep::CatchUp => caught_up(node, sight),
+        OperationStep::CatchUp => caught_up(node, view),
         OperationStep::Promote => {
-            let wanted = sight.voters();
-            on_all_shards(sight, |one| one.settled && one.voters.as_slice() == [wanted.clone()])
+            let wanted = view.voters();
+            on_all_shards(view, |one| one.settled && one.voters.as_slice() == [wanted.clone()])
         }
         OperationStep::HandOver => {
-            let leads = |shard: &ShardId| {
-                let known = sight.leader(*shard);
-                known.is_none_or(|(leader, _)| leader == node)
-            };
-            let left: Vec<ShardId> = sight.all_shards().filter(leads).collect();
-            match left.first() {
-                None => (true, String::new()),
-                Some(first) => {
-                    let count = left.len();
-                    (false, format!("{count} shards to go, shard {first} first"))
-                }
-            }
+            let leads = |shard: &ShardId| view.leader(*shard).is_none_or(|(id, _)| id == node);
+            let left: Vec<ShardId> = view.all_shards().filter(leads).collect();
+            let Some(first) = left.first() else { return (true, String::new()) };
+            (false, format!("{} shards to go, shard {first} first", left.len()))
         }
         OperationStep::Demote => {
-            on_all_shards(sight, |one| one.settled && is_uniform(one) && !votes(one, node))
+            on_all_shards(view, |one| one.settled && is_uniform(one) && !votes(one, node))
         }
         OperationStep::Forget => {
             let leaver = leaver(operation);
-            on_all_shards(sight, |one| {
+            on_all_shards(view, |one| {
                 one.settled && is_uniform(one) && !one.members.contains(&leaver)
             })
         }
@@ -189,18 +181,18 @@ pub(crate) fn votes(replica: &ReplicaReport, node: NodeId) -> bool {
 }
 
 /// Tells in how many shards the leader's word passes.
-fn on_all_shards(sight: &ClusterView, passes: impl Fn(&ReplicaReport) -> bool) -> (bool, String) {
+fn on_all_shards(view: &ClusterView, passes: impl Fn(&ReplicaReport) -> bool) -> (bool, String) {
     let (mut done, mut missing) = (0_u16, None);
-    for shard in sight.all_shards() {
-        match sight.leader(shard) {
+    for shard in view.all_shards() {
+        match view.leader(shard) {
             Some((_, leader)) if passes(leader) => done += 1,
             Some(_) => missing = missing.or_else(|| Some(format!("shard {shard} is next"))),
             None => missing = missing.or_else(|| Some(format!("shard {shard} has no leader now"))),
         }
     }
-    let all = sight.shards;
+    let all = view.shards;
     // Whoever waits must see for whom: taking that node out ends the operation.
-    let silent = sight.voters().into_iter().find(|voter| !sight.is_alive(*voter));
+    let silent = view.voters().into_iter().find(|voter| !view.is_alive(*voter));
     let silent = silent.map(|voter| format!("; node {voter} does not answer")).unwrap_or_default();
     match missing {
         None => (done == all, String::new()),
@@ -208,30 +200,26 @@ fn on_all_shards(sight: &ClusterView, passes: impl Fn(&ReplicaReport) -> bool) -
     }
 }
 
-fn caught_up(node: NodeId, sight: &ClusterView) -> (bool, String) {
-    if !sight.is_alive(node) {
+fn caught_up(node: NodeId, view: &ClusterView) -> (bool, String) {
+    if !view.is_alive(node) {
         let words = format!("node {node} does not answer: start it, or take it out again");
         return (false, words);
     }
     let (mut done, mut behind, mut unknown) = (0_u16, 0_u64, 0_u16);
-    for shard in sight.all_shards() {
-        match sight.lag(shard, node) {
+    for shard in view.all_shards() {
+        match view.lag(shard, node) {
             Some(lag) if lag <= LAG_MAX => done += 1,
             Some(lag) => behind = behind.saturating_add(lag),
             None => unknown += 1,
         }
     }
-    let all = sight.shards;
+    let all = view.shards;
     if done == all {
         return (true, String::new());
     }
-    let words = format!(
-        "{done} of {all} shards; {behind} entries behind in the others{}",
-        if unknown > 0 {
-            format!(", {unknown} of them without a leader now")
-        } else {
-            String::new()
-        }
-    );
-    (false, words)
+    let mut detail = format!("{done} of {all} shards; {behind} entries behind in the others");
+    if unknown > 0 {
+        detail += &format!(", {unknown} of them without a leader now");
+    }
+    (false, detail)
 }

@@ -17,6 +17,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 use super::admission::{drop_stale_replacement, expire_invitations};
+use super::coordinator::Coordinator;
 use super::member_rpc::member_spec;
 use super::preflight::check_queued;
 use super::progress::{enter_step, next_step, step_status};
@@ -26,9 +27,8 @@ use crate::ledger::{
     LeaderId, NodeId, OperationState, OperationStep, ROSTER_SHARD, Roster, Seat, SeatRole, UnixMs,
 };
 use crate::raft::{Member, MemberChange, Membership};
-use crate::routing::Router;
 use crate::runtime::{self, Instant};
-use crate::shard::ShardHandle;
+use crate::shard::{ShardHandle, millis};
 
 /// How often it is looked whether a membership is as the roster wants it.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -53,7 +53,7 @@ const OFFER_MAX: Duration = Duration::from_secs(5);
 /// One shard's part.
 pub struct Reconciler {
     shard: ShardHandle,
-    router: Arc<Router>,
+    coordinator: Arc<Coordinator>,
     stop: watch::Receiver<bool>,
     driven_at: Option<Instant>,
     targets: ReplicationTargets,
@@ -91,13 +91,6 @@ impl ReplicationTargets {
     }
 }
 
-/// What a membership lacks of what the roster wants.
-#[derive(Debug, Clone, PartialEq, Eq)]
-enum Due {
-    Nothing,
-    Change(MemberChange),
-}
-
 /// Returns a seat as a membership records it.
 fn member(seat: &Seat) -> Member {
     Member {
@@ -110,54 +103,40 @@ fn member(seat: &Seat) -> Member {
 
 /// Compares a membership with what the roster wants: first a change left half-way, then nodes that
 /// are missing, then the voters, then nodes that are to go.
-fn due(roster: &Roster, now: &Membership) -> Due {
+fn due(roster: &Roster, now: &Membership) -> Option<MemberChange> {
     if roster.revision == 0 || !now.committed {
-        return Due::Nothing;
+        return None;
     }
-    let stays = |seat: &&Seat| matches!(seat.role, SeatRole::Learner | SeatRole::Voter);
-    let wanted: BTreeMap<NodeId, Member> = roster
-        .nodes
-        .iter()
-        .filter(|(_, seat)| stays(seat))
-        .map(|(node, seat)| (*node, member(seat)))
-        .collect_tree();
-    let voters: BTreeSet<NodeId> = roster.seated(SeatRole::Voter).collect_tree();
-    let missing: BTreeMap<NodeId, Member> = wanted
-        .iter()
-        .filter(|(node, _)| !now.members.contains_key(node))
-        .map(|(node, member)| (*node, member.clone()))
-        .collect_tree();
+    let mut voters: BTreeSet<NodeId> = roster.seated(SeatRole::Voter).collect_tree();
     if now.is_joint() {
-        // Whoever is wanted but not in the group yet comes in afterwards.
-        let target: BTreeSet<NodeId> =
-            voters.iter().filter(|node| now.members.contains_key(node)).copied().collect_tree();
-        return if target.is_empty() {
-            Due::Nothing
-        } else {
-            Due::Change(MemberChange::Voters(target))
+        // Voters that are not in the group yet are added afterwards.
+        voters.retain(|node| now.members.contains_key(node));
+        return (!voters.is_empty()).then_some(MemberChange::Voters(voters));
+    }
+    let (mut missing, mut moved) = (BTreeMap::new(), BTreeMap::new());
+    let mut gone: BTreeSet<NodeId> = now.members.keys().copied().collect_tree();
+    let stays = |seat: &Seat| matches!(seat.role, SeatRole::Learner | SeatRole::Voter);
+    for (node, seat) in roster.nodes.iter().filter(|(_, seat)| stays(seat)) {
+        gone.remove(node);
+        let wanted = member(seat);
+        let Some(known) = now.members.get(node) else {
+            missing.insert(*node, wanted);
+            continue;
         };
+        // A member has moved only if it still has the same log.
+        if *known != wanted && known.log_uuid == wanted.log_uuid {
+            moved.insert(*node, wanted);
+        }
     }
     if !missing.is_empty() {
-        return Due::Change(MemberChange::Learners(missing));
+        Some(MemberChange::Learners(missing))
+    } else if !moved.is_empty() {
+        Some(MemberChange::Addresses(moved))
+    } else if now.voters.first() != Some(&voters) && !voters.is_empty() {
+        Some(MemberChange::Voters(voters))
+    } else {
+        (!gone.is_empty()).then_some(MemberChange::Forget(gone))
     }
-    // The same log at another address: whatever else differs is another node.
-    let moved: BTreeMap<NodeId, Member> = wanted
-        .iter()
-        .filter(|(node, member)| {
-            let known = now.members.get(node);
-            known.is_some_and(|known| known != *member && known.log_uuid == member.log_uuid)
-        })
-        .map(|(node, member)| (*node, member.clone()))
-        .collect_tree();
-    if !moved.is_empty() {
-        return Due::Change(MemberChange::Addresses(moved));
-    }
-    if now.voters.first() != Some(&voters) && !voters.is_empty() {
-        return Due::Change(MemberChange::Voters(voters));
-    }
-    let gone: BTreeSet<NodeId> =
-        now.members.keys().filter(|node| !wanted.contains_key(node)).copied().collect_tree();
-    if gone.is_empty() { Due::Nothing } else { Due::Change(MemberChange::Forget(gone)) }
 }
 
 /// Whether a leader hands over before it makes a change, since that takes its vote or its place in
@@ -180,17 +159,25 @@ fn hands_over_first(own: NodeId, change: &MemberChange, membership: &Membership)
 
 impl Reconciler {
     /// Makes it; [`Reconciler::run`] must be called on the shard's runtime.
-    pub fn new(shard: ShardHandle, router: Arc<Router>, stop: watch::Receiver<bool>) -> Reconciler {
+    pub(crate) fn for_shard(
+        shard: ShardHandle,
+        coordinator: Arc<Coordinator>,
+        stop: watch::Receiver<bool>,
+    ) -> Reconciler {
         let targets = ReplicationTargets::default();
-        Reconciler { shard, router, stop, driven_at: None, targets, last_logged: String::new() }
+        Reconciler {
+            shard,
+            coordinator,
+            stop,
+            driven_at: None,
+            targets,
+            last_logged: String::new(),
+        }
     }
 
     /// Looks after the shard's membership until the node stops.
     pub async fn run(mut self) {
-        loop {
-            if *self.stop.borrow() {
-                return;
-            }
+        while !*self.stop.borrow() {
             // Also without a fresh quorum: the member that is missed may be what it lacks.
             self.resign_if_member_moved().await;
             if self.shard.leads() {
@@ -221,7 +208,7 @@ impl Reconciler {
         }
         let since = offered.map_or(now, |(since, _)| since);
         self.targets.offered = Some((since, now));
-        let Err(why) = self.shard.hand_over(self.router.own(), None).await else {
+        let Err(why) = self.shard.hand_over(self.coordinator.router.own(), None).await else {
             return self.last_logged.clear();
         };
         if now - since < OFFER_MAX {
@@ -240,23 +227,23 @@ impl Reconciler {
     async fn reconcile(&mut self) {
         // Cheap, and mostly the end: what is applied here says that nothing is due.
         let membership = self.shard.group().membership();
-        if self.router.with_roster(|roster| due(roster, &membership)) == Due::Nothing {
+        if self.coordinator.with_roster(|roster| due(roster, &membership)).is_none() {
             return;
         }
         let Some(leadership) = self.shard.group().leadership() else { return };
         let (leader, membership) = (leadership.id, self.shard.group().membership());
-        let read = self.router.read_roster(runtime::now() + REQUEST_TIMEOUT).await;
+        let read = self.coordinator.read_roster(runtime::now() + REQUEST_TIMEOUT).await;
         let roster = match read {
             Ok((roster, _)) => roster,
             Err(why) => return self.log_once(why),
         };
-        let Due::Change(change) = due(&roster, &membership) else { return };
+        let Some(change) = due(&roster, &membership) else { return };
         if let MemberChange::Voters(target) = &change
             && let Err(why) = self.may_vote(target, &membership, &roster).await
         {
             return self.log_once(format!("the voters are not changed yet: {why}"));
         }
-        if hands_over_first(self.router.own(), &change, &membership) {
+        if hands_over_first(self.coordinator.router.own(), &change, &membership) {
             let words = match self.leave(&change, &membership).await {
                 Ok(next) => format!("node {next} leads now, and changes the members"),
                 Err(why) => format!("the members are not changed yet: {why}"),
@@ -287,7 +274,7 @@ impl Reconciler {
         change: &MemberChange,
         membership: &Membership,
     ) -> Result<NodeId, String> {
-        let own = self.router.own();
+        let own = self.coordinator.router.own();
         let stays = |node: &NodeId| match change {
             MemberChange::Voters(target) => target.contains(node),
             MemberChange::Forget(gone) => !gone.contains(node),
@@ -307,9 +294,9 @@ impl Reconciler {
         membership: &Membership,
         roster: &Roster,
     ) -> Result<(), String> {
-        let own = self.router.own();
+        let own = self.coordinator.router.own();
         let state = self.shard.group().state();
-        let silent_ms = u64::try_from(SILENT_AFTER.as_millis()).unwrap_or(u64::MAX);
+        let silent_ms = millis(SILENT_AFTER);
         let hears = |node: &NodeId| {
             *node == own || state.heard_ms.get(node).is_some_and(|age| *age <= silent_ms)
         };
@@ -332,8 +319,8 @@ impl Reconciler {
         let mut only = roster.clone();
         only.nodes.retain(|known, _| *known == node);
         loop {
-            let sight = self.router.look_at(only.clone()).await;
-            let told = sight.told.get(&node);
+            let view = self.coordinator.poll_nodes(only.clone()).await;
+            let told = view.told.get(&node);
             let told = told.ok_or_else(|| format!("node {node} does not answer"))?;
             let applied = told.replica(self.shard.shard()).map(|one| one.applied);
             let applied = applied.unwrap_or_default();
@@ -362,11 +349,11 @@ impl Reconciler {
             let is_open = roster.operations.values().any(|one| !one.state.has_ended());
             is_open.then(|| roster.clone())
         };
-        let Some(roster) = self.router.with_roster(open) else { return };
+        let Some(roster) = self.coordinator.with_roster(open) else { return };
         let ledger_time = self.shard.ledger_time().unwrap_or_default();
         if let Some(next) = self.next(roster, ledger_time).await {
             let deadline = runtime::now() + REQUEST_TIMEOUT;
-            if let Err(why) = self.router.set_roster(next, None, deadline).await {
+            if let Err(why) = self.coordinator.set_roster(next, None, deadline).await {
                 self.log_once(format!("the roster was not changed: {why}"));
             }
         }
@@ -384,8 +371,8 @@ impl Reconciler {
         if operation.step == OperationStep::Tell {
             return Some(self.finish_removal(roster, id, now).await);
         }
-        let sight: ClusterView = self.router.look_at(roster.clone()).await;
-        let (done, detail) = step_status(operation.step, &operation, &sight);
+        let view: ClusterView = self.coordinator.poll_nodes(roster.clone()).await;
+        let (done, detail) = step_status(operation.step, &operation, &view);
         if !done {
             let kind = operation.kind;
             self.log_once(format!("operation {id} ({kind:?}, {:?}): {detail}", operation.step));
@@ -404,8 +391,8 @@ impl Reconciler {
         let id = *id;
         drop_stale_replacement(&mut roster, id);
         let operation = roster.operations.get(&id)?.clone();
-        let sight = self.router.look_at(roster.clone()).await;
-        if let Err(rule) = check_queued(&operation, &sight) {
+        let view = self.coordinator.poll_nodes(roster.clone()).await;
+        if let Err(rule) = check_queued(&operation, &view) {
             self.log_once(format!("operation {id} waits: {}: {}", rule.name, rule.words));
             return None;
         }
@@ -420,7 +407,7 @@ impl Reconciler {
         let leaver = roster.operations.get(&id);
         let leaver = leaver.map(|one| one.replaces.unwrap_or(one.node)).unwrap_or_default();
         let note = match roster.nodes.get(&leaver).map(|seat| member_spec(leaver, seat)) {
-            Some(member) => match self.router.tell_removed(&member).await {
+            Some(member) => match self.coordinator.notify_removed(&member).await {
                 Ok(()) => format!("node {leaver} was told that it is removed"),
                 Err(_) => format!("node {leaver} did not answer: it is told when it comes back"),
             },
@@ -477,11 +464,11 @@ mod tests {
         let replaced = roster(&[(1, SeatRole::Leaving), (2, SeatRole::Voter)]);
         let before = group(&[&[1]], &[1, 2]);
         let votes = MemberChange::Voters(two);
-        assert_eq!(due(&replaced, &before), Due::Change(votes.clone()));
+        assert_eq!(due(&replaced, &before), Some(votes.clone()));
         assert!(!hands_over_first(one, &votes, &before), "there is nobody else to lead");
         let after = group(&[&[2]], &[1, 2]);
         let forget = MemberChange::Forget(set(&[1]));
-        assert_eq!(due(&replaced, &after), Due::Change(forget.clone()));
+        assert_eq!(due(&replaced, &after), Some(forget.clone()));
         assert!(hands_over_first(one, &forget, &after));
     }
 
@@ -528,13 +515,13 @@ mod tests {
         use SeatRole::{Invited, Learner, Leaving, Removed, Voter};
         let three = [(1, Voter), (2, Voter), (3, Voter)];
         let with = |more: &[(u64, SeatRole)]| roster(&[&three[..], more].concat());
-        let voters = |nodes: &[u64]| Due::Change(MemberChange::Voters(set(nodes)));
-        let forget = |nodes: &[u64]| Due::Change(MemberChange::Forget(set(nodes)));
-        let learn = Due::Change(MemberChange::Learners(group(&[], &[4]).members));
+        let voters = |nodes: &[u64]| Some(MemberChange::Voters(set(nodes)));
+        let forget = |nodes: &[u64]| Some(MemberChange::Forget(set(nodes)));
+        let learn = Some(MemberChange::Learners(group(&[], &[4]).members));
         let old = group(&[&[1, 2, 3]], &[1, 2, 3]);
         for (named, roster, membership, expected) in [
-            ("as it is", with(&[]), old.clone(), Due::Nothing),
-            ("invited only", with(&[(4, Invited)]), old.clone(), Due::Nothing),
+            ("as it is", with(&[]), old.clone(), None),
+            ("invited only", with(&[(4, Invited)]), old.clone(), None),
             ("a learner comes", with(&[(4, Learner)]), old.clone(), learn.clone()),
             ("a voter learns first", with(&[(4, Voter)]), old.clone(), learn),
             (
@@ -565,19 +552,19 @@ mod tests {
                 "a removed node is in nothing",
                 roster(&[(1, Voter), (2, Voter), (4, Voter), (3, Removed)]),
                 group(&[&[1, 2, 4]], &[1, 2, 4]),
-                Due::Nothing,
+                None,
             ),
             (
                 "no roster, no change",
                 Roster { revision: 0, ..with(&[(4, Voter)]) },
                 old.clone(),
-                Due::Nothing,
+                None,
             ),
             (
                 "not before the last change is committed",
                 with(&[(4, Learner)]),
                 Membership { committed: false, ..old },
-                Due::Nothing,
+                None,
             ),
         ] {
             assert_eq!(due(&roster, &membership), expected, "{named}");

@@ -95,6 +95,11 @@ impl ClusterView {
         let replica = self.told.get(&node)?.replica(shard)?;
         Some(leader.committed.0.saturating_sub(replica.applied.0))
     }
+
+    /// Returns whether the roster lists a node as drained.
+    pub(super) fn is_drained(&self, node: NodeId) -> bool {
+        self.roster.nodes.get(&node).is_some_and(|seat| seat.drained)
+    }
 }
 
 impl NodeReport {

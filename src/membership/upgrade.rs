@@ -4,23 +4,14 @@
 //! one by its own word. Who comes later is asked at the door.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
-use std::time::Duration;
 
-use super::order::{OrderError, OrderOutcome};
-use super::preflight::{OrderPlan, RuleViolation, every_shard_is_led, violation};
+use super::coordinator::Coordinator;
+use super::order::{ATTEMPTS_MAX, OrderError, OrderOutcome, OrderPlan, RuleViolation, violation};
+use super::preflight::every_shard_is_led;
 use super::report::ClusterView;
 use crate::collect::CollectTree;
-use crate::ledger::{
-    Command, NodeId, ROSTER_SHARD, Roster, SchemaRange, SchemaVersion, SetRoster, SetSchema,
-};
-use crate::routing::Router;
-use crate::runtime::{self, Instant};
-
-/// How often it is looked whether this node has applied what it has read from the leader.
-const POLL_INTERVAL: Duration = Duration::from_millis(5);
-/// How often a raise is judged anew when another change came first.
-const ATTEMPTS_MAX: usize = 8;
+use crate::ledger::{Command, NodeId, SchemaVersion, SetRoster, SetSchema};
+use crate::runtime::Instant;
 
 /// Returns the version that the cluster may go on to; `None` when no node reads more than it
 /// writes.
@@ -28,24 +19,24 @@ const ATTEMPTS_MAX: usize = 8;
 /// # Errors
 ///
 /// The [`RuleViolation`] that stands in the way.
-pub(crate) fn next_version(sight: &ClusterView) -> Result<Option<SchemaVersion>, RuleViolation> {
-    let next = sight.schema.next();
-    every_shard_is_led(sight)?;
-    let mut members: BTreeSet<NodeId> = sight.roster.present().map(|(node, _)| node).collect_tree();
-    for shard in sight.all_shards() {
-        if let Some((_, leader)) = sight.leader(shard) {
+pub(crate) fn next_version(view: &ClusterView) -> Result<Option<SchemaVersion>, RuleViolation> {
+    let next = view.schema.next();
+    every_shard_is_led(view)?;
+    let mut members: BTreeSet<NodeId> = view.roster.present().map(|(node, _)| node).collect_tree();
+    for shard in view.all_shards() {
+        if let Some((_, leader)) = view.leader(shard) {
             members.extend(&leader.members);
         }
     }
-    let reads = |node: &NodeId| sight.reads_of(*node).is_some_and(|reads| reads.has(next));
-    if members.iter().all(|node| sight.reads_of(*node).is_some() && !reads(node)) {
+    let reads = |node: &NodeId| view.reads_of(*node).is_some_and(|reads| reads.has(next));
+    if members.iter().all(|node| view.reads_of(*node).is_some() && !reads(node)) {
         return Ok(None);
     }
     let lacks = members.iter().find(|node| !reads(node));
     let Some(node) = lacks else { return Ok(Some(next)) };
     let count = members.iter().filter(|node| reads(node)).count();
     let all = members.len();
-    let why = match sight.reads_of(*node) {
+    let why = match view.reads_of(*node) {
         Some(reads) => format!(
             "node {node} reads schema versions {reads}: install a newer holdfast there (or raise \
              its `node.schema_max`)"
@@ -61,48 +52,16 @@ pub(crate) fn next_version(sight: &ClusterView) -> Result<Option<SchemaVersion>,
     )
 }
 
-impl Router {
-    /// Returns the schema version that has been applied here, and the one that this node does not
-    /// read, when the cluster has come to that.
-    pub fn schema_here(&self) -> (SchemaVersion, Option<SchemaVersion>) {
-        let place = self.place(ROSTER_SHARD);
-        let active = place.map(|place| place.replica.read().ledger.schema());
-        let beyond = place.and_then(|place| place.replica.beyond());
-        (active.unwrap_or_default(), beyond)
-    }
-
-    /// Returns the schema versions that this node reads.
-    pub fn reads_here(&self) -> SchemaRange {
-        let all = SchemaRange::up_to(SchemaVersion::NEWEST);
-        self.place(ROSTER_SHARD).map_or(all, |place| place.replica.reads())
-    }
-
-    /// Returns the schema version as of a roster that was read from its leader.
-    pub(crate) async fn schema_of(
-        self: &Arc<Router>,
-        roster: &Roster,
-        deadline: Instant,
-    ) -> Result<SchemaVersion, OrderError> {
-        // A raise raises the roster's revision too.
-        while self.with_roster(|here| here.revision < roster.revision) {
-            if runtime::now() >= deadline {
-                let words = "this node has not applied yet what its leader has: try again";
-                return Err(OrderError::Unavailable(words.to_owned()));
-            }
-            runtime::sleep(POLL_INTERVAL).await;
-        }
-        Ok(self.schema_here().0)
-    }
-
+impl Coordinator {
     /// Takes the cluster to the next schema version.
     pub(crate) async fn upgrade(
-        self: &Arc<Router>,
+        &self,
         dry_run: bool,
         deadline: Instant,
     ) -> Result<OrderOutcome, OrderError> {
         for _ in 0..ATTEMPTS_MAX {
-            let (next, sight, _) = self.check(deadline, next_version).await?;
-            let active = sight.schema;
+            let (next, view, _) = self.check(deadline, next_version).await?;
+            let active = view.schema;
             let Some(to) = next else {
                 let words =
                     format!("the schema version is {active}, the newest that any node reads");
@@ -116,7 +75,7 @@ impl Router {
                 );
                 return Ok(OrderOutcome::Planned(OrderPlan { steps, warnings: vec![warning] }));
             }
-            let after = ClusterView { schema: to, ..sight };
+            let after = ClusterView { schema: to, ..view };
             let further = match next_version(&after) {
                 Ok(Some(next)) => format!("; every node reads {next} too: run it again"),
                 Ok(None) | Err(_) => String::new(),
@@ -129,20 +88,19 @@ impl Router {
                 return Ok(OrderOutcome::Done(words));
             }
         }
-        let words = "others change the nodes at the same time: try again";
-        Err(OrderError::Unavailable(words.to_owned()))
+        Err(OrderError::contended())
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ledger::{LeaderId, Seat, SeatRole, ShardId};
+    use crate::ledger::{LeaderId, Roster, SchemaRange, Seat, SeatRole, ShardId};
     use crate::membership::report::{NodeReport, ReplicaReport};
 
     const TWO: SchemaVersion = SchemaVersion(2);
 
-    fn sight(newest: &[(u64, Option<u16>)]) -> ClusterView {
+    fn view(newest: &[(u64, Option<u16>)]) -> ClusterView {
         let voter = Seat { role: SeatRole::Voter, log_uuid: [1; 16], ..Seat::default() };
         let nodes = newest.iter().map(|(node, _)| (NodeId(*node), voter.clone())).collect();
         let members: BTreeSet<NodeId> = newest.iter().map(|(node, _)| NodeId(*node)).collect();
@@ -174,26 +132,26 @@ mod tests {
 
     #[test]
     fn version_goes_on_only_when_every_member_of_every_shard_reads_the_next() {
-        let all = sight(&[(1, Some(2)), (2, Some(2)), (3, Some(2))]);
+        let all = view(&[(1, Some(2)), (2, Some(2)), (3, Some(2))]);
         assert_eq!(next_version(&all), Ok(Some(TWO)));
-        let one_lacks = next_version(&sight(&[(1, Some(2)), (2, Some(2)), (3, Some(1))]));
+        let one_lacks = next_version(&view(&[(1, Some(2)), (2, Some(2)), (3, Some(1))]));
         let rule = one_lacks.expect_err("node 3 does not read it");
         assert_eq!(rule.name, "every-node-reads-it");
         assert!(rule.words.contains("2 of 3 nodes read schema version 2: needs 3"), "{rule:?}");
         assert!(rule.words.contains("node 3 reads schema versions 1 to 1"), "{rule:?}");
-        let rule = next_version(&sight(&[(1, Some(2)), (2, None), (3, Some(2))]));
+        let rule = next_version(&view(&[(1, Some(2)), (2, None), (3, Some(2))]));
         let rule = rule.expect_err("node 2 is silent");
         assert!(rule.words.contains("node 2 does not answer"), "{rule:?}");
-        let rule = next_version(&sight(&[(1, Some(2)), (2, Some(0)), (3, Some(2))]));
+        let rule = next_version(&view(&[(1, Some(2)), (2, Some(0)), (3, Some(2))]));
         let rule = rule.expect_err("a build that announces nothing reads the first");
         assert!(rule.words.contains("node 2 reads schema versions 1 to 1"), "{rule:?}");
-        let old = sight(&[(1, Some(1)), (2, Some(1))]);
+        let old = view(&[(1, Some(1)), (2, Some(1))]);
         assert_eq!(next_version(&old), Ok(None));
     }
 
     #[test]
     fn a_member_of_one_shard_counts_also_when_the_roster_lets_it_go() {
-        let mut seen = sight(&[(1, Some(2)), (2, Some(2)), (3, None)]);
+        let mut seen = view(&[(1, Some(2)), (2, Some(2)), (3, None)]);
         seen.roster.nodes.remove(&NodeId(3));
         let rule = next_version(&seen).expect_err("shard 0 still sends to node 3");
         assert!(rule.words.contains("node 3 does not answer"), "{rule:?}");
@@ -201,7 +159,7 @@ mod tests {
 
     #[test]
     fn without_a_leader_of_every_shard_nothing_is_raised() {
-        let seen = ClusterView { shards: 2, ..sight(&[(1, Some(2))]) };
+        let seen = ClusterView { shards: 2, ..view(&[(1, Some(2))]) };
         let rule = next_version(&seen).expect_err("shard 1 has no leader");
         assert_eq!(rule.name, "every-shard-has-a-leader");
     }

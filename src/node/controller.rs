@@ -22,8 +22,10 @@ use crate::config::Config;
 use crate::ledger::{SchemaVersion, ShardId};
 use crate::membership::OrderError;
 use crate::peer::Spawner;
+use crate::routing::{MemberSpec, uuid_bytes, uuid_hex};
 use crate::runtime::{self, Instant};
-use crate::shard::{Adopt, Adopted, LogStatus, MemberSpec, Outcome, Reply, uuid_bytes, uuid_hex};
+use crate::service::{Adopt, Adopted, LogStatus};
+use crate::shard::{Outcome, Reply};
 use crate::storage::{Disk, Identity, IdentityError, NodeLog, ShardLogState, create_dir_durably};
 
 /// How long a failed node stays up, so that `/readyz` and the metrics can show the reason.
@@ -454,7 +456,7 @@ impl NodeController {
             return Err(format!("node {}: log_uuid is 32 hexadecimal digits", wrong.node));
         }
         if let Some(running) = self.running() {
-            return if running.router.members() == members {
+            return if running.service.router.members() == members {
                 running.found(&members).await
             } else {
                 Err("this node runs with other members".to_owned())

@@ -9,11 +9,10 @@ use super::health::full_disk::{floor_bytes, log_status, sync_seconds};
 use super::running::run_on;
 use crate::ledger::{Ledger, LogIndex, SchemaVersion, ShardId, UnixMs};
 use crate::membership::{ClusterView, JoinClaim, Order, OrderError, OrderOutcome};
+use crate::routing::{MemberSpec, uuid_hex};
 use crate::runtime::{self, Instant};
-use crate::shard::{
-    Adopt, Adopted, Histogram, JoinGrant, MemberSpec, NodeApi, NodeStatus, Reply, Request,
-    SchemaStatus, Timers, uuid_hex,
-};
+use crate::service::{Adopt, Adopted, JoinGrant, NodeApi, NodeStatus, SchemaStatus, Timers};
+use crate::shard::{Histogram, Reply, Request};
 
 /// A handle to a node's desk, as HTTP holds it.
 #[derive(Debug, Clone)]
@@ -42,8 +41,8 @@ impl NodeApi for NodeHandle {
     fn ask(&self, request: Request) -> BoxFuture<'static, Reply> {
         match self.0.running() {
             Some(running) => {
-                let router = Arc::clone(&running.router);
-                Box::pin(async move { router.answer(request).await })
+                let service = Arc::clone(&running.service);
+                Box::pin(async move { service.answer(request).await })
             }
             None => {
                 let reply = self.0.not_serving();
@@ -55,8 +54,8 @@ impl NodeApi for NodeHandle {
     fn ask_many(&self, requests: Vec<Request>) -> BoxFuture<'static, Vec<Reply>> {
         match self.0.running() {
             Some(running) => {
-                let router = Arc::clone(&running.router);
-                Box::pin(async move { router.answer_all(requests).await })
+                let service = Arc::clone(&running.service);
+                Box::pin(async move { service.answer_all(requests).await })
             }
             None => {
                 let replies = vec![self.0.not_serving(); requests.len()];
@@ -102,12 +101,12 @@ impl NodeApi for NodeHandle {
             NodePhase::Running(running) => {
                 status.cluster_id = Some(uuid_hex(&running.identity.cluster_id));
                 status.node = running.identity.node;
-                status.members = running.router.members();
+                status.members = running.service.router.members();
                 status.shards = running.shards.iter().map(|shard| shard.status()).collect();
                 status.clocks = running.clocks.status();
                 status.abstains = running.abstains();
-                status.schema.active = running.router.schema_here().0;
-                status.stock = running.router.stock_traffic();
+                status.schema.active = running.service.coordinator.local_schema().0;
+                status.stock = running.service.exchange.traffic();
                 status.log = log_status(running);
             }
         }
@@ -126,7 +125,7 @@ impl NodeApi for NodeHandle {
 
     fn read_replica(&self, shard: ShardId, read: &mut dyn FnMut(&Ledger, LogIndex)) {
         let Some(running) = self.0.running() else { return };
-        let Some(place) = running.router.place(shard) else { return };
+        let Some(place) = running.service.router.shard(shard) else { return };
         let state = place.replica.read();
         read(&state.ledger, state.applied.map_or(LogIndex(0), |at| at.index));
     }
@@ -136,7 +135,7 @@ impl NodeApi for NodeHandle {
     }
 
     fn schema(&self) -> SchemaVersion {
-        self.0.running().map(|own| own.router.schema_here().0).unwrap_or_default()
+        self.0.running().map(|own| own.service.coordinator.local_schema().0).unwrap_or_default()
     }
 
     fn adopt(&self, offer: Adopt) -> BoxFuture<'static, Result<Adopted, String>> {
@@ -150,8 +149,8 @@ impl NodeApi for NodeHandle {
     fn sight(&self, deadline: Instant) -> BoxFuture<'static, Result<ClusterView, OrderError>> {
         let running = self.0.running().ok_or_else(|| self.0.unavailable());
         Box::pin(async move {
-            let router = Arc::clone(&running?.router);
-            Ok(router.sight(deadline).await?.0)
+            let service = Arc::clone(&running?.service);
+            Ok(service.coordinator.view(deadline).await?.0)
         })
     }
 
@@ -164,8 +163,8 @@ impl NodeApi for NodeHandle {
         let running = self.0.running().ok_or_else(|| self.0.unavailable());
         let secret = (self.0.parts.random)();
         Box::pin(async move {
-            let router = Arc::clone(&running?.router);
-            router.order(order, rehearsal, secret, deadline).await
+            let service = Arc::clone(&running?.service);
+            service.coordinator.order(order, rehearsal, secret, deadline).await
         })
     }
 
@@ -179,9 +178,9 @@ impl NodeApi for NodeHandle {
             let running = running?;
             let (cluster_id, settings) =
                 (running.identity.cluster_id, running.identity.settings.clone());
-            let router = Arc::clone(&running.router);
+            let service = Arc::clone(&running.service);
             drop(running);
-            let admission = router.admit(claim, deadline).await?;
+            let admission = service.coordinator.admit(claim, deadline).await?;
             Ok(JoinGrant { cluster_id, settings, admission })
         })
     }

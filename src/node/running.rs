@@ -16,9 +16,8 @@ use super::health::clocks::{Clocks, NodeConversation};
 use super::parts::Parts;
 use crate::collect::CollectTree;
 use crate::config::Config;
-use crate::duties::{Comparison, Maintenance, MaintenanceConfig};
+use crate::duties::MaintenanceConfig;
 use crate::ledger::{NodeId, ShardId};
-use crate::membership::{Lobby, Reconciler};
 use crate::peer::{
     AcceptedConnection, ConnectionHandler, Conversation, Hello, Lane, Listener, LocalIdentity,
     Network, PeerId, Spawner,
@@ -27,19 +26,17 @@ use crate::planted::{Fault, planted};
 use crate::raft::{
     Group, Member, PeerDirectory, RaftConversation, SnapshotConversation, StartOptions, start_group,
 };
-use crate::routing::{ForwardConversation, LeaderPreference, Router};
+use crate::routing::{LeaderPreference, MemberSpec, uuid_bytes};
 use crate::runtime::{self, Instant};
-use crate::shard::{
-    Abstaining, AgreedClock, FenceCause, MemberSpec, ShardHandle, ShardLimits, open_shard,
-    uuid_bytes,
-};
+use crate::service::{ForwardConversation, Lobby, Service};
+use crate::shard::{Abstaining, AgreedClock, FenceCause, ShardHandle, ShardLimits, open_shard};
 use crate::storage::{Ballast, Checkpoints, Identity, LogOptions, NodeLog, PageWorker};
-use crate::transfer::{Balancer, Delivery, SalesRatePolicy, TransferLimits};
+use crate::transfer::{SalesRatePolicy, TransferLimits};
 
 /// A node's part in its cluster.
 pub(crate) struct Running {
     pub(super) identity: Identity,
-    pub(super) router: Arc<Router>,
+    pub(super) service: Arc<Service>,
     pub(super) shards: Vec<ShardHandle>,
     pub(super) log: NodeLog,
     pub(super) clocks: Arc<Clocks>,
@@ -181,7 +178,7 @@ impl NodeStartup {
             shards.push(opened.await?);
             spawners.push(spawner);
         }
-        let router = Router::open(
+        let service = Service::open(
             node,
             &shards,
             self.members.clone(),
@@ -191,37 +188,27 @@ impl NodeStartup {
         );
         let (stop, stopped) = watch::channel(false);
         for (shard, spawner) in shards.iter().zip(&spawners) {
-            let rules = self.steward_rules();
-            let steward =
-                Maintenance::new(shard.clone(), Arc::clone(&router), rules, stopped.clone());
-            let comparison =
-                Comparison::new(shard.clone(), Arc::clone(&router), rules, stopped.clone());
-            spawner(Box::pin(steward.run()));
-            spawner(Box::pin(comparison.run()));
-            let delivery = Delivery::new(shard.clone(), Arc::clone(&router), stopped.clone());
-            let balance = Balancer::new(shard.clone(), Arc::clone(&router), stopped.clone());
-            spawner(Box::pin(delivery.run()));
-            spawner(Box::pin(balance.run()));
-            let resize = Reconciler::new(shard.clone(), Arc::clone(&router), stopped.clone());
-            spawner(Box::pin(resize.run()));
+            for task in service.background_tasks(shard, self.steward_rules(), &stopped) {
+                spawner(task);
+            }
         }
         let vacated_addr = if self.has_granted_no_lease() {
             None
         } else {
-            self.wait_out_leases(&network, &router, began).await?
+            self.wait_out_leases(&network, &service, began).await?
         };
-        let service = PeerService {
+        let peers = PeerService {
             book: book.clone(),
             groups: shards.iter().map(|shard| shard.group().clone()).collect(),
             spawners: spawners.clone(),
-            router: Arc::clone(&router),
+            service: Arc::clone(&service),
             front: self.front.clone(),
             desk: self.parts.desk.clone(),
             clocks: Arc::clone(&clocks),
         };
         let addr = self.config.peer.listen.to_string();
         let listener = network
-            .listen(&addr, Arc::new(service))
+            .listen(&addr, Arc::new(peers))
             .await
             .map_err(|error| NodeError::io(format!("listening for peers on {addr}"), error))?;
         for shard in &shards {
@@ -230,7 +217,7 @@ impl NodeStartup {
         Ok(Running {
             ballast: Arc::new(self.ballast()),
             identity: self.identity,
-            router,
+            service,
             shards,
             log,
             clocks,
@@ -256,12 +243,12 @@ impl NodeStartup {
     async fn wait_out_leases(
         &self,
         network: &Network,
-        router: &Arc<Router>,
+        service: &Arc<Service>,
         began: Instant,
     ) -> Result<Option<String>, NodeError> {
         let node = self.identity.node;
         // The others know best: what this directory tells may be from before the node moved last.
-        let reported = router.ask_roster().await;
+        let reported = service.coordinator.poll_roster().await;
         let reported =
             reported.and_then(|mut roster| roster.nodes.remove(&node)).map(|seat| seat.peer_addr);
         let stored = self.members.iter().find(|member| member.node == node);
@@ -410,7 +397,7 @@ impl Running {
 
     /// Returns what asking the others for their time takes.
     pub(super) fn clock_parts(&self) -> (Arc<Clocks>, Network, Vec<MemberSpec>) {
-        (Arc::clone(&self.clocks), self.network.clone(), self.router.members())
+        (Arc::clone(&self.clocks), self.network.clone(), self.service.router.members())
     }
 
     /// Keeps this node from standing for election for this reason, or lets it stand again.
@@ -482,11 +469,11 @@ impl Running {
     /// Hands every leadership over, as far as there is somebody to take it.
     pub(super) async fn transfer_leaderships(&self) {
         let own = self.identity.node;
-        if self.router.members().iter().all(|member| member.node == own) {
+        if self.service.router.members().iter().all(|member| member.node == own) {
             return;
         }
         let handovers = self.shards.iter().map(|shard| async move {
-            let preferred = self.router.preferred(shard.shard());
+            let preferred = self.service.router.preferred(shard.shard());
             match shard.hand_over_rather(own, preferred).await {
                 Ok(()) => {}
                 // The last of a cluster that stops has nobody left.
@@ -530,8 +517,8 @@ impl Running {
     }
 }
 
-fn node_conversation(clocks: &Arc<Clocks>, router: &Arc<Router>) -> Box<dyn Conversation> {
-    let forward = ForwardConversation::new(Arc::clone(router));
+fn node_conversation(clocks: &Arc<Clocks>, service: &Arc<Service>) -> Box<dyn Conversation> {
+    let forward = ForwardConversation::new(Arc::clone(service));
     Box::new(NodeConversation::new(Arc::clone(clocks), forward))
 }
 
@@ -540,7 +527,7 @@ struct PeerService {
     book: PeerDirectory,
     groups: Vec<Group>,
     spawners: Vec<Spawner>,
-    router: Arc<Router>,
+    service: Arc<Service>,
     front: Spawner,
     desk: PageWorker,
     clocks: Arc<Clocks>,
@@ -550,22 +537,22 @@ impl ConnectionHandler for PeerService {
     fn open(&self, hello: &Hello) -> Result<AcceptedConnection, String> {
         if !self.book.knows(&hello.from) && !planted(Fault::ForeignLog) {
             // A stranger may ask how it stands, and nothing else, until it is none.
-            let (router, peer) = (Arc::clone(&self.router), hello.from);
+            let (service, peer) = (Arc::clone(&self.service), hello.from);
             if hello.lane != Lane::Forward {
-                return Err(router.stranger_words(&peer));
+                return Err(service.coordinator.rejection_message(&peer));
             }
             let (book, clocks) = (self.book.clone(), Arc::clone(&self.clocks));
-            let (inside, from) = (Arc::clone(&router), peer);
+            let (inside, from) = (Arc::clone(&service), peer);
             let let_in = move || book.knows(&from).then(|| node_conversation(&clocks, &inside));
             return Ok(AcceptedConnection {
-                conversation: Box::new(Lobby::new(router, peer, let_in)),
+                conversation: Box::new(Lobby::new(service, peer, let_in)),
                 spawner: Arc::clone(&self.front),
             });
         }
         let shard = hello.shard.map(|shard| usize::from(shard.0));
         match (hello.lane, shard) {
             (Lane::Forward, None) => Ok(AcceptedConnection {
-                conversation: node_conversation(&self.clocks, &self.router),
+                conversation: node_conversation(&self.clocks, &self.service),
                 spawner: Arc::clone(&self.front),
             }),
             (Lane::Vote | Lane::Append | Lane::Snapshot, Some(shard)) => {

@@ -173,4 +173,17 @@ impl Directory {
     pub(crate) fn forget_name(&self, name: NameRef<'_>) {
         self.forget(name, u64::MAX);
     }
+
+    /// Returns the shard of a bucket, if known. Bucket 0 always lives on the home shard.
+    pub(crate) fn shard_of_bucket(&self, bucket: BucketRef) -> Option<ShardId> {
+        if bucket.bucket == BucketId(0) {
+            return Some(bucket.home);
+        }
+        Some(self.numbered(item_of(bucket))?.place_of(bucket.bucket)?.shard)
+    }
+}
+
+/// Returns the item that a bucket belongs to.
+pub(crate) fn item_of(bucket: BucketRef) -> ItemRef {
+    ItemRef { home: bucket.home, item: bucket.item }
 }

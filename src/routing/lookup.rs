@@ -3,22 +3,24 @@
 //! From this node's own replica of the item's home when it knows the item, else from the home's
 //! leader. What is learned only chooses whom to ask; the ledgers decide.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
-use std::time::Duration;
+use std::collections::BTreeSet;
 
 use futures_util::future::join_all;
 
 use super::bucket_rpc::{BucketRequest, BucketResponse};
+use super::directory::item_of;
+use super::replies::{PartialReplies, Positioned, ShardGroups, no_such_shard};
 use super::router::Router;
-use super::target::{item_of_key_lookup, item_routed_by_buyer, unlocated_bucket};
+use super::target::{LastRoute, item_of_key_lookup, item_routed_by_buyer, unlocated_bucket};
 use crate::collect::CollectTree;
 use crate::ledger::{
-    Answer, BucketRef, Found, ItemCursor, ItemName, ItemRef, NameRef, PauseReason, Query, Refusal,
-    Scope, ShardId, home_shard,
+    Answer, BucketRef, Found, ItemCursor, ItemName, NameRef, PauseReason, Query, Scope, ShardId,
+    home_shard,
 };
-use crate::runtime::{self, Instant};
-use crate::shard::{Addressed, Hop, Outcome, Question, Reply, reply};
+use crate::runtime::Instant;
+use crate::shard::{
+    Addressed, Consistency, Outcome, Question, Reply, Request, is_expired, late_or_paused,
+};
 
 /// What could not be learned.
 #[derive(Debug, Default)]
@@ -40,13 +42,44 @@ impl LookupFailures {
 }
 
 impl Router {
+    /// Groups requests by shard. Answers local reads and unroutable requests at once.
+    pub(crate) async fn group(
+        &self,
+        requests: Vec<Request>,
+        deadline: Instant,
+    ) -> (ShardGroups, PartialReplies) {
+        let questions = requests.iter().map(|request| &request.question);
+        let failures = self.learn_missing(questions, deadline).await;
+        if let Some(first) = requests.first() {
+            self.learn_first(&first.question);
+        }
+        let mut replies = PartialReplies::new(requests.len());
+        let (mut groups, mut last) = (ShardGroups::default(), LastRoute::default());
+        for (at, Request { question, consistency, .. }) in requests.into_iter().enumerate() {
+            let shard = last.shard_of(&question, self.shard_count(), &self.directory);
+            let shard = shard.filter(|_| !failures.blocks(&question));
+            let Some(handle) = shard.and_then(|shard| self.shard(shard)) else {
+                replies.put(at, self.unroutable(&question, &failures));
+                continue;
+            };
+            if consistency == Consistency::Local
+                && let Some(reply) = handle.answer_from_memory(&question, consistency)
+            {
+                replies.put(at, reply);
+            } else {
+                groups.push(at, Addressed { shard: handle.shard(), question, consistency });
+            }
+        }
+        (groups, replies)
+    }
+
     /// Learns the layouts without which these questions cannot be routed, and anew those of keys
     /// whose fate is asked for.
     ///
     /// An item that was deleted is there on its other shards until they have heard of it. They
     /// would void a key in the life that is over, while it makes a hold in the next one.
     pub(crate) async fn learn_missing(
-        self: &Arc<Router>,
+        &self,
         questions: impl IntoIterator<Item = &Question>,
         deadline: Instant,
     ) -> LookupFailures {
@@ -82,68 +115,55 @@ impl Router {
 
     /// Looks for a bucket's shard: in this node's replica of its home, then at the home's leader.
     /// Tells whether that has said that there is no such bucket.
-    async fn is_absent(self: &Arc<Router>, bucket: BucketRef, deadline: Instant) -> bool {
-        let item = ItemRef { home: bucket.home, item: bucket.item };
-        let Some(place) = self.place(item.home) else { return true };
-        let here = place.replica.read().ledger.item_numbered(item.home, item.item);
+    async fn is_absent(&self, bucket: BucketRef, deadline: Instant) -> bool {
+        let item = item_of(bucket);
+        let Some(handle) = self.shard(item.home) else { return true };
+        let here = handle.replica.read().ledger.item_numbered(item.home, item.item);
         if let Some(view) = here {
             self.directory.learn(&view);
         }
-        if self.shard_of_bucket(bucket).is_some() {
+        if self.directory.shard_of_bucket(bucket).is_some() {
             return false;
         }
-        match self.parley(item.home, BucketRequest::Layout(item), deadline).await {
-            Some(BucketResponse::Layout(Some(view))) => {
-                self.directory.learn(&view);
-                self.shard_of_bucket(bucket).is_none()
-            }
-            Some(BucketResponse::Layout(None)) => true,
-            Some(_) | None => false,
-        }
+        let response = if handle.is_leader() {
+            self.local_layout(item.home, item)
+        } else {
+            self.call_leader(item.home, BucketRequest::Layout(item), deadline).await
+        };
+        let Some(BucketResponse::Layout(view)) = response else { return false };
+        let Some(view) = view else { return true };
+        self.directory.learn(&view);
+        self.directory.shard_of_bucket(bucket).is_none()
     }
 
     /// The answer to a question that could not be routed.
     pub(crate) fn unroutable(&self, question: &Question, failures: &LookupFailures) -> Reply {
-        if failures.blocks(question) {
+        let bucket = unlocated_bucket(question, &self.directory);
+        let may_exist = bucket.is_some_and(|bucket| !failures.absent.contains(&bucket));
+        if may_exist || failures.blocks(question) {
             return late_or_paused(failures.is_late, PauseReason::QuorumLost);
         }
-        match unlocated_bucket(question, &self.directory) {
-            // Where it lives is not known now. Nothing was taken.
-            Some(bucket) if !failures.absent.contains(&bucket) => {
-                late_or_paused(failures.is_late, PauseReason::QuorumLost)
-            }
-            Some(_) | None => no_such_shard(),
-        }
+        no_such_shard()
     }
 
     /// Asks questions that went astray where they belong: by what was learned meanwhile, else by
     /// what their items' homes say now. Each once; those that belong nowhere else are left out.
-    pub(crate) async fn redirect(
-        self: &Arc<Router>,
-        misrouted: Vec<(usize, Addressed)>,
+    pub(crate) async fn regroup(
+        &self,
+        misrouted: Positioned,
         deadline: Instant,
-        hop: Hop,
-    ) -> Vec<(usize, Reply)> {
-        if misrouted.is_empty() {
-            return Vec::new();
-        }
+    ) -> (ShardGroups, Vec<(usize, Reply)>) {
         let instead = |asked: &Addressed| {
             self.shard_for(&asked.question).filter(|shard| *shard != asked.shard)
         };
-        let failures = misrouted.iter().filter(|(_, asked)| instead(asked).is_none());
-        let failures = failures
-            .filter_map(|(_, asked)| item_routed_by_buyer(&asked.question))
-            .map(|name| name.owned());
-        let failures: BTreeSet<ItemName> = failures.collect_tree();
-        let learning = failures.iter().map(|name| self.learn(name.borrowed(), deadline));
-        let learned = Box::pin(join_all(learning)).await;
-        let silent: BTreeSet<_> = failures
-            .iter()
-            .zip(learned)
-            .filter(|(_, learned)| !learned)
-            .map(|(name, _)| name)
-            .collect_tree();
-        let mut by_shard: BTreeMap<ShardId, (Vec<usize>, Vec<Addressed>)> = BTreeMap::new();
+        let stale = misrouted.iter().filter(|(_, asked)| instead(asked).is_none());
+        let stale = stale.filter_map(|(_, asked)| item_routed_by_buyer(&asked.question));
+        let stale: BTreeSet<ItemName> = stale.map(|name| name.owned()).collect_tree();
+        let learned =
+            join_all(stale.iter().map(|name| self.learn(name.borrowed(), deadline))).await;
+        let silent = stale.into_iter().zip(learned).filter(|(_, learned)| !learned);
+        let silent: BTreeSet<_> = silent.map(|(name, _)| name).collect_tree();
+        let mut groups = ShardGroups::default();
         let mut unknown = Vec::new();
         for (at, asked) in misrouted {
             let Some(name) = item_routed_by_buyer(&asked.question) else {
@@ -156,39 +176,26 @@ impl Router {
                 continue;
             };
             if let Some(shard) = instead(&asked) {
-                let (order, group) = by_shard.entry(shard).or_default();
-                order.push(at);
-                group.push(Addressed { shard, ..asked });
+                groups.push(at, Addressed { shard, ..asked });
             } else if silent.contains(&name.owned()) {
                 // That shard does not have it, and nobody says which one does: that is no answer.
                 unknown.push((at, late_or_paused(is_expired(deadline), PauseReason::Moving)));
             }
         }
-        let groups = by_shard.into_iter().map(|(shard, (order, asked))| async move {
-            let answered = self.answer_group(shard, asked, deadline, hop).await;
-            order.into_iter().zip(answered.replies).collect::<Vec<_>>()
-        });
-        let answered = Box::pin(join_all(groups)).await;
-        answered.into_iter().flatten().chain(unknown).collect()
+        (groups, unknown)
     }
 
     /// Learns where an item's buckets live from its home's leader; `false` when that says nothing.
-    pub(crate) async fn learn(self: &Arc<Router>, name: NameRef<'_>, deadline: Instant) -> bool {
+    pub(crate) async fn learn(&self, name: NameRef<'_>, deadline: Instant) -> bool {
         let home = home_shard(name, self.shard_count());
         let question = Question::query(Query::Item(name.owned()), Some(home));
-        let reply = self.ask_shard(home, question, deadline).await;
-        match reply.outcome {
-            Outcome::Found(Found::Item(view)) => self.directory.learn(&view),
-            Outcome::Found(Found::NotFound) => self.directory.forget_name(name),
-            Outcome::Found(_)
-            | Outcome::Answered(_)
-            | Outcome::InFlight
-            | Outcome::Paused(_)
-            | Outcome::Overloaded
-            | Outcome::Late
-            | Outcome::Unknown
-            | Outcome::Elsewhere { .. }
-            | Outcome::NotServing(_) => return false,
+        let outcome = self.ask_shard(home, question, deadline).await.outcome;
+        if let Outcome::Found(Found::Item(view)) = &outcome {
+            self.directory.learn(view);
+        } else if outcome == Outcome::Found(Found::NotFound) {
+            self.directory.forget_name(name);
+        } else {
+            return false;
         }
         true
     }
@@ -196,13 +203,13 @@ impl Router {
     /// Learns the layout of the item that a batch begins with, and mostly consists of, from this
     /// node's own replica of its home: a new item's is not in the directory yet, and its buckets'
     /// shards would say that they do not own the buyers.
-    pub(crate) fn learn_first(&self, question: &Question) {
+    fn learn_first(&self, question: &Question) {
         let Some(name) = item_routed_by_buyer(question) else { return };
         if self.directory.named(name).is_some() {
             return;
         }
-        let Some(place) = self.place(home_shard(name, self.shard_count())) else { return };
-        let Some(state) = place.replica.try_read() else { return };
+        let Some(handle) = self.shard(home_shard(name, self.shard_count())) else { return };
+        let Some(state) = handle.replica.try_read() else { return };
         let found = state.ledger.query(&Query::Item(name.owned()));
         drop(state);
         if let Found::Item(view) = found
@@ -214,9 +221,14 @@ impl Router {
 
     /// Learns the layouts of some more items whose home's replica is here, and tells where to go
     /// on.
-    pub fn learn_some(&self, shard: ShardId, from: ItemCursor, steps: usize) -> ItemCursor {
-        let Some(place) = self.place(shard) else { return from };
-        let state = place.replica.read();
+    pub(crate) fn scan_layouts(
+        &self,
+        shard: ShardId,
+        from: ItemCursor,
+        steps: usize,
+    ) -> ItemCursor {
+        let Some(handle) = self.shard(shard) else { return from };
+        let state = handle.replica.read();
         let (items, next) = state.ledger.spread_from(from, steps);
         let views: Vec<_> = items
             .into_iter()
@@ -241,22 +253,7 @@ impl Router {
     }
 }
 
-/// Tells whether a deadline has passed. Peers get it in whole ms, and give up that much earlier.
-pub(crate) fn is_expired(deadline: Instant) -> bool {
-    runtime::now() + Duration::from_millis(1) >= deadline
-}
-
-/// Answers a question whose lookup failed. A caller's short deadline is no fault of the shard.
-pub(crate) fn late_or_paused(is_late: bool, reason: PauseReason) -> Reply {
-    reply(if is_late { Outcome::Late } else { Outcome::Paused(reason) })
-}
-
 /// Whether it changes a hold that it names.
 fn is_of_a_hold(question: &Question) -> bool {
     matches!(question, Question::Command(command) if matches!(command.scope(), Scope::Hold { .. }))
-}
-
-/// The answer to a question about a hold or bucket that is nowhere.
-pub(crate) fn no_such_shard() -> Reply {
-    reply(Outcome::Answered(Answer::Refused(Refusal::HoldNotFound)))
 }

@@ -2,16 +2,23 @@
 
 mod bucket_rpc;
 mod directory;
+mod dispatch;
 mod forward;
 mod leader_preference;
 mod lookup;
+mod member;
 mod replies;
 mod router;
 mod target;
 
-pub(crate) use bucket_rpc::{BucketRequest, BucketResponse, Pull, WaitingUnits, pair_of};
-pub(crate) use directory::SpreadLayout;
-pub use forward::{FORWARD_FRAME, ForwardConversation};
+pub(crate) use bucket_rpc::{
+    BUCKET_RPC_FRAME, BucketRequest, BucketResponse, Pull, StockFinding, WaitingUnits,
+};
+pub use bucket_rpc::{Rank, TransferRequest};
+pub(crate) use directory::{SpreadLayout, item_of};
+pub use forward::FORWARD_FRAME;
+pub(crate) use forward::ShardEnvelope;
 pub use leader_preference::LeaderPreference;
-pub(crate) use router::Place;
-pub use router::Router;
+pub use member::{MemberSpec, uuid_bytes, uuid_hex};
+pub(crate) use replies::{Positioned, Routed, ShardGroups, is_dry, is_misrouted, no_such_shard};
+pub(crate) use router::Router;

@@ -3,8 +3,10 @@
 //! Only those of which nothing was taken are: leadership was on its way to another node, or the
 //! shard does not own what the question names.
 
-use crate::ledger::{Answer, Found, PauseReason, Refusal};
-use crate::shard::{Addressed, Outcome, Reply, reply};
+use std::collections::BTreeMap;
+
+use crate::ledger::{Answer, Found, PauseReason, Refusal, ShardId};
+use crate::shard::{Addressed, Outcome, Reply};
 
 /// Tells whether a shard may have been asked that does not own what the question names. Of a key's
 /// receipt it says that there is nothing, as of an item that nobody knows.
@@ -41,51 +43,64 @@ impl PartialReplies {
 
     /// What has no reply by now is unknown.
     pub(crate) fn finish(self) -> Vec<Reply> {
-        let lost = || reply(Outcome::Unknown);
-        self.0.into_iter().map(|one| one.unwrap_or_else(lost)).collect()
+        self.0.into_iter().map(|one| one.unwrap_or_else(Reply::unknown)).collect()
     }
-}
-
-/// Replies to questions that were put to one shard.
-#[derive(Debug)]
-pub(crate) struct Answered {
-    pub(crate) replies: Vec<Reply>,
-    /// Those that the shard does not own, with their places.
-    pub(crate) misrouted: Vec<(usize, Addressed)>,
-}
-
-impl Answered {
-    /// Replies of which none says that the question went astray.
-    pub(crate) fn all(replies: Vec<Reply>) -> Answered {
-        Answered { replies, misrouted: Vec::new() }
-    }
-}
-
-/// What this node made of the questions that it was asked.
-#[derive(Debug)]
-pub(crate) struct Here {
-    pub(crate) answered: Answered,
-    /// Those of which nothing was taken because leadership moves, with their places.
-    pub(crate) moved: Vec<(usize, Addressed)>,
-}
-
-impl Here {
-    pub(crate) fn all(replies: Vec<Reply>) -> Here {
-        Here { answered: Answered::all(replies), moved: Vec::new() }
-    }
-}
-
-/// The questions whose replies are of a kind, with their places.
-pub(crate) fn those<Q>(
-    replies: &[Reply],
-    questions: &[Q],
-    is_one: fn(&Reply) -> bool,
-    addressed: impl Fn(&Q) -> Addressed,
-) -> Vec<(usize, Addressed)> {
-    let pairs = replies.iter().zip(questions).enumerate();
-    pairs.filter(|(_, (reply, _))| is_one(reply)).map(|(at, (_, q))| (at, addressed(q))).collect()
 }
 
 pub(crate) fn is_moving(reply: &Reply) -> bool {
     matches!(reply.outcome, Outcome::Paused(PauseReason::Moving))
+}
+
+/// Tells whether a placement found too little in its bucket.
+pub(crate) fn is_dry(reply: &Reply) -> bool {
+    matches!(&reply.outcome, Outcome::Answered(Answer::Refused(Refusal::InsufficientStock { .. })))
+}
+
+/// The answer to a question about a hold or bucket that is nowhere.
+pub(crate) fn no_such_shard() -> Reply {
+    Reply::bare(Outcome::Answered(Answer::Refused(Refusal::HoldNotFound)))
+}
+
+/// Questions, each with the position of its reply.
+pub(crate) type Positioned = Vec<(usize, Addressed)>;
+
+/// The replies of one shard, and the questions that may succeed on a second attempt.
+#[derive(Debug, Default)]
+pub(crate) struct Routed {
+    pub(crate) replies: Vec<Reply>,
+    /// Placements that found too little stock in a bucket that this node leads.
+    pub(crate) dry: Positioned,
+    /// Questions that this node rejected because its leadership is moving.
+    pub(super) moved: Positioned,
+    /// Questions that may belong to another shard.
+    pub(crate) misrouted: Positioned,
+}
+
+impl Routed {
+    /// Gives all `count` questions the same final outcome.
+    pub(super) fn all(outcome: Outcome, count: usize) -> Routed {
+        Routed { replies: vec![Reply::bare(outcome); count], ..Routed::default() }
+    }
+}
+
+/// Returns the questions whose replies match.
+pub(super) fn select(
+    replies: &[Reply],
+    matches: fn(&Reply) -> bool,
+    question_at: impl Fn(usize) -> Addressed,
+) -> Positioned {
+    (0..replies.len()).filter(|at| matches(&replies[*at])).map(|at| (at, question_at(at))).collect()
+}
+
+/// Questions grouped by shard, with the positions of their replies.
+#[derive(Debug, Default)]
+pub(crate) struct ShardGroups(pub(crate) BTreeMap<ShardId, (Vec<usize>, Vec<Addressed>)>);
+
+impl ShardGroups {
+    #[inline]
+    pub(super) fn push(&mut self, at: usize, asked: Addressed) {
+        let (positions, questions) = self.0.entry(asked.shard).or_default();
+        positions.push(at);
+        questions.push(asked);
+    }
 }

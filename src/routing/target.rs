@@ -2,8 +2,8 @@
 
 use super::directory::Directory;
 use crate::ledger::{
-    BucketId, BucketRef, Change, CommandOf, HoldId, ItemName, ItemRef, NameRef, PlaceRef,
-    Placement, Query, ROSTER_SHARD, ScopeRef, ShardId, home_shard,
+    BucketRef, Change, CommandOf, HoldId, ItemName, NameRef, PlaceRef, Placement, Query,
+    ROSTER_SHARD, ScopeRef, ShardId, home_shard,
 };
 use crate::raft::{PackedCommand, PackedPlace};
 use crate::shard::Question;
@@ -105,12 +105,7 @@ pub(crate) fn shard_of(question: &Question, shards: u16, directory: &Directory) 
             // `not-owner` for the others.
             Some(owner.map_or_else(|| home_shard(name, shards), |place| place.shard))
         }
-        // Bucket 0 lives on the home shard for ever.
-        Target::Bucket(BucketRef { home, bucket: BucketId(0), .. }) => Some(home),
-        Target::Bucket(bucket) => {
-            let layout = directory.numbered(ItemRef { home: bucket.home, item: bucket.item })?;
-            Some(layout.place_of(bucket.bucket)?.shard)
-        }
+        Target::Bucket(bucket) => directory.shard_of_bucket(bucket),
         Target::Nothing => None,
     }
 }
@@ -150,12 +145,7 @@ pub(crate) fn unlocated_bucket(question: &Question, directory: &Directory) -> Op
         return None;
     }
     let Target::Bucket(bucket) = named(question) else { return None };
-    if bucket.bucket == BucketId(0) {
-        return None;
-    }
-    let layout = directory.numbered(ItemRef { home: bucket.home, item: bucket.item });
-    let known = layout.and_then(|layout| layout.place_of(bucket.bucket));
-    known.is_none().then_some(bucket)
+    directory.shard_of_bucket(bucket).is_none().then_some(bucket)
 }
 
 fn is_place(question: &Question) -> bool {

@@ -7,15 +7,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::entrance::Service;
+use super::peers::ForwardConversation;
 use crate::ledger::{
     Answer, Command, Found, HoldId, KeyScope, PauseReason, Place, Query, Refusal, ShardId,
 };
 use crate::raft::fixtures::{Three, apply_on, define, item, run, until, uuid};
-use crate::routing::{ForwardConversation, Router};
+use crate::routing::{MemberSpec, uuid_hex};
 use crate::runtime;
 use crate::shard::{
-    Addressed, Consistency, Hop, MemberSpec, Outcome, Question, Reply, Request, ShardHandle,
-    ShardLimits, open_shard, uuid_hex,
+    Addressed, Consistency, Hop, Outcome, Question, Reply, Request, ShardHandle, ShardLimits,
+    open_shard,
 };
 use crate::transfer::{NoTransfers, TransferLimits};
 
@@ -25,7 +27,7 @@ const LONG: Duration = Duration::from_secs(10);
 struct Cluster {
     three: Three,
     shards: Vec<ShardHandle>,
-    routers: Vec<Arc<Router>>,
+    services: Vec<Arc<Service>>,
 }
 
 impl Cluster {
@@ -42,7 +44,7 @@ impl Cluster {
                 ..MemberSpec::default()
             })
             .collect();
-        let (mut shards, mut routers) = (Vec::new(), Vec::new());
+        let (mut shards, mut services) = (Vec::new(), Vec::new());
         for (seat, forward) in three.seats.iter().zip(&three.forwards) {
             let shard = open_shard(
                 seat.group.clone(),
@@ -51,25 +53,25 @@ impl Cluster {
                 Default::default(),
             );
             let network = seat.network.clone();
-            let services = std::slice::from_ref(&shard);
+            let handles = std::slice::from_ref(&shard);
             let policy = Arc::new(NoTransfers);
-            let router = Router::open(
+            let service = Service::open(
                 seat.node,
-                services,
+                handles,
                 members.clone(),
                 network,
                 TransferLimits::trial(),
                 policy,
             );
-            let answering = Arc::downgrade(&router);
+            let answering = Arc::downgrade(&service);
             *forward.lock() = Some(Box::new(move || {
-                let router = answering.upgrade().expect("the node is up");
-                Box::new(ForwardConversation::new(router))
+                let service = answering.upgrade().expect("the node is up");
+                Box::new(ForwardConversation::new(service))
             }));
             shards.push(shard);
-            routers.push(router);
+            services.push(service);
         }
-        let cluster = Cluster { three, shards, routers };
+        let cluster = Cluster { three, shards, services };
         let leader = cluster.leader().await;
         apply_on(&cluster.three.seats[leader].group, &define(item(1), total)).await;
         cluster.three.agreed().await;
@@ -81,7 +83,7 @@ impl Cluster {
         let place = || {
             self.shards.iter().position(|shard| {
                 let applied = shard.replica().read().applied;
-                shard.place.fence.may_answer(applied).is_ok()
+                shard.fence.may_answer(applied).is_ok()
             })
         };
         until("a leader that grants", || place().is_some()).await;
@@ -101,7 +103,7 @@ impl Cluster {
     ) -> Reply {
         let deadline = runtime::now() + time;
         let request = Request { question, deadline, consistency, hop: Hop::Forward };
-        let answer = Arc::clone(&self.routers[at]).answer(request);
+        let answer = Arc::clone(&self.services[at]).answer(request);
         runtime::timeout(time + LONG, answer).await.expect("an answer by its deadline")
     }
 }
@@ -144,7 +146,7 @@ fn a_question_goes_to_the_leader_in_one_hop_and_a_read_index_shows_its_effect() 
         let leader = cluster.leader().await;
         let other = (leader + 1) % 3;
         let hold = held(cluster.ask(other, place("k"), LONG).await);
-        assert_eq!(cluster.shards[other].place.meter.traffic().forwarded, 1);
+        assert_eq!(cluster.shards[other].meter.traffic().forwarded, 1);
         assert_eq!(held(cluster.ask(leader, place("k"), LONG).await), hold);
         for at in 0..3 {
             let linearizable = Consistency::Linearizable;
@@ -167,7 +169,7 @@ fn short_deadline_in_a_healthy_shard_is_late_and_no_lost_quorum() {
                 let deadline = runtime::now() - Duration::from_millis(5);
                 let (question, consistency) = (availability(), Consistency::Linearizable);
                 let request = Request { question, deadline, consistency, hop: Hop::Forward };
-                let reply = Arc::clone(&cluster.routers[at]).answer(request).await;
+                let reply = Arc::clone(&cluster.services[at]).answer(request).await;
                 if reply.outcome == Outcome::Late {
                     break;
                 }
@@ -187,12 +189,12 @@ fn a_transferred_leadership_answers_nothing_and_its_questions_move_on() {
         let own = cluster.three.seats[old].node;
         let applied = cluster.shards[old].replica().read().applied;
         cluster.shards[old].hand_over(own, None).await.expect("somebody has caught up");
-        let fence = &cluster.shards[old].place.fence;
+        let fence = &cluster.shards[old].fence;
         assert_eq!(fence.may_answer(applied), Err(PauseReason::Moving));
         let new = cluster.leader().await;
         assert_ne!(new, old);
         until("news of the leader", || {
-            let place = &cluster.shards[old].place;
+            let place = &cluster.shards[old];
             let leader = place.group.leader() == Some(cluster.three.seats[new].node);
             leader && !place.fence.leader_is_silent()
         })
@@ -225,17 +227,17 @@ fn many_questions_of_a_leadership_that_is_moving_go_to_the_next_leader() {
             };
             keys.iter().map(request).collect::<Vec<_>>()
         };
-        let first = Arc::clone(&cluster.routers[old]).answer_all(requests()).await;
+        let first = Arc::clone(&cluster.services[old]).answer_all(requests()).await;
         cluster.shards[old].hand_over(own, None).await.expect("somebody has caught up");
         let new = cluster.leader().await;
         assert_ne!(new, old);
         until("news of the leader", || {
-            let place = &cluster.shards[old].place;
+            let place = &cluster.shards[old];
             let leader = place.group.leader() == Some(cluster.three.seats[new].node);
             leader && !place.fence.leader_is_silent()
         })
         .await;
-        let second = Arc::clone(&cluster.routers[old]).answer_all(requests()).await;
+        let second = Arc::clone(&cluster.services[old]).answer_all(requests()).await;
         let holds = |replies: Vec<Reply>| replies.into_iter().map(held).collect::<Vec<_>>();
         assert_eq!(holds(first), holds(second));
     });
@@ -263,10 +265,8 @@ fn lost_quorum_refuses_new_calls_and_leaves_proposals_unknown() {
             Outcome::Unknown | Outcome::Paused(PauseReason::QuorumLost | PauseReason::Moving)
         );
         assert!(known, "{proposed:?}");
-        until("a stale quorum", || {
-            shard.place.fence.leadership().is_none() || shard.place.fence.is_stale()
-        })
-        .await;
+        until("a stale quorum", || shard.fence.leadership().is_none() || shard.fence.is_stale())
+            .await;
         for question in [place("before"), place("new"), availability()] {
             let asked_at = runtime::now();
             let reply = cluster.ask(leader, question, LONG).await;
@@ -302,19 +302,19 @@ fn who_cannot_learn_where_a_receipt_lives_does_not_say_that_there_is_none() {
             let question = Question::query(Query::Receipt(scope), None);
             vec![(7, Addressed { shard: ShardId(0), question, consistency: Consistency::Leader })]
         };
-        let router = Arc::clone(&cluster.routers[leader]);
-        let redirect = async |time| {
-            Box::pin(router.redirect(receipt(), runtime::now() + time, Hop::Forward)).await
+        let service = Arc::clone(&cluster.services[leader]);
+        let reroute = async |time| {
+            Box::pin(service.reroute(receipt(), runtime::now() + time, Hop::Forward)).await
         };
-        let answered = redirect(LONG).await;
+        let answered = reroute(LONG).await;
         assert_eq!(answered, [], "the home knows no better place: what it said stands");
         let last = cluster.three.seats.split_off(leader + 1);
         for seat in cluster.three.seats.drain(..leader).chain(last) {
             seat.stop().await;
         }
-        let fence = &cluster.shards[leader].place.fence;
+        let fence = &cluster.shards[leader].fence;
         until("a stale quorum", || fence.leadership().is_none() || fence.is_stale()).await;
-        let answered = redirect(Duration::from_millis(300)).await;
+        let answered = reroute(Duration::from_millis(300)).await;
         let [(7, Reply { outcome, .. })] = &answered[..] else { panic!("{answered:?}") };
         assert_eq!(*outcome, Outcome::Paused(PauseReason::Moving));
     });
@@ -337,7 +337,7 @@ fn retry_of_a_key_in_flight_without_quorum_is_unknown_too() {
             assert!(matches!(proposed.outcome, Outcome::Paused(_)), "{proposed:?}");
             return;
         }
-        let in_flight = cluster.shards[leader].place.meter.traffic().in_flight;
+        let in_flight = cluster.shards[leader].meter.traffic().in_flight;
         assert_eq!(in_flight, 1, "a deadline does not decide");
         let retry = cluster.ask(leader, place("k"), short).await;
         assert_eq!(retry.outcome, Outcome::Unknown, "it joined the first");
@@ -350,10 +350,13 @@ fn a_router_that_goes_takes_the_homes_of_all_threads_with_it() {
         let mut cluster = Cluster::open(1).await;
         let leader = cluster.leader().await;
         held(cluster.ask(leader, place("k"), LONG).await);
-        let router = cluster.routers.remove(leader);
-        let home = Arc::downgrade(&router.home());
-        assert!(Arc::ptr_eq(&home.upgrade().expect("open"), &router.home()), "one a thread");
-        drop(router);
+        let service = cluster.services.remove(leader);
+        let home = Arc::downgrade(&service.router.pending_calls());
+        assert!(
+            Arc::ptr_eq(&home.upgrade().expect("open"), &service.router.pending_calls()),
+            "one a thread"
+        );
+        drop(service);
         until("its end", || home.upgrade().is_none()).await;
     });
 }
@@ -362,16 +365,17 @@ fn a_router_that_goes_takes_the_homes_of_all_threads_with_it() {
 fn a_thread_whose_runtime_ended_gets_a_home_that_is_heard() {
     let alone = run(async {
         let cluster = Cluster::open(1).await;
-        let router = Arc::clone(&cluster.routers[0]);
-        router.home();
-        router
+        let service = Arc::clone(&cluster.services[0]);
+        service.router.pending_calls();
+        service
     });
-    assert!(alone.calls_are_closed());
+    assert!(alone.router.calls_are_closed());
     run(async {
         let command = Question::from(Command::Advance);
         let consistency = Consistency::Leader;
         let asked = Addressed { shard: ShardId(0), question: command, consistency };
-        let sent = alone.home().send(vec![asked], runtime::now() + LONG).expect("a slot");
+        let sent =
+            alone.router.pending_calls().send(vec![asked], runtime::now() + LONG).expect("a slot");
         // The shard's own runtime has ended too, so that is all there is to say.
         let replies =
             runtime::timeout(LONG, sent.answers).await.expect("in time").expect("an answer");
@@ -384,7 +388,7 @@ fn leader_that_was_suspended_answers_nothing_from_memory() {
     run(async {
         let cluster = Cluster::open(1).await;
         let leader = &cluster.shards[cluster.three.led().await];
-        let may_answer = || leader.place.fence.may_answer(leader.replica().read().applied);
+        let may_answer = || leader.fence.may_answer(leader.replica().read().applied);
         until("a fresh quorum", || may_answer().is_ok()).await;
         runtime::suspend::tests::suspend_for_an_hour();
         assert_eq!(may_answer(), Err(PauseReason::QuorumLost));

@@ -10,15 +10,15 @@ use std::time::Duration;
 
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
-use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use self::linger::Linger;
 use super::call::{CallBatch, GateLane, QueuedQuestion};
+use super::deadline::time_between;
 use super::gate::{AdmittedCommand, Gate, receipt_of, reply_at};
 use super::in_flight::InFlightClaim;
 use super::ledger_time::StampSource;
-use super::pending_calls::reply;
+use super::limits::ShardLimits;
 use super::question::{Outcome, Reply};
 use crate::ledger::{Demand, LeaderId, PauseReason, UnixMs};
 use crate::planted::{Fault, planted};
@@ -27,17 +27,6 @@ use crate::runtime::{self, Instant, suspend};
 
 /// The wall clock as this node may use it: `None` while no majority of the members' clocks agrees.
 pub type AgreedClock = Arc<dyn Fn() -> Option<UnixMs> + Send + Sync>;
-
-/// Bounds of the batcher.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct BatcherLimits {
-    /// The most bytes of one entry.
-    pub(crate) entry_bytes_max: usize,
-    /// Entries in flight.
-    pub(crate) entries_in_flight_max: usize,
-    /// The longest that a question may wait in the queue before it is shed.
-    pub(crate) queue_age_max: Duration,
-}
 
 /// An entry that was handed to Raft and is not decided.
 #[derive(Debug)]
@@ -62,13 +51,12 @@ struct PreparedEntry {
 pub(crate) struct Batcher {
     group: Group,
     gate: Gate,
-    limits: BatcherLimits,
+    limits: ShardLimits,
     clock: AgreedClock,
     stamps: StampSource,
     proposed: VecDeque<ProposedEntry>,
     next_ticket: u64,
     linger: Linger,
-    proposals: Mutex<FuturesUnordered<Decision>>,
 }
 
 type Decision = futures_util::future::BoxFuture<'static, (u64, Result<Applied, ProposeError>)>;
@@ -82,7 +70,7 @@ impl Batcher {
     pub(crate) fn new(
         group: Group,
         gate: Gate,
-        limits: BatcherLimits,
+        limits: ShardLimits,
         clock: AgreedClock,
     ) -> Batcher {
         Batcher {
@@ -94,14 +82,13 @@ impl Batcher {
             proposed: VecDeque::new(),
             next_ticket: 0,
             linger: Linger::default(),
-            proposals: Mutex::new(FuturesUnordered::new()),
         }
     }
 
     /// Runs until every home has gone.
     pub(crate) async fn run(mut self, mut deliveries: mpsc::Receiver<CallBatch>) {
         let mut progress = self.group.replica().progress();
-        let mut proposals = std::mem::take(&mut *self.proposals.lock());
+        let mut proposals = FuturesUnordered::<Decision>::new();
         loop {
             tokio::select! {
                 biased;
@@ -138,7 +125,7 @@ impl Batcher {
         }
         self.reject_if_paused();
         let (now, age_max) = (runtime::now(), self.limits.queue_age_max);
-        self.gate.shed_old(|ask| now > ask.sent_at() && now - ask.sent_at() > age_max);
+        self.gate.shed_old(|ask| time_between(ask.sent_at(), now) > age_max);
         loop {
             self.gate.unpark();
             match self.propose().await {
@@ -159,10 +146,7 @@ impl Batcher {
     }
 
     fn is_waiting(&self) -> bool {
-        !self.proposed.is_empty()
-            || !self.gate.parked.is_empty()
-            || !self.gate.places.is_empty()
-            || !self.gate.finishes.is_empty()
+        !self.proposed.is_empty() || !self.gate.parked.is_empty() || self.queued() > 0
     }
 
     fn receive(&mut self, delivery: CallBatch) {
@@ -171,10 +155,7 @@ impl Batcher {
 
     /// Turns away what is queued when nothing can be granted here.
     fn reject_if_paused(&mut self) {
-        if self.gate.places.is_empty()
-            && self.gate.finishes.is_empty()
-            && self.gate.parked.is_empty()
-        {
+        if self.queued() == 0 && self.gate.parked.is_empty() {
             return;
         }
         if let Err(reason) = self.gate.fence.may_propose() {
@@ -216,7 +197,7 @@ impl Batcher {
             return None;
         }
         let leader = self.gate.fence.may_propose().ok()?;
-        if self.gate.places.is_empty() && self.gate.finishes.is_empty() {
+        if self.queued() == 0 {
             return None;
         }
         // Without a stamp they wait on: their age is bounded.
@@ -254,10 +235,7 @@ impl Batcher {
         builder: &mut EntryBuilder,
         commands: &mut Vec<AdmittedCommand>,
     ) {
-        loop {
-            if builder.bytes() >= bytes_share {
-                return;
-            }
+        while builder.bytes() < bytes_share {
             let queue = self.gate.queue(lane);
             let Some(next) = queue.front() else { return };
             if !builder.push(next.ask.command()) {
@@ -299,7 +277,7 @@ impl Batcher {
                     // Definitely not taken, and not asked again here: openraft can refuse entries
                     // while this node still leads and its quorum is fresh (seed 1097 of
                     // tests/simulation.rs spun between the gate and openraft).
-                    self.gate.answer(&ask, reply(Outcome::Paused(PauseReason::Moving)));
+                    self.gate.answer(&ask, Reply::paused(PauseReason::Moving));
                     self.gate.settle(&claim);
                 }
             }
@@ -370,10 +348,10 @@ impl Batcher {
             // Its entry is not in the log or changed nothing, and it never will: nothing was taken.
             // Another leadership answers it, this one's successor here or elsewhere.
             None if command.is_keyed() => {
-                self.gate.answer(ask, reply(Outcome::Paused(PauseReason::Moving)));
+                self.gate.answer(ask, Reply::paused(PauseReason::Moving));
             }
             // Without a key it may still have changed something.
-            None => self.gate.answer(ask, reply(Outcome::Unknown)),
+            None => self.gate.answer(ask, Reply::bare(Outcome::Unknown)),
         }
     }
 }

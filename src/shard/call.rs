@@ -8,7 +8,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 
-use super::pending_calls::Inbox;
+use tokio::sync::mpsc;
+
 use super::question::{Consistency, Question, Reply};
 use crate::ledger::{PlaceRef, Query, ShardId};
 use crate::raft::PackedCommand;
@@ -246,6 +247,26 @@ impl GateLane {
         match question {
             Question::Command(command) if command.is_place() => GateLane::Place,
             Question::Command(_) | Question::Query { .. } => GateLane::Finish,
+        }
+    }
+}
+
+/// Where a shard sends the answers for one home.
+#[derive(Debug, Clone)]
+pub(crate) struct Inbox {
+    pub(super) sender: mpsc::Sender<Vec<(ReplyAddress, Reply)>>,
+}
+
+impl Inbox {
+    pub(crate) fn is_same(&self, other: &Inbox) -> bool {
+        self.sender.same_channel(&other.sender)
+    }
+
+    pub(crate) fn send(&self, answers: Vec<(ReplyAddress, Reply)>) {
+        // Each message answers a slot that is outstanding, and the channel holds as many messages
+        // as there can be slots: it can only fail when the home's thread has gone.
+        if self.sender.try_send(answers).is_err() {
+            tracing::debug!("answers for a home that has gone are dropped");
         }
     }
 }

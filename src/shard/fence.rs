@@ -44,15 +44,6 @@ pub enum FenceCause {
     Digest,
 }
 
-impl FenceCause {
-    fn at(self) -> usize {
-        match self {
-            FenceCause::Node => 0,
-            FenceCause::Digest => 1,
-        }
-    }
-}
-
 /// A leadership whose gate is closed.
 #[derive(Debug, Clone, Copy)]
 struct Closed {
@@ -137,13 +128,13 @@ impl Fence {
 
     /// Bars this node from answering anything, or lifts the bar of this cause.
     pub(crate) fn bar(&self, cause: FenceCause, reason: Option<PauseReason>) {
-        self.barred.lock()[cause.at()] = reason;
+        self.barred.lock()[cause as usize] = reason;
     }
 
     /// Lets this node stand for election, or not, as far as this cause is concerned.
     pub(crate) fn stand(&self, cause: FenceCause, stands: bool) {
         let mut abstains = self.abstains.lock();
-        abstains[cause.at()] = !stands;
+        abstains[cause as usize] = !stands;
         self.group.set_electable(!abstains.contains(&true));
     }
 

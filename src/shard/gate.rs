@@ -14,15 +14,15 @@ use smallvec::SmallVec;
 use super::call::{GateLane, Lanes, QueuedQuestion, ReplyBuffer};
 use super::fence::Fence;
 use super::in_flight::{FlightKey, InFlightClaim, InFlightFilter, InFlightTable};
+use super::limits::ShardLimits;
 use super::meter::Meter;
-use super::pending_calls::reply;
 use super::question::{Consistency, Outcome, Question, Reply};
 use crate::ledger::{
     Answer, CommitPoint, Demand, Foreseen, Found, LOOKED_AT_MAX, LeaderId, Ledger, PauseReason,
     Query, Receipt, Refusal, Scope, Seen, ShardId,
 };
 use crate::planted::{Fault, planted};
-use crate::raft::{AppliedState, PackedCommand, Replica};
+use crate::raft::{AppliedState, Group, PackedCommand, Replica};
 use crate::storage::LogPosition;
 
 /// A question that was admitted and waits for its entry.
@@ -94,9 +94,24 @@ enum GateDecision {
 }
 
 impl Gate {
-    /// Takes a question in: answers, joins, parks or admits it.
-    pub(crate) fn take(&mut self, ask: QueuedQuestion) {
-        self.take_all([ask]);
+    pub(crate) fn new(group: &Group, limits: ShardLimits) -> Gate {
+        Gate {
+            shard: group.shard(),
+            replica: Arc::clone(group.replica()),
+            fence: Arc::new(Fence::new(group.clone(), limits.pause_after, limits.lease)),
+            meter: Arc::default(),
+            filter: Arc::default(),
+            in_flight: InFlightTable::default(),
+            places: VecDeque::new(),
+            finishes: VecDeque::new(),
+            parked: VecDeque::new(),
+            parked_places: 0,
+            park_max: limits.park_max,
+            has_released: false,
+            out: ReplyBuffer::default(),
+            intake: Intake::default(),
+            left: Lanes::default(),
+        }
     }
 
     /// Takes many in. The state is borrowed for a few at a time: others wait for it.
@@ -130,7 +145,13 @@ impl Gate {
             self.leave(ask.lane());
             return;
         }
-        match self.judge(&ask, placing, state, may_propose) {
+        let decision = match ask.question() {
+            Question::Query { query, .. } => {
+                GateDecision::Reply(self.query(query, ask.consistency(), state))
+            }
+            Question::Command(command) => self.judge_command(command, placing, state, may_propose),
+        };
+        match decision {
             GateDecision::Reply(reply) => self.answer(&ask, reply),
             GateDecision::Join(key) => {
                 if ask.join() {
@@ -142,12 +163,7 @@ impl Gate {
             GateDecision::Park => self.park(ask),
             GateDecision::Admit(claim) => {
                 self.in_flight.take(&claim, &self.filter);
-                let lane = ask.lane();
-                let admitted = AdmittedCommand { ask, claim };
-                match lane {
-                    GateLane::Place => self.places.push_back(admitted),
-                    GateLane::Finish => self.finishes.push_back(admitted),
-                }
+                self.queue(ask.lane()).push_back(AdmittedCommand { ask, claim });
             }
         }
     }
@@ -158,7 +174,7 @@ impl Gate {
         let lane =
             if is_place { self.parked_places } else { self.parked.len() - self.parked_places };
         if lane >= self.park_max {
-            return self.answer(&ask, reply(Outcome::Overloaded));
+            return self.answer(&ask, Reply::bare(Outcome::Overloaded));
         }
         self.parked_places += usize::from(is_place);
         self.parked.push_back(ask);
@@ -192,21 +208,6 @@ impl Gate {
         self.out.push(ask, reply);
     }
 
-    fn judge(
-        &self,
-        ask: &QueuedQuestion,
-        placing: Option<(FlightKey, Foreseen)>,
-        state: &AppliedState,
-        may_propose: Result<LeaderId, PauseReason>,
-    ) -> GateDecision {
-        match ask.question() {
-            Question::Query { query, .. } => {
-                GateDecision::Reply(self.query(query, ask.consistency(), state))
-            }
-            Question::Command(command) => self.judge_command(command, placing, state, may_propose),
-        }
-    }
-
     fn judge_command(
         &self,
         command: &PackedCommand,
@@ -225,31 +226,28 @@ impl Gate {
             return GateDecision::Join(key);
         }
         let applied = state.applied;
+        let admit = |demand: &Demand| match may_propose {
+            Ok(_) => GateDecision::Admit(InFlightClaim::new(key, demand)),
+            Err(reason) => GateDecision::Reply(Reply::paused(reason)),
+        };
         match foreseen.unwrap_or_else(|| command.foreseen_by(&state.ledger)) {
             // The next entry brings the time or the new rules, and the answer.
-            Foreseen::Answer(_) if self.replica.is_outdated(state) => match may_propose {
-                Ok(_) => GateDecision::Admit(InFlightClaim::new(key, &Demand::default())),
-                Err(reason) => GateDecision::Reply(reply(Outcome::Paused(reason))),
-            },
+            Foreseen::Answer(_) if self.replica.is_outdated(state) => admit(&Demand::default()),
             Foreseen::Answer(answer) => match self.fence.may_answer(applied) {
                 Ok(_) => {
                     self.meter.answered(&answer, true);
-                    GateDecision::Reply(self.reply_at(Outcome::Answered(answer), applied))
+                    GateDecision::Reply(reply_at(Outcome::Answered(answer), self.shard, applied))
                 }
-                Err(reason) => GateDecision::Reply(reply(Outcome::Paused(reason))),
+                Err(reason) => GateDecision::Reply(Reply::paused(reason)),
             },
-            Foreseen::Admit(demand) => match self.in_flight.weigh(&demand) {
-                Err(_) if refuses_in_flight(key.is_some_and(|key| self.in_flight.holds(key))) => {
-                    let sold_out = Refusal::SoldOut { may_return: false };
-                    let answer = Outcome::Answered(Answer::Refused(sold_out));
-                    GateDecision::Reply(self.reply_at(answer, applied))
-                }
-                Err(_) => GateDecision::Park,
-                Ok(()) => match may_propose {
-                    Ok(_) => GateDecision::Admit(InFlightClaim::new(key, &demand)),
-                    Err(reason) => GateDecision::Reply(reply(Outcome::Paused(reason))),
-                },
-            },
+            Foreseen::Admit(demand) if self.in_flight.has_room_for(&demand) => admit(&demand),
+            Foreseen::Admit(_)
+                if refuses_in_flight(key.is_some_and(|key| self.in_flight.holds(key))) =>
+            {
+                let answer = Answer::Refused(Refusal::SoldOut { may_return: false });
+                GateDecision::Reply(reply_at(Outcome::Answered(answer), self.shard, applied))
+            }
+            Foreseen::Admit(_) => GateDecision::Park,
         }
     }
 
@@ -259,9 +257,9 @@ impl Gate {
             && flight_key(&state.ledger, Scope::Placing(scope.borrowed()))
                 .is_some_and(|key| self.in_flight.holds(key))
         {
-            return reply(Outcome::InFlight);
+            return Reply::bare(Outcome::InFlight);
         }
-        read_from(state, &self.fence, self.shard, query, consistency)
+        fenced_reply(state.ledger.query(query), state.applied, &self.fence, self.shard, consistency)
     }
 
     /// Judges again everything that was parked, in the order in which it came, once something that
@@ -278,13 +276,13 @@ impl Gate {
         for lane in [GateLane::Place, GateLane::Finish] {
             while let Some(old) = self.queue(lane).pop_front_if(|next| is_old(&next.ask)) {
                 self.settle(&old.claim);
-                self.answer(&old.ask, reply(Outcome::Overloaded));
+                self.answer(&old.ask, Reply::bare(Outcome::Overloaded));
             }
         }
         while let Some(old) = self.parked.pop_front_if(|next| is_old(next)) {
             let is_place = old.lane() == GateLane::Place;
             self.parked_places -= usize::from(is_place);
-            self.answer(&old, reply(Outcome::Overloaded));
+            self.answer(&old, Reply::bare(Outcome::Overloaded));
         }
     }
 
@@ -299,16 +297,11 @@ impl Gate {
     pub(crate) fn settle(&mut self, claim: &InFlightClaim) {
         self.has_released = true;
         for ask in self.in_flight.give_back(claim, &self.filter) {
-            self.retry(ask);
-        }
-    }
-
-    /// Judges a question again whose outcome was tied to an entry that is now decided.
-    pub(crate) fn retry(&mut self, ask: QueuedQuestion) {
-        if ask.requeue() {
-            self.take(ask);
-        } else {
-            self.leave(ask.lane());
+            if ask.requeue() {
+                self.take_all([ask]);
+            } else {
+                self.leave(ask.lane());
+            }
         }
     }
 
@@ -317,18 +310,14 @@ impl Gate {
         let queued = self.finishes.drain(..).chain(self.places.drain(..)).collect::<Vec<_>>();
         for AdmittedCommand { ask, claim } in queued {
             for waiting in self.in_flight.give_back(&claim, &self.filter) {
-                self.answer(&waiting, reply(Outcome::Paused(reason)));
+                self.answer(&waiting, Reply::paused(reason));
             }
-            self.answer(&ask, reply(Outcome::Paused(reason)));
+            self.answer(&ask, Reply::paused(reason));
         }
         for ask in self.take_parked() {
-            self.answer(&ask, reply(Outcome::Paused(reason)));
+            self.answer(&ask, Reply::paused(reason));
         }
         self.has_released = false;
-    }
-
-    fn reply_at(&self, outcome: Outcome, applied: Option<LogPosition>) -> Reply {
-        reply_at(outcome, self.shard, applied)
     }
 }
 
@@ -349,33 +338,9 @@ pub(crate) fn reply_at(outcome: Outcome, shard: ShardId, applied: Option<LogPosi
     Reply { outcome, commit, leader: applied.map(|at| at.leader.node) }
 }
 
-/// Reads memory, then checks that the answer may leave. For [`Consistency::Linearizable`] the
-/// caller has waited for a read index before.
-pub(crate) fn read(
-    replica: &Replica,
-    fence: &Fence,
-    shard: ShardId,
-    query: &Query,
-    consistency: Consistency,
-) -> Reply {
-    let state = replica.read();
-    let (found, applied) = (state.ledger.query(query), state.applied);
-    drop(state);
-    checked(found, applied, fence, shard, consistency)
-}
-
-/// As [`read`], from state that is borrowed already.
-fn read_from(
-    state: &AppliedState,
-    fence: &Fence,
-    shard: ShardId,
-    query: &Query,
-    consistency: Consistency,
-) -> Reply {
-    checked(state.ledger.query(query), state.applied, fence, shard, consistency)
-}
-
-fn checked(
+/// Builds the reply to a query, after checking the fence if the consistency requires it.
+/// For [`Consistency::Linearizable`], the caller has already waited for a read index.
+pub(super) fn fenced_reply(
     found: Found,
     applied: Option<LogPosition>,
     fence: &Fence,
@@ -388,7 +353,7 @@ fn checked(
     };
     match allowed {
         Ok(()) => reply_at(Outcome::Found(found), shard, applied),
-        Err(reason) => reply(Outcome::Paused(reason)),
+        Err(reason) => Reply::paused(reason),
     }
 }
 
@@ -400,10 +365,7 @@ pub(crate) fn receipt_of(
 ) -> Option<(Answer, LogPosition)> {
     let state = replica.read();
     let applied = state.applied?;
-    let foreseen = match command.foreseen_by(&state.ledger) {
-        Foreseen::Answer(answer) => answer,
-        Foreseen::Admit(_) => return None,
-    };
+    let Foreseen::Answer(foreseen) = command.foreseen_by(&state.ledger) else { return None };
     if shows_receipt(&foreseen) {
         return Some((foreseen, applied));
     }
@@ -412,25 +374,9 @@ pub(crate) fn receipt_of(
     if !command.is_place() {
         return None;
     }
-    match state.ledger.query(&Query::Receipt(scope.owned())) {
-        Found::Receipt(Receipt::Committed(hold)) => {
-            Some((Answer::Hold { hold, replayed: true }, applied))
-        }
-        Found::Receipt(Receipt::Voided | Receipt::Unknown)
-        | Found::Hold(_)
-        | Found::Item(_)
-        | Found::Items(_)
-        | Found::Availability(_)
-        | Found::Audit(_)
-        | Found::Recount(_)
-        | Found::Holds { .. }
-        | Found::SoldOut(_)
-        | Found::Levels(_)
-        | Found::Copy(_)
-        | Found::Duties(_)
-        | Found::Roster { .. }
-        | Found::NotFound => None,
-    }
+    let found = state.ledger.query(&Query::Receipt(scope.owned()));
+    let Found::Receipt(Receipt::Committed(hold)) = found else { return None };
+    Some((Answer::Hold { hold, replayed: true }, applied))
 }
 
 /// Tells whether an answer foreseen from applied state rests on a receipt of the command's own key.

@@ -5,15 +5,12 @@
 //! answered within two heartbeats and lacks nothing of the log; a transfer to another stops
 //! heartbeats and proposals for most of a second.
 
-use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::RwLock;
-
-use crate::ledger::{LeaderId, LogIndex, NodeId};
-use crate::raft::GroupState;
-use crate::routing::Place;
+use super::deadline::millis;
+use super::fence::Fence;
+use super::handle::ShardHandle;
+use crate::ledger::{LeaderId, NodeId};
 use crate::runtime;
 
 /// How long a transfer may take before the gate opens again.
@@ -23,57 +20,22 @@ const CATCH_UP_MAX: Duration = Duration::from_millis(250);
 /// How often it is looked whether the transfer happened.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
-/// Chooses who could lead instead of `own`: voters that answered within two heartbeats, least lag
-/// first. With `exact` only those that lack nothing.
-pub(crate) fn candidates(
-    state: &GroupState,
-    own: NodeId,
-    heartbeat: Duration,
-    exact: bool,
-) -> Vec<NodeId> {
-    let fresh_ms = u64::try_from(heartbeat.as_millis()).unwrap_or(u64::MAX).saturating_mul(2);
-    let mut candidates: Vec<(LogIndex, NodeId)> = state
-        .voters
-        .iter()
-        .filter(|voter| **voter != own)
-        .filter(|voter| state.heard_ms.get(voter).is_some_and(|age| *age <= fresh_ms))
-        .map(|voter| (state.matched.get(voter).copied().unwrap_or_default(), *voter))
-        .filter(|(matched, _)| !exact || *matched >= state.last_log)
-        .collect();
-    candidates.sort_by(|a, b| b.cmp(a));
-    candidates.into_iter().map(|(_, voter)| voter).collect()
-}
-
-/// Members that do not stand for election, as they say themselves: their clock is wild, their disk
-/// hangs, or they are about to stop. Leadership is never handed to one of them.
-#[derive(Debug, Clone, Default)]
-pub struct Abstaining(Arc<RwLock<BTreeSet<NodeId>>>);
-
-impl Abstaining {
-    /// Notes whether a member stands.
-    pub fn note(&self, node: NodeId, stands: bool) {
-        if self.0.read().contains(&node) == stands {
-            let mut nodes = self.0.write();
-            if stands {
-                nodes.remove(&node);
-            } else {
-                nodes.insert(node);
-            }
-        }
-    }
-
-    /// Tells whether a member abstains.
-    pub fn has(&self, node: NodeId) -> bool {
-        self.0.read().contains(&node)
-    }
-}
-
-impl Place {
-    /// Returns who could lead instead of `own`, least lag first.
-    pub(crate) fn successors(&self, own: NodeId, heartbeat: Duration, exact: bool) -> Vec<NodeId> {
-        let mut found = candidates(&self.group.state(), own, heartbeat, exact);
-        found.retain(|node| !self.abstaining.has(*node));
-        found
+impl ShardHandle {
+    /// Returns the electable voters that responded within two heartbeats, least lag first.
+    /// With `exact`, only voters that have the whole log qualify.
+    fn successors(&self, own: NodeId, exact: bool) -> Vec<NodeId> {
+        let state = self.group.state();
+        let fresh_ms = millis(self.heartbeat).saturating_mul(2);
+        let matched = |voter: &NodeId| state.matched.get(voter).copied().unwrap_or_default();
+        let mut voters = state.voters;
+        voters.retain(|voter| {
+            *voter != own
+                && !self.abstaining.has(*voter)
+                && state.heard_ms.get(voter).is_some_and(|age| *age <= fresh_ms)
+                && (!exact || matched(voter) >= state.last_log)
+        });
+        voters.sort_by_key(|voter| std::cmp::Reverse((matched(voter), *voter)));
+        voters
     }
 
     /// Hands leadership of this shard to `to`, or to whoever can win; does nothing when this node
@@ -83,23 +45,18 @@ impl Place {
     ///
     /// Words, when nobody can win (the gate is open again then) or the transfer did not happen (the
     /// gate stays closed for this leadership, which openraft has ended).
-    pub(crate) async fn hand_over(
-        &self,
-        own: NodeId,
-        to: Option<NodeId>,
-        heartbeat: Duration,
-    ) -> Result<(), String> {
+    pub async fn hand_over(&self, own: NodeId, to: Option<NodeId>) -> Result<(), String> {
         if self.fence.leadership().is_none() {
             return Ok(());
         }
-        if self.successors(own, heartbeat, false).is_empty() {
+        if self.successors(own, false).is_empty() {
             return Err("no voter that stands has answered within two heartbeats".to_owned());
         }
         let kept = self.group.keep_members();
         let _kept = kept.ok_or_else(|| "a change of the members is under way".to_owned())?;
         let Some(closed) = self.fence.close() else { return Ok(()) };
-        let mut gate = ReopenGuard { place: self, leadership: closed, is_armed: true };
-        let Some(to) = self.caught_up(own, to, heartbeat).await else {
+        let mut gate = ReopenGuard { fence: &self.fence, leadership: closed, is_armed: true };
+        let Some(to) = self.caught_up(own, to).await else {
             return Err(match to {
                 Some(to) => format!(
                     "node {to} cannot take it: it has not answered within two heartbeats, or lacks \
@@ -134,26 +91,21 @@ impl Place {
     /// # Errors
     ///
     /// Words, when this node leads on: its gate opens again then.
-    pub(crate) async fn give_up(&self, vote: NodeId) -> Result<(), String> {
+    pub async fn give_up(&self, vote: NodeId) -> Result<(), String> {
         let kept = self.group.keep_members();
         let _kept = kept.ok_or_else(|| "a change of the members is under way".to_owned())?;
         let Some(closed) = self.fence.close() else { return Ok(()) };
         // What was proposed before may be appended in between: then openraft leads on.
-        let _gate = ReopenGuard { place: self, leadership: closed, is_armed: true };
+        let _gate = ReopenGuard { fence: &self.fence, leadership: closed, is_armed: true };
         self.group.step_down(closed.term, vote).await
     }
 
     /// Waits, with the gate closed, until somebody (`to`, if named) lacks nothing of the log:
     /// nothing new is appended, so that is soon or not at all.
-    async fn caught_up(
-        &self,
-        own: NodeId,
-        to: Option<NodeId>,
-        heartbeat: Duration,
-    ) -> Option<NodeId> {
+    async fn caught_up(&self, own: NodeId, to: Option<NodeId>) -> Option<NodeId> {
         let deadline = runtime::now() + CATCH_UP_MAX;
         loop {
-            let exact = self.successors(own, heartbeat, true);
+            let exact = self.successors(own, true);
             let chosen = match to {
                 Some(to) => exact.contains(&to).then_some(to),
                 None => exact.first().copied(),
@@ -164,12 +116,38 @@ impl Place {
             runtime::sleep(POLL_INTERVAL).await;
         }
     }
+
+    /// Hands leadership to `rather` if that one can win, and to whoever else can if it cannot: so
+    /// that it is not moved twice.
+    ///
+    /// # Errors
+    ///
+    /// Words, when nobody can win or it did not happen.
+    pub async fn hand_over_rather(
+        &self,
+        own: NodeId,
+        rather: Option<NodeId>,
+    ) -> Result<(), String> {
+        let able = self.successors(own, false);
+        if let Some(to) = rather.filter(|to| able.contains(to))
+            && self.hand_over(own, Some(to)).await.is_ok()
+        {
+            return Ok(());
+        }
+        self.hand_over(own, None).await
+    }
+
+    /// Tells whether `to` could take the leadership now: it is a voter that answered within two
+    /// heartbeats and lacks nothing.
+    pub fn could_lead(&self, own: NodeId, to: NodeId) -> bool {
+        self.successors(own, true).contains(&to)
+    }
 }
 
 /// Opens a gate again that was closed for a transfer which was never asked for, also when whoever
 /// wanted it went away.
 struct ReopenGuard<'a> {
-    place: &'a Place,
+    fence: &'a Fence,
     leadership: LeaderId,
     is_armed: bool,
 }
@@ -177,7 +155,7 @@ struct ReopenGuard<'a> {
 impl Drop for ReopenGuard<'_> {
     fn drop(&mut self) {
         if self.is_armed {
-            self.place.fence.reopen(self.leadership);
+            self.fence.reopen(self.leadership);
         }
     }
 }

@@ -165,13 +165,6 @@ fn never_zero(hash: u64) -> NonZeroU64 {
     NonZeroU64::new(hash).unwrap_or(NonZeroU64::MIN)
 }
 
-/// Why a command cannot be admitted now.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum InTheWay {
-    /// Units, or a buyer's count, that are in flight and may yet not commit.
-    UnitsByBucket,
-}
-
 /// Units in flight by bucket. A sale is of one bucket for many commands in a row, so the one asked
 /// for last lies apart from the others.
 #[derive(Debug, Default)]
@@ -230,21 +223,12 @@ impl InFlightTable {
         self.joined.entry(key).or_default().push(ask);
     }
 
-    /// Weighs a demand against what is in flight.
-    pub(crate) fn weigh(&self, demand: &Demand) -> Result<(), InTheWay> {
-        if let Some(bucket) = &demand.bucket {
-            let claimed = self.units.of(bucket);
-            if demand.free.saturating_sub(claimed) < demand.quantity {
-                return Err(InTheWay::UnitsByBucket);
-            }
-        }
-        if let Some((buyer, left)) = demand.buyer {
-            let claimed = self.buyers.get(&never_zero(buyer)).copied().unwrap_or(0);
-            if left.saturating_sub(claimed) < demand.quantity {
-                return Err(InTheWay::UnitsByBucket);
-            }
-        }
-        Ok(())
+    /// Returns whether the demand fits the stock and the buyer's limit, given all in-flight claims.
+    pub(crate) fn has_room_for(&self, demand: &Demand) -> bool {
+        let fits = |left: u64, claimed| left.saturating_sub(claimed) >= demand.quantity;
+        let claimed_by = |buyer| self.buyers.get(&never_zero(buyer)).copied().unwrap_or(0);
+        demand.bucket.is_none_or(|bucket| fits(demand.free, self.units.of(&bucket)))
+            && demand.buyer.is_none_or(|(buyer, left)| fits(left, claimed_by(buyer)))
     }
 
     /// Takes what an admitted command claims.

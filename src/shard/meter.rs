@@ -16,102 +16,77 @@ const SECONDS: [f64; 14] = [
 /// Upper bounds of commands an entry.
 const COMMANDS: [f64; 11] = [1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 64.0, 128.0, 256.0, 512.0, 1024.0];
 
-/// Words of the refusals, in the order of [`refusal_kind`].
-const REFUSALS: [&str; 28] = [
-    "sold-out",
-    "insufficient-stock",
-    "buyer-limit",
-    "item-paused",
-    "item-closed",
-    "sale-not-open",
-    "key-voided",
-    "idempotency-key-reused",
-    "hold-expired",
-    "hold-confirmed",
-    "hold-released",
-    "not-sold",
-    "extend-budget-spent",
-    "validation",
-    "item-not-found",
-    "region-not-found",
-    "hold-not-found",
-    "stock-committed",
-    "open-holds",
-    "use-adjustments",
-    "revision-mismatch",
-    "not-owner",
-    "transfer-refused",
-    "under-way",
-    "not-under-way",
-    "not-answered",
-    "lower-in-steps",
-    "region-closed",
-];
+/// Defines the metric labels `REFUSALS`, and `refusal_kind`, which finds a refusal's index there.
+macro_rules! refusal_labels {
+    ($($variant:ident => $label:literal,)*) => {
+        const REFUSALS: &[&str] = &[$($label),*];
 
-fn refusal_kind(refusal: &Refusal) -> usize {
-    match refusal {
-        Refusal::SoldOut { .. } => 0,
-        Refusal::InsufficientStock { .. } => 1,
-        Refusal::BuyerLimit { .. } => 2,
-        Refusal::ItemPaused { .. } => 3,
-        Refusal::ItemClosed => 4,
-        Refusal::SaleNotOpen { .. } => 5,
-        Refusal::KeyVoided => 6,
-        Refusal::KeyReused { .. } => 7,
-        Refusal::HoldExpired { .. } => 8,
-        Refusal::HoldConfirmed { .. } => 9,
-        Refusal::HoldReleased { .. } => 10,
-        Refusal::NotSold { .. } => 11,
-        Refusal::ExtendBudgetSpent { .. } => 12,
-        Refusal::Invalid { .. } => 13,
-        Refusal::ItemNotFound => 14,
-        Refusal::RegionNotFound => 15,
-        Refusal::HoldNotFound => 16,
-        Refusal::StockCommitted { .. } => 17,
-        Refusal::OpenHolds { .. } => 18,
-        Refusal::UseAdjustments { .. } => 19,
-        Refusal::RevisionMismatch { .. } => 20,
-        Refusal::NotOwner => 21,
-        Refusal::TransferRefused { .. } => 22,
-        Refusal::UnderWay { .. } => 23,
-        Refusal::NotUnderWay => 24,
-        Refusal::NotAnswered { .. } => 25,
-        Refusal::LowerInSteps => 26,
-        Refusal::RegionClosed => 27,
-    }
+        fn refusal_kind(refusal: &Refusal) -> usize {
+            enum Kind { $($variant),* }
+            match refusal { $(Refusal::$variant { .. } => Kind::$variant as usize),* }
+        }
+    };
+}
+
+refusal_labels! {
+    SoldOut => "sold-out",
+    InsufficientStock => "insufficient-stock",
+    BuyerLimit => "buyer-limit",
+    ItemPaused => "item-paused",
+    ItemClosed => "item-closed",
+    SaleNotOpen => "sale-not-open",
+    KeyVoided => "key-voided",
+    KeyReused => "idempotency-key-reused",
+    HoldExpired => "hold-expired",
+    HoldConfirmed => "hold-confirmed",
+    HoldReleased => "hold-released",
+    NotSold => "not-sold",
+    ExtendBudgetSpent => "extend-budget-spent",
+    Invalid => "validation",
+    ItemNotFound => "item-not-found",
+    RegionNotFound => "region-not-found",
+    HoldNotFound => "hold-not-found",
+    StockCommitted => "stock-committed",
+    OpenHolds => "open-holds",
+    UseAdjustments => "use-adjustments",
+    RevisionMismatch => "revision-mismatch",
+    NotOwner => "not-owner",
+    TransferRefused => "transfer-refused",
+    UnderWay => "under-way",
+    NotUnderWay => "not-under-way",
+    NotAnswered => "not-answered",
+    LowerInSteps => "lower-in-steps",
+    RegionClosed => "region-closed",
 }
 
 #[derive(Debug)]
+struct Counters<const N: usize>([AtomicU64; N]);
+
+impl<const N: usize> Default for Counters<N> {
+    fn default() -> Self {
+        Counters([const { AtomicU64::new(0) }; N])
+    }
+}
+
+/// A histogram with `N` buckets, the last of which has no upper bound.
+#[derive(Debug, Default)]
 struct AtomicHistogram<const N: usize> {
-    bounds: [f64; N],
-    counts: [AtomicU64; N],
-    above: AtomicU64,
+    counts: Counters<N>,
     /// In millionths, so that it fits an integer.
     sum_millionths: AtomicU64,
 }
 
 impl<const N: usize> AtomicHistogram<N> {
-    fn new(bounds: [f64; N]) -> AtomicHistogram<N> {
-        let counts = std::array::from_fn(|_| AtomicU64::new(0));
-        AtomicHistogram {
-            bounds,
-            counts,
-            above: AtomicU64::new(0),
-            sum_millionths: AtomicU64::new(0),
-        }
-    }
-
-    fn record(&self, value: f64) {
-        let cell = self.bounds.iter().position(|bound| value <= *bound);
-        cell.map_or(&self.above, |at| &self.counts[at]).fetch_add(1, Ordering::Relaxed);
+    fn record(&self, bounds: &[f64], value: f64) {
+        let cell = bounds.iter().position(|bound| value <= *bound);
+        self.counts.0[cell.unwrap_or(bounds.len())].fetch_add(1, Ordering::Relaxed);
         self.sum_millionths.fetch_add((value * 1e6) as u64, Ordering::Relaxed);
     }
 
-    fn snapshot(&self) -> Histogram {
-        let counts = self.counts.iter().chain([&self.above]);
+    fn snapshot(&self, bounds: &[f64]) -> Histogram {
         Histogram {
-            bounds: self.bounds.to_vec(),
-            counts: counts.map(|count| count.load(Ordering::Relaxed)).collect(),
+            bounds: bounds.to_vec(),
+            counts: self.counts.0.iter().map(|count| count.load(Ordering::Relaxed)).collect(),
             sum: self.sum_millionths.load(Ordering::Relaxed) as f64 / 1e6,
         }
     }
@@ -127,13 +102,13 @@ pub(crate) struct LaneLimits {
 }
 
 /// One shard's meter.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Meter {
     /// The disk is full: new places are shed.
     sheds_places: AtomicBool,
     granted: AtomicU64,
     replayed: AtomicU64,
-    refused: [AtomicU64; REFUSALS.len()],
+    refused: Counters<{ REFUSALS.len() }>,
     from_memory: AtomicU64,
     unknown: AtomicU64,
     paused: AtomicU64,
@@ -146,35 +121,9 @@ pub(crate) struct Meter {
     queued_finishes: AtomicU64,
     in_flight: AtomicU64,
     parked: AtomicU64,
-    commit_seconds: AtomicHistogram<14>,
-    apply_seconds: AtomicHistogram<14>,
-    batch_commands: AtomicHistogram<11>,
-}
-
-impl Default for Meter {
-    fn default() -> Meter {
-        let zero = || AtomicU64::new(0);
-        Meter {
-            sheds_places: AtomicBool::new(false),
-            granted: zero(),
-            replayed: zero(),
-            refused: std::array::from_fn(|_| zero()),
-            from_memory: zero(),
-            unknown: zero(),
-            paused: zero(),
-            shed: zero(),
-            forwarded: zero(),
-            commands: zero(),
-            entries: zero(),
-            queued_places: zero(),
-            queued_finishes: zero(),
-            in_flight: zero(),
-            parked: zero(),
-            commit_seconds: AtomicHistogram::new(SECONDS),
-            apply_seconds: AtomicHistogram::new(SECONDS),
-            batch_commands: AtomicHistogram::new(COMMANDS),
-        }
-    }
+    commit_seconds: AtomicHistogram<{ SECONDS.len() + 1 }>,
+    apply_seconds: AtomicHistogram<{ SECONDS.len() + 1 }>,
+    batch_commands: AtomicHistogram<{ COMMANDS.len() + 1 }>,
 }
 
 impl Meter {
@@ -241,7 +190,7 @@ impl Meter {
         }
         match answer {
             Answer::Refused(refusal) => {
-                self.refused[refusal_kind(refusal)].fetch_add(1, Ordering::Relaxed);
+                self.refused.0[refusal_kind(refusal)].fetch_add(1, Ordering::Relaxed);
             }
             Answer::Hold { replayed: true, .. }
             | Answer::Item { replayed: true, .. }
@@ -273,15 +222,15 @@ impl Meter {
     pub(crate) fn proposed(&self, commands: u64) {
         self.entries.fetch_add(1, Ordering::Relaxed);
         self.commands.fetch_add(commands, Ordering::Relaxed);
-        self.batch_commands.record(commands as f64);
+        self.batch_commands.record(&COMMANDS, commands as f64);
     }
 
     pub(crate) fn committed(&self, took: Duration) {
-        self.commit_seconds.record(took.as_secs_f64());
+        self.commit_seconds.record(&SECONDS, took.as_secs_f64());
     }
 
     pub(crate) fn applied(&self, took: Duration) {
-        self.apply_seconds.record(took.as_secs_f64());
+        self.apply_seconds.record(&SECONDS, took.as_secs_f64());
     }
 
     pub(crate) fn depth(&self, in_flight: usize, parked: usize) {
@@ -292,7 +241,7 @@ impl Meter {
     /// Returns the counts so far.
     pub(crate) fn traffic(&self) -> Traffic {
         let of = |count: &AtomicU64| count.load(Ordering::Relaxed);
-        let refused = REFUSALS.iter().zip(&self.refused);
+        let refused = REFUSALS.iter().zip(&self.refused.0);
         Traffic {
             granted: of(&self.granted),
             replayed: of(&self.replayed),
@@ -307,9 +256,9 @@ impl Meter {
             queued: of(&self.queued_places) + of(&self.queued_finishes),
             in_flight: of(&self.in_flight),
             parked: of(&self.parked),
-            commit_seconds: self.commit_seconds.snapshot(),
-            apply_seconds: self.apply_seconds.snapshot(),
-            batch_commands: self.batch_commands.snapshot(),
+            commit_seconds: self.commit_seconds.snapshot(&SECONDS),
+            apply_seconds: self.apply_seconds.snapshot(&SECONDS),
+            batch_commands: self.batch_commands.snapshot(&COMMANDS),
         }
     }
 }

@@ -7,12 +7,15 @@
 mod batcher;
 mod call;
 mod compat;
+mod deadline;
+mod fast_path;
 mod fence;
 mod gate;
 mod handle;
 mod handover;
 mod in_flight;
 mod ledger_time;
+mod limits;
 mod meter;
 mod pending_calls;
 mod question;
@@ -21,19 +24,10 @@ mod status;
 pub use batcher::AgreedClock;
 pub(crate) use call::Addressed;
 pub use compat::*;
-pub(crate) use fence::Fence;
+pub(crate) use deadline::{is_expired, late_or_paused, millis, time_between};
 pub use fence::FenceCause;
-pub(crate) use gate::{flight_key, read, reply_at};
-pub use handle::{ShardHandle, ShardLimits, open_shard};
-pub use handover::Abstaining;
-pub(crate) use in_flight::InFlightFilter;
-pub(crate) use meter::Meter;
-pub(crate) use pending_calls::{PendingCalls, ShardSender, reply};
-pub use question::{
-    Adopt, Adopted, Consistency, Hop, JoinGrant, MemberSpec, NodeApi, Outcome, Question, Reply,
-    Request, uuid_bytes, uuid_hex,
-};
-pub use status::{
-    ClockStatus, DigestStatus, Histogram, LogStatus, NodeStatus, Role, SchemaStatus, ShardStatus,
-    StockTraffic, Timers, Traffic,
-};
+pub use handle::{Abstaining, ShardHandle, open_shard};
+pub use limits::ShardLimits;
+pub(crate) use pending_calls::PendingCalls;
+pub use question::{Consistency, Hop, Outcome, Question, Reply, Request};
+pub use status::{DigestStatus, Histogram, Role, ShardStatus, Traffic};

@@ -6,16 +6,17 @@
 //! true of it: nothing was taken while it was queued, unknown once it was proposed.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 
 use super::call::{
-    Addressed, CallBatch, GateLane, QuestionStage, QuestionStages, QueuedQuestion, ReplyAddress,
-    ShardCall,
+    Addressed, CallBatch, GateLane, Inbox, QuestionStage, QuestionStages, QueuedQuestion,
+    ReplyAddress, ShardCall,
 };
+use super::deadline::time_between;
 use super::meter::{LaneLimits, Meter};
 use super::question::{Outcome, Reply};
 use crate::ledger::{NodeId, PauseReason, ShardId};
@@ -31,25 +32,8 @@ const REPLY_MARGIN: Duration = Duration::from_millis(2);
 /// Questions that one home may have waiting at once.
 const OUTSTANDING_MAX: usize = 1 << 16;
 
-/// Where a shard sends the answers for one home.
-#[derive(Debug, Clone)]
-pub(crate) struct Inbox {
-    sender: mpsc::Sender<Vec<(ReplyAddress, Reply)>>,
-}
-
-impl Inbox {
-    pub(crate) fn is_same(&self, other: &Inbox) -> bool {
-        self.sender.same_channel(&other.sender)
-    }
-
-    pub(crate) fn send(&self, answers: Vec<(ReplyAddress, Reply)>) {
-        // Each message answers a slot that is outstanding, and the channel holds as many messages
-        // as there can be slots: it can only fail when the home's thread has gone.
-        if self.sender.try_send(answers).is_err() {
-            tracing::debug!("answers for a home that has gone are dropped");
-        }
-    }
-}
+/// Returns whether a shard is led by this node without a fresh quorum.
+type StaleCheck = Arc<dyn Fn(ShardId) -> bool + Send + Sync>;
 
 /// The way into one shard on this node, as homes see it.
 #[derive(Debug, Clone)]
@@ -111,10 +95,7 @@ pub(crate) struct PendingCalls {
 
 impl PendingCalls {
     /// Makes a home on this thread's runtime. `stale` tells whether a shard has no fresh quorum.
-    pub(crate) fn open(
-        senders: Vec<ShardSender>,
-        stale: Arc<dyn Fn(ShardId) -> bool + Send + Sync>,
-    ) -> Arc<PendingCalls> {
+    pub(crate) fn open(senders: Vec<ShardSender>, stale: StaleCheck) -> Arc<Self> {
         let (sender, answers) = mpsc::channel(OUTSTANDING_MAX);
         let calls = Arc::new(PendingCalls {
             inbox: Inbox { sender },
@@ -123,14 +104,10 @@ impl PendingCalls {
             senders,
             links: Mutex::default(),
         });
-        runtime::spawn(runtime::vital::task(
-            "the reply task",
-            PendingCalls::receive(Arc::downgrade(&calls), answers),
-        ));
-        runtime::spawn(runtime::vital::task(
-            "the deadline watch",
-            PendingCalls::watch(Arc::downgrade(&calls), stale),
-        ));
+        let receive = Self::receive(Arc::downgrade(&calls), answers);
+        runtime::spawn(runtime::vital::task("the reply task", receive));
+        let watch = Self::watch(Arc::downgrade(&calls), stale);
+        runtime::spawn(runtime::vital::task("the deadline watch", watch));
         calls
     }
 
@@ -145,7 +122,7 @@ impl PendingCalls {
     ///
     /// `None` when too many wait here already: nothing was taken.
     pub(crate) fn send(
-        self: &Arc<PendingCalls>,
+        self: &Arc<Self>,
         questions: Vec<Addressed>,
         deadline: Instant,
     ) -> Option<SentCall> {
@@ -187,7 +164,7 @@ impl PendingCalls {
                 outbox.asks.entry(shard).or_default().extend(asks(position..first_shed));
             }
             let out = asks(first_shed..end);
-            refused.extend(out.map(|ask| (ask.reply_address(), reply(outcome.clone()))));
+            refused.extend(out.map(|ask| (ask.reply_address(), Reply::bare(outcome.clone()))));
             position = end;
         }
         if !outbox.flush_scheduled && !outbox.asks.is_empty() {
@@ -202,7 +179,7 @@ impl PendingCalls {
     }
 
     /// Lets the other tasks of this turn add theirs, then sends everything, one message a shard.
-    async fn flush(self: Arc<PendingCalls>) {
+    async fn flush(self: Arc<Self>) {
         runtime::yield_now().await;
         let asks = {
             let mut outbox = self.outbox.lock();
@@ -220,7 +197,7 @@ impl PendingCalls {
                 let asks = error.into_inner().asks;
                 let shed = asks.into_iter().map(|ask| {
                     sender.meter.leave(ask.lane(), 1);
-                    (ask.reply_address(), reply(outcome.clone()))
+                    (ask.reply_address(), Reply::bare(outcome.clone()))
                 });
                 let shed: Vec<_> = shed.collect();
                 self.deliver(shed);
@@ -235,10 +212,7 @@ impl PendingCalls {
         }
     }
 
-    async fn receive(
-        calls: std::sync::Weak<PendingCalls>,
-        mut answers: mpsc::Receiver<Vec<(ReplyAddress, Reply)>>,
-    ) {
+    async fn receive(calls: Weak<Self>, mut answers: mpsc::Receiver<Vec<(ReplyAddress, Reply)>>) {
         while let Some(message) = answers.recv().await {
             let Some(calls) = calls.upgrade() else { return };
             calls.deliver(message);
@@ -246,11 +220,7 @@ impl PendingCalls {
     }
 
     /// Answers who waits in a slot at this moment, unless his answer has come.
-    async fn time_out_at(
-        calls: std::sync::Weak<PendingCalls>,
-        (at, generation): (u32, u32),
-        until: Instant,
-    ) {
+    async fn time_out_at(calls: Weak<Self>, (at, generation): (u32, u32), until: Instant) {
         runtime::sleep_until(until).await;
         let Some(calls) = calls.upgrade() else { return };
         let mut slots = calls.slots.lock();
@@ -261,10 +231,7 @@ impl PendingCalls {
 
     /// Every 10 ms: answers what is past its deadline, and wakes what waits for a shard that has
     /// lost its quorum.
-    async fn watch(
-        calls: std::sync::Weak<PendingCalls>,
-        stale: Arc<dyn Fn(ShardId) -> bool + Send + Sync>,
-    ) {
+    async fn watch(calls: Weak<Self>, stale: StaleCheck) {
         loop {
             runtime::sleep(WATCH_INTERVAL).await;
             let Some(calls) = calls.upgrade() else { return };
@@ -288,13 +255,8 @@ fn timeout_instant(now: Instant, deadline: Instant) -> Instant {
     if !needs_own_timer(now, deadline) {
         return deadline - (WATCH_INTERVAL + REPLY_MARGIN);
     }
-    let left = if deadline > now { deadline - now } else { Duration::ZERO };
+    let left = time_between(now, deadline);
     now + left.saturating_sub(REPLY_MARGIN.min(left / 4))
-}
-
-/// An answer that no shard's state stands behind.
-pub(crate) fn reply(outcome: Outcome) -> Reply {
-    Reply { outcome, commit: None, leader: None }
 }
 
 impl CallSlots {
@@ -342,8 +304,7 @@ impl CallSlots {
         slot.generation = slot.generation.wrapping_add(1);
         self.free.push(at);
         self.outstanding -= 1;
-        let lost = || reply(Outcome::Unknown);
-        let replies = waiting.replies.into_iter().map(|reply| reply.unwrap_or_else(lost));
+        let replies = waiting.replies.into_iter().map(|reply| reply.unwrap_or_else(Reply::unknown));
         // A caller that has gone needs no answer; its write went on without it.
         waiting.answer.send(replies.collect()).ok();
     }
@@ -385,7 +346,7 @@ impl CallSlots {
             if let Some(sender) = senders.get(shard) {
                 sender.meter.count_failure(&outcome);
             }
-            waiting.replies[position] = Some(reply(outcome));
+            waiting.replies[position] = Some(Reply::bare(outcome));
             waiting.missing -= 1;
         }
         if waiting.missing == 0 {

@@ -2,15 +2,9 @@
 
 use std::sync::Arc;
 
-use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 
-use super::status::{Histogram, NodeStatus};
-use crate::ledger::{
-    Answer, Command, CommitPoint, Found, Ledger, LogIndex, NodeId, PauseReason, Query,
-    SchemaVersion, ShardId,
-};
-use crate::membership::{Admission, ClusterView, JoinClaim, Order, OrderError, OrderOutcome};
+use crate::ledger::{Answer, Command, CommitPoint, Found, NodeId, PauseReason, Query, ShardId};
 use crate::raft::{PackedCommand, packed};
 use crate::runtime::Instant;
 
@@ -85,6 +79,28 @@ pub struct Reply {
     pub leader: Option<NodeId>,
 }
 
+impl Reply {
+    /// Builds a reply that is not based on any shard's state.
+    pub(crate) fn bare(outcome: Outcome) -> Reply {
+        Reply { outcome, commit: None, leader: None }
+    }
+
+    /// Builds a reply for a question whose result was lost.
+    pub(crate) fn unknown() -> Reply {
+        Reply::bare(Outcome::Unknown)
+    }
+
+    /// Builds a reply for a question that a paused shard did not accept.
+    pub(crate) fn paused(reason: PauseReason) -> Reply {
+        Reply::bare(Outcome::Paused(reason))
+    }
+
+    /// Returns the ledger's answer to a command, if the reply carries one.
+    pub(crate) fn into_answer(self) -> Option<Answer> {
+        if let Outcome::Answered(answer) = self.outcome { Some(answer) } else { None }
+    }
+}
+
 /// What came of a question.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Outcome {
@@ -111,144 +127,4 @@ pub enum Outcome {
     },
     /// This node belongs to no cluster yet, or was stopped; the words say what to do.
     NotServing(String),
-}
-
-/// What a node offers to those who speak for its callers.
-pub trait NodeApi: Send + Sync + 'static {
-    /// Answers one question by its deadline, on whichever node it must be asked.
-    fn ask(&self, request: Request) -> BoxFuture<'static, Reply>;
-
-    /// Answers many questions of one caller in one go, densely and in order. Each is a decision of
-    /// its own.
-    fn ask_many(&self, requests: Vec<Request>) -> BoxFuture<'static, Vec<Reply>>;
-
-    /// Tells how the node and its shards are.
-    fn status(&self) -> NodeStatus;
-
-    /// Names the node's shards. [`NodeApi::status`] walks every bucket, under the lock that the ledger
-    /// is changed under: who only wants their numbers asks here.
-    fn shards(&self) -> Vec<ShardId> {
-        self.status().shards.iter().map(|shard| shard.shard).collect()
-    }
-
-    /// Calls `read` once with this node's replica of a shard and its applied log index, or not at
-    /// all if the node has no such replica. `read` must be brief: the shard waits for it.
-    ///
-    /// Without this method adjustments cannot be listed, and every shortage counts as retryable.
-    fn read_replica(&self, _shard: ShardId, _read: &mut dyn FnMut(&Ledger, LogIndex)) {}
-
-    /// Returns the durations of the log's syncs since the start, in seconds; `None` without a log.
-    fn log_sync_seconds(&self) -> Option<Histogram> {
-        None
-    }
-
-    /// Returns the active schema version as this node has applied it.
-    fn schema(&self) -> SchemaVersion {
-        self.status().schema.active
-    }
-
-    /// First step of `cluster init` on an empty node: it takes the identity that it is given, makes
-    /// its log, and tells the log's uuid. The same offer again gives the same answer.
-    fn adopt(&self, offer: Adopt) -> BoxFuture<'static, Result<Adopted, String>>;
-
-    /// Second step, asked of every node: opens the shards with these members. The node that stands
-    /// first in a shard's order of preference founds its Raft group.
-    fn begin(&self, members: Vec<MemberSpec>) -> BoxFuture<'static, Result<(), String>>;
-
-    /// Reads the roster of nodes and asks each how its replicas are.
-    fn sight(&self, _deadline: Instant) -> BoxFuture<'static, Result<ClusterView, OrderError>> {
-        Box::pin(async { Err(OrderError::Unavailable(NO_NODES.to_owned())) })
-    }
-
-    /// Judges an order that changes the nodes and, unless it is a rehearsal, takes it.
-    fn order(
-        &self,
-        _order: Order,
-        _rehearsal: bool,
-        _deadline: Instant,
-    ) -> BoxFuture<'static, Result<OrderOutcome, OrderError>> {
-        Box::pin(async { Err(OrderError::Unavailable(NO_NODES.to_owned())) })
-    }
-
-    /// Lets a new machine in that has a token.
-    fn admit(
-        &self,
-        _claim: JoinClaim,
-        _deadline: Instant,
-    ) -> BoxFuture<'static, Result<JoinGrant, OrderError>> {
-        Box::pin(async { Err(OrderError::Unavailable(NO_NODES.to_owned())) })
-    }
-}
-
-/// What a desk without a cluster says of nodes.
-const NO_NODES: &str = "this node belongs to no cluster";
-
-/// What a new machine is told, with what only the node knows.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct JoinGrant {
-    /// The cluster.
-    pub cluster_id: [u8; 16],
-    /// What every replica agrees on.
-    pub settings: crate::ledger::Settings,
-    /// Its id and the members.
-    pub admission: Admission,
-}
-
-/// The identity that `cluster init` gives to an empty node.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Adopt {
-    /// The cluster, 16 random bytes in hex.
-    pub cluster_id: String,
-    /// The node's id from now on.
-    pub node: NodeId,
-    /// What every replica agrees on.
-    pub settings: crate::ledger::Settings,
-}
-
-/// What an empty node answers.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Adopted {
-    /// Its new log, 16 random bytes in hex.
-    pub log_uuid: String,
-    /// Where its peers reach it.
-    pub peer_addr: String,
-    /// Where services reach it.
-    pub http_addr: String,
-    /// Its region.
-    pub region: String,
-}
-
-/// A member of the cluster.
-#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct MemberSpec {
-    /// Its id.
-    pub node: NodeId,
-    /// Its log, 16 bytes in hex: peers accept votes and appends from no other pair.
-    pub log_uuid: String,
-    /// Where its peers reach it.
-    pub peer_addr: String,
-    /// Where services reach it.
-    pub http_addr: String,
-    /// Its region.
-    pub region: String,
-}
-
-/// Reads 16 bytes from 32 hexadecimal digits; `None` for anything else.
-pub fn uuid_bytes(hex: &str) -> Option<[u8; 16]> {
-    let digits = hex.as_bytes();
-    if digits.len() != 32 {
-        return None;
-    }
-    let mut bytes = [0; 16];
-    for (byte, pair) in bytes.iter_mut().zip(digits.chunks_exact(2)) {
-        let high = char::from(pair[0]).to_digit(16)?;
-        let low = char::from(pair[1]).to_digit(16)?;
-        *byte = u8::try_from(high * 16 + low).ok()?;
-    }
-    Some(bytes)
-}
-
-/// Writes 16 bytes as 32 hexadecimal digits.
-pub fn uuid_hex(bytes: &[u8; 16]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }

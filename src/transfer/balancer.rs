@@ -8,9 +8,9 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
+use super::exchange::StockExchange;
 use super::spreading::Spreading;
 use crate::ledger::{BucketRef, ShardId};
-use crate::routing::Router;
 use crate::runtime::{self, Instant};
 use crate::shard::ShardHandle;
 
@@ -24,7 +24,7 @@ const ITEMS_PER_POLL: usize = 128;
 /// One shard's balancing on one node.
 pub struct Balancer {
     shard: ShardHandle,
-    router: Arc<Router>,
+    exchange: Arc<StockExchange>,
     stop: watch::Receiver<bool>,
     /// Buckets for which something is on its way to be done.
     busy: Arc<Mutex<BTreeSet<BucketRef>>>,
@@ -36,9 +36,13 @@ pub struct Balancer {
 
 impl Balancer {
     /// Makes the task; [`Balancer::run`] must be called on the shard's runtime.
-    pub fn new(shard: ShardHandle, router: Arc<Router>, stop: watch::Receiver<bool>) -> Balancer {
+    pub(crate) fn for_shard(
+        shard: ShardHandle,
+        exchange: Arc<StockExchange>,
+        stop: watch::Receiver<bool>,
+    ) -> Balancer {
         let (busy, retry_at) = (Arc::default(), Arc::default());
-        Balancer { shard, router, stop, busy, retry_at, next: 0 }
+        Balancer { shard, exchange, stop, busy, retry_at, next: 0 }
     }
 
     /// Balances until the node stops.
@@ -53,19 +57,19 @@ impl Balancer {
 
     fn poll(&mut self) {
         let shard = self.shard.shard();
-        let items = self.router.spread_items(shard, self.next, ITEMS_PER_POLL);
+        let items = self.exchange.spread_items(shard, self.next, ITEMS_PER_POLL);
         self.next = if items.len() < ITEMS_PER_POLL { 0 } else { self.next + ITEMS_PER_POLL };
         for bucket in items {
             if !self.busy.lock().insert(bucket) {
                 continue;
             }
             let done = BusyGuard { busy: Arc::clone(&self.busy), bucket };
-            let (router, retry_at) = (Arc::clone(&self.router), Arc::clone(&self.retry_at));
+            let (exchange, retry_at) = (Arc::clone(&self.exchange), Arc::clone(&self.retry_at));
             let work = async move {
-                if router.spread_out(shard, bucket).await == Spreading::Lacks {
-                    meet_quotas(&router, &retry_at, shard, bucket).await;
+                if exchange.spread_out(shard, bucket).await == Spreading::Lacks {
+                    meet_quotas(&exchange, &retry_at, shard, bucket).await;
                 }
-                router.refill(shard, bucket).await;
+                exchange.refill(shard, bucket).await;
                 drop(done);
             };
             runtime::spawn(work);
@@ -76,7 +80,7 @@ impl Balancer {
 /// Brings what buckets lack of their quotas from those that have more than theirs; not often when
 /// there is nothing to bring.
 async fn meet_quotas(
-    router: &Arc<Router>,
+    exchange: &StockExchange,
     retry_at: &Mutex<BTreeMap<BucketRef, Instant>>,
     shard: ShardId,
     bucket: BucketRef,
@@ -85,8 +89,8 @@ async fn meet_quotas(
     if retry_at.lock().get(&bucket).is_some_and(|until| now < *until) {
         return;
     }
-    if router.collect_surplus(shard, bucket).await {
-        router.spread_out(shard, bucket).await;
+    if exchange.collect_surplus(shard, bucket).await {
+        exchange.spread_out(shard, bucket).await;
         return;
     }
     let mut retry_at = retry_at.lock();

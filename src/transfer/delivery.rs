@@ -10,24 +10,23 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use tokio::sync::watch;
 
+use super::exchange::StockExchange;
 use super::lowering::advance_lowering;
 use crate::ledger::{
-    AcceptStock, Answer, BucketId, BucketRef, Command, CopyAnswered, CopyState, Delete, Duty,
-    DutyCursor, ItemCursor, ItemRef, Refusal, SettleStock, ShardId,
+    AcceptStock, Answer, BucketId, BucketRef, Command, CopyAnswered, Delete, Duty, DutyCursor,
+    ItemCursor, ItemRef, Refusal, SettleStock, ShardId,
 };
-use crate::routing::Router;
 use crate::runtime::{self, Instant};
-use crate::shard::{Outcome, Question, ShardHandle};
+use crate::shard::ShardHandle;
 
 /// How often a leader looks for what it owes.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Stock that was sent this long ago and is not known to be accepted is announced again: whoever
 /// pulled it usually says so sooner.
 const DELIVER_AFTER: Duration = Duration::from_millis(40);
-/// An answer is waited for this long.
-const REPLY_TIMEOUT: Duration = Duration::from_millis(500);
 /// A question without an answer is asked again after so long at first, and at most.
 const BACKOFF: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(1));
 /// Buckets that owe, and items, that one look takes on.
@@ -66,7 +65,7 @@ struct Attempts(BTreeMap<DutyKey, Attempt>);
 /// One shard's deliveries on one node.
 pub struct Delivery {
     shard: ShardHandle,
-    router: Arc<Router>,
+    exchange: Arc<StockExchange>,
     stop: watch::Receiver<bool>,
     attempts: Attempts,
     /// Where the next look goes on.
@@ -86,7 +85,7 @@ struct LayoutScan {
 
 impl LayoutScan {
     /// Passes some more items.
-    fn advance(&mut self, shard: &ShardHandle, router: &Router) {
+    fn advance(&mut self, shard: &ShardHandle, exchange: &StockExchange) {
         self.polls = self.polls.wrapping_add(1);
         let applied = shard.replica().volume().0;
         let is_at_rest = self.at == ItemCursor::default() && self.passed == Some(applied);
@@ -96,7 +95,7 @@ impl LayoutScan {
         if self.at == ItemCursor::default() {
             self.began = applied;
         }
-        self.at = router.learn_some(shard.shard(), self.at, ITEMS_PER_POLL);
+        self.at = exchange.router.scan_layouts(shard.shard(), self.at, ITEMS_PER_POLL);
         if self.at == ItemCursor::default() {
             self.passed = Some(self.began);
         }
@@ -105,16 +104,20 @@ impl LayoutScan {
 
 impl Delivery {
     /// Makes the task; [`Delivery::run`] must be called on the shard's runtime.
-    pub fn new(shard: ShardHandle, router: Arc<Router>, stop: watch::Receiver<bool>) -> Delivery {
+    pub(crate) fn for_shard(
+        shard: ShardHandle,
+        exchange: Arc<StockExchange>,
+        stop: watch::Receiver<bool>,
+    ) -> Delivery {
         let (attempts, at, scan) =
             (Attempts::default(), DutyCursor::default(), LayoutScan::default());
-        Delivery { shard, router, stop, attempts, at, scan }
+        Delivery { shard, exchange, stop, attempts, at, scan }
     }
 
     /// Delivers until the node stops.
     pub async fn run(mut self) {
         while !*self.stop.borrow() {
-            self.scan.advance(&self.shard, &self.router);
+            self.scan.advance(&self.shard, &self.exchange);
             if self.shard.leads() {
                 self.poll().await;
             } else {
@@ -138,10 +141,10 @@ impl Delivery {
             })
             .collect();
         let attempts = due.into_iter().map(|(name, duty)| {
-            let (router, shard) = (Arc::clone(&self.router), self.shard.shard());
-            async move { (name, Box::pin(perform(router, shard, duty)).await) }
+            let (exchange, shard) = (&*self.exchange, self.shard.shard());
+            async move { (name, Box::pin(perform(exchange, shard, duty)).await) }
         });
-        for (name, progressed) in futures_util::future::join_all(attempts).await {
+        for (name, progressed) in join_all(attempts).await {
             if progressed {
                 self.attempts.0.remove(&name);
             }
@@ -192,83 +195,58 @@ fn key_of(duty: &Duty) -> (DutyKey, u64) {
 }
 
 /// Carries one duty on; tells whether it went on.
-async fn perform(router: Arc<Router>, shard: ShardId, duty: Duty) -> bool {
+async fn perform(exchange: &StockExchange, shard: ShardId, duty: Duty) -> bool {
     match duty {
-        Duty::Deliver { accept, shard: to } => deliver(&router, shard, accept, to).await,
+        Duty::Deliver { accept, shard: to } => deliver(exchange, shard, accept, to).await,
         Duty::Configure { shard: to, configure } => {
-            let item = configure.item;
-            let state = copy_state(&router, to, Command::Configure(configure)).await;
-            record_copy_state(&router, shard, item, to, state).await
+            update_copy(exchange, shard, configure.item, to, Command::Configure(configure)).await
         }
         Duty::Erase { shard: to, erase } => {
-            let state = copy_state(&router, to, Command::EraseCopy(erase)).await;
-            record_copy_state(&router, shard, erase.item, to, state).await
+            update_copy(exchange, shard, erase.item, to, Command::EraseCopy(erase)).await
         }
         Duty::Lower { item, begun, earmarked, needed } => {
-            advance_lowering(&router, item, begun, earmarked, needed).await
+            advance_lowering(exchange, item, begun, earmarked, needed).await
         }
         Duty::Delete { item, name, held } => {
-            end_deletion(&router, shard, Delete { name, item: item.item }, held).await
+            end_deletion(exchange, shard, Delete { name, item: item.item }, held).await
         }
-    }
-}
-
-/// Asks another shard, or this one, and returns what the ledger answered.
-async fn asked(router: &Arc<Router>, shard: ShardId, command: Command) -> Option<Answer> {
-    let deadline = runtime::now() + REPLY_TIMEOUT;
-    let reply = router.ask_shard(shard, Question::from(command), deadline).await;
-    match reply.outcome {
-        Outcome::Answered(answer) => Some(answer),
-        Outcome::Found(_)
-        | Outcome::InFlight
-        | Outcome::Paused(_)
-        | Outcome::Overloaded
-        | Outcome::Late
-        | Outcome::Unknown
-        | Outcome::Elsewhere { .. }
-        | Outcome::NotServing(_) => None,
     }
 }
 
 /// Says again what a bucket has sent, and learns what was accepted.
 async fn deliver(
-    router: &Arc<Router>,
+    exchange: &StockExchange,
     donor: ShardId,
     accept: AcceptStock,
     to: Option<ShardId>,
 ) -> bool {
-    let Some(to) = to.or_else(|| router.shard_of_bucket(accept.to)) else { return false };
-    let answer = asked(router, to, Command::AcceptStock(accept)).await;
+    let Some(to) = to.or_else(|| exchange.router.directory.shard_of_bucket(accept.to)) else {
+        return false;
+    };
+    let answer = exchange.execute(to, Command::AcceptStock(accept)).await;
     let Some(Answer::Accepted { accepted }) = answer else { return false };
     let from = BucketRef { bucket: accept.from, ..accept.to };
     let settle = SettleStock { from, to: accept.to.bucket, accepted };
-    matches!(asked(router, donor, Command::SettleStock(settle)).await, Some(Answer::Settled))
-}
-
-async fn copy_state(router: &Arc<Router>, to: ShardId, command: Command) -> Option<CopyState> {
-    match asked(router, to, command).await {
-        Some(Answer::Copy(state)) => Some(state),
-        Some(_) | None => None,
-    }
+    matches!(exchange.execute(donor, Command::SettleStock(settle)).await, Some(Answer::Settled))
 }
 
 /// Logs at home what a copy has answered.
-async fn record_copy_state(
-    router: &Arc<Router>,
+async fn update_copy(
+    exchange: &StockExchange,
     home: ShardId,
     item: ItemRef,
     shard: ShardId,
-    state: Option<CopyState>,
+    command: Command,
 ) -> bool {
-    let Some(state) = state else { return false };
+    let Some(Answer::Copy(state)) = exchange.execute(shard, command).await else { return false };
     let answered = Command::CopyAnswered(CopyAnswered { item, shard, state });
-    matches!(asked(router, home, answered).await, Some(Answer::Noted))
+    matches!(exchange.execute(home, answered).await, Some(Answer::Noted))
 }
 
 /// Ends a deletion: it is carried out once every copy has answered the pause for it with nothing
 /// held, and given up once something is known to be held.
-async fn end_deletion(router: &Arc<Router>, home: ShardId, delete: Delete, held: u64) -> bool {
-    let end = |command| asked(router, home, command);
+async fn end_deletion(exchange: &StockExchange, home: ShardId, delete: Delete, held: u64) -> bool {
+    let end = |command| exchange.execute(home, command);
     match end(Command::DeleteCommit(delete.clone())).await {
         Some(Answer::Retired { .. }) => true,
         // Every copy has answered: this is how it is.

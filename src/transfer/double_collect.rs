@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::ledger::BucketId;
 use crate::planted::{Fault, planted};
+use crate::routing::StockFinding;
 
 /// One bucket's figures at one applied entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,23 +39,6 @@ pub(crate) struct Round {
     pub(crate) version: u64,
     /// The buckets that answered.
     pub(crate) buckets: BTreeMap<BucketId, Reading>,
-}
-
-/// What two rounds say.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum StockFinding {
-    /// At some moment between the rounds nothing was free.
-    SoldOut {
-        /// Whether something was held that may come back.
-        may_return: bool,
-    },
-    /// Something is free, or was on its way.
-    SomeLeft {
-        /// Units seen free.
-        free: u64,
-    },
-    /// Nothing can be said: a bucket did not answer, or something moved.
-    Unclear,
 }
 
 /// Tells what a first round alone excludes: with something free or under way a second is idle.

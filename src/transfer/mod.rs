@@ -6,7 +6,11 @@
 
 mod balancer;
 mod delivery;
+mod donor;
 mod double_collect;
+mod dry_bucket;
+mod exchange;
+mod levels;
 mod lowering;
 mod meter;
 mod policy;
@@ -14,17 +18,15 @@ mod pull;
 mod sales_rate;
 mod sold_out;
 mod spreading;
+mod verdict_cache;
 mod waiters;
 
 pub use balancer::Balancer;
 pub use delivery::Delivery;
-pub(crate) use double_collect::StockFinding;
-pub(crate) use meter::StockMeter;
+pub(crate) use exchange::StockExchange;
+pub use meter::StockTraffic;
 #[cfg(test)]
 pub(crate) use policy::NoTransfers;
-pub use policy::{Donor, Rank, StockPolicy, Supply, TransferRequest};
-pub(crate) use pull::is_dry;
+pub use policy::{Donor, StockPolicy, Supply};
 pub use sales_rate::SalesRatePolicy;
-pub(crate) use sold_out::VerdictCache;
-pub(crate) use waiters::StockWaiters;
 pub use waiters::TransferLimits;

@@ -3,19 +3,7 @@
 //! A policy decides how much moves and who gives; it can be slow, never wrong: the ledgers check
 //! every transfer when its entry is applied.
 
-use serde::{Deserialize, Serialize};
-
-use crate::ledger::{BucketId, UnixMs};
-
-/// The order among thirsty buckets of one item. Fixed while the thirst lasts, and the same on every
-/// node, since it is told and not measured by whoever is told.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Rank {
-    /// Ledger time of its shard when the oldest waiter came.
-    pub since: UnixMs,
-    /// Then the bucket.
-    pub bucket: BucketId,
-}
+use crate::routing::{Rank, TransferRequest};
 
 /// A bucket that may need stock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -26,19 +14,6 @@ pub struct Supply {
     pub waiting: u64,
     /// Units that it sells in a second, lately.
     pub per_second: u64,
-}
-
-/// What a bucket is asked for.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct TransferRequest {
-    /// Units that would help.
-    pub wanted: u64,
-    /// Of those, units that buyers wait for at this moment.
-    pub waiting: u64,
-    /// Units that the asker has.
-    pub free: u64,
-    /// The asker's rank, when somebody waits there.
-    pub rank: Option<Rank>,
 }
 
 /// A bucket that is asked.

@@ -6,7 +6,8 @@
 //! best-ranked buyer waits. The rank is fixed while a thirst lasts: its oldest waiter, then the
 //! bucket's number. So two buckets never swap a unit for ever.
 
-use super::policy::{Donor, StockPolicy, Supply, TransferRequest};
+use super::policy::{Donor, StockPolicy, Supply};
+use crate::routing::TransferRequest;
 
 /// A refill covers so many ms of sale.
 const AHEAD_MS: u64 = 2_000;
@@ -64,7 +65,7 @@ impl StockPolicy for SalesRatePolicy {
 mod tests {
     use super::*;
     use crate::ledger::{BucketId, UnixMs};
-    use crate::transfer::policy::Rank;
+    use crate::routing::Rank;
 
     fn rank(since: u64, bucket: u16) -> Option<Rank> {
         Some(Rank { since: UnixMs(since), bucket: BucketId(bucket) })

@@ -2,28 +2,21 @@
 //!
 //! All of it goes through the same commands as a pull for a thirsty bucket, with the same bounds.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
 
-use super::policy::{Rank, Supply, TransferRequest};
-use super::pull::level_in;
-use crate::collect::CollectTree;
+use super::exchange::{STEP_TIMEOUT, StockExchange};
+use super::levels::{level_in, pair_of};
+use super::policy::Supply;
 use crate::ledger::{
-    AcceptStock, Answer, BucketId, BucketRef, Command, Duty, Found, ItemRef, Level, Query,
-    SendStock, SettleStock, ShardId, UnixMs,
+    AcceptStock, Answer, BucketId, BucketRef, Command, Level, SendStock, SettleStock, ShardId,
+    UnixMs,
 };
-use crate::routing::{Router, SpreadLayout, pair_of};
+use crate::routing::{Rank, SpreadLayout, TransferRequest, item_of};
 use crate::runtime::{self, Instant};
-use crate::shard::{Outcome, Question, Reply};
+use crate::shard::{Outcome, Question};
 
-/// How long one step of it may take.
-const STEP_TIMEOUT: Duration = Duration::from_millis(500);
 /// Sends of one spreading before it lets others have a turn.
 const SENDS_PER_TURN: usize = 32;
-
-/// Duties that the figure of what is in transit is taken from.
-const DUTIES_MAX: u32 = 1_000;
 
 /// What a spreading left to be done.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -43,21 +36,7 @@ pub(crate) struct Gathered {
     pub(crate) left: Option<u64>,
 }
 
-impl Router {
-    /// Returns the shard of a bucket of a spread item, if it is known here.
-    pub(crate) fn shard_of_bucket(&self, bucket: BucketRef) -> Option<ShardId> {
-        if bucket.bucket == BucketId(0) {
-            return Some(bucket.home);
-        }
-        let layout = self.directory.numbered(ItemRef { home: bucket.home, item: bucket.item })?;
-        Some(layout.place_of(bucket.bucket)?.shard)
-    }
-
-    /// Estimates ledger time of a shard here.
-    pub(crate) fn time_of(&self, shard: ShardId) -> UnixMs {
-        self.ledger_time(shard)
-    }
-
+impl StockExchange {
     /// Returns buckets of spread items on a shard, from the `from`-th on, in the order of their
     /// items.
     pub(crate) fn spread_items(
@@ -66,7 +45,7 @@ impl Router {
         from: usize,
         at_most: usize,
     ) -> Vec<BucketRef> {
-        let layouts = self.directory.all();
+        let layouts = self.router.directory.all();
         let here = layouts.iter().flat_map(|layout| {
             let here = layout.buckets().iter().filter(|place| place.shard == shard);
             here.map(|place| layout.bucket(place.bucket))
@@ -74,60 +53,27 @@ impl Router {
         here.skip(from).take(at_most).collect()
     }
 
-    /// Units that buckets led here have sent and do not know to be accepted.
-    pub(crate) fn in_transit(&self) -> u64 {
-        let mut units = 0_u64;
-        for shard in (0..self.shard_count()).map(ShardId).filter(|shard| self.leads(*shard)) {
-            let Some(place) = self.place(shard) else { continue };
-            let state = place.replica.read();
-            let query = Query::Duties { after: None, limit: DUTIES_MAX };
-            let Found::Duties(duties) = state.ledger.query(&query) else { continue };
-            let owing: BTreeSet<ItemRef> = duties
-                .iter()
-                .filter_map(|duty| match duty {
-                    Duty::Deliver { accept, .. } => {
-                        Some(ItemRef { home: accept.to.home, item: accept.to.item })
-                    }
-                    Duty::Configure { .. }
-                    | Duty::Erase { .. }
-                    | Duty::Lower { .. }
-                    | Duty::Delete { .. } => None,
-                })
-                .collect_tree();
-            for item in owing {
-                if let Found::Levels(levels) = state.ledger.query(&Query::Levels(item)) {
-                    let under_way = levels.buckets.iter().map(|level| level.in_transit);
-                    units = units.saturating_add(under_way.sum());
-                }
-            }
-        }
-        units
-    }
-
     fn layout_of(&self, bucket: BucketRef) -> Option<Arc<SpreadLayout>> {
-        self.directory.numbered(ItemRef { home: bucket.home, item: bucket.item })
+        self.router.directory.numbered(item_of(bucket))
     }
 
     /// Sends from bucket 0 of an item what its quotas put into the other buckets and what never was
     /// there, as far as bucket 0 has more than its own share.
-    pub(crate) async fn spread_out(
-        self: &Arc<Router>,
-        shard: ShardId,
-        bucket: BucketRef,
-    ) -> Spreading {
+    pub(crate) async fn spread_out(&self, shard: ShardId, bucket: BucketRef) -> Spreading {
         if bucket.bucket != BucketId(0) {
             return Spreading::Done;
         }
         for _ in 0..SENDS_PER_TURN {
             let Some(layout) = self.fresh_layout(shard, bucket) else { return Spreading::Done };
-            let Some((levels, _)) = self.local_levels(shard, layout.item()) else {
+            let Some(levels) = self.local_levels(shard, layout.item()) else {
                 return Spreading::Done;
             };
             let Some(own) = level_in(&levels, bucket.bucket) else { return Spreading::Done };
             let total = levels.total.unwrap_or(layout.view().total);
             let Some((to, missing)) = next_share(&layout, own) else { return Spreading::Done };
             let spare = spare_of(&layout, own);
-            let quantity = room_of(own, self.bound(total, 0)).min(spare).min(missing);
+            let room = self.bound(total, 0).saturating_sub(own.in_transit);
+            let quantity = room.min(spare).min(missing);
             if quantity == 0 {
                 return if spare == 0 { Spreading::Lacks } else { Spreading::Done };
             }
@@ -141,14 +87,9 @@ impl Router {
     /// Pulls to bucket 0, from the buckets that have most beyond their shares, what others lack of
     /// theirs: after a change of quotas. Tells whether anything came. Never from a bucket that has
     /// no more than its share, nor for one that has its own: so units do not go in circles.
-    pub(crate) async fn collect_surplus(
-        self: &Arc<Router>,
-        shard: ShardId,
-        bucket: BucketRef,
-    ) -> bool {
+    pub(crate) async fn collect_surplus(&self, shard: ShardId, bucket: BucketRef) -> bool {
         let Some(layout) = self.fresh_layout(shard, bucket) else { return false };
-        let Some((levels, _)) = self.local_levels(shard, layout.item()) else { return false };
-        let Some(own) = level_in(&levels, bucket.bucket) else { return false };
+        let Some(own) = &self.local_level(shard, bucket) else { return false };
         let deadline = runtime::now() + STEP_TIMEOUT;
         let mut survey = self.survey(&layout, deadline).await;
         let lacking = survey.levels.iter().filter_map(|one| lack_of(&layout, own, one));
@@ -179,11 +120,11 @@ impl Router {
     /// The layout with the quotas of now: this node has the home's replica when it leads the home.
     fn fresh_layout(&self, shard: ShardId, bucket: BucketRef) -> Option<Arc<SpreadLayout>> {
         let known = self.layout_of(bucket)?;
-        let state = self.place(shard)?.replica.read();
+        let state = self.router.shard(shard)?.replica.read();
         let view = state.ledger.item_numbered(bucket.home, bucket.item)?;
         drop(state);
         if view.revision > known.view().revision {
-            self.directory.learn(&view);
+            self.router.directory.learn(&view);
             return self.layout_of(bucket);
         }
         Some(known)
@@ -191,9 +132,9 @@ impl Router {
 
     /// Sends stock of a bucket here to another, and has it accepted. Tells whether it was.
     async fn push(
-        self: &Arc<Router>,
+        &self,
         shard: ShardId,
-        layout: &Arc<SpreadLayout>,
+        layout: &SpreadLayout,
         own: &Level,
         to: BucketId,
         quantity: u64,
@@ -211,40 +152,33 @@ impl Router {
             same_region: place.region == own.region,
             bound: self.bound(total, 0),
         };
-        let is_beside = place.shard == shard;
-        let command = if is_beside { Command::MoveStock(send) } else { Command::SendStock(send) };
+        let same_shard = place.shard == shard;
         let deadline = runtime::now() + STEP_TIMEOUT;
-        let sent = self.command_on(shard, command, deadline).await;
-        let Reply { outcome: Outcome::Answered(Answer::Sent { sent, floor_sent }), .. } = sent
-        else {
-            return false;
-        };
-        self.stock.sent(quantity);
-        if is_beside {
+        let sent = self.send(shard, send, same_shard, deadline).await;
+        let Some((sent, floor_sent)) = sent else { return false };
+        if same_shard {
             return true;
         }
         let to_ref = layout.bucket(to);
         let accept = AcceptStock { to: to_ref, from: own.bucket, sent, floor_sent };
         let accept = Question::from(Command::AcceptStock(accept));
-        let accepted = self.ask_shard(place.shard, accept, deadline).await;
+        let accepted = self.router.ask_shard(place.shard, accept, deadline).await;
         let Outcome::Answered(Answer::Accepted { accepted }) = accepted.outcome else {
             return false;
         };
         let settle = Command::SettleStock(SettleStock { from, to, accepted });
-        self.command_on(shard, settle, deadline).await;
+        self.router.command_on(shard, settle, deadline).await;
         true
     }
 
     /// Pulls stock to a bucket here ahead of need, when the policy says so.
-    pub(crate) async fn refill(self: &Arc<Router>, shard: ShardId, bucket: BucketRef) {
-        let item = ItemRef { home: bucket.home, item: bucket.item };
-        let Some((levels, _)) = self.local_levels(shard, item) else { return };
-        let Some(own) = level_in(&levels, bucket.bucket) else { return };
-        self.stock.record_sales(bucket, own.held.saturating_add(own.sold), runtime::now());
+    pub(crate) async fn refill(&self, shard: ShardId, bucket: BucketRef) {
+        let Some(own) = &self.local_level(shard, bucket) else { return };
+        self.meter.record_sales(bucket, own.held.saturating_add(own.sold), runtime::now());
         if self.waiters.queue(bucket, own.free).units > 0 {
             return;
         }
-        let per_second = self.stock.per_second(bucket);
+        let per_second = self.meter.per_second(bucket);
         let supply = Supply { free: own.free, waiting: 0, per_second };
         let wanted = self.policy.wants(&supply);
         let Some(layout) = self.layout_of(bucket).filter(|_| wanted > 0) else { return };
@@ -256,16 +190,15 @@ impl Router {
 
     /// Pulls `missing` units to a bucket here, from whoever has them: for a lower total.
     pub(crate) async fn gather(
-        self: &Arc<Router>,
+        &self,
         bucket: BucketRef,
         missing: u64,
         deadline: Instant,
     ) -> Gathered {
         let nothing = Gathered { brought: 0, left: None };
         let Some(layout) = self.layout_of(bucket) else { return nothing };
-        let Some(shard) = self.shard_of_bucket(bucket) else { return nothing };
-        let Some((levels, _)) = self.local_levels(shard, layout.item()) else { return nothing };
-        let Some(own) = level_in(&levels, bucket.bucket) else { return nothing };
+        let Some(shard) = self.router.directory.shard_of_bucket(bucket) else { return nothing };
+        let Some(own) = &self.local_level(shard, bucket) else { return nothing };
         let survey = self.survey(&layout, deadline).await;
         // Before every buyer who cannot be served by what is there anyway.
         let rank = Some(Rank { since: UnixMs(0), bucket: bucket.bucket });
@@ -285,11 +218,6 @@ fn total_units(level: &Level) -> u64 {
 fn spare_of(layout: &SpreadLayout, level: &Level) -> u64 {
     let share = share_of(layout, level.bucket).unwrap_or(u64::MAX);
     total_units(level).saturating_sub(share).min(level.free)
-}
-
-/// What may still go under way from a bucket.
-fn room_of(own: &Level, bound: u64) -> u64 {
-    bound.saturating_sub(own.in_transit)
 }
 
 /// What a bucket lacks of its share, of which bucket 0 (`own`) has not sent it as much before.
@@ -348,16 +276,11 @@ fn floor_at(layout: &SpreadLayout, bucket: BucketId) -> u64 {
 /// What a bucket has of its region's quota.
 fn share_of(layout: &SpreadLayout, bucket: BucketId) -> Option<u64> {
     let region = layout.region_of(bucket)?;
-    let buckets: Vec<BucketId> = layout
-        .buckets()
-        .iter()
-        .filter(|place| place.region == region)
-        .map(|place| place.bucket)
-        .collect();
+    let buckets = || layout.buckets().iter().filter(|place| place.region == region);
     let name = layout.view().region_list.iter().find(|info| info.ordinal == region)?;
     let quota = layout.view().regions.get(&name.name)?.quota;
-    let count = buckets.len() as u64;
-    let at = buckets.iter().position(|one| *one == bucket)? as u64;
+    let count = buckets().count() as u64;
+    let at = buckets().position(|place| place.bucket == bucket)? as u64;
     Some(part_of(quota, name.floor, count, at))
 }
 

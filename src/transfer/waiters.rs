@@ -11,10 +11,11 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use super::policy::Rank;
 use crate::ledger::{BucketRef, UnixMs};
 use crate::planted::{Fault, planted};
+use crate::routing::Rank;
 use crate::runtime::{Instant, suspend};
+use crate::shard::time_between;
 
 /// Bounds of the waiting, and of what is said when it was in vain.
 #[derive(Debug, Clone, Copy)]
@@ -85,7 +86,7 @@ pub(crate) struct SoldOutVerdict {
 
 impl SoldOutVerdict {
     fn age(&self, now: Instant) -> Duration {
-        let since = if now > self.asked_at { now - self.asked_at } else { Duration::ZERO };
+        let since = time_between(self.asked_at, now);
         self.age + since + suspend::since(self.asked_at)
     }
 
@@ -237,19 +238,23 @@ impl StockWaiters {
     /// Sends as many waiters to ask again as `free` units can serve, first come, first served.
     /// Returns how many units they ask for.
     pub(crate) fn serve(&self, bucket: BucketRef, free: u64) -> u64 {
-        let notice = |waiter: &Waiter, left: &mut u64| {
-            *left = left.checked_sub(waiter.quantity)?;
-            Some(WaiterNotice::Retry)
-        };
-        free - self.notify(bucket, notice, free, true)
+        let mut table = self.table.lock();
+        let WaiterTable { buckets, waiting, .. } = &mut *table;
+        let Some(dry) = buckets.get_mut(&bucket) else { return 0 };
+        let mut served = 0;
+        while let Some(first) = dry.waiters.first_entry()
+            && first.get().quantity <= free - served
+        {
+            served += first.get().quantity;
+            *waiting = waiting.saturating_sub(1);
+            first.remove().sender.send(WaiterNotice::Retry).ok();
+        }
+        served
     }
 
     /// Tells those who ask for more than all buckets together have.
     pub(crate) fn notify_too_little(&self, bucket: BucketRef, free: u64) {
-        let notice = |waiter: &Waiter, free: &mut u64| {
-            (waiter.quantity > *free).then_some(WaiterNotice::TooLittle { free: *free })
-        };
-        self.notify(bucket, notice, free, false);
+        self.notify(bucket, WaiterNotice::TooLittle { free }, |waiter| waiter.quantity > free);
     }
 
     /// Tells that nothing was free, to those for whom that is true: who came before the judgement
@@ -259,38 +264,19 @@ impl StockWaiters {
             dry.verdict = Some(verdict);
         }
         let is_young = verdict.age(now) <= self.limits.sold_out_age_max;
-        let notice = |waiter: &Waiter, _: &mut u64| {
-            let holds = is_young || verdict.is_after(waiter.arrived);
-            holds.then_some(WaiterNotice::SoldOut { may_return: verdict.may_return })
-        };
-        self.notify(bucket, notice, 0, false);
+        let notice = WaiterNotice::SoldOut { may_return: verdict.may_return };
+        self.notify(bucket, notice, |waiter| is_young || verdict.is_after(waiter.arrived));
     }
 
-    fn notify(
-        &self,
-        bucket: BucketRef,
-        notice: impl Fn(&Waiter, &mut u64) -> Option<WaiterNotice>,
-        mut state: u64,
-        in_order: bool,
-    ) -> u64 {
+    /// Ends the waits that match, with this notice.
+    fn notify(&self, bucket: BucketRef, notice: WaiterNotice, matches: impl Fn(&Waiter) -> bool) {
         let mut table = self.table.lock();
-        let Some(dry) = table.buckets.get_mut(&bucket) else { return state };
-        let mut woken = Vec::new();
-        for (number, waiter) in &dry.waiters {
-            match notice(waiter, &mut state) {
-                Some(notice) => woken.push((*number, notice)),
-                None if in_order => break,
-                None => {}
-            }
+        let WaiterTable { buckets, waiting, .. } = &mut *table;
+        let Some(dry) = buckets.get_mut(&bucket) else { return };
+        for (_, waiter) in dry.waiters.extract_if(.., |_, waiter| matches(waiter)) {
+            *waiting = waiting.saturating_sub(1);
+            waiter.sender.send(notice).ok();
         }
-        let count = woken.len();
-        for (number, notice) in woken {
-            if let Some(waiter) = dry.waiters.remove(&number) {
-                waiter.sender.send(notice).ok();
-            }
-        }
-        table.waiting = table.waiting.saturating_sub(count);
-        state
     }
 
     /// Returns the last verdict on a bucket's item while it may be repeated: it is young, and the

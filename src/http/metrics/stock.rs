@@ -3,7 +3,7 @@
 use std::fmt::Error;
 
 use super::{Labels, Sample, Writer, float};
-use crate::shard::StockTraffic;
+use crate::transfer::StockTraffic;
 
 impl Sample {
     /// What this node, as leader of buckets, has moved, and who waited for it.

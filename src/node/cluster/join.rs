@@ -16,8 +16,9 @@ use crate::client::{CallError, Client, ClientConfig};
 use crate::codec;
 use crate::ledger::{NodeId, Settings};
 use crate::node::controller::{NodeController, NodePhase};
+use crate::routing::{MemberSpec, uuid_bytes, uuid_hex};
 use crate::runtime;
-use crate::shard::{Adopt, MemberSpec, uuid_bytes, uuid_hex};
+use crate::service::Adopt;
 use crate::storage::{Disk, read_if_exists, write_durably};
 
 const FILE: &str = "joining";

@@ -29,9 +29,8 @@ use crate::node::NodeError;
 use crate::node::controller::NodeController;
 use crate::node::running::Running;
 use crate::raft::Member;
-use crate::routing::LeaderPreference;
+use crate::routing::{LeaderPreference, MemberSpec};
 use crate::runtime::{self, vital};
-use crate::shard::MemberSpec;
 use crate::storage::{Disk, read_if_exists, write_durably};
 
 /// How often the roster is looked at.
@@ -184,7 +183,12 @@ async fn publish_addresses(controller: Weak<NodeController>, running: Weak<Runni
                 vacated_addr = None;
             }
             if !is_here || own.http_addr != http_addr {
-                match live.router.tell_moved(MemberSpec { peer_addr, http_addr, ..own }).await {
+                match live
+                    .service
+                    .coordinator
+                    .announce_move(MemberSpec { peer_addr, http_addr, ..own })
+                    .await
+                {
                     Ok(()) => tracing::info!("the cluster was told of this node's new addresses"),
                     Err(why) => {
                         tracing::warn!(why, "the cluster does not know where this node is now");
@@ -207,7 +211,7 @@ async fn follow(
     loop {
         let Some(live) = running.upgrade() else { return };
         let mut known = applied_revision.lock().await;
-        let read = live.router.with_roster(|roster| {
+        let read = live.service.coordinator.with_roster(|roster| {
             (roster.revision > *known).then(|| (roster.revision, view(roster), roster.clone()))
         });
         if let Some((revision, view, roster)) = read
@@ -217,7 +221,7 @@ async fn follow(
             *known = revision;
         }
         drop(known);
-        let (active, beyond) = live.router.schema_here();
+        let (active, beyond) = live.service.coordinator.local_schema();
         live.shards.iter().for_each(|shard| shard.write_as(active));
         if active.max(beyond.unwrap_or_default()) > schema
             && let Some(controller) = controller.upgrade()
@@ -233,7 +237,7 @@ async fn follow(
             drop(live);
             return controller.end(why, false).await;
         }
-        let reported = live.router.dismissed().borrow().clone();
+        let reported = live.service.coordinator.dismissed().borrow().clone();
         drop(live);
         if let Some(why) = reported
             && let Some(controller) = controller.upgrade()
@@ -254,7 +258,7 @@ async fn apply_roster(
 ) {
     let own = live.identity.node;
     match roster.nodes.get(&own).map(|seat| seat.role) {
-        Some(SeatRole::Removed) => return live.router.dismiss_self(),
+        Some(SeatRole::Removed) => return live.service.coordinator.dismiss_self(),
         // A replica that lags may show a roster from before this node's time.
         Some(SeatRole::Invited) | None => return,
         Some(SeatRole::Learner | SeatRole::Voter | SeatRole::Leaving) => {}
@@ -262,7 +266,7 @@ async fn apply_roster(
     let book: BTreeMap<NodeId, Member> =
         view.members.iter().filter_map(crate::node::running::member_of).collect_tree();
     live.book.replace(book);
-    live.router.follow_members(view.members.clone(), view.turns.clone());
+    live.service.router.follow_members(view.members.clone(), view.turns.clone());
     live.set_drained(view.ban.get(&own).map(|why| why.message().to_owned()));
     if let Err(error) = controller.save_members(&view.members) {
         tracing::error!(%error, "the members could not be kept: it is tried with the next change");
@@ -282,7 +286,7 @@ async fn poll_membership(
     loop {
         let Some(live) = running.upgrade() else { return };
         if first || live.is_leaderless() {
-            let ended = live.router.ask_standing().await;
+            let ended = live.service.coordinator.poll_removal().await;
             if let Some(why) = ended {
                 drop(live);
                 if let Some(controller) = controller.upgrade() {
@@ -290,7 +294,7 @@ async fn poll_membership(
                 }
                 return;
             }
-            let reported = live.router.ask_roster().await;
+            let reported = live.service.coordinator.poll_roster().await;
             let mut known = applied_revision.lock().await;
             if let Some(roster) = reported.filter(|roster| roster.revision > *known)
                 && let Some(controller) = controller.upgrade()

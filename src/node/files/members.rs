@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use crate::codec;
-use crate::shard::MemberSpec;
+use crate::routing::MemberSpec;
 use crate::storage::{Disk, read_if_exists, write_durably};
 
 const FILE: &str = "members";

@@ -24,9 +24,10 @@ use crate::codec;
 use crate::collect::CollectTree;
 use crate::ledger::{NodeId, UnixMs};
 use crate::peer::{Address, Conversation, Lane, Link, Network, ReplyTo};
-use crate::routing::ForwardConversation;
+use crate::routing::{MemberSpec, uuid_bytes};
 use crate::runtime::{self, Instant, suspend};
-use crate::shard::{Abstaining, ClockStatus, MemberSpec, uuid_bytes};
+use crate::service::{ClockStatus, ForwardConversation};
+use crate::shard::Abstaining;
 
 /// The frame kind of the question for the time. The body is empty.
 pub(crate) const CLOCK_FRAME: u16 = 33;

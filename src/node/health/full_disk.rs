@@ -7,7 +7,8 @@ use std::time::Duration;
 use crate::config::Config;
 use crate::node::parts::Parts;
 use crate::node::running::Running;
-use crate::shard::{Histogram, LogStatus};
+use crate::service::LogStatus;
+use crate::shard::Histogram;
 use crate::storage::Ballast;
 use crate::storage::log::SyncBuckets;
 

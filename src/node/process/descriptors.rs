@@ -86,7 +86,8 @@ impl DescriptorBudget {
             if let Some(running) = running {
                 let before = (self.shards, self.peers);
                 self.shards = running.shards.len();
-                self.peers = running.router.members().len().saturating_sub(1).max(PEERS_MIN);
+                self.peers =
+                    running.service.router.members().len().saturating_sub(1).max(PEERS_MIN);
                 self.segments = running.log.health().segments;
                 connections.set_ceiling(self.clients());
                 if before != (self.shards, self.peers) {

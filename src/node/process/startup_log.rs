@@ -8,7 +8,7 @@ use crate::http;
 use crate::node::controller::NodeController;
 use crate::node::handle::NodeHandle;
 use crate::runtime;
-use crate::shard::NodeApi;
+use crate::service::NodeApi;
 
 /// How often it is looked whether there is something new to say.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

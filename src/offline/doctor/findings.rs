@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use super::{DatabaseState, DirectoryKind, DirectoryScan, LogVerdict, ShardFacts};
 use crate::ledger::{NodeId, SchemaRange, SchemaVersion};
-use crate::shard::{MemberSpec, uuid_hex};
+use crate::routing::{MemberSpec, uuid_hex};
 use crate::storage::IdentityError;
 
 /// How bad something is.

@@ -15,7 +15,7 @@ use serde::Serialize;
 use crate::ledger::{LeaderId, NodeId, SchemaVersion, ShardId};
 use crate::node::files::{members, schema};
 use crate::raft::StoredVote;
-use crate::shard::{MemberSpec, uuid_hex};
+use crate::routing::{MemberSpec, uuid_hex};
 use crate::storage::identity::{FORMAT, IDENTITY_FILE};
 use crate::storage::{
     DataDirError, Disk, Identity, IdentityError, LogError, LogPosition, ReadOnlyDir, ReadOnlyLog,

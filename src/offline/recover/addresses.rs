@@ -11,7 +11,7 @@ use crate::membership::{MEMBER_RPC_FRAME, MemberRequest, member_spec};
 use crate::node::files::members;
 use crate::node::process::threads;
 use crate::peer::{Address, Lane, LocalIdentity, PeerId, PeerLimits};
-use crate::shard::{MemberSpec, uuid_bytes};
+use crate::routing::{MemberSpec, uuid_bytes};
 use crate::storage::ReadOnlyDisk;
 use crate::{codec, runtime};
 

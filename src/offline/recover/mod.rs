@@ -43,7 +43,7 @@ use crate::ledger::{
 use crate::node::files::members;
 use crate::node::running::{log_options, member_of};
 use crate::raft::{StoredVote, bootstrap_recovered, replay};
-use crate::shard::{MemberSpec, uuid_hex};
+use crate::routing::{MemberSpec, uuid_hex};
 use crate::storage::pages::{AtRest, PageError, PageStore, SledPages};
 use crate::storage::read_only::RETIRED_FILE;
 use crate::storage::{

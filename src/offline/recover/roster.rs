@@ -7,7 +7,7 @@ use super::pause::apply_command;
 use crate::ledger::{
     Answer, Command, Ledger, OperationState, ROSTER_SHARD, Seat, SeatRole, SetRoster,
 };
-use crate::shard::MemberSpec;
+use crate::routing::MemberSpec;
 
 /// Makes every node of the old cluster a removed one, ends its operations, and seats the new one.
 /// A roster that nobody ever changed says nothing, and stays as it is.

@@ -17,7 +17,7 @@ use crate::ledger::{
 };
 use crate::raft::fixtures::{Alone, SHARD, define, item, run, until};
 use crate::shard::call::Addressed;
-use crate::shard::handle::{ShardHandle, ShardLimits, assemble};
+use crate::shard::handle::{ShardHandle, assemble};
 use crate::shard::pending_calls::PendingCalls;
 use crate::shard::question::{Consistency, Question};
 use crate::storage::LogPosition;
@@ -43,7 +43,7 @@ type Answers = oneshot::Receiver<Vec<Reply>>;
 /// A shard whose writer and whose home take their steps when a test says so.
 struct Harness {
     alone: Alone,
-    service: ShardHandle,
+    handle: ShardHandle,
     batcher: Batcher,
     deliveries: mpsc::Receiver<CallBatch>,
     proposals: FuturesUnordered<Decision>,
@@ -55,11 +55,11 @@ impl Harness {
     async fn open(limits: ShardLimits, total: u64) -> Harness {
         let alone = Alone::start().await;
         alone.apply(&[define(item(1), total)]).await;
-        let (service, batcher, deliveries) =
+        let (handle, batcher, deliveries) =
             assemble(alone.group.clone(), limits, Arc::new(|| None), Default::default());
-        let calls = PendingCalls::open(vec![service.place.sender.clone()], Arc::new(|_| false));
+        let calls = PendingCalls::open(vec![handle.sender.clone()], Arc::new(|_| false));
         let proposals = FuturesUnordered::new();
-        Harness { alone, service, batcher, deliveries, proposals, calls }
+        Harness { alone, handle, batcher, deliveries, proposals, calls }
     }
 
     fn send(&self, questions: Vec<Question>, time: Duration) -> Answers {
@@ -120,7 +120,7 @@ impl Harness {
     }
 
     fn queued(&self) -> u64 {
-        self.service.place.meter.traffic().queued
+        self.handle.meter.traffic().queued
     }
 
     fn is_idle(&self) -> bool {

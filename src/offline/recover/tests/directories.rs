@@ -16,7 +16,7 @@ use crate::offline::recover::pause::apply_command;
 use crate::offline::recover::retirement::retire;
 use crate::offline::recover::{ClusterRecovery, RecoverOverrides, RetiredDirectory, write_new};
 use crate::raft::fixtures::{define, run};
-use crate::shard::{MemberSpec, uuid_hex};
+use crate::routing::{MemberSpec, uuid_hex};
 use crate::storage::read_only::RETIRED_FILE;
 use crate::storage::{Identity, LogEntry, LogOptions, LogPosition, NodeLog, RealDisk};
 

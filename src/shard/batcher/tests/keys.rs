@@ -12,13 +12,13 @@ fn receipts_come_before_stock() {
         let first = harness.take(place("k", 1)).await;
         harness.commit().await;
         let (hold, _) = held(one(first).await);
-        let entries = harness.service.place.meter.traffic().entries;
+        let entries = harness.handle.meter.traffic().entries;
         let other = harness.take(place("other", 1)).await;
         assert!(is_sold_out(&one(other).await));
         let again = harness.take(place("k", 1)).await;
         let (same, replayed) = held(one(again).await);
         assert_eq!((same, replayed), (hold, true));
-        assert_eq!(harness.service.place.meter.traffic().entries, entries, "nothing was proposed");
+        assert_eq!(harness.handle.meter.traffic().entries, entries, "nothing was proposed");
         assert!(harness.is_idle());
     });
 }
@@ -32,7 +32,7 @@ fn a_key_in_flight_is_joined_and_proposed_once() {
         harness.commit().await;
         let ((one_hold, _), (same, _)) = (held(one(first).await), held(one(second).await));
         assert_eq!(one_hold, same);
-        assert_eq!(harness.service.place.meter.traffic().commands, 1);
+        assert_eq!(harness.handle.meter.traffic().commands, 1);
         assert!(harness.is_idle());
     });
 }
@@ -92,7 +92,7 @@ fn a_client_that_went_away_does_not_cancel_its_write_and_its_key_still_answers()
         drop(harness.take(place("k", 1)).await);
         await_watchdog().await;
         harness.commit().await;
-        assert_eq!(harness.service.place.meter.traffic().commands, 1, "it was proposed");
+        assert_eq!(harness.handle.meter.traffic().commands, 1, "it was proposed");
         let again = harness.take(place("k", 1)).await;
         let (_, replayed) = held(one(again).await);
         assert!(replayed);
@@ -119,7 +119,7 @@ fn a_key_stays_in_flight_when_its_client_goes_away_and_a_retry_joins_it() {
         harness.work().await;
         let (_, replayed) = held(one(retry).await);
         assert!(replayed);
-        assert_eq!(harness.service.place.meter.traffic().commands, 1, "proposed once");
+        assert_eq!(harness.handle.meter.traffic().commands, 1, "proposed once");
         assert!(harness.is_idle());
     });
 }

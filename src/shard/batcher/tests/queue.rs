@@ -145,7 +145,7 @@ fn what_waited_too_long_is_shed_with_nothing_taken() {
         assert_eq!(one(first).await, Outcome::Overloaded);
         assert_eq!(one(parked).await, Outcome::Overloaded);
         assert!(harness.proposals.is_empty() && harness.is_idle());
-        assert_eq!(harness.service.place.meter.traffic().shed, 2);
+        assert_eq!(harness.handle.meter.traffic().shed, 2);
     });
 }
 
@@ -194,7 +194,7 @@ fn memory_refuses_nothing_when_a_deadline_has_passed_that_it_does_not_know_of() 
         held(one(first).await);
         let soon = harness.take(place("b", 1)).await;
         assert!(is_sold_out(&one(soon).await), "the hold is alive");
-        let answer_from_memory = || harness.service.place.replica.read().is_behind();
+        let answer_from_memory = || harness.handle.replica.read().is_behind();
         until("the deadline passes", answer_from_memory).await;
         let later = harness.take(place("c", 1)).await;
         harness.commit().await;

@@ -3,7 +3,7 @@
 use super::*;
 use crate::ledger::NodeId;
 use crate::raft::fixtures::network;
-use crate::routing::Router;
+use crate::service::Service;
 use crate::shard::fence::FenceCause;
 use crate::shard::question::{Hop, Request};
 use crate::transfer::{NoTransfers, TransferLimits};
@@ -15,7 +15,7 @@ fn without_a_fresh_quorum_what_is_queued_is_paused_at_once_and_nothing_is_taken(
         let first = harness.take(place("a", 1)).await;
         let joined = harness.take(place("a", 1)).await;
         let parked = harness.take(place("b", 1)).await;
-        harness.service.bar(FenceCause::Node, Some(PauseReason::QuorumLost));
+        harness.handle.bar(FenceCause::Node, Some(PauseReason::QuorumLost));
         harness.work().await;
         for answers in [first, joined, parked] {
             assert_eq!(one(answers).await, Outcome::Paused(PauseReason::QuorumLost));
@@ -23,7 +23,7 @@ fn without_a_fresh_quorum_what_is_queued_is_paused_at_once_and_nothing_is_taken(
         let new = harness.take(place("c", 1)).await;
         assert_eq!(one(new).await, Outcome::Paused(PauseReason::QuorumLost), "at once");
         assert!(harness.is_idle());
-        let paused = harness.service.place.meter.traffic().paused;
+        let paused = harness.handle.meter.traffic().paused;
         assert_eq!(paused, 4);
     });
 }
@@ -33,7 +33,7 @@ fn a_quorum_older_than_pause_after_grants_nothing_and_lets_no_answer_out() {
     run(async {
         let none = ShardLimits { pause_after: Duration::ZERO, ..limits() };
         let harness = Harness::open(none, 1).await;
-        let fence = &harness.service.place.fence;
+        let fence = &harness.handle.fence;
         let applied = harness.alone.group.replica().read().applied;
         // A voter alone is acknowledged now, and each look after it is later.
         until("a stale quorum", || fence.is_stale()).await;
@@ -46,7 +46,7 @@ fn a_quorum_older_than_pause_after_grants_nothing_and_lets_no_answer_out() {
 fn memory_answers_nothing_before_an_entry_of_this_leadership_is_applied() {
     run(async {
         let harness = Harness::open(limits(), 1).await;
-        let fence = &harness.service.place.fence;
+        let fence = &harness.handle.fence;
         let applied = harness.alone.group.replica().read().applied.expect("applied");
         assert!(fence.may_answer(Some(applied)).is_ok());
         let older = LogPosition {
@@ -66,7 +66,7 @@ fn a_leadership_marked_for_transfer_answers_nothing_and_proposes_nothing() {
         harness.commit().await;
         held(one(placed).await);
         let queued = harness.take(place("waits", 1)).await;
-        let closed = harness.service.place.fence.close().expect("it leads");
+        let closed = harness.handle.fence.close().expect("it leads");
         for command in [place("k", 1), place("other", 1)] {
             let answers = harness.take(command).await;
             assert_eq!(one(answers).await, Outcome::Paused(PauseReason::Moving));
@@ -74,8 +74,8 @@ fn a_leadership_marked_for_transfer_answers_nothing_and_proposes_nothing() {
         assert!(harness.batcher.gather().is_none(), "what is queued is not proposed");
         harness.work().await;
         assert_eq!(one(queued).await, Outcome::Paused(PauseReason::Moving), "nothing was taken");
-        harness.service.place.fence.reopen(closed);
-        let fence = &harness.service.place.fence;
+        harness.handle.fence.reopen(closed);
+        let fence = &harness.handle.fence;
         until("a later acknowledgement", || fence.may_propose().is_ok()).await;
         let again = harness.take(place("k", 1)).await;
         assert!(held(one(again).await).1);
@@ -100,14 +100,14 @@ fn watchdog_answers_callers_of_a_stuck_shard_without_quorum() {
     run(async {
         let none = ShardLimits { pause_after: Duration::ZERO, ..limits() };
         let harness = Harness::open(none, 1).await;
-        let shards = [harness.service.clone()];
+        let shards = [harness.handle.clone()];
         let network = network(NodeId(1));
         let (limits, policy) = (TransferLimits::trial(), Arc::new(NoTransfers));
-        let router = Router::open(NodeId(1), &shards, Vec::new(), network, limits, policy);
+        let service = Service::open(NodeId(1), &shards, Vec::new(), network, limits, policy);
         let deadline = runtime::now() + LONG;
         let (question, consistency) = (Question::from(place("k", 1)), Consistency::Leader);
         let request = Request { question, deadline, consistency, hop: Hop::Forward };
-        let told = runtime::timeout(LONG / 2, router.answer(request)).await;
+        let told = runtime::timeout(LONG / 2, service.answer(request)).await;
         let told = told.expect("long before its deadline").outcome;
         assert_eq!(told, Outcome::Paused(PauseReason::QuorumLost));
     });

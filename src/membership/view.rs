@@ -1,0 +1,89 @@
+//! Gathers the state that an order is checked against, and waits out elections.
+
+use std::time::Duration;
+
+use super::coordinator::{Coordinator, describe};
+use super::member_rpc::REPORT_TIMEOUT;
+use super::order::{OrderError, RuleViolation};
+use super::report::ClusterView;
+use crate::ledger::{Answer, Command, ROSTER_SHARD, UnixMs};
+use crate::runtime::{self, Instant};
+use crate::shard::{Outcome, Question, time_between};
+
+/// How long what may pass by itself is looked at before it refuses an order: longer than an
+/// election with default timers takes.
+const TRANSIENT_WAIT_MAX: Duration = Duration::from_secs(2);
+
+/// How long the nodes rest before they are asked again.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+
+impl Coordinator {
+    /// Reads the roster and asks every node how its replicas are.
+    ///
+    /// # Errors
+    ///
+    /// Words, when nobody leads shard 0 now.
+    pub(crate) async fn view(
+        &self,
+        deadline: Instant,
+    ) -> Result<(ClusterView, UnixMs), OrderError> {
+        let read = self.read_roster(deadline).await;
+        let (roster, now) = read.map_err(OrderError::Unavailable)?;
+        let schema = self.schema_of(&roster, deadline).await?;
+        let (seen, reads) =
+            futures_util::future::join(self.poll_nodes(roster.clone()), self.ask_schemas(&roster))
+                .await;
+        Ok((ClusterView { schema, reads, ..seen }, now))
+    }
+
+    /// Judges what is seen of the nodes. A rule that speaks of a passing moment is looked at again
+    /// for a while: an order that came during an election is not refused for it.
+    ///
+    /// # Errors
+    ///
+    /// [`OrderError`].
+    pub(crate) async fn check<T>(
+        &self,
+        deadline: Instant,
+        check: impl Fn(&ClusterView) -> Result<T, RuleViolation>,
+    ) -> Result<(T, ClusterView, UnixMs), OrderError> {
+        let until = retry_until(deadline);
+        loop {
+            let (view, now) = self.view(deadline).await?;
+            match check(&view) {
+                Ok(judged) => return Ok((judged, view, now)),
+                Err(rule) if rule.is_transient() && runtime::now() < until => {
+                    runtime::sleep(RETRY_DELAY).await;
+                }
+                Err(rule) => return Err(rule.into()),
+            }
+        }
+    }
+
+    /// Brings ledger time up to now, for deadlines that are counted from it.
+    pub(crate) async fn advance_roster(&self, deadline: Instant) -> Result<(), String> {
+        let until = retry_until(deadline);
+        loop {
+            let question = Question::from(Command::Advance);
+            let outcome = self.router.ask_shard(ROSTER_SHARD, question, deadline).await.outcome;
+            if let Outcome::Answered(Answer::Advanced { .. }) = outcome {
+                return Ok(());
+            }
+            // Nothing was taken, and an election is soon over.
+            if matches!(outcome, Outcome::Paused(_)) && runtime::now() < until {
+                runtime::sleep(RETRY_DELAY).await;
+                continue;
+            }
+            let why = describe(&outcome);
+            return Err(format!("shard {ROSTER_SHARD} does not answer now ({why}): try again"));
+        }
+    }
+}
+
+/// Until when something that may pass is looked at again for a caller with this deadline, who must
+/// still hear the refusal when the last look takes its longest.
+fn retry_until(deadline: Instant) -> Instant {
+    let now = runtime::now();
+    let left = time_between(now, deadline);
+    now + left.saturating_sub(2 * RETRY_DELAY + REPORT_TIMEOUT).min(TRANSIENT_WAIT_MAX)
+}

@@ -1,0 +1,27 @@
+//! Saturating time arithmetic for deadlines.
+
+use std::time::Duration;
+
+use super::question::{Outcome, Reply};
+use crate::ledger::PauseReason;
+use crate::runtime::{self, Instant};
+
+/// Returns the time from `start` to `end`, or zero if `end` is earlier.
+pub(crate) fn time_between(start: Instant, end: Instant) -> Duration {
+    if end > start { end - start } else { Duration::ZERO }
+}
+
+/// Converts a duration to whole milliseconds.
+pub(crate) fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// Tells whether a deadline has passed. Peers get it in whole ms, and give up that much earlier.
+pub(crate) fn is_expired(deadline: Instant) -> bool {
+    runtime::now() + Duration::from_millis(1) >= deadline
+}
+
+/// Answers a question whose lookup failed. A caller's short deadline is no fault of the shard.
+pub(crate) fn late_or_paused(is_late: bool, reason: PauseReason) -> Reply {
+    Reply::bare(if is_late { Outcome::Late } else { Outcome::Paused(reason) })
+}

@@ -1,0 +1,70 @@
+//! Answers questions from a replica's memory on the caller's thread, without a thread hop.
+
+use super::call::Addressed;
+use super::deadline::{is_expired, late_or_paused};
+use super::gate::{fenced_reply, flight_key, reply_at};
+use super::handle::ShardHandle;
+use super::question::{Consistency, Outcome, Question, Reply};
+use crate::ledger::{Foreseen, PauseReason, Query};
+use crate::planted::{Fault, planted};
+use crate::runtime::Instant;
+
+impl ShardHandle {
+    /// Answers on this thread what memory can: any query that may be stale, and a placement that
+    /// applied state refuses or has granted before. It may only refuse or replay, never grant, and
+    /// says `None` when anything is unclear.
+    pub(crate) fn answer_from_memory(
+        &self,
+        question: &Question,
+        consistency: Consistency,
+    ) -> Option<Reply> {
+        let command = match question {
+            Question::Query { query, .. } if consistency == Consistency::Local => {
+                return Some(self.read(query, consistency));
+            }
+            Question::Command(command) if command.is_place() => command,
+            Question::Query { .. } | Question::Command(_) => return None,
+        };
+        let state = self.replica.try_read()?;
+        let key = flight_key(&state.ledger, command.scope())?;
+        if self.filter.may_hold(key) {
+            return None;
+        }
+        let Foreseen::Answer(answer) = command.foreseen_by(&state.ledger) else { return None };
+        if self.replica.is_outdated(&state) {
+            return None;
+        }
+        let applied = state.applied;
+        drop(state);
+        self.fence.may_answer(applied).ok()?;
+        self.meter.answered(&answer, true);
+        Some(reply_at(Outcome::Answered(answer), self.sender.shard, applied))
+    }
+
+    /// Answers what needs no turn of the shard's thread: queries other than receipts and, of a
+    /// question that came alone, what memory says. A linearizable one waits for its read index.
+    pub(crate) async fn answer_now(&self, asked: &Addressed, deadline: Instant) -> Option<Reply> {
+        let (question, consistency) = (&asked.question, asked.consistency);
+        if consistency == Consistency::Linearizable
+            && !planted(Fault::NoReadIndex)
+            && let Err(why) = self.group.read_index(deadline).await
+        {
+            tracing::debug!(%why, "no read index");
+            let is_late = is_expired(deadline) && self.fence.may_propose().is_ok();
+            return Some(late_or_paused(is_late, PauseReason::QuorumLost));
+        }
+        match question {
+            Question::Command(_) => None,
+            Question::Query { query, .. } if matches!(**query, Query::Receipt(_)) => None,
+            Question::Query { query, .. } => Some(self.read(query, consistency)),
+        }
+    }
+
+    /// Reads memory first and checks the fence afterwards. The order matters.
+    fn read(&self, query: &Query, consistency: Consistency) -> Reply {
+        let state = self.replica.read();
+        let (found, applied) = (state.ledger.query(query), state.applied);
+        drop(state);
+        fenced_reply(found, applied, &self.fence, self.shard(), consistency)
+    }
+}

@@ -1,0 +1,161 @@
+//! Holds a placement at a dry bucket until stock arrives, then submits it again.
+//!
+//! The placement stays with the leader of its bucket. Nothing is proposed for it until the gate
+//! admits it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+
+use super::exchange::StockExchange;
+use super::waiters::WaiterNotice;
+use crate::ledger::{Answer, BucketRef, Refusal, ShardId, home_shard};
+use crate::routing::{Routed, SpreadLayout, is_dry};
+use crate::runtime::{self, Instant};
+use crate::shard::{Addressed, Outcome, Question, Reply, time_between};
+
+/// A wait ends so long before its request's deadline, to be answered in time.
+const REPLY_MARGIN: Duration = Duration::from_millis(30);
+
+/// How long a request that waited in vain waits for a verdict.
+const VERDICT_TIMEOUT: Duration = Duration::from_millis(500);
+
+impl StockExchange {
+    /// Replaces the refusals of dry buckets with the results of waiting for stock.
+    pub(crate) async fn wait_for_dry(self: &Arc<Self>, routed: &mut Routed, deadline: Instant) {
+        if routed.dry.is_empty() {
+            return;
+        }
+        let waits = std::mem::take(&mut routed.dry).into_iter().map(|(at, asked)| {
+            let refusal = routed.replies[at].clone();
+            async move { (at, self.wait_if_dry(asked, refusal, deadline).await) }
+        });
+        let replies = join_all(waits).await;
+        for (at, reply) in replies {
+            routed.replies[at] = reply;
+        }
+    }
+
+    /// Passes an answer on, unless it says that a spread item's bucket is dry: then the placement
+    /// waits for stock, within bounds, and is asked again.
+    pub(crate) async fn wait_if_dry(
+        self: &Arc<Self>,
+        asked: Addressed,
+        first: Reply,
+        deadline: Instant,
+    ) -> Reply {
+        if !is_dry(&first) || !self.is_spread(&asked) {
+            return first;
+        }
+        Box::pin(self.wait_for_stock(asked, first, deadline)).await
+    }
+
+    async fn wait_for_stock(
+        self: &Arc<Self>,
+        asked: Addressed,
+        mut last: Reply,
+        deadline: Instant,
+    ) -> Reply {
+        let Question::Command(command) = &asked.question else { return last };
+        let Some(place) = command.placing() else { return last };
+        let (arrived, shard) = (runtime::now(), asked.shard);
+        let (name, quantity, scope) = (place.name, place.quantity, place.key_scope());
+        let owned =
+            |layout: &Arc<SpreadLayout>| layout.owner(scope).filter(|one| one.shard == shard);
+        // This shard owns the buyer: a layout that does not say so is an old one.
+        let mut layout = self.router.directory.named(name).filter(|layout| owned(layout).is_some());
+        if layout.is_none() {
+            self.router.learn(name, deadline).await;
+            layout = self.router.directory.named(name);
+        }
+        let Some(layout) = layout else { return last };
+        let Some(owner) = owned(&layout) else { return last };
+        let bucket = layout.bucket(owner.bucket);
+        // A request that has little time waits no longer than that.
+        let left = time_between(arrived, deadline).saturating_sub(REPLY_MARGIN);
+        let until = arrived + self.waiters.limits.wait_max.min(left);
+        let since = self.ledger_time(shard);
+        loop {
+            if let Some(notice) = self.cached_verdict(shard, bucket) {
+                self.meter.waited(true);
+                return self.final_reply(&asked, last, notice, deadline).await;
+            }
+            let Some(mut wait) = self.waiters.wait(bucket, quantity, since, arrived) else {
+                return last;
+            };
+            if wait.begins_pull {
+                runtime::spawn(Arc::clone(self).pull_for(shard, Arc::clone(&layout), bucket));
+            }
+            match runtime::timeout_at(until, wait.notice()).await {
+                Ok(Some(WaiterNotice::Retry)) => {
+                    last = self.router.submit(asked.clone(), deadline).await;
+                    if !is_dry(&last) {
+                        self.meter.waited(false);
+                        return last;
+                    }
+                }
+                Ok(Some(notice)) => {
+                    self.meter.waited(true);
+                    return self.final_reply(&asked, last, notice, deadline).await;
+                }
+                // Whoever pulled has gone: another begins.
+                Ok(None) => {}
+                Err(runtime::Elapsed) => break,
+            }
+            if runtime::now() >= until {
+                break;
+            }
+        }
+        // In vain: the home may know that nothing is left anywhere.
+        self.meter.waited(true);
+        let region = layout.region_of(bucket.bucket).unwrap_or_default();
+        // A verdict that comes with the deadline would be told too late.
+        let asked_by = (runtime::now() + VERDICT_TIMEOUT).min(deadline - REPLY_MARGIN);
+        self.check_sold_out(shard, bucket, region, asked_by).await;
+        match self.cached_verdict(shard, bucket) {
+            Some(notice) => self.final_reply(&asked, last, notice, deadline).await,
+            None => last,
+        }
+    }
+
+    /// Tells whether a placement's item lies on several buckets, as far as this node knows.
+    fn is_spread(&self, asked: &Addressed) -> bool {
+        let Question::Command(command) = &asked.question else { return false };
+        command.placing().is_some_and(|place| {
+            home_shard(place.name, self.router.shard_count()) != asked.shard
+                || self.router.directory.named(place.name).is_some()
+        })
+    }
+
+    /// The verdict that this node remembers on a bucket that is still dry.
+    fn cached_verdict(&self, shard: ShardId, bucket: BucketRef) -> Option<WaiterNotice> {
+        let own = self.local_level(shard, bucket)?;
+        let notice = self.waiters.verdict(bucket, own.credits, runtime::now())?;
+        (own.free == 0).then_some(notice)
+    }
+
+    /// Answers a waiter that was told what is left. Its key may have been granted meanwhile, to
+    /// another copy of the request: the gate is asked last.
+    async fn final_reply(
+        &self,
+        asked: &Addressed,
+        last: Reply,
+        notice: WaiterNotice,
+        deadline: Instant,
+    ) -> Reply {
+        let now = match self.router.answer_from_memory(asked) {
+            Some(reply) => reply,
+            None => self.router.submit(asked.clone(), deadline).await,
+        };
+        if !is_dry(&now) {
+            return now;
+        }
+        let refusal = match notice {
+            WaiterNotice::SoldOut { may_return } => Refusal::SoldOut { may_return },
+            WaiterNotice::TooLittle { free } => Refusal::InsufficientStock { available: free },
+            WaiterNotice::Retry => return last,
+        };
+        Reply { outcome: Outcome::Answered(Answer::Refused(refusal)), ..now }
+    }
+}

@@ -1,0 +1,77 @@
+//! Caches sold-out verdicts on the leader of an item's home shard.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::sync::Mutex as AsyncMutex;
+
+use crate::ledger::{BucketId, ItemRef, RegionOrdinal};
+use crate::routing::{BucketResponse, StockFinding};
+use crate::runtime::{Instant, suspend};
+use crate::shard::time_between;
+
+/// Items whose collects are remembered; beyond it the memory begins anew.
+const ITEMS_MAX: usize = 4_096;
+
+/// A verdict and its moment.
+#[derive(Debug, Clone)]
+pub(super) struct CachedVerdict {
+    pub(super) began: Instant,
+    /// The end of the first round: nothing was free a moment later at the latest.
+    pub(super) first_ended: Instant,
+    pub(super) finding: StockFinding,
+    pub(super) credits: Vec<(BucketId, u64)>,
+}
+
+/// What is asked: an item, for the buyers of a region.
+type VerdictKey = (ItemRef, RegionOrdinal);
+
+type VerdictCell = Arc<AsyncMutex<Option<CachedVerdict>>>;
+
+/// The collects of the items whose home is led here.
+#[derive(Debug, Default)]
+pub(crate) struct VerdictCache {
+    cells: Mutex<HashMap<VerdictKey, VerdictCell>>,
+}
+
+impl VerdictCache {
+    pub(super) fn cell(&self, asked: VerdictKey) -> VerdictCell {
+        let mut cells = self.cells.lock();
+        if cells.len() >= ITEMS_MAX && !cells.contains_key(&asked) {
+            cells.clear();
+        }
+        Arc::clone(cells.entry(asked).or_default())
+    }
+}
+
+impl CachedVerdict {
+    fn age(&self, now: Instant) -> Duration {
+        let awake = time_between(self.first_ended, now);
+        awake + suspend::since(self.first_ended)
+    }
+
+    pub(super) fn response(&self, now: Instant) -> BucketResponse {
+        let age_us = u64::try_from(self.age(now).as_micros()).unwrap_or(u64::MAX).saturating_add(1);
+        BucketResponse::Verdict { finding: self.finding, age_us, credits: self.credits.clone() }
+    }
+
+    /// Whether somebody who asked at this moment may have it now.
+    pub(super) fn serves(
+        &self,
+        asked_at: Instant,
+        now: Instant,
+        age_max: Duration,
+        every: Duration,
+    ) -> bool {
+        if self.began >= asked_at {
+            return true;
+        }
+        match self.finding {
+            StockFinding::SoldOut { .. } => self.age(now) <= age_max / 2,
+            // It claims nothing; it only keeps collects apart.
+            StockFinding::SomeLeft { .. } | StockFinding::Unclear => now - self.began < every,
+        }
+    }
+}
