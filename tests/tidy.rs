@@ -5,6 +5,8 @@
 //! and one test that feeds it a bad sample, as a check that cannot fail checks nothing. A fault
 //! says where it is and what to do.
 
+#[path = "tidy/cycles.rs"]
+mod cycles;
 #[path = "tidy/source.rs"]
 mod source;
 #[path = "tidy/text.rs"]
@@ -18,13 +20,20 @@ use source::{Source, closing, functions, line_of, names_under, test_modules, wor
 // The tables.
 
 /// The rooms of `src/` and their floors: a room imports only from lower ones.
-const FLOORS: [(&str, u8); 20] = [
-    ("main", 8),
-    ("lib", 8),
-    ("cli", 7),
-    ("node", 6),
-    ("http", 5),
-    ("steward", 5),
+const FLOORS: &[(&str, u8)] = &[
+    ("main", TOP_FLOOR),
+    ("lib", TOP_FLOOR),
+    // Holds only deprecated paths, so no room may import it.
+    ("steward", TOP_FLOOR),
+    ("cli", 11),
+    ("offline", 10),
+    ("node", 9),
+    ("http", 8),
+    ("service", 7),
+    ("duties", 6),
+    ("membership", 6),
+    ("transfer", 6),
+    ("routing", 5),
     ("shard", 4),
     ("raft", 3),
     ("storage", 2),
@@ -42,6 +51,9 @@ const FLOORS: [(&str, u8); 20] = [
     ("printable", 0),
     ("collect", 0),
 ];
+
+/// The floor whose files may import every room.
+const TOP_FLOOR: u8 = 12;
 
 /// Imports between two rooms of one floor, each with its reason.
 const BESIDE: [(&str, &str, &str); 2] = [
@@ -233,6 +245,11 @@ fn room(path: &str) -> Option<&str> {
     Some(inside.split(['/', '.']).next().unwrap_or(inside))
 }
 
+/// Returns whether a file only keeps deprecated names working. Import rules do not apply to it.
+fn is_compat(file: &Source) -> bool {
+    file.path.ends_with("/compat.rs")
+}
+
 fn floor(room: &str) -> Option<u8> {
     FLOORS.iter().find(|(name, _)| *name == room).map(|(_, floor)| *floor)
 }
@@ -240,14 +257,14 @@ fn floor(room: &str) -> Option<u8> {
 // The rules.
 
 fn imports_that_climb(file: &Source) -> Vec<String> {
-    let Some(here) = room(&file.path) else { return Vec::new() };
+    let Some(here) = room(&file.path).filter(|_| !is_compat(file)) else { return Vec::new() };
     let Some(own) = floor(here) else {
-        return vec![format!("{}: `{here}` is no room; add it to FLOORS and design §4", file.path)];
+        return vec![format!("{}: `{here}` is no room; add it to FLOORS", file.path)];
     };
     let mut faults = Vec::new();
     for (at, there) in names_under(&file.shipped, "crate") {
         let allowed = match floor(&there) {
-            _ if there == here || own == 8 => true,
+            _ if there == here || own == TOP_FLOOR => true,
             Some(other) if other == own => {
                 BESIDE.iter().any(|(from, to, _)| *from == here && *to == there)
             }
@@ -267,7 +284,7 @@ fn imports_that_climb(file: &Source) -> Vec<String> {
     let depth = file.path.matches('/').count() - usize::from(face);
     let climb = "super::".repeat(depth);
     for at in words(&file.shipped, "super") {
-        if depth > 0 && own < 8 && file.shipped[at..].starts_with(&climb) {
+        if depth > 0 && own < TOP_FLOOR && file.shipped[at..].starts_with(&climb) {
             faults.push(fault(file, at, "this `super::` leaves the room; write `crate::room::…`"));
         }
     }
@@ -639,7 +656,10 @@ fn finds(rule: fn(&Source) -> Vec<String>, path: &str, text: &str, count: usize)
 fn import_that_climbs_is_noticed() {
     let rule = imports_that_climb;
     finds(rule, "src/shard/gate.rs", "use crate::http::Router;", 1);
-    finds(rule, "src/steward/mod.rs", "use crate::http::Router;", 1);
+    finds(rule, "src/duties/mod.rs", "use crate::transfer::Delivery;", 1);
+    finds(rule, "src/routing/router.rs", "use crate::transfer::StockExchange;", 1);
+    finds(rule, "src/node/mod.rs", "use crate::offline::recover;", 1);
+    finds(rule, "src/shard/compat.rs", "pub use crate::service::Service as Router;", 0);
     finds(rule, "src/shard/gate.rs", "use crate::{ledger::{Ledger, http}, node::Node, raft};", 1);
     finds(rule, "src/ledger/bucket.rs", "fn f() -> crate::codec::CodecError {}", 1);
     finds(rule, "src/storage/log.rs", "fn f(p: crate::peer::Peer) {}", 1);

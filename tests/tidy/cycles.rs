@@ -1,0 +1,107 @@
+//! Forbids import cycles between rooms, and between the files of the rooms on a request's path.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::source::{Source, names_under};
+use super::{is_compat, room, sources};
+
+/// Rooms whose files may not import each other in a cycle.
+const LAYERED_ROOMS: [&str; 6] =
+    ["duties", "membership", "routing", "service", "shard", "transfer"];
+
+/// Maps each module to the modules that it imports.
+type Imports = BTreeMap<String, BTreeSet<String>>;
+
+fn imports_between_rooms(files: &[Source]) -> Imports {
+    let mut imports = Imports::new();
+    for file in files.iter().filter(|file| !is_compat(file)) {
+        let Some(from) = room(&file.path) else { continue };
+        let targets = names_under(&file.shipped, "crate").into_iter().map(|(_, name)| name);
+        imports.entry(from.to_owned()).or_default().extend(targets);
+    }
+    imports
+}
+
+/// Collects the imports between the files of one room. A submodule counts as part of its parent.
+/// `mod.rs` imports every file, so a name taken from its re-exports always closes a cycle.
+fn imports_within(room: &str, files: &[Source]) -> Imports {
+    let folder = format!("src/{room}/");
+    let mut imports = Imports::new();
+    for file in files.iter().filter(|file| !is_compat(file)) {
+        let Some(path) = file.path.strip_prefix(&folder) else { continue };
+        let from = path.split(['/', '.']).next().unwrap_or(path);
+        let depth = path.trim_end_matches("/mod.rs").split('/').count();
+        for prefix in [vec!["super"; depth].join("::"), format!("crate::{room}")] {
+            let targets = names_under(&file.shipped, &prefix).into_iter().map(|(_, name)| name);
+            imports.entry(from.to_owned()).or_default().extend(targets);
+        }
+    }
+    let modules: BTreeSet<String> = imports.keys().cloned().collect();
+    for targets in imports.values_mut().filter(|targets| !targets.is_subset(&modules)) {
+        targets.insert("mod".to_owned());
+    }
+    imports.insert("mod".to_owned(), modules);
+    imports
+}
+
+/// Returns one cycle, as `a -> b -> a`.
+fn find_cycle(mut imports: Imports) -> Option<String> {
+    let next = |imports: &Imports, from: &String| {
+        imports[from].iter().find(|to| *to != from && imports.contains_key(*to)).cloned()
+    };
+    while let Some(leaf) = imports.keys().find(|from| next(&imports, from).is_none()).cloned() {
+        imports.remove(&leaf);
+    }
+    // Every remaining module imports another, so any walk ends in a cycle.
+    let mut path = vec![imports.keys().next()?.clone()];
+    loop {
+        let to = next(&imports, path.last()?)?;
+        if let Some(start) = path.iter().position(|seen| *seen == to) {
+            return Some(format!("{} -> {to}", path[start..].join(" -> ")));
+        }
+        path.push(to);
+    }
+}
+
+#[test]
+fn rooms_have_no_import_cycle() {
+    assert_eq!(find_cycle(imports_between_rooms(&sources(&["src/"]))), None);
+}
+
+#[test]
+fn files_of_layered_rooms_have_no_import_cycle() {
+    for room in LAYERED_ROOMS {
+        let cycle = find_cycle(imports_within(room, &sources(&[&format!("src/{room}/")])));
+        assert_eq!(cycle, None, "in src/{room}: move the shared item to a lower file");
+    }
+}
+
+#[test]
+fn cycle_between_rooms_is_noticed() {
+    let cycle = |path| {
+        let clock = Source::new("src/clock.rs", "use crate::runtime;");
+        find_cycle(imports_between_rooms(&[clock, Source::new(path, "use crate::clock::Clock;")]))
+    };
+    assert_eq!(cycle("src/runtime/life.rs").as_deref(), Some("clock -> runtime -> clock"));
+    assert_eq!(cycle("src/runtime/compat.rs"), None);
+}
+
+#[test]
+fn cycle_between_files_is_noticed() {
+    for (path, text, expected) in [
+        ("c.rs", "use super::a::A;", Some("a -> b -> c -> a")),
+        ("c.rs", "fn f() { crate::shard::b::g() }", Some("b -> c -> b")),
+        ("c/d.rs", "use super::super::{b::B};", Some("b -> c -> b")),
+        ("c.rs", "use super::A;", Some("a -> b -> c -> mod -> a")),
+        ("c/d.rs", "use super::C;", None),
+        ("c.rs", "#[cfg(test)]\nmod tests { use crate::shard::a::A; }", None),
+    ] {
+        let files = [
+            Source::new("src/shard/a.rs", "use super::b::B;"),
+            Source::new("src/shard/b.rs", "use super::c::C;"),
+            Source::new("src/shard/compat.rs", "use super::A;"),
+            Source::new(&format!("src/shard/{path}"), text),
+        ];
+        assert_eq!(find_cycle(imports_within("shard", &files)).as_deref(), expected, "{text}");
+    }
+}
