@@ -1,11 +1,11 @@
-//! Regular checkpoints of one replica: when the next one is due.
+//! Schedules the regular checkpoints of one replica.
 //!
-//! They are made beside everything else that a steward does: one takes seconds when its node is
-//! busy, and what falls due meanwhile is not to wait for it.
+//! Checkpoints run concurrently with other maintenance: one can take seconds on a busy node, and
+//! expiry must not wait for it.
 //!
-//! A node has one log for all its shards, and a segment goes when none of them needs it. So a shard
-//! that hardly changes is kept too, until both of its checkpoints cover everything: then it rests.
-//! Entries that only advance ledger time do not end that rest until they pin a log segment.
+//! All shards of a node share one log, and a segment is deleted only when no shard needs it. A
+//! quiet shard therefore makes checkpoints too, until both cover its whole log. Entries that only
+//! advance ledger time cause no further checkpoint until they pin a segment.
 
 use std::time::Duration;
 
@@ -18,17 +18,16 @@ use crate::runtime::{self, Instant};
 
 /// Interval between checks for a due checkpoint.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// How long a failed checkpoint rests before the next attempt.
+/// The delay after a failed checkpoint.
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 
-/// Parts of a period.
+/// The number of parts into which the first period is divided.
 const PARTS: u32 = 1_000;
 
-/// The part of its first period, in [`PARTS`], after which a replica makes its first checkpoint.
+/// Returns the offset of a replica's first checkpoint, in [`PARTS`] of a period.
 ///
-/// Replicas have the same volume and the same periods. They would make their checkpoints at the
-/// same moments, and no majority would be without one. Multiples of these two steps, round a
-/// circle, lie far from each other however many there are.
+/// Replicas share the same volume and period, so without an offset they would all be busy at once.
+/// Multiples of the two steps, modulo [`PARTS`], stay far apart for any number of replicas.
 fn first_part(node: NodeId, shard: ShardId) -> u32 {
     const STEP_OF_NODES: u32 = 618;
     const STEP_OF_SHARDS: u32 = 755;
@@ -43,7 +42,7 @@ pub(crate) struct CheckpointSchedule {
     stop: watch::Receiver<bool>,
     /// The volume applied, in commands and bytes, at which the next checkpoint is due.
     due: (u64, u64),
-    /// When it is due at the latest.
+    /// The latest time for the next checkpoint.
     due_at: Instant,
     retry_at: Instant,
 }
@@ -65,7 +64,7 @@ impl CheckpointSchedule {
         CheckpointSchedule { group, config, stop, due, due_at, retry_at: now }
     }
 
-    /// Makes checkpoints until the node stops. One that has begun is finished.
+    /// Makes checkpoints until the node stops. A running checkpoint is completed first.
     pub(crate) async fn run(mut self) {
         while !*self.stop.borrow() {
             self.poll(runtime::now()).await;
@@ -104,19 +103,19 @@ impl CheckpointSchedule {
             Err(_) if *self.stop.borrow() => {}
             Err(error) => {
                 self.retry_at = runtime::now() + RETRY_DELAY;
-                tracing::warn!(shard = %self.group.shard(), %error, "no checkpoint was made");
+                tracing::warn!(shard = %self.group.shard(), %error, "checkpoint failed");
             }
         }
     }
 
-    /// Makes up for a purge that had to stop short, since a member was being sent a checkpoint or
-    /// openraft did not know the last one yet: no other checkpoint comes to do it.
+    /// Completes a purge that stopped early because a member was receiving a checkpoint, or because
+    /// openraft did not know the last one yet. An idle shard has no next checkpoint to do this.
     async fn purge(&mut self) {
         self.due_at = runtime::now() + self.config.checkpoint_every;
         if let Err(why) = self.group.purge().await
             && !*self.stop.borrow()
         {
-            tracing::warn!(shard = %self.group.shard(), %why, "the log was not purged");
+            tracing::warn!(shard = %self.group.shard(), %why, "log purge failed");
         }
     }
 }
@@ -136,7 +135,7 @@ mod tests {
     use crate::raft::{PeerDirectory, start_group};
     use crate::storage::{LogEntry, ShardLog};
 
-    /// Writes entries of 100 KiB, which need several of a trial's segments, and purges them.
+    /// Writes entries of 100 KiB, which span several test segments, and purges them.
     async fn write_and_purge(log: &ShardLog, entries: u64) {
         for index in 0..entries {
             let payload = Bytes::from(vec![7; 100 << 10]);
@@ -168,8 +167,7 @@ mod tests {
         assert!((1..=PARTS).contains(&first_part(NodeId(u64::MAX), ShardId(u16::MAX))));
     }
 
-    /// A shard that nobody wrote to kept the log of its whole node for ever: it had a few entries
-    /// from its founding, and no second checkpoint ever came to cover them.
+    /// An idle shard's first entries would pin the node's log unless two checkpoints cover them.
     #[test]
     fn a_quiet_shard_lets_the_log_of_its_node_go_and_then_rests() {
         run(async {

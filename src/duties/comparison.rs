@@ -1,12 +1,13 @@
-//! Comparing replicas, one task for each shard on each node.
+//! Compares the digests of a shard's replicas and rebuilds a replica that differs.
 //!
-//! The leader has an entry name an index (it asks for time to advance: that is a mark, and gives
-//! every replica a fresh base of ledger time), collects the voters' digests at that index, and
-//! judges. A replica that differs from a majority is told so; it asks the others itself, and if
-//! they agree that it is wrong it stops answering, drops memory and pages, and is built anew. A
-//! leader that is wrong hands over first. Without a majority nobody knows who is right: the shard
-//! pauses and a human is called. That pause ends with a majority, or with the leadership: the next
-//! one, here or elsewhere, begins with a comparison of its own.
+//! The leader proposes a *mark*: an entry that advances time, which also gives every replica a
+//! fresh base for ledger time. It collects the voters' digests at that index and notifies each
+//! replica that differs from the majority. That replica verifies the claim with the others, stops
+//! answering, hands over any leadership, and rebuilds its memory and pages.
+//!
+//! Without a majority the correct state is unknown, so the shard pauses and alerts the operator.
+//! The pause ends when a majority agrees or the leadership ends. Each new leadership starts with a
+//! comparison.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,36 +24,36 @@ use crate::routing::Router;
 use crate::runtime::{self, Instant};
 use crate::shard::{FenceCause, Reply, ShardHandle};
 
-/// How often the task looks whether there is something to do.
+/// The interval between checks for work.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// How long an entry may take that names an index.
+/// The timeout for committing a mark.
 const MARK_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long the others may take to get there.
+/// The time that the other voters have to reach the mark.
 const COLLECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long a failed attempt to build a replica anew rests.
+/// The delay after a failed rebuild.
 const REBUILD_RETRY_DELAY: Duration = Duration::from_secs(5);
-/// Why the pause after a comparison without a majority mostly ends.
+/// The usual reason for ending a pause.
 const AGREED: &str = "a majority of the replicas agrees again";
 
-/// What the digests of the voters at one index say.
+/// The result of comparing the voters' digests at one index.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum DigestVerdict {
-    /// A majority is alike, and nobody who answered differs.
+    /// A majority responded, and all digests match.
     Alike,
-    /// Nobody differs, and too few answered.
+    /// All digests match, but no majority responded.
     TooFew,
-    /// A majority has this digest; these differ.
+    /// Some replicas differ from the majority.
     Differ {
-        /// What the majority has.
+        /// The majority's digest.
         digest: u128,
-        /// Who differs.
+        /// The nodes with another digest.
         wrong: BTreeSet<NodeId>,
     },
-    /// There are different ones and no majority: nobody knows who is right.
+    /// The digests differ, and none has a majority.
     NoMajority,
 }
 
-/// Judges the digests of a group of `voters` at one index.
+/// Compares the reported digests of a group with `voters` voters.
 fn judge(voters: usize, reported: &BTreeMap<NodeId, u128>) -> DigestVerdict {
     if planted(Fault::DigestsAlike) {
         return DigestVerdict::Alike;
@@ -74,7 +75,7 @@ fn judge(voters: usize, reported: &BTreeMap<NodeId, u128>) -> DigestVerdict {
     }
 }
 
-/// One shard's comparison on one node.
+/// The task that compares one shard's replicas. Every node runs one per shard.
 pub struct Comparison {
     shard: ShardHandle,
     router: Arc<Router>,
@@ -82,15 +83,15 @@ pub struct Comparison {
     stop: watch::Receiver<bool>,
     /// The leadership that made the last mark, and when.
     marked: Option<(LeaderId, Instant)>,
-    /// Commands applied right after the last mark.
+    /// The number of commands applied just after the last mark.
     commands: u64,
-    /// The leadership whose last comparison ended without a majority, and its index: this node is
-    /// barred for it.
+    /// The leadership and index of a comparison without a majority. The shard is paused while this
+    /// is set.
     undecided: Option<(LeaderId, LogIndex)>,
 }
 
 impl Comparison {
-    /// Makes the task; [`Comparison::run`] must be called on the shard's runtime.
+    /// Creates the task, which must run on the shard's runtime.
     pub(crate) fn for_shard(
         shard: ShardHandle,
         router: Arc<Router>,
@@ -113,11 +114,11 @@ impl Comparison {
         }
     }
 
-    /// Has an entry name an index when a comparison is due; without a majority the last index is
-    /// asked about again.
+    /// Proposes a mark if a comparison is due. After a comparison without a majority, returns the
+    /// same index again.
     async fn next_index(&mut self) -> Option<(LeaderId, LogIndex)> {
         let leader = self.shard.group().leadership().map(|leadership| leadership.id);
-        // Later the others have forgotten what they had at that index, and nobody could lift it.
+        // The others forget old digests, so a later leadership could never end this pause.
         if self.undecided.is_some_and(|(by, _)| Some(by) != leader) {
             self.lift("the leadership that had no majority has ended");
         }
@@ -143,8 +144,7 @@ impl Comparison {
         Some((leader, at.index))
     }
 
-    /// Tells whether there is something to compare, or a deadline that followers must know the time
-    /// for.
+    /// Returns whether the state has changed, or followers need a time base for a pending deadline.
     fn has_changed(&self, leader: LeaderId) -> bool {
         let is_new = self.marked.is_none_or(|(by, _)| by != leader);
         let replica = self.shard.replica();
@@ -176,11 +176,11 @@ impl Comparison {
         });
     }
 
-    /// Lifts the bar that stands for a comparison without a majority.
+    /// Ends the pause that a comparison without a majority caused.
     fn lift(&mut self, why: &str) {
         if self.undecided.take().is_some() {
             let shard = self.shard.shard();
-            tracing::warn!(%shard, why, "the pause for want of a majority ends");
+            tracing::warn!(%shard, why, "resuming after a digest comparison without a majority");
             self.shard.bar(FenceCause::Digest, None);
             self.shard.note_digests(|digests| digests.trouble = None);
         }
@@ -195,7 +195,7 @@ impl Comparison {
             reported.iter().map(|(node, digest)| format!("node {node}: {digest:032x}")).collect();
         let words = format!(
             "the replicas differ at index {index} and no majority agrees ({}): the shard is paused \
-             until a human decides which one is right",
+             until an operator decides which replica is correct",
             digests.join(", ")
         );
         tracing::error!(shard = %self.shard.shard(), "{words}");
@@ -213,11 +213,11 @@ impl Comparison {
         self.shard.note_digests(|digests| digests.mismatches += 1);
         let deadline = runtime::now() + COLLECT_TIMEOUT;
         if let Err(why) = self.shard.group().accuse(node, accusation, deadline).await {
-            tracing::warn!(shard = %self.shard.shard(), %node, %why, "it could not be told");
+            tracing::warn!(shard = %self.shard.shard(), %node, %why, "cannot notify the replica");
         }
     }
 
-    /// Asks the others itself whether this replica is wrong, and builds it anew if it is.
+    /// Collects the digests independently, and rebuilds this replica if it does differ.
     async fn verify_accusation(&mut self, accusation: DigestMismatch) {
         let DigestMismatch { index, .. } = accusation;
         let group = self.shard.group().clone();
@@ -243,7 +243,7 @@ impl Comparison {
         let words =
             format!("this replica differs from a majority at index {index}: it is built anew");
         tracing::error!(%shard, "{words}");
-        // From here on nothing is answered, though leadership may still be here.
+        // Stop answering now, even if this node still leads.
         self.shard.bar(FenceCause::Digest, Some(PauseReason::Restoring));
         self.shard.note_digests(|digests| {
             digests.mismatches += 1;
@@ -253,17 +253,17 @@ impl Comparison {
         let group = self.shard.group().clone();
         while !*self.stop.borrow() {
             if let Err(why) = self.shard.hand_over(self.config.own, None).await {
-                tracing::warn!(%shard, %why, "a wrong leader could not hand over yet");
+                tracing::warn!(%shard, %why, "the diverged leader could not hand over yet");
             }
             match group.rebuild(right).await {
                 Ok(()) if self.is_right(index, digest) => break,
                 Ok(()) => tracing::error!(
                     %shard, %index,
-                    "built anew from checkpoint and log, this replica still differs: the ledger is \
-                     not deterministic, call a human"
+                    "this replica still differs after a rebuild from checkpoint and log: the \
+                     ledger is not deterministic, and an operator must investigate"
                 ),
                 Err(error) => {
-                    tracing::error!(%shard, %error, "the replica could not be built anew")
+                    tracing::error!(%shard, %error, "cannot rebuild the replica")
                 }
             }
             runtime::sleep(REBUILD_RETRY_DELAY).await;
@@ -271,7 +271,7 @@ impl Comparison {
         if *self.stop.borrow() {
             return;
         }
-        tracing::warn!(%shard, "the replica was built anew");
+        tracing::warn!(%shard, "the replica was rebuilt");
         self.shard.note_digests(|digests| {
             digests.rebuilt += 1;
             digests.trouble = None;
@@ -280,9 +280,8 @@ impl Comparison {
         self.shard.stand(FenceCause::Digest, true);
     }
 
-    /// Tells whether the replica that was built anew has the majority's digest, if it still knows
-    /// the one at that index. It does not when the checkpoint it began with was made behind it;
-    /// then the next comparison decides.
+    /// Returns whether the rebuilt replica has the majority's digest. If it was rebuilt from a
+    /// checkpoint after `index`, the digest is unknown and the next comparison decides.
     fn is_right(&self, index: LogIndex, digest: u128) -> bool {
         self.shard.replica().read().digest_at(index).is_none_or(|own| own == digest)
     }
@@ -322,7 +321,7 @@ mod tests {
         }
     }
 
-    /// Has a shard of three led by the one at this place.
+    /// Moves the leadership to the node at index `place`.
     #[cfg(not(feature = "sim"))]
     async fn lead(three: &crate::raft::fixtures::Three, shards: &[ShardHandle], place: usize) {
         let deadline = runtime::now() + Duration::from_secs(10);
@@ -330,15 +329,14 @@ mod tests {
             assert!(runtime::now() < deadline, "the leadership did not move in time");
             if let Some(at) = shards.iter().position(ShardHandle::is_leader) {
                 let to = Some(three.seats[place].node);
-                // One that has just come to lead has heard nobody yet: it is asked again.
+                // A new leader has no heartbeat responses yet, so the handover may need a retry.
                 shards[at].hand_over(three.seats[at].node, to).await.ok();
             }
             runtime::yield_now().await;
         }
     }
 
-    /// A leader that had no majority lost its leadership. When it led again it asked about the old
-    /// index, which the others had forgotten, and was paused for ever.
+    /// A re-elected leader must not wait for digests at an index that the others have forgotten.
     #[cfg(not(feature = "sim"))]
     #[test]
     fn pause_without_a_majority_ends_with_the_leadership() {

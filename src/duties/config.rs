@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use crate::ledger::NodeId;
 
-/// What a steward goes by.
+/// The thresholds and intervals of a shard's background duties.
 #[derive(Debug, Clone, Copy)]
 pub struct MaintenanceConfig {
-    /// A checkpoint is due after so many bytes of log.
+    /// A checkpoint is due after this many bytes of log.
     pub checkpoint_log_bytes: u64,
-    /// A checkpoint is due after so many commands.
+    /// A checkpoint is due after this many commands.
     pub checkpoint_commands: u64,
-    /// A checkpoint is due after so long with a change that not both of the last two cover.
+    /// A checkpoint is due after this time, unless both existing checkpoints cover every change.
     pub checkpoint_every: Duration,
     /// Replicas are compared this often while anything changes.
     pub compare_every: Duration,

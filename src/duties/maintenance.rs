@@ -1,6 +1,6 @@
-//! The steward: one for each shard on each node. On the leader it asks for what has fallen due; on
-//! every replica it makes checkpoints. It decides nothing: all that it asks for goes through the
-//! log.
+//! Expires holds, moves leadership to the preferred node, and runs the checkpoint schedule.
+//!
+//! The task never changes the ledger directly: it only proposes commands.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,23 +14,23 @@ use crate::routing::Router;
 use crate::runtime::{self, Instant};
 use crate::shard::{Outcome, ShardHandle};
 
-/// How often a steward looks around.
+/// The interval between checks for work.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// How long an entry of the steward may take.
+/// The timeout for committing an entry that advances time.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// One shard's steward.
+/// The maintenance task. Every node runs one per shard.
 pub struct Maintenance {
     shard: ShardHandle,
     router: Arc<Router>,
     config: MaintenanceConfig,
     stop: watch::Receiver<bool>,
     tenure: Tenure,
-    /// The leadership for which time was asked to advance once, so that it has a stamp to go by.
+    /// The last leadership for which this task advanced time.
     timed: Option<LeaderId>,
 }
 
-/// How long leadership has been as it is: it came here, or a move from here was tried.
+/// Tracks the time since the last leadership change or handover attempt.
 #[derive(Debug, Clone, Copy)]
 struct Tenure {
     led: Option<LeaderId>,
@@ -38,8 +38,7 @@ struct Tenure {
 }
 
 impl Tenure {
-    /// Tells whether it has lasted for longer than that. What has just come, by hand or by an
-    /// election, begins anew.
+    /// Returns whether the tenure has exceeded `lasts`. Every leadership change restarts it.
     fn is_over(&mut self, led: Option<LeaderId>, now: Instant, lasts: Duration) -> bool {
         if self.led != led {
             *self = Tenure { led, since: now };
@@ -49,7 +48,7 @@ impl Tenure {
 }
 
 impl Maintenance {
-    /// Makes a steward; [`Maintenance::run`] must be called on the shard's runtime.
+    /// Creates the task, which must run on the shard's runtime.
     pub(crate) fn for_shard(
         shard: ShardHandle,
         router: Arc<Router>,
@@ -67,7 +66,7 @@ impl Maintenance {
         }
     }
 
-    /// Looks after the shard until the node stops.
+    /// Maintains the shard until the node stops.
     pub async fn run(self) {
         let schedule =
             CheckpointSchedule::new(self.shard.group().clone(), self.config, self.stop.clone());
@@ -86,8 +85,8 @@ impl Maintenance {
         }
     }
 
-    /// Proposes that time advances when a hold is due, or a sale opens or closes. Says whether
-    /// there may be more to sweep.
+    /// Advances ledger time when a hold is due, or a sale opens or closes. Returns whether more
+    /// holds may be due.
     async fn advance_time(&mut self) -> bool {
         if !self.shard.leads() {
             return false;
@@ -100,7 +99,7 @@ impl Maintenance {
         let wanted = match (due, self.shard.ledger_time()) {
             (None, _) => false,
             (Some(due), Some(now)) => due <= now,
-            // Nothing was stamped here since the start: one entry gives time a base.
+            // This node has seen no stamp since its start. One entry gives it a time base.
             (Some(_), None) => self.timed != leader,
         };
         if !wanted {
@@ -112,8 +111,8 @@ impl Maintenance {
         matches!(reply.outcome, Outcome::Answered(Answer::Advanced { swept }) if swept > 0)
     }
 
-    /// Brings leadership to its preferred node when that is caught up, at most every so often:
-    /// what has just come here, by hand or by an election, stays for as long.
+    /// Hands leadership to the preferred node once that node has caught up. A new leadership,
+    /// elected or moved by an operator, stays for at least `prefer_every`.
     async fn move_leadership(&mut self) {
         let own = self.config.own;
         let led = self.shard.group().leadership().map(|leadership| leadership.id);
@@ -128,7 +127,7 @@ impl Maintenance {
         }
         self.tenure.since = runtime::now();
         if let Err(why) = self.shard.hand_over(own, Some(preferred)).await {
-            tracing::info!(shard = %self.shard.shard(), to = %preferred, %why, "no transfer");
+            tracing::info!(shard = %self.shard.shard(), to = %preferred, %why, "handover failed");
             return;
         }
         self.shard.count_homecoming();
@@ -140,8 +139,7 @@ mod tests {
     use super::*;
     use crate::ledger::NodeId;
 
-    /// A leadership that was moved by hand went back within a second to the node that the shard
-    /// prefers, when its steward had not moved anything for a minute.
+    /// An operator's handover must not be undone at once just because the task has long been idle.
     #[test]
     fn leadership_that_has_just_come_stays_as_long_as_one_that_was_moved() {
         crate::raft::fixtures::run(async {

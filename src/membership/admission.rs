@@ -1,4 +1,4 @@
-//! The admission of a new machine: a token, used once, for an id.
+//! Admits a new machine in exchange for a single-use token.
 
 use super::coordinator::Coordinator;
 use super::member_rpc::member_spec;
@@ -13,48 +13,48 @@ use crate::ledger::{
 use crate::routing::MemberSpec;
 use crate::runtime::Instant;
 
-/// What a new machine says of itself.
+/// A new machine's request to join.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JoinClaim {
     /// The token.
     pub token: String,
-    /// The log that it will vote with, which it has drawn and written down before it asks: the
-    /// same machine may ask again, another one may not.
+    /// The UUID of the machine's log, stored before the request is sent. It lets the same machine
+    /// retry with the token, and no other.
     pub log_uuid: [u8; 16],
-    /// Where its peers reach it.
+    /// The address for other nodes.
     pub peer_addr: String,
-    /// Where services reach it.
+    /// The address for HTTP clients.
     pub http_addr: String,
-    /// Its region.
+    /// The node's region.
     pub region: String,
-    /// The schema versions that it reads.
+    /// The schema versions that the node reads.
     pub reads: SchemaRange,
 }
 
-/// What it is told.
+/// The result of a successful [`JoinClaim`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Admission {
-    /// Its id.
+    /// The node's id.
     pub node: NodeId,
-    /// The operation that brings it in.
+    /// The operation that adds the node.
     pub operation: u64,
-    /// The members, itself included.
+    /// All members, including the new node.
     pub members: Vec<MemberSpec>,
 }
 
-/// Writes a claim into a roster of a cluster that writes this schema version. `None`: it stands
-/// there already.
+/// Checks a claim. Returns the node's id and, unless the claim is already recorded, the updated
+/// roster with the token's expiry time.
 pub(crate) fn admit(
     (roster, active): (&Roster, SchemaVersion),
     claim: &JoinClaim,
     (operation, print): (u64, u128),
     now: UnixMs,
 ) -> Result<(NodeId, Option<(Roster, UnixMs)>), RuleViolation> {
-    const ANOTHER: &str = "run `holdfast node add` for another one";
+    const ANOTHER: &str = "run `holdfast node add` for a new token";
     let Some(known) = roster.operations.get(&operation) else {
         return violation("token-is-known", format!("the cluster knows no such token: {ANOTHER}"));
     };
-    let used = || violation("token-is-new", format!("the token was used or given up: {ANOTHER}"));
+    let used = || violation("token-is-new", format!("the token was used or cancelled: {ANOTHER}"));
     let Some(ticket) = known.ticket else { return used() };
     if ticket.print != print {
         return violation("token-is-known", format!("the cluster knows no such token: {ANOTHER}"));
@@ -63,7 +63,7 @@ pub(crate) fn admit(
         return violation("schema-version", claim.reads.beyond(active));
     }
     let seat = roster.nodes.get(&known.node);
-    // It has come before: the answer was lost, or it was restarted.
+    // This is a retry: the response was lost, or the machine restarted.
     if let Some(seat) = seat.filter(|seat| seat.log_uuid == claim.log_uuid)
         && matches!(seat.role, SeatRole::Learner | SeatRole::Voter)
     {
@@ -77,8 +77,8 @@ pub(crate) fn admit(
     }
     if let Some(seat) = seat.filter(|seat| !seat.region.is_empty() && seat.region != claim.region) {
         let message = format!(
-            "the token is for a machine of region {}, and this one is of {}: set node.region, \
-                 or {ANOTHER}",
+            "the token is for region {}, but this machine is in region {}: set node.region, or \
+             {ANOTHER}",
             seat.region, claim.region
         );
         return violation("region-is-invited", message);
@@ -89,8 +89,8 @@ pub(crate) fn admit(
     });
     if let Some((node, seat)) = taken {
         let message = format!(
-            "node {node} is at {} and {}: set peer.advertise and http.advertise of this \
-                 machine to its own addresses",
+            "node {node} is at {} and {}: set peer.advertise and http.advertise of this machine to \
+             its own addresses",
             seat.peer_addr, seat.http_addr
         );
         return violation("address-is-free", message);
@@ -114,7 +114,7 @@ pub(crate) fn admit(
     Ok((node, Some((next, expires_at))))
 }
 
-/// Makes an operation whose other node was removed meanwhile what is left of it: a node more.
+/// Turns a replacement into a plain addition if the replaced node has been removed meanwhile.
 pub(crate) fn drop_stale_replacement(roster: &mut Roster, id: u64) {
     let Roster { operations, nodes, .. } = roster;
     let Some(operation) = operations.get_mut(&id) else { return };
@@ -128,7 +128,7 @@ pub(crate) fn drop_stale_replacement(roster: &mut Roster, id: u64) {
     }
 }
 
-/// Gives up every invitation whose token has run out; tells whether there was one.
+/// Cancels every invitation whose token has expired. Returns whether there was any.
 pub(crate) fn expire_invitations(roster: &mut Roster, now: UnixMs) -> bool {
     let late = |one: &&NodeOperation| {
         one.state == OperationState::Waiting
@@ -147,11 +147,7 @@ pub(crate) fn expire_invitations(roster: &mut Roster, now: UnixMs) -> bool {
 }
 
 impl Coordinator {
-    /// Lets a new machine in that has a token.
-    ///
-    /// # Errors
-    ///
-    /// [`OrderError`].
+    /// Admits a new machine that presents a valid token.
     pub(crate) async fn admit(
         &self,
         claim: JoinClaim,
@@ -247,7 +243,7 @@ mod tests {
         assert_eq!(again, (NodeId(4), None));
         let other = admit(seen, &claim(5, "e"), (2, PRINT), UnixMs(11)).expect_err("another");
         assert_eq!(other.name, "token-is-new");
-        // Who knows the log but not the token learns nothing.
+        // The log UUID without the token reveals nothing.
         let forged = admit(seen, &claim(4, "d"), (2, PRINT + 1), UnixMs(11)).expect_err("forged");
         assert_eq!(forged.name, "token-is-known");
     }

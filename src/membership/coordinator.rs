@@ -17,7 +17,7 @@ use crate::routing::Router;
 use crate::runtime::{self, Instant};
 use crate::shard::{Outcome, Question};
 
-/// How often it is looked whether this node has applied what it has read from the leader.
+/// The polling interval while this node catches up with the leader's roster.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// One node's access to cluster membership. Shared by all threads.
@@ -43,7 +43,7 @@ impl Coordinator {
         self.dismissed.subscribe()
     }
 
-    /// Looks at the roster as it is applied here.
+    /// Calls `read` with the locally applied roster.
     pub(crate) fn with_roster<T>(&self, look: impl FnOnce(&Roster) -> T) -> T {
         match self.router.shard(ROSTER_SHARD) {
             Some(handle) => look(handle.replica.read().ledger.roster()),
@@ -51,11 +51,12 @@ impl Coordinator {
         }
     }
 
-    /// Reads the roster from its leader; that of `cluster init` when nobody has changed it.
+    /// Reads the roster and ledger time from the leader of shard 0. Before the first change, the
+    /// roster lists the members of `cluster init`.
     ///
     /// # Errors
     ///
-    /// Words, when nobody leads shard 0 now.
+    /// Fails if shard 0 has no leader.
     pub(crate) async fn read_roster(&self, deadline: Instant) -> Result<(Roster, UnixMs), String> {
         let question = Question::query(Query::Roster, Some(ROSTER_SHARD));
         let outcome = self.router.ask_shard(ROSTER_SHARD, question, deadline).await.outcome;
@@ -69,11 +70,7 @@ impl Coordinator {
         Ok((if is_new { first_roster(&self.router.members(), now) } else { *roster }, now))
     }
 
-    /// Sets the roster if it is still as it was read. `Ok(false)`: another change came first.
-    ///
-    /// # Errors
-    ///
-    /// [`OrderError`].
+    /// Writes the roster. Returns `Ok(false)` if another change came first.
     pub(crate) async fn set_roster(
         &self,
         roster: Roster,
@@ -84,7 +81,7 @@ impl Coordinator {
         self.set(Command::SetRoster(Box::new(set)), deadline).await
     }
 
-    /// Changes what stands in shard 0 about the nodes, if the roster is still as it was read.
+    /// Submits a command that is conditional on the roster's revision. Returns whether it matched.
     pub(crate) async fn set(
         &self,
         command: Command,
@@ -118,8 +115,7 @@ impl Coordinator {
             .unwrap_or_default()
     }
 
-    /// Returns the schema version that has been applied here, and the one that this node does not
-    /// read, when the cluster has come to that.
+    /// Returns the applied schema version, and the cluster's version if this node cannot read it.
     pub(crate) fn local_schema(&self) -> (SchemaVersion, Option<SchemaVersion>) {
         let handle = self.router.shard(ROSTER_SHARD);
         let active = handle.map(|handle| handle.replica.read().ledger.schema());
@@ -139,10 +135,10 @@ impl Coordinator {
         roster: &Roster,
         deadline: Instant,
     ) -> Result<SchemaVersion, OrderError> {
-        // A raise raises the roster's revision too.
+        // An upgrade also increments the roster's revision.
         while self.with_roster(|here| here.revision < roster.revision) {
             if runtime::now() >= deadline {
-                let words = "this node has not applied yet what its leader has: try again";
+                let words = "this node has not caught up with its leader: try again";
                 return Err(OrderError::Unavailable(words.to_owned()));
             }
             runtime::sleep(POLL_INTERVAL).await;
@@ -156,16 +152,16 @@ impl Coordinator {
     }
 }
 
-/// Says in a word what came of a question instead of its answer.
+/// Describes an unexpected outcome for an error message.
 pub(crate) fn describe(outcome: &Outcome) -> String {
     match outcome {
         Outcome::Paused(reason) => format!("shard {ROSTER_SHARD} is paused: {}", reason.word()),
-        Outcome::Overloaded => "too much is queued".to_owned(),
-        Outcome::Late => "the deadline came first".to_owned(),
+        Outcome::Overloaded => "the queue is full".to_owned(),
+        Outcome::Late => "the deadline passed".to_owned(),
         Outcome::Unknown => "no answer came in time".to_owned(),
         Outcome::NotServing(words) => words.clone(),
-        Outcome::Elsewhere { node, .. } => format!("node {node} leads it now"),
-        Outcome::InFlight => "it is under way".to_owned(),
-        Outcome::Answered(_) | Outcome::Found(_) => "another answer came".to_owned(),
+        Outcome::Elsewhere { node, .. } => format!("node {node} is the leader now"),
+        Outcome::InFlight => "the request is in flight".to_owned(),
+        Outcome::Answered(_) | Outcome::Found(_) => "unexpected answer".to_owned(),
     }
 }

@@ -14,21 +14,17 @@ use crate::ledger::{NodeId, ShardId};
 use crate::routing::MemberSpec;
 use crate::runtime::{self, Instant};
 
-/// How often it is looked who leads a shard that was handed over.
+/// The polling interval while waiting for the new leader after a handover.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// How long the roster is waited for by an order that can do without.
+/// The timeout for reading the roster when the order can proceed without it.
 const VIEW_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How long a checkpoint may take.
+/// The timeout for a checkpoint.
 const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl Coordinator {
-    /// Judges an order and, unless it is a rehearsal, takes it. `secret` is random.
-    ///
-    /// # Errors
-    ///
-    /// [`OrderError`].
+    /// Checks an order and, unless `dry_run` is set, carries it out. `secret` must be random.
     pub(crate) async fn order(
         self: &Arc<Self>,
         order: Order,
@@ -47,7 +43,8 @@ impl Coordinator {
         }
         self.advance_roster(deadline).await.map_err(OrderError::Unavailable)?;
         for _ in 0..ATTEMPTS_MAX {
-            // Who asks for what runs already is shown it: the answer to the first may be lost.
+            // A repeated order returns the running operation: the first response may have been
+            // lost.
             let running = |view: &ClusterView| {
                 let same = view.roster.running().filter(|(_, running)| order.repeats(running));
                 same.filter(|_| !dry_run).map(|(id, _)| id)
@@ -106,7 +103,7 @@ impl Coordinator {
                 leader.node
             )));
         }
-        // A shard may be moved also while the roster's has no leader.
+        // Leadership may move even while shard 0 has no leader.
         let look_until = deadline.min(runtime::now() + VIEW_TIMEOUT);
         if let Some(to) = to
             && let Err(refused @ OrderError::Rule(_)) =
@@ -115,7 +112,7 @@ impl Coordinator {
             return Err(refused);
         }
         if dry_run {
-            let to = to.map_or("whoever can win".to_owned(), |to| format!("node {to}"));
+            let to = to.map_or("any eligible voter".to_owned(), |to| format!("node {to}"));
             let steps = vec![format!("node {} hands shard {shard} to {to}", leader.node)];
             return Ok(OrderOutcome::Planned(OrderPlan { steps, warnings: Vec::new() }));
         }
@@ -124,7 +121,7 @@ impl Coordinator {
         self.await_new_leader(shard, to, deadline).await
     }
 
-    /// Waits until somebody leads a shard that was handed over, with a fresh quorum, and says who.
+    /// Waits until the shard has a leader with a fresh quorum, and reports which node it is.
     async fn await_new_leader(
         &self,
         shard: ShardId,
@@ -137,8 +134,8 @@ impl Coordinator {
             }
             if runtime::now() >= deadline {
                 let words = format!(
-                    "shard {shard} was handed over, and nobody leads it yet with a fresh quorum: \
-                     look at `holdfast shard list`"
+                    "shard {shard} was handed over, but has no leader with a fresh quorum yet: \
+                     check `holdfast shard list`"
                 );
                 return Err(OrderError::Unknown(words));
             }
@@ -167,11 +164,13 @@ impl Coordinator {
         request: MemberRequest,
         deadline: Instant,
     ) -> Result<OrderOutcome, OrderError> {
-        // The caller is answered in time; the errand goes on: a handover is not left half-way.
+        // The request runs in its own task, so the caller's timeout cannot interrupt a handover.
         let (this, to) = (Arc::clone(self), to.clone());
         let work = runtime::spawn(async move { this.send_request(&to, request, deadline).await });
         let Ok(Ok(response)) = runtime::timeout_at(deadline, work).await else {
-            return Err(OrderError::Unknown("it was begun and did not end in time".to_owned()));
+            return Err(OrderError::Unknown(
+                "the action started but did not finish in time".to_owned(),
+            ));
         };
         let MemberResponse::Done(result) = response.map_err(OrderError::Unavailable)? else {
             return Err(OrderError::Unknown("the node sent an unexpected response".to_owned()));
@@ -186,7 +185,7 @@ impl Coordinator {
                 format!("there is no shard {shard}: 0 to {}", self.router.shard_count() - 1);
             return Err(OrderError::rule("shard-is-known", words));
         };
-        // Whoever has lost its quorum, or is silent, may be the leader of the past.
+        // A leader that is silent or has lost its quorum may already be deposed.
         let is_fresh = !handle.fence.is_stale();
         self.router.live_leader(shard).filter(|_| is_fresh).ok_or_else(|| {
             OrderError::Unavailable(format!("shard {shard} has no leader now: try again"))
@@ -194,7 +193,7 @@ impl Coordinator {
     }
 }
 
-/// Says what came of a handover by who leads afterwards.
+/// Derives the outcome of a handover from the node that leads afterwards.
 fn handover_outcome(
     shard: ShardId,
     to: Option<NodeId>,
@@ -203,15 +202,15 @@ fn handover_outcome(
 ) -> Result<OrderOutcome, OrderError> {
     if let Some(to) = to.filter(|to| *to != leader) {
         let words = format!(
-            "node {leader} leads shard {shard} now, and not node {to}: an election came between. \
-             Ask again"
+            "node {leader} leads shard {shard} now, and not node {to}: an election intervened. Try \
+             again"
         );
         return Err(OrderError::rule("leader-is-the-one-named", words));
     }
     let back = match preferred.filter(|preferred| *preferred != leader) {
         Some(home) => format!(
-            ". It is meant for node {home}, and goes back there by itself after \
-             raft.prefer_every_ms, unless that one is drained"
+            ". The shard is meant for node {home} and returns there after raft.prefer_every_ms, \
+             unless that node is drained"
         ),
         None => String::new(),
     };
@@ -222,7 +221,7 @@ fn handover_outcome(
 mod tests {
     use super::*;
 
-    /// A transfer was told as done though another than the one named led a moment later.
+    /// An election can give the leadership to a different node than the requested one.
     #[test]
     fn transfer_is_done_only_when_the_one_named_leads_and_tells_who_does() {
         let took = |to: Option<u64>, leader, home| {

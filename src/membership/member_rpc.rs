@@ -1,7 +1,4 @@
-//! What nodes ask of each other about the membership, on the lane that belongs to no shard.
-//!
-//! A stranger (a node that was removed, or one with another log than the one on record) is let in
-//! as far as the lobby: there it may ask how it stands, and nothing else.
+//! Membership requests between nodes, sent on the connection that belongs to no shard.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,36 +17,36 @@ use crate::routing::{MemberSpec, uuid_hex};
 use crate::runtime::{self, Instant};
 use crate::shard::ShardHandle;
 
-/// The frame kind of errands.
+/// The frame kind of a [`MemberRequest`].
 pub(crate) const MEMBER_RPC_FRAME: u16 = 36;
-/// How long a node may take to tell how its replicas are.
+/// The timeout for a node's report.
 pub(crate) const REPORT_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// How long it may take to write new addresses down.
+/// The timeout for recording new addresses.
 const MOVE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What one node asks of another.
+/// A request to another member. The order of the variants is part of the wire format.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum MemberRequest {
-    /// How its replicas are.
+    /// Requests the state of the receiver's replicas.
     Report,
-    /// Hand the leadership of a shard over, to this node or to whoever can win.
+    /// Hands a shard's leadership to `to`, or to any eligible voter.
     HandOver { shard: ShardId, to: Option<NodeId> },
-    /// Make a checkpoint of a shard.
+    /// Makes a checkpoint of a shard.
     Checkpoint { shard: ShardId },
-    /// You are removed.
+    /// Notifies the receiver of its removal.
     Dismiss { why: String },
-    /// I am at other addresses now. One whom no leader finds can reach the others all the same.
+    /// Announces the sender's new addresses. It can reach the others though no leader reaches it.
     Moved(MemberSpec),
-    /// How do I stand? The only one that a stranger may ask.
+    /// Requests the sender's membership status. Non-members may send only this request.
     Status,
-    /// Which schema versions it reads.
+    /// Requests the schema versions that the receiver reads.
     Schema,
-    /// The roster, as far as it has applied it.
+    /// Requests the roster that the receiver has applied.
     Roster,
 }
 
-/// What is answered.
+/// The response to a [`MemberRequest`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum MemberResponse {
     Report(NodeReport),
@@ -87,7 +84,7 @@ impl Coordinator {
     async fn hand_over_here(&self, shard: ShardId, to: Option<NodeId>) -> Result<String, String> {
         let handle = self.router.shard(shard).ok_or("there is no such shard")?;
         if handle.fence.leadership().is_none() {
-            return Err(format!("this node does not lead shard {shard} any more: ask again"));
+            return Err(format!("this node no longer leads shard {shard}: try again"));
         }
         handle.hand_over(self.router.own(), to).await?;
         Ok(format!("node {} handed shard {shard} over", self.router.own()))
@@ -99,14 +96,14 @@ impl Coordinator {
         Ok(format!("a checkpoint of shard {shard} at index {}", made.index))
     }
 
-    /// Tells how the replicas of this node are.
+    /// Reports the state of this node's replicas.
     pub fn report(&self) -> NodeReport {
         let shards = self.router.shards();
         let stands = shards.iter().all(|shard| shard.group.is_electable());
         NodeReport { stands, shards: shards.iter().map(replica_report).collect() }
     }
 
-    /// Sends an errand to a node and waits for what comes of it.
+    /// Sends a request to a node, which may be this one, and waits for the response.
     pub(crate) async fn send_request(
         &self,
         to: &MemberSpec,
@@ -122,8 +119,7 @@ impl Coordinator {
         codec::decode(&answer).map_err(|error| error.to_string())
     }
 
-    /// Sends the same errand to many nodes at once, and returns what each answered that `take`
-    /// takes.
+    /// Sends a request to several nodes concurrently. Returns the responses that `take` accepts.
     async fn ask_all<T>(
         &self,
         to: impl IntoIterator<Item = MemberSpec>,
@@ -155,15 +151,14 @@ impl Coordinator {
         self.router.members().into_iter().filter(move |member| member.node != own)
     }
 
-    /// Asks every node of a roster how its replicas are.
+    /// Collects a report from every node of a roster.
     pub(crate) async fn poll_nodes(&self, roster: Roster) -> ClusterView {
         let told = self.ask_reports(present(&roster)).await;
         let (schema, reads) = (self.local_schema().0, BTreeMap::new());
         ClusterView { roster, shards: self.router.shard_count(), told, schema, reads }
     }
 
-    /// Asks every member whether it leads a shard, and returns the one that says so, its quorum
-    /// fresh, of the newest leadership.
+    /// Returns the member that reports the newest leadership of a shard with a fresh quorum.
     pub(crate) async fn poll_leader(&self, shard: ShardId) -> Option<NodeId> {
         let told = self.ask_reports(self.router.members()).await;
         let view = ClusterView { told, ..ClusterView::default() };
@@ -177,11 +172,7 @@ impl Coordinator {
         self.ask_all(present(roster), MemberRequest::Schema, reads).await
     }
 
-    /// Tells a node that it was removed.
-    ///
-    /// # Errors
-    ///
-    /// Words, when it did not answer.
+    /// Notifies a node of its removal. Fails if the node does not respond.
     pub(crate) async fn notify_removed(&self, member: &MemberSpec) -> Result<(), String> {
         let why = removal_message(member.node);
         let deadline = runtime::now() + REPORT_TIMEOUT;
@@ -208,13 +199,9 @@ impl Coordinator {
         Ok("moved".to_owned())
     }
 
-    /// Tells the cluster where this node is now, by way of any member that answers.
-    ///
-    /// # Errors
-    ///
-    /// Words, when nobody could write it down.
+    /// Announces this node's new addresses. Fails if no member can record them.
     pub(crate) async fn announce_move(&self, own: MemberSpec) -> Result<(), String> {
-        // It may lead the roster's shard itself: then no other member reaches that leader.
+        // Try locally first: if this node leads shard 0, no other member can reach the leader.
         let Err(mut last) = self.update_addresses(own.clone()).await else { return Ok(()) };
         for member in self.others() {
             let deadline = runtime::now() + MOVE_TIMEOUT;
@@ -228,8 +215,7 @@ impl Coordinator {
         Err(last)
     }
 
-    /// Asks the other members how this node stands, and returns why its part has ended, if one of
-    /// them knows.
+    /// Returns the reason for this node's removal, if another member knows of one.
     pub(crate) async fn poll_removal(&self) -> Option<String> {
         let ended = |reply| {
             if let MemberResponse::Status(MemberStatus::Ended(why)) = reply {
@@ -242,8 +228,7 @@ impl Coordinator {
         told.into_values().next()
     }
 
-    /// Asks the other members for the roster, and returns the newest that any has applied: what a
-    /// member has applied is committed.
+    /// Returns the newest roster that another member has applied. An applied roster is committed.
     pub(crate) async fn poll_roster(&self) -> Option<Roster> {
         let roster =
             |reply| if let MemberResponse::Roster(roster) = reply { Some(*roster) } else { None };
@@ -252,12 +237,12 @@ impl Coordinator {
     }
 }
 
-/// The nodes of a roster that are there.
+/// Returns the current members of a roster.
 fn present(roster: &Roster) -> impl Iterator<Item = MemberSpec> + '_ {
     roster.present().map(|(node, seat)| member_spec(node, seat))
 }
 
-/// A seat as the rest of the node knows a member.
+/// Converts a roster entry to a [`MemberSpec`].
 pub fn member_spec(node: NodeId, seat: &Seat) -> MemberSpec {
     MemberSpec {
         node,

@@ -1,4 +1,4 @@
-//! Operations as they are written into a roster: begun, queued behind nobody, given up.
+//! Starts and cancels operations in a roster.
 
 use super::order::{Order, OrderError};
 use super::preemption::preempt;
@@ -34,7 +34,7 @@ pub(crate) fn first_roster(members: &[MemberSpec], now: UnixMs) -> Roster {
     }
 }
 
-/// Writes an operation into a roster, which is the one of `sight`, and returns its id.
+/// Adds an operation to `roster`, a copy of the view's roster, and returns its id.
 pub(crate) fn begin(
     roster: &mut Roster,
     order: &Order,
@@ -64,7 +64,8 @@ pub(crate) fn begin(
     });
     let state = if ticket.is_some() { OperationState::Waiting } else { OperationState::Running };
     let first = match superseded {
-        // A dead node leads nothing, and its vote is waited for until it is to go.
+        // Skip the handover: a dead node leads nothing, and shards wait for its vote until it is
+        // leaving.
         Some(_) if kind == OperationKind::Remove && !view.is_alive(node) => OperationStep::Forget,
         Some(_) | None => steps_of(kind).first().copied().unwrap_or(OperationStep::End),
     };
@@ -80,7 +81,7 @@ pub(crate) fn begin(
         changed_at: now,
     };
     roster.operations.insert(id, operation);
-    // One that was invited and never came has nothing to be taken out of.
+    // An invited node that never joined is in no Raft group.
     let never_came = roster.nodes.get(&node).is_some_and(|seat| seat.role == SeatRole::Invited);
     if kind == OperationKind::Remove && never_came {
         let invitations = roster.operations.values_mut();
@@ -96,7 +97,7 @@ pub(crate) fn begin(
     id
 }
 
-/// Gives an id, to a machine of that region if one is named.
+/// Reserves a node id, optionally for a machine in one region.
 fn invite(roster: &mut Roster, region: Option<&str>, now: UnixMs) -> NodeId {
     let node = NodeId(roster.next_node);
     roster.next_node = roster.next_node.saturating_add(1);
@@ -105,7 +106,7 @@ fn invite(roster: &mut Roster, region: Option<&str>, now: UnixMs) -> NodeId {
     node
 }
 
-/// Gives up an operation whose machine has not come, or that waits for its turn.
+/// Cancels an operation whose machine has not joined yet.
 pub(crate) fn cancel(roster: &mut Roster, id: u64, now: UnixMs) -> Result<(), OrderError> {
     let Some(operation) = roster.operations.get_mut(&id) else {
         return Err(OrderError::rule("operation-is-known", format!("there is no operation {id}")));
@@ -114,8 +115,8 @@ pub(crate) fn cancel(roster: &mut Roster, id: u64, now: UnixMs) -> Result<(), Or
         OperationState::Waiting => {}
         OperationState::Queued | OperationState::Running => {
             let words = format!(
-                "operation {id} has begun and goes on. To end it, take out the node that it brings \
-                 in, or a dead one that it waits for: `holdfast node remove`"
+                "operation {id} has begun and cannot be cancelled. To end it, run `holdfast node \
+                 remove` on the node that it adds, or on a dead node that blocks it"
             );
             return Err(OrderError::rule("operation-waits", words));
         }

@@ -1,62 +1,62 @@
-//! Orders: what operators ask for, judged, written into the roster, and shown.
+//! Operators' orders, their outcomes and their errors.
 
 use std::time::Duration;
 
 use super::report::ClusterView;
 use crate::ledger::{NodeId, NodeOperation, OperationKind, ShardId};
 
-/// How often an order is judged anew when another change came first.
+/// The maximum number of attempts when concurrent roster changes conflict.
 pub(super) const ATTEMPTS_MAX: usize = 8;
 
-/// What an operator asks for.
+/// An operator's request to change the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Order {
-    /// A token for a new machine.
+    /// Issues a join token for a new machine.
     Add {
-        /// Whether it is to follow only.
+        /// Whether the node remains a learner.
         learner: bool,
-        /// How long the token lets somebody in.
+        /// The lifetime of the token.
         valid: Duration,
-        /// The one region that it lets a machine of in.
+        /// Restricts the token to machines in this region.
         region: Option<String>,
     },
-    /// A learner is to vote.
+    /// Makes a learner a voter.
     Promote {
         /// The node.
         node: NodeId,
     },
-    /// A voter is to follow only.
+    /// Makes a voter a learner.
     Demote {
         /// The node.
         node: NodeId,
-        /// Also when fewer than three voters are left.
+        /// Allows fewer than three voters to remain.
         fewer: bool,
     },
-    /// A node is to lead nothing.
+    /// Moves all leaderships away from a node.
     Drain {
         /// The node.
         node: NodeId,
     },
-    /// A drained node may lead again.
+    /// Lets a drained node lead again.
     Undrain {
         /// The node.
         node: NodeId,
     },
-    /// A node is to go for good.
+    /// Removes a node permanently.
     Remove {
         /// The node.
         node: NodeId,
-        /// Also when fewer than three voters are left.
+        /// Allows fewer than three voters to remain.
         fewer: bool,
     },
-    /// A token for a new machine, which takes the place of a node.
+    /// Issues a join token for a machine that replaces a node.
     Replace {
-        /// The node that goes.
+        /// The node to replace.
         node: NodeId,
-        /// How long the token lets somebody in.
+        /// The lifetime of the token.
         valid: Duration,
     },
-    /// Gives up an operation whose machine has not come.
+    /// Cancels an operation whose machine has not joined yet.
     Cancel {
         /// The operation.
         operation: u64,
@@ -65,7 +65,7 @@ pub enum Order {
     Transfer {
         /// The shard.
         shard: ShardId,
-        /// Where to; whoever can win when absent.
+        /// The new leader, or `None` for any eligible voter.
         to: Option<NodeId>,
     },
     /// Makes a checkpoint of a shard on the node that leads it.
@@ -73,12 +73,12 @@ pub enum Order {
         /// The shard.
         shard: ShardId,
     },
-    /// Takes the cluster to the next schema version.
+    /// Upgrades the cluster to the next schema version.
     Upgrade,
 }
 
 impl Order {
-    /// Returns the kind of operation that it begins; `None` for those that are done at once.
+    /// Returns the kind of operation that the order starts, or `None` if it completes at once.
     pub fn kind(&self) -> Option<OperationKind> {
         match self {
             Order::Add { learner: false, .. } => Some(OperationKind::Add),
@@ -119,38 +119,38 @@ impl Order {
     }
 }
 
-/// What came of an order.
+/// The result of an accepted order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum OrderOutcome {
-    /// What it would do.
+    /// The plan of a dry run.
     Planned(OrderPlan),
-    /// It is an operation now.
+    /// The order started an operation.
     Begun(Box<StartedOperation>),
-    /// It is done, in words.
+    /// The order is complete. The message describes the result.
     Done(String),
 }
 
-/// An operation that was taken.
+/// An operation that is recorded in the roster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StartedOperation {
     /// The operation.
     pub id: u64,
-    /// What it will do.
+    /// The steps and warnings.
     pub plan: OrderPlan,
-    /// The token for the machine that is awaited.
+    /// The join token, if the operation waits for a new machine.
     pub token: Option<String>,
-    /// What was seen.
+    /// The state of the cluster when the order was accepted.
     pub sight: ClusterView,
 }
 
-/// Why an order was not taken.
+/// The failure of an order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum OrderError {
-    /// It would break a rule; nothing was changed.
+    /// The order would break a rule. Nothing was changed.
     Rule(RuleViolation),
-    /// Nothing was changed: nobody could act.
+    /// The cluster could not act. Nothing was changed.
     Unavailable(String),
-    /// It may have been taken.
+    /// The order may or may not have taken effect.
     Unknown(String),
 }
 
@@ -169,27 +169,26 @@ impl From<RuleViolation> for OrderError {
     }
 }
 
-/// What an order would do.
+/// The expected effects of an order.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct OrderPlan {
-    /// Steps, in words.
+    /// A description of each step.
     pub steps: Vec<String>,
-    /// What the operator should know before.
+    /// Warnings for the operator.
     pub warnings: Vec<String>,
 }
 
 /// A rule that an order would break.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RuleViolation {
-    /// Its name.
+    /// The rule's name.
     pub name: &'static str,
-    /// What would happen, with the figures, and what to do instead.
+    /// The consequence, with figures, and the remedy.
     pub words: String,
 }
 
 impl RuleViolation {
-    /// Tells whether it speaks of a moment that may pass by itself, as an election does, or the
-    /// start of a node.
+    /// Returns whether the cause may clear by itself, such as an election or a starting node.
     pub(crate) fn is_transient(&self) -> bool {
         const TRANSIENT: [&str; 5] = [
             "every-shard-has-a-leader",

@@ -1,13 +1,12 @@
-//! Operations that give way to the removal of a node.
+//! Lets the removal of a node preempt the running operation.
 //!
-//! One operation runs at a time, so one that waits for a dead node would freeze the membership for
-//! ever. The order to take that very node out ends it, and what it had begun is taken back as far
-//! as nobody has to return for it: the node that it takes out votes on if it still has its vote in
-//! every shard, or answers and so can catch up where it has lost it. One that can do neither goes
-//! all the same, as soon as the order that came between is done.
+//! Only one operation runs at a time, so an operation that waits for a dead node would block all
+//! membership changes. Removing that node ends the operation and rolls it back where possible. The
+//! node that was losing its vote keeps it if it still votes in every shard, or is alive and can
+//! catch up. Otherwise it is removed too, after the preempting order completes.
 //!
-//! Nothing here changes a membership: each shard's leader asks before it does so whether a quorum
-//! of the new voters is alive.
+//! This module changes only the roster. Before a shard's leader changes its Raft group, it checks
+//! that a quorum of the new voters is alive.
 
 use super::order::{Order, RuleViolation, violation};
 use super::progress::{enter_step, votes};
@@ -17,8 +16,8 @@ use crate::ledger::{
 };
 
 impl Order {
-    /// Tells whether it takes out the very node that an operation is bringing in or waits for, or
-    /// lets lead again the one that is being drained: then that operation is given up for it.
+    /// Returns whether this order preempts the running operation. It does if it removes the node
+    /// that the operation adds or waits for, or undrains the node that is being drained.
     pub fn supersedes(&self, running: &NodeOperation, view: &ClusterView) -> bool {
         if let Order::Remove { node, .. } = *self {
             return (brings_in(running) && node == running.node) || waits_for(running, node, view);
@@ -27,7 +26,7 @@ impl Order {
     }
 }
 
-/// Tells whether an operation is still bringing its node in.
+/// Returns whether an operation is still adding or promoting its node.
 fn brings_in(running: &NodeOperation) -> bool {
     match running.kind {
         OperationKind::Add | OperationKind::AddLearner | OperationKind::Promote => true,
@@ -39,7 +38,7 @@ fn brings_in(running: &NodeOperation) -> bool {
     }
 }
 
-/// Returns the node whose vote an operation is taking.
+/// Returns the node that loses its vote through an operation.
 fn losing_vote(running: &NodeOperation) -> Option<NodeId> {
     match running.kind {
         OperationKind::Remove | OperationKind::Demote => Some(running.node),
@@ -53,8 +52,8 @@ fn losing_vote(running: &NodeOperation) -> Option<NodeId> {
     }
 }
 
-/// Tells whether an operation that takes a vote waits for a dead node: the voters that stay have no
-/// quorum without it, or it would have to catch up somewhere before it votes.
+/// Returns whether an operation that removes a vote is blocked by the dead `node`: the remaining
+/// voters have no quorum without it, or it must catch up on some shard before it can vote.
 fn waits_for(running: &NodeOperation, node: NodeId, view: &ClusterView) -> bool {
     let Some(leaver) = losing_vote(running) else { return false };
     let mut left = view.voters();
@@ -67,15 +66,15 @@ fn waits_for(running: &NodeOperation, node: NodeId, view: &ClusterView) -> bool 
     alive < quorum(left.len()) || view.all_shards().any(lacks_it)
 }
 
-/// Tells whether a node whose vote was being taken can have it back without waiting for anybody.
-/// One that votes nowhere any more has nothing to keep, and may have been a learner all along.
+/// Returns whether a node can regain its vote without waiting for a dead node. A node that votes in
+/// no shard cannot: it may always have been a learner.
 fn can_keep_vote(node: NodeId, view: &ClusterView) -> bool {
     let has_it = |shard| view.leader(shard).is_some_and(|(_, leader)| votes(leader, node));
     let (mut all, mut any) = (view.all_shards(), view.all_shards());
     all.all(has_it) || (view.is_alive(node) && any.any(has_it))
 }
 
-/// Gives an operation up for another one, `by`.
+/// Ends or postpones operation `id` in favour of operation `by`.
 pub(crate) fn preempt(roster: &mut Roster, id: u64, by: u64, view: &ClusterView, now: UnixMs) {
     let Some(running) = roster.operations.get(&id).cloned() else { return };
     let (mut state, mut note) = (OperationState::Cancelled, format!("given up for operation {by}"));
@@ -91,7 +90,7 @@ pub(crate) fn preempt(roster: &mut Roster, id: u64, by: u64, view: &ClusterView,
             enter_step(roster, id, OperationStep::Demote, "", now);
         }
         Some(leaver) => {
-            // What is left of it, also of a replacement, is a removal.
+            // Only a removal remains to be done, even if the operation was a replacement.
             if let Some(operation) = roster.operations.get_mut(&id) {
                 operation.kind = OperationKind::Remove;
                 (operation.node, operation.replaces, operation.ticket) = (leaver, None, None);
@@ -106,8 +105,7 @@ pub(crate) fn preempt(roster: &mut Roster, id: u64, by: u64, view: &ClusterView,
     }
 }
 
-/// Returns what is seen as it will be when the operation that runs has given way to an order;
-/// `None` when none does.
+/// Returns the view after `order` preempts the running operation, or `None` if it does not.
 pub(crate) fn after_preemption(order: &Order, view: &ClusterView) -> Option<ClusterView> {
     let (id, running) = view.roster.running()?;
     if !order.supersedes(running, view) {
@@ -118,8 +116,7 @@ pub(crate) fn after_preemption(order: &Order, view: &ClusterView) -> Option<Clus
     Some(after)
 }
 
-/// Says which node goes as well when an operation gives way: the one that was being replaced, if it
-/// can do nothing to keep its vote.
+/// Returns a warning if preemption also removes the node that was being replaced.
 pub(crate) fn collateral_removal(
     view: &ClusterView,
     after: Option<&ClusterView>,
@@ -129,33 +126,33 @@ pub(crate) fn collateral_removal(
     let goes = running.kind == OperationKind::Replace && left.state == OperationState::Queued;
     goes.then(|| {
         format!(
-            "node {}, which operation {id} replaces, does not answer and has lost votes: it is \
-             removed as well. Start it first, and it votes on",
+            "node {}, which operation {id} replaces, does not answer and has lost votes: it will \
+             be removed too. To keep it as a voter, start it first",
             left.node
         )
     })
 }
 
 impl RuleViolation {
-    /// Adds what the order would do beside.
+    /// Appends the order's side effect to the message.
     pub(crate) fn with_side_effect(self, side_effect: Option<&str>) -> RuleViolation {
         match side_effect {
             None => self,
             Some(side_effect) => {
-                RuleViolation { words: format!("{}. Beside, {side_effect}", self.words), ..self }
+                RuleViolation { words: format!("{}. Also, {side_effect}", self.words), ..self }
             }
         }
     }
 }
 
-/// Refuses to replace a node that does not vote yet, or does not come: another machine would wait
-/// for its turn behind it, for ever.
+/// Refuses to replace a learner, or a dead node that is still being added. The replacement would
+/// stay queued behind it for ever.
 pub(crate) fn may_be_replaced(node: NodeId, view: &ClusterView) -> Result<(), RuleViolation> {
     let learns = view.roster.nodes.get(&node).is_some_and(|seat| seat.role == SeatRole::Learner);
     if learns {
         let words = format!(
             "node {node} does not vote: `holdfast node remove {node}` takes it out, and `holdfast \
-             node add` brings another one in"
+             node add` adds a new node"
         );
         return violation("node-votes", words);
     }
@@ -164,8 +161,8 @@ pub(crate) fn may_be_replaced(node: NodeId, view: &ClusterView) -> Result<(), Ru
         return Ok(());
     }
     let words = format!(
-        "operation {id} is bringing node {node} in and waits for it: `holdfast node remove {node}` \
-         ends both. Then `holdfast node list` tells what is still missing"
+        "operation {id} is adding node {node} and waits for it: `holdfast node remove {node}` ends \
+         both. Then check `holdfast node list`"
     );
     violation("one-operation-at-a-time", words)
 }
@@ -182,8 +179,8 @@ mod tests {
 
     const RUNNING: u64 = 4;
 
-    /// What is seen while an operation runs: the voters of each shard, and who answers. Node 1
-    /// leads everything.
+    /// Builds a view with a running operation, each shard's voters and the live nodes. Node 1 leads
+    /// every shard.
     fn view(
         seats: &[(u64, SeatRole)],
         (kind, step, node, replaces): (OperationKind, OperationStep, u64, Option<u64>),
@@ -236,7 +233,7 @@ mod tests {
         Order::Remove { node: NodeId(node), fewer }
     }
 
-    /// Takes an order that passes the preflight.
+    /// Starts an order that passes the preflight checks.
     fn take(order: &Order, view: &ClusterView) -> Roster {
         plan(order, view).expect("it may");
         let mut roster = view.roster.clone();
@@ -254,8 +251,7 @@ mod tests {
     const REMOVAL: [(u64, SeatRole); 3] =
         [(1, SeatRole::Voter), (2, SeatRole::Voter), (3, SeatRole::Leaving)];
 
-    /// Node 3 was being removed when node 2 died: the two that stay had no quorum, so the removal
-    /// never ended, and nothing else could begin.
+    /// Node 2 dies while node 3 is being removed, so the remaining voters have no quorum.
     #[test]
     fn removal_that_waits_for_a_dead_voter_is_taken_back_for_the_removal_of_that_one() {
         let runs = (OperationKind::Remove, OperationStep::Forget, 3, None);
@@ -281,7 +277,7 @@ mod tests {
         }
     }
 
-    /// The order was taken, and waited for ever behind the operation that waited for the dead node.
+    /// A replacement would stay queued behind the operation that waits for the dead node.
     #[test]
     fn node_that_is_being_brought_in_and_died_is_removed_and_not_replaced() {
         let replace = Order::Replace { node: NodeId(4), valid: std::time::Duration::from_secs(60) };
@@ -300,27 +296,27 @@ mod tests {
         assert!(learns.words.contains("`holdfast node remove 4` takes it out"), "{learns:?}");
     }
 
-    /// The machine that was to replace node 3 died before every shard had given it its vote.
+    /// The replacement of node 3 dies before every shard has promoted it.
     #[test]
     fn removing_a_dead_replacement_accounts_for_the_replaced_node() {
         let mut seats = REMOVAL.to_vec();
         seats.push((4, SeatRole::Voter));
         let runs = (OperationKind::Replace, OperationStep::Promote, 4, Some(3));
         let (before, changed): (&[u64], &[u64]) = (&[1, 2, 3], &[1, 2, 4]);
-        // Dead as well, but it has its vote everywhere: all is as it was.
+        // Node 3 is dead too, but still votes in every shard.
         let seen = view(&seats, runs, &[before, before], &[1, 2]);
         let after = take(&remove(4, false), &seen);
         assert_eq!(role(&after, 3), (SeatRole::Voter, false));
         assert_eq!(role(&after, 4), (SeatRole::Leaving, true));
-        // It answers, and can catch up where it has lost its vote.
+        // Node 3 is alive and can catch up where it has lost its vote.
         let seen = view(&seats, runs, &[before, changed], &[1, 2, 3]);
         let after = take(&remove(4, false), &seen);
         assert_eq!(role(&after, 3), (SeatRole::Voter, false));
-        // It cannot: whoever waited for its return would wait for ever. So it goes, afterwards.
+        // Node 3 is dead and has lost a vote, so it is removed afterwards.
         let seen = view(&seats, runs, &[before, changed], &[1, 2]);
         let refused = plan(&remove(4, false), &seen).expect_err("two are left");
         assert_eq!(refused.name, "three-voters", "{refused:?}");
-        // An operator took it for the removal of node 4 alone, and lost node 3, which rebooted.
+        // The operator must learn that this order removes node 3 too.
         let side_effect = "node 3, which operation 4 replaces, does not answer";
         assert!(refused.words.contains(side_effect), "{refused:?}");
         let planned = plan(&remove(4, true), &seen).expect("it was insisted on");

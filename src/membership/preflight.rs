@@ -1,7 +1,7 @@
-//! The preflight: what an order would do, and whether it may.
+//! Checks whether an order is safe, and plans its steps.
 //!
-//! A pure function of the order, the roster and what the nodes said. It refuses what would lose a
-//! quorum or leave fewer voters than survive a death, and names the rule and the figures.
+//! The checks are pure functions of the order, the roster and the nodes' reports. They refuse an
+//! order that would lose a quorum, or leave too few voters to survive a failure.
 
 use std::collections::BTreeSet;
 
@@ -13,14 +13,14 @@ use crate::ledger::{
     NodeId, NodeOperation, OperationKind, OperationState, SchemaVersion, SeatRole,
 };
 
-/// Fewer voters survive no death.
+/// The smallest number of voters that survives one failure.
 const VOTERS_MIN: usize = 3;
 
-/// Judges an order that changes nodes, and says what it would do.
+/// Checks an order and returns its plan.
 ///
 /// # Errors
 ///
-/// The [`RuleViolation`] that it would break.
+/// Returns the rule that the order would break.
 pub fn plan(order: &Order, view: &ClusterView) -> Result<OrderPlan, RuleViolation> {
     let Some(kind) = order.kind() else { return Ok(OrderPlan::default()) };
     no_other_operation(order, view)?;
@@ -55,7 +55,7 @@ pub fn plan(order: &Order, view: &ClusterView) -> Result<OrderPlan, RuleViolatio
     Ok(OrderPlan { steps: steps.collect(), warnings })
 }
 
-/// Nothing is changed through a minority.
+/// Requires a leader with a fresh quorum on every shard, so a minority can change nothing.
 pub(crate) fn every_shard_is_led(view: &ClusterView) -> Result<(), RuleViolation> {
     let lacks = view.all_shards().find(|shard| view.leader(*shard).is_none());
     match lacks {
@@ -63,35 +63,35 @@ pub(crate) fn every_shard_is_led(view: &ClusterView) -> Result<(), RuleViolation
         Some(shard) => violation(
             "every-shard-has-a-leader",
             format!(
-                "shard {shard} has no leader with a fresh quorum: a change of the nodes needs \
-                 one. Look at `holdfast status`"
+                "shard {shard} has no leader with a fresh quorum, which a membership change needs. \
+                 Check `holdfast status`"
             ),
         ),
     }
 }
 
-/// One operation at a time; but one that holds a node up is no reason to keep it.
+/// Allows one operation at a time, unless the order preempts the running one.
 fn no_other_operation(order: &Order, view: &ClusterView) -> Result<(), RuleViolation> {
     let Some((id, running)) = view.roster.running() else { return Ok(()) };
     if order.supersedes(running, view) {
         return Ok(());
     }
-    // A machine that is invited waits for its turn.
+    // Invitations are queued.
     if let Order::Add { .. } | Order::Replace { .. } = order {
         return Ok(());
     }
     violation(
         "one-operation-at-a-time",
         format!(
-            "operation {id} ({} of node {}) runs: wait for it (`holdfast node wait {id}`), or take \
-             out the node that holds it up",
+            "operation {id} ({} of node {}) is running: wait for it (`holdfast node wait {id}`), \
+             or remove the node that blocks it",
             operation_name(running.kind),
             running.node
         ),
     )
 }
 
-/// Returns the word of a kind of operation.
+/// Returns the API name of an operation kind.
 pub fn operation_name(kind: OperationKind) -> &'static str {
     match kind {
         OperationKind::Add => "add",
@@ -119,7 +119,7 @@ fn voter(node: NodeId, view: &ClusterView) -> Result<String, RuleViolation> {
     match role_of(node, view)? {
         SeatRole::Voter => Ok(format!("node {node}")),
         SeatRole::Learner => violation("node-votes", format!("node {node} does not vote")),
-        SeatRole::Invited => violation("node-votes", format!("node {node} has not come yet")),
+        SeatRole::Invited => violation("node-votes", format!("node {node} has not joined yet")),
         SeatRole::Leaving => violation("node-votes", format!("node {node} is being removed")),
         SeatRole::Removed => violation("node-votes", format!("node {node} was removed")),
     }
@@ -133,21 +133,22 @@ fn add(
     let needs = SchemaVersion::REGION_INVITED;
     if let Some(region) = region.filter(|_| view.schema < needs) {
         let what = format!("an invitation for region {region}");
-        let danger = "an older node would let any machine in by it";
+        let danger = "an older node would admit a machine from any region";
         return violation("schema-version", view.schema.lacks(&what, needs, danger));
     }
     let voters = view.voters().len();
     if voters % 2 == 1 {
         warnings.push(format!(
-            "{} voters survive as many deaths as {voters}: plan for an odd number",
+            "{} voters survive no more failures than {voters}: plan for an odd number",
             voters + 1
         ));
     }
     let waiting = view.roster.operations.values();
     let waiting = waiting.filter(|one| one.state == OperationState::Waiting).count();
     if waiting >= 4 {
-        let message =
-            format!("{waiting} machines are awaited: start them, or cancel their operations");
+        let message = format!(
+            "{waiting} invited machines have not joined: start them, or cancel their operations"
+        );
         return violation("few-invitations", message);
     }
     Ok(())
@@ -162,15 +163,14 @@ fn promote(
         SeatRole::Learner => {}
         SeatRole::Voter => return violation("node-learns", format!("node {node} votes already")),
         SeatRole::Invited => {
-            return violation("node-learns", format!("node {node} has not come yet"));
+            return violation("node-learns", format!("node {node} has not joined yet"));
         }
         SeatRole::Leaving | SeatRole::Removed => {
             return violation("node-learns", format!("node {node} was removed"));
         }
     }
     if !view.is_alive(node) {
-        let message =
-            format!("node {node} does not answer: a vote that never comes only costs quorum");
+        let message = format!("node {node} does not answer: promoting it would weaken the quorum");
         return violation("node-answers", message);
     }
     let mut voters = view.voters();
@@ -178,12 +178,12 @@ fn promote(
     has_live_quorum(&voters, view)?;
     let after = voters.len();
     if after.is_multiple_of(2) {
-        warnings.push(format!("{after} voters survive as many deaths as {}", after - 1));
+        warnings.push(format!("{after} voters survive no more failures than {}", after - 1));
     }
     Ok(format!("node {node}"))
 }
 
-/// Judges an operation whose machine came while another one ran, when its turn has come.
+/// Checks a queued operation again just before it starts.
 pub(crate) fn check_queued(
     operation: &NodeOperation,
     view: &ClusterView,
@@ -213,7 +213,7 @@ fn alive_of(voters: &BTreeSet<NodeId>, view: &ClusterView) -> usize {
     voters.iter().filter(|voter| view.is_alive(**voter)).count()
 }
 
-/// Judges what is left when a voter votes no more.
+/// Checks the voters that remain when `node` loses its vote.
 fn shrink(
     doing: &str,
     node: NodeId,
@@ -229,16 +229,16 @@ fn shrink(
     }
     if alive < needs {
         let message = format!(
-            "{doing} node {node} would leave {alive} of {after} voters alive: needs {needs}. \
-                 Start the others first"
+            "{doing} node {node} would leave {alive} of {after} voters alive: needs {needs}. Start \
+             the others first"
         );
         return violation("quorum", message);
     }
     if after < VOTERS_MIN && view.voters().len() >= VOTERS_MIN && !fewer {
         let message = format!(
             "{doing} node {node} would leave {after} voters, which survive no death: needs \
-                 {VOTERS_MIN}. `holdfast node replace {node}` brings another machine in; \
-                 --allow-fewer does it all the same"
+             {VOTERS_MIN}. Use `holdfast node replace {node}` to add another machine, or \
+             --allow-fewer to proceed anyway"
         );
         return violation("three-voters", message);
     }
@@ -247,19 +247,19 @@ fn shrink(
     if leading < needs {
         let message = format!(
             "{doing} node {node} would leave {leading} of {after} voters that may lead: needs \
-                 {needs}. `holdfast node undrain` lets a drained one lead again"
+             {needs}. `holdfast node undrain` lets a drained one lead again"
         );
         return violation("somebody-may-lead", message);
     }
     let spare = alive - needs;
     warnings.push(format!(
-        "{after} voters are left, {alive} of them alive: {spare} more may die before a quorum is \
-         lost"
+        "{after} voters are left, {alive} of them alive: {spare} more may fail before the quorum \
+         is lost"
     ));
     Ok(())
 }
 
-/// Judges whether a shard may be handed to a node by its name.
+/// Checks whether a node can take over a shard's leadership.
 pub(crate) fn may_lead(node: NodeId, view: &ClusterView) -> Result<(), RuleViolation> {
     let named = voter(node, view)?;
     if view.is_drained(node) {
@@ -268,7 +268,9 @@ pub(crate) fn may_lead(node: NodeId, view: &ClusterView) -> Result<(), RuleViola
         return violation("node-leads", message);
     }
     match view.told.get(&node) {
-        None => violation("node-answers", format!("{named} does not answer: it could not win")),
+        None => {
+            violation("node-answers", format!("{named} does not answer, so it cannot be elected"))
+        }
         Some(report) if !report.stands => violation(
             "node-stands",
             format!("{named} does not stand for election now: `holdfast status` says why"),
@@ -280,7 +282,7 @@ pub(crate) fn may_lead(node: NodeId, view: &ClusterView) -> Result<(), RuleViola
 fn drain(node: NodeId, view: &ClusterView) -> Result<String, RuleViolation> {
     let named = voter(node, view)?;
     if view.is_drained(node) {
-        return violation("node-leads", format!("node {node} is drained already"));
+        return violation("node-leads", format!("node {node} is already drained"));
     }
     let voters = view.voters();
     let stands = |voter: &&NodeId| {
@@ -289,7 +291,7 @@ fn drain(node: NodeId, view: &ClusterView) -> Result<String, RuleViolation> {
             && view.told.get(voter).is_some_and(|report| report.stands)
     };
     let (eligible, all) = (voters.iter().filter(stands).count(), voters.len());
-    // As many as a quorum: else the death of one more could leave a quorum without a leader.
+    // With fewer eligible voters, one more failure could leave a quorum without a leader.
     let needs = quorum(all);
     if eligible < needs {
         let message =
@@ -317,7 +319,7 @@ fn remove(
         SeatRole::Voter => shrink("removing", node, fewer, view, warnings)?,
         SeatRole::Invited | SeatRole::Learner => {}
         SeatRole::Leaving => {
-            return violation("node-is-there", format!("node {node} is being removed already"));
+            return violation("node-is-there", format!("node {node} is already being removed"));
         }
         SeatRole::Removed => {
             return violation("node-is-there", format!("node {node} was removed already"));
@@ -325,7 +327,8 @@ fn remove(
     }
     if !view.is_alive(node) {
         warnings.push(format!(
-            "node {node} does not answer: it is told when it comes back, and serves nothing then"
+            "node {node} does not answer: if it returns, it will learn of its removal and serve \
+             nothing"
         ));
     }
     Ok(format!("node {node}"))
@@ -340,12 +343,12 @@ fn replace(
     let named = voter(node, view)?;
     let other = |one: &NodeOperation| one.replaces == Some(node) && !one.state.has_ended();
     if let Some((id, _)) = view.roster.operations.iter().find(|(_, one)| other(one)) {
-        let message = format!("operation {id} replaces node {node} already: cancel it first");
+        let message = format!("operation {id} already replaces node {node}: cancel it first");
         return violation("one-replacement", message);
     }
     let mut left = view.voters();
     left.remove(&node);
-    // Old and new set must each have a quorum without the node that goes.
+    // The old and the new voter set each need a quorum without the replaced node.
     let (all, alive) = (left.len() + 1, alive_of(&left, view));
     let needs = quorum(all);
     if alive < needs && !view.is_alive(node) {
@@ -356,7 +359,7 @@ fn replace(
     }
     if view.is_alive(node) {
         warnings.push(format!(
-            "node {node} still answers: it goes on until the new node has taken its place"
+            "node {node} still answers: it keeps serving until the new node has replaced it"
         ));
     }
     Ok(named)
@@ -374,7 +377,7 @@ mod tests {
         Seat { role, log_uuid: [1; 16], since: UnixMs(1), ..Seat::default() }
     }
 
-    /// Nodes with their roles, of which those answer; node 1 leads both shards when it answers.
+    /// Builds a view from roles and live nodes. The first live node leads both shards.
     fn view(seats: &[(u64, SeatRole)], alive: &[u64]) -> ClusterView {
         let nodes = seats.iter().map(|(node, role)| (NodeId(*node), seat(*role))).collect();
         let roster = Roster {
@@ -414,8 +417,7 @@ mod tests {
         Order::Remove { node: NodeId(node), fewer: true }
     }
 
-    /// Seeds 20734 and 20808 of the simulator: one of three was drained and the two others became
-    /// learners, so that the only voter was one that does not lead.
+    /// Removals and demotions must not leave only drained voters.
     #[test]
     fn a_voter_that_may_lead_is_left() {
         let mut view = view(&VOTERS[..3], &[1, 2, 3]);
@@ -503,7 +505,7 @@ mod tests {
         }
     }
 
-    /// A transfer to a drained node said "no voter has caught up in time".
+    /// The message must name the cause, not a generic catch-up timeout.
     #[test]
     fn transfer_to_a_node_that_cannot_lead_is_refused_for_the_reason_that_it_has() {
         let mut seats = VOTERS[..3].to_vec();

@@ -1,7 +1,7 @@
-//! The steps of an operation: which there are, what each asks for, and whether it is done.
+//! The steps of each operation, their effects and their completion conditions.
 //!
-//! Everything here is a pure function of the roster and of what the nodes said, so whoever leads
-//! shard 0 next goes on where the last one stopped.
+//! All are pure functions of the roster and the nodes' reports, so a new leader of shard 0 resumes
+//! where the previous one stopped.
 
 use std::collections::BTreeSet;
 
@@ -11,18 +11,18 @@ use crate::ledger::{
     UnixMs,
 };
 
-/// A node lacks no more than so many entries when it has caught up. The leader asks once more, and
-/// exactly, before it gives the vote.
+/// The maximum lag, in entries, of a node that counts as caught up. Each leader repeats the check
+/// exactly before it promotes the node.
 const LAG_MAX: u64 = 256;
 
-/// A step as it is shown.
+/// The progress of one step.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StepView {
     /// The step.
     pub step: OperationStep,
-    /// Whether it is done.
+    /// Whether the step is complete.
     pub done: bool,
-    /// How far it has come, or what holds it up; empty before it begins.
+    /// The progress or the obstacle. Empty unless the step is running.
     pub detail: String,
 }
 
@@ -48,22 +48,22 @@ pub fn steps_of(kind: OperationKind) -> &'static [OperationStep] {
     }
 }
 
-/// Says what a step does.
+/// Describes a step for operators.
 pub fn describe_step(step: OperationStep) -> &'static str {
     match step {
         OperationStep::AwaitMachine => "a machine starts with the token",
-        OperationStep::Learn => "every shard takes the node in as a learner",
+        OperationStep::Learn => "every shard adds the node as a learner",
         OperationStep::CatchUp => "the learner installs checkpoints and catches up",
-        OperationStep::Promote => "every shard gives the learner its vote",
-        OperationStep::HandOver => "its leaderships go to other voters",
-        OperationStep::Demote => "every shard takes its vote",
-        OperationStep::Forget => "every shard takes the node out",
-        OperationStep::Tell => "the node is told that it was removed",
+        OperationStep::Promote => "every shard promotes the learner to voter",
+        OperationStep::HandOver => "other voters take over the node's leaderships",
+        OperationStep::Demote => "every shard demotes the node to learner",
+        OperationStep::Forget => "every shard removes the node",
+        OperationStep::Tell => "the node is notified that it was removed",
         OperationStep::End => "done",
     }
 }
 
-/// Returns the step after one.
+/// Returns the step that follows `step`.
 pub fn next_step(kind: OperationKind, step: OperationStep) -> OperationStep {
     let steps = steps_of(kind);
     let at = steps.iter().position(|known| *known == step);
@@ -71,12 +71,12 @@ pub fn next_step(kind: OperationKind, step: OperationStep) -> OperationStep {
     next.copied().unwrap_or(OperationStep::End)
 }
 
-/// The node that an operation takes out.
+/// Returns the node that an operation removes.
 fn leaver(operation: &NodeOperation) -> NodeId {
     operation.replaces.unwrap_or(operation.node)
 }
 
-/// Takes an operation to a step: changes what is wanted of the nodes.
+/// Moves an operation to a step and updates the desired roles of its nodes.
 pub fn enter_step(roster: &mut Roster, id: u64, step: OperationStep, note: &str, now: UnixMs) {
     let Some(operation) = roster.operations.get_mut(&id) else { return };
     operation.step = step;
@@ -113,7 +113,7 @@ pub fn enter_step(roster: &mut Roster, id: u64, step: OperationStep, note: &str,
     roster.forget_old();
 }
 
-/// Shows the steps of an operation.
+/// Returns the progress of each step of an operation.
 pub fn progress(operation: &NodeOperation, view: &ClusterView) -> Vec<StepView> {
     let steps = steps_of(operation.kind);
     let at = steps.iter().position(|step| *step == operation.step).unwrap_or(steps.len());
@@ -131,7 +131,7 @@ pub fn progress(operation: &NodeOperation, view: &ClusterView) -> Vec<StepView> 
     steps.iter().enumerate().map(step_view).collect()
 }
 
-/// Tells whether a step is done, and how far it has come.
+/// Returns whether a step is complete, and a description of its progress.
 pub fn step_status(
     step: OperationStep,
     operation: &NodeOperation,
@@ -166,7 +166,7 @@ pub fn step_status(
                 one.settled && is_uniform(one) && !one.members.contains(&leaver)
             })
         }
-        OperationStep::Tell => (false, "telling it".to_owned()),
+        OperationStep::Tell => (false, "notifying the node".to_owned()),
         OperationStep::End => (true, String::new()),
     }
 }
@@ -175,12 +175,12 @@ fn is_uniform(replica: &ReplicaReport) -> bool {
     replica.voters.len() == 1
 }
 
-/// Tells whether a node votes in a replica's shard, as that replica knows it.
+/// Returns whether a node votes in a replica's shard, as that replica knows it.
 pub(crate) fn votes(replica: &ReplicaReport, node: NodeId) -> bool {
     replica.voters.iter().any(|set: &BTreeSet<NodeId>| set.contains(&node))
 }
 
-/// Tells in how many shards the leader's word passes.
+/// Returns whether every shard leader's report passes, and a description of the progress.
 fn on_all_shards(view: &ClusterView, passes: impl Fn(&ReplicaReport) -> bool) -> (bool, String) {
     let (mut done, mut missing) = (0_u16, None);
     for shard in view.all_shards() {
@@ -191,7 +191,7 @@ fn on_all_shards(view: &ClusterView, passes: impl Fn(&ReplicaReport) -> bool) ->
         }
     }
     let all = view.shards;
-    // Whoever waits must see for whom: taking that node out ends the operation.
+    // Name the unresponsive voter: removing it unblocks the operation.
     let silent = view.voters().into_iter().find(|voter| !view.is_alive(*voter));
     let silent = silent.map(|voter| format!("; node {voter} does not answer")).unwrap_or_default();
     match missing {
@@ -202,7 +202,7 @@ fn on_all_shards(view: &ClusterView, passes: impl Fn(&ReplicaReport) -> bool) ->
 
 fn caught_up(node: NodeId, view: &ClusterView) -> (bool, String) {
     if !view.is_alive(node) {
-        let words = format!("node {node} does not answer: start it, or take it out again");
+        let words = format!("node {node} does not answer: start it, or remove it");
         return (false, words);
     }
     let (mut done, mut behind, mut unknown) = (0_u16, 0_u64, 0_u16);

@@ -1,14 +1,13 @@
-//! The steward's part in changing the nodes: each shard's leader makes its membership what the
-//! roster wants, and the leader of shard 0 takes the operations on.
+//! Makes each shard's Raft membership match the roster. The leader of shard 0 also advances the
+//! running operation.
 //!
-//! Nothing of an operation is remembered between two looks: what is due follows from the roster,
-//! the membership and what the nodes say. So it goes on under the next leader where the last one
-//! died, be it between two shards or in the middle of a joint membership. The roster is read from
-//! its leader before a membership is changed, and the change is refused by openraft if the
-//! membership or the leadership is not the one that was read: an old decision undoes nothing.
+//! The task keeps no operation state: each step follows from the roster, the membership and the
+//! nodes' reports. A new leader therefore resumes an operation at any point, even during joint
+//! consensus. A stale decision is harmless: the roster is read from its leader before each change,
+//! and openraft refuses the change if the membership or leadership has changed since.
 //!
-//! What is remembered is where a leadership sends to: one that does not reach a member any more,
-//! since that has moved, has to end.
+//! The task does track the addresses that a leadership replicates to. A leadership must end when a
+//! member has moved.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -30,49 +29,48 @@ use crate::raft::{Member, MemberChange, Membership};
 use crate::runtime::{self, Instant};
 use crate::shard::{ShardHandle, millis};
 
-/// How often it is looked whether a membership is as the roster wants it.
+/// The interval between comparisons of the membership with the roster.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// How often an operation is looked at.
+/// The interval between checks of the running operation.
 const DRIVE_EVERY: Duration = Duration::from_millis(100);
-/// How long a change of a membership may take before it is looked at anew.
+/// The timeout for one membership change.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a question to another leader may take.
+/// The timeout for a request to another leader.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long a node may take to apply what is committed when it is to get its vote.
+/// The time that a node has to apply all committed entries before its promotion.
 const CATCH_UP_MAX: Duration = Duration::from_millis(500);
-/// A member that acknowledged nothing for so long does not count as alive.
+/// A member counts as dead after this time without an acknowledgement.
 const SILENT_AFTER: Duration = Duration::from_secs(1);
-/// How long a change that did not come about rests.
+/// The delay after a failed change.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
-/// How often a leadership is offered that does not reach a member which has moved.
+/// The interval between handover attempts after a member has moved.
 const OFFER_EVERY: Duration = Duration::from_secs(1);
-/// How long it is offered before it is given up though nobody can take it: that costs the shard an
-/// election.
+/// After this time without a successor the leader steps down, which costs an election.
 const OFFER_MAX: Duration = Duration::from_secs(5);
 
-/// One shard's part.
+/// The task that reconciles one shard's membership. Every node runs one per shard.
 pub struct Reconciler {
     shard: ShardHandle,
     coordinator: Arc<Coordinator>,
     stop: watch::Receiver<bool>,
     driven_at: Option<Instant>,
     targets: ReplicationTargets,
-    /// The last thing said about a change that waits.
+    /// The last log message, kept to suppress repeats.
     last_logged: String,
 }
 
-/// Where a leadership sends to. openraft goes on sending to where a member was when this leadership
-/// first had it: the next one begins anew.
+/// The addresses that a leadership replicates to. openraft keeps a member's first address until the
+/// leadership ends.
 #[derive(Debug, Default)]
 struct ReplicationTargets {
     leader: Option<LeaderId>,
     to: BTreeMap<NodeId, String>,
-    /// Since when the leadership is offered, and when it was offered last.
+    /// The times of the first and the latest handover attempt.
     offered: Option<(Instant, Instant)>,
 }
 
 impl ReplicationTargets {
-    /// Takes note of a leadership's members, and names one that is not where it is sent to.
+    /// Records a leadership's members, and returns one whose address has changed.
     fn stale_target(
         &mut self,
         leader: LeaderId,
@@ -91,7 +89,7 @@ impl ReplicationTargets {
     }
 }
 
-/// Returns a seat as a membership records it.
+/// Converts a roster entry to a Raft member.
 fn member(seat: &Seat) -> Member {
     Member {
         log_uuid: seat.log_uuid,
@@ -101,8 +99,8 @@ fn member(seat: &Seat) -> Member {
     }
 }
 
-/// Compares a membership with what the roster wants: first a change left half-way, then nodes that
-/// are missing, then the voters, then nodes that are to go.
+/// Returns the next change that the roster requires. The order is: finish a joint membership, add
+/// missing nodes, update addresses, change voters, remove nodes.
 fn due(roster: &Roster, now: &Membership) -> Option<MemberChange> {
     if roster.revision == 0 || !now.committed {
         return None;
@@ -139,13 +137,12 @@ fn due(roster: &Roster, now: &Membership) -> Option<MemberChange> {
     }
 }
 
-/// Whether a leader hands over before it makes a change, since that takes its vote or its place in
-/// the group: openraft would move the leadership of one that is gone with the gate open.
+/// Returns whether the leader must hand over before a change that demotes or removes it. Otherwise
+/// openraft would move the leadership while the gate is open.
 ///
-/// One that is to lose its vote leads on as a learner in two cases, and hands over before it is
-/// forgotten. When the change was left half-way: leadership is handed over only while the members
-/// stay as they are, so the change would wait for the handover and the handover for the change. And
-/// when no voter stays, as when the only one is replaced: nobody can take it before the change.
+/// In two cases a demoted leader continues as a learner and hands over before its removal. In a
+/// joint membership, the handover and the change would wait for each other. If no voter remains, as
+/// when the only one is replaced, no successor exists before the change.
 fn hands_over_first(own: NodeId, change: &MemberChange, membership: &Membership) -> bool {
     match change {
         MemberChange::Voters(target) => {
@@ -158,7 +155,7 @@ fn hands_over_first(own: NodeId, change: &MemberChange, membership: &Membership)
 }
 
 impl Reconciler {
-    /// Makes it; [`Reconciler::run`] must be called on the shard's runtime.
+    /// Creates the task, which must run on the shard's runtime.
     pub(crate) fn for_shard(
         shard: ShardHandle,
         coordinator: Arc<Coordinator>,
@@ -175,10 +172,10 @@ impl Reconciler {
         }
     }
 
-    /// Looks after the shard's membership until the node stops.
+    /// Reconciles the shard's membership until the node stops.
     pub async fn run(mut self) {
         while !*self.stop.borrow() {
-            // Also without a fresh quorum: the member that is missed may be what it lacks.
+            // This runs without a fresh quorum too: the moved member may be the missing vote.
             self.resign_if_member_moved().await;
             if self.shard.leads() {
                 self.reconcile().await;
@@ -195,7 +192,7 @@ impl Reconciler {
         }
     }
 
-    /// Lets go of a leadership that sends to where a member is no more.
+    /// Ends a leadership that replicates to a member's old address.
     async fn resign_if_member_moved(&mut self) {
         let group = self.shard.group();
         let Some(leadership) = group.leadership() else { return };
@@ -213,19 +210,19 @@ impl Reconciler {
         };
         if now - since < OFFER_MAX {
             return self
-                .log_once(format!("node {missed} has moved, and is not followed yet: {why}"));
+                .log_once(format!("node {missed} has moved, and the handover failed: {why}"));
         }
         self.log_once(format!(
-            "node {missed} has moved, and nobody can take over: an election follows"
+            "node {missed} has moved, and no voter can take over: stepping down"
         ));
         if let Err(why) = self.shard.give_up(missed).await {
-            self.log_once(format!("node {missed} has moved, and this node leads on: {why}"));
+            self.log_once(format!("node {missed} has moved, and stepping down failed: {why}"));
         }
     }
 
-    /// Makes the membership what the roster wants, one change at a time.
+    /// Applies the next membership change that the roster requires.
     async fn reconcile(&mut self) {
-        // Cheap, and mostly the end: what is applied here says that nothing is due.
+        // Check the local roster first: that is cheap, and usually no change is due.
         let membership = self.shard.group().membership();
         if self.coordinator.with_roster(|roster| due(roster, &membership)).is_none() {
             return;
@@ -264,11 +261,11 @@ impl Reconciler {
                 runtime::sleep(RETRY_DELAY).await;
             }
         }
-        // At once when they have moved: until then they get nothing.
+        // Check at once: a moved member receives nothing until the leadership ends.
         self.resign_if_member_moved().await;
     }
 
-    /// Hands leadership to a voter that stays, and returns which.
+    /// Hands leadership to a remaining voter and returns its id.
     async fn leave(
         &self,
         change: &MemberChange,
@@ -282,12 +279,12 @@ impl Reconciler {
         };
         let mut voters = membership.all_voters().into_iter().filter(stays);
         let next = voters.find(|node| self.shard.could_lead(own, *node));
-        let next = next.ok_or("no voter that stays could lead now")?;
+        let next = next.ok_or("no remaining voter can lead now")?;
         self.shard.hand_over(own, Some(next)).await?;
         Ok(next)
     }
 
-    /// Tells whether these may be the voters from now on.
+    /// Checks that a quorum of `target` is alive and that its new voters have caught up.
     async fn may_vote(
         &self,
         target: &BTreeSet<NodeId>,
@@ -311,8 +308,8 @@ impl Reconciler {
         Ok(())
     }
 
-    /// Tells whether a node has really caught up: by its own word it has applied all that was
-    /// committed here before it was asked. What openraft believes of an empty node may be wrong.
+    /// Waits until a node itself reports having applied everything committed before this call.
+    /// openraft's view of an empty node can be wrong.
     async fn caught_up(&self, node: NodeId, roster: &Roster) -> Result<(), String> {
         let committed = self.shard.group().committed();
         let deadline = runtime::now() + CATCH_UP_MAX;
@@ -335,7 +332,7 @@ impl Reconciler {
         }
     }
 
-    /// On the leader of shard 0: takes operations on.
+    /// Advances the running operation, if this is shard 0.
     async fn drive(&mut self) {
         if self.shard.shard() != ROSTER_SHARD {
             return;
@@ -379,12 +376,12 @@ impl Reconciler {
             return None;
         }
         let step = next_step(operation.kind, operation.step);
-        tracing::info!(operation = id, kind = ?operation.kind, ?step, "an operation goes on");
+        tracing::info!(operation = id, kind = ?operation.kind, ?step, "operation advanced");
         enter_step(&mut roster, id, step, "", now);
         Some(roster)
     }
 
-    /// Lets the operation run whose machine has waited longest, if it still may.
+    /// Starts the oldest queued operation if it is still safe.
     async fn next_in_the_queue(&mut self, mut roster: Roster, now: UnixMs) -> Option<Roster> {
         let mut all = roster.operations.iter();
         let (id, _) = all.find(|(_, one)| one.state == OperationState::Queued)?;
@@ -402,7 +399,8 @@ impl Reconciler {
         Some(roster)
     }
 
-    /// Tells a node that it was removed. One that does not answer learns it when it comes back.
+    /// Notifies the removed node and ends the operation. An unreachable node finds out on its
+    /// return.
     async fn finish_removal(&mut self, mut roster: Roster, id: u64, now: UnixMs) -> Roster {
         let leaver = roster.operations.get(&id);
         let leaver = leaver.map(|one| one.replaces.unwrap_or(one.node)).unwrap_or_default();
@@ -414,7 +412,7 @@ impl Reconciler {
             None => String::new(),
         };
         enter_step(&mut roster, id, OperationStep::End, &note, now);
-        tracing::info!(operation = id, note, "an operation is done");
+        tracing::info!(operation = id, note, "operation completed");
         roster
     }
 }
@@ -457,7 +455,7 @@ mod tests {
         assert!(!hands_over_first(NodeId(2), &target, &whole));
     }
 
-    /// The replacement of the only voter waited for ever for a voter that stays.
+    /// Waiting for a remaining voter would block the replacement of the only voter for ever.
     #[test]
     fn the_only_voter_makes_its_replacement_the_voter_and_hands_over_then() {
         let (one, two) = (NodeId(1), set(&[2]));
@@ -472,8 +470,7 @@ mod tests {
         assert!(hands_over_first(one, &forget, &after));
     }
 
-    /// A node that finished the change which took its vote led on, and took itself out: openraft
-    /// moved its leadership while memory still answered.
+    /// If a leader removed itself, openraft would move the leadership while memory still answers.
     #[test]
     fn a_leader_does_not_forget_itself() {
         let after = group(&[&[1, 2]], &[1, 2, 3]);
@@ -482,7 +479,7 @@ mod tests {
         assert!(!hands_over_first(NodeId(1), &forget, &after));
     }
 
-    /// One handover that failed left a member without anything until the next election.
+    /// A failed handover must be retried, or the member receives nothing until the next election.
     #[test]
     fn a_leadership_misses_a_member_that_moved_until_it_ends() {
         let leader = |term| LeaderId { term, node: NodeId(1) };
@@ -502,7 +499,7 @@ mod tests {
             "as long as it lasts"
         );
         assert_eq!(targets.stale_target(leader(5), &members), None, "the next one begins anew");
-        // A member that was taken out and comes back is sent to where it is then.
+        // A member that is removed and added again is reached at its new address.
         let three = members.remove(&NodeId(3)).expect("a member");
         assert_eq!(targets.stale_target(leader(5), &members), None);
         members.insert(NodeId(3), three);

@@ -5,33 +5,33 @@ use serde::{Deserialize, Serialize};
 use crate::ledger::{NodeId, Roster, SeatRole};
 use crate::peer::PeerId;
 
-/// How a node stands in the cluster, as another knows it.
+/// A node's membership, as another node knows it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MemberStatus {
-    /// It belongs to it, or this node knows nothing against it.
+    /// The node is not known to have left.
     Member,
-    /// It was removed, or its log is not the one on record; in words.
+    /// The node was removed, or its log is not the recorded one. The message explains which.
     Ended(String),
 }
 
-/// Judges how a peer stands by a roster.
+/// Returns a peer's membership status according to a roster.
 pub fn member_status(roster: &Roster, peer: &PeerId) -> MemberStatus {
     let node = peer.node;
     match roster.nodes.get(&node) {
         Some(seat) if seat.role == SeatRole::Removed => MemberStatus::Ended(removal_message(node)),
         Some(seat) if seat.log_uuid != peer.log_uuid && seat.log_uuid != [0; 16] => {
             MemberStatus::Ended(format!(
-                "the cluster has another log on record for node {node}: this one was wiped or \
-                 made anew, so it has forgotten what the node promised and may not vote. Bring \
-                 this machine back under a new id: `holdfast node replace {node}`, then empty its \
-                 data directory and start it with the token"
+                "the cluster has another log on record for node {node}: this log was wiped or \
+                 recreated, so the node has lost its Raft state and must not vote. Bring this \
+                 machine back under a new id: `holdfast node replace {node}`, then empty its data \
+                 directory and start it with the token"
             ))
         }
         Some(_) | None => MemberStatus::Member,
     }
 }
 
-/// Says to a node that it was removed.
+/// Returns the message for a removed node.
 pub(crate) fn removal_message(node: NodeId) -> String {
     format!(
         "node {node} was removed from the cluster, and its id is never used again. To bring this \
@@ -40,13 +40,13 @@ pub(crate) fn removal_message(node: NodeId) -> String {
     )
 }
 
-/// Says to a peer why it is not let in.
+/// Explains to a non-member why it is rejected.
 pub(crate) fn rejection_message(roster: &Roster, peer: &PeerId) -> String {
     match member_status(roster, peer) {
         MemberStatus::Ended(why) => why,
         MemberStatus::Member => format!(
-            "{peer} is no member of this cluster: a node whose log was lost or made anew is let in \
-             under a new id only: `holdfast node replace {}` gives it one",
+            "{peer} is no member of this cluster: a node whose log was lost or recreated needs a \
+             new id. Run `holdfast node replace {}`",
             peer.node
         ),
     }

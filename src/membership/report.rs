@@ -1,5 +1,4 @@
-//! What each node tells of its replicas to whoever changes the membership, and what all of it
-//! together shows.
+//! The nodes' reports on their replicas, and the combined view of the cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,56 +9,56 @@ use crate::ledger::{
     LeaderId, LogIndex, NodeId, Roster, SchemaRange, SchemaVersion, SeatRole, ShardId,
 };
 
-/// One node's word on its replicas.
+/// One node's report on its replicas.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeReport {
-    /// Whether it stands for election.
+    /// Whether the node stands for election.
     pub stands: bool,
-    /// Its replicas, in the order of the shards.
+    /// The replicas, ordered by shard id.
     pub shards: Vec<ReplicaReport>,
 }
 
-/// One replica.
+/// The state of one replica.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplicaReport {
     /// The shard.
     pub shard: ShardId,
-    /// The leadership that this node holds, its quorum fresh.
+    /// This node's leadership, if it leads with a fresh quorum.
     pub leads: Option<LeaderId>,
-    /// The sets of voters that it knows: two while a change of them is under way.
+    /// The voter sets: one, or two during joint consensus.
     pub voters: Vec<BTreeSet<NodeId>>,
-    /// Everybody in the group, voters or not.
+    /// All voters and learners.
     pub members: BTreeSet<NodeId>,
     /// Whether that membership is committed.
     pub settled: bool,
-    /// The last index in its log.
+    /// The last index in the replica's log.
     pub last_log: LogIndex,
-    /// The last index that it knows to be committed.
+    /// The last index known to be committed.
     pub committed: LogIndex,
-    /// The last index applied. It comes from a whole log or an installed checkpoint, never from
-    /// what a leader believes of this node.
+    /// The last applied index. It reflects the replica's own log or checkpoint, not a leader's
+    /// estimate.
     pub applied: LogIndex,
-    /// The index of its newest checkpoint.
+    /// The index of the newest checkpoint.
     pub checkpoint: LogIndex,
 }
 
-/// What a change of the membership goes by: the roster, and who said what.
+/// The input to membership decisions: the roster and the nodes' reports.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ClusterView {
     /// The roster.
     pub roster: Roster,
-    /// How many shards the cluster has.
+    /// The number of shards.
     pub shards: u16,
-    /// The nodes that answered, and what they said.
+    /// The reports of the nodes that responded.
     pub told: BTreeMap<NodeId, NodeReport>,
     /// The schema version that the cluster writes.
     pub schema: SchemaVersion,
-    /// The schema versions that each node reads, of those that were asked.
+    /// The schema versions that each node reads, if they were requested.
     pub reads: BTreeMap<NodeId, SchemaRange>,
 }
 
 impl ClusterView {
-    /// Returns the word of a shard's leader.
+    /// Returns a shard's leader and its report.
     pub fn leader(&self, shard: ShardId) -> Option<(NodeId, &ReplicaReport)> {
         let all = self.told.iter().filter_map(|(node, told)| Some((*node, told.replica(shard)?)));
         all.filter(|(_, replica)| replica.leads.is_some()).max_by_key(|(_, one)| one.leads)
@@ -70,26 +69,26 @@ impl ClusterView {
         (0..self.shards).map(ShardId)
     }
 
-    /// Tells whether a node answered.
+    /// Returns whether a node answered.
     pub fn is_alive(&self, node: NodeId) -> bool {
         self.told.contains_key(&node)
     }
 
-    /// Returns the schema versions that a node reads; `None` when it does not answer. A build from
-    /// before there were several answers, and does not say.
+    /// Returns the schema versions that a node reads, or `None` if it did not respond. A build that
+    /// reports no range reads only the first version.
     pub fn reads_of(&self, node: NodeId) -> Option<SchemaRange> {
         let first = || SchemaRange::up_to(SchemaVersion::FIRST);
         let says = self.reads.get(&node).copied();
         says.or_else(|| self.is_alive(node).then(first))
     }
 
-    /// Returns the nodes that are to vote.
+    /// Returns the voters according to the roster.
     pub fn voters(&self) -> BTreeSet<NodeId> {
         self.roster.seated(SeatRole::Voter).collect_tree()
     }
 
-    /// Returns how many entries a node's replica lacks of what its leader had committed; `None`
-    /// when either did not answer.
+    /// Returns the number of committed entries that a node has not applied, or `None` if the node
+    /// or the leader did not respond.
     pub fn lag(&self, shard: ShardId, node: NodeId) -> Option<u64> {
         let (_, leader) = self.leader(shard)?;
         let replica = self.told.get(&node)?.replica(shard)?;
@@ -103,13 +102,13 @@ impl ClusterView {
 }
 
 impl NodeReport {
-    /// Returns its word on one shard.
+    /// Returns the report on one shard.
     pub fn replica(&self, shard: ShardId) -> Option<&ReplicaReport> {
         self.shards.iter().find(|replica| replica.shard == shard)
     }
 }
 
-/// How many of so many voters make a quorum.
+/// Returns the size of a majority of `voters`.
 pub fn quorum(voters: usize) -> usize {
     voters / 2 + 1
 }

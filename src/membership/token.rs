@@ -1,4 +1,4 @@
-//! The token that lets one machine in, and its print in the roster.
+//! Join tokens, and the fingerprints that the roster stores in their place.
 
 use std::hash::Hasher;
 
@@ -6,7 +6,7 @@ use siphasher::sip128::{Hasher128, SipHasher24};
 
 use crate::routing::{uuid_bytes, uuid_hex};
 
-/// Returns the print of a token under the cluster's secret.
+/// Returns a token's fingerprint, keyed with the cluster's secret.
 pub(crate) fn token_fingerprint(secret: &[u8; 16], operation: u64, token: &[u8; 16]) -> u128 {
     let mut hasher = SipHasher24::new_with_key(secret);
     hasher.write(b"holdfast join token");
@@ -15,12 +15,12 @@ pub(crate) fn token_fingerprint(secret: &[u8; 16], operation: u64, token: &[u8; 
     hasher.finish128().as_u128()
 }
 
-/// Writes a token.
+/// Formats a join token.
 pub fn token_of(operation: u64, secret: &[u8; 16]) -> String {
     format!("hfj-{operation}-{}", uuid_hex(secret))
 }
 
-/// Reads a token.
+/// Parses a join token into its operation and secret.
 pub(crate) fn read_token(token: &str) -> Option<(u64, [u8; 16])> {
     let (operation, secret) = token.trim().strip_prefix("hfj-")?.split_once('-')?;
     Some((operation.parse().ok()?, uuid_bytes(secret)?))

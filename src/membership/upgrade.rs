@@ -1,7 +1,7 @@
-//! The schema version: which one the cluster writes, and whether it may go on to the next.
+//! Upgrades the schema version that the cluster writes.
 //!
-//! It goes on when an operator says so, and only when every member of every shard reads the next
-//! one by its own word. Who comes later is asked at the door.
+//! An upgrade needs an operator's order, and every member of every shard must report that it reads
+//! the next version. Nodes that join later are checked at admission.
 
 use std::collections::BTreeSet;
 
@@ -13,12 +13,11 @@ use crate::collect::CollectTree;
 use crate::ledger::{Command, NodeId, SchemaVersion, SetRoster, SetSchema};
 use crate::runtime::Instant;
 
-/// Returns the version that the cluster may go on to; `None` when no node reads more than it
-/// writes.
+/// Returns the next schema version, or `None` if no node reads a newer one.
 ///
 /// # Errors
 ///
-/// The [`RuleViolation`] that stands in the way.
+/// Returns the rule that prevents the upgrade.
 pub(crate) fn next_version(view: &ClusterView) -> Result<Option<SchemaVersion>, RuleViolation> {
     let next = view.schema.next();
     every_shard_is_led(view)?;
@@ -41,9 +40,9 @@ pub(crate) fn next_version(view: &ClusterView) -> Result<Option<SchemaVersion>, 
             "node {node} reads schema versions {reads}: install a newer holdfast there (or raise \
              its `node.schema_max`)"
         ),
-        None => format!(
-            "node {node} does not answer: start it, or take it out (`holdfast node remove {node}`)"
-        ),
+        None => {
+            format!("node {node} does not answer: start it, or run `holdfast node remove {node}`")
+        }
     };
     let rule = "every-node-reads-it";
     violation(
@@ -53,7 +52,7 @@ pub(crate) fn next_version(view: &ClusterView) -> Result<Option<SchemaVersion>, 
 }
 
 impl Coordinator {
-    /// Takes the cluster to the next schema version.
+    /// Upgrades the cluster to the next schema version.
     pub(crate) async fn upgrade(
         &self,
         dry_run: bool,
@@ -70,8 +69,8 @@ impl Coordinator {
             if dry_run {
                 let steps = vec![format!("the schema version goes from {active} to {to}")];
                 let warning = format!(
-                    "there is no way back: a holdfast that reads only up to {active} does not \
-                     start any more in this cluster"
+                    "there is no way back: a build that reads only up to version {active} will no \
+                     longer start in this cluster"
                 );
                 return Ok(OrderOutcome::Planned(OrderPlan { steps, warnings: vec![warning] }));
             }
@@ -117,7 +116,7 @@ mod tests {
         };
         let alive = newest.iter().filter(|(_, newest)| newest.is_some());
         let reads = newest.iter().filter_map(|(node, newest)| {
-            // One that reads 0 is a build that answers and does not say.
+            // Version 0 stands for a build that responds but reports no range.
             let newest = newest.filter(|newest| *newest > 0)?;
             Some((NodeId(*node), SchemaRange::up_to(SchemaVersion(newest))))
         });

@@ -10,19 +10,14 @@ use crate::ledger::{Answer, Command, ROSTER_SHARD, UnixMs};
 use crate::runtime::{self, Instant};
 use crate::shard::{Outcome, Question, time_between};
 
-/// How long what may pass by itself is looked at before it refuses an order: longer than an
-/// election with default timers takes.
+/// The time for which a transient violation is retried. It exceeds an election with default timers.
 const TRANSIENT_WAIT_MAX: Duration = Duration::from_secs(2);
 
-/// How long the nodes rest before they are asked again.
+/// The delay between retries.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 impl Coordinator {
-    /// Reads the roster and asks every node how its replicas are.
-    ///
-    /// # Errors
-    ///
-    /// Words, when nobody leads shard 0 now.
+    /// Reads the roster, ledger time and every node's report. Fails if shard 0 has no leader.
     pub(crate) async fn view(
         &self,
         deadline: Instant,
@@ -36,12 +31,8 @@ impl Coordinator {
         Ok((ClusterView { schema, reads, ..seen }, now))
     }
 
-    /// Judges what is seen of the nodes. A rule that speaks of a passing moment is looked at again
-    /// for a while: an order that came during an election is not refused for it.
-    ///
-    /// # Errors
-    ///
-    /// [`OrderError`].
+    /// Runs a check on the current view. Transient violations are retried briefly, so an election
+    /// does not fail an order.
     pub(crate) async fn check<T>(
         &self,
         deadline: Instant,
@@ -60,7 +51,7 @@ impl Coordinator {
         }
     }
 
-    /// Brings ledger time up to now, for deadlines that are counted from it.
+    /// Advances the ledger time of shard 0, from which token deadlines are computed.
     pub(crate) async fn advance_roster(&self, deadline: Instant) -> Result<(), String> {
         let until = retry_until(deadline);
         loop {
@@ -69,7 +60,7 @@ impl Coordinator {
             if let Outcome::Answered(Answer::Advanced { .. }) = outcome {
                 return Ok(());
             }
-            // Nothing was taken, and an election is soon over.
+            // Nothing was proposed, and elections are short.
             if matches!(outcome, Outcome::Paused(_)) && runtime::now() < until {
                 runtime::sleep(RETRY_DELAY).await;
                 continue;
@@ -80,8 +71,7 @@ impl Coordinator {
     }
 }
 
-/// Until when something that may pass is looked at again for a caller with this deadline, who must
-/// still hear the refusal when the last look takes its longest.
+/// Returns the time at which retries must stop so that the slowest last attempt meets `deadline`.
 fn retry_until(deadline: Instant) -> Instant {
     let now = runtime::now();
     let left = time_between(now, deadline);

@@ -1,8 +1,9 @@
-//! What the leaders of an item's buckets ask each other: levels, pulls, and whether it is sold out.
+//! Requests between the leaders of an item's buckets: levels, pulls, verdicts and layouts.
 //!
-//! Every answer rests on applied state of a leadership that was fresh after it was read; a pull is
-//! answered only when its send is applied. None of it is trusted: what moves is checked by the
-//! ledgers.
+//! Every response comes from applied state, read before a successful fence check. A pull is
+//! answered only after its send is applied. The ledgers check every transfer again.
+//!
+//! The order of fields and variants is part of the wire format.
 
 use serde::{Deserialize, Serialize};
 
@@ -14,118 +15,119 @@ use crate::ledger::{
 };
 use crate::runtime::Instant;
 
-/// The frame kind of these questions.
+/// The frame kind of a [`BucketRequest`].
 pub(crate) const BUCKET_RPC_FRAME: u16 = 34;
 
-/// A question between leaders.
+/// A request to a shard's leader.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum BucketRequest {
-    /// The levels of an item's buckets on a shard.
+    /// Requests the levels of an item's buckets on the shard.
     Levels(ItemRef),
-    /// A thirsty bucket asks a donor on the shard.
+    /// Requests stock from a bucket on the shard.
     Pull(Pull),
-    /// Whether nothing of an item is free for a region; asked of its home.
+    /// Asks the home shard whether an item is sold out for a region.
     SoldOut(ItemRef, RegionOrdinal),
-    /// Where the item's buckets live; asked of its home.
+    /// Asks the home shard for an item's layout.
     Layout(ItemRef),
 }
 
-/// What a thirsty bucket asks of a donor.
+/// A bucket's request for stock from a donor.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Pull {
     /// The donor.
     pub(crate) from: BucketRef,
-    /// The thirsty one.
+    /// The receiver.
     pub(crate) to: BucketId,
-    /// R: what it has ever accepted from the donor. The donor sends only if it has sent no more.
+    /// The total units accepted from this donor. The donor sends more only if its own total
+    /// matches.
     pub(crate) accepted: u64,
-    /// Whether both are of one region.
+    /// Whether both buckets are in the same region.
     pub(crate) same_region: bool,
-    /// The item's total, for the bound of what may be under way.
+    /// The item's total, which bounds the units in transit.
     pub(crate) total: u64,
-    /// The largest quantity that waits, for the same.
+    /// The largest waiting quantity, which can raise that bound.
     pub(crate) largest: u64,
-    /// What it asks for.
+    /// The input to the donor's policy.
     pub(crate) asked: TransferRequest,
 }
 
-/// What waits at a bucket.
+/// The demand that waits at a bucket.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct WaitingUnits {
     /// The bucket.
     pub(crate) bucket: BucketId,
-    /// Units that wait.
+    /// The sum of the waiting quantities.
     pub(crate) units: u64,
-    /// Its rank.
+    /// The bucket's priority.
     pub(crate) rank: Option<Rank>,
 }
 
-/// An answer between leaders.
+/// The response to a [`BucketRequest`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum BucketResponse {
-    /// The levels, and who waits there.
+    /// The levels and the waiting demand.
     Levels(Levels, Vec<WaitingUnits>),
-    /// The donor has sent so much in all: S and F.
+    /// The donor's running totals for this receiver.
     Sent {
         /// Units ever sent.
         sent: u64,
-        /// Floor ever sent.
+        /// Floor units ever sent.
         floor_sent: u64,
     },
     /// The donor gives nothing.
     Nothing,
-    /// The verdict, how old its moment is, and the credits that it was judged by.
+    /// The result of a sold-out check.
     Verdict {
-        /// What was found.
+        /// The result of the two rounds.
         finding: StockFinding,
-        /// How long ago the first of its two rounds ended, in µs, rounded up.
+        /// The time since the first round ended, in µs, rounded up.
         age_us: u64,
         /// Each bucket's credits.
         credits: Vec<(BucketId, u64)>,
     },
-    /// The item as its home has it; `None` when there is none.
+    /// The item, or `None` if it does not exist.
     Layout(Option<Box<ItemView>>),
     /// This node does not lead the shard with a fresh quorum.
     NotHere,
 }
 
-/// The order among thirsty buckets of one item. Fixed while the thirst lasts, and the same on every
-/// node, since it is told and not measured by whoever is told.
+/// The priority of a dry bucket within its item; lower goes first. The bucket reports it, so it is
+/// the same on every node and stable during the wait.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Rank {
-    /// Ledger time of its shard when the oldest waiter came.
+    /// The shard's ledger time when the oldest waiter arrived.
     pub since: UnixMs,
-    /// Then the bucket.
+    /// Breaks ties.
     pub bucket: BucketId,
 }
 
-/// What a bucket is asked for.
+/// The amount of stock that a bucket requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TransferRequest {
-    /// Units that would help.
+    /// The units requested.
     pub wanted: u64,
-    /// Of those, units that buyers wait for at this moment.
+    /// The part of `wanted` that buyers are waiting for.
     pub waiting: u64,
-    /// Units that the asker has.
+    /// The requester's free units.
     pub free: u64,
-    /// The asker's rank, when somebody waits there.
+    /// The requester's priority, if it has waiters.
     pub rank: Option<Rank>,
 }
 
-/// What two rounds say.
+/// The conclusion from reading every bucket twice.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum StockFinding {
     /// At some moment between the rounds nothing was free.
     SoldOut {
-        /// Whether something was held that may come back.
+        /// Whether held units may return to stock.
         may_return: bool,
     },
-    /// Something is free, or was on its way.
+    /// Some units are free.
     SomeLeft {
-        /// Units seen free.
+        /// The free units observed.
         free: u64,
     },
-    /// Nothing can be said: a bucket did not answer, or something moved.
+    /// A bucket did not respond, or stock moved.
     Unclear,
 }
 

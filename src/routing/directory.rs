@@ -1,8 +1,7 @@
-//! Where the buckets of spread items live, as far as this node knows.
+//! Caches the layouts of spread items.
 //!
-//! An item with one bucket needs no entry: it lives on its home shard, which its name tells. What
-//! is here may be old, and never decides anything: the ledger that is asked says `not-owner`, and
-//! the router learns the layout anew from the item's home.
+//! An item with one bucket needs no entry: its name determines its home shard. A stale entry is
+//! safe, because the wrong shard answers `not-owner` and the router then fetches the layout again.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -15,7 +14,7 @@ use crate::ledger::{
     ShardId,
 };
 
-/// Layouts that are kept at most; beyond it the oldest numbers go, and are learned anew.
+/// The maximum number of cached layouts. The lowest item numbers are evicted first.
 const LAYOUTS_MAX: usize = 65_536;
 
 /// The layout of one item that is spread over several buckets.
@@ -25,12 +24,12 @@ pub(crate) struct SpreadLayout {
 }
 
 impl SpreadLayout {
-    /// Takes the layout out of an item; `None` for an item of one bucket, which needs none.
+    /// Returns an item's layout, or `None` if it has only one bucket.
     pub(crate) fn of(view: &ItemView) -> Option<SpreadLayout> {
         (view.buckets.len() > 1).then(|| SpreadLayout { view: view.clone() })
     }
 
-    /// Names the item by its number.
+    /// Returns the item's reference.
     pub(crate) fn item(&self) -> ItemRef {
         ItemRef { home: self.view.home, item: self.view.number }
     }
@@ -40,8 +39,7 @@ impl SpreadLayout {
         &self.view
     }
 
-    /// Finds the bucket that owns a buyer (or key), and its shard; `None` for a region that it does
-    /// not know.
+    /// Returns the bucket that owns a buyer or key, or `None` for an unknown region.
     pub(crate) fn owner(&self, scope: ScopeRef<'_>) -> Option<BucketPlacement> {
         self.view.owner(scope.region, scope.buyer, scope.key)
     }
@@ -56,17 +54,17 @@ impl SpreadLayout {
         self.place_of(bucket).map(|place| place.region)
     }
 
-    /// Every bucket.
+    /// Returns all buckets.
     pub(crate) fn buckets(&self) -> &[BucketPlacement] {
         &self.view.buckets
     }
 
-    /// Names one of its buckets.
+    /// Returns the reference to one of the item's buckets.
     pub(crate) fn bucket(&self, bucket: BucketId) -> BucketRef {
         BucketRef { home: self.view.home, item: self.view.number, bucket }
     }
 
-    /// The shards on which it has buckets, each once, the home first.
+    /// Returns the distinct shards of the item's buckets, home shard first.
     pub(crate) fn shards(&self) -> Vec<ShardId> {
         let mut shards = vec![self.view.home];
         for place in &self.view.buckets {
@@ -91,7 +89,7 @@ impl Layouts {
     }
 }
 
-/// One node's directory of spread items. One for all threads.
+/// One node's cache of layouts. Shared by all threads.
 #[derive(Debug, Default)]
 pub(crate) struct Directory {
     known: RwLock<Layouts>,
@@ -99,7 +97,7 @@ pub(crate) struct Directory {
 }
 
 impl Directory {
-    /// Tells whether no spread item is known: then every item lives at home.
+    /// Returns whether the cache is empty, without taking the lock.
     pub(crate) fn is_empty(&self) -> bool {
         self.count.load(Ordering::Acquire) == 0
     }
@@ -121,7 +119,7 @@ impl Directory {
         self.known.read().by_number.get(&item).cloned()
     }
 
-    /// Returns every layout known, one clone of a pointer each.
+    /// Returns all cached layouts.
     pub(crate) fn all(&self) -> Vec<Arc<SpreadLayout>> {
         if self.is_empty() {
             return Vec::new();
@@ -129,7 +127,7 @@ impl Directory {
         self.known.read().by_number.values().cloned().collect()
     }
 
-    /// Learns where an item's buckets live. What is older than what is known is passed over.
+    /// Caches an item's layout unless the cached one is at least as new.
     pub(crate) fn learn(&self, view: &ItemView) {
         let name = view.name.borrowed();
         let Some(layout) = SpreadLayout::of(view) else { return self.forget(name, view.number.0) };
@@ -147,7 +145,7 @@ impl Directory {
         if known.by_number.len() >= LAYOUTS_MAX {
             known.by_number.pop_first();
         }
-        // The number of an item that was deleted stays: its holds are looked up by it.
+        // A deleted item stays cached by number, because hold ids refer to it.
         known.by_number.insert(item, Arc::new(layout));
         if known.named(name).is_none_or(|old| old.item <= view.number) {
             let tenant = known.by_name.entry(view.name.tenant.clone()).or_default();
@@ -156,7 +154,7 @@ impl Directory {
         self.count.store(known.by_number.len(), Ordering::Release);
     }
 
-    /// Forgets what a name stood for, when an item of that number or a later one is not spread.
+    /// Drops a name's mapping unless it refers to an item newer than `number`.
     fn forget(&self, name: NameRef<'_>, number: u64) {
         if self.is_empty() {
             return;
@@ -169,7 +167,7 @@ impl Directory {
         }
     }
 
-    /// Forgets what a name stood for: its home knows no such item.
+    /// Drops the mapping of a name that its home shard does not know.
     pub(crate) fn forget_name(&self, name: NameRef<'_>) {
         self.forget(name, u64::MAX);
     }

@@ -13,11 +13,11 @@ use crate::ledger::{Command, PauseReason, ShardId};
 use crate::runtime::{self, Instant};
 use crate::shard::{Addressed, Consistency, Hop, Outcome, Question, Reply};
 
-/// How long after its start a node waits to hear who leads: its peer port opens late, and then
-/// leaders are elected.
+/// The period after startup in which requests wait for a leader. The peer port opens late, and
+/// elections follow.
 const STARTUP_GRACE: Duration = Duration::from_millis(1_500);
 
-/// How often it looks meanwhile.
+/// The polling interval during that wait.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 impl Router {

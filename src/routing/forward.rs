@@ -1,7 +1,7 @@
-//! One hop between nodes: a question goes to its shard's leader, once.
+//! Forwards questions to their shard's leader, in a single hop.
 //!
-//! A forwarder sends an attempt once, and elsewhere only after a definite "not taken": a connection
-//! that breaks with the question under way leaves the outcome unknown.
+//! Each attempt is sent once, and repeated elsewhere only after a definite rejection. If the
+//! connection breaks after sending, the outcome is unknown.
 
 use std::time::Duration;
 
@@ -38,7 +38,7 @@ impl<T: Serialize> ShardEnvelope<T> {
     }
 }
 
-/// Sends questions over a link and waits for their answers, densely and in order.
+/// Sends questions over a link and returns one reply for each, in order.
 pub(crate) async fn forward(
     link: &Link,
     shard: ShardId,
@@ -62,8 +62,7 @@ pub(crate) async fn forward(
     }
 }
 
-/// What a question is answered that did not come back: "nothing was taken" only where the other
-/// node certainly has not got it.
+/// Maps a failed forward to an outcome, which is definite only if the peer cannot have acted.
 fn failure_outcome(error: &PeerError) -> Outcome {
     match error {
         PeerError::NotSent(_) | PeerError::Refused(_) => Outcome::Paused(PauseReason::QuorumLost),
@@ -77,7 +76,7 @@ fn failure_outcome(error: &PeerError) -> Outcome {
 mod tests {
     use super::*;
 
-    /// Trap "unknown, then refused": an attempt that may have arrived is over for its forwarder.
+    /// A retry could be refused although the first attempt commits, so the forwarder must stop.
     #[test]
     fn attempt_that_may_have_arrived_is_unknown_and_never_told_as_not_taken() {
         let lost = || "the connection broke".to_owned();

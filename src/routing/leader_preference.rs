@@ -1,8 +1,7 @@
-//! Whose turn it is to lead a shard when all is well.
+//! Assigns each shard a preferred leader.
 //!
-//! Every voter has a home row of shards, drained or not; what a drained one leaves goes to the
-//! others, each of its shards by an order of its own. So a drain changes whose turn it is for the
-//! shards of the drained node and for no other, and the end of a drain brings back just those.
+//! Shards are dealt round-robin to all voters, drained or not. Each shard of a drained voter has
+//! its own fallback order. Draining or undraining a node therefore moves only that node's shards.
 
 use std::collections::BTreeSet;
 
@@ -14,22 +13,22 @@ use crate::ledger::{NodeId, ShardId};
 pub struct LeaderPreference {
     /// Every voter, in the order of their ids.
     pub voters: BTreeSet<NodeId>,
-    /// Those of them that are to lead nothing.
+    /// The voters that must not lead.
     pub drained: BTreeSet<NodeId>,
 }
 
 impl LeaderPreference {
-    /// Makes the turns of voters of which each may lead.
+    /// Creates a preference in which no voter is drained.
     pub fn of(voters: impl IntoIterator<Item = NodeId>) -> LeaderPreference {
         LeaderPreference { voters: voters.into_iter().collect_tree(), drained: BTreeSet::new() }
     }
 
-    /// Names the node that is to lead a shard; `None` when none may.
+    /// Returns a shard's preferred leader, or `None` if no voter may lead.
     pub fn preferred(&self, shard: ShardId) -> Option<NodeId> {
         let voters: Vec<NodeId> = self.voters.iter().copied().collect();
         let (count, shard) = (voters.len(), usize::from(shard.0));
         let home = shard.checked_rem(count)?;
-        // The others follow in a ring; each shard of a row begins one further.
+        // The fallbacks form a ring. Each further shard of the same voter starts one step later.
         let others = count.saturating_sub(1);
         let begin = shard.checked_div(count)?;
         let ring = (0..others).map(|step| {
@@ -53,8 +52,6 @@ mod tests {
         (1..=count).map(NodeId)
     }
 
-    /// A drain dealt whose turn it is anew for every shard, so that shards moved which the drained
-    /// node did not lead, one there and back within 40 ms.
     #[test]
     fn drain_moves_only_the_drained_nodes_shards_until_it_ends() {
         for count in 1..=6 {

@@ -1,7 +1,7 @@
-//! How this node learns where the buckets of an item live.
+//! Resolves questions to shards, and fetches the layouts that this requires.
 //!
-//! From this node's own replica of the item's home when it knows the item, else from the home's
-//! leader. What is learned only chooses whom to ask; the ledgers decide.
+//! A layout comes from the local replica of the item's home shard, or else from that shard's
+//! leader. It only selects the shard to ask; the ledger decides.
 
 use std::collections::BTreeSet;
 
@@ -22,19 +22,19 @@ use crate::shard::{
     Addressed, Consistency, Outcome, Question, Reply, Request, is_expired, late_or_paused,
 };
 
-/// What could not be learned.
+/// The layouts that could not be fetched.
 #[derive(Debug, Default)]
 pub(crate) struct LookupFailures {
     /// Buckets that certainly do not exist.
     absent: Vec<BucketRef>,
-    /// Items whose homes say nothing now.
+    /// Items whose home shard did not respond.
     silent: BTreeSet<ItemName>,
     /// Whether the caller's deadline ended a lookup.
     is_late: bool,
 }
 
 impl LookupFailures {
-    /// Whether a question is about the fate of a key that may live elsewhere by now.
+    /// Returns whether a question is about a key whose item's layout could not be refreshed.
     pub(crate) fn blocks(&self, question: &Question) -> bool {
         !self.silent.is_empty()
             && item_of_key_lookup(question).is_some_and(|name| self.silent.contains(&name.owned()))
@@ -73,11 +73,10 @@ impl Router {
         (groups, replies)
     }
 
-    /// Learns the layouts without which these questions cannot be routed, and anew those of keys
-    /// whose fate is asked for.
+    /// Fetches the missing layouts for these questions, and refreshes those for voids and receipts.
     ///
-    /// An item that was deleted is there on its other shards until they have heard of it. They
-    /// would void a key in the life that is over, while it makes a hold in the next one.
+    /// A deleted item remains on its other shards until they learn of the deletion. With a stale
+    /// layout, a key could be voided in the deleted item and still place a hold in its successor.
     pub(crate) async fn learn_missing(
         &self,
         questions: impl IntoIterator<Item = &Question>,
@@ -113,8 +112,8 @@ impl Router {
         failures
     }
 
-    /// Looks for a bucket's shard: in this node's replica of its home, then at the home's leader.
-    /// Tells whether that has said that there is no such bucket.
+    /// Looks up a bucket in the local replica of its home shard, then at that shard's leader.
+    /// Returns whether the bucket is known not to exist.
     async fn is_absent(&self, bucket: BucketRef, deadline: Instant) -> bool {
         let item = item_of(bucket);
         let Some(handle) = self.shard(item.home) else { return true };
@@ -136,7 +135,7 @@ impl Router {
         self.directory.shard_of_bucket(bucket).is_none()
     }
 
-    /// The answer to a question that could not be routed.
+    /// Returns the reply to a question that could not be routed.
     pub(crate) fn unroutable(&self, question: &Question, failures: &LookupFailures) -> Reply {
         let bucket = unlocated_bucket(question, &self.directory);
         let may_exist = bucket.is_some_and(|bucket| !failures.absent.contains(&bucket));
@@ -146,8 +145,9 @@ impl Router {
         no_such_shard()
     }
 
-    /// Asks questions that went astray where they belong: by what was learned meanwhile, else by
-    /// what their items' homes say now. Each once; those that belong nowhere else are left out.
+    /// Groups misrouted questions by their correct shard, fetching layouts if the cache has no
+    /// better route. Also returns the replies for failed lookups. Questions with no other route are
+    /// omitted.
     pub(crate) async fn regroup(
         &self,
         misrouted: Positioned,
@@ -167,9 +167,8 @@ impl Router {
         let mut unknown = Vec::new();
         for (at, asked) in misrouted {
             let Some(name) = item_routed_by_buyer(&asked.question) else {
-                // A bucket stays on its shard for ever: when that does not have it, the item was
-                // deleted, and its holds with it. What else its layout does not route is answered
-                // by the shard that it names.
+                // Buckets never move, so a missing bucket means that the item and its holds were
+                // deleted. For other questions the first reply stands.
                 if is_of_a_hold(&asked.question) {
                     unknown.push((at, no_such_shard()));
                 }
@@ -178,14 +177,14 @@ impl Router {
             if let Some(shard) = instead(&asked) {
                 groups.push(at, Addressed { shard, ..asked });
             } else if silent.contains(&name.owned()) {
-                // That shard does not have it, and nobody says which one does: that is no answer.
+                // The owner is unknown, so the first reply proves nothing.
                 unknown.push((at, late_or_paused(is_expired(deadline), PauseReason::Moving)));
             }
         }
         (groups, unknown)
     }
 
-    /// Learns where an item's buckets live from its home's leader; `false` when that says nothing.
+    /// Fetches an item's layout from its home shard's leader. Returns whether the leader answered.
     pub(crate) async fn learn(&self, name: NameRef<'_>, deadline: Instant) -> bool {
         let home = home_shard(name, self.shard_count());
         let question = Question::query(Query::Item(name.owned()), Some(home));
@@ -200,9 +199,8 @@ impl Router {
         true
     }
 
-    /// Learns the layout of the item that a batch begins with, and mostly consists of, from this
-    /// node's own replica of its home: a new item's is not in the directory yet, and its buckets'
-    /// shards would say that they do not own the buyers.
+    /// Caches the layout of a batch's first item from the local replica. Batches usually name one
+    /// item, and without the layout of a new item most of the batch would be misrouted.
     fn learn_first(&self, question: &Question) {
         let Some(name) = item_routed_by_buyer(question) else { return };
         if self.directory.named(name).is_some() {
@@ -219,8 +217,7 @@ impl Router {
         }
     }
 
-    /// Learns the layouts of some more items whose home's replica is here, and tells where to go
-    /// on.
+    /// Caches the layouts of up to `steps` items of a local replica and returns the next cursor.
     pub(crate) fn scan_layouts(
         &self,
         shard: ShardId,
@@ -245,7 +242,7 @@ impl Router {
         next
     }
 
-    /// Learns from an answer that shows an item.
+    /// Caches the layout of an item that an answer contains.
     pub(crate) fn learn_from(&self, outcome: &Outcome) {
         if let Outcome::Answered(Answer::Item { item, .. }) = outcome {
             self.directory.learn(item);
@@ -253,7 +250,7 @@ impl Router {
     }
 }
 
-/// Whether it changes a hold that it names.
+/// Returns whether a question is a command on an existing hold.
 fn is_of_a_hold(question: &Question) -> bool {
     matches!(question, Question::Command(command) if matches!(command.scope(), Scope::Hold { .. }))
 }

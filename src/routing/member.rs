@@ -7,15 +7,15 @@ use crate::ledger::NodeId;
 /// A member of the cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct MemberSpec {
-    /// Its id.
+    /// The node's id.
     pub node: NodeId,
-    /// Its log, 16 bytes in hex: peers accept votes and appends from no other pair.
+    /// The log's UUID in hex. Peers accept votes and appends only from this pair of node and log.
     pub log_uuid: String,
-    /// Where its peers reach it.
+    /// The address for other nodes.
     pub peer_addr: String,
-    /// Where services reach it.
+    /// The address for HTTP clients.
     pub http_addr: String,
-    /// Its region.
+    /// The node's region.
     pub region: String,
 }
 

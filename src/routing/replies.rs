@@ -1,15 +1,14 @@
-//! Replies to many questions, and which of them have to be asked again elsewhere.
+//! Collects replies and identifies the questions that need a second attempt.
 //!
-//! Only those of which nothing was taken are: leadership was on its way to another node, or the
-//! shard does not own what the question names.
+//! A question is retried only if it certainly had no effect.
 
 use std::collections::BTreeMap;
 
 use crate::ledger::{Answer, Found, PauseReason, Refusal, ShardId};
 use crate::shard::{Addressed, Outcome, Reply};
 
-/// Tells whether a shard may have been asked that does not own what the question names. Of a key's
-/// receipt it says that there is nothing, as of an item that nobody knows.
+/// Returns whether a reply may come from the wrong shard. Such a shard reports a receipt as not
+/// found, as it does for an unknown item.
 pub(crate) fn is_misrouted(reply: &Reply) -> bool {
     matches!(
         &reply.outcome,
@@ -17,7 +16,7 @@ pub(crate) fn is_misrouted(reply: &Reply) -> bool {
     )
 }
 
-/// Replies to many questions, put in their places as they come.
+/// The replies to a list of questions, filled in as they arrive.
 #[derive(Debug)]
 pub(crate) struct PartialReplies(Vec<Option<Reply>>);
 
@@ -26,7 +25,7 @@ impl PartialReplies {
         PartialReplies(std::iter::repeat_with(|| None).take(count).collect())
     }
 
-    /// Tells whether there is none yet.
+    /// Returns whether no reply has arrived.
     pub(crate) fn is_empty(&self) -> bool {
         self.0.iter().all(Option::is_none)
     }
@@ -41,7 +40,7 @@ impl PartialReplies {
         }
     }
 
-    /// What has no reply by now is unknown.
+    /// Returns all replies. A missing reply becomes [`Outcome::Unknown`].
     pub(crate) fn finish(self) -> Vec<Reply> {
         self.0.into_iter().map(|one| one.unwrap_or_else(Reply::unknown)).collect()
     }
@@ -51,12 +50,12 @@ pub(crate) fn is_moving(reply: &Reply) -> bool {
     matches!(reply.outcome, Outcome::Paused(PauseReason::Moving))
 }
 
-/// Tells whether a placement found too little in its bucket.
+/// Returns whether a placement found too little stock in its bucket.
 pub(crate) fn is_dry(reply: &Reply) -> bool {
     matches!(&reply.outcome, Outcome::Answered(Answer::Refused(Refusal::InsufficientStock { .. })))
 }
 
-/// The answer to a question about a hold or bucket that is nowhere.
+/// Returns the reply for a hold or bucket that does not exist.
 pub(crate) fn no_such_shard() -> Reply {
     Reply::bare(Outcome::Answered(Answer::Refused(Refusal::HoldNotFound)))
 }

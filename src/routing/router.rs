@@ -1,4 +1,4 @@
-//! The router: finds the shard and the node that a question belongs to, and asks there.
+//! The router's state: shards, members, layouts, and each thread's pending calls and links.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -17,7 +17,7 @@ use crate::peer::{Address, Lane, Link, Network};
 use crate::runtime::{self, Instant};
 use crate::shard::{Addressed, PendingCalls, Question, Reply, ShardHandle};
 
-/// The router of one node. One for all threads; each thread has a home of its own.
+/// The router of one node. Shared by all threads, each of which has its own [`PendingCalls`].
 pub(crate) struct Router {
     id: u64,
     node: NodeId,
@@ -25,18 +25,17 @@ pub(crate) struct Router {
     shards: Vec<ShardHandle>,
     members: RwLock<BTreeMap<NodeId, MemberSpec>>,
     network: Network,
-    /// Where the buckets of spread items live.
+    /// The cached layouts of spread items.
     pub(crate) directory: Directory,
-    /// Whose turn it is to lead when all is well.
     preference: RwLock<LeaderPreference>,
-    /// The homes of all threads. They live as long as the router, or until their runtime ends.
+    /// The pending calls of all threads. Each lives until the router or its runtime ends.
     threads: Mutex<Vec<Arc<PendingCalls>>>,
 }
 
 static NEXT_ROUTER_ID: AtomicU64 = AtomicU64::new(0);
 
 thread_local! {
-    /// This thread's homes, by router: a test process may run several nodes on one thread.
+    /// This thread's pending calls, by router id: a test may run several nodes on one thread.
     static THREAD_CALLS: RefCell<BTreeMap<u64, Weak<PendingCalls>>> =
         const { RefCell::new(BTreeMap::new()) };
 }
@@ -75,11 +74,11 @@ impl Router {
         self.members.read().values().cloned().collect()
     }
 
-    /// Knows these members from now on, and whose turn it is to lead.
+    /// Replaces the known members and the leader preference.
     pub(crate) fn follow_members(&self, members: Vec<MemberSpec>, preference: LeaderPreference) {
         let members: BTreeMap<NodeId, MemberSpec> =
             members.into_iter().map(|one| (one.node, one)).collect_tree();
-        // Connections to those who went, or are elsewhere now, go with them.
+        // Drop the links to members that have left or moved.
         for calls in self.threads.lock().iter() {
             calls.links.lock().retain(|node, link| {
                 members.get(node).is_some_and(|member| link.to() == &address_of(member))
@@ -89,12 +88,12 @@ impl Router {
         *self.preference.write() = preference;
     }
 
-    /// Names the node that leads a shard when all is well.
+    /// Returns the preferred leader of a shard.
     pub(crate) fn preferred(&self, shard: ShardId) -> Option<NodeId> {
         self.preference.read().preferred(shard)
     }
 
-    /// Returns this node.
+    /// Returns this node's id.
     pub(crate) fn own(&self) -> NodeId {
         self.node
     }
@@ -103,7 +102,7 @@ impl Router {
         &self.shards
     }
 
-    /// Forgets this thread's home. For a thread that carries no more requests.
+    /// Drops the pending calls of a thread that serves no more requests.
     pub(crate) fn leave_thread(&self) {
         let calls = THREAD_CALLS.with_borrow_mut(|threads| threads.remove(&self.id));
         if let Some(calls) = calls.and_then(|calls| calls.upgrade()) {
@@ -111,7 +110,7 @@ impl Router {
         }
     }
 
-    /// Returns this thread's home; another one when the runtime of the last has ended.
+    /// Returns this thread's pending calls, and creates them if the thread has a new runtime.
     pub(crate) fn pending_calls(&self) -> Arc<PendingCalls> {
         THREAD_CALLS.with_borrow_mut(|threads| {
             let known = threads.get(&self.id).and_then(Weak::upgrade);
@@ -148,7 +147,7 @@ impl Router {
         let calls = self.pending_calls();
         let mut links = calls.links.lock();
         let address = address_of(member);
-        // One that was opened while the node moved leads to where it was.
+        // A link that was opened while the member moved may have the old address.
         if let Some(link) = links.get(&member.node)
             && link.to() == &address
         {
@@ -159,7 +158,7 @@ impl Router {
         link
     }
 
-    /// Finds the shard that a question names; `None` when there is none, or it is not known here.
+    /// Returns a question's shard, or `None` if that is unknown or does not exist.
     pub(crate) fn shard_for(&self, question: &Question) -> Option<ShardId> {
         let shard = shard_of(question, self.shard_count(), &self.directory)?;
         self.shard(shard).map(|_| shard)
@@ -173,7 +172,7 @@ impl Router {
         u16::try_from(self.shards.len()).unwrap_or(u16::MAX)
     }
 
-    /// Tells whether this node leads a shard, fresh or not.
+    /// Returns whether this node leads a shard, with or without a fresh quorum.
     pub(crate) fn leads(&self, shard: ShardId) -> bool {
         self.shard(shard).is_some_and(ShardHandle::is_leader)
     }

@@ -1,4 +1,4 @@
-//! Which shard a question belongs to.
+//! Maps a question to its shard.
 
 use super::directory::Directory;
 use crate::ledger::{
@@ -8,17 +8,17 @@ use crate::ledger::{
 use crate::raft::{PackedCommand, PackedPlace};
 use crate::shard::Question;
 
-/// What a question names that decides where it belongs.
+/// The part of a question that determines its shard.
 enum Target<'a> {
     /// A shard.
     Shard(ShardId),
-    /// An item's home.
+    /// An item's home shard.
     Home(NameRef<'a>),
     /// The bucket that owns a buyer or key.
     Owner(ScopeRef<'a>),
     /// A bucket.
     Bucket(BucketRef),
-    /// Nothing: a whole shard must be named.
+    /// The caller must choose the shard.
     Nothing,
 }
 
@@ -83,7 +83,7 @@ fn named(question: &Question) -> Target<'_> {
             CommandOf::SendStock(send) | CommandOf::MoveStock(send) => Target::Bucket(send.from),
             CommandOf::AcceptStock(accept) => Target::Bucket(accept.to),
             CommandOf::SettleStock(settle) => Target::Bucket(settle.from),
-            // These name no shard: whoever proposes them says where.
+            // The proposer chooses the shard for these commands.
             CommandOf::Configure(_) | CommandOf::EraseCopy(_) | CommandOf::Advance => {
                 Target::Nothing
             }
@@ -92,8 +92,8 @@ fn named(question: &Question) -> Target<'_> {
     }
 }
 
-/// Finds the shard that a question names, in a cluster of so many shards, by what this node knows.
-/// `None` for those that name none, and for a bucket of an item whose layout is not known here.
+/// Returns a question's shard. Returns `None` if the question has no target, or targets a bucket
+/// whose layout is not cached.
 pub(crate) fn shard_of(question: &Question, shards: u16, directory: &Directory) -> Option<ShardId> {
     match named(question) {
         Target::Shard(shard) => Some(shard),
@@ -101,8 +101,8 @@ pub(crate) fn shard_of(question: &Question, shards: u16, directory: &Directory) 
         Target::Owner(scope) => {
             let name = scope.name;
             let owner = directory.named(name).and_then(|layout| layout.owner(scope));
-            // The home answers for an item of one bucket, for a region that nobody knows, and says
-            // `not-owner` for the others.
+            // The home shard answers for single-bucket items and unknown regions. Otherwise it
+            // replies `not-owner`.
             Some(owner.map_or_else(|| home_shard(name, shards), |place| place.shard))
         }
         Target::Bucket(bucket) => directory.shard_of_bucket(bucket),
@@ -110,13 +110,12 @@ pub(crate) fn shard_of(question: &Question, shards: u16, directory: &Directory) 
     }
 }
 
-/// Finds the shards that questions name which came together: neighbours mostly name one item, and
-/// its home is the same for all of them.
+/// Caches the last placement's shard, since neighbours in a batch usually name the same item.
 #[derive(Debug, Default)]
 pub(crate) struct LastRoute(Option<(PackedPlace, ShardId)>);
 
 impl LastRoute {
-    /// As [`shard_of`].
+    /// Calls [`shard_of`] unless the cached shard applies.
     pub(crate) fn shard_of(
         &mut self,
         question: &Question,
@@ -132,14 +131,14 @@ impl LastRoute {
             return Some(*home);
         }
         let shard = shard_of(question, shards, directory)?;
-        // Of a spread item each buyer has a shard of his own.
+        // For a spread item, the shard depends on the buyer.
         let is_spread = directory.named(place.asked().name).is_some();
         self.0 = (!is_spread).then(|| (place.clone(), shard));
         Some(shard)
     }
 }
 
-/// Names the bucket whose shard must be known before a question can be routed, when it is not.
+/// Returns the bucket that a question targets, if its shard is not cached.
 pub(crate) fn unlocated_bucket(question: &Question, directory: &Directory) -> Option<BucketRef> {
     if is_place(question) {
         return None;
@@ -152,12 +151,12 @@ fn is_place(question: &Question) -> bool {
     matches!(question, Question::Command(command) if command.is_place())
 }
 
-/// Names the item of a placing key whose fate is asked for: to void it, or to learn of it.
+/// Returns the item of a void or a receipt query.
 pub(crate) fn item_of_key_lookup(question: &Question) -> Option<NameRef<'_>> {
     if is_place(question) { None } else { item_routed_by_buyer(question) }
 }
 
-/// Names the item whose layout decided where a question went.
+/// Returns the item of a question that is routed by its buyer or key.
 pub(crate) fn item_routed_by_buyer(question: &Question) -> Option<NameRef<'_>> {
     match named(question) {
         Target::Owner(scope) => Some(scope.name),

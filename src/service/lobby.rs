@@ -14,11 +14,11 @@ use crate::membership::{
 };
 use crate::peer::{Conversation, PeerId, ReplyTo};
 
-/// Begins the conversation with a member; `None` while the peer is none.
+/// Starts a member's conversation, or returns `None` while the peer is not a member.
 type LetIn = Box<dyn Fn() -> Option<Box<dyn Conversation>> + Send>;
 
-/// The conversation with a stranger, until it is a member: a machine that has just been let in
-/// comes before everybody has heard of it, and its connection stays.
+/// The conversation with a non-member. It becomes a member's conversation without reconnecting,
+/// because a new node may connect before this node has learned of its admission.
 pub struct Lobby {
     service: Arc<Service>,
     peer: PeerId,
@@ -27,7 +27,7 @@ pub struct Lobby {
 }
 
 impl Lobby {
-    /// Lets a stranger ask how it stands; `let_in` is asked with each call whether it still is one.
+    /// Creates a lobby. `let_in` is called for each frame until it returns a conversation.
     pub fn new(
         service: Arc<Service>,
         peer: PeerId,

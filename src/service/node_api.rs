@@ -10,20 +10,19 @@ use crate::routing::MemberSpec;
 use crate::runtime::Instant;
 use crate::shard::{Histogram, Reply, Request};
 
-/// What a node offers to those who speak for its callers.
+/// The operations that a node offers to its HTTP handlers.
 pub trait NodeApi: Send + Sync + 'static {
-    /// Answers one question by its deadline, on whichever node it must be asked.
+    /// Answers one request by its deadline, on this node or at the shard's leader.
     fn ask(&self, request: Request) -> BoxFuture<'static, Reply>;
 
-    /// Answers many questions of one caller in one go, densely and in order. Each is a decision of
-    /// its own.
+    /// Answers each request independently and returns the replies in order.
     fn ask_many(&self, requests: Vec<Request>) -> BoxFuture<'static, Vec<Reply>>;
 
-    /// Tells how the node and its shards are.
+    /// Returns the status of the node and its shards.
     fn status(&self) -> NodeStatus;
 
-    /// Names the node's shards. [`NodeApi::status`] walks every bucket, under the lock that the ledger
-    /// is changed under: who only wants their numbers asks here.
+    /// Returns the ids of the node's shards. Prefer this to [`NodeApi::status`], which walks every
+    /// bucket under the ledger's lock.
     fn shards(&self) -> Vec<ShardId> {
         self.status().shards.iter().map(|shard| shard.shard).collect()
     }
@@ -44,20 +43,20 @@ pub trait NodeApi: Send + Sync + 'static {
         self.status().schema.active
     }
 
-    /// First step of `cluster init` on an empty node: it takes the identity that it is given, makes
-    /// its log, and tells the log's uuid. The same offer again gives the same answer.
+    /// Runs the first step of `cluster init`: an empty node takes the offered identity, creates its
+    /// log and returns the log's UUID. The call is idempotent.
     fn adopt(&self, offer: Adopt) -> BoxFuture<'static, Result<Adopted, String>>;
 
-    /// Second step, asked of every node: opens the shards with these members. The node that stands
-    /// first in a shard's order of preference founds its Raft group.
+    /// Runs the second step of `cluster init`: opens the shards with these members. Each shard's
+    /// preferred leader initialises its Raft group.
     fn begin(&self, members: Vec<MemberSpec>) -> BoxFuture<'static, Result<(), String>>;
 
-    /// Reads the roster of nodes and asks each how its replicas are.
+    /// Reads the roster and collects every node's report.
     fn sight(&self, _deadline: Instant) -> BoxFuture<'static, Result<ClusterView, OrderError>> {
         Box::pin(async { Err(OrderError::Unavailable(NO_NODES.to_owned())) })
     }
 
-    /// Judges an order that changes the nodes and, unless it is a rehearsal, takes it.
+    /// Checks an order and, unless this is a dry run, carries it out.
     fn order(
         &self,
         _order: Order,
@@ -67,7 +66,7 @@ pub trait NodeApi: Send + Sync + 'static {
         Box::pin(async { Err(OrderError::Unavailable(NO_NODES.to_owned())) })
     }
 
-    /// Lets a new machine in that has a token.
+    /// Admits a new machine that presents a valid token.
     fn admit(
         &self,
         _claim: JoinClaim,
@@ -77,17 +76,17 @@ pub trait NodeApi: Send + Sync + 'static {
     }
 }
 
-/// What a desk without a cluster says of nodes.
+/// The error of membership calls on a node without a cluster.
 const NO_NODES: &str = "this node belongs to no cluster";
 
-/// What a new machine is told, with what only the node knows.
+/// Everything that an admitted machine needs to start.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JoinGrant {
     /// The cluster.
     pub cluster_id: [u8; 16],
-    /// What every replica agrees on.
+    /// The settings that all replicas share.
     pub settings: crate::ledger::Settings,
-    /// Its id and the members.
+    /// The node's id and the members.
     pub admission: Admission,
 }
 
@@ -96,21 +95,21 @@ pub struct JoinGrant {
 pub struct Adopt {
     /// The cluster, 16 random bytes in hex.
     pub cluster_id: String,
-    /// The node's id from now on.
+    /// The node's new id.
     pub node: NodeId,
-    /// What every replica agrees on.
+    /// The settings that all replicas share.
     pub settings: crate::ledger::Settings,
 }
 
-/// What an empty node answers.
+/// An empty node's response to [`Adopt`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Adopted {
-    /// Its new log, 16 random bytes in hex.
+    /// The new log's UUID: 16 random bytes in hex.
     pub log_uuid: String,
-    /// Where its peers reach it.
+    /// The address for other nodes.
     pub peer_addr: String,
-    /// Where services reach it.
+    /// The address for HTTP clients.
     pub http_addr: String,
-    /// Its region.
+    /// The node's region.
     pub region: String,
 }

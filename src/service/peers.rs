@@ -15,7 +15,7 @@ use crate::routing::{
 use crate::runtime;
 use crate::shard::{Consistency, Question};
 
-/// The most questions in one frame.
+/// The maximum number of questions in one frame.
 const QUESTIONS_MAX: usize = 1024;
 
 /// The serving side of a forwarding connection.

@@ -14,35 +14,35 @@ pub struct NodeStatus {
     pub cluster_id: Option<String>,
     /// This node.
     pub node: NodeId,
-    /// Where services reach it.
+    /// The address for HTTP clients.
     pub http_addr: String,
-    /// Its region.
+    /// The node's region.
     pub region: String,
-    /// The directory of its data.
+    /// The data directory.
     pub data_dir: String,
     /// The members that this node knows, in the order of their ids.
     pub members: Vec<MemberSpec>,
-    /// One for each shard, in order.
+    /// The status of each shard, ordered by id.
     pub shards: Vec<ShardStatus>,
     /// The write-ahead log.
     pub log: LogStatus,
-    /// Why the node takes no part any more, when it does not.
+    /// The reason why the node has stopped serving, if it has.
     pub stopped: Option<String>,
-    /// Whether its part has ended for good: it was removed from its cluster, or was wiped.
+    /// Whether the node has left its cluster permanently, by removal or a wiped log.
     pub ended_for_good: bool,
-    /// Milliseconds since it started.
+    /// Milliseconds since the node started.
     pub uptime_ms: u64,
-    /// Its wall clock.
+    /// The node's wall clock.
     pub wall_clock: UnixMs,
-    /// What people call it.
+    /// The node's display name.
     pub name: Option<String>,
-    /// Its wall clock beside those of the others.
+    /// The offsets of the other members' clocks.
     pub clocks: ClockStatus,
-    /// How long it waits for the others.
+    /// The Raft timers.
     pub timers: Timers,
-    /// Why this node does not stand for election, when it does not.
+    /// The reason why the node does not stand for election, if any.
     pub abstains: Option<String>,
-    /// Stock between the buckets of spread items.
+    /// Metrics of transfers between buckets.
     pub stock: StockTraffic,
     /// The schema version.
     pub schema: SchemaStatus,
@@ -51,9 +51,9 @@ pub struct NodeStatus {
 /// The schema version that the cluster writes, and those that a node reads.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SchemaStatus {
-    /// What the cluster writes, as far as it has been applied here.
+    /// The version that the cluster writes, as applied on this node.
     pub active: SchemaVersion,
-    /// What this node reads.
+    /// The versions that this node reads.
     pub reads: SchemaRange,
 }
 
@@ -67,15 +67,15 @@ impl Default for SchemaStatus {
 /// The write-ahead log of a node.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct LogStatus {
-    /// Segment files.
+    /// The number of segment files.
     pub segments: u64,
-    /// Bytes in them.
+    /// The size of all segments, in bytes.
     pub bytes: u64,
-    /// Syncs done.
+    /// The number of completed syncs.
     pub syncs: u64,
     /// Age of the oldest append that is not synced, in ms.
     pub oldest_unsynced_ms: Option<u64>,
-    /// Why the log takes nothing any more, when it does not.
+    /// The reason why the log accepts no more writes, if any.
     pub failed: Option<String>,
     /// The median time of a sync, in µs.
     pub sync_p50_us: u64,
@@ -83,44 +83,44 @@ pub struct LogStatus {
     pub sync_p99_us: u64,
     /// The longest sync, in µs.
     pub sync_max_us: u64,
-    /// Why the next segment could not be prepared or a dead one removed, when it could not.
+    /// The error from preparing the next segment or deleting an old one, if any.
     pub housekeeping: Option<String>,
-    /// How long the log has been waiting for room on the disk, in ms; `None` when it does not.
+    /// The time that the log has waited for disk space, in ms, if it is waiting.
     pub waits_for_room_ms: Option<u64>,
-    /// Free bytes on its disk.
+    /// Free bytes on the log's disk.
     pub disk_free_bytes: u64,
-    /// The size of its disk, in bytes; zero when it is not known.
+    /// The size of the log's disk in bytes, or zero if unknown.
     pub disk_total_bytes: u64,
-    /// The free bytes below which new places are shed.
+    /// New placements are shed below this many free bytes.
     pub disk_floor_bytes: u64,
-    /// The disk is full: new places are shed until there is room again.
+    /// Whether new placements are shed for lack of disk space.
     pub disk_full: bool,
-    /// The ballast was given up and could not be taken back yet.
+    /// Whether the ballast file was released and has not been restored yet.
     pub ballast_released: bool,
 }
 
-/// How long a node waits for the others: the keys `[raft]` of its configuration, in ms.
+/// The timers from the `[raft]` section of the configuration, in ms.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Timers {
-    /// Between two heartbeats.
+    /// The heartbeat interval.
     pub heartbeat: u64,
-    /// The least before it stands for election.
+    /// The minimum election timeout.
     pub election_min: u64,
-    /// The most before that, and how long it votes for nobody else after a leader's last word.
+    /// The maximum election timeout. A follower also refuses other candidates for this long after
+    /// hearing from its leader.
     pub election_max: u64,
-    /// After which, as a leader without its quorum, it answers nothing from memory.
+    /// The time without a quorum after which a leader stops answering from memory.
     pub pause_after: u64,
 }
 
 /// The wall clocks of the members, as this node sees them.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct ClockStatus {
-    /// Of each other member that answered lately: its clock minus this node's, in ms.
+    /// Each recently reached member's clock minus this node's, in ms.
     pub offset_ms: Vec<(NodeId, i64)>,
     /// Whether a majority of all members, this node included, agrees within the bound.
     pub agrees: bool,
-    /// Whether this node is further than the bound from a majority of all members: then it does not
-    /// lead.
+    /// Whether this node's clock is beyond the bound from a majority. Such a node does not lead.
     pub wild: bool,
     /// The bound, in ms.
     pub offset_ms_max: u64,

@@ -1,7 +1,6 @@
-//! Shards of three nodes on the loopback: what leadership, quorum and the way between nodes do to
-//! answers.
+//! Tests leadership changes, quorum loss and forwarding with three nodes on the loopback.
 
-// A test that names one answer panics on every other one, known or to come.
+// A test expects one answer and panics on any other.
 #![allow(clippy::wildcard_enum_match_arm)]
 
 use std::sync::Arc;
@@ -23,7 +22,7 @@ use crate::transfer::{NoTransfers, TransferLimits};
 
 const LONG: Duration = Duration::from_secs(10);
 
-/// Three nodes with one shard, and an item of so many units.
+/// Three nodes with one shard and one item.
 struct Cluster {
     three: Three,
     shards: Vec<ShardHandle>,
@@ -78,7 +77,7 @@ impl Cluster {
         cluster
     }
 
-    /// Waits until a node may grant, and returns its place.
+    /// Waits until a node may answer as leader, and returns its index.
     async fn leader(&self) -> usize {
         let place = || {
             self.shards.iter().position(|shard| {
@@ -199,7 +198,7 @@ fn a_transferred_leadership_answers_nothing_and_its_questions_move_on() {
             leader && !place.fence.leader_is_silent()
         })
         .await;
-        // Through the old one: the receipt and the refusal are the new leader's.
+        // The old leader forwards, so the receipt and the refusal come from the new one.
         assert_eq!(held(cluster.ask(old, place("k"), LONG).await), hold);
         let refused = cluster.ask(old, place("other"), LONG).await;
         let commit = refused.commit.clone().expect("it rests on a shard's state");
@@ -256,7 +255,7 @@ fn lost_quorum_refuses_new_calls_and_leaves_proposals_unknown() {
         }
         let shard = &cluster.shards[leader];
         let begun = runtime::now();
-        // Proposed while the quorum seems fresh, or refused at once: never left hanging.
+        // The request is proposed while the quorum seems fresh, or refused at once. It never hangs.
         let time = Duration::from_millis(600);
         let proposed = cluster.ask(leader, place("proposed"), time).await;
         assert!(runtime::now() - begun < time + Duration::from_millis(400));
@@ -288,9 +287,8 @@ fn lost_quorum_refuses_new_calls_and_leaves_proposals_unknown() {
     });
 }
 
-/// A spread item's home says `not-owner` of a buyer whom another bucket owns. A node that knows no
-/// layout then asks that home; when it has just lost its leader, nobody has said that there is
-/// nothing: a 404 would let the shop void a hold that exists.
+/// After `not-owner`, a node asks the home shard for the layout. If that shard has no leader, the
+/// receipt may still exist, and a 404 would mislead the caller.
 #[test]
 fn who_cannot_learn_where_a_receipt_lives_does_not_say_that_there_is_none() {
     run(async {
@@ -328,7 +326,7 @@ fn retry_of_a_key_in_flight_without_quorum_is_unknown_too() {
         let last = cluster.three.seats.split_off(leader + 1);
         let first = cluster.three.seats.drain(..leader).collect::<Vec<_>>();
         for seat in first.into_iter().chain(last) {
-            // Not in order: the leader learns nothing of it.
+            // Stop abruptly, so that the leader gets no notice.
             drop(seat);
         }
         let short = Duration::from_millis(150);
@@ -376,7 +374,7 @@ fn a_thread_whose_runtime_ended_gets_a_home_that_is_heard() {
         let asked = Addressed { shard: ShardId(0), question: command, consistency };
         let sent =
             alone.router.pending_calls().send(vec![asked], runtime::now() + LONG).expect("a slot");
-        // The shard's own runtime has ended too, so that is all there is to say.
+        // The shard's runtime has ended too, so the call is rejected.
         let replies =
             runtime::timeout(LONG, sent.answers).await.expect("in time").expect("an answer");
         assert_eq!(replies[0].outcome, Outcome::Paused(PauseReason::Restoring));

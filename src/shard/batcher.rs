@@ -1,8 +1,8 @@
-//! The batcher: one shard's single writer.
+//! The single writer of a shard.
 //!
-//! It gathers everything that arrived while the previous commit was in flight into one log entry
-//! and proposes it; two entries may be in flight. Everything it does is decided on one thread, in
-//! the order of arrival; it waits for nothing without a limit.
+//! The batcher gathers the commands that arrived during the previous commit into one log entry and
+//! proposes it. Two entries may be in flight. It runs on one thread, decides in order of arrival,
+//! and bounds every wait.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ use crate::planted::{Fault, planted};
 use crate::raft::{Applied, EntryBuilder, Group, Payload, ProposeError};
 use crate::runtime::{self, Instant, suspend};
 
-/// The wall clock as this node may use it: `None` while no majority of the members' clocks agrees.
+/// Returns the wall clock, or `None` while it does not agree with a majority of the members.
 pub type AgreedClock = Arc<dyn Fn() -> Option<UnixMs> + Send + Sync>;
 
 /// An entry that was handed to Raft and is not decided.
@@ -35,11 +35,11 @@ struct ProposedEntry {
     leader: LeaderId,
     proposed_at: Instant,
     commands: Vec<AdmittedCommand>,
-    /// Its failure was reported as unknown; only the log decides now.
+    /// Whether Raft reported an unknown outcome, so that only the log can decide the entry.
     in_doubt: bool,
 }
 
-/// An entry on its way to Raft.
+/// An entry that is ready to be proposed.
 #[derive(Debug)]
 struct PreparedEntry {
     ticket: u64,
@@ -61,9 +61,9 @@ pub(crate) struct Batcher {
 
 type Decision = futures_util::future::BoxFuture<'static, (u64, Result<Applied, ProposeError>)>;
 
-/// Deliveries taken in before entries are proposed again.
+/// The maximum number of call batches received between two proposals.
 const BATCHES_PER_LOOP: usize = 1024;
-/// How long the writer sleeps at most: it looks at the gate's health this often.
+/// The interval between fence checks while questions wait.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 impl Batcher {
@@ -85,7 +85,7 @@ impl Batcher {
         }
     }
 
-    /// Runs until every home has gone.
+    /// Runs until all senders are dropped.
     pub(crate) async fn run(mut self, mut deliveries: mpsc::Receiver<CallBatch>) {
         let mut progress = self.group.replica().progress();
         let mut proposals = FuturesUnordered::<Decision>::new();
@@ -113,9 +113,9 @@ impl Batcher {
         }
     }
 
-    /// Decides, sheds, judges again and proposes whatever can be now.
+    /// Processes results, sheds old questions, retries parked ones and proposes new entries.
     async fn work(&mut self, proposals: &mut FuturesUnordered<Decision>) {
-        // A result that is here must not be taken for one that went astray.
+        // Take ready results first, so that they are not mistaken for lost ones.
         while let Some(Some((ticket, result))) = proposals.next().now_or_never() {
             self.decided(ticket, result);
         }
@@ -130,7 +130,7 @@ impl Batcher {
             self.gate.unpark();
             match self.propose().await {
                 Some(decision) => proposals.push(decision),
-                // What was dropped on the way may have stood in another's way.
+                // A dropped command may have released units that a parked question needs.
                 None if self.gate.has_released => {}
                 None => break,
             }
@@ -139,7 +139,7 @@ impl Batcher {
         self.gate.flush_replies();
     }
 
-    /// How long until something may have to be done that nobody calls for.
+    /// Returns the time until the batcher must run without a new event.
     fn next_wakeup(&self) -> Duration {
         let remaining = self.linger.remaining(runtime::now());
         if self.under_way().0 == 0 && !remaining.is_zero() { remaining } else { POLL_INTERVAL }
@@ -153,7 +153,7 @@ impl Batcher {
         self.gate.take_all(delivery.asks);
     }
 
-    /// Turns away what is queued when nothing can be granted here.
+    /// Rejects all queued questions if this node may not propose.
     fn reject_if_paused(&mut self) {
         if self.queued() == 0 && self.gate.parked.is_empty() {
             return;
@@ -163,18 +163,18 @@ impl Batcher {
         }
     }
 
-    /// Entries whose decision will come back, and their commands.
+    /// Returns the numbers of entries and commands whose results are expected.
     fn under_way(&self) -> (usize, usize) {
         let undecided = self.proposed.iter().filter(|entry| !entry.in_doubt);
         undecided.fold((0, 0), |(count, sum), entry| (count + 1, sum + entry.commands.len()))
     }
 
-    /// Commands that wait for an entry.
+    /// Returns the number of commands that wait for an entry.
     fn queued(&self) -> usize {
         self.gate.places.len() + self.gate.finishes.len()
     }
 
-    /// Proposes one entry if there is something to propose and room in flight.
+    /// Proposes one entry if enough commands are queued and the in-flight limit allows it.
     async fn propose(&mut self) -> Option<Decision> {
         let PreparedEntry { ticket, leader, payload } = self.gather()?;
         runtime::work(self.proposed.back().map_or(0, |entry| entry.commands.len())).await;
@@ -187,7 +187,7 @@ impl Batcher {
         }))
     }
 
-    /// Gathers what is queued into one entry. From here on it counts as proposed.
+    /// Builds one entry from the queues. Its commands count as proposed from now on.
     fn gather(&mut self) -> Option<PreparedEntry> {
         let (entries, commands) = self.under_way();
         let waiting = self.queued();
@@ -200,12 +200,12 @@ impl Batcher {
         if self.queued() == 0 {
             return None;
         }
-        // Without a stamp they wait on: their age is bounded.
+        // Without a stamp the commands stay queued, up to their age limit.
         let stamp = self.stamp(leader)?;
         let schema = self.group.replica().schema.version();
         let mut builder = EntryBuilder::new(self.limits.entry_bytes_max, schema);
         let mut commands = Vec::new();
-        // Those that end or keep a hold go first; when both wait, places keep half of the entry.
+        // The finish lane goes first, but leaves half of the entry to waiting placements.
         let half = self.limits.entry_bytes_max / 2;
         let share = if self.gate.places.is_empty() { usize::MAX } else { half };
         self.fill(GateLane::Finish, share, &mut builder, &mut commands);
@@ -274,9 +274,8 @@ impl Batcher {
             Err(ProposeError::NotAppended { .. }) => {
                 let Some(entry) = self.proposed.remove(at) else { return };
                 for AdmittedCommand { ask, claim } in entry.commands {
-                    // Definitely not taken, and not asked again here: openraft can refuse entries
-                    // while this node still leads and its quorum is fresh (seed 1097 of
-                    // tests/simulation.rs spun between the gate and openraft).
+                    // The command had no effect. A retry here could spin: openraft can refuse
+                    // entries while this node leads with a fresh quorum.
                     self.gate.answer(&ask, Reply::paused(PauseReason::Moving));
                     self.gate.settle(&claim);
                 }
@@ -292,11 +291,11 @@ impl Batcher {
     fn answer_all(&mut self, entry: ProposedEntry, applied: Applied) {
         let mut answers = applied.answers.into_iter();
         self.gate.out.expect(entry.commands.len());
-        // All of them stand on one entry.
+        // All replies share one commit point.
         let Reply { commit, leader, .. } =
             reply_at(Outcome::Unknown, self.gate.shard, Some(applied.position));
         for AdmittedCommand { ask, claim } in entry.commands {
-            // One answer a command, in order, by the ledger's contract.
+            // The ledger returns one answer per command, in order.
             let outcome = match answers.next() {
                 Some(answer) => {
                     self.gate.meter.answered(&answer, false);
@@ -310,8 +309,8 @@ impl Batcher {
         }
     }
 
-    /// Decides what only the log can decide: an entry whose fate did not come back is decided once
-    /// an entry of a greater leader id is applied here. Then the receipt speaks.
+    /// Resolves entries whose results were lost. Such an entry is decided once an entry of a
+    /// greater leader id is applied, and the receipts then show its outcome.
     fn resolve_in_doubt(&mut self) {
         let applied = self.group.replica().read().applied;
         let Some(applied) = applied else { return };
@@ -325,7 +324,7 @@ impl Batcher {
         }
     }
 
-    /// Ends the claims of proposed commands whose callers gave up, which must never be done.
+    /// A planted fault: releases the claims of proposed commands whose callers have timed out.
     fn drop_unwanted(&mut self) {
         for admitted in self.proposed.iter_mut().flat_map(|entry| &mut entry.commands) {
             if !admitted.ask.is_wanted() {
@@ -345,12 +344,12 @@ impl Batcher {
                 let reply = reply_at(outcome, self.gate.shard, Some(position));
                 self.gate.answer(ask, reply);
             }
-            // Its entry is not in the log or changed nothing, and it never will: nothing was taken.
-            // Another leadership answers it, this one's successor here or elsewhere.
+            // No receipt exists, so the command had no effect and never will. The next leader can
+            // answer it.
             None if command.is_keyed() => {
                 self.gate.answer(ask, Reply::paused(PauseReason::Moving));
             }
-            // Without a key it may still have changed something.
+            // A command without a key leaves no receipt, so it may have taken effect.
             None => self.gate.answer(ask, Reply::bare(Outcome::Unknown)),
         }
     }

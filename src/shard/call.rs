@@ -1,9 +1,8 @@
-//! One question on its way through a shard, and the stage it has reached.
+//! A call's questions and replies as they cross between the caller's thread and the shard's.
 //!
-//! A question is *queued* until its shard proposes it, and from then on *proposed*: its failure is
-//! unknown. Two sides move the stage, the shard's single writer and the home that waits for the
-//! answer, so each move is one compare-and-swap: a home that gives up on a queued question knows
-//! for certain that it will never be proposed.
+//! A question is *queued* until the batcher proposes it. After that, a failure leaves its outcome
+//! unknown. Both threads change the stage by compare-and-swap, so a caller that abandons a queued
+//! question knows that it will never be proposed.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
@@ -15,21 +14,21 @@ use crate::ledger::{PlaceRef, Query, ShardId};
 use crate::raft::PackedCommand;
 use crate::runtime::Instant;
 
-/// How far a question has come.
+/// The progress of a question.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub(crate) enum QuestionStage {
     /// Nothing was proposed.
     Queued = 0,
-    /// It waits for the outcome of another question with its key, which was proposed.
+    /// The question waits for another in-flight question with the same key.
     Joined = 1,
-    /// It is part of an entry that was handed to Raft.
+    /// The question is in an entry that was handed to Raft.
     Proposed = 2,
-    /// Its home gave up on it and has answered.
+    /// The caller's thread has stopped waiting and has replied.
     Abandoned = 3,
 }
 
-/// The stages of the questions of one enquiry.
+/// The stage of each question of a call.
 #[derive(Debug)]
 pub(crate) struct QuestionStages(Box<[AtomicU8]>);
 
@@ -47,21 +46,21 @@ impl QuestionStages {
         }
     }
 
-    /// Moves from one stage to another, or says `false` when the other side was first.
+    /// Changes a stage. Returns `false` if the other thread changed it first.
     pub(crate) fn advance(&self, position: usize, from: QuestionStage, to: QuestionStage) -> bool {
         let cell = &self.0[position];
         cell.compare_exchange(from as u8, to as u8, Ordering::AcqRel, Ordering::Acquire).is_ok()
     }
 }
 
-/// Where an answer goes.
+/// The destination of a reply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ReplyAddress {
-    /// The slot in its home.
+    /// The call's slot on the caller's thread.
     pub(crate) slot: u32,
-    /// The slot's generation: an answer that comes after the slot was given to another is dropped.
+    /// The slot's generation. A late reply to a reused slot is dropped.
     pub(crate) generation: u32,
-    /// The question's place within the slot.
+    /// The question's index in the call.
     pub(crate) position: u32,
 }
 
@@ -74,7 +73,8 @@ pub(crate) struct Addressed {
 }
 
 impl Addressed {
-    /// Tells whether only the shard's thread can answer it.
+    /// Returns whether the question can go straight to the shard's thread and must be answered
+    /// there.
     pub(crate) fn needs_shard_thread(&self) -> bool {
         let by_state = matches!(self.question, Question::Query { ref query, .. }
             if !matches!(**query, Query::Receipt(_)));
@@ -82,24 +82,23 @@ impl Addressed {
     }
 }
 
-/// What one caller asked at once. Its questions stay here, wherever their asks go, so that a caller
-/// who was told that nothing was taken can ask elsewhere.
+/// The questions that one caller sent together. They stay here, so that the caller can retry
+/// rejected ones elsewhere.
 #[derive(Debug)]
 pub(crate) struct ShardCall {
     pub(crate) questions: Vec<Addressed>,
     pub(crate) stages: QuestionStages,
     pub(crate) inbox: Inbox,
-    /// The slot in its home, and the slot's generation.
+    /// The call's slot and its generation.
     pub(crate) slot: (u32, u32),
-    /// When its home sent it.
     pub(crate) sent_at: Instant,
 }
 
-/// One question on its way.
+/// A reference to one question of a call.
 #[derive(Debug)]
 pub(crate) struct QueuedQuestion {
     pub(crate) call: Arc<ShardCall>,
-    /// The question's place within the enquiry.
+    /// The question's index in the call.
     pub(crate) position: u32,
 }
 
@@ -112,7 +111,7 @@ impl QueuedQuestion {
         &self.call.questions[self.at()].question
     }
 
-    /// What it asks when it is a placement.
+    /// Returns the placement, if the question is one.
     pub(crate) fn placing(&self) -> Option<PlaceRef<'_>> {
         match self.question() {
             Question::Command(command) => command.placing(),
@@ -124,11 +123,11 @@ impl QueuedQuestion {
         self.call.questions[self.at()].consistency
     }
 
-    /// Returns the command that was admitted.
+    /// Returns the admitted command.
     ///
     /// # Panics
     ///
-    /// When the question is a query: those are answered and never admitted.
+    /// Panics on a query. Queries are never admitted.
     pub(crate) fn command(&self) -> &PackedCommand {
         match self.question() {
             Question::Command(command) => command,
@@ -149,7 +148,7 @@ impl QueuedQuestion {
         ReplyAddress { slot, generation, position: self.position }
     }
 
-    /// Tells whether its home still waits.
+    /// Returns whether the caller's thread still waits for the reply.
     pub(crate) fn is_wanted(&self) -> bool {
         self.call.stages.at(self.at()) != QuestionStage::Abandoned
     }
@@ -158,18 +157,18 @@ impl QueuedQuestion {
         self.call.stages.advance(self.at(), from, to)
     }
 
-    /// Marks it as proposed; `false`: its home has given up, it must not be.
+    /// Marks the question as proposed. Returns `false` if it was abandoned and must not be
+    /// proposed.
     pub(crate) fn propose(&self) -> bool {
         self.advance(QuestionStage::Queued, QuestionStage::Proposed)
     }
 
-    /// Marks it as waiting for another's outcome; `false`: its home has given up.
+    /// Marks the question as joined. Returns `false` if it was abandoned.
     pub(crate) fn join(&self) -> bool {
         self.advance(QuestionStage::Queued, QuestionStage::Joined)
     }
 
-    /// Marks it as queued again, since what it waited for is decided; `false`: its home has given
-    /// up.
+    /// Marks the question as queued again. Returns `false` if it was abandoned.
     pub(crate) fn requeue(&self) -> bool {
         self.call.stages.at(self.at()) == QuestionStage::Queued
             || self.advance(QuestionStage::Joined, QuestionStage::Queued)
@@ -177,22 +176,22 @@ impl QueuedQuestion {
     }
 }
 
-/// What one turn of a home brought for one shard.
+/// The questions that one turn of a thread's event loop produced for one shard.
 #[derive(Debug)]
 pub(crate) struct CallBatch {
     pub(crate) asks: Vec<QueuedQuestion>,
 }
 
-/// Answers on their way home, grouped so that each home gets one message for all of them.
+/// Collects replies so that each calling thread receives them in one message.
 #[derive(Debug, Default)]
 pub(crate) struct ReplyBuffer {
     answers: Vec<(Inbox, Vec<(ReplyAddress, Reply)>)>,
-    /// How many the answers of one home may be, as far as is known.
+    /// A capacity hint for one thread's replies.
     expected: usize,
 }
 
 impl ReplyBuffer {
-    /// Tells that so many answers come next, most likely for one home.
+    /// Sets the capacity hint for the next replies.
     pub(crate) fn expect(&mut self, answers: usize) {
         self.expected = answers;
     }
@@ -209,7 +208,7 @@ impl ReplyBuffer {
         }
     }
 
-    /// Sends everything.
+    /// Sends all buffered replies.
     pub(crate) fn flush(&mut self) {
         self.expected = 0;
         for (known, answers) in self.answers.drain(..) {
@@ -218,8 +217,7 @@ impl ReplyBuffer {
     }
 }
 
-/// Which lane of the gate a question belongs to: those that end or keep a hold have one that places
-/// can never fill.
+/// A queue of the gate. All other questions use the finish lane, which placements cannot fill.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum GateLane {
     Place,
@@ -251,7 +249,7 @@ impl GateLane {
     }
 }
 
-/// Where a shard sends the answers for one home.
+/// The channel that carries replies to one calling thread.
 #[derive(Debug, Clone)]
 pub(crate) struct Inbox {
     pub(super) sender: mpsc::Sender<Vec<(ReplyAddress, Reply)>>,
@@ -263,10 +261,10 @@ impl Inbox {
     }
 
     pub(crate) fn send(&self, answers: Vec<(ReplyAddress, Reply)>) {
-        // Each message answers a slot that is outstanding, and the channel holds as many messages
-        // as there can be slots: it can only fail when the home's thread has gone.
+        // The channel has room for one message per slot, so sending fails only if the thread has
+        // ended.
         if self.sender.try_send(answers).is_err() {
-            tracing::debug!("answers for a home that has gone are dropped");
+            tracing::debug!("dropping replies for a thread that has ended");
         }
     }
 }

@@ -10,9 +10,8 @@ use crate::planted::{Fault, planted};
 use crate::runtime::Instant;
 
 impl ShardHandle {
-    /// Answers on this thread what memory can: any query that may be stale, and a placement that
-    /// applied state refuses or has granted before. It may only refuse or replay, never grant, and
-    /// says `None` when anything is unclear.
+    /// Answers a local read, or a placement that applied state refuses or replays. Never grants a
+    /// hold, and returns `None` in any doubt.
     pub(crate) fn answer_from_memory(
         &self,
         question: &Question,
@@ -41,8 +40,8 @@ impl ShardHandle {
         Some(reply_at(Outcome::Answered(answer), self.sender.shard, applied))
     }
 
-    /// Answers what needs no turn of the shard's thread: queries other than receipts and, of a
-    /// question that came alone, what memory says. A linearizable one waits for its read index.
+    /// Answers any query except a receipt, which needs the in-flight table. A linearizable question
+    /// first waits for a read index.
     pub(crate) async fn answer_now(&self, asked: &Addressed, deadline: Instant) -> Option<Reply> {
         let (question, consistency) = (&asked.question, asked.consistency);
         if consistency == Consistency::Linearizable

@@ -1,13 +1,12 @@
-//! When memory may answer.
+//! Decides when a leader may answer from memory.
 //!
-//! A refusal, a replay or a `not_found` leaves a leader only if, *checked after the memory was
-//! read*: an entry of this very leadership has been applied here; this leadership was not marked
-//! for transfer; and the last quorum acknowledgement is younger than `pause_after`, which is
-//! shorter than the lease. Then no other leadership can have granted anything that the memory does
-//! not show: a later one is elected only by a quorum that has not heard this one for the length of
-//! a lease, and the acknowledgement is dated by when its message was *sent*. A process that was
-//! stopped for three seconds reads its memory, looks at the clock, and finds the acknowledgement
-//! too old. So does a process whose machine was suspended.
+//! A refusal, replay or `not_found` is sent only if three conditions hold *after the memory was
+//! read*. An entry of this leadership has been applied. The leadership is not marked for transfer.
+//! The last quorum acknowledgement is younger than `pause_after`, which is shorter than the lease.
+//!
+//! No other leader can then have granted anything that the memory lacks. A successor needs a quorum
+//! that has not heard this leader for a whole lease, and an acknowledgement is dated by when its
+//! request was *sent*. A process that was stopped or suspended finds the acknowledgement too old.
 
 use std::time::Duration;
 
@@ -27,20 +26,20 @@ pub(crate) struct Fence {
     lease: Duration,
     /// The leadership that was marked for transfer or for the node's stop.
     closed: Mutex<Option<Closed>>,
-    /// The pause after a quorum that was not fresh.
+    /// The pause that follows a stale quorum.
     pause: Mutex<Option<Pause>>,
-    /// Why this node may not answer at all, by who says so.
+    /// The reason why this node may not answer, per [`FenceCause`].
     barred: Mutex<[Option<PauseReason>; 2]>,
-    /// Who says that this node does not stand for election.
+    /// Whether this node abstains from elections, per [`FenceCause`].
     abstains: Mutex<[bool; 2]>,
 }
 
-/// Who bars a node from answering for a shard. A bar holds until its own cause lifts it.
+/// A cause that stops a node from serving a shard. Each cause is set and cleared independently.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FenceCause {
-    /// The node's part in the cluster ends: its log failed or hangs.
+    /// The node itself is unfit, for example because its log has failed or hangs.
     Node,
-    /// The comparison of digests: the state in memory is not, or may not be, what the log says.
+    /// The digest comparison found that the state in memory may not match the log.
     Digest,
 }
 
@@ -48,9 +47,9 @@ pub enum FenceCause {
 #[derive(Debug, Clone, Copy)]
 struct Closed {
     leadership: LeaderId,
-    /// Its transfer did not happen: it opens with the first acknowledgement of something that was
-    /// sent after this moment. That followed the request of the transfer on the same connections,
-    /// so a quorum keeps the lease again which the request had lifted.
+    /// Set if the transfer did not happen. The gate opens once a quorum acknowledges a message sent
+    /// after this time. That message followed the transfer request on the same connections, so the
+    /// quorum honours the lease again.
     opens_after: Option<Instant>,
 }
 
@@ -61,8 +60,8 @@ impl Closed {
     }
 }
 
-/// A pause, which ends with the second fresh acknowledgement: one may be the last echo of a quorum
-/// that is going.
+/// A pause that ends with the second fresh acknowledgement. A single one could be the last from a
+/// failing quorum.
 #[derive(Debug, Clone, Copy)]
 struct Pause {
     leadership: LeaderId,
@@ -70,11 +69,11 @@ struct Pause {
     fresh: u32,
 }
 
-/// Acknowledgements that end a pause.
+/// The number of acknowledgements that end a pause.
 const FRESH_TO_RESUME: u32 = 2;
 
 impl Pause {
-    /// Takes note of the last acknowledgement and tells whether the pause is over.
+    /// Records the latest acknowledgement and returns whether the pause is over.
     fn is_over(&mut self, leadership: LeaderId, acked: Instant) -> bool {
         if self.leadership != leadership {
             return true;
@@ -105,8 +104,7 @@ impl Fence {
         self.group.leadership()
     }
 
-    /// Closes the gate of the present leadership: what comes after openraft was asked to
-    /// transfer it is for another. Returns the leadership closed.
+    /// Closes the gate of the current leadership before a transfer, and returns that leadership.
     pub(crate) fn close(&self) -> Option<LeaderId> {
         let leadership = self.leadership()?;
         let closed = Closed { leadership: leadership.id, opens_after: None };
@@ -116,8 +114,7 @@ impl Fence {
         Some(leadership.id)
     }
 
-    /// Opens the gate again when a transfer that was asked for did not happen, as soon as a quorum
-    /// has acknowledged something that is sent from now on.
+    /// Reopens the gate after an aborted transfer, once a quorum acknowledges a new message.
     pub(crate) fn reopen(&self, leadership: LeaderId) {
         if let Some(closed) = &mut *self.closed.lock()
             && closed.leadership == leadership
@@ -126,12 +123,12 @@ impl Fence {
         }
     }
 
-    /// Bars this node from answering anything, or lifts the bar of this cause.
+    /// Sets or clears one cause's reason for not answering.
     pub(crate) fn bar(&self, cause: FenceCause, reason: Option<PauseReason>) {
         self.barred.lock()[cause as usize] = reason;
     }
 
-    /// Lets this node stand for election, or not, as far as this cause is concerned.
+    /// Sets whether one cause allows this node to stand for election.
     pub(crate) fn stand(&self, cause: FenceCause, stands: bool) {
         let mut abstains = self.abstains.lock();
         abstains[cause as usize] = !stands;
@@ -142,11 +139,7 @@ impl Fence {
         self.barred.lock().iter().flatten().next().copied()
     }
 
-    /// Tells whether this leadership may propose: it leads, its gate is open, its quorum is fresh.
-    ///
-    /// # Errors
-    ///
-    /// Why not.
+    /// Checks that this node leads with an open gate and a fresh quorum.
     pub(crate) fn may_propose(&self) -> Result<LeaderId, PauseReason> {
         if let Some(reason) = self.barred() {
             return Err(reason);
@@ -161,12 +154,8 @@ impl Fence {
         Ok(leadership.id)
     }
 
-    /// Tells whether an answer may leave that was read from memory *before this call*, at a state
-    /// whose last applied entry is `applied`.
-    ///
-    /// # Errors
-    ///
-    /// Why not.
+    /// Checks that an answer may be sent. The answer must have been read from memory *before this
+    /// call*, at the log position `applied`.
     pub(crate) fn may_answer(&self, applied: Option<LogPosition>) -> Result<LeaderId, PauseReason> {
         let leader = match self.may_propose() {
             Err(PauseReason::QuorumLost) if planted(Fault::StoppedMemory) => {
@@ -182,13 +171,12 @@ impl Fence {
         }
     }
 
-    /// Tells whether this node leads and its quorum is not fresh.
+    /// Returns whether this node leads and its quorum is not fresh.
     pub(crate) fn is_stale(&self) -> bool {
         self.leadership().is_some_and(|leadership| !self.is_fresh(&leadership))
     }
 
-    /// Tells whether this node follows a leader that it has not heard for the length of a lease:
-    /// who leads now, or whether anybody does, is not known here.
+    /// Returns whether this node is a follower that has heard no leader for a whole lease.
     pub(crate) fn leader_is_silent(&self) -> bool {
         self.leadership().is_none() && !self.group.heard_leader_within(self.lease)
     }

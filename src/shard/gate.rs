@@ -1,10 +1,12 @@
-//! The gate: what may be answered from memory, what waits, and what goes into the log.
+//! Decides whether a question is answered from memory, waits, or enters the log.
 //!
-//! Receipts come before stock, always. In this order: a key in flight is joined; applied state
-//! answers (a replay or a refusal), if the fence lets memory answer and no deadline has passed that
-//! it does not know of; only in-flight units in the way parks the question until those entries are
-//! decided, since refusing on units that may yet not commit is not linearizable; otherwise it is
-//! admitted. The gate can be wrong, never unsafe: the ledger checks everything again.
+//! Receipts always come before stock. A question whose key is in flight joins that key. Otherwise
+//! applied state may replay or refuse it, if the fence allows that and the state has missed no
+//! deadline. A question that is blocked only by in-flight units is parked until their entries are
+//! decided: refusing it would not be linearizable, as they may never commit. All others are
+//! admitted.
+//!
+//! A wrong admission is safe, because the ledger checks everything again.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -32,8 +34,7 @@ pub(crate) struct AdmittedCommand {
     pub(crate) claim: InFlightClaim,
 }
 
-/// Questions that are taken at once, and what the state as it is borrowed once says of those that
-/// are placements.
+/// A chunk of questions, and the lookups for its placements, made under one read lock.
 #[derive(Debug, Default)]
 pub(crate) struct Intake {
     asks: Vec<QueuedQuestion>,
@@ -43,7 +44,7 @@ pub(crate) struct Intake {
 }
 
 impl Intake {
-    /// Finds out what the ledger says of the placements.
+    /// Looks up all placements of the chunk in the ledger.
     fn prefetch(&mut self, ledger: &Ledger) {
         let Intake { asks, seen, keys, foreseen } = self;
         let places: SmallVec<[_; LOOKED_AT_MAX]> =
@@ -61,7 +62,7 @@ impl Intake {
     }
 }
 
-/// One shard's gate. Belongs to the shard's single writer.
+/// One shard's gate, owned by its batcher.
 #[derive(Debug)]
 pub(crate) struct Gate {
     pub(crate) shard: ShardId,
@@ -73,19 +74,19 @@ pub(crate) struct Gate {
     pub(crate) places: VecDeque<AdmittedCommand>,
     pub(crate) finishes: VecDeque<AdmittedCommand>,
     pub(crate) parked: VecDeque<QueuedQuestion>,
-    /// How many of the parked are places: they never fill what the others may take.
+    /// The number of parked placements. They have a limit separate from other questions.
     pub(crate) parked_places: usize,
     pub(crate) park_max: usize,
-    /// A claim was given back since the parked were judged.
+    /// Whether a claim was released since the parked questions were last retried.
     pub(crate) has_released: bool,
     pub(crate) out: ReplyBuffer,
-    /// Room for what is taken at once.
+    /// A reusable buffer.
     pub(crate) intake: Intake,
-    /// Questions that left each lane since that was last told to the meter.
+    /// The number of questions that left each lane since the last meter update.
     pub(crate) left: Lanes<u64>,
 }
 
-/// What the gate makes of a question.
+/// The gate's decision on a question.
 enum GateDecision {
     Reply(Reply),
     Join(FlightKey),
@@ -114,7 +115,7 @@ impl Gate {
         }
     }
 
-    /// Takes many in. The state is borrowed for a few at a time: others wait for it.
+    /// Answers, joins, parks or admits each question. Works in chunks to keep the read lock short.
     pub(crate) fn take_all(&mut self, asks: impl IntoIterator<Item = QueuedQuestion>) {
         let replica = Arc::clone(&self.replica);
         let mut asks = asks.into_iter();
@@ -168,7 +169,7 @@ impl Gate {
         }
     }
 
-    /// Lets a question wait for the entries whose units stand in its way.
+    /// Parks a question until the entries that block it are decided.
     fn park(&mut self, ask: QueuedQuestion) {
         let is_place = ask.lane() == GateLane::Place;
         let lane =
@@ -190,7 +191,7 @@ impl Gate {
         *self.left.of_mut(lane) += 1;
     }
 
-    /// Sends the answers that are ready, and tells the meter who has left.
+    /// Updates the meter and sends the buffered replies.
     pub(crate) fn flush_replies(&mut self) {
         for lane in [GateLane::Place, GateLane::Finish] {
             self.meter.leave(lane, std::mem::take(self.left.of_mut(lane)));
@@ -198,11 +199,11 @@ impl Gate {
         self.out.flush();
     }
 
-    /// Makes an answer ready to go home.
+    /// Buffers a reply.
     pub(crate) fn answer(&mut self, ask: &QueuedQuestion, reply: Reply) {
         self.leave(ask.lane());
         if ask.is_wanted() {
-            // Else its home has answered, and counted.
+            // The caller's thread has already counted an abandoned question.
             self.meter.count_failure(&reply.outcome);
         }
         self.out.push(ask, reply);
@@ -231,7 +232,7 @@ impl Gate {
             Err(reason) => GateDecision::Reply(Reply::paused(reason)),
         };
         match foreseen.unwrap_or_else(|| command.foreseen_by(&state.ledger)) {
-            // The next entry brings the time or the new rules, and the answer.
+            // The next entry applies the current time or rules, and answers the command.
             Foreseen::Answer(_) if self.replica.is_outdated(state) => admit(&Demand::default()),
             Foreseen::Answer(answer) => match self.fence.may_answer(applied) {
                 Ok(_) => {
@@ -251,7 +252,7 @@ impl Gate {
         }
     }
 
-    /// Answers what must know the keys in flight: receipts.
+    /// Answers a query. A receipt query first checks the keys in flight.
     fn query(&self, query: &Query, consistency: Consistency, state: &AppliedState) -> Reply {
         if let Query::Receipt(scope) = query
             && flight_key(&state.ledger, Scope::Placing(scope.borrowed()))
@@ -262,8 +263,8 @@ impl Gate {
         fenced_reply(state.ledger.query(query), state.applied, &self.fence, self.shard, consistency)
     }
 
-    /// Judges again everything that was parked, in the order in which it came, once something that
-    /// may have been in its way is decided: else it would wait for entries that are not there.
+    /// Retries all parked questions in order of arrival if a claim was released. Otherwise they
+    /// could wait for entries that no longer exist.
     pub(crate) fn unpark(&mut self) {
         if std::mem::take(&mut self.has_released) {
             let parked = self.take_parked();
@@ -271,7 +272,7 @@ impl Gate {
         }
     }
 
-    /// Sheds what has waited too long and is not proposed.
+    /// Sheds queued and parked questions that have waited too long.
     pub(crate) fn shed_old(&mut self, is_old: impl Fn(&QueuedQuestion) -> bool) {
         for lane in [GateLane::Place, GateLane::Finish] {
             while let Some(old) = self.queue(lane).pop_front_if(|next| is_old(&next.ask)) {
@@ -293,7 +294,7 @@ impl Gate {
         }
     }
 
-    /// Ends a claim, and judges again those who waited for its key.
+    /// Releases a claim and retries the questions that joined its key.
     pub(crate) fn settle(&mut self, claim: &InFlightClaim) {
         self.has_released = true;
         for ask in self.in_flight.give_back(claim, &self.filter) {
@@ -305,7 +306,7 @@ impl Gate {
         }
     }
 
-    /// Answers everything that is not proposed with the reason why nothing is granted here.
+    /// Rejects every question that has not been proposed.
     pub(crate) fn reject_queued(&mut self, reason: PauseReason) {
         let queued = self.finishes.drain(..).chain(self.places.drain(..)).collect::<Vec<_>>();
         for AdmittedCommand { ask, claim } in queued {
@@ -321,17 +322,17 @@ impl Gate {
     }
 }
 
-/// Whether a fault is planted that refuses what units in flight stand in the way of.
+/// Returns whether a planted fault refuses a question that should be parked.
 fn refuses_in_flight(own_key_is_in_flight: bool) -> bool {
     planted(Fault::RefusesInFlight) || own_key_is_in_flight && planted(Fault::KeyNotJoined)
 }
 
-/// Names the scope of a command's key.
+/// Returns the in-flight key of an idempotency scope.
 pub(crate) fn flight_key(ledger: &Ledger, scope: Scope<'_>) -> Option<FlightKey> {
     FlightKey::of(scope, &mut ledger.key_names())
 }
 
-/// Makes an answer that rests on applied state.
+/// Builds a reply that is based on the state at `applied`.
 pub(crate) fn reply_at(outcome: Outcome, shard: ShardId, applied: Option<LogPosition>) -> Reply {
     let commit = |at: LogPosition| CommitPoint { shard, leader: at.leader, index: at.index };
     let commit = applied.map(|at| Arc::new(commit(at)));
@@ -357,8 +358,8 @@ pub(super) fn fenced_reply(
     }
 }
 
-/// Tells, of a command whose entry is decided without an answer, what applied state shows of its
-/// key: what it made, or that the key is void or another's. `None`: the key left no trace.
+/// Recovers the answer to a decided command from the receipt of its key. Returns `None` if the key
+/// has no receipt.
 pub(crate) fn receipt_of(
     replica: &Replica,
     command: &PackedCommand,
@@ -369,7 +370,7 @@ pub(crate) fn receipt_of(
     if shows_receipt(&foreseen) {
         return Some((foreseen, applied));
     }
-    // A hold that has ended since is refused by its end; what the caller asked for was granted.
+    // A replay is refused if the hold has ended since, but this placement did succeed.
     let Scope::Placing(scope) = command.scope() else { return None };
     if !command.is_place() {
         return None;
@@ -379,7 +380,7 @@ pub(crate) fn receipt_of(
     Some((Answer::Hold { hold, replayed: true }, applied))
 }
 
-/// Tells whether an answer foreseen from applied state rests on a receipt of the command's own key.
+/// Returns whether a predicted answer is based on a receipt of the command's own key.
 fn shows_receipt(answer: &Answer) -> bool {
     match answer {
         Answer::Placed(_) | Answer::Hold { .. } | Answer::Voided { .. } => true,

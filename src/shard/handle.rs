@@ -1,4 +1,4 @@
-//! Opening a shard on its runtime, and what the steward may ask of it.
+//! Opens a shard, and gives the rest of the node access to it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use crate::ledger::{NodeId, PauseReason, SchemaVersion, ShardId, UnixMs};
 use crate::raft::{Group, Replica};
 use crate::runtime;
 
-/// One shard, opened: the router's way in, and the steward's.
+/// A shared handle to an open shard.
 #[derive(Debug, Clone)]
 pub struct ShardHandle {
     pub(crate) group: Group,
@@ -37,17 +37,17 @@ pub struct ShardHandle {
     preference: Arc<Preference>,
 }
 
-/// Who is meant to lead a shard, and how often this node has handed it over to that one.
+/// A shard's preferred leader, and the number of handovers from this node to it.
 #[derive(Debug, Default)]
 struct Preference {
-    /// The node's id; 0 while nobody has said.
+    /// The node's id, or 0 if not set.
     node: AtomicU64,
     homecomings: AtomicU64,
 }
 
 /// Starts a shard's gate and batcher on this thread's runtime.
 ///
-/// `abstaining` is shared with whoever hears from the other members.
+/// The task that polls the other members keeps `abstaining` up to date.
 pub fn open_shard(
     group: Group,
     limits: ShardLimits,
@@ -59,7 +59,7 @@ pub fn open_shard(
     handle
 }
 
-/// Puts a shard together; nothing runs yet.
+/// Builds the parts of a shard without starting them.
 pub(super) fn assemble(
     group: Group,
     limits: ShardLimits,
@@ -94,67 +94,67 @@ pub(super) fn assemble(
 }
 
 impl ShardHandle {
-    /// Returns which shard it is.
+    /// Returns the shard's id.
     pub fn shard(&self) -> ShardId {
         self.sender.shard
     }
 
-    /// Takes note of the schema version that the cluster writes now.
+    /// Records the schema version that the cluster writes.
     pub fn write_as(&self, version: SchemaVersion) {
         self.replica.schema.raise(version);
     }
 
-    /// Returns its Raft group.
+    /// Returns the Raft group.
     pub fn group(&self) -> &Group {
         &self.group
     }
 
-    /// Returns its state in memory.
+    /// Returns the in-memory state.
     pub fn replica(&self) -> &Arc<Replica> {
         &self.replica
     }
 
-    /// Tells whether this node leads it with a fresh quorum and an open gate.
+    /// Returns whether this node leads with a fresh quorum and an open gate.
     pub fn leads(&self) -> bool {
         self.fence.may_propose().is_ok()
     }
 
-    /// Bars this node from answering for the shard, or lifts the bar of this cause.
+    /// Sets or clears one cause's reason for not answering.
     pub fn bar(&self, cause: FenceCause, reason: Option<PauseReason>) {
         self.fence.bar(cause, reason);
     }
 
-    /// Lets this node stand for the shard's election, or not, as far as this cause is concerned.
+    /// Sets whether one cause allows this node to stand for election.
     pub fn stand(&self, cause: FenceCause, stands: bool) {
         self.fence.stand(cause, stands);
     }
 
-    /// Sheds new placements from now on, or takes them again.
+    /// Starts or stops shedding new placements.
     pub fn shed_places(&self, sheds: bool) {
         self.meter.shed_places(sheds);
     }
 
-    /// Tells whether this node is the leader, with or without a fresh quorum or an open gate.
+    /// Returns whether this node is the leader, with or without a fresh quorum or an open gate.
     pub fn is_leader(&self) -> bool {
         self.fence.leadership().is_some()
     }
 
-    /// Tells whether nobody is known to lead it: this node does not, and hears no leader.
+    /// Returns whether this node neither leads nor has heard a leader within the lease.
     pub fn is_leaderless(&self) -> bool {
         self.fence.leader_is_silent()
     }
 
-    /// Changes what is told of the comparison of digests.
+    /// Updates the reported status of the digest comparison.
     pub fn note_digests(&self, change: impl FnOnce(&mut DigestStatus)) {
         change(&mut self.digests.lock());
     }
 
-    /// Says which node is meant to lead this shard when all is well.
+    /// Records the preferred leader, for status reports.
     pub fn prefer(&self, node: NodeId) {
         self.preference.node.store(node.0, Ordering::Relaxed);
     }
 
-    /// Counts that this node has handed the shard to the one that is meant to lead it.
+    /// Counts a handover to the preferred leader.
     pub fn count_homecoming(&self) {
         self.preference.homecomings.fetch_add(1, Ordering::Relaxed);
     }
@@ -164,14 +164,14 @@ impl ShardHandle {
         self.replica.read().time()
     }
 
-    /// Returns how it is.
+    /// Returns the shard's status.
     pub fn status(&self) -> ShardStatus {
         let state = self.group.state();
         let checkpoints = self.group.checkpoints();
         let checkpoint = checkpoints.current().and_then(|(_, header)| header.state.position);
         let bytes = checkpoints.bytes_on_disk().map(|[a, b]| a + b).unwrap_or_default();
         let read = self.replica.read();
-        // A leader that has not applied its whole log yet serves nobody.
+        // A leader counts as paused until it has applied its whole log.
         let paused = match self.fence.may_answer(read.applied) {
             Ok(_) => None,
             Err(reason) if self.fence.leadership().is_some() => Some(reason),
@@ -212,13 +212,13 @@ impl ShardHandle {
     }
 }
 
-/// Members that do not stand for election, as they say themselves: their clock is wild, their disk
-/// hangs, or they are about to stop. Leadership is never handed to one of them.
+/// The members that report not standing for election, because of a wrong clock, a hung disk or a
+/// shutdown. Leadership is never handed to them.
 #[derive(Debug, Clone, Default)]
 pub struct Abstaining(Arc<RwLock<BTreeSet<NodeId>>>);
 
 impl Abstaining {
-    /// Notes whether a member stands.
+    /// Records whether a member stands for election.
     pub fn note(&self, node: NodeId, stands: bool) {
         if self.0.read().contains(&node) == stands {
             let mut nodes = self.0.write();
@@ -230,7 +230,7 @@ impl Abstaining {
         }
     }
 
-    /// Tells whether a member abstains.
+    /// Returns whether a member abstains.
     pub fn has(&self, node: NodeId) -> bool {
         self.0.read().contains(&node)
     }

@@ -1,9 +1,8 @@
-//! Handing leadership over without a pause in the sale.
+//! Transfers leadership without pausing sales.
 //!
-//! The gate closes before openraft is asked: from that moment the old leadership answers nothing
-//! from memory, since the new one may grant. Leadership goes only to a voter that can win: one that
-//! answered within two heartbeats and lacks nothing of the log; a transfer to another stops
-//! heartbeats and proposals for most of a second.
+//! The gate closes before openraft starts the transfer, because the new leader may grant from then
+//! on. The successor must be able to win: it has responded within two heartbeats and has the whole
+//! log. A transfer to any other voter stops heartbeats and proposals for most of a second.
 
 use std::time::Duration;
 
@@ -13,11 +12,11 @@ use super::handle::ShardHandle;
 use crate::ledger::{LeaderId, NodeId};
 use crate::runtime;
 
-/// How long a transfer may take before the gate opens again.
+/// The time after which an unfinished transfer makes the leader step down.
 const TRANSFER_MAX: Duration = Duration::from_secs(1);
-/// How long it may take until the next leader lacks nothing.
+/// The time that the successor has to receive the whole log.
 const CATCH_UP_MAX: Duration = Duration::from_millis(250);
-/// How often it is looked whether the transfer happened.
+/// The polling interval during a handover.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 impl ShardHandle {
@@ -38,37 +37,36 @@ impl ShardHandle {
         voters
     }
 
-    /// Hands leadership of this shard to `to`, or to whoever can win; does nothing when this node
-    /// does not lead.
+    /// Hands leadership to `to`, or to any eligible voter. Does nothing unless this node leads.
     ///
     /// # Errors
     ///
-    /// Words, when nobody can win (the gate is open again then) or the transfer did not happen (the
-    /// gate stays closed for this leadership, which openraft has ended).
+    /// Fails if no voter is eligible; the gate then reopens. Also fails if the transfer does not
+    /// complete; the gate then stays closed, because openraft has ended this leadership.
     pub async fn hand_over(&self, own: NodeId, to: Option<NodeId>) -> Result<(), String> {
         if self.fence.leadership().is_none() {
             return Ok(());
         }
         if self.successors(own, false).is_empty() {
-            return Err("no voter that stands has answered within two heartbeats".to_owned());
+            return Err("no eligible voter has answered within two heartbeats".to_owned());
         }
         let kept = self.group.keep_members();
-        let _kept = kept.ok_or_else(|| "a change of the members is under way".to_owned())?;
+        let _kept = kept.ok_or_else(|| "a membership change is in progress".to_owned())?;
         let Some(closed) = self.fence.close() else { return Ok(()) };
         let mut gate = ReopenGuard { fence: &self.fence, leadership: closed, is_armed: true };
         let Some(to) = self.caught_up(own, to).await else {
             return Err(match to {
                 Some(to) => format!(
-                    "node {to} cannot take it: it has not answered within two heartbeats, or lacks \
-                     entries still after {} ms",
+                    "node {to} cannot take over: it has not answered within two heartbeats, or \
+                     still lacks entries after {} ms",
                     CATCH_UP_MAX.as_millis()
                 ),
                 None => "no voter has caught up in time".to_owned(),
             });
         };
         let asked = self.group.transfer_to(to).await;
-        // Once asked, openraft takes no entry of this leadership any more, whatever comes of the
-        // transfer: the gate stays closed for it, and opens for whoever leads next.
+        // After a transfer request openraft accepts no more entries from this leadership, whatever
+        // the result. The gate therefore stays closed for it.
         gate.is_armed = asked.is_err();
         let deadline = runtime::now() + TRANSFER_MAX;
         while asked.is_ok() && runtime::now() < deadline {
@@ -79,29 +77,29 @@ impl ShardHandle {
             runtime::sleep(POLL_INTERVAL).await;
         }
         asked?;
-        tracing::warn!(shard = %self.sender.shard, %to, "leadership was not taken: it is given up");
+        tracing::warn!(shard = %self.sender.shard, %to, "handover timed out: stepping down");
         self.group.step_down(closed.term, to).await?;
         Err(format!("node {to} did not take the leadership"))
     }
 
-    /// Ends this node's leadership for whoever is elected next, which may be this node again: for
-    /// one that cannot do its work and that nobody can take. Nobody leads the shard until then.
-    /// `vote` gets this node's vote in the next term, whether it stands or not.
+    /// Steps down and forces an election, which this node may win again. Use this when a leadership
+    /// must end and has no successor. `vote` receives this node's vote in the next term, whether it
+    /// stands or not.
     ///
     /// # Errors
     ///
-    /// Words, when this node leads on: its gate opens again then.
+    /// Fails if this node remains the leader. The gate then reopens.
     pub async fn give_up(&self, vote: NodeId) -> Result<(), String> {
         let kept = self.group.keep_members();
-        let _kept = kept.ok_or_else(|| "a change of the members is under way".to_owned())?;
+        let _kept = kept.ok_or_else(|| "a membership change is in progress".to_owned())?;
         let Some(closed) = self.fence.close() else { return Ok(()) };
-        // What was proposed before may be appended in between: then openraft leads on.
+        // If an earlier proposal is appended meanwhile, openraft keeps the leadership.
         let _gate = ReopenGuard { fence: &self.fence, leadership: closed, is_armed: true };
         self.group.step_down(closed.term, vote).await
     }
 
-    /// Waits, with the gate closed, until somebody (`to`, if named) lacks nothing of the log:
-    /// nothing new is appended, so that is soon or not at all.
+    /// Waits until `to`, or any voter, has the whole log. The gate is closed, so the log does not
+    /// grow.
     async fn caught_up(&self, own: NodeId, to: Option<NodeId>) -> Option<NodeId> {
         let deadline = runtime::now() + CATCH_UP_MAX;
         loop {
@@ -117,12 +115,11 @@ impl ShardHandle {
         }
     }
 
-    /// Hands leadership to `rather` if that one can win, and to whoever else can if it cannot: so
-    /// that it is not moved twice.
+    /// Hands leadership to `rather` if possible, which saves a second move, or else to any voter.
     ///
     /// # Errors
     ///
-    /// Words, when nobody can win or it did not happen.
+    /// Fails like [`Self::hand_over`].
     pub async fn hand_over_rather(
         &self,
         own: NodeId,
@@ -137,15 +134,13 @@ impl ShardHandle {
         self.hand_over(own, None).await
     }
 
-    /// Tells whether `to` could take the leadership now: it is a voter that answered within two
-    /// heartbeats and lacks nothing.
+    /// Returns whether `to` is a voter that responded within two heartbeats and has the whole log.
     pub fn could_lead(&self, own: NodeId, to: NodeId) -> bool {
         self.successors(own, true).contains(&to)
     }
 }
 
-/// Opens a gate again that was closed for a transfer which was never asked for, also when whoever
-/// wanted it went away.
+/// Reopens the gate if the transfer was never requested, even if the future is dropped.
 struct ReopenGuard<'a> {
     fence: &'a Fence,
     leadership: LeaderId,

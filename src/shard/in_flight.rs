@@ -1,7 +1,7 @@
-//! What is in flight: keys whose outcome is not decided, and the units that they would take.
+//! Tracks the keys and units of commands whose outcome is undecided.
 //!
-//! A key leaves only when its entry is applied here, or an entry of a greater leader id is (then
-//! the receipt decides); never because a deadline passed or a client went away.
+//! A proposed key is released only when its entry, or an entry of a greater leader id, is applied
+//! on this node. A timeout or a disconnected client never releases it.
 
 use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasherDefault, Hasher};
@@ -16,13 +16,12 @@ use crate::ledger::{
     BucketId, BucketRef, Demand, HoldId, ItemNumber, KeyNames, NameRef, Scope, Seen, ShardId,
 };
 
-/// Names a command's idempotency scope by a hash of it. Two commands with one name are mostly one
-/// operation, so only one of them may be in flight: the other waits for its outcome, and is judged
-/// by itself then.
+/// The hash of a command's idempotency scope. Only one command per hash may be in flight. Another
+/// waits for its outcome and is then checked on its own, so collisions are harmless.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) struct FlightKey(NonZeroU64);
 
-/// Passes through a number that is a hash already, and spreads small ones.
+/// A cheap hasher for keys that are hashes or small integers.
 #[derive(Debug, Default)]
 pub(crate) struct PassThroughHasher(u64);
 
@@ -48,7 +47,7 @@ impl Hasher for PassThroughHasher {
 
 type PassThrough = BuildHasherDefault<PassThroughHasher>;
 
-/// The parts of a scope in a row, to be hashed in one go. Sound scopes fit without an allocation.
+/// A scope serialised for hashing. A valid scope fits without allocation.
 struct ScopeBytes(SmallVec<[u8; 704]>);
 
 impl ScopeBytes {
@@ -56,7 +55,7 @@ impl ScopeBytes {
         ScopeBytes(SmallVec::from_slice(&[kind]))
     }
 
-    /// Adds a part with its length, so that parts cannot run into each other.
+    /// Appends a part with its length, which keeps the encoding unambiguous.
     fn part(&mut self, part: &str) -> &mut ScopeBytes {
         self.0.extend_from_slice(&(part.len() as u64).to_le_bytes());
         self.0.extend_from_slice(part.as_bytes());
@@ -83,13 +82,13 @@ impl ScopeBytes {
 }
 
 impl FlightKey {
-    /// Names a placing key by its hash ([`KeyNames`]).
+    /// Wraps the hash of a placement's key.
     pub(crate) fn placing(hash: u64) -> FlightKey {
         FlightKey(never_zero(hash))
     }
 
-    /// Names a scope in which only one command may be in flight; `None` for those that need none,
-    /// because the ledger answers a second copy by state.
+    /// Hashes a scope. Returns `None` for commands whose duplicates the ledger detects from its
+    /// state.
     pub(crate) fn of<'s>(scope: Scope<'s>, names: &mut KeyNames<'_, 's>) -> Option<FlightKey> {
         Some(match scope {
             Scope::Placing(scope) => FlightKey::placing(names.of(scope, Seen::default())),
@@ -101,8 +100,8 @@ impl FlightKey {
     }
 }
 
-/// Lets a thread that is not the shard's ask whether a key may be in flight: counts by hash, so a
-/// `false` is certain and a `true` is a maybe.
+/// A counting filter through which other threads check whether a key is in flight. It has false
+/// positives but no false negatives.
 #[derive(Debug)]
 pub(crate) struct InFlightFilter {
     cells: Box<[AtomicU32]>,
@@ -119,25 +118,26 @@ impl InFlightFilter {
         &self.cells[key.0.get() as usize % self.cells.len()]
     }
 
-    /// Changes the count of a key. Only the shard's own thread does, so it needs no exchange.
+    /// Updates a key's count. Only the shard's thread writes, so a load and a store suffice.
     fn change(&self, key: FlightKey, change: impl FnOnce(u32) -> u32) {
         let cell = self.cell(key);
         cell.store(change(cell.load(Ordering::Relaxed)), Ordering::Release);
     }
 
-    /// Tells whether the key may be in flight.
+    /// Returns whether the key may be in flight.
     pub(crate) fn may_hold(&self, key: FlightKey) -> bool {
         self.cell(key).load(Ordering::Acquire) > 0
     }
 }
 
-/// What one admitted command keeps in flight.
+/// The key and units that one admitted command reserves.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct InFlightClaim {
     key: Option<FlightKey>,
     buyer: Option<BuyerHash>,
     quantity: u64,
-    /// The bucket in parts: whole it takes twice the room, and thousands are in flight.
+    /// The bucket is stored in two fields to halve its size, since thousands of claims are in
+    /// flight.
     item: ItemNumber,
     bucket: Option<(ShardId, BucketId)>,
 }
@@ -158,15 +158,15 @@ impl InFlightClaim {
     }
 }
 
-/// A hash of a buyer whose count is limited.
+/// The hash of a buyer who is subject to a limit.
 type BuyerHash = NonZeroU64;
 
 fn never_zero(hash: u64) -> NonZeroU64 {
     NonZeroU64::new(hash).unwrap_or(NonZeroU64::MIN)
 }
 
-/// Units in flight by bucket. A sale is of one bucket for many commands in a row, so the one asked
-/// for last lies apart from the others.
+/// In-flight units per bucket. Consecutive commands usually share a bucket, so the most recent one
+/// is kept outside the map.
 #[derive(Debug, Default)]
 struct UnitsByBucket {
     recent: Option<(BucketRef, u64)>,
@@ -200,14 +200,14 @@ impl UnitsByBucket {
 #[derive(Debug, Default)]
 pub(crate) struct InFlightTable {
     keys: HashSet<FlightKey, PassThrough>,
-    /// Those who wait for the outcome of a key, if any do.
+    /// The questions that wait for each key's outcome.
     joined: HashMap<FlightKey, Vec<QueuedQuestion>, PassThrough>,
     units: UnitsByBucket,
     buyers: HashMap<BuyerHash, u64, PassThrough>,
 }
 
 impl InFlightTable {
-    /// Tells whether a key is in flight.
+    /// Returns whether a key is in flight.
     #[inline]
     pub(crate) fn holds(&self, key: FlightKey) -> bool {
         self.keys.contains(&key)
@@ -231,7 +231,7 @@ impl InFlightTable {
             && demand.buyer.is_none_or(|(buyer, left)| fits(left, claimed_by(buyer)))
     }
 
-    /// Takes what an admitted command claims.
+    /// Records the claim of an admitted command.
     pub(crate) fn take(&mut self, claim: &InFlightClaim, filter: &InFlightFilter) {
         if let Some(key) = claim.key {
             filter.change(key, |count| count + 1);
@@ -245,7 +245,7 @@ impl InFlightTable {
         }
     }
 
-    /// Gives a claim back, since its command is decided, and returns those who waited for it.
+    /// Releases the claim of a decided command, and returns the questions that joined its key.
     pub(crate) fn give_back(
         &mut self,
         claim: &InFlightClaim,

@@ -1,13 +1,13 @@
-//! The stamp of an entry: ledger time as the leader proposes it.
+//! Computes the ledger time with which a leader stamps its entries.
 //!
-//! A leadership begins with the last applied ledger time plus the monotonic time since that stamp
-//! came here. From then on it goes by its own stamps and by when it made them, not by when
-//! they were applied: an entry that follows the one before as soon as that commits would otherwise
-//! lose the time of every commit, and time would all but stand still under load. It is slewed
-//! towards the wall clock by at most 1 %. So no jump of one clock expires everybody's holds or
-//! freezes expiry. The wall clock is followed at once only when there is no monotonic base (nothing
-//! was stamped since the start, as after a stop of the whole cluster), and only when a majority of
-//! the members' clocks agrees. Monotonic time here includes suspensions of the machine.
+//! A leadership starts from the last applied stamp plus the monotonic time since that stamp
+//! arrived. It then counts from when it made its own stamps, not from when they were applied.
+//! Otherwise the duration of each commit would be lost, and time would nearly stop under load.
+//!
+//! Time is slewed towards the wall clock by at most 1 %, so a clock jump neither expires all holds
+//! nor freezes expiry. It jumps to the wall clock only if there is no monotonic base, as after a
+//! restart of the whole cluster, and a majority of the members' clocks agrees. Monotonic time
+//! includes suspensions of the machine.
 
 use std::time::Duration;
 
@@ -15,39 +15,38 @@ use crate::ledger::{LeaderId, UnixMs};
 use crate::planted::{Fault, planted};
 use crate::runtime::{Instant, suspend};
 
-/// Time is slewed by one part in so many.
+/// The maximum slew is the elapsed time divided by this.
 const SLEW_PART: u64 = 100;
-/// How long a leader without a monotonic base waits for a majority of the clocks before it goes on
-/// from applied time. Two rounds of asking the others take less than half of it.
+/// The time that a leader without a monotonic base waits for clock agreement before it continues
+/// from applied time. Two polls of the other clocks take less than half of it.
 const CLOCK_WAIT_MAX: Duration = Duration::from_secs(3);
 
-/// A moment of ledger time and when that was here.
+/// A ledger time and the corresponding local instant.
 #[derive(Debug, Clone, Copy)]
 struct Anchor {
-    /// Microseconds: what is left of a millisecond adds up.
+    /// In microseconds, so that fractions of a millisecond accumulate.
     us: u64,
     at: Instant,
-    /// Whether it came from entries or from agreed clocks, and not from where time stood still.
+    /// Whether the time comes from entries or agreed clocks, rather than from stale applied time.
     is_reliable: bool,
 }
 
-/// Proposes stamps for one leadership after another.
+/// Produces the stamps of successive leaderships.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct StampSource {
     leader: Option<LeaderId>,
     anchor: Option<Anchor>,
     last: UnixMs,
-    /// Since when this leadership has had neither a base nor a wall clock to go by.
+    /// The start of this leadership's wait for a time source.
     waiting_since: Option<Instant>,
 }
 
 impl StampSource {
-    /// Proposes the stamp of an entry of this leadership; `None`: there is nothing to go by yet,
-    /// ask again.
+    /// Returns the next stamp, or `None` while there is no time source.
     ///
-    /// `applied` is applied ledger time, `stamped` the stamp applied last and when that was here
-    /// (not that of an entry which was in the log at the start: its moment is not known), `wall`
-    /// the wall clock if a majority of the members' clocks agrees with it.
+    /// `applied` is the applied ledger time. `stamped` is the last applied stamp and its arrival
+    /// time, which is unknown for entries recovered at startup. `wall` is the wall clock, if a
+    /// majority of the members' clocks agrees with it.
     pub(crate) fn stamp(
         &mut self,
         leader: LeaderId,
@@ -72,8 +71,8 @@ impl StampSource {
         Some(self.last)
     }
 
-    /// Tells whether a leader with nothing to go by waits for the others' clocks. A ledger without
-    /// any time has no other than the wall clock's.
+    /// Returns whether to keep waiting for clock agreement. A new ledger has no other time source
+    /// and always waits.
     fn should_wait(&mut self, now: Instant, applied: UnixMs) -> bool {
         let since = *self.waiting_since.get_or_insert(now);
         applied == UnixMs(0) || now <= since || now - since < CLOCK_WAIT_MAX
@@ -84,7 +83,7 @@ fn us(ms: UnixMs) -> u64 {
     ms.0.saturating_mul(1_000)
 }
 
-/// Follows agreed clocks at once, never back.
+/// Jumps forward to the agreed wall clock, if there is one.
 fn jump_to_wall(anchor: Anchor, wall: Option<UnixMs>) -> Anchor {
     match wall {
         Some(wall) => Anchor { us: anchor.us.max(us(wall)), is_reliable: true, ..anchor },
@@ -162,7 +161,7 @@ mod tests {
             let mut source = StampSource::default();
             let (mut applied, mut stamped) = (at(0), Some((at(0), begin)));
             for entry in 0..1_000 {
-                // Each entry is proposed in the moment in which the one before is applied.
+                // Each entry is proposed just as the previous one is applied.
                 let now = begin + Duration::from_micros(2_500 * entry);
                 let stamp = source.stamp(OWN, now, applied, stamped, None).expect("a base");
                 let applied_at = now + Duration::from_micros(2_500);
@@ -200,8 +199,7 @@ mod tests {
         });
     }
 
-    /// Found on a real cluster: 1,995 of 2,000 holds could be confirmed up to 20 ms after their
-    /// deadline, since each entry lost the time of its commit, and what is below a millisecond.
+    /// Losing commit durations or fractions of a millisecond would let expired holds be confirmed.
     #[test]
     fn time_passes_under_load_as_it_does_without() {
         let start = crate::runtime::now();
@@ -211,7 +209,7 @@ mod tests {
         for n in 1..=10_000_u32 {
             let now = start + step * n;
             let stamp = source.stamp(leader(1), now, applied.0, Some(applied), None);
-            // It is applied just before the next one is stamped.
+            // Each entry is applied just before the next one is stamped.
             applied = (stamp.expect("there is a base"), now + Duration::from_micros(690));
         }
         assert_eq!(applied.0, at(7_000));
@@ -245,7 +243,7 @@ mod tests {
         let stamped = Some((at(0), begun));
         let stamp = old.stamp(leader(1), later(begun, 9_000), at(0), stamped, None);
         assert_eq!(stamp, Some(at(9_000)));
-        // The entry of 9,000 was lost with its leader; a follower applied only the one of 0.
+        // The entry stamped 9,000 was lost with its leader. The follower applied only stamp 0.
         let stamp = new.stamp(leader(2), later(begun, 9_700), at(0), stamped, None);
         assert_eq!(stamp, Some(at(9_700)), "the time between elections has passed as well");
     }
@@ -256,7 +254,7 @@ mod tests {
         let now = crate::runtime::now();
         let hour = 3_600_000;
         assert_eq!(source.stamp(leader(1), now, at(0), None, Some(at(hour))), Some(at(hour)));
-        // A wall clock that is behind takes nothing back.
+        // A slow wall clock does not move time back.
         let mut source = StampSource::default();
         assert_eq!(source.stamp(leader(1), now, at(hour), None, Some(at(0))), Some(at(hour)));
     }
@@ -272,8 +270,7 @@ mod tests {
         let now = later(begun, 4_000);
         let base = Some((at(0), later(begun, 3_000)));
         assert_eq!(source.stamp(leader(1), now, at(0), base, None), Some(at(1_000)));
-        // Its base was none, so it follows the others' clocks at once when they agree, and only
-        // once.
+        // Without a reliable base, time jumps to the agreed clock exactly once.
         assert_eq!(source.stamp(leader(1), now, at(0), base, Some(at(60_000))), Some(at(60_000)));
         let base = Some((at(60_000), now));
         let far = source.stamp(leader(1), later(now, 100), at(60_000), base, Some(at(900_000)));

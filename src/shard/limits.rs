@@ -2,32 +2,32 @@
 
 use std::time::Duration;
 
-/// The bounds of a shard's gate and batcher.
+/// The limits of a shard's gate and batcher.
 #[derive(Debug, Clone, Copy)]
 pub struct ShardLimits {
-    /// How old the last quorum acknowledgement may be before the shard pauses.
+    /// The shard pauses when its last quorum acknowledgement reaches this age.
     pub pause_after: Duration,
-    /// The most bytes of one entry.
+    /// The maximum size of an entry, in bytes.
     pub entry_bytes_max: usize,
-    /// Entries in flight.
+    /// The maximum number of entries in flight.
     pub entries_in_flight_max: usize,
-    /// Questions that may wait, in both lanes together.
+    /// The maximum number of waiting questions in both lanes together.
     pub queue_max: usize,
-    /// Of those, places that placements can never take.
+    /// The part of `queue_max` that placements cannot use.
     pub finish_lane: usize,
-    /// The longest that a question may wait for its entry.
+    /// The maximum time that a question waits to be proposed.
     pub queue_age_max: Duration,
-    /// Questions that may be parked.
+    /// The maximum number of parked questions per lane.
     pub park_max: usize,
-    /// How long a follower goes by a leader that it does not hear.
+    /// The time for which a follower trusts a silent leader.
     pub lease: Duration,
-    /// Time between heartbeats, for judging who could lead.
+    /// The heartbeat interval, used to select a successor.
     pub heartbeat: Duration,
 }
 
 #[cfg(all(test, not(feature = "sim")))]
 impl ShardLimits {
-    /// The bounds of tests.
+    /// Returns limits for tests.
     pub(crate) fn trial() -> ShardLimits {
         ShardLimits {
             pause_after: Duration::from_millis(300),

@@ -1,4 +1,4 @@
-//! Counts and times of one shard's gate and batcher, written by many threads.
+//! Metrics and queue accounting of one shard, updated by many threads.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -8,12 +8,12 @@ use super::question::Outcome;
 use super::status::{Histogram, Traffic};
 use crate::ledger::{Answer, Refusal};
 
-/// Upper bounds of times, in seconds.
+/// Histogram bounds for durations, in seconds.
 const SECONDS: [f64; 14] = [
     0.000_1, 0.000_25, 0.000_5, 0.001, 0.002, 0.004, 0.008, 0.016, 0.032, 0.064, 0.128, 0.256,
     0.512, 1.024,
 ];
-/// Upper bounds of commands an entry.
+/// Histogram bounds for commands per entry.
 const COMMANDS: [f64; 11] = [1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 64.0, 128.0, 256.0, 512.0, 1024.0];
 
 /// Defines the metric labels `REFUSALS`, and `refusal_kind`, which finds a refusal's index there.
@@ -92,19 +92,19 @@ impl<const N: usize> AtomicHistogram<N> {
     }
 }
 
-/// How much may wait in a shard's queue.
+/// The capacity of a shard's queue.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct LaneLimits {
-    /// Questions of all kinds.
+    /// The capacity of both lanes together.
     pub(crate) all_max: usize,
-    /// Of those, places that placements can never take.
+    /// The part of `all_max` that placements cannot use.
     pub(crate) kept_for_finishes: usize,
 }
 
 /// One shard's meter.
 #[derive(Debug, Default)]
 pub(crate) struct Meter {
-    /// The disk is full: new places are shed.
+    /// Whether new placements are shed because the disk is full.
     sheds_places: AtomicBool,
     granted: AtomicU64,
     replayed: AtomicU64,
@@ -116,7 +116,7 @@ pub(crate) struct Meter {
     forwarded: AtomicU64,
     commands: AtomicU64,
     entries: AtomicU64,
-    /// Questions between a home and the shard's decision, by lane.
+    /// The number of submitted, unanswered questions in each lane.
     queued_places: AtomicU64,
     queued_finishes: AtomicU64,
     in_flight: AtomicU64,
@@ -134,8 +134,8 @@ impl Meter {
         }
     }
 
-    /// Takes places in a lane's queue for so many, and says for how many there were any: placements
-    /// can fill only their part of it, the others all that placements left.
+    /// Reserves room in a lane for up to `count` questions and returns how many fit. Placements may
+    /// fill only their share; other questions may use all remaining room.
     pub(crate) fn enter(&self, lane: GateLane, count: u64, limits: LaneLimits) -> u64 {
         let (all, kept) = (limits.all_max as u64, limits.kept_for_finishes as u64);
         let (max, is_open) = match lane {
@@ -159,12 +159,12 @@ impl Meter {
         entered
     }
 
-    /// Sheds new placements from now on, or takes them again.
+    /// Starts or stops shedding new placements.
     pub(crate) fn shed_places(&self, sheds: bool) {
         self.sheds_places.store(sheds, Ordering::Relaxed);
     }
 
-    /// Gives places in a lane's queue back.
+    /// Releases room in a lane.
     pub(crate) fn leave(&self, lane: GateLane, count: u64) {
         self.queued(lane).fetch_sub(count, Ordering::AcqRel);
     }
@@ -183,7 +183,7 @@ impl Meter {
         };
     }
 
-    /// Counts an answer that applied state or an entry gave.
+    /// Counts an answer from memory or from an applied entry.
     pub(crate) fn answered(&self, answer: &Answer, from_memory: bool) {
         if from_memory {
             self.from_memory.fetch_add(1, Ordering::Relaxed);

@@ -1,9 +1,9 @@
-//! The side of a shard where callers wait: one home for each thread that carries requests.
+//! The calls that wait for a shard, kept separately by each thread that serves requests.
 //!
-//! A home remembers who waits for what, sends what one turn of its event loop produced for a shard
-//! as *one* message, takes a commit's answers as one message, and keeps time: deadlines and the
-//! watchdog run here, not on the thread they watch. A home that gives up on a question says what is
-//! true of it: nothing was taken while it was queued, unknown once it was proposed.
+//! All questions from one turn of the event loop go to a shard as *one* message, and a commit's
+//! replies return as one message. Deadlines and the quorum watchdog run on the caller's thread, so
+//! they work when the shard's thread is stuck. An abandoned question is reported as rejected if it
+//! was still queued, and as unknown once it was proposed.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -24,18 +24,18 @@ use crate::peer::Link;
 use crate::planted::{Fault, planted};
 use crate::runtime::{self, Instant};
 
-/// How often deadlines and quorums are looked at.
+/// The interval at which the watchdog checks deadlines and quorums.
 pub(crate) const WATCH_INTERVAL: Duration = Duration::from_millis(10);
-/// A look comes late by a timer's step, and its word takes a moment to the caller.
+/// The allowance for timer resolution and for delivering the reply.
 const REPLY_MARGIN: Duration = Duration::from_millis(2);
 
-/// Questions that one home may have waiting at once.
+/// The maximum number of pending calls per thread.
 const OUTSTANDING_MAX: usize = 1 << 16;
 
 /// Returns whether a shard is led by this node without a fresh quorum.
 type StaleCheck = Arc<dyn Fn(ShardId) -> bool + Send + Sync>;
 
-/// The way into one shard on this node, as homes see it.
+/// The sending side of a local shard's queue.
 #[derive(Debug, Clone)]
 pub(crate) struct ShardSender {
     pub(crate) shard: ShardId,
@@ -52,7 +52,7 @@ struct CallSlot {
 
 #[derive(Debug)]
 struct PendingCall {
-    /// When it is given up: so long before its deadline that its caller hears of it in time.
+    /// The timeout, early enough for the reply to meet the caller's deadline.
     until: Instant,
     call: Arc<ShardCall>,
     replies: Vec<Option<Reply>>,
@@ -65,11 +65,11 @@ struct CallSlots {
     slots: Vec<CallSlot>,
     free: Vec<u32>,
     outstanding: usize,
-    /// No waiting slot is given up earlier: until then there is nothing to look for.
+    /// A lower bound on the timeouts of all pending calls.
     earliest: Option<Instant>,
 }
 
-/// Where the answers to an enquiry will come, in the order of its questions.
+/// A submitted call, and the channel that delivers its replies in order.
 #[derive(Debug)]
 pub(crate) struct SentCall {
     pub(crate) call: Arc<ShardCall>,
@@ -82,19 +82,19 @@ struct UnsentQuestions {
     flush_scheduled: bool,
 }
 
-/// One thread's home.
+/// One thread's pending calls.
 #[derive(Debug)]
 pub(crate) struct PendingCalls {
     inbox: Inbox,
     slots: Mutex<CallSlots>,
     outbox: Mutex<UnsentQuestions>,
     senders: Vec<ShardSender>,
-    /// Connections of this thread to the other nodes, for forwarding.
+    /// This thread's forwarding connections to other nodes.
     pub(crate) links: Mutex<BTreeMap<NodeId, Link>>,
 }
 
 impl PendingCalls {
-    /// Makes a home on this thread's runtime. `stale` tells whether a shard has no fresh quorum.
+    /// Starts the reply task and the watchdog on this thread's runtime.
     pub(crate) fn open(senders: Vec<ShardSender>, stale: StaleCheck) -> Arc<Self> {
         let (sender, answers) = mpsc::channel(OUTSTANDING_MAX);
         let calls = Arc::new(PendingCalls {
@@ -111,16 +111,12 @@ impl PendingCalls {
         calls
     }
 
-    /// Tells whether the runtime that its tasks lived on has ended: nobody hears it any more.
+    /// Returns whether the runtime has ended, so that no more replies can arrive.
     pub(crate) fn is_closed(&self) -> bool {
         self.inbox.sender.is_closed()
     }
 
-    /// Puts questions on their way and returns where their answers will come, in order.
-    ///
-    /// # Errors
-    ///
-    /// `None` when too many wait here already: nothing was taken.
+    /// Submits questions. Returns `None`, without submitting any, if too many calls are pending.
     pub(crate) fn send(
         self: &Arc<Self>,
         questions: Vec<Addressed>,
@@ -147,7 +143,7 @@ impl PendingCalls {
         let asks = |positions: std::ops::Range<u32>| {
             positions.map(|position| QueuedQuestion { call: Arc::clone(&call), position })
         };
-        // Questions of one shard and lane mostly stand together, and enter together.
+        // Neighbouring questions usually share a shard and lane, so reserve room for whole runs.
         let mut position = 0;
         let kind = |asked: &Addressed| (asked.shard, GateLane::of(&asked.question));
         for run in call.questions.chunk_by(|one, next| kind(one) == kind(next)) {
@@ -178,7 +174,7 @@ impl PendingCalls {
         Some(SentCall { call, answers })
     }
 
-    /// Lets the other tasks of this turn add theirs, then sends everything, one message a shard.
+    /// Yields so that other tasks can add questions, then sends one message per shard.
     async fn flush(self: Arc<Self>) {
         runtime::yield_now().await;
         let asks = {
@@ -219,7 +215,7 @@ impl PendingCalls {
         }
     }
 
-    /// Answers who waits in a slot at this moment, unless his answer has come.
+    /// Times out one call at `until`, unless it has completed.
     async fn time_out_at(calls: Weak<Self>, (at, generation): (u32, u32), until: Instant) {
         runtime::sleep_until(until).await;
         let Some(calls) = calls.upgrade() else { return };
@@ -229,8 +225,7 @@ impl PendingCalls {
         }
     }
 
-    /// Every 10 ms: answers what is past its deadline, and wakes what waits for a shard that has
-    /// lost its quorum.
+    /// The watchdog: fails calls that are late, or are queued for a shard that has lost its quorum.
     async fn watch(calls: Weak<Self>, stale: StaleCheck) {
         loop {
             runtime::sleep(WATCH_INTERVAL).await;
@@ -245,12 +240,13 @@ impl PendingCalls {
     }
 }
 
-/// Tells whether a question sent at `now` has so little time that the looks may miss its deadline.
+/// Returns whether a deadline is so close that the watchdog could miss it.
 fn needs_own_timer(now: Instant, deadline: Instant) -> bool {
     deadline < now + 2 * (WATCH_INTERVAL + REPLY_MARGIN)
 }
 
-/// When a question sent at `now` is given up: a look before its deadline, or a moment before it.
+/// Returns a call's timeout: one watchdog interval before its deadline, or just before it if the
+/// call has its own timer.
 fn timeout_instant(now: Instant, deadline: Instant) -> Instant {
     if !needs_own_timer(now, deadline) {
         return deadline - (WATCH_INTERVAL + REPLY_MARGIN);
@@ -260,7 +256,7 @@ fn timeout_instant(now: Instant, deadline: Instant) -> Instant {
 }
 
 impl CallSlots {
-    /// Finds a slot for one who will wait; [`CallSlots::fill`] must follow.
+    /// Reserves a slot. [`CallSlots::fill`] must follow.
     fn reserve(&mut self) -> Option<(u32, u32)> {
         if self.outstanding >= OUTSTANDING_MAX {
             return None;
@@ -305,12 +301,11 @@ impl CallSlots {
         self.free.push(at);
         self.outstanding -= 1;
         let replies = waiting.replies.into_iter().map(|reply| reply.unwrap_or_else(Reply::unknown));
-        // A caller that has gone needs no answer; its write went on without it.
+        // The caller may have disconnected. That does not cancel its write.
         waiting.answer.send(replies.collect()).ok();
     }
 
-    /// Tells whether somebody may have to be told something: thousands may wait, and mostly nobody
-    /// is late and no quorum is lost.
+    /// Returns whether any call may need to fail. This avoids scanning thousands of healthy calls.
     fn needs_scan(&self, now: Instant, paused: &[bool]) -> bool {
         let is_late = self.earliest.is_some_and(|earliest| now >= earliest);
         self.outstanding > 0 && (is_late || paused.contains(&true))
@@ -325,7 +320,8 @@ impl CallSlots {
         }
     }
 
-    /// Looks at one slot; returns when to look again, if it waits on.
+    /// Fails a call's late or paused questions. Returns the next check time if the call is still
+    /// pending.
     fn time_out_slot(
         &mut self,
         at: u32,
@@ -353,12 +349,13 @@ impl CallSlots {
             self.close(at);
             return None;
         }
-        // When it is late, its answer is on its way; whoever was first says so at the next look.
+        // A late call that is still pending lost a race with the batcher. Check it on the next
+        // scan.
         Some(if late { now } else { waiting.until })
     }
 }
 
-/// What a home may say of a question that it gives up on; `None`: it waits on.
+/// Abandons a question if its stage allows that, and returns the outcome to report.
 fn abandon(stages: &QuestionStages, position: usize, late: bool, stale: bool) -> Option<Outcome> {
     match stages.at(position) {
         QuestionStage::Queued if late || stale => {
@@ -413,7 +410,7 @@ mod tests {
         assert_eq!(abandon(&stages, 0, true, false), Some(Outcome::Unknown));
     }
 
-    /// A place with 60 ms that waited 55 of them for stock was told 2 ms after its deadline.
+    /// A placement may have only a few milliseconds left after waiting for stock.
     #[test]
     fn a_question_is_given_up_before_its_deadline_however_little_time_it_has() {
         let now = runtime::now();

@@ -1,4 +1,4 @@
-//! The desk: what the HTTP room (and the peers that forward) may ask of this node.
+//! Requests to a shard and their replies.
 
 use std::sync::Arc;
 
@@ -8,20 +8,20 @@ use crate::ledger::{Answer, Command, CommitPoint, Found, NodeId, PauseReason, Qu
 use crate::raft::{PackedCommand, packed};
 use crate::runtime::Instant;
 
-/// One question with the time that its caller still has.
+/// A question with its deadline and options.
 #[derive(Debug, Clone)]
 pub struct Request {
     /// The question.
     pub question: Question,
-    /// Past this moment nothing is proposed, and the caller gets an answer by it.
+    /// The caller has a reply by this time, and nothing is proposed after it.
     pub deadline: Instant,
-    /// How fresh the answer to a query must be.
+    /// The required freshness of a query's answer.
     pub consistency: Consistency,
-    /// What to do when another node leads the shard.
+    /// The action to take if another node leads the shard.
     pub hop: Hop,
 }
 
-/// A command or a query; it names its own shard.
+/// A command or a query. Its content determines its shard.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Question {
     /// May change the ledger.
@@ -30,13 +30,13 @@ pub enum Question {
     Query {
         /// The query.
         query: Box<Query>,
-        /// The shard asked; `None` where the query names an item or a hold that routes itself.
+        /// The shard to ask, or `None` to route by the query's item or hold.
         shard: Option<ShardId>,
     },
 }
 
 impl Question {
-    /// Asks this of a shard; of the one that the query names when that is `None`.
+    /// Builds a query for `shard`, or for the query's own shard if that is `None`.
     pub fn query(query: Query, shard: Option<ShardId>) -> Question {
         Question::Query { query: Box::new(query), shard }
     }
@@ -48,34 +48,34 @@ impl From<Command> for Question {
     }
 }
 
-/// How fresh the answer to a query must be.
+/// The required freshness of a query's answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Consistency {
-    /// This node's replica, as it is.
+    /// This node's replica, which may be stale.
     Local,
     /// The leader's memory, after the freshness check.
     Leader,
-    /// A read index: true at some moment between question and answer.
+    /// Uses a read index, so the answer was true at some instant during the request.
     Linearizable,
 }
 
-/// What to do with a question whose shard is led elsewhere.
+/// The action to take if another node leads a question's shard.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Hop {
-    /// Forward it, once.
+    /// Forward the question to the leader, once.
     Forward,
-    /// Say who leads ([`Outcome::Elsewhere`]).
+    /// Reply with the leader's address ([`Outcome::Elsewhere`]).
     Redirect,
 }
 
 /// The answer to a [`Request`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reply {
-    /// What came of it.
+    /// The result.
     pub outcome: Outcome,
-    /// The log position that the answer rests on, where a shard's state was asked.
+    /// The log position of the state that the answer is based on, if any.
     pub commit: Option<Arc<CommitPoint>>,
-    /// Who leads the shard, as far as this node knows.
+    /// The shard's leader, if known.
     pub leader: Option<NodeId>,
 }
 
@@ -101,7 +101,7 @@ impl Reply {
     }
 }
 
-/// What came of a question.
+/// The result of a question.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Outcome {
     /// The ledger's (or, for refusals and replays, the gate's) answer.
@@ -110,21 +110,21 @@ pub enum Outcome {
     Found(Found),
     /// The key is in flight: its outcome is not decided yet (receipts only).
     InFlight,
-    /// Nothing was taken: the shard grants nothing now. Retry with the same key.
+    /// The shard is paused, and the request had no effect. Retry with the same key.
     Paused(PauseReason),
-    /// Nothing was taken: too much is queued. Retry with the same key.
+    /// The queue is full, and the request had no effect. Retry with the same key.
     Overloaded,
-    /// Nothing was taken: the deadline came before anything was proposed.
+    /// The deadline passed before anything was proposed. The request had no effect.
     Late,
-    /// It was proposed and not answered: it may still commit.
+    /// The command was proposed and not answered. It may still commit.
     Unknown,
     /// Another node leads ([`Hop::Redirect`] only).
     Elsewhere {
-        /// Its id.
+        /// The node's id.
         node: NodeId,
-        /// Its HTTP address, `host:port`.
+        /// The node's HTTP address, `host:port`.
         http: String,
     },
-    /// This node belongs to no cluster yet, or was stopped; the words say what to do.
+    /// This node has no cluster yet, or has stopped. The message gives the remedy.
     NotServing(String),
 }

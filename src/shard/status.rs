@@ -1,4 +1,4 @@
-//! How a node and its shards are, for `/readyz`, `/metrics`, `/admin/v1/cluster` and `status`.
+//! The status and metrics of one shard.
 
 use serde::{Deserialize, Serialize};
 
@@ -11,19 +11,19 @@ pub use crate::raft::Role;
 pub struct ShardStatus {
     /// The shard.
     pub shard: ShardId,
-    /// This replica's part.
+    /// This replica's Raft role.
     pub role: Role,
-    /// The leadership that it knows.
+    /// The current leadership, if known.
     pub leader: Option<LeaderId>,
-    /// The node that is meant to lead it when all is well.
+    /// The preferred leader.
     pub preferred: Option<NodeId>,
-    /// How often this node has handed the leadership to that one since its start.
+    /// The number of handovers from this node to the preferred leader since startup.
     pub homecomings: u64,
-    /// Its Raft term.
+    /// The Raft term.
     pub term: u64,
-    /// Who votes.
+    /// The voting members.
     pub voters: Vec<NodeId>,
-    /// Who follows without a vote.
+    /// The non-voting members.
     pub learners: Vec<NodeId>,
     /// On the leader: each follower's last acknowledged index.
     pub matched: Vec<(NodeId, LogIndex)>,
@@ -35,56 +35,55 @@ pub struct ShardStatus {
     pub purged: LogIndex,
     /// On the leader: how long ago a quorum last acknowledged it, in ms.
     pub quorum_age_ms: Option<u64>,
-    /// Why the shard grants nothing now, as this node sees it.
+    /// The reason why the shard is paused, as this node sees it.
     pub paused: Option<PauseReason>,
     /// Ledger time.
     pub ledger_now: UnixMs,
     /// The digest at `applied`, in hex.
     pub digest: String,
-    /// Counts of the ledger.
+    /// The ledger's counters.
     pub figures: Figures,
-    /// Counts and times of the gate and the batcher.
+    /// Metrics of the gate and the batcher.
     pub traffic: Traffic,
     /// The last checkpoint's index.
     pub checkpoint: LogIndex,
-    /// How long ago this node made or received its last checkpoint, in ms; `None` when it has not
-    /// since it started.
+    /// The age in ms of the last checkpoint that this node made or received since startup.
     pub checkpoint_age_ms: Option<u64>,
     /// Bytes of the two page databases.
     pub checkpoint_bytes: u64,
-    /// Checkpoints that could not be made since the start.
+    /// The number of failed checkpoints since startup.
     pub checkpoint_failures: u64,
-    /// Why the last attempt at a checkpoint failed, when it did.
+    /// The error of the last checkpoint, if it failed.
     pub checkpoint_trouble: Option<String>,
-    /// Why this replica failed, when it did.
+    /// The error that stopped this replica, if any.
     pub failed: Option<String>,
     /// The comparison of digests between the replicas.
     pub digests: DigestStatus,
 }
 
-/// What the comparison of digests found on this node.
+/// The results of digest comparisons on this node.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct DigestStatus {
-    /// Comparisons in which this node, as leader, had a majority's word.
+    /// The number of successful comparisons that this node ran as leader.
     pub compared: u64,
-    /// The index of the last of them.
+    /// The log index of the last successful comparison.
     pub compared_at: LogIndex,
     /// Replicas found that differ from a majority, and comparisons without a majority.
     pub mismatches: u64,
-    /// Times that this replica was built anew because it differed.
+    /// The number of times that this replica was rebuilt because it differed.
     pub rebuilt: u64,
-    /// What is wrong now, in words.
+    /// A description of the current problem, if any.
     pub trouble: Option<String>,
 }
 
-/// Counts since the start of one shard on this node, as leader.
+/// One shard's request metrics on this node since startup.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Traffic {
     /// Holds granted.
     pub granted: u64,
     /// Replays answered.
     pub replayed: u64,
-    /// Refusals by the word of the problem, from gate and ledger.
+    /// Refusals from the gate and the ledger, by problem slug.
     pub refused: Vec<(String, u64)>,
     /// Refusals and replays that were answered from memory, with nothing proposed.
     pub from_memory: u64,
@@ -106,20 +105,20 @@ pub struct Traffic {
     pub in_flight: u64,
     /// Requests parked now.
     pub parked: u64,
-    /// Proposal to answer.
+    /// The time from proposal to answer.
     pub commit_seconds: Histogram,
-    /// Time that applying an entry took.
+    /// The time to apply an entry.
     pub apply_seconds: Histogram,
-    /// Commands an entry.
+    /// Commands per entry.
     pub batch_commands: Histogram,
 }
 
 /// A histogram with fixed bounds.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Histogram {
-    /// Upper bounds, rising; an implicit one of infinity follows.
+    /// Ascending upper bounds. A last, infinite bound is implied.
     pub bounds: Vec<f64>,
-    /// How many fell at or below each bound and above the one before; one more than bounds.
+    /// The non-cumulative count for each bound, including the implied one.
     pub counts: Vec<u64>,
     /// Sum of all values.
     pub sum: f64,

@@ -1,5 +1,6 @@
-//! Keeping stock where it sells: the first spreading of an item over its buckets, and refills ahead
-//! of need. What it does is policy: it can be slow or foolish, never wrong.
+//! Distributes a new item's stock over its buckets, and refills buckets ahead of demand.
+//!
+//! This affects only performance: the ledgers check every transfer.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,28 +15,28 @@ use crate::ledger::{BucketRef, ShardId};
 use crate::runtime::{self, Instant};
 use crate::shard::ShardHandle;
 
-/// How often a leader looks at the buckets of its shard.
+/// The interval at which a leader checks its shard's buckets.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// Quotas that nobody has units for are looked at again after so long.
+/// The delay before retrying quotas for which no bucket had spare units.
 const QUOTA_RETRY_DELAY: Duration = Duration::from_secs(1);
-/// Spread items that one look takes on.
+/// The maximum number of buckets checked per poll.
 const ITEMS_PER_POLL: usize = 128;
 
-/// One shard's balancing on one node.
+/// The task that balances one shard's buckets. Every node runs one per shard.
 pub struct Balancer {
     shard: ShardHandle,
     exchange: Arc<StockExchange>,
     stop: watch::Receiver<bool>,
-    /// Buckets for which something is on its way to be done.
+    /// The buckets that are being balanced.
     busy: Arc<Mutex<BTreeSet<BucketRef>>>,
-    /// Items whose quotas could not be met, and when that is tried again.
+    /// The next attempt for each item whose quotas could not be met.
     retry_at: Arc<Mutex<BTreeMap<BucketRef, Instant>>>,
-    /// Where the next look begins among the spread items.
+    /// The offset at which the next poll starts.
     next: usize,
 }
 
 impl Balancer {
-    /// Makes the task; [`Balancer::run`] must be called on the shard's runtime.
+    /// Creates the task, which must run on the shard's runtime.
     pub(crate) fn for_shard(
         shard: ShardHandle,
         exchange: Arc<StockExchange>,
@@ -77,8 +78,7 @@ impl Balancer {
     }
 }
 
-/// Brings what buckets lack of their quotas from those that have more than theirs; not often when
-/// there is nothing to bring.
+/// Moves surplus stock to buckets below their quota. Backs off if there is no surplus.
 async fn meet_quotas(
     exchange: &StockExchange,
     retry_at: &Mutex<BTreeMap<BucketRef, Instant>>,
@@ -98,7 +98,7 @@ async fn meet_quotas(
     retry_at.insert(bucket, now + QUOTA_RETRY_DELAY);
 }
 
-/// A bucket that is being looked after.
+/// Clears a bucket's busy mark when dropped.
 struct BusyGuard {
     busy: Arc<Mutex<BTreeSet<BucketRef>>>,
     bucket: BucketRef,

@@ -1,10 +1,9 @@
-//! What a shard's leader owes the other shards of its spread items, repeated until it is answered.
+//! Repeats a shard's messages to the other shards of its spread items until they are answered.
 //!
-//! The ledger knows what is owed (`Ledger::duties_from`): stock that was sent and is not known to
-//! be accepted, copies that are behind, deletions and lowerings under way. So a new leader goes on
-//! where the old one died, and nothing here needs to be remembered: what is remembered only keeps
-//! repetitions apart, and lets each look go on behind the last one, so that a shard that does not
-//! answer keeps nothing from the others. No message says more than what is applied.
+//! The ledger lists these duties: unacknowledged transfers, outdated copies, and unfinished
+//! deletions and lowerings. A new leader therefore resumes them, and every message reflects applied
+//! state. The task keeps only retry delays and a cursor, which stops an unresponsive shard from
+//! starving the others.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,22 +21,21 @@ use crate::ledger::{
 use crate::runtime::{self, Instant};
 use crate::shard::ShardHandle;
 
-/// How often a leader looks for what it owes.
+/// The interval at which a leader checks for duties.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// Stock that was sent this long ago and is not known to be accepted is announced again: whoever
-/// pulled it usually says so sooner.
+/// The delay before an unacknowledged transfer is repeated. The receiver usually settles it sooner.
 const DELIVER_AFTER: Duration = Duration::from_millis(40);
-/// A question without an answer is asked again after so long at first, and at most.
+/// The initial and maximum retry delay.
 const BACKOFF: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(1));
-/// Buckets that owe, and items, that one look takes on.
+/// The maximum number of buckets and items whose duties one poll reads.
 const DUTIES_PER_POLL: usize = 256;
-/// Items that one look passes in search of spread ones, on every replica.
+/// The maximum number of items that one poll scans for layouts, on every replica.
 const ITEMS_PER_POLL: usize = 512;
-/// Once all were passed, such a look is taken only every so many times, and only when something was
-/// applied: a new item's layout is mostly learned by whoever is asked for it.
+/// After the first pass, the scan runs once in this many polls, and only if something was applied.
+/// Requests usually cache a new layout first.
 const RESCAN_POLLS: u32 = 8;
 
-/// Names a duty, to keep its repetitions apart.
+/// Identifies a duty across retries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum DutyKey {
     Deliver(BucketPair),
@@ -47,44 +45,45 @@ enum DutyKey {
 
 type BucketPair = (BucketRef, BucketId);
 
-/// How a duty has gone so far.
+/// The retry state of a duty.
 #[derive(Debug, Clone, Copy)]
 struct Attempt {
-    /// What was to be said: S of a pair, the revision of a copy.
+    /// The value to deliver, such as the units sent or a copy's revision. A change resets the
+    /// backoff.
     version: u64,
     next: Instant,
     pause: Duration,
-    /// Whether it was met since its list began.
+    /// Whether the current pass has listed the duty.
     is_seen: bool,
 }
 
-/// How the duties have gone that are owed: in all no more than the ledger knows.
+/// The retry states, bounded by the number of duties in the ledger.
 #[derive(Debug, Default)]
 struct Attempts(BTreeMap<DutyKey, Attempt>);
 
-/// One shard's deliveries on one node.
+/// The task that performs one shard's duties to other shards. Every node runs one per shard.
 pub struct Delivery {
     shard: ShardHandle,
     exchange: Arc<StockExchange>,
     stop: watch::Receiver<bool>,
     attempts: Attempts,
-    /// Where the next look goes on.
+    /// The position at which the next poll continues.
     at: DutyCursor,
     scan: LayoutScan,
 }
 
-/// The search for spread items among those of the shard.
+/// An incremental scan that caches the layouts of a shard's spread items.
 #[derive(Debug, Default)]
 struct LayoutScan {
     at: ItemCursor,
     polls: u32,
-    /// Commands applied when the present pass began, and when the last whole one did.
+    /// The number of applied commands at the start of this pass, and of the last complete one.
     began: u64,
     passed: Option<u64>,
 }
 
 impl LayoutScan {
-    /// Passes some more items.
+    /// Scans the next items.
     fn advance(&mut self, shard: &ShardHandle, exchange: &StockExchange) {
         self.polls = self.polls.wrapping_add(1);
         let applied = shard.replica().volume().0;
@@ -103,7 +102,7 @@ impl LayoutScan {
 }
 
 impl Delivery {
-    /// Makes the task; [`Delivery::run`] must be called on the shard's runtime.
+    /// Creates the task, which must run on the shard's runtime.
     pub(crate) fn for_shard(
         shard: ShardHandle,
         exchange: Arc<StockExchange>,
@@ -157,7 +156,7 @@ impl Delivery {
 }
 
 impl Attempts {
-    /// Tells whether a duty is to be tried now, and notes that it is.
+    /// Returns whether a duty is due, and if so schedules its next retry.
     fn is_due(&mut self, name: DutyKey, version: u64, now: Instant) -> bool {
         let waits = matches!(name, DutyKey::Deliver(_));
         let next = if waits { now + DELIVER_AFTER } else { now };
@@ -175,8 +174,8 @@ impl Attempts {
         true
     }
 
-    /// Forgets what is not owed any more: what was not met in its list, now that this was passed.
-    /// Time says nothing of it, because many looks can lie between two at the same duty.
+    /// Drops the duties that a completed pass did not list. Age would be no evidence, since a pass
+    /// can take many polls.
     fn forget_settled(&mut self, is_passed: impl Fn(&DutyKey) -> bool) {
         self.0.retain(|name, attempt| !is_passed(name) || std::mem::take(&mut attempt.is_seen));
     }
@@ -194,7 +193,7 @@ fn key_of(duty: &Duty) -> (DutyKey, u64) {
     }
 }
 
-/// Carries one duty on; tells whether it went on.
+/// Attempts one duty and returns whether it made progress.
 async fn perform(exchange: &StockExchange, shard: ShardId, duty: Duty) -> bool {
     match duty {
         Duty::Deliver { accept, shard: to } => deliver(exchange, shard, accept, to).await,
@@ -213,7 +212,7 @@ async fn perform(exchange: &StockExchange, shard: ShardId, duty: Duty) -> bool {
     }
 }
 
-/// Says again what a bucket has sent, and learns what was accepted.
+/// Repeats a transfer to its receiver and settles it at the donor.
 async fn deliver(
     exchange: &StockExchange,
     donor: ShardId,
@@ -230,7 +229,7 @@ async fn deliver(
     matches!(exchange.execute(donor, Command::SettleStock(settle)).await, Some(Answer::Settled))
 }
 
-/// Logs at home what a copy has answered.
+/// Sends a command to an item's copy, and records the copy's state on the home shard.
 async fn update_copy(
     exchange: &StockExchange,
     home: ShardId,
@@ -243,13 +242,12 @@ async fn update_copy(
     matches!(exchange.execute(home, answered).await, Some(Answer::Noted))
 }
 
-/// Ends a deletion: it is carried out once every copy has answered the pause for it with nothing
-/// held, and given up once something is known to be held.
+/// Commits a deletion once every copy has paused with nothing held. Aborts it if units are held.
 async fn end_deletion(exchange: &StockExchange, home: ShardId, delete: Delete, held: u64) -> bool {
     let end = |command| exchange.execute(home, command);
     match end(Command::DeleteCommit(delete.clone())).await {
         Some(Answer::Retired { .. }) => true,
-        // Every copy has answered: this is how it is.
+        // Every copy has answered, so the refusal is final.
         Some(Answer::Refused(Refusal::OpenHolds { .. })) if held > 0 => {
             matches!(end(Command::DeleteAbort(delete)).await, Some(Answer::Item { .. }))
         }
@@ -262,8 +260,7 @@ mod tests {
     use super::*;
     use crate::ledger::ItemNumber;
 
-    /// Stock waits a moment before it is announced again. If that were forgotten between two looks
-    /// at it, each would be the first one.
+    /// If the retry state were dropped between polls, the initial delay would restart for ever.
     #[test]
     fn duty_is_remembered_until_all_others_were_looked_at_without_meeting_it() {
         let to = BucketRef { home: ShardId(0), item: ItemNumber(1), bucket: BucketId(1) };

@@ -8,7 +8,8 @@ use crate::routing::{BucketResponse, Pull, item_of};
 use crate::runtime::Instant;
 
 impl StockExchange {
-    /// Decides what a donor here gives, sends it, and tells its counters once that is applied.
+    /// Serves [`BucketRequest::Pull`]: sends as much as the policy allows, and responds once that
+    /// is applied. Returns `None` unless this node leads the donor.
     pub(crate) async fn give(
         &self,
         shard: ShardId,
@@ -19,7 +20,7 @@ impl StockExchange {
         let level = level_in(&levels, pull.from.bucket)?;
         let pair = pair_of(level, pull.to);
         if pair.sent > pull.accepted {
-            // It was sent before, and the word of it was lost.
+            // The response to an earlier send was lost.
             return Some(BucketResponse::Sent { sent: pair.sent, floor_sent: pair.floor_sent });
         }
         if pair.sent < pull.accepted {
@@ -50,7 +51,7 @@ impl StockExchange {
         let own = pull.from;
         let queue = self.waiters.queue(own, level.free);
         let pair = pair_of(level, pull.to);
-        // What the puller has accepted is settled by this very send.
+        // This send also settles the units that the receiver has accepted.
         let under_way = level.in_transit.saturating_sub(pull.accepted.saturating_sub(pair.acked));
         Donor {
             lendable: if pull.same_region { level.free } else { level.lendable },

@@ -1,15 +1,13 @@
-//! The judge of sold-out: two readings of every bucket, one after the other.
+//! Proves that an item is sold out by reading every bucket twice.
 //!
-//! An item is sold out when at one moment nothing of it was free, in any bucket or on the way. No
-//! single reading of several buckets shows such a moment: a unit can walk behind the reader. Two
-//! readings do, when in both every bucket has nothing free and nothing under way, and no bucket was
-//! *credited* in between: between the end of the first and the beginning of the second each bucket
-//! was at zero the whole time, since whatever raises what a bucket could give counts as a credit,
-//! in its ledger. Comparing how often a bucket sent or received proves nothing (`escrow.md`).
+//! An item is sold out if, at one instant, no unit is free or in transit. One round cannot show
+//! that, because a unit can move to a bucket that was already read. Two rounds can, if both find
+//! nothing free or in transit and no bucket was *credited* in between. The ledger counts every
+//! increase of a bucket's free units as a credit, so all buckets were empty between the rounds.
+//! Comparing transfer counters would not prove this.
 //!
-//! Pure: it decides from what it is given. Whoever gathers the readings promises that the second
-//! began after the last answer of the first, and that each answer left a leadership that was fresh
-//! after it was read.
+//! The functions are pure. The caller must start the second round after the first has ended, and
+//! each reading must have passed its leader's fence.
 
 use std::collections::BTreeMap;
 
@@ -22,26 +20,26 @@ use crate::routing::StockFinding;
 /// One bucket's figures at one applied entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Reading {
-    /// Units that it could give: available and due. For a region, what it could lend to it.
+    /// The available and expired units that the bucket could give to the region.
     pub(crate) free: u64,
-    /// Units that may come back: of live holds, and those set aside for a lower total.
+    /// Units that may return: live holds, and units earmarked for lowering the total.
     pub(crate) held: u64,
-    /// Whether it has sent units that it does not know to be accepted.
+    /// Whether the bucket has unacknowledged transfers.
     pub(crate) unsettled: bool,
-    /// Units that ever raised what it could give.
+    /// The running total of increases to the bucket's free units.
     pub(crate) credits: u64,
 }
 
 /// One reading of every bucket.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct Round {
-    /// The version of the layout at home.
+    /// The layout version on the home shard.
     pub(crate) version: u64,
     /// The buckets that answered.
     pub(crate) buckets: BTreeMap<BucketId, Reading>,
 }
 
-/// Tells what a first round alone excludes: with something free or under way a second is idle.
+/// Evaluates one round. Only a provisional `SoldOut` makes a second round worthwhile.
 pub(crate) fn check_round(round: &Round, buckets: &[BucketId]) -> StockFinding {
     let free = round.buckets.values().fold(0_u64, |sum, one| sum.saturating_add(one.free));
     let whole = buckets.iter().all(|bucket| round.buckets.contains_key(bucket));
@@ -56,7 +54,7 @@ pub(crate) fn check_round(round: &Round, buckets: &[BucketId]) -> StockFinding {
     }
 }
 
-/// Judges two rounds over the same buckets.
+/// Evaluates two consecutive rounds over the same buckets.
 pub(crate) fn compare_rounds(first: &Round, second: &Round, buckets: &[BucketId]) -> StockFinding {
     let (one, two) = (check_round(first, buckets), check_round(second, buckets));
     let StockFinding::SoldOut { .. } = one else { return one };
@@ -114,8 +112,7 @@ mod tests {
         assert_eq!(compare_rounds(&dry, &left, &BOTH), StockFinding::SomeLeft { free: 1 });
     }
 
-    /// A unit walked from bucket 1 to bucket 0 behind the reader, and back before the second round:
-    /// sent and accepted counters of a *pair* could be compared in vain, the credits cannot.
+    /// A unit passes through bucket 0 between the rounds. Only the credit counter reveals it.
     #[test]
     fn a_unit_that_walked_between_the_rounds_is_seen_by_its_credit() {
         let first = round(DRY, DRY);
@@ -172,7 +169,7 @@ mod tests {
 
     #[test]
     fn hold_that_is_due_counts_as_free_and_so_is_not_sold_out() {
-        // The ledger counts due units as free; a reading that left them out would say zero.
+        // The ledger counts expired units as free, even before they are swept.
         let due = round(Reading { free: 1, held: 0, ..DRY }, DRY);
         assert_eq!(compare_rounds(&due, &due, &BOTH), StockFinding::SomeLeft { free: 1 });
     }

@@ -15,10 +15,10 @@ use crate::routing::{Routed, SpreadLayout, is_dry};
 use crate::runtime::{self, Instant};
 use crate::shard::{Addressed, Outcome, Question, Reply, time_between};
 
-/// A wait ends so long before its request's deadline, to be answered in time.
+/// A wait ends this long before the deadline, so that the reply arrives in time.
 const REPLY_MARGIN: Duration = Duration::from_millis(30);
 
-/// How long a request that waited in vain waits for a verdict.
+/// The timeout for the sold-out check after an unsuccessful wait.
 const VERDICT_TIMEOUT: Duration = Duration::from_millis(500);
 
 impl StockExchange {
@@ -37,8 +37,8 @@ impl StockExchange {
         }
     }
 
-    /// Passes an answer on, unless it says that a spread item's bucket is dry: then the placement
-    /// waits for stock, within bounds, and is asked again.
+    /// Returns `first` unless it reports a dry bucket of a spread item. In that case the placement
+    /// waits a bounded time for stock and is submitted again.
     pub(crate) async fn wait_if_dry(
         self: &Arc<Self>,
         asked: Addressed,
@@ -63,7 +63,7 @@ impl StockExchange {
         let (name, quantity, scope) = (place.name, place.quantity, place.key_scope());
         let owned =
             |layout: &Arc<SpreadLayout>| layout.owner(scope).filter(|one| one.shard == shard);
-        // This shard owns the buyer: a layout that does not say so is an old one.
+        // This shard owns the buyer, so a layout that disagrees is stale.
         let mut layout = self.router.directory.named(name).filter(|layout| owned(layout).is_some());
         if layout.is_none() {
             self.router.learn(name, deadline).await;
@@ -72,7 +72,7 @@ impl StockExchange {
         let Some(layout) = layout else { return last };
         let Some(owner) = owned(&layout) else { return last };
         let bucket = layout.bucket(owner.bucket);
-        // A request that has little time waits no longer than that.
+        // A close deadline shortens the wait.
         let left = time_between(arrived, deadline).saturating_sub(REPLY_MARGIN);
         let until = arrived + self.waiters.limits.wait_max.min(left);
         let since = self.ledger_time(shard);
@@ -99,7 +99,7 @@ impl StockExchange {
                     self.meter.waited(true);
                     return self.final_reply(&asked, last, notice, deadline).await;
                 }
-                // Whoever pulled has gone: another begins.
+                // The pull task has ended. The next iteration starts another.
                 Ok(None) => {}
                 Err(runtime::Elapsed) => break,
             }
@@ -107,10 +107,10 @@ impl StockExchange {
                 break;
             }
         }
-        // In vain: the home may know that nothing is left anywhere.
+        // No stock arrived. The home shard may be able to prove that the item is sold out.
         self.meter.waited(true);
         let region = layout.region_of(bucket.bucket).unwrap_or_default();
-        // A verdict that comes with the deadline would be told too late.
+        // Leave time to deliver the reply.
         let asked_by = (runtime::now() + VERDICT_TIMEOUT).min(deadline - REPLY_MARGIN);
         self.check_sold_out(shard, bucket, region, asked_by).await;
         match self.cached_verdict(shard, bucket) {
@@ -119,7 +119,7 @@ impl StockExchange {
         }
     }
 
-    /// Tells whether a placement's item lies on several buckets, as far as this node knows.
+    /// Returns whether a placement's item is known to have several buckets.
     fn is_spread(&self, asked: &Addressed) -> bool {
         let Question::Command(command) = &asked.question else { return false };
         command.placing().is_some_and(|place| {
@@ -128,15 +128,15 @@ impl StockExchange {
         })
     }
 
-    /// The verdict that this node remembers on a bucket that is still dry.
+    /// Returns the cached sold-out verdict if the bucket is still empty.
     fn cached_verdict(&self, shard: ShardId, bucket: BucketRef) -> Option<WaiterNotice> {
         let own = self.local_level(shard, bucket)?;
         let notice = self.waiters.verdict(bucket, own.credits, runtime::now())?;
         (own.free == 0).then_some(notice)
     }
 
-    /// Answers a waiter that was told what is left. Its key may have been granted meanwhile, to
-    /// another copy of the request: the gate is asked last.
+    /// Turns a notice into a refusal. The gate is checked last, because a duplicate request with
+    /// the same key may have succeeded meanwhile.
     async fn final_reply(
         &self,
         asked: &Addressed,

@@ -12,10 +12,10 @@ use crate::ledger::{Answer, Command, Duty, Found, Query, ShardId, UnixMs};
 use crate::routing::{Router, item_of};
 use crate::runtime;
 
-/// Duties that the figure of what is in transit is taken from.
+/// The maximum number of duties examined for the in-transit metric.
 const DUTIES_MAX: u32 = 1_000;
 
-/// How long one step of it may take.
+/// The timeout for one step of background work.
 pub(crate) const STEP_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Moves stock to and from the buckets that this node leads. Shared by all threads.
@@ -48,21 +48,22 @@ impl StockExchange {
         }
     }
 
-    /// The most units that one bucket may have under way: what a partition can strand.
+    /// Returns the maximum units in transit from one bucket, which is all that a partition can
+    /// strand.
     pub(crate) fn bound(&self, total: u64, largest: u64) -> u64 {
         let share = u128::from(total) * u128::from(self.waiters.limits.transit_percent_max);
         let share = u64::try_from(share.div_ceil(100)).unwrap_or(u64::MAX);
         share.max(largest).max(1)
     }
 
-    /// Estimates ledger time of a shard here, as an entry would be stamped.
+    /// Estimates the current ledger time of a local replica.
     pub(crate) fn ledger_time(&self, shard: ShardId) -> UnixMs {
         let Some(handle) = self.router.shard(shard) else { return UnixMs(0) };
         let state = handle.replica.read();
         state.time().unwrap_or_else(|| state.ledger.now())
     }
 
-    /// Units that buckets led here have sent and do not know to be accepted.
+    /// Returns the unacknowledged units sent by buckets that this node leads.
     pub(crate) fn in_transit(&self) -> u64 {
         let mut units = 0_u64;
         for handle in self.router.shards().iter().filter(|handle| handle.is_leader()) {

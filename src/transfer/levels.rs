@@ -76,7 +76,7 @@ impl StockExchange {
     }
 }
 
-/// The levels of an item's buckets, each of its own moment.
+/// The levels of an item's buckets. They are read at different times.
 #[derive(Debug, Default)]
 pub(crate) struct LevelSurvey {
     pub(super) total: Option<u64>,
@@ -86,11 +86,11 @@ pub(crate) struct LevelSurvey {
 }
 
 impl LevelSurvey {
-    /// The buckets that may give something to `own`, best first: those where nobody waits before
-    /// the others, then by what they can lend.
+    /// Returns the possible donors for `own`, best first: those with units already in transit to
+    /// it, then those without waiters, then by lendable units.
     pub(crate) fn donors(&self, own: &Level, at_most: usize) -> Vec<&Level> {
         let lendable = |one: &Level| free_for(one, own.region);
-        // Units that were sent to it and that it has not accepted: nobody else will.
+        // Units in transit to `own` can be accepted by no other bucket.
         let on_the_way = |one: &Level| {
             pair_of(one, own.bucket).sent.saturating_sub(pair_of(own, one.bucket).accepted)
         };
@@ -107,14 +107,14 @@ impl LevelSurvey {
         donors
     }
 
-    /// What the other buckets together may give to `own`; `None` as for [`LevelSurvey::left_for`].
+    /// Returns [`LevelSurvey::left_for`] without the free units of `own`.
     pub(crate) fn left_elsewhere(&self, own: &Level, buckets: usize) -> Option<u64> {
         let own_free = self.levels.iter().find(|one| one.bucket == own.bucket)?.free;
         Some(self.left_for(own.region, buckets)?.saturating_sub(own_free))
     }
 
-    /// What is free for a region in all buckets together; `None` when one did not answer or has
-    /// something under way.
+    /// Returns the units that all buckets can give to a region, or `None` if a bucket did not
+    /// respond or has units in transit.
     pub(crate) fn left_for(&self, region: RegionOrdinal, buckets: usize) -> Option<u64> {
         let is_whole = self.levels.len() == buckets;
         let is_settled = self.levels.iter().all(Level::is_settled);
@@ -123,12 +123,12 @@ impl LevelSurvey {
     }
 }
 
-/// A bucket among the levels of a shard.
+/// Finds a bucket in a shard's levels.
 pub(crate) fn level_in(levels: &Levels, bucket: BucketId) -> Option<&Level> {
     levels.buckets.iter().find(|level| level.bucket == bucket)
 }
 
-/// The counters of a bucket with another; zeros before they traded.
+/// Returns a bucket's transfer counters for `peer`, which start at zero.
 pub(crate) fn pair_of(level: &Level, peer: BucketId) -> PairLevel {
     let known = level.pairs.iter().find(|pair| pair.peer == peer).copied();
     known.unwrap_or(PairLevel {

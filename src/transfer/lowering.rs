@@ -1,11 +1,11 @@
-//! Carrying a lowering of a total on: its units are gathered in bucket 0 by ordinary transfers, and
-//! written off in one entry when they are there, or given back to sale when they cannot come.
+//! Lowers the total of a spread item. Ordinary transfers gather the units in bucket 0, and one
+//! entry writes them off. If too few arrive, they go back on sale.
 
 use super::exchange::{STEP_TIMEOUT, StockExchange};
 use crate::ledger::{Answer, BucketId, BucketRef, Command, ItemRef, LowerBegin, LowerEnd, UnixMs};
 use crate::runtime;
 
-/// Carries a lowering on. Tells whether it went on.
+/// Performs the next step of a lowering and returns whether it made progress.
 pub(crate) async fn advance_lowering(
     exchange: &StockExchange,
     item: ItemRef,
@@ -27,7 +27,7 @@ pub(crate) async fn advance_lowering(
     if gathered.brought > 0 {
         return true;
     }
-    // Less is free in all buckets together than is missing, or its time is over.
+    // Abort if all buckets together have too little, or the deadline has passed.
     let in_vain = gathered.left.is_some_and(|left| left < missing);
     let is_late = exchange.ledger_time(item.home) >= until && until > UnixMs(0);
     (in_vain || is_late) && step(Command::LowerAbort(end)).await

@@ -1,4 +1,4 @@
-//! Counts of what moved between buckets on this node, and how fast its buckets sell.
+//! Transfer metrics and the sales rate of each bucket.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -10,9 +10,9 @@ use serde::{Deserialize, Serialize};
 use crate::ledger::BucketRef;
 use crate::runtime::Instant;
 
-/// A rate is measured over at least so long.
+/// The minimum period over which a rate is measured.
 const RATE_WINDOW: Duration = Duration::from_millis(100);
-/// A bucket that was not looked at for so long is forgotten.
+/// A rate is dropped after this time without an update.
 const FORGET_AFTER: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Clone, Copy)]
@@ -54,7 +54,7 @@ impl StockMeter {
         add(&self.units_accepted, units);
     }
 
-    /// Counts a pull of which no donor gave anything.
+    /// Counts a pull that obtained no units.
     pub(crate) fn pulled_nothing(&self) {
         add(&self.pulls_empty, 1);
     }
@@ -71,7 +71,7 @@ impl StockMeter {
         add(&self.waited_in_vain, u64::from(in_vain));
     }
 
-    /// Takes note of what a bucket has given so far (held and sold), for its rate of sale.
+    /// Updates a bucket's sales rate from its current sum of held and sold units.
     pub(crate) fn record_sales(&self, bucket: BucketRef, given: u64, now: Instant) {
         let mut rates = self.rates.lock();
         let rate = rates.entry(bucket).or_insert(Rate { given, at: now, per_second: 0 });
@@ -81,13 +81,13 @@ impl StockMeter {
         let micros = u64::try_from((now - rate.at).as_micros()).unwrap_or(u64::MAX).max(1);
         let gave = u128::from(given.saturating_sub(rate.given)) * 1_000_000;
         let fresh = u64::try_from(gave / u128::from(micros)).unwrap_or(u64::MAX);
-        // Half of what it was: a rush shows at once, and is not forgotten at once.
+        // The rate rises at once and decays by halves.
         let per_second = fresh.max(fresh / 2 + rate.per_second / 2);
         *rate = Rate { given, at: now, per_second };
         rates.retain(|_, rate| now <= rate.at || now - rate.at < FORGET_AFTER);
     }
 
-    /// Returns the units that a bucket sells in a second, lately.
+    /// Returns a bucket's recent sales rate, in units per second.
     pub(crate) fn per_second(&self, bucket: BucketRef) -> u64 {
         self.rates.lock().get(&bucket).map_or(0, |rate| rate.per_second)
     }
@@ -110,31 +110,31 @@ impl StockMeter {
     }
 }
 
-/// Counts of transfers since the start, and of buyers who waited for them, on one node as leader.
+/// One node's metrics of transfers and waiting placements since startup.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StockTraffic {
-    /// Sends.
+    /// Transfers sent.
     pub sends: u64,
     /// Units sent.
     pub units_sent: u64,
-    /// Accepts that brought something.
+    /// Transfers accepted with at least one unit.
     pub accepts: u64,
     /// Units accepted.
     pub units_accepted: u64,
-    /// Pulls of which no donor gave anything.
+    /// Pulls that obtained no units.
     pub pulls_empty: u64,
-    /// Double collects made for those who ask whether an item is sold out.
+    /// Sold-out checks performed.
     pub collects: u64,
-    /// Of those, the ones that found it sold out.
+    /// Checks that found the item sold out.
     pub sold_out_verdicts: u64,
     /// Placements that waited at a dry bucket.
     pub waited: u64,
-    /// Of those, the ones that were refused.
+    /// Placements that were refused after waiting.
     pub waited_in_vain: u64,
     /// Placements that wait now.
     pub waiting: u64,
-    /// Units that buckets led here have sent and do not know to be accepted.
+    /// The unacknowledged units sent by buckets that this node leads.
     pub in_transit: u64,
-    /// What a bucket may have under way, in percent of its item's total.
+    /// The limit on one bucket's units in transit, in percent of the item's total.
     pub transit_percent_max: u64,
 }

@@ -1,48 +1,48 @@
-//! What a policy of transfers is asked, and what it is told.
+//! The interface of a transfer policy.
 //!
-//! A policy decides how much moves and who gives; it can be slow, never wrong: the ledgers check
-//! every transfer when its entry is applied.
+//! A policy decides how much stock moves. It affects only performance, because the ledgers check
+//! every transfer.
 
 use crate::routing::{Rank, TransferRequest};
 
 /// A bucket that may need stock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Supply {
-    /// Units that it could give to a buyer now.
+    /// The units that the bucket can sell now.
     pub free: u64,
-    /// Units that its waiters ask for.
+    /// The units that the bucket's waiters need.
     pub waiting: u64,
-    /// Units that it sells in a second, lately.
+    /// The recent sales rate, in units per second.
     pub per_second: u64,
 }
 
-/// A bucket that is asked.
+/// A bucket that is asked for stock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Donor {
-    /// Units that it may send to the asker: its floor stays at home.
+    /// The units that the requester may take. Excludes the floor if the regions differ.
     pub lendable: u64,
-    /// Units that may still go under way from it.
+    /// The remaining allowance for units in transit.
     pub room: u64,
-    /// Units that its own waiters ask for.
+    /// The units that the donor's own waiters need.
     pub waiting: u64,
-    /// Of those, units that its own stock can serve, in the order in which they came.
+    /// The part of `waiting` that the donor's stock covers, in order of arrival.
     pub servable: u64,
-    /// Units that it sells in a second, lately.
+    /// The recent sales rate, in units per second.
     pub per_second: u64,
-    /// Its rank, when somebody waits here.
+    /// The donor's priority, if it has waiters.
     pub rank: Option<Rank>,
 }
 
 /// Decides how much stock moves between the buckets of an item.
 pub trait StockPolicy: Send + Sync + std::fmt::Debug {
-    /// Units that a bucket should ask for; 0 for none.
+    /// Returns the units that a bucket should request, which may be 0.
     fn wants(&self, own: &Supply) -> u64;
 
-    /// Units that a donor should send; at most `lendable` and `room`.
+    /// Returns the units that a donor should send, at most `lendable` and `room`.
     fn gives(&self, donor: &Donor, asked: &TransferRequest) -> u64;
 }
 
-/// The policy of tests with one bucket an item: nothing is ever moved.
+/// A test policy that never moves stock.
 #[cfg(test)]
 #[derive(Debug)]
 pub(crate) struct NoTransfers;

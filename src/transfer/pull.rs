@@ -1,9 +1,8 @@
-//! A placement that found its bucket dry waits here, while stock is pulled to it.
+//! The receiving side of a transfer.
 //!
-//! The request stays where it was refused, at the leader of its bucket, and nothing of it is
-//! proposed until the gate admits it. One task pulls for all who wait at a bucket: it reads the
-//! levels of the others, asks the best donors first, accepts what they sent, and sends the waiters
-//! to ask again. When nobody has anything it asks the item's home for a verdict.
+//! One task pulls for all waiters of a bucket. It reads the other buckets' levels, asks the best
+//! donors, accepts their stock and wakes the waiters. If no bucket has stock, it asks the item's
+//! home shard for a sold-out verdict.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,15 +18,15 @@ use crate::routing::{BucketRequest, BucketResponse, Pull, SpreadLayout, Transfer
 use crate::runtime::{self, Instant};
 use crate::shard::Question;
 
-/// How long one question to another leader may take.
+/// The timeout for a request to another leader.
 const RPC_TIMEOUT: Duration = Duration::from_millis(200);
-/// How long a pull that brought nothing rests at first, and at most.
+/// The initial and maximum delay after an empty pull.
 const BACKOFF: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(25));
-/// Donors that one pull asks before it looks at the levels again.
+/// The maximum number of donors asked before the levels are read again.
 const DONORS_PER_PULL: usize = 4;
 
 impl StockExchange {
-    /// Pulls stock to a bucket here until nobody waits there.
+    /// Pulls stock to a local bucket until it has no waiters.
     pub(super) async fn pull_for(
         self: Arc<Self>,
         shard: ShardId,
@@ -38,7 +37,7 @@ impl StockExchange {
         let mut backoff = BACKOFF.0;
         loop {
             let Some(mut own) = self.local_level(shard, bucket) else { return };
-            // What was promised to some is not there for the others.
+            // Units promised to the woken waiters are not available to the rest.
             own.free = own.free.saturating_sub(self.waiters.serve(bucket, own.free));
             let queue = self.waiters.queue(bucket, own.free);
             if queue.units == 0 {
@@ -57,7 +56,7 @@ impl StockExchange {
         }
     }
 
-    /// Asks the best donors once for what a bucket lacks.
+    /// Runs one round of pulls and returns whether any units arrived.
     async fn pull_once(
         &self,
         shard: ShardId,
@@ -91,8 +90,7 @@ impl StockExchange {
         false
     }
 
-    /// Asks donors, best first and as many as it takes at once, and accepts what they sent. Returns
-    /// the units that came.
+    /// Pulls concurrently from as many of the best donors as needed. Returns the units received.
     pub(crate) async fn pull_from(
         &self,
         layout: &SpreadLayout,
@@ -119,7 +117,7 @@ impl StockExchange {
                 asked: left,
             };
             pulls.push(self.pull(layout, place.shard, pull, deadline));
-            // What this one can give is not asked of the next.
+            // Ask the next donor only for the remainder.
             let gives = free_for(donor, own.region);
             left.wanted = left.wanted.saturating_sub(gives);
             left.waiting = left.waiting.saturating_sub(gives);
@@ -128,7 +126,8 @@ impl StockExchange {
         came.into_iter().fold(0, u64::saturating_add)
     }
 
-    /// Accepts what a donor has sent, and lets it know.
+    /// Requests stock from one donor, accepts it and settles the transfer. Returns the units
+    /// received.
     async fn pull(
         &self,
         layout: &SpreadLayout,
@@ -157,7 +156,7 @@ impl StockExchange {
             let router = Arc::clone(&self.router);
             runtime::spawn(async move {
                 let question = Question::from(Command::SettleStock(settle));
-                // Lost, it is repeated by the donor's steward.
+                // If this is lost, the donor's delivery task repeats the transfer.
                 router.ask_shard(donor_shard, question, deadline).await;
             });
         }
@@ -165,7 +164,7 @@ impl StockExchange {
     }
 }
 
-/// Ends a pull however it ends.
+/// Wakes all waiters if the pull task ends early.
 struct PullGuard {
     waiters: Arc<StockWaiters>,
     bucket: BucketRef,

@@ -1,27 +1,24 @@
-//! How much stock moves, and who gives: the policy of transfers, separate from their safety.
+//! The default transfer policy.
 //!
-//! Pure and replaceable: a bad policy can be slow, it cannot be wrong, since the ledgers check
-//! every transfer. It sizes a pull by the rate of sale and the time until a bucket runs out,
-//! refills ahead of need at low water, and at the tail lets the last units gather where the
-//! best-ranked buyer waits. The rank is fixed while a thirst lasts: its oldest waiter, then the
-//! bucket's number. So two buckets never swap a unit for ever.
+//! It sizes each pull by the sales rate and refills a bucket before it runs out. The last units go
+//! to the bucket with the best rank: the oldest waiter, then the lowest bucket number. The rank is
+//! stable during a wait, so two buckets never pass a unit back and forth for ever.
 
 use super::policy::{Donor, StockPolicy, Supply};
 use crate::routing::TransferRequest;
 
-/// A refill covers so many ms of sale.
+/// A refill covers this many ms of sales.
 const AHEAD_MS: u64 = 2_000;
-/// A bucket that sells out within so many ms is at low water.
+/// A bucket is refilled if it would run out within this many ms.
 const LOW_WATER_MS: u64 = 500;
-/// A donor keeps at least one part in so many of what it has when it only helps another ahead of
-/// need.
+/// The divisor that splits a donor's surplus evenly with the requester.
 const EVEN_SPLIT: u64 = 2;
 
-/// The policy that ships.
+/// Sizes transfers by each bucket's recent sales rate.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct SalesRatePolicy;
 
-/// Units sold in `ms` at a rate of so many a second, rounded up.
+/// Returns the units sold in `ms` at the given rate, rounded up.
 fn sold_within(per_second: u64, ms: u64) -> u64 {
     per_second.saturating_mul(ms).div_ceil(1_000)
 }
@@ -30,7 +27,7 @@ impl StockPolicy for SalesRatePolicy {
     fn wants(&self, own: &Supply) -> u64 {
         let stock = sold_within(own.per_second, AHEAD_MS);
         if own.waiting > 0 {
-            // What waits, and stock for what will come meanwhile.
+            // Cover the waiters and the expected demand.
             return own.waiting.saturating_add(stock).saturating_sub(own.free).max(1);
         }
         let low = sold_within(own.per_second, LOW_WATER_MS);
@@ -40,23 +37,23 @@ impl StockPolicy for SalesRatePolicy {
     fn gives(&self, donor: &Donor, asked: &TransferRequest) -> u64 {
         let most = donor.lendable.min(donor.room);
         if asked.waiting == 0 {
-            // Ahead of need: never what own buyers will want soon, and never more than what
-            // leaves the donor with as much as the other would have.
+            // For a refill, the donor keeps its own expected demand, and at least as much as the
+            // requester will have.
             let own = sold_within(donor.per_second, AHEAD_MS);
             let spare = donor.lendable.saturating_sub(own.max(donor.waiting));
             let even = donor.lendable.saturating_sub(asked.free) / EVEN_SPLIT;
             return asked.wanted.min(spare).min(even).min(most);
         }
         if donor.waiting == 0 {
-            // Buyers wait there and nobody waits here. Beyond what waits, an even share.
+            // Only the requester has waiters. Cover them, or share evenly if that gives more.
             let even = donor.lendable.saturating_sub(asked.free) / EVEN_SPLIT;
             return asked.wanted.min(even.max(asked.waiting)).min(most);
         }
         if donor.servable > 0 {
-            // Own waiters whom the own stock can serve keep their part.
+            // Keep the units that can serve the donor's own waiters.
             return asked.waiting.min(donor.lendable.saturating_sub(donor.servable)).min(most);
         }
-        // Own waiters that the own stock cannot serve: everything goes to the better rank.
+        // The donor cannot serve its own waiters, so the better rank gets the units.
         if asked.rank < donor.rank { asked.waiting.min(most) } else { 0 }
     }
 }
@@ -125,8 +122,8 @@ mod tests {
         assert_eq!(SalesRatePolicy.gives(&served, &asked(3, 3)), 1);
     }
 
-    /// Trap "tail": donors that give all swap one unit for ever; donors that serve their own
-    /// waiters first, always, can serve nobody.
+    /// If donors always gave, a unit would bounce for ever. If they never gave, no waiter would be
+    /// served.
     #[test]
     fn unservable_waiters_give_everything_to_a_better_rank_and_nothing_to_a_worse_one() {
         let stuck = Donor { waiting: 2, servable: 0, ..donor(1) };

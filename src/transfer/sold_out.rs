@@ -1,9 +1,9 @@
-//! The home's verdict: whether nothing of an item is free, for all who ask.
+//! Requests and produces sold-out verdicts.
 //!
-//! It reads every bucket twice (`double_collect.rs`) and lets everybody have the verdict for whom
-//! it is true: who asked before its first round began, and, of a sold-out one, who asks while it is
-//! young. At most one collect of an item runs, and those who may not use it wait for the next one,
-//! which they share.
+//! The leader of an item's home shard reads every bucket twice (`double_collect.rs`). The verdict
+//! serves all requests that arrived before its first round. A sold-out verdict also serves later
+//! requests while it is fresh. One check runs at a time per item and region; requests that cannot
+//! use it share the next.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use crate::routing::{BucketRequest, BucketResponse, StockFinding, item_of};
 use crate::runtime::{self, Instant};
 
 impl StockExchange {
-    /// Tells whether nothing of an item whose home is led here is free for a region.
+    /// Serves [`BucketRequest::SoldOut`] on the leader of the item's home shard.
     pub(crate) async fn sold_out_verdict(
         &self,
         item: ItemRef,
@@ -77,7 +77,7 @@ impl StockExchange {
             Round { version: survey.layout_version.unwrap_or(u64::MAX), ..Round::default() };
         for level in &survey.levels {
             let free = free_for(level, region);
-            // What is set aside for a lower total comes back if that is given up.
+            // Earmarked units return to stock if the lowering is aborted.
             let (held, credits) = (level.held.saturating_add(level.earmarked), level.credits);
             let unsettled = !level.is_settled();
             let reading = Reading { free, held, unsettled, credits };
@@ -86,7 +86,7 @@ impl StockExchange {
         round
     }
 
-    /// Asks the item's home whether nothing is free, and tells those who wait.
+    /// Requests a verdict from the home shard, and notifies the waiters if the item is sold out.
     pub(crate) async fn check_sold_out(
         &self,
         shard: ShardId,

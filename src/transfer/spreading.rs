@@ -1,6 +1,6 @@
-//! Moving stock without a buyer who waits for it: the first spreading, refills, and gathering.
+//! Transfers that no buyer waits for: initial distribution, refills, and gathering for a lowering.
 //!
-//! All of it goes through the same commands as a pull for a thirsty bucket, with the same bounds.
+//! They use the same commands and limits as a pull for a dry bucket.
 
 use std::sync::Arc;
 
@@ -15,30 +15,29 @@ use crate::routing::{Rank, SpreadLayout, TransferRequest, item_of};
 use crate::runtime::{self, Instant};
 use crate::shard::{Outcome, Question};
 
-/// Sends of one spreading before it lets others have a turn.
+/// The maximum number of transfers before a distribution yields to other work.
 const SENDS_PER_TURN: usize = 32;
 
-/// What a spreading left to be done.
+/// The state after distributing stock from bucket 0.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Spreading {
-    /// Nothing, for now.
+    /// Nothing more can be done now.
     Done,
-    /// Buckets lack units of their quotas which bucket 0 does not have.
+    /// Some buckets are below their quota, and bucket 0 has no surplus.
     Lacks,
 }
 
-/// What gathering came to.
+/// The result of gathering stock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Gathered {
-    /// Units that came.
+    /// The units received.
     pub(crate) brought: u64,
-    /// Units that are left in all other buckets together; `None` when that is not known.
+    /// The units in all other buckets, if known.
     pub(crate) left: Option<u64>,
 }
 
 impl StockExchange {
-    /// Returns buckets of spread items on a shard, from the `from`-th on, in the order of their
-    /// items.
+    /// Returns one page of the spread items' buckets on a shard, ordered by item.
     pub(crate) fn spread_items(
         &self,
         shard: ShardId,
@@ -57,8 +56,7 @@ impl StockExchange {
         self.router.directory.numbered(item_of(bucket))
     }
 
-    /// Sends from bucket 0 of an item what its quotas put into the other buckets and what never was
-    /// there, as far as bucket 0 has more than its own share.
+    /// Sends the surplus of bucket 0 to the buckets that have not yet received their share.
     pub(crate) async fn spread_out(&self, shard: ShardId, bucket: BucketRef) -> Spreading {
         if bucket.bucket != BucketId(0) {
             return Spreading::Done;
@@ -84,9 +82,9 @@ impl StockExchange {
         Spreading::Done
     }
 
-    /// Pulls to bucket 0, from the buckets that have most beyond their shares, what others lack of
-    /// theirs: after a change of quotas. Tells whether anything came. Never from a bucket that has
-    /// no more than its share, nor for one that has its own: so units do not go in circles.
+    /// Pulls other buckets' surplus to bucket 0 after a quota change, and returns whether any
+    /// arrived. Units move only from buckets above their share and for buckets below it, so they
+    /// cannot circulate.
     pub(crate) async fn collect_surplus(&self, shard: ShardId, bucket: BucketRef) -> bool {
         let Some(layout) = self.fresh_layout(shard, bucket) else { return false };
         let Some(own) = &self.local_level(shard, bucket) else { return false };
@@ -101,7 +99,7 @@ impl StockExchange {
             .filter(|(spare, _)| *spare > 0)
             .collect();
         donors.sort_by_key(|(spare, one)| (std::cmp::Reverse(*spare), one.bucket));
-        // After every buyer who waits anywhere.
+        // Rank behind every waiting buyer.
         let rank = Some(Rank { since: UnixMs(u64::MAX), bucket: BucketId(u16::MAX) });
         let mut brought = 0_u64;
         for (spare, donor) in donors {
@@ -117,7 +115,7 @@ impl StockExchange {
         brought > 0
     }
 
-    /// The layout with the quotas of now: this node has the home's replica when it leads the home.
+    /// Returns the layout with current quotas, from the local replica of the home shard.
     fn fresh_layout(&self, shard: ShardId, bucket: BucketRef) -> Option<Arc<SpreadLayout>> {
         let known = self.layout_of(bucket)?;
         let state = self.router.shard(shard)?.replica.read();
@@ -130,7 +128,7 @@ impl StockExchange {
         Some(known)
     }
 
-    /// Sends stock of a bucket here to another, and has it accepted. Tells whether it was.
+    /// Transfers stock from a local bucket to another. Returns whether it was accepted.
     async fn push(
         &self,
         shard: ShardId,
@@ -171,7 +169,7 @@ impl StockExchange {
         true
     }
 
-    /// Pulls stock to a bucket here ahead of need, when the policy says so.
+    /// Refills a local bucket ahead of demand if the policy requests that.
     pub(crate) async fn refill(&self, shard: ShardId, bucket: BucketRef) {
         let Some(own) = &self.local_level(shard, bucket) else { return };
         self.meter.record_sales(bucket, own.held.saturating_add(own.sold), runtime::now());
@@ -188,7 +186,7 @@ impl StockExchange {
         self.pull_from(&layout, own, &survey, asked, 0, deadline).await;
     }
 
-    /// Pulls `missing` units to a bucket here, from whoever has them: for a lower total.
+    /// Pulls up to `missing` units to a local bucket, in order to lower the total.
     pub(crate) async fn gather(
         &self,
         bucket: BucketRef,
@@ -200,7 +198,7 @@ impl StockExchange {
         let Some(shard) = self.router.directory.shard_of_bucket(bucket) else { return nothing };
         let Some(own) = &self.local_level(shard, bucket) else { return nothing };
         let survey = self.survey(&layout, deadline).await;
-        // Before every buyer who cannot be served by what is there anyway.
+        // Rank ahead of every waiter whose own bucket cannot serve it.
         let rank = Some(Rank { since: UnixMs(0), bucket: bucket.bucket });
         let asked = TransferRequest { wanted: missing, waiting: missing, free: own.free, rank };
         let brought = self.pull_from(&layout, own, &survey, asked, 0, deadline).await;
@@ -209,18 +207,18 @@ impl StockExchange {
     }
 }
 
-/// Everything that a bucket has of its item.
+/// Returns all units of a bucket, in any state.
 fn total_units(level: &Level) -> u64 {
     [level.free, level.held, level.sold, level.earmarked].into_iter().fold(0, u64::saturating_add)
 }
 
-/// What a bucket has free beyond its share.
+/// Returns a bucket's free units above its share.
 fn spare_of(layout: &SpreadLayout, level: &Level) -> u64 {
     let share = share_of(layout, level.bucket).unwrap_or(u64::MAX);
     total_units(level).saturating_sub(share).min(level.free)
 }
 
-/// What a bucket lacks of its share, of which bucket 0 (`own`) has not sent it as much before.
+/// Returns the part of a bucket's share that it lacks and that bucket 0 (`own`) has never sent.
 fn lack_of(layout: &SpreadLayout, own: &Level, one: &Level) -> Option<u64> {
     if one.bucket == own.bucket {
         return None;
@@ -230,8 +228,7 @@ fn lack_of(layout: &SpreadLayout, own: &Level, one: &Level) -> Option<u64> {
     Some(share.saturating_sub(sent).min(share.saturating_sub(total_units(one))))
 }
 
-/// The next send of a spreading: to whom, and how much that one has never been sent of its share.
-/// `None` when it is done.
+/// Returns the next receiver and the units that it is due, or `None` if distribution is complete.
 fn next_share(layout: &SpreadLayout, own: &Level) -> Option<(BucketId, u64)> {
     let others = layout.buckets().iter().filter(|place| place.bucket != own.bucket);
     let missing = others.filter_map(|place| {
@@ -245,7 +242,7 @@ fn next_share(layout: &SpreadLayout, own: &Level) -> Option<(BucketId, u64)> {
     most_needed(missing)
 }
 
-/// What a bucket was never sent.
+/// The units of a bucket's floor and share that were never sent to it.
 #[derive(Debug, Clone, Copy)]
 struct Shortfall {
     of_floor: u64,
@@ -253,8 +250,8 @@ struct Shortfall {
     bucket: BucketId,
 }
 
-/// Floors before shares: until its units are there, a region's floor keeps nothing from the buyers
-/// of bucket 0.
+/// Picks the next transfer. Floors come first, because buyers at bucket 0 can take a region's floor
+/// until it has been sent.
 fn most_needed(all: impl Iterator<Item = Shortfall>) -> Option<(BucketId, u64)> {
     let lacks = all.filter(|missing| missing.of_share > 0);
     let next = lacks.max_by_key(|missing| (missing.of_floor, missing.of_share))?;
@@ -262,7 +259,7 @@ fn most_needed(all: impl Iterator<Item = Shortfall>) -> Option<(BucketId, u64)> 
     Some((next.bucket, floor_first.min(next.of_share)))
 }
 
-/// The floor that is granted to a bucket: to its region's first one.
+/// Returns a bucket's floor. A region's whole floor is granted to its first bucket.
 fn floor_at(layout: &SpreadLayout, bucket: BucketId) -> u64 {
     let Some(region) = layout.region_of(bucket) else { return 0 };
     let first = layout.buckets().iter().find(|place| place.region == region);
@@ -273,7 +270,7 @@ fn floor_at(layout: &SpreadLayout, bucket: BucketId) -> u64 {
     }
 }
 
-/// What a bucket has of its region's quota.
+/// Returns a bucket's share of its region's quota.
 fn share_of(layout: &SpreadLayout, bucket: BucketId) -> Option<u64> {
     let region = layout.region_of(bucket)?;
     let buckets = || layout.buckets().iter().filter(|place| place.region == region);
@@ -284,9 +281,9 @@ fn share_of(layout: &SpreadLayout, bucket: BucketId) -> Option<u64> {
     Some(part_of(quota, name.floor, count, at))
 }
 
-/// Even parts, the first ones a unit more. But the floor is granted to the region's first bucket,
-/// which must have the units for it: a bucket without a share of the floor lends all that it has.
-/// From there the floor travels with the stock to whoever asks.
+/// Splits a quota evenly, with the remainder going to the first buckets. The first bucket gets at
+/// least the floor, because a bucket without a floor lends everything. The floor later travels with
+/// the stock.
 fn part_of(quota: u64, floor: u64, count: u64, at: u64) -> u64 {
     let even = |units: u64, of: u64, at: u64| {
         let more = units.checked_rem(of).is_some_and(|rest| at < rest);

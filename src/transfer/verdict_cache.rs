@@ -12,25 +12,25 @@ use crate::routing::{BucketResponse, StockFinding};
 use crate::runtime::{Instant, suspend};
 use crate::shard::time_between;
 
-/// Items whose collects are remembered; beyond it the memory begins anew.
+/// The cache is cleared when it exceeds this many entries.
 const ITEMS_MAX: usize = 4_096;
 
-/// A verdict and its moment.
+/// A verdict and its timing.
 #[derive(Debug, Clone)]
 pub(super) struct CachedVerdict {
     pub(super) began: Instant,
-    /// The end of the first round: nothing was free a moment later at the latest.
+    /// The end of the first round. A sold-out verdict was true just after this instant.
     pub(super) first_ended: Instant,
     pub(super) finding: StockFinding,
     pub(super) credits: Vec<(BucketId, u64)>,
 }
 
-/// What is asked: an item, for the buyers of a region.
+/// An item and the buyers' region.
 type VerdictKey = (ItemRef, RegionOrdinal);
 
 type VerdictCell = Arc<AsyncMutex<Option<CachedVerdict>>>;
 
-/// The collects of the items whose home is led here.
+/// The latest verdicts. Each entry's lock also serialises its checks.
 #[derive(Debug, Default)]
 pub(crate) struct VerdictCache {
     cells: Mutex<HashMap<VerdictKey, VerdictCell>>,
@@ -57,7 +57,7 @@ impl CachedVerdict {
         BucketResponse::Verdict { finding: self.finding, age_us, credits: self.credits.clone() }
     }
 
-    /// Whether somebody who asked at this moment may have it now.
+    /// Returns whether this verdict may answer a request that arrived at `asked_at`.
     pub(super) fn serves(
         &self,
         asked_at: Instant,
@@ -70,7 +70,7 @@ impl CachedVerdict {
         }
         match self.finding {
             StockFinding::SoldOut { .. } => self.age(now) <= age_max / 2,
-            // It claims nothing; it only keeps collects apart.
+            // These findings promise nothing. Reusing them only limits the rate of checks.
             StockFinding::SomeLeft { .. } | StockFinding::Unclear => now - self.began < every,
         }
     }

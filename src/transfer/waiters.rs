@@ -1,8 +1,8 @@
-//! Buyers who wait at dry buckets of this node, until stock has travelled there.
+//! The queues of placements that wait for stock at this node's dry buckets.
 //!
-//! A wait is bounded in number and in time, and proposes nothing: whoever is told that there is
-//! stock asks the gate again. Waiters are told in the order in which they came, and only as many as
-//! the stock can serve. One pull at a time serves all waiters of a bucket.
+//! Waits are bounded in number and duration, and propose nothing. Waiters are woken in order of
+//! arrival, as far as the stock covers them, and then ask the gate again. One pull task serves all
+//! waiters of a bucket.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,24 +17,24 @@ use crate::routing::Rank;
 use crate::runtime::{Instant, suspend};
 use crate::shard::time_between;
 
-/// Bounds of the waiting, and of what is said when it was in vain.
+/// Limits on waiting for stock, sold-out verdicts and units in transit.
 #[derive(Debug, Clone, Copy)]
 pub struct TransferLimits {
-    /// How long a request waits for stock.
+    /// The maximum time that a request waits for stock.
     pub wait_max: Duration,
-    /// Requests that wait on this node at once.
+    /// The maximum number of waiting requests on this node.
     pub waiters_max: usize,
-    /// How old the moment may be at which nothing was free, for `sold-out`.
+    /// The maximum age of the evidence for a `sold-out` refusal.
     pub sold_out_age_max: Duration,
-    /// A home collects the levels of one item no more often than this.
+    /// The interval between sold-out checks of an item that is not sold out.
     pub collect_every: Duration,
-    /// What a bucket may have under way, in percent of the item's total.
+    /// The limit on one bucket's units in transit, in percent of the item's total.
     pub transit_percent_max: u64,
 }
 
 #[cfg(test)]
 impl TransferLimits {
-    /// The bounds of tests.
+    /// Returns limits for tests.
     pub(crate) fn trial() -> TransferLimits {
         let ms = Duration::from_millis;
         TransferLimits {
@@ -47,19 +47,19 @@ impl TransferLimits {
     }
 }
 
-/// What a waiter is told.
+/// The reason for waking a waiter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum WaiterNotice {
-    /// There may be stock: ask again.
+    /// Stock may be available.
     Retry,
-    /// At some moment since it came, or just before, nothing was free anywhere.
+    /// No unit was free at some instant during or just before the wait.
     SoldOut {
-        /// Whether something was held that may come back.
+        /// Whether held units may return to stock.
         may_return: bool,
     },
-    /// Less is left in all buckets together than it asks for.
+    /// All buckets together have less than the requested quantity.
     TooLittle {
-        /// Units seen free.
+        /// The free units observed.
         free: u64,
     },
 }
@@ -72,15 +72,15 @@ struct Waiter {
     sender: oneshot::Sender<WaiterNotice>,
 }
 
-/// A verdict that this node was told, and until when it may be repeated.
+/// A sold-out verdict received from the home shard.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct SoldOutVerdict {
     pub(crate) may_return: bool,
-    /// The bucket's credits when it was judged: another figure ends it.
+    /// The bucket's credits at the time of the check. Any change invalidates the verdict.
     pub(crate) credits: u64,
-    /// When it was asked for.
+    /// The time of the request for the verdict.
     pub(crate) asked_at: Instant,
-    /// Nothing was free no longer than this before that moment.
+    /// The verdict was true at most this long before `asked_at`.
     pub(crate) age: Duration,
 }
 
@@ -90,7 +90,7 @@ impl SoldOutVerdict {
         self.age + since + suspend::since(self.asked_at)
     }
 
-    /// Tells whether nothing was free at some moment after `arrived`.
+    /// Returns whether nothing was free at some moment after `arrived`.
     fn is_after(&self, arrived: Instant) -> bool {
         arrived + self.age <= self.asked_at
     }
@@ -110,46 +110,46 @@ struct WaiterTable {
     waiting: usize,
 }
 
-/// What waits at one bucket.
+/// A summary of one bucket's waiters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct QueueSummary {
-    /// Units asked for.
+    /// The sum of the requested quantities.
     pub(crate) units: u64,
     /// The largest quantity.
     pub(crate) largest: u64,
-    /// Of the units, those that the stock given can serve, first come, first served.
+    /// The part of `units` that the free stock covers, in order of arrival.
     pub(crate) servable: u64,
-    /// When the oldest waiter came.
+    /// The ledger time at which the oldest waiter arrived.
     pub(crate) since: Option<UnixMs>,
 }
 
 impl QueueSummary {
-    /// The rank of the bucket whose queue this is.
+    /// Returns the bucket's priority, if it has waiters.
     pub(crate) fn rank(&self, bucket: BucketRef) -> Option<Rank> {
         self.since.map(|since| Rank { since, bucket: bucket.bucket })
     }
 }
 
-/// The thirsty buckets of one node. One for all threads.
+/// The waiters of all dry buckets on one node. Shared by all threads.
 #[derive(Debug)]
 pub(crate) struct StockWaiters {
     pub(crate) limits: TransferLimits,
     table: Mutex<WaiterTable>,
 }
 
-/// One wait. Dropped, it waits no longer.
+/// A position in a bucket's queue. Dropping it leaves the queue.
 #[derive(Debug)]
 pub(crate) struct Wait {
     waiters: Arc<StockWaiters>,
     bucket: BucketRef,
     number: u64,
     receiver: oneshot::Receiver<WaiterNotice>,
-    /// Whether nobody pulls for this bucket yet: whoever waits has to begin.
+    /// Whether this waiter must start the bucket's pull task.
     pub(crate) begins_pull: bool,
 }
 
 impl Wait {
-    /// Waits for a word; `None` when whoever pulled has gone.
+    /// Waits for a notice. Returns `None` if the pull task has ended.
     pub(crate) async fn notice(&mut self) -> Option<WaiterNotice> {
         (&mut self.receiver).await.ok()
     }
@@ -170,7 +170,7 @@ impl StockWaiters {
         Arc::new(StockWaiters { limits, table: Mutex::default() })
     }
 
-    /// Lets a request wait at a bucket; `None` when too many wait here already.
+    /// Queues a request at a bucket. Returns `None` if the node has too many waiters.
     pub(crate) fn wait(
         self: &Arc<StockWaiters>,
         bucket: BucketRef,
@@ -192,8 +192,7 @@ impl StockWaiters {
         Some(Wait { waiters: Arc::clone(self), bucket, number, receiver, begins_pull })
     }
 
-    /// Says that nobody pulls for a bucket any more, unless somebody waits there. Tells whether it
-    /// was said.
+    /// Marks the pull as ended unless the bucket has waiters. Returns whether it ended.
     pub(crate) fn end_pull(&self, bucket: BucketRef) -> bool {
         let mut table = self.table.lock();
         let Some(dry) = table.buckets.get_mut(&bucket) else { return true };
@@ -207,7 +206,7 @@ impl StockWaiters {
         true
     }
 
-    /// Says that nobody pulls for a bucket any more, and sends all who wait there to ask again.
+    /// Ends a bucket's pull and wakes all its waiters to retry.
     pub(crate) fn abandon_pull(&self, bucket: BucketRef) {
         let mut table = self.table.lock();
         let Some(dry) = table.buckets.remove(&bucket) else { return };
@@ -217,7 +216,7 @@ impl StockWaiters {
         }
     }
 
-    /// Tells how many units wait at a bucket, and which of them `free` units can serve.
+    /// Summarises a bucket's waiters, given `free` units of stock.
     pub(crate) fn queue(&self, bucket: BucketRef, free: u64) -> QueueSummary {
         let table = self.table.lock();
         let Some(dry) = table.buckets.get(&bucket) else { return QueueSummary::default() };
@@ -235,8 +234,8 @@ impl StockWaiters {
         queue
     }
 
-    /// Sends as many waiters to ask again as `free` units can serve, first come, first served.
-    /// Returns how many units they ask for.
+    /// Wakes waiters in order of arrival while `free` units cover them. Returns their total
+    /// quantity.
     pub(crate) fn serve(&self, bucket: BucketRef, free: u64) -> u64 {
         let mut table = self.table.lock();
         let WaiterTable { buckets, waiting, .. } = &mut *table;
@@ -252,13 +251,12 @@ impl StockWaiters {
         served
     }
 
-    /// Tells those who ask for more than all buckets together have.
+    /// Notifies the waiters that need more than the `free` units of all buckets together.
     pub(crate) fn notify_too_little(&self, bucket: BucketRef, free: u64) {
         self.notify(bucket, WaiterNotice::TooLittle { free }, |waiter| waiter.quantity > free);
     }
 
-    /// Tells that nothing was free, to those for whom that is true: who came before the judgement
-    /// began, or lately enough.
+    /// Caches a verdict and notifies the waiters that arrived before it, or all if it is fresh.
     pub(crate) fn notify_sold_out(&self, bucket: BucketRef, verdict: SoldOutVerdict, now: Instant) {
         if let Some(dry) = self.table.lock().buckets.get_mut(&bucket) {
             dry.verdict = Some(verdict);
@@ -279,8 +277,7 @@ impl StockWaiters {
         }
     }
 
-    /// Returns the last verdict on a bucket's item while it may be repeated: it is young, and the
-    /// bucket was not credited since.
+    /// Returns the cached verdict if it is fresh and the bucket has not been credited since.
     pub(crate) fn verdict(
         &self,
         bucket: BucketRef,
@@ -356,8 +353,7 @@ mod tests {
         });
     }
 
-    /// Trap "joining a running collect": a verdict says nothing to who came after its moment,
-    /// unless it is young.
+    /// A stale verdict proves nothing for a request that arrived after it.
     #[test]
     fn verdict_answers_later_callers_only_while_fresh() {
         crate::raft::fixtures::run(async {

@@ -1,28 +1,27 @@
-//! Whether what waits is enough for an entry.
+//! Delays small entries briefly so that they fill up.
 //!
-//! An entry costs every replica as much as many commands do: the wake-ups of its threads, its
-//! messages and its sync. Callers who were answered mostly ask again at once; when an entry goes
-//! out with those who happen to be there, the others are always a little late for it, and with a
-//! few callers a shard most of the cluster's time goes into small entries. So an entry that would
-//! be small waits a moment for those who are about to come back (decision 0017). Promises: when
-//! nothing is under way, what waits goes out within [`WAIT_MAX`]; at once when few take part, or an
-//! entry is well filled.
+//! An entry costs every replica as much as many commands: thread wake-ups, messages and a sync.
+//! Callers usually send again as soon as they have a reply, and would just miss an entry that
+//! leaves at once. With few callers per shard, most time would then go into small entries.
+//!
+//! If nothing is in flight, a command waits at most [`WAIT_MAX`]. It does not wait if there are
+//! very few callers or the entry is well filled.
 
 use std::time::Duration;
 
 use crate::runtime::Instant;
 
-/// Commands that cost as much as their entry: it waits for no more.
+/// The number of commands that cost as much as the entry itself.
 const WELL_FILLED: usize = 24;
-/// Commands beside which the cost of an entry is nothing: beyond them one that is under way is no
-/// reason to wait, and what is done to an entry's commands still finds them near.
+/// At this size an entry's own cost is negligible and its commands still fit the CPU cache, so it
+/// never waits for an entry in flight.
 const AMPLE: usize = 1_000;
-/// Fewer callers than this are not waited for: they would lose more than is saved.
+/// With fewer callers than this, lingering costs more than it saves.
 const FEW: usize = 8;
-/// How long an entry waits for others at most. The runtime's timers are as coarse as a millisecond.
+/// The longest delay. The runtime's timers have a resolution of one millisecond.
 const WAIT_MAX: Duration = Duration::from_millis(2);
 
-/// Those who take part, as the last decided entry found them.
+/// The number of active callers at the last commit, and the end of the wait for them.
 #[derive(Debug, Default)]
 pub(crate) struct Linger {
     callers: usize,
@@ -30,13 +29,13 @@ pub(crate) struct Linger {
 }
 
 impl Linger {
-    /// Takes note that an entry was decided, when so many were answered, under way or waiting.
+    /// Records a commit at which `callers` commands were answered, in flight or queued.
     pub(crate) fn answered(&mut self, callers: usize, now: Instant) {
         self.callers = callers;
         self.until = (callers >= FEW).then(|| now + WAIT_MAX);
     }
 
-    /// Tells whether `waiting` commands make an entry while `flying` others are under way.
+    /// Returns whether `waiting` commands justify an entry while `proposed` others are in flight.
     pub(crate) fn is_enough(&self, waiting: usize, proposed: usize, now: Instant) -> bool {
         if waiting >= proposed.clamp(WELL_FILLED, AMPLE) {
             return true;
@@ -44,12 +43,12 @@ impl Linger {
         if self.callers < FEW {
             return waiting >= proposed;
         }
-        // One in four may have had enough.
+        // Allow for a quarter of the callers not returning.
         let most = self.callers - self.callers / 4;
         proposed == 0 && (waiting >= most || self.remaining(now).is_zero())
     }
 
-    /// Returns how long what waits is kept at most.
+    /// Returns the remaining delay.
     pub(crate) fn remaining(&self, now: Instant) -> Duration {
         self.until.filter(|until| *until > now).map_or(Duration::ZERO, |until| until - now)
     }

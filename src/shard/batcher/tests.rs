@@ -1,7 +1,7 @@
-//! The path of a reservation through gate and batcher, step by step: the group is real, the writer
-//! is driven by hand, so that every interleaving is a line of a test.
+//! Tests the gate and batcher against a real Raft group. Each test drives the batcher step by step,
+//! so every interleaving is explicit.
 
-// A test that names one answer panics on every other one, known or to come.
+// A test expects one answer and panics on any other.
 #![allow(clippy::wildcard_enum_match_arm)]
 
 mod keys;
@@ -40,7 +40,7 @@ fn limits() -> ShardLimits {
 
 type Answers = oneshot::Receiver<Vec<Reply>>;
 
-/// A shard whose writer and whose home take their steps when a test says so.
+/// A shard whose batcher runs only when the test calls it.
 struct Harness {
     alone: Alone,
     handle: ShardHandle,
@@ -51,7 +51,7 @@ struct Harness {
 }
 
 impl Harness {
-    /// Opens a shard with one item of so many units.
+    /// Opens a shard with one item of `total` units.
     async fn open(limits: ShardLimits, total: u64) -> Harness {
         let alone = Alone::start().await;
         alone.apply(&[define(item(1), total)]).await;
@@ -69,7 +69,7 @@ impl Harness {
         self.calls.send(questions, runtime::now() + time).expect("a slot").answers
     }
 
-    /// Sends a command and lets the gate judge it.
+    /// Passes a command through the gate.
     async fn take(&mut self, command: Command) -> Answers {
         self.take_for(command, LONG).await
     }
@@ -86,7 +86,7 @@ impl Harness {
         self.batcher.gate.flush_replies();
     }
 
-    /// Gathers an entry and keeps it from Raft.
+    /// Builds an entry without proposing it.
     fn gather(&mut self) -> PreparedEntry {
         self.batcher.gather().expect("something is queued")
     }
@@ -95,7 +95,7 @@ impl Harness {
         self.batcher.work(&mut self.proposals).await;
     }
 
-    /// Proposes what is queued, for real, and takes in what became of it.
+    /// Proposes all queued commands and processes the results.
     async fn commit(&mut self) {
         self.work().await;
         while !self.proposals.is_empty() {
@@ -106,13 +106,13 @@ impl Harness {
         }
     }
 
-    /// Gathers an entry whose fate does not come back.
+    /// Builds an entry and reports its outcome as unknown.
     fn lose_result(&mut self) {
         let ticket = self.gather().ticket;
         self.batcher.decided(ticket, Err(ProposeError::Unknown("gone".to_owned())));
     }
 
-    /// Makes it so that every entry in flight is of an older leadership than what is applied.
+    /// Simulates a leadership change by backdating every entry in flight.
     fn pass_leadership(&mut self) {
         for entry in &mut self.batcher.proposed {
             entry.leader.term = 0;
@@ -152,7 +152,7 @@ fn place(key: &str, quantity: u64) -> Command {
     Command::Place(place_of(key, quantity))
 }
 
-/// A hold's id, and whether it was there before.
+/// Returns a hold's id and whether the answer was a replay.
 fn held(outcome: Outcome) -> (HoldId, bool) {
     match outcome {
         Outcome::Answered(Answer::Placed(placed)) => (placed.id, false),

@@ -1,5 +1,4 @@
-//! A key: receipts before stock, joined while it is in flight, kept until its entry is decided,
-//! answered by its receipt when its entry went astray.
+//! Tests idempotency keys: replays, joining a key in flight, and entries with lost results.
 
 use super::*;
 use crate::ledger::NodeId;
@@ -59,7 +58,7 @@ fn a_key_stays_in_flight_when_its_caller_s_deadline_passes_and_a_retry_joins_it(
         let mut harness = Harness::open(limits(), 5).await;
         let first = harness.take_for(place("k", 1), Duration::ZERO).await;
         let gathered = harness.batcher.gather();
-        // The home may have given up before the writer came: then nothing was proposed.
+        // If the call timed out before the batcher ran, nothing was proposed.
         let Some(PreparedEntry { ticket, leader, payload }) = gathered else {
             assert_eq!(one(first).await, Outcome::Late);
             return;
@@ -79,7 +78,7 @@ fn a_key_stays_in_flight_when_its_caller_s_deadline_passes_and_a_retry_joins_it(
     });
 }
 
-/// Lets the home look after those who wait there, more than once.
+/// Waits until the watchdog has run several times.
 async fn await_watchdog() {
     let from = runtime::now();
     until("time", || runtime::now() - from > 5 * WATCH_INTERVAL).await;
@@ -133,7 +132,7 @@ fn unappended_entry_takes_nothing_and_joiners_are_judged_again() {
         let ticket = harness.gather().ticket;
         harness.batcher.decided(ticket, Err(ProposeError::NotAppended { leader: None }));
         harness.commit().await;
-        // Not asked again here: openraft may refuse while this node still leads.
+        // The batcher does not retry: openraft may refuse entries while this node still leads.
         let refused = one(first).await;
         assert!(matches!(refused, Outcome::Paused(PauseReason::Moving)), "{refused:?}");
         let (_, replayed) = held(one(second).await);
@@ -148,7 +147,7 @@ fn an_entry_whose_fate_went_astray_is_answered_by_its_receipt() {
         let mut harness = Harness::open(limits(), 1).await;
         let first = harness.take(place("k", 1)).await;
         harness.lose_result();
-        // It was committed all the same, and is applied by way of the next leader.
+        // The entry was committed after all, and is applied under the next leader.
         harness.alone.apply(&[place("k", 1)]).await;
         harness.pass_leadership();
         harness.work().await;
@@ -159,7 +158,7 @@ fn an_entry_whose_fate_went_astray_is_answered_by_its_receipt() {
     });
 }
 
-/// Two nodes may lead in one term: only the whole leader id says that another has taken over.
+/// Two nodes may lead in one term, so only the full leader id shows a takeover.
 #[test]
 fn an_entry_in_doubt_is_decided_by_a_greater_leader_of_its_term_and_not_by_its_own() {
     run(async {

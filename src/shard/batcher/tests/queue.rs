@@ -1,5 +1,4 @@
-//! The queue: what waits, what is parked behind units in flight, what is shed, and how much goes
-//! into an entry.
+//! Tests queueing, parking, shedding and the size of entries.
 
 use super::*;
 use crate::ledger::Commands;
@@ -25,7 +24,7 @@ fn a_parked_question_is_granted_when_the_units_in_its_way_fail_to_commit() {
         let mut harness = Harness::open(limits(), 1).await;
         let first = harness.take(place("a", 1)).await;
         let second = harness.take(place("b", 1)).await;
-        // The entry's fate does not come back, and then another leadership's entry is applied.
+        // The entry's result is lost, and then an entry of another leadership is applied.
         harness.lose_result();
         harness.work().await;
         assert_eq!(harness.batcher.gate.parked.len(), 1, "nothing is decided");
@@ -80,7 +79,7 @@ fn two_entries_are_in_flight_and_not_a_third() {
             drop(harness.take(place(&format!("k{number}"), 1)).await);
             assert_eq!(harness.batcher.gather().is_some(), number < 2, "entry {number}");
         }
-        // One whose fate is unknown is no reason to stop.
+        // An entry in doubt does not count towards the limit.
         harness.batcher.decided(0, Err(ProposeError::Unknown("gone".to_owned())));
         assert!(harness.batcher.gather().is_some());
     });
@@ -94,7 +93,7 @@ fn places_never_fill_the_lane_of_what_ends_or_keeps_a_hold() {
         let placed = harness.take(place("k", 1)).await;
         harness.commit().await;
         let (hold, _) = held(one(placed).await);
-        // Each in a message of its own: the way in must not fill either.
+        // Send separate messages, since the channel must not fill up either.
         let mut waiting = Vec::new();
         for number in 0..2 {
             waiting.push(harness.take(place(&format!("w{number}"), 1)).await);
@@ -182,8 +181,7 @@ fn units_of_one_bucket_are_weighed_together_and_given_back_once() {
     });
 }
 
-/// After an election buyers were told "sold out", or "not open", for as long as nothing brought the
-/// time that had passed.
+/// Applied ledger time can lag, as after an election. That must not cause a false refusal.
 #[test]
 fn memory_refuses_nothing_when_a_deadline_has_passed_that_it_does_not_know_of() {
     run(async {

@@ -1,4 +1,4 @@
-//! The quorum: what may be granted and answered under which leadership, and how fresh it must be.
+//! Tests which leaderships may propose and answer.
 
 use super::*;
 use crate::ledger::NodeId;
@@ -35,7 +35,7 @@ fn a_quorum_older_than_pause_after_grants_nothing_and_lets_no_answer_out() {
         let harness = Harness::open(none, 1).await;
         let fence = &harness.handle.fence;
         let applied = harness.alone.group.replica().read().applied;
-        // A voter alone is acknowledged now, and each look after it is later.
+        // A single voter acknowledges itself at once, and any later check exceeds a zero limit.
         until("a stale quorum", || fence.is_stale()).await;
         until("no grant", || fence.may_propose() == Err(PauseReason::QuorumLost)).await;
         until("no answer", || fence.may_answer(applied) == Err(PauseReason::QuorumLost)).await;
@@ -94,7 +94,7 @@ fn a_voter_alone_is_its_own_fresh_quorum() {
     });
 }
 
-/// Nobody drives the writer here, as if the shard's thread were stuck.
+/// The test never runs the batcher, which simulates a stuck shard thread.
 #[test]
 fn watchdog_answers_callers_of_a_stuck_shard_without_quorum() {
     run(async {
