@@ -6,8 +6,8 @@
 //! again and does the rest; a node that belongs to a cluster is never touched, and of a cluster
 //! that is there already it says so, and how it differs from what was asked for.
 
-mod places;
 mod plan;
+mod wiped;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -21,7 +21,7 @@ use serde_json::{Value, json};
 use self::plan::{Plan, plan_of};
 use super::item::send;
 use super::output::members;
-use super::progress::spinner;
+use super::output::progress::spinner;
 use super::{Failure, Reach};
 use crate::api::{Adopt, Adopted, Begin, ClusterSettings, Member};
 use crate::client::{CallError, Client, Problem};
@@ -84,7 +84,7 @@ impl Cluster {
         let asked = init.shards.or(init.config.is_some().then_some(proposed.shards));
         let proposed = config::Cluster { shards: asked.unwrap_or(proposed.shards), ..proposed };
         let wanted = Wanted { nodes: &init.nodes, shards: asked, settings: settings(proposed) };
-        places::refuse_members(&reach, &init.nodes).await?;
+        wiped::refuse_members(&reach, &init.nodes).await?;
         let founded = found(&reach, wanted, &init.plan).await?;
         voice.data(&founded.shown, || members(&founded.shown));
         if founded.is_new {
@@ -170,7 +170,7 @@ pub(super) async fn found(
     let views = views(&clients).await?;
     let known: Vec<_> = views.iter().map(|view| view.as_ref()?.cluster_id.clone()).collect();
     let founded = already_founded(&known, offered)
-        .map_err(|failure| places::lost_member(nodes, &views).unwrap_or(failure))?;
+        .map_err(|failure| wiped::lost_member(nodes, &views).unwrap_or(failure))?;
     if let Some(cluster) = founded {
         bar.finish_and_clear();
         let views: Vec<&View> = views.iter().flatten().collect();

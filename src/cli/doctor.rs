@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use super::picture::{bar, size, trouble};
+use super::output::format::{bar, size, trouble};
 use super::{Failure, Reach};
 use crate::offline::doctor::{
     DatabaseFacts, DatabaseState, DirectoryKind, InspectOptions, Inspection, LogFacts, LogVerdict,

@@ -273,7 +273,7 @@ pub(super) fn placed(placing: Placing) -> Result<(Hold, bool), Failure> {
         ))),
         Placing::Unresolved { key, by_this_call: true, last } => Err(Failure::unknown(&key, &last)),
         Placing::Unresolved { key, by_this_call: false, last } => {
-            let key = super::advice::shell_word(&key);
+            let key = super::output::advice::shell_word(&key);
             Err(Failure::Unavailable(format!(
                 "no node could act in time, and this run took nothing: {last}\nRun the same \
                  command again with --key {key}: it also finds the hold of an earlier run with \

@@ -2,14 +2,15 @@
 
 mod adjustments;
 mod create;
+mod layout;
 mod rules;
 
 use clap::{ArgGroup, Args, Subcommand};
 use http::Method;
 use serde_json::{Map, Value, json};
 
-use super::output::{Voice, list_in, members, rows};
-use super::{Failure, Reach, layout, prompt, repeatable, under_key};
+use super::output::{Voice, list_in, members, prompt, rows};
+use super::{Failure, Reach, repeatable, under_key};
 use crate::client::{CallError, Client, Problem, path_segment};
 use crate::collect::CollectTree;
 use crate::ledger::QUANTITY_MAX;
@@ -234,7 +235,7 @@ impl Item {
                 created
             }
             Item::Set { item, total: Some(total), .. } => {
-                let item = super::advice::shell_word(&item);
+                let item = super::output::advice::shell_word(&item);
                 return Err(Failure::Usage(format!(
                     "the total is none of an item's rules: `holdfast item adjust {item} --delta \
                      UNITS` adds or takes units, and `--set-total {total} --if-match REVISION` \
@@ -333,7 +334,7 @@ fn with_a_way_out(problem: Problem, item: &str, has_region: bool) -> Problem {
     if !rules.iter().any(|rule| rule.contains("the quotas, and their floors")) {
         return problem;
     }
-    let item = super::advice::shell_word(item);
+    let item = super::output::advice::shell_word(item);
     let way = if has_region {
         "A region keeps its floor: take fewer, or lower the floor first"
     } else {

@@ -15,7 +15,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::output::Voice;
-use super::progress::spinner;
+use super::output::progress::spinner;
 use super::{Failure, Reach, cluster};
 use crate::client::Client;
 use crate::runtime::{now, sleep};

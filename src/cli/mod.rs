@@ -4,8 +4,6 @@
 //! is wrong; the exit code tells a script what happened (`Failure`); an outcome that is not known
 //! is never reported as "no". Never prints progress to anything but a terminal.
 
-mod advice;
-mod allocator;
 mod audit;
 mod bench;
 mod cluster;
@@ -13,13 +11,9 @@ mod demo;
 mod doctor;
 mod hold;
 mod item;
-mod layout;
 mod local_cluster;
 mod node;
 mod output;
-mod picture;
-mod progress;
-mod prompt;
 mod recover;
 mod serve;
 mod shard;
@@ -37,7 +31,7 @@ use clap::{Args, Parser, Subcommand};
 use crate::client::{CallError, Client, ClientConfig, Problem};
 use crate::ledger::{SchemaRange, SchemaVersion};
 use crate::runtime;
-use output::{Voice, people_watch};
+use output::{Voice, advice, people_watch};
 
 /// Exit codes, for `--help`.
 const EXIT_CODES: &str = "\

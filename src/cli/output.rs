@@ -2,6 +2,10 @@
 //!
 //! Never panics because the reader of a pipe has gone.
 
+pub(super) mod advice;
+pub(super) mod format;
+pub(super) mod progress;
+pub(super) mod prompt;
 pub(super) mod width;
 
 use std::io::{IsTerminal, Write};

@@ -9,7 +9,8 @@ use clap::Args;
 use serde_json::json;
 
 use self::survey::Survey;
-use super::{Failure, Reach, prompt};
+use super::output::prompt;
+use super::{Failure, Reach};
 use crate::clock::WallClock;
 use crate::offline::recover::{
     ClusterRecovery, RecoverError, RecoverOverrides, RecoveryPlan, Voters,

@@ -1,5 +1,7 @@
 //! `holdfast serve`: runs one node until it is told to stop.
 
+mod allocator;
+
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -11,9 +13,9 @@ use tracing_subscriber::fmt;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 
+use super::Failure;
 use super::item::pair;
 use super::output::people_watch;
-use super::{Failure, allocator};
 use crate::config::{Config, LogFormat, LogLevel};
 use crate::node::Node;
 

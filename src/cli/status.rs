@@ -7,7 +7,7 @@
 //! missed.
 
 pub(super) mod discovery;
-mod seen;
+mod poll;
 pub(super) mod strays;
 
 use std::collections::BTreeMap;
@@ -18,13 +18,13 @@ use clap::Args;
 use comfy_table::Table;
 use serde_json::{Value, json};
 
+use super::output::format::{bar, size, span, trouble};
 use super::output::{Voice, schema_range, table, width};
-use super::picture::{bar, size, span, trouble};
 use super::{Failure, Reach};
 use crate::collect::CollectTree;
 use crate::offline::recover::members_in;
 use crate::runtime::sleep;
-use seen::{Seen, is_stale, stale_trouble};
+use poll::{Seen, is_stale, stale_trouble};
 use strays::place_of;
 
 #[derive(Debug, Args)]

@@ -2,7 +2,7 @@
 
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 
-use super::super::Failure;
+use crate::cli::Failure;
 use crate::http;
 
 /// Serves the empty handler on a thread of its own and returns its address. It lives as long as

@@ -3,20 +3,20 @@
 //! Promises: each key is used for one operation; a request that was sent and not answered is
 //! counted as unknown with its keys and never repeated, so that the verdict can look each up.
 
-mod lane;
+mod worker;
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use lane::Lane;
 use parking_lot::Mutex;
+use worker::Lane;
 
-use super::moments::{Tail, Timeline};
 use super::request::Requests;
 use super::routes::Routes;
 use super::tally::Tally;
+use super::timeline::{Tail, Timeline};
 use super::{Failure, Mode};
 use crate::runtime::{Instant, now, spawn};
 

@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use super::super::output::members;
-use super::super::progress::spinner;
-use super::super::{Failure, Reach, audit};
 use super::machine::resident_bytes;
 use super::report::words_of;
 use super::run::{self, Field, Stage};
 use super::{Bench, Mode, verdict};
+use crate::cli::output::members;
+use crate::cli::output::progress::spinner;
+use crate::cli::{Failure, Reach, audit};
 use crate::client::{Client, NewHold, Placing, path_segment};
 use crate::runtime::{now, sleep};
 

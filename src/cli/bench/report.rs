@@ -5,14 +5,14 @@ use std::time::Duration;
 use comfy_table::Table;
 use serde_json::{Value, json};
 
-use super::super::demo::span;
-use super::super::output::table;
 use super::machine::CpuUse;
-use super::moments::Around;
-use super::scrape::{Moved, Proposed};
+use super::metrics::{Moved, Proposed};
 use super::tally::Tally;
+use super::timeline::Around;
 use super::verdict::Verdict;
 use super::{Bench, Mode};
+use crate::cli::demo::span;
+use crate::cli::output::table;
 
 /// Others may take so much of a core before a run is marked.
 pub(super) const OTHERS_MAX: f64 = 0.1;

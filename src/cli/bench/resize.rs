@@ -9,15 +9,15 @@ use comfy_table::Table;
 use http::Method;
 use serde_json::{Value, json};
 
-use super::super::demo::leader_of_commit;
-use super::super::item::send;
-use super::super::output::table;
-use super::super::progress::spinner;
-use super::super::{Failure, Reach, audit};
 use super::load::{self, Shared};
 use super::report::{grouped, words_of};
 use super::run::{Field, Stage, drive, plan_of, probe, watch};
 use super::{Bench, Mode, verdict};
+use crate::cli::demo::leader_of_commit;
+use crate::cli::item::send;
+use crate::cli::output::progress::spinner;
+use crate::cli::output::table;
+use crate::cli::{Failure, Reach, audit};
 use crate::client::{CallError, path_segment};
 use crate::runtime::{Instant, now, sleep};
 

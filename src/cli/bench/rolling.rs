@@ -14,15 +14,15 @@ use comfy_table::Table;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
-use super::super::local_cluster::LocalCluster;
-use super::super::output::table;
-use super::super::progress::spinner;
-use super::super::{Failure, Reach};
 use super::report::grouped;
 use super::request::Requests;
 use super::run::{Field, Stage, TTL_MS, probe};
 use super::tally::{KeyRange, Tally};
 use super::{Bench, verdict};
+use crate::cli::local_cluster::LocalCluster;
+use crate::cli::output::progress::spinner;
+use crate::cli::output::table;
+use crate::cli::{Failure, Reach};
 use crate::client::{Client, NewHold, Placing};
 use crate::runtime::{Instant, now, sleep, sleep_until, spawn, timeout};
 

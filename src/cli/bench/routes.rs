@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use serde_json::Value;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::super::Failure;
+use crate::cli::Failure;
 use crate::client::{Client, path_segment};
 
 /// The routes of one item.

@@ -5,12 +5,12 @@
 
 use serde_json::Value;
 
-use super::super::Failure;
-use super::super::audit;
-use super::super::progress::bar;
 use super::request::Requests;
 use super::tally::Tally;
 use super::{Duration, Mode};
+use crate::cli::Failure;
+use crate::cli::audit;
+use crate::cli::output::progress::bar;
 use crate::client::{CallError, Client, path_segment};
 use crate::runtime::sleep;
 

@@ -7,8 +7,8 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
-use super::super::Failure;
 use crate::api::ClusterSettings;
+use crate::cli::Failure;
 
 /// What is offered to the nodes, kept until all have it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -5,9 +5,9 @@ use std::time::Duration;
 use comfy_table::Table;
 use serde_json::Value;
 
-use super::super::audit;
-use super::super::output::table;
 use super::sale::Told;
+use crate::cli::audit;
+use crate::cli::output::table;
 
 /// Shows what was asked, what was answered, and whether it adds up.
 pub(super) fn table_of(told: &Told, audited: &Value) -> Table {

@@ -14,10 +14,10 @@ use http::Method;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
-use super::super::bench::record;
-use super::super::local_cluster::LocalCluster;
-use super::super::progress::{bar, spinner};
-use super::super::{Failure, Reach, audit};
+use crate::cli::bench::record;
+use crate::cli::local_cluster::LocalCluster;
+use crate::cli::output::progress::{bar, spinner};
+use crate::cli::{Failure, Reach, audit};
 use crate::client::{Changed, Client, NewHold, Placing, Step, path_segment};
 use crate::runtime::{Instant, now, sleep, spawn};
 

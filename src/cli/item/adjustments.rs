@@ -3,10 +3,10 @@
 use clap::Args;
 use serde_json::Value;
 
-use super::super::Failure;
-use super::super::output::{Voice, list_in, rows};
 use super::path;
 use crate::api::{LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX};
+use crate::cli::Failure;
+use crate::cli::output::{Voice, list_in, rows};
 use crate::client::Client;
 
 /// The page of adjustments to show.

@@ -7,9 +7,9 @@
 use http::Method;
 use serde_json::{Map, Value, json};
 
-use super::super::output::Voice;
-use super::super::{Failure, repeatable};
 use super::path;
+use crate::cli::output::Voice;
+use crate::cli::{Failure, repeatable};
 use crate::client::{CallError, Client};
 
 /// Where a rule stands in a definition, and the flag that sets it.
@@ -76,7 +76,7 @@ impl Difference {
 
 /// Says what differs and what to do; `None` when all that was asked for is so already.
 fn difference(item: &str, asked: &Value, found: &Value) -> Option<String> {
-    let item = &crate::cli::advice::shell_word(item);
+    let item = &crate::cli::output::advice::shell_word(item);
     let mut all = Difference::default();
     let number = |value: &Value| value.get("total").and_then(Value::as_i64);
     if let Some((asked, is)) = number(asked).zip(number(found)).filter(|(asked, is)| asked != is) {

@@ -3,9 +3,9 @@
 use clap::Args;
 use serde_json::{Map, Value, json};
 
-use super::super::output::Voice;
 use super::{pair, quantity, whole_ms};
 use crate::api::Timestamp;
+use crate::cli::output::Voice;
 
 /// The rules of an item.
 #[derive(Debug, Args)]

@@ -8,9 +8,9 @@ use std::time::Duration;
 use comfy_table::Table;
 use serde_json::{Value, json};
 
-use super::super::output::{Voice, members, people_watch, rows};
-use super::super::progress::spinner;
-use super::super::{Failure, Reach};
+use crate::cli::output::progress::spinner;
+use crate::cli::output::{Voice, members, people_watch, rows};
+use crate::cli::{Failure, Reach};
 use crate::client::{CallError, Client, WAS_REMOVED};
 use crate::runtime::{now, sleep};
 

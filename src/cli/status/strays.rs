@@ -11,9 +11,9 @@ use std::time::Duration;
 use clap::Parser;
 use serde_json::{Value, json};
 
-use super::super::{CommandLine, Reach};
 use super::discovery::local_siblings;
 use super::{OTHERS_WITHIN, is_absent, list, number};
+use crate::cli::{CommandLine, Reach};
 use crate::client::Client;
 use crate::collect::CollectTree;
 

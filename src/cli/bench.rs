@@ -3,21 +3,21 @@
 //! Promises: figures are told as good only when every law holds and every acknowledged hold is
 //! found; a run in which others used more than a tenth of a core is marked.
 
+mod connection;
 mod empty;
 mod load;
 mod machine;
 mod memory;
-mod moments;
+mod metrics;
 mod report;
 mod request;
 mod resize;
 mod rolling;
 mod routes;
 mod run;
-mod scrape;
 mod tally;
+mod timeline;
 mod verdict;
-mod wire;
 
 use std::path::PathBuf;
 use std::time::Duration;

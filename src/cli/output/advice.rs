@@ -6,14 +6,14 @@ use serde_json::Value;
 use crate::client::Problem;
 
 /// Says what was refused and what helps.
-pub(super) fn spoken(problem: &Problem) -> String {
+pub(in crate::cli) fn spoken(problem: &Problem) -> String {
     let words = in_own_words(problem).unwrap_or_else(|| problem.detail.clone());
     let words = words.trim_end();
     if words.is_empty() { problem.to_string() } else { format!("{}: {words}", problem.slug) }
 }
 
 /// Quotes a name for a command line that the user may paste into a shell.
-pub(super) fn shell_word(name: &str) -> String {
+pub(in crate::cli) fn shell_word(name: &str) -> String {
     if name.chars().all(|c| c.is_alphanumeric() || "-_.,:/@+%".contains(c)) {
         return name.to_owned();
     }

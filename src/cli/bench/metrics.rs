@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::super::Reach;
+use crate::cli::Reach;
 
 /// Counter of log entries proposed.
 const ENTRIES: &str = "holdfast_entries_total";

@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
-use super::output::people_watch;
+use super::people_watch;
 
 /// How often a moving display is drawn anew.
 const TICK: Duration = Duration::from_millis(120);
 
 /// Shows that something of unknown length goes on.
-pub(super) fn spinner(words: impl Into<String>) -> ProgressBar {
+pub(in crate::cli) fn spinner(words: impl Into<String>) -> ProgressBar {
     let bar = hidden_unless_watched(ProgressBar::no_length());
     bar.set_style(
         ProgressStyle::with_template("{spinner:.cyan} {msg}").expect("the template is constant"),
@@ -23,7 +23,7 @@ pub(super) fn spinner(words: impl Into<String>) -> ProgressBar {
 }
 
 /// Shows how much of a known length is done.
-pub(super) fn bar(length: u64, words: impl Into<String>) -> ProgressBar {
+pub(in crate::cli) fn bar(length: u64, words: impl Into<String>) -> ProgressBar {
     let bar = hidden_unless_watched(ProgressBar::new(length));
     bar.set_style(
         ProgressStyle::with_template("{bar:32.cyan/dim} {pos}/{len}  {msg}")

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use super::super::Mode;
-use super::super::request::{field, results_of, slug_of};
-use super::super::routes::Routes;
-use super::super::tally::{KeyRange, Tally};
-use super::super::wire::{Head, Wire, WireError};
 use super::Shared;
+use crate::cli::bench::Mode;
+use crate::cli::bench::connection::{Head, Wire, WireError};
+use crate::cli::bench::request::{field, results_of, slug_of};
+use crate::cli::bench::routes::Routes;
+use crate::cli::bench::tally::{KeyRange, Tally};
 use crate::runtime::{Instant, now, sleep, timeout};
 
 /// How long an answer may take before its outcome counts as unknown.

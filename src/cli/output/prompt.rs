@@ -2,8 +2,8 @@
 
 use std::io::{BufRead, IsTerminal, Read, Write};
 
-use super::Failure;
-use super::output::{Voice, people_watch};
+use super::{Voice, people_watch};
+use crate::cli::Failure;
 
 /// The longest answer that is read, in bytes: a terminal's line.
 const ANSWER_BYTES_MAX: u64 = 4_096;
@@ -13,7 +13,7 @@ const ANSWER_BYTES_MAX: u64 = 4_096;
 /// # Errors
 ///
 /// [`Failure::Usage`] for any other answer, and for the end of the input.
-pub(super) fn confirm(voice: Voice, question: &str) -> Result<(), Failure> {
+pub(in crate::cli) fn confirm(voice: Voice, question: &str) -> Result<(), Failure> {
     let input = std::io::stdin();
     if voice.is_json() || !input.is_terminal() || !people_watch() {
         return Ok(());

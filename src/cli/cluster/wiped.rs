@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use super::super::status::strays::{Told, others_known, place_of};
-use super::super::{Failure, Reach};
 use super::View;
+use crate::cli::status::strays::{Told, others_known, place_of};
+use crate::cli::{Failure, Reach};
 
 /// Refuses to found a cluster on a place that a cluster beyond these nodes counts as its own.
 ///

@@ -1,9 +1,9 @@
 //! Small pictures in text: bars, sizes, and the three lines of what is wrong.
 
-use super::output::width;
+use super::width;
 
 /// Draws how much of a whole is taken: `████░░░░` for a half, in `width` columns.
-pub(super) fn bar(part: u64, whole: u64, width: usize) -> String {
+pub(in crate::cli) fn bar(part: u64, whole: u64, width: usize) -> String {
     let (part, whole) = (u128::from(part.min(whole)), u128::from(whole.max(1)));
     let filled = (part * width as u128).div_ceil(whole);
     let filled = usize::try_from(filled).unwrap_or(width).min(width);
@@ -11,7 +11,7 @@ pub(super) fn bar(part: u64, whole: u64, width: usize) -> String {
 }
 
 /// Writes bytes in the unit that people read.
-pub(super) fn size(bytes: u64) -> String {
+pub(in crate::cli) fn size(bytes: u64) -> String {
     const UNITS: [(&str, u32); 4] = [("TiB", 40), ("GiB", 30), ("MiB", 20), ("KiB", 10)];
     match UNITS.into_iter().find(|(_, shift)| bytes >> shift > 0) {
         Some((unit, shift)) => {
@@ -23,7 +23,7 @@ pub(super) fn size(bytes: u64) -> String {
 }
 
 /// Writes a span of time in the unit that people read.
-pub(super) fn span(ms: u64) -> String {
+pub(in crate::cli) fn span(ms: u64) -> String {
     match ms {
         0..1_000 => format!("{ms} ms"),
         1_000..60_000 => format!("{}.{} s", ms / 1_000, ms % 1_000 / 100),
@@ -34,7 +34,7 @@ pub(super) fn span(ms: u64) -> String {
 }
 
 /// Writes one thing that is wrong: what, why it matters, what to do about it.
-pub(super) fn trouble(mark: &str, what: &str, why: &str, act: &str) -> String {
+pub(in crate::cli) fn trouble(mark: &str, what: &str, why: &str, act: &str) -> String {
     let terminal = width::of_terminal();
     let head = width::wrap(&format!("{mark} {what}"), 2, terminal);
     let advice = width::wrap(&format!("    why  {why}\n    do   {act}"), 9, terminal);

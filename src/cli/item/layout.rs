@@ -8,10 +8,10 @@ use comfy_table::Table;
 use http::Method;
 use serde_json::{Map, Value, json};
 
-use super::item::{path, quantity};
-use super::output::{Voice, members, table};
-use super::progress::spinner;
-use super::{Failure, under_key};
+use super::{path, quantity};
+use crate::cli::output::progress::spinner;
+use crate::cli::output::{Voice, members, table};
+use crate::cli::{Failure, under_key};
 use crate::client::Client;
 use crate::collect::CollectTree;
 use crate::runtime::{now, sleep};
@@ -22,7 +22,7 @@ const FOLLOW_EVERY: Duration = Duration::from_millis(50);
 const BAR_WIDTH: u64 = 40;
 
 #[derive(Debug, Subcommand)]
-pub(super) enum LayoutVerb {
+pub(in crate::cli) enum LayoutVerb {
     /// Draw where an item's stock lies: sold, held and free in each bucket.
     #[command(after_help = "Examples:
   holdfast item layout ticket-1
@@ -81,7 +81,7 @@ pub(super) enum LayoutVerb {
 }
 
 /// `NAME=QUOTA[:FLOOR[:BUCKETS]]`.
-pub(super) fn region(text: &str) -> Result<(String, Value), String> {
+pub(in crate::cli) fn region(text: &str) -> Result<(String, Value), String> {
     let wrong = || "must look like eu=60, eu=60:10 or eu=60:10:2".to_owned();
     let (name, plan) =
         text.split_once('=').filter(|(name, _)| !name.is_empty()).ok_or_else(wrong)?;
@@ -98,7 +98,7 @@ pub(super) fn region(text: &str) -> Result<(String, Value), String> {
 }
 
 impl LayoutVerb {
-    pub(super) async fn run(self, client: &Client, voice: Voice) -> Result<(), Failure> {
+    pub(in crate::cli) async fn run(self, client: &Client, voice: Voice) -> Result<(), Failure> {
         match self {
             LayoutVerb::Layout { item } => {
                 let layout = read(client, &item).await?;
@@ -111,7 +111,7 @@ impl LayoutVerb {
                     voice.data(&done, || {
                         let list = done.get("transfers").and_then(Value::as_array);
                         let list = list.map(Vec::as_slice).unwrap_or_default();
-                        super::output::rows(list, &["from", "to", "sent", "accepted"])
+                        crate::cli::output::rows(list, &["from", "to", "sent", "accepted"])
                     });
                     return Ok(());
                 };
