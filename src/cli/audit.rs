@@ -4,12 +4,12 @@ use clap::Args;
 use comfy_table::Table;
 use serde_json::{Value, json};
 
-use super::output::{Voice, list_in, members, rows, table};
-use super::{Failure, Reach};
+use super::output::{Console, list_in, members, rows, table};
+use super::{Failure, GlobalArgs};
 use crate::client::{Client, path_segment};
 
 /// Items on one page of the list.
-const PAGE: usize = 500;
+const PAGE_SIZE: usize = 500;
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
@@ -27,29 +27,33 @@ pub(super) struct AuditVerb {
 }
 
 impl AuditVerb {
-    pub(super) async fn run(self, reach: Reach) -> Result<(), Failure> {
-        let client = reach.client()?;
-        let voice = reach.voice();
+    pub(super) async fn run(self, global: GlobalArgs) -> Result<(), Failure> {
+        let client = global.client()?;
+        let console = global.console();
         match self.item.or(self.item_named) {
-            Some(item) => one(&client, voice, &item).await,
-            None => all(&client, voice).await,
+            Some(item) => show_item(&client, console, &item).await,
+            None => show_all(&client, console).await,
         }
     }
 }
 
 /// Audits one item and shows its sums.
-pub(super) async fn one(client: &Client, voice: Voice, item: &str) -> Result<(), Failure> {
+pub(super) async fn show_item(
+    client: &Client,
+    console: Console,
+    item: &str,
+) -> Result<(), Failure> {
     let audit = read(client, item).await?;
-    if voice.is_json() {
-        voice.line(&audit.to_string());
+    if console.is_json() {
+        console.line(&audit.to_string());
     } else {
-        voice.line(&page(&audit));
+        console.line(&render(&audit));
     }
-    verdict(&[(item.to_owned(), holds(&audit))])
+    verdict(&[(item.to_owned(), is_conserved(&audit))])
 }
 
 /// One item's audit for people: its sums, then its regions, its buckets and what moved between.
-fn page(audit: &Value) -> String {
+fn render(audit: &Value) -> String {
     let mut summary = audit.clone();
     if let Some(members) = summary.as_object_mut() {
         members.remove("buckets");
@@ -103,12 +107,12 @@ fn by_region(buckets: &[Value]) -> Vec<(String, usize, [u64; 4])> {
     regions
 }
 
-async fn all(client: &Client, voice: Voice) -> Result<(), Failure> {
+async fn show_all(client: &Client, console: Console) -> Result<(), Failure> {
     let mut audits = Vec::new();
     let mut cursor: Option<String> = None;
     loop {
         let tail = cursor.map(|c| format!("&cursor={}", path_segment(&c))).unwrap_or_default();
-        let page = client.get(&format!("/v1/items?limit={PAGE}{tail}")).await?.body;
+        let page = client.get(&format!("/v1/items?limit={PAGE_SIZE}{tail}")).await?.body;
         for item in list_in(&page) {
             let Some(name) = name_of(item) else {
                 return Err(Failure::Usage("an item in the list has no name".into()));
@@ -121,16 +125,16 @@ async fn all(client: &Client, voice: Voice) -> Result<(), Failure> {
         }
     }
     let verdicts: Vec<_> =
-        audits.iter().map(|(name, audit)| (name.clone(), holds(audit))).collect();
-    let whole = verdicts.iter().all(|(_, holds)| *holds);
+        audits.iter().map(|(name, audit)| (name.clone(), is_conserved(audit))).collect();
+    let whole = verdicts.iter().all(|(_, is_conserved)| *is_conserved);
     let shown = json!({
         "conserved": whole,
         "items": audits.iter().map(|(_, audit)| audit).collect::<Vec<_>>(),
     });
-    voice.data(&shown, || audits_table(&audits));
+    console.data(&shown, || audits_table(&audits));
     if whole {
         let plural = if audits.len() == 1 { "" } else { "s" };
-        voice.say(&format!("{} item{plural}, every unit accounted for", audits.len()));
+        console.message(&format!("{} item{plural}, every unit accounted for", audits.len()));
     }
     verdict(&verdicts)
 }
@@ -141,7 +145,7 @@ pub(super) async fn read(client: &Client, item: &str) -> Result<Value, Failure> 
 }
 
 /// Whether an audit says that every equation holds. Absent is not "yes".
-pub(super) fn holds(audit: &Value) -> bool {
+pub(super) fn is_conserved(audit: &Value) -> bool {
     audit.get("conserved").and_then(Value::as_bool) == Some(true)
 }
 
@@ -163,7 +167,8 @@ fn name_of(item: &Value) -> Option<&str> {
 fn audits_table(audits: &[(String, Value)]) -> Table {
     let mut shown = table(&["item", "law", "total", "available", "held", "sold", "written off"]);
     for (name, audit) in audits {
-        let mut row = vec![name.clone(), if holds(audit) { "holds" } else { "BROKEN" }.to_owned()];
+        let mut row =
+            vec![name.clone(), if is_conserved(audit) { "holds" } else { "BROKEN" }.to_owned()];
         row.extend(
             ["total", "available", "held", "sold", "written_off"]
                 .iter()
@@ -175,8 +180,11 @@ fn audits_table(audits: &[(String, Value)]) -> Table {
 }
 
 fn verdict(verdicts: &[(String, bool)]) -> Result<(), Failure> {
-    let broken: Vec<_> =
-        verdicts.iter().filter(|(_, holds)| !holds).map(|(name, _)| name.as_str()).collect();
+    let broken: Vec<_> = verdicts
+        .iter()
+        .filter(|(_, is_conserved)| !is_conserved)
+        .map(|(name, _)| name.as_str())
+        .collect();
     if broken.is_empty() {
         return Ok(());
     }
@@ -189,10 +197,10 @@ mod tests {
 
     #[test]
     fn an_audit_that_does_not_say_that_it_holds_is_broken() {
-        assert!(holds(&json!({"conserved": true})));
-        assert!(!holds(&json!({"conserved": false})));
-        assert!(!holds(&json!({"conserved": "true"})));
-        assert!(!holds(&json!({})));
+        assert!(is_conserved(&json!({"conserved": true})));
+        assert!(!is_conserved(&json!({"conserved": false})));
+        assert!(!is_conserved(&json!({"conserved": "true"})));
+        assert!(!is_conserved(&json!({})));
         let failure = verdict(&[("x".into(), false), ("y".into(), true)]).expect_err("broken");
         assert_eq!(failure.exit_code(), 1);
         assert!(failure.to_string().ends_with("for x"), "{failure}");
@@ -207,7 +215,7 @@ mod tests {
         let audit = json!({"item": "seat", "conserved": true, "total": 21,
             "buckets": [bucket(0, "eu"), bucket(1, "us"), bucket(2, "eu")],
             "transfers": [{"from": 0, "to": 1, "sent": 7, "accepted": 7}]});
-        let text = page(&audit);
+        let text = render(&audit);
         let heads = ["seat", "regions", "buckets:", "transfers:"];
         let at: Vec<usize> = heads.iter().filter_map(|head| text.find(head)).collect();
         assert!(at.len() == 4 && at.is_sorted(), "{text}");
@@ -215,8 +223,9 @@ mod tests {
         let buckets = audit["buckets"].as_array().map(Vec::as_slice).unwrap_or_default();
         let eu = ("eu".to_owned(), 2, [8, 2, 4, 0]);
         assert_eq!(by_region(buckets), [eu, ("us".to_owned(), 1, [4, 1, 2, 0])]);
-        let one = page(&json!({"item": "one", "buckets": [bucket(0, "default")], "transfers": []}));
-        assert!(!one.contains("regions") && !one.contains("transfers"), "{one}");
+        let single =
+            render(&json!({"item": "one", "buckets": [bucket(0, "default")], "transfers": []}));
+        assert!(!single.contains("regions") && !single.contains("transfers"), "{single}");
     }
 
     #[test]

@@ -25,8 +25,8 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 
 use super::item::pair;
-use super::serve::told_to_stop;
-use super::{Failure, Reach};
+use super::serve::stop_signal;
+use super::{Failure, GlobalArgs};
 pub(super) use tally::record;
 
 /// Units that `tail` sells at most.
@@ -34,7 +34,7 @@ const TAIL_UNITS_MAX: u64 = 100_000_000;
 
 /// What the load is made of.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub(super) enum Mode {
+pub(super) enum Workload {
     /// One placement a request.
     Unary,
     /// Many placements a request (`--batch`).
@@ -78,8 +78,8 @@ Exits 1, and reports no figures, when the audit afterwards finds a law broken or
 hold missing. Use a release build.")]
 pub(super) struct Bench {
     /// What the load is made of.
-    #[arg(value_enum, default_value_t = Mode::Unary)]
-    mode: Mode,
+    #[arg(value_enum, default_value_t = Workload::Unary)]
+    mode: Workload,
     /// Connections; each sends its next request when it has its last answer.
     #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     connections: u32,
@@ -169,34 +169,39 @@ impl Bench {
         self.is_spread() && !self.any_node
     }
 
-    pub(super) async fn run(self, reach: Reach) -> Result<(), Failure> {
-        let needs_cluster =
-            matches!(self.mode, Mode::Preload | Mode::Restart | Mode::Rolling | Mode::Resize);
+    pub(super) async fn run(self, global: GlobalArgs) -> Result<(), Failure> {
+        let needs_cluster = matches!(
+            self.mode,
+            Workload::Preload | Workload::Restart | Workload::Rolling | Workload::Resize
+        );
         if needs_cluster && self.cluster.is_none() {
             return Err(Failure::Usage("this measurement needs --cluster N".into()));
         }
-        if self.mode == Mode::Tail && self.total > TAIL_UNITS_MAX {
-            let words = format!("`tail` sells everything: name --total, at most {TAIL_UNITS_MAX}");
-            return Err(Failure::Usage(words));
+        if self.mode == Workload::Tail && self.total > TAIL_UNITS_MAX {
+            let message =
+                format!("`tail` sells everything: name --total, at most {TAIL_UNITS_MAX}");
+            return Err(Failure::Usage(message));
         }
         // Ctrl-C ends whatever goes on; a cluster of its own is stopped on the way out.
         tokio::select! {
-            done = self.measure(&reach) => done,
-            stopped = told_to_stop() => {
+            done = self.measure(&global) => done,
+            stopped = stop_signal() => {
                 Err(Failure::Unavailable(format!("{}: the run was given up", stopped?)))
             }
         }
     }
 
-    async fn measure(self, reach: &Reach) -> Result<(), Failure> {
+    async fn measure(self, global: &GlobalArgs) -> Result<(), Failure> {
         match self.mode {
-            Mode::Preload | Mode::Restart => memory::run(self, reach).await,
-            Mode::Rolling => rolling::run(self, reach).await,
-            Mode::Resize => resize::run(self, reach).await,
-            Mode::Empty => run::empty_only(self, reach).await,
-            Mode::Unary | Mode::Batch | Mode::SoldOut | Mode::LifeCycle | Mode::Tail => {
-                run::measure(self, reach).await
-            }
+            Workload::Preload | Workload::Restart => memory::run(self, global).await,
+            Workload::Rolling => rolling::run(self, global).await,
+            Workload::Resize => resize::run(self, global).await,
+            Workload::Empty => run::empty_only(self, global).await,
+            Workload::Unary
+            | Workload::Batch
+            | Workload::SoldOut
+            | Workload::LifeCycle
+            | Workload::Tail => run::measure(self, global).await,
         }
     }
 }

@@ -18,11 +18,11 @@ use http::Method;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use self::plan::{Plan, plan_of};
+use self::plan::{InitPlan, load_or_create};
 use super::item::send;
 use super::output::members;
 use super::output::progress::spinner;
-use super::{Failure, Reach};
+use super::{Failure, GlobalArgs};
 use crate::api::{Adopt, Adopted, Begin, ClusterSettings, Member};
 use crate::client::{CallError, Client, Problem};
 use crate::collect::CollectTree;
@@ -30,12 +30,12 @@ use crate::config::{self, Config};
 use crate::runtime::{now, sleep};
 
 /// How often the cluster is asked whether its shards have leaders.
-const ASK_AGAIN: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How long the first elections may take before it is said that they have failed.
-const LEADERS_WITHIN: Duration = Duration::from_secs(30);
+const LEADERS_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Subcommand)]
-pub(super) enum Cluster {
+pub(super) enum ClusterVerb {
     /// Make a cluster of running, empty nodes.
     #[command(after_help = "Example (three terminals run `holdfast serve` with n1 ... n3.toml):
   holdfast cluster init --nodes http://127.0.0.1:7101,http://127.0.0.1:7102,http://127.0.0.1:7103
@@ -70,12 +70,12 @@ pub(super) struct Init {
     plan: PathBuf,
 }
 
-impl Cluster {
-    pub(super) async fn run(self, reach: Reach) -> Result<(), Failure> {
-        let voice = reach.voice();
+impl ClusterVerb {
+    pub(super) async fn run(self, global: GlobalArgs) -> Result<(), Failure> {
+        let console = global.console();
         let init = match self {
-            Cluster::Init(init) => init,
-            Cluster::Upgrade { dry_run } => return upgrade(&reach, dry_run).await,
+            ClusterVerb::Init(init) => init,
+            ClusterVerb::Upgrade { dry_run } => return upgrade(&global, dry_run).await,
         };
         let proposed = Config::load(init.config.as_deref(), std::env::vars(), [])
             .map_err(|e| Failure::Usage(e.to_string()))?
@@ -83,14 +83,14 @@ impl Cluster {
         // Only what was asked for can differ from a cluster that is there already.
         let asked = init.shards.or(init.config.is_some().then_some(proposed.shards));
         let proposed = config::Cluster { shards: asked.unwrap_or(proposed.shards), ..proposed };
-        let wanted = Wanted { nodes: &init.nodes, shards: asked, settings: settings(proposed) };
-        wiped::refuse_members(&reach, &init.nodes).await?;
-        let founded = found(&reach, wanted, &init.plan).await?;
-        voice.data(&founded.shown, || members(&founded.shown));
+        let wanted = InitSpec { nodes: &init.nodes, shards: asked, settings: settings(proposed) };
+        wiped::refuse_members(&global, &init.nodes).await?;
+        let founded = initialise(&global, wanted, &init.plan).await?;
+        console.data(&founded.shown, || members(&founded.shown));
         if founded.is_new {
-            voice.say("the cluster is ready");
+            console.message("the cluster is ready");
             if init.nodes.len() < 3 {
-                voice.say(
+                console.message(
                     "it pauses when a node dies: three survive that (`holdfast node add` brings \
                      more in)",
                 );
@@ -100,24 +100,24 @@ impl Cluster {
             let nodes = nodes.into_iter().flatten().filter_map(Value::as_str).collect::<Vec<_>>();
             let shards = founded.shown.get("shards").and_then(Value::as_u64).unwrap_or_default();
             let nodes = nodes.join(", ");
-            voice.say(&format!("already a cluster: nodes {nodes}, shards {shards}"));
+            console.message(&format!("already a cluster: nodes {nodes}, shards {shards}"));
         }
         Ok(())
     }
 }
 
 /// Takes a running cluster to the next schema version.
-async fn upgrade(reach: &Reach, dry_run: bool) -> Result<(), Failure> {
-    let (client, voice) = (reach.client()?, reach.voice());
+async fn upgrade(global: &GlobalArgs, dry_run: bool) -> Result<(), Failure> {
+    let (client, console) = (global.client()?, global.console());
     let query = if dry_run { "?dry_run=true" } else { "" };
     let path = format!("/admin/v1/cluster/upgrade{query}");
-    let told = send(&client, Method::POST, &path, None).await?;
-    voice.data(&told, || members(&told));
+    let response = send(&client, Method::POST, &path, None).await?;
+    console.data(&response, || members(&response));
     Ok(())
 }
 
 /// What a cluster is to be.
-pub(super) struct Wanted<'a> {
+pub(super) struct InitSpec<'a> {
     /// Its nodes' base URLs, in the order of their ids.
     pub(super) nodes: &'a [String],
     /// How many shards, when that was asked for.
@@ -127,7 +127,7 @@ pub(super) struct Wanted<'a> {
 }
 
 /// A cluster whose shards have leaders.
-pub(super) struct Founded {
+pub(super) struct InitResult {
     /// Its id, its nodes, its shards.
     shown: Value,
     /// Whether it was made now.
@@ -151,33 +151,33 @@ pub(super) fn settings(proposed: config::Cluster) -> ClusterSettings {
 /// # Errors
 ///
 /// [`Failure`] naming the node and what is wrong with it; run again when that is mended.
-pub(super) async fn found(
-    reach: &Reach,
-    wanted: Wanted<'_>,
+pub(super) async fn initialise(
+    global: &GlobalArgs,
+    wanted: InitSpec<'_>,
     plan_file: &Path,
-) -> Result<Founded, Failure> {
-    let Wanted { nodes, shards, settings } = wanted;
+) -> Result<InitResult, Failure> {
+    let InitSpec { nodes, shards, settings } = wanted;
     let distinct: BTreeSet<_> = nodes.iter().map(|url| url.trim_end_matches('/')).collect_tree();
     if distinct.len() != nodes.len() {
         return Err(Failure::Usage("a node is named twice".into()));
     }
     let clients = nodes
         .iter()
-        .map(|url| Ok((url.as_str(), reach.client_of(std::slice::from_ref(url))?)))
+        .map(|url| Ok((url.as_str(), global.client_for(std::slice::from_ref(url))?)))
         .collect::<Result<Vec<_>, Failure>>()?;
     let offered = plan_file.exists();
     let bar = spinner("asking the nodes who they are");
     let views = views(&clients).await?;
     let known: Vec<_> = views.iter().map(|view| view.as_ref()?.cluster_id.clone()).collect();
-    let founded = already_founded(&known, offered)
+    let founded = existing_cluster(&known, offered)
         .map_err(|failure| wiped::lost_member(nodes, &views).unwrap_or(failure))?;
     if let Some(cluster) = founded {
         bar.finish_and_clear();
-        let views: Vec<&View> = views.iter().flatten().collect();
-        same_cluster(&views, shards)?;
+        let views: Vec<&InitView> = views.iter().flatten().collect();
+        check_same_cluster(&views, shards)?;
         return wait_for_leaders(&clients, &cluster, false).await;
     }
-    let plan = plan_of(plan_file, nodes, settings)?;
+    let plan = load_or_create(plan_file, nodes, settings)?;
     let foreign = known.iter().flatten().find(|cluster| **cluster != plan.cluster_id);
     if let Some(cluster) = foreign {
         return Err(Failure::Usage(format!(
@@ -193,7 +193,7 @@ pub(super) async fn found(
         serde_json::to_value(Begin { members }).map_err(|e| Failure::Usage(e.to_string()))?;
     // Whoever runs already is asked first: it knows the members by their logs, and refuses when one
     // has lost its disk since. Empty nodes would found a second cluster beside it.
-    let runs = |view: &Option<View>| view.as_ref().is_some_and(|view| !view.nodes.is_empty());
+    let runs = |view: &Option<InitView>| view.as_ref().is_some_and(|view| !view.nodes.is_empty());
     let (running, new): (Vec<_>, Vec<_>) =
         clients.iter().zip(&views).partition(|(_, view)| runs(view));
     for ((url, client), _) in &running {
@@ -204,7 +204,7 @@ pub(super) async fn found(
     }
     bar.finish_and_clear();
     let ready = wait_for_leaders(&clients, &plan.cluster_id, true).await?;
-    write_newest(&clients).await?;
+    upgrade_to_newest(&clients).await?;
     // All nodes have it: the secret need not lie about. A file that cannot be removed hurts nobody.
     let _ = std::fs::remove_file(plan_file);
     Ok(ready)
@@ -213,27 +213,27 @@ pub(super) async fn found(
 /// What a node tells of its cluster, as far as `init` goes by it.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default)]
-struct View {
+struct InitView {
     cluster_id: Option<String>,
     node: u64,
-    nodes: Vec<Seen>,
+    nodes: Vec<MemberAddress>,
     shards: Vec<Value>,
     stopped: Option<String>,
 }
 
 /// A member in it.
 #[derive(Debug, Clone, Deserialize)]
-struct Seen {
+struct MemberAddress {
     id: u64,
     http_addr: String,
 }
 
 /// Asks every node how it sees the cluster that it belongs to.
-async fn views(clients: &[(&str, Client)]) -> Result<Vec<Option<View>>, Failure> {
+async fn views(clients: &[(&str, Client)]) -> Result<Vec<Option<InitView>>, Failure> {
     let mut views = Vec::new();
     for (url, client) in clients {
         views.push(match client.get("/admin/v1/cluster").await {
-            Ok(told) => Some(serde_json::from_value(told.body).map_err(|e| {
+            Ok(response) => Some(serde_json::from_value(response.body).map_err(|e| {
                 Failure::Usage(format!("{url} does not answer as a node does: {e}"))
             })?),
             // An empty node may have nothing to tell yet.
@@ -255,13 +255,13 @@ async fn views(clients: &[(&str, Client)]) -> Result<Vec<Option<View>>, Failure>
 /// # Errors
 ///
 /// [`Failure::Usage`] naming the difference, [`Failure::Unavailable`] when no node takes part.
-fn same_cluster(views: &[&View], shards: Option<u16>) -> Result<(), Failure> {
+fn check_same_cluster(views: &[&InitView], shards: Option<u16>) -> Result<(), Failure> {
     let named: BTreeSet<u64> = views.iter().map(|view| view.node).collect_tree();
     let Some(view) = views.iter().find(|view| view.stopped.is_none() && !view.nodes.is_empty())
     else {
         let why = views.iter().find_map(|view| view.stopped.clone()).unwrap_or_default();
-        let words = format!("these nodes belong to a cluster and take no part in it now: {why}");
-        return Err(Failure::Unavailable(words));
+        let message = format!("these nodes belong to a cluster and take no part in it now: {why}");
+        return Err(Failure::Unavailable(message));
     };
     let members: BTreeMap<u64, &str> =
         view.nodes.iter().map(|node| (node.id, node.http_addr.as_str())).collect_tree();
@@ -290,7 +290,7 @@ fn same_cluster(views: &[&View], shards: Option<u16>) -> Result<(), Failure> {
 /// # Errors
 ///
 /// [`Failure::Usage`] when some belong to a cluster that no plan of ours has offered.
-fn already_founded(known: &[Option<String>], offered: bool) -> Result<Option<String>, Failure> {
+fn existing_cluster(known: &[Option<String>], offered: bool) -> Result<Option<String>, Failure> {
     let named: BTreeSet<_> = known.iter().flatten().collect_tree();
     let all = known.iter().all(Option::is_some);
     match (named.len(), all) {
@@ -323,7 +323,7 @@ fn lost(url: &str, failure: Failure) -> Failure {
 }
 
 /// Step 1: every node takes its identity and tells its log and its addresses.
-async fn adopt(clients: &[(&str, Client)], plan: &Plan) -> Result<Vec<Member>, Failure> {
+async fn adopt(clients: &[(&str, Client)], plan: &InitPlan) -> Result<Vec<Member>, Failure> {
     let mut members: Vec<Member> = Vec::new();
     for ((url, client), id) in clients.iter().zip(1_u64..) {
         let offer = Adopt {
@@ -374,16 +374,16 @@ async fn wait_for_leaders(
     clients: &[(&str, Client)],
     cluster: &str,
     is_new: bool,
-) -> Result<Founded, Failure> {
+) -> Result<InitResult, Failure> {
     let bar = spinner("the shards elect their leaders");
-    let until = now() + LEADERS_WITHIN;
+    let until = now() + LEADERS_TIMEOUT;
     let mut missing = "nobody answered".to_owned();
     while now() < until {
         let (mut ready, mut shards) = (0, 0);
         for (url, client) in clients {
-            let Ok(told) = client.get("/admin/v1/cluster").await else { break };
-            shards = told.body.get("shards").and_then(Value::as_array).map_or(0, Vec::len);
-            let ill = super::status::ill_shards(&told.body);
+            let Ok(response) = client.get("/admin/v1/cluster").await else { break };
+            shards = response.body.get("shards").and_then(Value::as_array).map_or(0, Vec::len);
+            let ill = super::status::unavailable_shards(&response.body);
             if shards == 0 || !ill.is_empty() {
                 missing = format!("{url} knows {shards} shards; {}", ill.join(", "));
                 break;
@@ -397,22 +397,23 @@ async fn wait_for_leaders(
                 "nodes": clients.iter().map(|(url, _)| *url).collect::<Vec<_>>(),
                 "shards": shards,
             });
-            return Ok(Founded { shown, is_new });
+            return Ok(InitResult { shown, is_new });
         }
         bar.set_message(format!("the shards elect their leaders: {missing}"));
-        sleep(ASK_AGAIN).await;
+        sleep(POLL_INTERVAL).await;
     }
     Err(Failure::Unavailable(format!("the cluster is made, but not serving: {missing}")))
 }
 
 /// Takes a new cluster to the newest schema version that all of its nodes read: it has nothing that
 /// an older build wrote. A node that is held back holds it back.
-async fn write_newest(clients: &[(&str, Client)]) -> Result<(), Failure> {
+async fn upgrade_to_newest(clients: &[(&str, Client)]) -> Result<(), Failure> {
     let Some((_, first)) = clients.first() else { return Ok(()) };
-    let version = |told: &Value, at: &str| told.pointer(at).and_then(Value::as_u64).unwrap_or(1);
-    let told = first.get("/admin/v1/cluster").await?.body;
+    let version =
+        |response: &Value, at: &str| response.pointer(at).and_then(Value::as_u64).unwrap_or(1);
+    let response = first.get("/admin/v1/cluster").await?.body;
     let (active, newest) =
-        (version(&told, "/schema/active"), version(&told, "/schema/reads/newest"));
+        (version(&response, "/schema/active"), version(&response, "/schema/reads/newest"));
     if active >= newest {
         return Ok(());
     }
@@ -424,14 +425,14 @@ async fn write_newest(clients: &[(&str, Client)]) -> Result<(), Failure> {
         }
     }
     // Each node goes by what it has applied.
-    let until = now() + LEADERS_WITHIN;
+    let until = now() + LEADERS_TIMEOUT;
     for (url, client) in clients {
         while version(&client.get("/admin/v1/cluster").await?.body, "/schema/active") < newest {
             if now() >= until {
-                let words = format!("{url} has not come to schema version {newest}");
-                return Err(Failure::Unavailable(words));
+                let message = format!("{url} has not come to schema version {newest}");
+                return Err(Failure::Unavailable(message));
             }
-            sleep(ASK_AGAIN).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
     Ok(())
@@ -452,28 +453,29 @@ mod tests {
 
     #[test]
     fn nodes_of_a_cluster_are_never_made_into_another() {
-        assert_eq!(already_founded(&[None, None], false).expect("empty"), None);
-        assert_eq!(already_founded(&[some("a"), some("a")], false).expect("one"), some("a"));
-        assert!(already_founded(&[some("a"), None], false).is_err());
-        assert!(already_founded(&[some("a"), some("b")], false).is_err());
-        assert!(already_founded(&[some("a"), some("b")], true).is_err());
+        assert_eq!(existing_cluster(&[None, None], false).expect("empty"), None);
+        assert_eq!(existing_cluster(&[some("a"), some("a")], false).expect("one"), some("a"));
+        assert!(existing_cluster(&[some("a"), None], false).is_err());
+        assert!(existing_cluster(&[some("a"), some("b")], false).is_err());
+        assert!(existing_cluster(&[some("a"), some("b")], true).is_err());
     }
 
     #[test]
     fn a_cluster_that_is_there_is_only_taken_for_the_same_when_nodes_and_shards_are() {
-        let view = |node: u64| -> View {
-            let nodes = (1..=3).map(|id| Seen { id, http_addr: format!("h:{id}") }).collect();
-            View { node, nodes, shards: vec![json!({})], ..View::default() }
+        let view = |node: u64| -> InitView {
+            let nodes =
+                (1..=3).map(|id| MemberAddress { id, http_addr: format!("h:{id}") }).collect();
+            InitView { node, nodes, shards: vec![json!({})], ..InitView::default() }
         };
         let (one, two, three) = (view(1), view(2), view(3));
-        assert!(same_cluster(&[&three, &two, &one], Some(1)).is_ok());
-        assert!(same_cluster(&[&one, &two, &three], None).is_ok());
-        let fewer = same_cluster(&[&one, &two], None).expect_err("two of three");
+        assert!(check_same_cluster(&[&three, &two, &one], Some(1)).is_ok());
+        assert!(check_same_cluster(&[&one, &two, &three], None).is_ok());
+        let fewer = check_same_cluster(&[&one, &two], None).expect_err("two of three");
         assert!(fewer.to_string().contains("node 3 at h:3"), "{fewer}");
-        let shards = same_cluster(&[&one, &two, &three], Some(8)).expect_err("other shards");
+        let shards = check_same_cluster(&[&one, &two, &three], Some(8)).expect_err("other shards");
         assert!(shards.to_string().contains("1 shards") && shards.exit_code() == 2, "{shards}");
-        let stopped = View { stopped: Some("its log".into()), nodes: vec![], ..view(1) };
-        let stopped = same_cluster(&[&stopped], None).expect_err("no part");
+        let stopped = InitView { stopped: Some("its log".into()), nodes: vec![], ..view(1) };
+        let stopped = check_same_cluster(&[&stopped], None).expect_err("no part");
         assert!(stopped.to_string().contains("its log"), "{stopped}");
     }
 }

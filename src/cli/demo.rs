@@ -8,11 +8,11 @@ use std::path::PathBuf;
 use clap::Args;
 use serde_json::json;
 
-use super::local_cluster::{LocalCluster, Wanted};
-use super::output::Voice;
-use super::{Failure, Reach, audit, serve};
+use super::local_cluster::{LocalCluster, LocalSpec};
+use super::output::Console;
+use super::{Failure, GlobalArgs, audit, serve};
 pub(super) use report::span;
-use sale::Sale;
+use sale::DemoSale;
 pub(super) use sale::leader_of_commit;
 
 #[derive(Debug, Args)]
@@ -40,10 +40,10 @@ pub(super) struct Demo {
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u16).range(1..=64))]
     shards: u16,
     /// How many buyers come.
-    #[arg(long, default_value_t = 1_000, value_parser = many(10))]
+    #[arg(long, default_value_t = 1_000, value_parser = count_from(10))]
     buyers: u32,
     /// How many units there are.
-    #[arg(long, default_value_t = 100, value_parser = many(2))]
+    #[arg(long, default_value_t = 100, value_parser = count_from(2))]
     units: u32,
     /// Let the leader live.
     #[arg(long)]
@@ -51,54 +51,54 @@ pub(super) struct Demo {
 }
 
 /// A count of buyers or units, at least `least` and at most a million.
-fn many(least: i64) -> clap::builder::RangedI64ValueParser<u32> {
+fn count_from(least: i64) -> clap::builder::RangedI64ValueParser<u32> {
     clap::value_parser!(u32).range(least..=1_000_000)
 }
 
 impl Demo {
-    pub(super) async fn run(self, reach: Reach) -> Result<(), Failure> {
-        let voice = reach.voice();
+    pub(super) async fn run(self, global: GlobalArgs) -> Result<(), Failure> {
+        let console = global.console();
         // Ctrl-C ends whatever goes on; the cluster is stopped on the way out.
         tokio::select! {
-            done = self.show(&reach, voice) => done,
-            stopped = serve::told_to_stop() => stopped.map(|why| voice.say(why)),
+            done = self.show(&global, console) => done,
+            stopped = serve::stop_signal() => stopped.map(|why| console.message(why)),
         }
     }
 
-    async fn show(self, reach: &Reach, voice: Voice) -> Result<(), Failure> {
-        let wanted = Wanted {
+    async fn show(self, global: &GlobalArgs, console: Console) -> Result<(), Failure> {
+        let wanted = LocalSpec {
             nodes: self.nodes,
             shards: self.shards,
             data: self.data,
             http_port: self.http_port,
             set: Vec::new(),
         };
-        let mut cluster = LocalCluster::start(wanted, reach, voice).await?;
-        voice.say(&format!(
+        let mut cluster = LocalCluster::start(wanted, global, console).await?;
+        console.message(&format!(
             "{} nodes at {}\ndata in {}",
             self.nodes,
             cluster.urls().join("  "),
             cluster.data().display()
         ));
-        let client = reach.client_of(&cluster.urls())?;
+        let client = global.client_for(&cluster.urls())?;
         client.learn_nodes().await?;
-        let sale = Sale::new(client.clone(), self.buyers, self.units);
+        let sale = DemoSale::new(client.clone(), self.buyers, self.units);
         let kill = !self.no_kill && self.nodes >= 3;
-        let told = sale.run(&mut cluster, reach, kill).await?;
-        let audited = audit::read(&client, &told.item).await?;
-        let faults = told.faults(&audited);
-        let data = json!({ "sale": told.to_json(), "audit": audited, "faults": faults });
-        voice.data(&data, || report::table_of(&told, &audited));
+        let outcome = sale.run(&mut cluster, global, kill).await?;
+        let audited = audit::read(&client, &outcome.item).await?;
+        let faults = outcome.faults(&audited);
+        let data = json!({ "sale": outcome.to_json(), "audit": audited, "faults": faults });
+        console.data(&data, || report::table_of(&outcome, &audited));
         if !faults.is_empty() {
             return Err(Failure::Broken(faults.join("\n")));
         }
-        voice.say("every unit is accounted for, and nothing was sold twice");
+        console.message("every unit is accounted for, and nothing was sold twice");
         if self.once {
             return cluster.stop().await;
         }
-        voice.say(&hints(&cluster.urls()[0], &told.item));
-        let why = serve::told_to_stop().await?;
-        voice.say(&format!("{why}: stopping"));
+        console.message(&hints(&cluster.urls()[0], &outcome.item));
+        let why = serve::stop_signal().await?;
+        console.message(&format!("{why}: stopping"));
         cluster.stop().await
     }
 }

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use clap::Args;
 
 use super::output::format::{bar, size, trouble};
-use super::{Failure, Reach};
+use super::{Failure, GlobalArgs};
 use crate::offline::doctor::{
     DatabaseFacts, DatabaseState, DirectoryKind, InspectOptions, Inspection, LogFacts, LogVerdict,
     Severity, inspect,
@@ -37,8 +37,8 @@ pub(super) struct Doctor {
 }
 
 impl Doctor {
-    pub(super) fn run(self, reach: &Reach) -> Result<(), Failure> {
-        let voice = reach.voice();
+    pub(super) fn run(self, global: &GlobalArgs) -> Result<(), Failure> {
+        let console = global.console();
         let scratch = self.scratch.unwrap_or_else(std::env::temp_dir);
         let how = InspectOptions { scratch, reads_pages: !self.quick };
         let found = inspect(&self.dir, &how).map_err(|error| match error {
@@ -47,11 +47,11 @@ impl Doctor {
             )),
             DataDirError::Io { .. } => Failure::Usage(error.to_string()),
         })?;
-        if voice.is_json() {
+        if console.is_json() {
             let json = serde_json::to_string(&found).map_err(std::io::Error::other)?;
-            voice.line(&json);
+            console.line(&json);
         } else {
-            voice.line(screen(&found).trim_end());
+            console.line(render(&found).trim_end());
         }
         verdict(&found)
     }
@@ -80,7 +80,7 @@ fn verdict(found: &Inspection) -> Result<(), Failure> {
 }
 
 /// The whole picture for people.
-fn screen(found: &Inspection) -> String {
+fn render(found: &Inspection) -> String {
     let mut text = String::new();
     if found.kind != DirectoryKind::Node {
         return text;

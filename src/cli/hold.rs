@@ -8,8 +8,8 @@ use http::Method;
 use serde_json::Value;
 
 use super::item::{quantity, whole_ms};
-use super::output::{Voice, list_in, members, rows};
-use super::{Failure, Reach, under_key};
+use super::output::{Console, list_in, members, rows};
+use super::{Failure, GlobalArgs, with_key};
 use crate::client::{
     Changed, Client, Hold, NewHold, Placing, Problem, Step, Voiding, path_segment,
 };
@@ -39,7 +39,7 @@ pub(super) enum HoldVerb {
         #[arg(long)]
         reference: Option<String>,
         #[command(flatten)]
-        key: Key,
+        key: KeyArg,
     },
     /// Show a hold.
     #[command(after_help = "Example:
@@ -61,7 +61,7 @@ pub(super) enum HoldVerb {
         #[arg(long, value_name = "MS", value_parser = whole_ms)]
         ttl_ms: Option<u64>,
         #[command(flatten)]
-        key: Key,
+        key: KeyArg,
     },
     /// Sell what is held.
     #[command(after_help = "Examples:
@@ -81,7 +81,7 @@ pub(super) enum HoldVerb {
         #[arg(long)]
         reference: Option<String>,
         #[command(flatten)]
-        key: Key,
+        key: KeyArg,
     },
     /// Give a hold's units back.
     #[command(after_help = "Example:
@@ -93,7 +93,7 @@ pub(super) enum HoldVerb {
         #[arg(long)]
         reason: Option<String>,
         #[command(flatten)]
-        key: Key,
+        key: KeyArg,
     },
     /// Bring sold units back to stock.
     #[command(after_help = "Example:
@@ -105,7 +105,7 @@ pub(super) enum HoldVerb {
         #[arg(long, value_parser = quantity)]
         quantity: Option<u64>,
         #[command(flatten)]
-        key: Key,
+        key: KeyArg,
     },
     /// List holds of an item.
     #[command(after_help = "Examples:
@@ -134,11 +134,11 @@ pub(super) enum HoldVerb {
     /// Tell what became of a placing key.
     #[command(after_help = "Example:
   holdfast hold receipt 7c9e --item ticket-1 --buyer ann")]
-    Receipt(Scope),
+    Receipt(KeyScope),
     /// Give up on a placing key for good; never undoes a confirm.
     #[command(after_help = "Example:
   holdfast hold void 7c9e --item ticket-1 --buyer ann")]
-    Void(Scope),
+    Void(KeyScope),
     /// Run up to 1,000 operations in one request, from a JSON file or stdin.
     #[command(after_help = "Example:
   echo '{\"operations\":[{\"op\":\"place\",\"key\":\"k1\",\"item\":\"ticket-1\",\"quantity\":1}]}' |
@@ -153,13 +153,13 @@ Exits 1 when any operation was refused; each result says which.")]
 
 /// The idempotency key.
 #[derive(Debug, Args)]
-pub(super) struct Key {
+pub(super) struct KeyArg {
     /// The idempotency key: the same key never acts twice. Made when absent.
     #[arg(long)]
     key: Option<String>,
 }
 
-impl Key {
+impl KeyArg {
     fn or_fresh(self, client: &Client) -> String {
         self.key.unwrap_or_else(|| client.fresh_key())
     }
@@ -167,7 +167,7 @@ impl Key {
 
 /// A placing key and what it belongs to.
 #[derive(Debug, Args)]
-pub(super) struct Scope {
+pub(super) struct KeyScope {
     /// The key.
     key: String,
     /// The item's id.
@@ -182,16 +182,16 @@ pub(super) struct Scope {
 }
 
 impl HoldVerb {
-    pub(super) async fn run(self, reach: Reach) -> Result<(), Failure> {
-        let client = reach.client()?;
-        let voice = reach.voice();
+    pub(super) async fn run(self, global: GlobalArgs) -> Result<(), Failure> {
+        let client = global.client()?;
+        let console = global.console();
         match self {
             HoldVerb::Place { item, quantity, buyer, region, ttl_ms, reference, key } => {
                 let new = NewHold { quantity, buyer, region, ttl_ms, reference };
                 let until = client.deadline();
                 let is_fresh = key.key.is_none();
                 let key = key.or_fresh(&client);
-                let placing = under_key(&key, async {
+                let placing = with_key(&key, async {
                     match is_fresh {
                         true => client.place(&item, &new, &key, until).await,
                         // It may be the second run of a command whose outcome was unknown.
@@ -200,29 +200,29 @@ impl HoldVerb {
                 });
                 let placing = placing.await?;
                 let (hold, replayed) = placed(placing)?;
-                show(voice, &hold);
+                show(console, &hold);
                 if replayed {
-                    voice.say("(answered before: the same key, the same hold)");
+                    console.message("(answered before: the same key, the same hold)");
                 }
             }
             HoldVerb::Get { id, local } => {
                 let tail = if local { "?consistency=local" } else { "" };
                 let path = format!("/v1/holds/{}{tail}", path_segment(&id));
                 let shown = client.get(&path).await?.body;
-                voice.data(&shown, || members(&shown));
+                console.data(&shown, || members(&shown));
             }
             HoldVerb::Extend { id, ttl_ms, key } => {
-                change(&client, voice, &id, Step::Extend { ttl_ms }, key).await?;
+                change(&client, console, &id, Step::Extend { ttl_ms }, key).await?;
             }
             HoldVerb::Confirm { id, quantity, reacquire, reference, key } => {
                 let step = Step::Confirm { quantity, reacquire, reference };
-                change(&client, voice, &id, step, key).await?;
+                change(&client, console, &id, step, key).await?;
             }
             HoldVerb::Release { id, reason, key } => {
-                change(&client, voice, &id, Step::Release { reason }, key).await?;
+                change(&client, console, &id, Step::Release { reason }, key).await?;
             }
             HoldVerb::Return { id, quantity, key } => {
-                change(&client, voice, &id, Step::Return { quantity }, key).await?;
+                change(&client, console, &id, Step::Return { quantity }, key).await?;
             }
             HoldVerb::List { item, item_named, buyer, state, limit, cursor } => {
                 let query = query(&[
@@ -234,9 +234,9 @@ impl HoldVerb {
                 ]);
                 let shown = client.get(&format!("/v1/holds?{query}")).await?.body;
                 let columns = ["id", "state", "quantity", "sold", "buyer", "region", "expires_at"];
-                voice.data(&shown, || rows(list_in(&shown), &columns));
+                console.data(&shown, || rows(list_in(&shown), &columns));
                 if let Some(next) = shown.get("next_cursor").and_then(Value::as_str) {
-                    voice.say(&format!("more: --cursor {next}"));
+                    console.message(&format!("more: --cursor {next}"));
                 }
             }
             HoldVerb::Receipt(scope) => {
@@ -247,16 +247,16 @@ impl HoldVerb {
                 ]);
                 let path = format!("/v1/receipts/{}?{query}", path_segment(&scope.key));
                 let shown = client.get(&path).await?.body;
-                voice.data(&shown, || members(&shown));
+                console.data(&shown, || members(&shown));
                 if shown.get("state").and_then(Value::as_str) == Some("not_found") {
-                    voice.say(
+                    console.message(
                         "nothing yet; an attempt may still be on its way: `holdfast hold void` \
                          makes it certain",
                     );
                 }
             }
-            HoldVerb::Void(scope) => void(&client, voice, &scope).await?,
-            HoldVerb::Batch { file } => batch(&client, voice, &file).await?,
+            HoldVerb::Void(scope) => void(&client, console, &scope).await?,
+            HoldVerb::Batch { file } => batch(&client, console, &file).await?,
         }
         Ok(())
     }
@@ -273,37 +273,37 @@ pub(super) fn placed(placing: Placing) -> Result<(Hold, bool), Failure> {
         ))),
         Placing::Unresolved { key, by_this_call: true, last } => Err(Failure::unknown(&key, &last)),
         Placing::Unresolved { key, by_this_call: false, last } => {
-            let key = super::output::advice::shell_word(&key);
+            let key = super::output::advice::shell_quote(&key);
             Err(Failure::Unavailable(format!(
                 "no node could act in time, and this run took nothing: {last}\nRun the same \
                  command again with --key {key}: it also finds the hold of an earlier run with \
                  this key, if there is one"
             )))
         }
-        Placing::Invalid(words) => Err(Failure::Usage(words)),
+        Placing::Invalid(message) => Err(Failure::Usage(message)),
     }
 }
 
-fn show(voice: Voice, hold: &Hold) {
+fn show(console: Console, hold: &Hold) {
     let shown = serde_json::to_value(hold).expect("a hold of strings and numbers is JSON");
-    voice.data(&shown, || members(&shown));
+    console.data(&shown, || members(&shown));
 }
 
 async fn change(
     client: &Client,
-    voice: Voice,
+    console: Console,
     id: &str,
     step: Step,
-    key: Key,
+    key: KeyArg,
 ) -> Result<(), Failure> {
     let key = key.or_fresh(client);
-    match under_key(&key, client.change(id, &step, &key, client.deadline())).await? {
+    match with_key(&key, client.change(id, &step, &key, client.deadline())).await? {
         Changed::Done { hold, replayed } => {
-            show(voice, &hold);
+            show(console, &hold);
             if replayed {
-                voice.say("(done before: nothing was changed now)");
-            } else if !moves(&step, hold.expires_in_ms) {
-                voice.say("(the hold lasts longer than that already: its deadline stays)");
+                console.message("(done before: nothing was changed now)");
+            } else if !moved_deadline(&step, hold.expires_in_ms) {
+                console.message("(the hold lasts longer than that already: its deadline stays)");
             }
             Ok(())
         }
@@ -318,13 +318,13 @@ async fn change(
             ))
         }
         Changed::Unresolved { key, last } => Err(Failure::unknown(&key, &last)),
-        Changed::Invalid(words) => Err(Failure::Usage(words)),
+        Changed::Invalid(message) => Err(Failure::Usage(message)),
     }
 }
 
 /// Whether a step has moved the deadline, as far as it names one: an extension is never to an
 /// earlier moment than the deadline that there is.
-fn moves(step: &Step, expires_in_ms: u64) -> bool {
+fn moved_deadline(step: &Step, expires_in_ms: u64) -> bool {
     match step {
         Step::Extend { ttl_ms: Some(ttl_ms) } => expires_in_ms <= *ttl_ms,
         Step::Extend { ttl_ms: None }
@@ -334,17 +334,17 @@ fn moves(step: &Step, expires_in_ms: u64) -> bool {
     }
 }
 
-async fn void(client: &Client, voice: Voice, scope: &Scope) -> Result<(), Failure> {
+async fn void(client: &Client, console: Console, scope: &KeyScope) -> Result<(), Failure> {
     let (buyer, region) = (scope.buyer.as_deref(), scope.region.as_deref());
     match client.void(&scope.item, buyer, region, &scope.key, client.deadline()).await? {
         Voiding::Voided => {
             let shown = serde_json::json!({ "key": scope.key, "state": "voided" });
-            voice.data(&shown, || members(&shown));
-            voice.say(crate::api::VOIDED_MEANS);
+            console.data(&shown, || members(&shown));
+            console.message(crate::api::VOIDED_MEANS);
         }
         Voiding::Made(hold) => {
-            show(voice, &hold);
-            voice.say(&format!(
+            show(console, &hold);
+            console.message(&format!(
                 "the key had made this hold, which stands. To give it back: holdfast hold \
                  release {}",
                 hold.id
@@ -357,7 +357,7 @@ async fn void(client: &Client, voice: Voice, scope: &Scope) -> Result<(), Failur
 /// The largest file that `hold batch` reads, in bytes.
 const BATCH_BYTES_MAX: u64 = 16 << 20;
 
-async fn batch(client: &Client, voice: Voice, file: &PathBuf) -> Result<(), Failure> {
+async fn batch(client: &Client, console: Console, file: &PathBuf) -> Result<(), Failure> {
     let mut text = String::new();
     let mut source: Box<dyn Read> = if file.as_os_str() == "-" {
         Box::new(std::io::stdin().lock())
@@ -374,11 +374,14 @@ async fn batch(client: &Client, voice: Voice, file: &PathBuf) -> Result<(), Fail
     let (answer, in_doubt) = (answered.body, answered.after_unanswered);
     let results = list_in(&answer);
     let columns = ["status", "hold.id", "hold.state", "problem.type", "problem.detail"];
-    voice.data(&answer, || rows(&results.iter().map(in_full).collect::<Vec<_>>(), &columns));
+    console.data(&answer, || {
+        rows(&results.iter().map(with_full_detail).collect::<Vec<_>>(), &columns)
+    });
     let status = |result: &Value| result.get("status").and_then(Value::as_u64).unwrap_or(0);
     let failed = results.iter().filter(|result| status(result) >= 400).count();
     // What an earlier copy of the request, which nobody answered, may still do is not refused.
-    let is_open = |result: &Value| (status(result) >= 500 && !stays(result)) || in_doubt;
+    let is_open =
+        |result: &Value| (status(result) >= 500 && !is_operator_pause(result)) || in_doubt;
     let unknown = results.iter().filter(|result| status(result) >= 400 && is_open(result)).count();
     let refused = failed - unknown;
     if unknown > 0 {
@@ -395,18 +398,18 @@ async fn batch(client: &Client, voice: Voice, file: &PathBuf) -> Result<(), Fail
 }
 
 /// A result whose problem names every field that breaks a rule.
-fn in_full(result: &Value) -> Value {
+fn with_full_detail(result: &Value) -> Value {
     let mut result = result.clone();
     if let Some(problem) = result.get_mut("problem").and_then(Value::as_object_mut) {
-        let told = Problem::from_members(0, problem.clone(), None);
-        problem.insert("detail".to_owned(), Value::String(told.detail));
+        let response = Problem::from_members(0, problem.clone(), None);
+        problem.insert("detail".to_owned(), Value::String(response.detail));
     }
     result
 }
 
 /// Whether a result with a status of the server's is a definite no all the same: an item that an
 /// operator paused.
-fn stays(result: &Value) -> bool {
+fn is_operator_pause(result: &Value) -> bool {
     let members = result.get("problem").and_then(Value::as_object).cloned().unwrap_or_default();
     Problem::from_members(503, members, None).waits_for_an_operator()
 }
@@ -425,9 +428,12 @@ mod tests {
     #[test]
     fn extension_that_ends_before_the_hold_does_is_told_to_have_moved_nothing() {
         let extend = |ttl_ms| Step::Extend { ttl_ms };
-        assert!(!moves(&extend(Some(1_000)), 1_001));
-        assert!(moves(&extend(Some(1_000)), 1_000) && moves(&extend(Some(1_000)), 990));
-        assert!(moves(&extend(None), 1_001), "it named no moment");
+        assert!(!moved_deadline(&extend(Some(1_000)), 1_001));
+        assert!(
+            moved_deadline(&extend(Some(1_000)), 1_000)
+                && moved_deadline(&extend(Some(1_000)), 990)
+        );
+        assert!(moved_deadline(&extend(None), 1_001), "it named no moment");
     }
 
     #[test]
@@ -441,10 +447,10 @@ mod tests {
             let last = "504".into();
             let unresolved = Placing::Unresolved { key: "k-9".into(), by_this_call, last };
             let failure = placed(unresolved).expect_err("unknown");
-            let words = failure.to_string();
-            assert!(words.contains("--key k-9"), "{words}");
-            assert_eq!(words.contains("outcome is unknown"), by_this_call, "{words}");
-            assert_eq!(words.contains("took nothing"), !by_this_call, "{words}");
+            let message = failure.to_string();
+            assert!(message.contains("--key k-9"), "{message}");
+            assert_eq!(message.contains("outcome is unknown"), by_this_call, "{message}");
+            assert_eq!(message.contains("took nothing"), !by_this_call, "{message}");
             assert_eq!(failure.exit_code(), 3);
         }
     }
@@ -454,7 +460,7 @@ mod tests {
         let errors = serde_json::json!([{"field": "key", "rule": "is required"},
             {"field": "quantity", "rule": "is an integer"}]);
         let problem = serde_json::json!({"detail": "2 fields; see `errors`.", "errors": errors});
-        let shown = in_full(&serde_json::json!({"status": 422, "problem": problem}));
+        let shown = with_full_detail(&serde_json::json!({"status": 422, "problem": problem}));
         let detail = shown["problem"]["detail"].as_str().unwrap_or_default();
         assert!(detail.contains("key: is required; quantity: is an integer"), "{shown}");
     }

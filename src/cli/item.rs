@@ -9,12 +9,12 @@ use clap::{ArgGroup, Args, Subcommand};
 use http::Method;
 use serde_json::{Map, Value, json};
 
-use super::output::{Voice, list_in, members, prompt, rows};
-use super::{Failure, Reach, repeatable, under_key};
+use super::output::{Console, list_in, members, prompt, rows};
+use super::{Failure, GlobalArgs, repeatable, with_key};
 use crate::client::{CallError, Client, Problem, path_segment};
 use crate::collect::CollectTree;
 use crate::ledger::QUANTITY_MAX;
-use rules::Rules;
+use rules::RuleArgs;
 
 /// Units on the command line: 1 … 2^53 − 1.
 pub(super) fn quantity(text: &str) -> Result<u64, String> {
@@ -38,7 +38,7 @@ fn total_units(text: &str) -> Result<u64, String> {
 }
 
 #[derive(Debug, Subcommand)]
-pub(super) enum Item {
+pub(super) enum ItemVerb {
     /// Create an item; one that exists is left as it is.
     ///
     /// When the item exists and is as asked, that is a success: a script may be run again. When it
@@ -69,7 +69,7 @@ pub(super) enum Item {
         #[arg(long, value_name = "NAME=QUOTA[:FLOOR[:BUCKETS]]", value_parser = layout::region)]
         region: Vec<(String, Value)>,
         #[command(flatten)]
-        rules: Box<Rules>,
+        rules: Box<RuleArgs>,
     },
     /// Change an item's rules; what is not named stays as it is.
     #[command(after_help = "Example:
@@ -81,7 +81,7 @@ pub(super) enum Item {
         #[arg(long, hide = true, value_name = "UNITS")]
         total: Option<String>,
         #[command(flatten)]
-        rules: Box<Rules>,
+        rules: Box<RuleArgs>,
     },
     /// Show an item's definition and layout.
     #[command(after_help = "Example:
@@ -132,11 +132,11 @@ pub(super) enum Item {
     /// Stop granting holds until `resume`.
     #[command(after_help = "Example:
   holdfast item pause ticket-1")]
-    Pause(Named),
+    Pause(ItemArg),
     /// Grant holds again after `pause`.
     #[command(after_help = "Example:
   holdfast item resume ticket-1")]
-    Resume(Named),
+    Resume(ItemArg),
     /// Take no more holds, for good; open ones can still be confirmed.
     ///
     /// Closing is final: a closed item cannot be opened again. To stop for a while, `pause` it.
@@ -144,7 +144,7 @@ pub(super) enum Item {
   holdfast item close ticket-1")]
     Close {
         #[command(flatten)]
-        named: Named,
+        named: ItemArg,
         /// Do not ask. Without a terminal, or with --json, it never asks.
         #[arg(long, short)]
         yes: bool,
@@ -186,7 +186,7 @@ pub(super) enum Item {
 
 /// An item.
 #[derive(Debug, Args)]
-pub(super) struct Named {
+pub(super) struct ItemArg {
     /// The item's id.
     item: String,
 }
@@ -202,22 +202,22 @@ pub(super) fn pair(text: &str) -> Result<(String, String), String> {
 /// The members of an item's definition that `PUT` takes.
 const DEFINITION: [&str; 5] = ["hold", "limit_per_buyer", "buyer_required", "sale", "metadata"];
 
-impl Item {
+impl ItemVerb {
     /// Asks a person at a terminal before an item is closed.
-    pub(super) fn confirm(&self, voice: Voice) -> Result<(), Failure> {
-        let Item::Close { named: Named { item }, yes: false } = self else { return Ok(()) };
+    pub(super) fn confirm(&self, console: Console) -> Result<(), Failure> {
+        let ItemVerb::Close { named: ItemArg { item }, yes: false } = self else { return Ok(()) };
         let question = format!(
             "Closing is final: the item never takes a hold again.\n\
              To stop selling for a while, use `holdfast item pause`.\nClose {item:?}?"
         );
-        prompt::confirm(voice, &question)
+        prompt::confirm(console, &question)
     }
 
-    pub(super) async fn run(self, reach: Reach) -> Result<(), Failure> {
-        let client = reach.client()?;
-        let voice = reach.voice();
+    pub(super) async fn run(self, global: GlobalArgs) -> Result<(), Failure> {
+        let client = global.client()?;
+        let console = global.console();
         let shown = match self {
-            Item::Create { item, total, buckets, region, rules } => {
+            ItemVerb::Create { item, total, buckets, region, rules } => {
                 let mut body = Map::new();
                 body.insert("total".to_owned(), json!(total));
                 if let Some(buckets) = buckets {
@@ -230,62 +230,64 @@ impl Item {
                     );
                 }
                 rules.write_into(&mut body);
-                let created = create::create(&client, voice, &item, body).await?;
-                rules.warn_of_open_limit(&created, voice);
+                let created = create::create(&client, console, &item, body).await?;
+                rules.warn_of_open_limit(&created, console);
                 created
             }
-            Item::Set { item, total: Some(total), .. } => {
-                let item = super::output::advice::shell_word(&item);
+            ItemVerb::Set { item, total: Some(total), .. } => {
+                let item = super::output::advice::shell_quote(&item);
                 return Err(Failure::Usage(format!(
                     "the total is none of an item's rules: `holdfast item adjust {item} --delta \
                      UNITS` adds or takes units, and `--set-total {total} --if-match REVISION` \
                      sets it"
                 )));
             }
-            Item::Set { item, total: None, rules } => {
+            ItemVerb::Set { item, total: None, rules } => {
                 let changed = set(&client, &item, &rules).await?;
-                rules.warn_of_open_limit(&changed, voice);
+                rules.warn_of_open_limit(&changed, console);
                 changed
             }
-            Item::Get { item } => client.get(&path(&item, "")).await?.body,
-            Item::List => {
+            ItemVerb::Get { item } => client.get(&path(&item, "")).await?.body,
+            ItemVerb::List => {
                 let list = client.get("/v1/items").await?.body;
-                voice.data(&list, || {
+                console.data(&list, || {
                     let columns = ["item", "state", "total", "limit_per_buyer", "revision"];
                     rows(list_in(&list), &columns)
                 });
                 return Ok(());
             }
-            Item::Adjust { item, delta, region, set_total, if_match, reason, key } => {
-                let change = Adjustment { delta, region, set_total, if_match, reason };
+            ItemVerb::Adjust { item, delta, region, set_total, if_match, reason, key } => {
+                let change = AdjustArgs { delta, region, set_total, if_match, reason };
                 change.send(&client, &item, key).await?
             }
-            Item::Adjustments(list) => return list.run(&client, voice).await,
-            Item::Pause(named) => named.post(&client, "/pause").await?,
-            Item::Resume(named) => named.post(&client, "/resume").await?,
-            Item::Close { named, .. } => named.post(&client, "/close").await?,
-            Item::Delete { item, if_match: Some(revision) } => {
+            ItemVerb::Adjustments(list) => return list.run(&client, console).await,
+            ItemVerb::Pause(named) => named.post(&client, "/pause").await?,
+            ItemVerb::Resume(named) => named.post(&client, "/resume").await?,
+            ItemVerb::Close { named, .. } => named.post(&client, "/close").await?,
+            ItemVerb::Delete { item, if_match: Some(revision) } => {
                 let path = path(&item, "");
                 repeatable(client.delete_if_match(&path, revision, client.deadline())).await??.body
             }
-            Item::Delete { item, if_match: None } => {
+            ItemVerb::Delete { item, if_match: None } => {
                 send(&client, Method::DELETE, &path(&item, ""), None).await?
             }
-            Item::Availability { item, linearizable, buckets } => {
+            ItemVerb::Availability { item, linearizable, buckets } => {
                 let consistency = if linearizable { "linearizable" } else { "local" };
                 let detail = if buckets { "&detail=buckets" } else { "" };
                 let tail = format!("/availability?consistency={consistency}{detail}");
                 client.get(&path(&item, &tail)).await?.body
             }
-            Item::Layout(verb) => return verb.run(&client, voice).await,
-            Item::Audit { item } => return super::audit::one(&client, voice, &item).await,
+            ItemVerb::Layout(verb) => return verb.run(&client, console).await,
+            ItemVerb::Audit { item } => {
+                return super::audit::show_item(&client, console, &item).await;
+            }
         };
-        voice.data(&shown, || members(&shown));
+        console.data(&shown, || members(&shown));
         Ok(())
     }
 }
 
-struct Adjustment {
+struct AdjustArgs {
     delta: Option<i64>,
     region: Option<String>,
     set_total: Option<u64>,
@@ -293,7 +295,7 @@ struct Adjustment {
     reason: String,
 }
 
-impl Adjustment {
+impl AdjustArgs {
     async fn send(
         self,
         client: &Client,
@@ -318,10 +320,10 @@ impl Adjustment {
                 Some(of) => client.send_if_match(&tail, &body, &key, of, deadline).await,
             }
         };
-        match under_key(&key, sent).await? {
+        match with_key(&key, sent).await? {
             Ok(answer) => Ok(answer.body),
             Err(CallError::Refused(problem)) => {
-                Err(Failure::Refused(with_a_way_out(problem, item, has_region)))
+                Err(Failure::Refused(with_quota_advice(problem, item, has_region)))
             }
             Err(error) => Err(error.into()),
         }
@@ -329,12 +331,12 @@ impl Adjustment {
 }
 
 /// Says what helps when fewer units would not cover what the regions were given.
-fn with_a_way_out(problem: Problem, item: &str, has_region: bool) -> Problem {
+fn with_quota_advice(problem: Problem, item: &str, has_region: bool) -> Problem {
     let rules = problem.broken_rules();
     if !rules.iter().any(|rule| rule.contains("the quotas, and their floors")) {
         return problem;
     }
-    let item = super::output::advice::shell_word(item);
+    let item = super::output::advice::shell_quote(item);
     let way = if has_region {
         "A region keeps its floor: take fewer, or lower the floor first"
     } else {
@@ -344,7 +346,7 @@ fn with_a_way_out(problem: Problem, item: &str, has_region: bool) -> Problem {
     Problem { detail, ..problem }
 }
 
-impl Named {
+impl ItemArg {
     async fn post(self, client: &Client, tail: &str) -> Result<Value, Failure> {
         send(client, Method::POST, &path(&self.item, tail), None).await
     }
@@ -368,7 +370,7 @@ pub(super) async fn send(
 const SET_TRIES: usize = 10;
 
 /// Reads the definition, changes what was named, writes it back if it is still as it was read.
-async fn set(client: &Client, item: &str, rules: &Rules) -> Result<Value, Failure> {
+async fn set(client: &Client, item: &str, rules: &RuleArgs) -> Result<Value, Failure> {
     let path = path(item, "");
     for _ in 0..SET_TRIES {
         let now = client.get(&path).await?.body;
@@ -385,8 +387,8 @@ async fn set(client: &Client, item: &str, rules: &Rules) -> Result<Value, Failur
             answered => return Ok(answered?.body),
         }
     }
-    let words = format!("others change {item} all the time: nothing was changed, try again");
-    Err(Failure::Unavailable(words))
+    let message = format!("others change {item} all the time: nothing was changed, try again");
+    Err(Failure::Unavailable(message))
 }
 
 #[cfg(test)]
@@ -401,11 +403,14 @@ mod tests {
             Problem::from_members(422, members.as_object().cloned().unwrap_or_default(), None)
         };
         let quotas = "the quotas, and their floors, would be more than the total";
-        let told = with_a_way_out(refused(quotas), "x", false).detail;
-        assert!(told.contains("--region") && told.contains("holdfast item regions x"), "{told}");
-        let told = with_a_way_out(refused(quotas), "x", true).detail;
-        assert!(told.contains("floor first") && !told.contains("--region"), "{told}");
+        let response = with_quota_advice(refused(quotas), "x", false).detail;
+        assert!(
+            response.contains("--region") && response.contains("holdfast item regions x"),
+            "{response}"
+        );
+        let response = with_quota_advice(refused(quotas), "x", true).detail;
+        assert!(response.contains("floor first") && !response.contains("--region"), "{response}");
         let other = refused("is not 0");
-        assert_eq!(with_a_way_out(other.clone(), "x", false), other);
+        assert_eq!(with_quota_advice(other.clone(), "x", false), other);
     }
 }

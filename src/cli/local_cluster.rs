@@ -14,9 +14,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::output::Voice;
+use super::output::Console;
 use super::output::progress::spinner;
-use super::{Failure, Reach, cluster};
+use super::{Failure, GlobalArgs, cluster};
 use crate::client::Client;
 use crate::runtime::{now, sleep};
 
@@ -25,16 +25,16 @@ const HTTP_PORT_FIRST: u16 = 7101;
 /// A node's peer port is this far above its HTTP port.
 const PEER_PORT_OFFSET: u16 = 100;
 /// How long a node may take until it answers.
-const UP_WITHIN: Duration = Duration::from_secs(60);
+const UP_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a node may take to stop before it is killed.
-const DOWN_WITHIN: Duration = Duration::from_secs(10);
+const DOWN_TIMEOUT: Duration = Duration::from_secs(10);
 /// How often a child is looked at while it starts or stops.
-const LOOK_AGAIN: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The file in the data directory that tells what was started there.
 const LAYOUT_FILE: &str = "local-cluster.json";
 
 /// What a local cluster is made of.
-pub(super) struct Wanted {
+pub(super) struct LocalSpec {
     /// How many nodes.
     pub(super) nodes: u16,
     /// How many shards.
@@ -48,20 +48,20 @@ pub(super) struct Wanted {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-struct Layout {
+struct LocalLayout {
     shards: u16,
-    nodes: Vec<Place>,
+    nodes: Vec<NodePorts>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-struct Place {
+struct NodePorts {
     http: SocketAddr,
     peer: SocketAddr,
 }
 
 /// The running cluster; its nodes are killed when it is dropped.
 pub(super) struct LocalCluster {
-    layout: Layout,
+    layout: LocalLayout,
     data: PathBuf,
     temporary: bool,
     set: Vec<(String, String)>,
@@ -72,22 +72,23 @@ impl LocalCluster {
     /// Starts the nodes, makes a cluster of them (unless the directory holds one) and waits until
     /// every shard has a leader.
     pub(super) async fn start(
-        wanted: Wanted,
-        reach: &Reach,
-        voice: Voice,
+        wanted: LocalSpec,
+        global: &GlobalArgs,
+        console: Console,
     ) -> Result<LocalCluster, Failure> {
         let temporary = wanted.data.is_none();
         let data = wanted.data.unwrap_or_else(|| {
             std::env::temp_dir().join(format!("holdfast-{:08x}", rand::random::<u32>()))
         });
-        let layout = match Layout::read(&data)? {
+        let layout = match LocalLayout::read(&data)? {
             Some(layout) => {
                 layout.check_first_port(wanted.http_port)?;
-                voice.say(&format!("starting the cluster in {} again", data.display()));
+                console.message(&format!("starting the cluster in {} again", data.display()));
                 layout
             }
             None => {
-                let layout = Layout::choose(wanted.nodes, wanted.shards, wanted.http_port, voice)?;
+                let layout =
+                    LocalLayout::choose(wanted.nodes, wanted.shards, wanted.http_port, console)?;
                 fs::create_dir_all(&data)
                     .map_err(|e| Failure::Usage(format!("{}: {e}", data.display())))?;
                 layout.write(&data)?;
@@ -102,7 +103,7 @@ impl LocalCluster {
         }
         for id in cluster.ids() {
             bar.set_message(format!("waiting for node {id}"));
-            cluster.wait_until_up(id, reach).await?;
+            cluster.wait_until_up(id, global).await?;
         }
         bar.finish_and_clear();
         let shards = cluster.layout.shards;
@@ -110,8 +111,8 @@ impl LocalCluster {
         let settings = cluster::settings(proposed);
         let plan = cluster.data.join("init.json");
         let urls = cluster.urls();
-        let founding = cluster::Wanted { nodes: &urls, shards: Some(shards), settings };
-        cluster::found(reach, founding, &plan).await?;
+        let founding = cluster::InitSpec { nodes: &urls, shards: Some(shards), settings };
+        cluster::initialise(global, founding, &plan).await?;
         Ok(cluster)
     }
 
@@ -148,7 +149,7 @@ impl LocalCluster {
     pub(super) fn start_new_node(&mut self, token: &str) -> Result<(), Failure> {
         // Both are open before one is closed, so that they differ.
         let (http, peer) = (free_listener()?, free_listener()?);
-        let place = Place { http: http.local_addr()?, peer: peer.local_addr()? };
+        let place = NodePorts { http: http.local_addr()?, peer: peer.local_addr()? };
         drop((http, peer));
         let first = self.urls().swap_remove(0);
         self.layout.nodes.push(place);
@@ -193,31 +194,35 @@ impl LocalCluster {
     /// # Errors
     ///
     /// [`Failure::Unavailable`] with the end of its log when it has stopped, or takes too long.
-    pub(super) async fn wait_until_up(&mut self, id: usize, reach: &Reach) -> Result<(), Failure> {
-        let client = self.client_of(id, reach)?;
-        let until = now() + UP_WITHIN;
+    pub(super) async fn wait_until_up(
+        &mut self,
+        id: usize,
+        global: &GlobalArgs,
+    ) -> Result<(), Failure> {
+        let client = self.client_for(id, global)?;
+        let until = now() + UP_TIMEOUT;
         while now() < until {
             if let Some(child) = self.children[id - 1].as_mut()
                 && let Some(status) = child.try_wait()?
             {
                 return Err(Failure::Unavailable(format!(
                     "node {id} stopped ({status}); the end of its log:\n{}",
-                    log_end(&self.dir(id))
+                    log_tail(&self.dir(id))
                 )));
             }
             // `/livez` would answer before the data is loaded.
             if client.get_text("/").await.is_ok() {
                 return Ok(());
             }
-            sleep(LOOK_AGAIN).await;
+            sleep(POLL_INTERVAL).await;
         }
         Err(Failure::Unavailable(format!("node {id} does not answer")))
     }
 
     /// A client of one node that gives up fast.
-    fn client_of(&self, id: usize, reach: &Reach) -> Result<Client, Failure> {
-        let quick = Reach { timeout_ms: 200, ..reach.clone() };
-        quick.client_of(&[format!("http://{}", self.layout.nodes[id - 1].http)])
+    fn client_for(&self, id: usize, global: &GlobalArgs) -> Result<Client, Failure> {
+        let quick = GlobalArgs { timeout_ms: 200, ..global.clone() };
+        quick.client_for(&[format!("http://{}", self.layout.nodes[id - 1].http)])
     }
 
     /// Kills one node with SIGKILL: what it has not synced is lost.
@@ -255,11 +260,11 @@ impl LocalCluster {
         for child in self.children.iter_mut().flatten() {
             drop(child.stdin.take());
         }
-        let until = now() + DOWN_WITHIN;
+        let until = now() + DOWN_TIMEOUT;
         for slot in &mut self.children {
             let Some(child) = slot else { continue };
             while child.try_wait()?.is_none() && now() < until {
-                sleep(LOOK_AGAIN).await;
+                sleep(POLL_INTERVAL).await;
             }
             if child.try_wait()?.is_some() {
                 *slot = None;
@@ -283,8 +288,8 @@ impl Drop for LocalCluster {
     }
 }
 
-impl Layout {
-    fn read(data: &Path) -> Result<Option<Layout>, Failure> {
+impl LocalLayout {
+    fn read(data: &Path) -> Result<Option<LocalLayout>, Failure> {
         let file = data.join(LAYOUT_FILE);
         if !file.exists() {
             return Ok(None);
@@ -316,8 +321,8 @@ impl Layout {
         nodes: u16,
         shards: u16,
         http_port: Option<u16>,
-        voice: Voice,
-    ) -> Result<Layout, Failure> {
+        console: Console,
+    ) -> Result<LocalLayout, Failure> {
         // All are kept open until all are chosen, so that no two get the same.
         let mut open = Vec::new();
         let mut choose = |wanted: u16, is_fixed: bool| -> Result<SocketAddr, Failure> {
@@ -331,7 +336,7 @@ impl Layout {
                 Err(e) => {
                     let free = free_listener()?;
                     let port = free.local_addr()?.port();
-                    voice.say(&format!("port {wanted} is taken ({e}): using {port}"));
+                    console.message(&format!("port {wanted} is taken ({e}): using {port}"));
                     free
                 }
             };
@@ -343,10 +348,10 @@ impl Layout {
             .map(|n| {
                 let port = http_port.unwrap_or(HTTP_PORT_FIRST) + n;
                 let http = choose(port, http_port.is_some())?;
-                Ok(Place { http, peer: choose(port + PEER_PORT_OFFSET, false)? })
+                Ok(NodePorts { http, peer: choose(port + PEER_PORT_OFFSET, false)? })
             })
             .collect::<Result<Vec<_>, Failure>>()?;
-        Ok(Layout { shards, nodes })
+        Ok(LocalLayout { shards, nodes })
     }
 }
 
@@ -355,7 +360,7 @@ fn free_listener() -> std::io::Result<TcpListener> {
 }
 
 /// One node's configuration file.
-fn node_config(place: &Place, dir: &Path, shards: u16) -> String {
+fn node_config(place: &NodePorts, dir: &Path, shards: u16) -> String {
     let mut text = String::new();
     let data = toml::Value::String(dir.display().to_string());
     write!(
@@ -369,7 +374,7 @@ fn node_config(place: &Place, dir: &Path, shards: u16) -> String {
 }
 
 /// The last lines of a node's log.
-fn log_end(dir: &Path) -> String {
+fn log_tail(dir: &Path) -> String {
     const LINES: usize = 15;
     let text = fs::read_to_string(dir.join("node.log")).unwrap_or_default();
     let lines: Vec<_> = text.lines().collect();
@@ -384,7 +389,7 @@ mod tests {
     fn a_taken_port_is_replaced_by_a_free_one_and_no_two_are_the_same() {
         // Whether or not another cluster runs here, this one is taken now.
         let _taken = TcpListener::bind((Ipv4Addr::LOCALHOST, HTTP_PORT_FIRST));
-        let layout = Layout::choose(5, 4, None, Voice::new(true)).expect("free ports");
+        let layout = LocalLayout::choose(5, 4, None, Console::new(true)).expect("free ports");
         assert_ne!(layout.nodes[0].http.port(), HTTP_PORT_FIRST);
         let mut ports: Vec<_> =
             layout.nodes.iter().flat_map(|place| [place.http.port(), place.peer.port()]).collect();
@@ -396,7 +401,7 @@ mod tests {
     #[test]
     fn the_file_of_a_local_node_is_a_valid_configuration() {
         let at = |port| SocketAddr::from((Ipv4Addr::LOCALHOST, port));
-        let place = Place { http: at(7301), peer: at(7302) };
+        let place = NodePorts { http: at(7301), peer: at(7302) };
         let text = node_config(&place, Path::new("/d/\"quoted\" dir"), 2);
         let config = crate::config::Config::from_parts(Some(&text), [], []).expect("valid");
         assert_eq!(config.http.listen, place.http);
@@ -408,9 +413,9 @@ mod tests {
     #[test]
     fn a_directory_remembers_its_cluster() {
         let dir = tempfile::tempdir().expect("a directory");
-        assert_eq!(Layout::read(dir.path()).expect("empty"), None);
-        let layout = Layout::choose(3, 4, None, Voice::new(true)).expect("free ports");
+        assert_eq!(LocalLayout::read(dir.path()).expect("empty"), None);
+        let layout = LocalLayout::choose(3, 4, None, Console::new(true)).expect("free ports");
         layout.write(dir.path()).expect("written");
-        assert_eq!(Layout::read(dir.path()).expect("read"), Some(layout));
+        assert_eq!(LocalLayout::read(dir.path()).expect("read"), Some(layout));
     }
 }

@@ -31,7 +31,7 @@ use clap::{Args, Parser, Subcommand};
 use crate::client::{CallError, Client, ClientConfig, Problem};
 use crate::ledger::{SchemaRange, SchemaVersion};
 use crate::runtime;
-use output::{Voice, advice, people_watch};
+use output::{Console, advice, is_interactive};
 
 /// Exit codes, for `--help`.
 const EXIT_CODES: &str = "\
@@ -43,7 +43,7 @@ Exit codes:
   4  done, and there is something to act on (doctor, recover, status)";
 
 /// How long a command that is mostly done at once says nothing to people who wait.
-const SILENT_MAX: Duration = Duration::from_millis(1_500);
+const WAIT_NOTICE_AFTER: Duration = Duration::from_millis(1_500);
 
 /// What `--version` says: the version, the commit of a release build made where git knows it, and
 /// the schema versions that this build reads and writes.
@@ -61,21 +61,21 @@ fn version_of(commit: &str) -> String {
 }
 
 /// How long a look at a cluster of which no node listens may take.
-const UNREACHABLE_WITHIN: Duration = Duration::from_millis(500);
+const UNREACHABLE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Sells the last unit exactly once: a replicated, durable inventory store.
 #[derive(Debug, Parser)]
 #[command(name = "holdfast", version = version(), after_help = EXIT_CODES, max_term_width = 100)]
 struct CommandLine {
     #[command(flatten)]
-    reach: Reach,
+    global: GlobalArgs,
     #[command(subcommand)]
     verb: Verb,
 }
 
 /// How to reach a cluster, and how to answer.
 #[derive(Debug, Clone, Args)]
-struct Reach {
+struct GlobalArgs {
     /// Base URLs of the nodes, separated by commas; one is enough, more survive its death.
     #[arg(
         long,
@@ -103,16 +103,16 @@ struct Reach {
     timeout_ms: u64,
 }
 
-impl Reach {
+impl GlobalArgs {
     fn client(&self) -> Result<Client, Failure> {
-        self.client_of(&self.url)
+        self.client_for(&self.url)
     }
 
-    fn client_of(&self, nodes: &[String]) -> Result<Client, Failure> {
-        Ok(Client::new(self.config_of(nodes))?)
+    fn client_for(&self, nodes: &[String]) -> Result<Client, Failure> {
+        Ok(Client::new(self.client_config(nodes))?)
     }
 
-    fn config_of(&self, nodes: &[String]) -> ClientConfig {
+    fn client_config(&self, nodes: &[String]) -> ClientConfig {
         let mut config = ClientConfig::new(nodes);
         config.tenant.clone_from(&self.tenant);
         config.operation_within = Duration::from_millis(self.timeout_ms);
@@ -121,13 +121,13 @@ impl Reach {
 
     /// A client that gives up at once when nobody listens.
     fn impatient_client(&self) -> Result<Client, Failure> {
-        let mut config = self.config_of(&self.url);
-        config.unreachable_within = UNREACHABLE_WITHIN;
+        let mut config = self.client_config(&self.url);
+        config.unreachable_within = UNREACHABLE_TIMEOUT;
         Ok(Client::new(config)?)
     }
 
-    fn voice(&self) -> Voice {
-        Voice::new(self.json)
+    fn console(&self) -> Console {
+        Console::new(self.json)
     }
 }
 
@@ -143,7 +143,7 @@ enum Verb {
         after_help = "Example:
   holdfast cluster init --nodes http://127.0.0.1:7101,http://127.0.0.1:7102,http://127.0.0.1:7103"
     )]
-    Cluster(cluster::Cluster),
+    Cluster(cluster::ClusterVerb),
     /// Create, configure, watch and delete items.
     #[command(
         subcommand,
@@ -152,7 +152,7 @@ enum Verb {
   holdfast item availability ticket-1
   holdfast item adjust ticket-1 --delta 50 --reason 'second batch'"
     )]
-    Item(item::Item),
+    Item(item::ItemVerb),
     /// Place, change and look up holds.
     #[command(
         subcommand,
@@ -194,7 +194,7 @@ enum Verb {
 #[derive(Debug, thiserror::Error)]
 enum Failure {
     /// A definite no of the cluster.
-    #[error("refused: {}", advice::spoken(.0))]
+    #[error("refused: {}", advice::describe(.0))]
     Refused(Problem),
     /// A law is broken, or an acknowledged hold is missing.
     #[error("{0}")]
@@ -225,7 +225,7 @@ impl From<CallError> for Failure {
     fn from(error: CallError) -> Failure {
         match error {
             CallError::Refused(problem) => Failure::Refused(problem),
-            CallError::Invalid(words) => Failure::Usage(words),
+            CallError::Invalid(message) => Failure::Usage(message),
             CallError::Unavailable(_) => Failure::Unavailable(error.to_string()),
             CallError::Unknown { key: Some(key), last } => Failure::unknown(&key, &last),
             CallError::Unknown { key: None, .. } => Failure::Unavailable(format!(
@@ -244,7 +244,7 @@ impl From<std::io::Error> for Failure {
 
 impl Failure {
     fn unknown(key: &str, last: &str) -> Failure {
-        let key = advice::shell_word(key);
+        let key = advice::shell_quote(key);
         Failure::Unavailable(format!(
             "the outcome is unknown: {last}\nIt may still take effect. \
              Run the same command again with --key {key}"
@@ -257,7 +257,7 @@ impl Failure {
 pub fn run(arguments: Vec<OsString>) -> ExitCode {
     match CommandLine::try_parse_from(&arguments) {
         Ok(line) => run_verb(line),
-        Err(error) => refuse_line(&error, wants_json(&arguments)),
+        Err(error) => reject_arguments(&error, wants_json(&arguments)),
     }
 }
 
@@ -268,44 +268,44 @@ fn wants_json(arguments: &[OsString]) -> bool {
 }
 
 /// Says what is wrong with a command line, or shows the help that it asks for.
-fn refuse_line(error: &clap::Error, is_json: bool) -> ExitCode {
+fn reject_arguments(error: &clap::Error, is_json: bool) -> ExitCode {
     // As with every other word of ours: a reader that has gone is no error.
     let _ = error.print();
     if is_json && error.use_stderr() {
         let missing = error.kind() == ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand;
-        let words = error.render().to_string();
-        let words = words.strip_prefix("error: ").filter(|_| !missing);
-        let words = words.and_then(|words| words.split("\n\nUsage:").next());
-        let words = words.unwrap_or("a verb or an argument is missing: see `holdfast --help`");
-        let words = words.split("\n\nFor more information").next().unwrap_or(words).trim();
-        Voice::new(true).fact(&Failure::Usage(words.to_owned()));
+        let message = error.render().to_string();
+        let message = message.strip_prefix("error: ").filter(|_| !missing);
+        let message = message.and_then(|message| message.split("\n\nUsage:").next());
+        let message = message.unwrap_or("a verb or an argument is missing: see `holdfast --help`");
+        let message = message.split("\n\nFor more information").next().unwrap_or(message).trim();
+        Console::new(true).failure_json(&Failure::Usage(message.to_owned()));
     }
     ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(2))
 }
 
 fn run_verb(line: CommandLine) -> ExitCode {
-    let CommandLine { reach, verb } = line;
-    let voice = reach.voice();
+    let CommandLine { global, verb } = line;
+    let console = global.console();
     let done = match verb {
         Verb::Serve(serve) => serve.run(),
-        Verb::Demo(demo) => block_on(demo.run(reach)),
-        Verb::Cluster(cluster) => block_on(cluster.run(reach)),
-        Verb::Item(item) => {
-            item.confirm(voice).and_then(|()| block_on(patiently(voice, item.run(reach))))
-        }
-        Verb::Hold(hold) => block_on(patiently(voice, hold.run(reach))),
-        Verb::Node(node) => block_on(node.run(reach)),
-        Verb::Shard(shard) => block_on(patiently(voice, shard.run(reach))),
-        Verb::Status(status) => block_on(status.run(reach)),
-        Verb::Doctor(doctor) => doctor.run(&reach),
-        Verb::Recover(recover) => block_on(recover.run(reach)),
-        Verb::Audit(audit) => block_on(patiently(voice, audit.run(reach))),
-        Verb::Bench(bench) => block_on(bench.run(reach)),
+        Verb::Demo(demo) => block_on(demo.run(global)),
+        Verb::Cluster(cluster) => block_on(cluster.run(global)),
+        Verb::Item(item) => item
+            .confirm(console)
+            .and_then(|()| block_on(with_wait_notice(console, item.run(global)))),
+        Verb::Hold(hold) => block_on(with_wait_notice(console, hold.run(global))),
+        Verb::Node(node) => block_on(node.run(global)),
+        Verb::Shard(shard) => block_on(with_wait_notice(console, shard.run(global))),
+        Verb::Status(status) => block_on(status.run(global)),
+        Verb::Doctor(doctor) => doctor.run(&global),
+        Verb::Recover(recover) => block_on(recover.run(global)),
+        Verb::Audit(audit) => block_on(with_wait_notice(console, audit.run(global))),
+        Verb::Bench(bench) => block_on(bench.run(global)),
     };
     match done {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
-            voice.failure(&failure);
+            console.failure(&failure);
             ExitCode::from(failure.exit_code())
         }
     }
@@ -313,7 +313,7 @@ fn run_verb(line: CommandLine) -> ExitCode {
 
 /// Does what acts once under `key`. Ctrl-C ends the wait, not what is under way: run again without
 /// the key, the same line would act a second time.
-async fn under_key<T>(key: &str, work: impl Future<Output = T>) -> Result<T, Failure> {
+async fn with_key<T>(key: &str, work: impl Future<Output = T>) -> Result<T, Failure> {
     unless_interrupted(work).await.ok_or_else(|| Failure::unknown(key, "interrupted"))
 }
 
@@ -339,17 +339,17 @@ async fn unless_interrupted<T>(work: impl Future<Output = T>) -> Option<T> {
 }
 
 /// Runs a verb that is mostly done at once, and says so when it is not.
-async fn patiently(
-    voice: Voice,
+async fn with_wait_notice(
+    console: Console,
     verb: impl Future<Output = Result<(), Failure>>,
 ) -> Result<(), Failure> {
     let mut verb = pin!(verb);
     tokio::select! {
         done = verb.as_mut() => return done,
-        () = runtime::sleep(SILENT_MAX) => {}
+        () = runtime::sleep(WAIT_NOTICE_AFTER) => {}
     }
-    if people_watch() {
-        voice.say("no answer yet: it is asked again until --timeout-ms has passed");
+    if is_interactive() {
+        console.message("no answer yet: it is asked again until --timeout-ms has passed");
     }
     verb.await
 }
@@ -403,8 +403,8 @@ mod tests {
             ["holdfast", "status", "--url", "http://a:1,http://b:2", "--json"],
         ] {
             let parsed = CommandLine::try_parse_from(line).expect("a right line");
-            assert_eq!(parsed.reach.url, ["http://a:1", "http://b:2"]);
-            assert!(parsed.reach.json);
+            assert_eq!(parsed.global.url, ["http://a:1", "http://b:2"]);
+            assert!(parsed.global.json);
         }
     }
 
@@ -412,11 +412,11 @@ mod tests {
     fn version_tells_the_commit_where_it_is_known_and_the_schema_versions_always() {
         let package = env!("CARGO_PKG_VERSION");
         let known = version_of("0123456789ab");
-        let told = format!("{package} (commit 0123456789ab, schema versions 1 to 4)");
-        assert!(known.starts_with(&told), "{known}");
+        let response = format!("{package} (commit 0123456789ab, schema versions 1 to 4)");
+        assert!(known.starts_with(&response), "{known}");
         let unknown = version_of("");
-        let told = format!("{package} (schema versions 1 to 4)");
-        assert!(unknown.starts_with(&told), "{unknown}");
+        let response = format!("{package} (schema versions 1 to 4)");
+        assert!(unknown.starts_with(&response), "{unknown}");
         let shown = CommandLine::command().render_version();
         assert_eq!(shown.trim(), format!("holdfast {}", version()));
     }

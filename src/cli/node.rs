@@ -12,10 +12,10 @@ use http::Method;
 use serde_json::{Value, json};
 
 use super::item::send;
-use super::output::{Voice, people_watch, rows, schema_range};
-use super::{Failure, Reach};
+use super::output::{Console, is_interactive, rows, schema_range};
+use super::{Failure, GlobalArgs};
 use crate::client::{CallError, Client, Problem};
-use follow::Witnesses;
+use follow::OperationWatcher;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum NodeVerb {
@@ -38,31 +38,31 @@ On the new, empty machine:
         #[arg(long, value_name = "NAME")]
         region: Option<String>,
         #[command(flatten)]
-        token: Token,
+        token: TokenArgs,
         #[command(flatten)]
-        how: How,
+        options: ChangeOptions,
     },
     /// Let a learner vote in every shard, when it has caught up.
     #[command(after_help = "Example:
   holdfast node promote 4")]
-    Promote(One),
+    Promote(NodeArgs),
     /// Take a voter's vote in every shard; it goes on following.
     #[command(after_help = "Example:
   holdfast node demote 4")]
-    Demote(Fewer),
+    Demote(ShrinkArgs),
     /// Hand a node's leaderships over and give it none, before work on its machine.
     #[command(after_help = "Example:
   holdfast node drain 2")]
-    Drain(One),
+    Drain(NodeArgs),
     /// Let a drained node lead again.
     #[command(after_help = "Example:
   holdfast node undrain 2")]
-    Undrain(One),
+    Undrain(NodeArgs),
     /// Take a node out of every shard, for good.
     #[command(after_help = "Examples:
   holdfast node remove 4 --dry-run
   holdfast node remove 4")]
-    Remove(Fewer),
+    Remove(ShrinkArgs),
     /// Bring a new machine in for a node that is lost, then take the node out.
     #[command(after_help = "Example:
   holdfast node replace 3           # prints the command to run on the new machine, then waits")]
@@ -70,9 +70,9 @@ On the new, empty machine:
         /// The node that goes.
         node: u64,
         #[command(flatten)]
-        token: Token,
+        token: TokenArgs,
         #[command(flatten)]
-        how: How,
+        options: ChangeOptions,
     },
     /// Show an operation's steps until it is done. `node list` shows the operations.
     #[command(after_help = "Example:
@@ -95,7 +95,7 @@ On the new, empty machine:
 
 /// How a change is made.
 #[derive(Debug, Clone, Args)]
-pub(super) struct How {
+pub(super) struct ChangeOptions {
     /// Print what would be done, and what is wrong with it, and change nothing.
     #[arg(long)]
     dry_run: bool,
@@ -108,7 +108,7 @@ pub(super) struct How {
 }
 
 #[derive(Debug, Clone, Args)]
-pub(super) struct Token {
+pub(super) struct TokenArgs {
     /// How long the token lets somebody in, in ms.
     #[arg(long, default_value_t = 3_600_000, value_name = "MS",
         value_parser = clap::value_parser!(u64).range(1_000..=604_800_000))]
@@ -116,43 +116,50 @@ pub(super) struct Token {
 }
 
 #[derive(Debug, Clone, Args)]
-pub(super) struct One {
+pub(super) struct NodeArgs {
     /// The node.
     node: u64,
     #[command(flatten)]
-    how: How,
+    options: ChangeOptions,
 }
 
 #[derive(Debug, Clone, Args)]
-pub(super) struct Fewer {
+pub(super) struct ShrinkArgs {
     /// The node.
     node: u64,
     /// Go on also when fewer than three voters are left, which survive no death.
     #[arg(long)]
     allow_fewer: bool,
     #[command(flatten)]
-    how: How,
+    options: ChangeOptions,
 }
 
 /// A change as it goes over HTTP.
-struct Change {
+struct ChangeRequest {
     method: Method,
     path: String,
     body: Option<Value>,
     fewer: bool,
     /// Whether it makes a token for a new machine.
     invites: bool,
-    how: How,
+    options: ChangeOptions,
 }
 
-impl Change {
-    fn post(path: String, how: How) -> Change {
-        Change { method: Method::POST, path, body: None, fewer: false, invites: false, how }
+impl ChangeRequest {
+    fn post(path: String, options: ChangeOptions) -> ChangeRequest {
+        ChangeRequest {
+            method: Method::POST,
+            path,
+            body: None,
+            fewer: false,
+            invites: false,
+            options,
+        }
     }
 
     fn url(&self) -> String {
         let mut query = Vec::new();
-        if self.how.dry_run {
+        if self.options.dry_run {
             query.push("dry_run=true");
         }
         if self.fewer {
@@ -166,111 +173,121 @@ impl Change {
 }
 
 impl NodeVerb {
-    pub(super) async fn run(self, reach: Reach) -> Result<(), Failure> {
-        let (client, voice) = (reach.client()?, reach.voice());
+    pub(super) async fn run(self, global: GlobalArgs) -> Result<(), Failure> {
+        let (client, console) = (global.client()?, global.console());
         let at = |node: u64, verb: &str| format!("/admin/v1/nodes/{node}{verb}");
         let change = match self {
-            NodeVerb::List => return list(&client, voice).await,
+            NodeVerb::List => return list(&client, console).await,
             NodeVerb::Wait { operation, wait_ms } => {
                 let (last, within) = (Value::Null, Duration::from_millis(wait_ms));
-                let witnesses = Witnesses::find(&reach).await?;
-                return witnesses.watch(voice, operation, last, within).await;
+                let watcher = OperationWatcher::find(&global).await?;
+                return watcher.watch(console, operation, last, within).await;
             }
             NodeVerb::Cancel { operation } => {
                 let path = format!("/admin/v1/operations/{operation}/cancel");
                 let done = send(&client, Method::POST, &path, None).await?;
-                voice.data(&done, || super::output::members(&done));
+                console.data(&done, || super::output::members(&done));
                 return Ok(());
             }
-            NodeVerb::Add { learner, region, token: Token { valid_ms }, how } => {
+            NodeVerb::Add { learner, region, token: TokenArgs { valid_ms }, options } => {
                 let mut body = json!({"learner": learner, "valid_ms": valid_ms});
                 if let Some(region) = region {
                     body["region"] = json!(region);
                 }
-                let change = Change::post("/admin/v1/nodes".to_owned(), how);
-                Change { body: Some(body), invites: true, ..change }
+                let change = ChangeRequest::post("/admin/v1/nodes".to_owned(), options);
+                ChangeRequest { body: Some(body), invites: true, ..change }
             }
-            NodeVerb::Replace { node, token: Token { valid_ms }, how } => {
+            NodeVerb::Replace { node, token: TokenArgs { valid_ms }, options } => {
                 let body = json!({"valid_ms": valid_ms});
-                Change {
+                ChangeRequest {
                     body: Some(body),
                     invites: true,
-                    ..Change::post(at(node, "/replace"), how)
+                    ..ChangeRequest::post(at(node, "/replace"), options)
                 }
             }
-            NodeVerb::Promote(One { node, how }) => Change::post(at(node, "/promote"), how),
-            NodeVerb::Drain(One { node, how }) => Change::post(at(node, "/drain"), how),
-            NodeVerb::Undrain(One { node, how }) => Change::post(at(node, "/undrain"), how),
-            NodeVerb::Demote(Fewer { node, allow_fewer, how }) => {
-                Change { fewer: allow_fewer, ..Change::post(at(node, "/demote"), how) }
+            NodeVerb::Promote(NodeArgs { node, options }) => {
+                ChangeRequest::post(at(node, "/promote"), options)
             }
-            NodeVerb::Remove(Fewer { node, allow_fewer, how }) => {
-                let change = Change::post(at(node, ""), how);
-                Change { method: Method::DELETE, fewer: allow_fewer, ..change }
+            NodeVerb::Drain(NodeArgs { node, options }) => {
+                ChangeRequest::post(at(node, "/drain"), options)
+            }
+            NodeVerb::Undrain(NodeArgs { node, options }) => {
+                ChangeRequest::post(at(node, "/undrain"), options)
+            }
+            NodeVerb::Demote(ShrinkArgs { node, allow_fewer, options }) => ChangeRequest {
+                fewer: allow_fewer,
+                ..ChangeRequest::post(at(node, "/demote"), options)
+            },
+            NodeVerb::Remove(ShrinkArgs { node, allow_fewer, options }) => {
+                let change = ChangeRequest::post(at(node, ""), options);
+                ChangeRequest { method: Method::DELETE, fewer: allow_fewer, ..change }
             }
         };
-        begin(&client, voice, change, &reach).await
+        begin(&client, console, change, &global).await
     }
 }
 
 async fn begin(
     client: &Client,
-    voice: Voice,
-    change: Change,
-    reach: &Reach,
+    console: Console,
+    change: ChangeRequest,
+    global: &GlobalArgs,
 ) -> Result<(), Failure> {
     let url = change.url();
     let (method, body) = (change.method.clone(), change.body.as_ref());
     // Before the order: the node that is asked may be the one that goes.
-    let watches = !change.how.dry_run && !change.how.no_wait;
-    let witnesses = if watches { Some(Witnesses::find(reach).await?) } else { None };
-    let told = if change.invites {
+    let watches = !change.options.dry_run && !change.options.no_wait;
+    let watcher = if watches { Some(OperationWatcher::find(global).await?) } else { None };
+    let response = if change.invites {
         invite(client, method, &url, body).await
     } else {
         send(client, method, &url, body).await
     };
-    let told = match told {
-        Err(Failure::Refused(problem)) if is_so_already(&change.path, &problem) => {
+    let response = match response {
+        Err(Failure::Refused(problem)) if is_already_done(&change.path, &problem) => {
             let done = json!({ "done": problem.detail });
-            voice.data(&done, || super::output::members(&done));
+            console.data(&done, || super::output::members(&done));
             return Ok(());
         }
-        told => told?,
+        response => response?,
     };
-    for warning in texts(&told, "warnings") {
-        voice.say(&format!("note: {warning}"));
+    for warning in texts(&response, "warnings") {
+        console.message(&format!("note: {warning}"));
     }
-    if change.how.dry_run {
-        if voice.is_json() {
-            voice.line(&told.to_string());
+    if change.options.dry_run {
+        if console.is_json() {
+            console.line(&response.to_string());
         } else {
-            for (at, step) in texts(&told, "steps").iter().enumerate() {
-                voice.line(&format!("{}. {step}", at + 1));
+            for (at, step) in texts(&response, "steps").iter().enumerate() {
+                console.line(&format!("{}. {step}", at + 1));
             }
-            voice.say("nothing was changed: run it again without --dry-run");
+            console.message("nothing was changed: run it again without --dry-run");
         }
         return Ok(());
     }
-    let operation = told["operation"]["id"].as_u64().unwrap_or_default();
-    if let Some(token) = told["token"].as_str() {
-        let url = reach.url.first().map(String::as_str).unwrap_or_default();
-        voice.say(&format!(
+    let operation = response["operation"]["id"].as_u64().unwrap_or_default();
+    if let Some(token) = response["token"].as_str() {
+        let url = global.url.first().map(String::as_str).unwrap_or_default();
+        console.message(&format!(
             "on the new, empty machine run:\n  holdfast serve --config FILE --join {url} --token \
              {token}"
         ));
     }
-    let Some(witnesses) = witnesses else {
+    let Some(watcher) = watcher else {
         // With its token, which is shown only here.
-        voice.data(&told, || super::output::members(&told));
+        console.data(&response, || super::output::members(&response));
         return Ok(());
     };
-    voice.say(&format!("operation {operation} has begun; it goes on when this command is stopped"));
-    let (last, within) = (told["operation"].clone(), Duration::from_millis(change.how.wait_ms));
-    witnesses.watch(voice, operation, last, within).await
+    console.message(&format!(
+        "operation {operation} has begun; it goes on when this command is stopped"
+    ));
+    let (last, within) =
+        (response["operation"].clone(), Duration::from_millis(change.options.wait_ms));
+    watcher.watch(console, operation, last, within).await
 }
 
 /// Whether a refusal says that a node is drained already, or not drained: nothing is left to do.
-fn is_so_already(path: &str, problem: &Problem) -> bool {
+fn is_already_done(path: &str, problem: &Problem) -> bool {
     let rule = problem.members.get("reason").and_then(Value::as_str);
     match rule {
         Some("node-leads") => path.ends_with("/drain"),
@@ -302,34 +319,36 @@ fn texts(value: &Value, name: &str) -> Vec<String> {
     list.iter().filter_map(Value::as_str).map(str::to_owned).collect()
 }
 
-async fn list(client: &Client, voice: Voice) -> Result<(), Failure> {
-    let told = client.get("/admin/v1/nodes").await?.body;
-    if voice.is_json() {
-        voice.line(&told.to_string());
+async fn list(client: &Client, console: Console) -> Result<(), Failure> {
+    let response = client.get("/admin/v1/nodes").await?.body;
+    if console.is_json() {
+        console.line(&response.to_string());
         return Ok(());
     }
-    let nodes = told["nodes"].as_array().cloned().unwrap_or_default();
+    let nodes = response["nodes"].as_array().cloned().unwrap_or_default();
     let shown: Vec<Value> = nodes.iter().map(with_schema).collect();
     let columns =
         ["id", "state", "answers", "http_addr", "peer_addr", "region", "leads", "lag", "schema"];
-    voice.table(rows(&shown, &columns));
+    console.table(rows(&shown, &columns));
     let newest = nodes.iter().filter_map(|node| node["reads_schema"]["newest"].as_u64()).min();
-    let active = told["schema_version"].as_u64().unwrap_or(1);
-    voice.line(&match newest.filter(|newest| *newest > active) {
+    let active = response["schema_version"].as_u64().unwrap_or(1);
+    console.line(&match newest.filter(|newest| *newest > active) {
         Some(newest) => format!(
             "schema version {active}; all nodes that answer read {newest}: `holdfast cluster \
              upgrade`"
         ),
         None => format!("schema version {active}"),
     });
-    let operations = told["operations"].as_array().cloned().unwrap_or_default();
+    let operations = response["operations"].as_array().cloned().unwrap_or_default();
     if !operations.is_empty() {
         let shown: Vec<Value> = operations.iter().map(with_step).collect();
         let columns = ["id", "kind", "node", "replaces", "state", "step", "note"];
-        voice.table(rows(&shown, &columns));
+        console.table(rows(&shown, &columns));
     }
-    if people_watch() && nodes.iter().any(|node| node["answers"] == json!(false)) {
-        voice.say("a node that does not answer and will not come back: `holdfast node replace ID`");
+    if is_interactive() && nodes.iter().any(|node| node["answers"] == json!(false)) {
+        console.message(
+            "a node that does not answer and will not come back: `holdfast node replace ID`",
+        );
     }
     Ok(())
 }
@@ -376,16 +395,16 @@ mod tests {
             let members = json!({"reason": rule}).as_object().cloned().unwrap_or_default();
             Problem::from_members(409, members, None)
         };
-        assert!(is_so_already("/admin/v1/nodes/2/drain", &refused("node-leads")));
-        assert!(is_so_already("/admin/v1/nodes/2/undrain", &refused("node-is-drained")));
-        assert!(!is_so_already("/admin/v1/nodes/2/drain", &refused("node-votes")));
-        assert!(!is_so_already("/admin/v1/nodes/2/promote", &refused("node-leads")));
+        assert!(is_already_done("/admin/v1/nodes/2/drain", &refused("node-leads")));
+        assert!(is_already_done("/admin/v1/nodes/2/undrain", &refused("node-is-drained")));
+        assert!(!is_already_done("/admin/v1/nodes/2/drain", &refused("node-votes")));
+        assert!(!is_already_done("/admin/v1/nodes/2/promote", &refused("node-leads")));
     }
 
     #[test]
     fn what_was_asked_for_stands_in_the_query() {
-        let how = How { dry_run: true, no_wait: false, wait_ms: 1 };
-        let change = Change { fewer: true, ..Change::post("/x".to_owned(), how) };
+        let options = ChangeOptions { dry_run: true, no_wait: false, wait_ms: 1 };
+        let change = ChangeRequest { fewer: true, ..ChangeRequest::post("/x".to_owned(), options) };
         assert_eq!(change.url(), "/x?dry_run=true&allow_fewer=true");
     }
 }

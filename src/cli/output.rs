@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use super::Failure;
 
 /// Whether this process has put anything on stdout: a failure that comes after data adds nothing.
-static HAS_SPOKEN: AtomicBool = AtomicBool::new(false);
+static HAS_PRINTED: AtomicBool = AtomicBool::new(false);
 
 /// Long cells wrap between words to keep a table this narrow, in columns.
 const WIDTH_MAX: u16 = 118;
@@ -54,13 +54,13 @@ const FIRST: [&str; 25] = [
 
 /// Where a verb's answers go and how they look.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Voice {
+pub(super) struct Console {
     json: bool,
 }
 
-impl Voice {
-    pub(super) fn new(json: bool) -> Voice {
-        Voice { json }
+impl Console {
+    pub(super) fn new(json: bool) -> Console {
+        Console { json }
     }
 
     pub(super) fn is_json(self) -> bool {
@@ -83,26 +83,26 @@ impl Voice {
 
     /// Prints data that is a text in both cases.
     pub(super) fn line(self, text: &str) {
-        HAS_SPOKEN.store(true, Ordering::Relaxed);
+        HAS_PRINTED.store(true, Ordering::Relaxed);
         // A reader that has gone (`| head`) is no error.
         let _ = writeln!(std::io::stdout().lock(), "{text}");
     }
 
     /// Says something to people.
-    pub(super) fn say(self, words: &str) {
-        let _ = writeln!(std::io::stderr().lock(), "{words}");
+    pub(super) fn message(self, message: &str) {
+        let _ = writeln!(std::io::stderr().lock(), "{message}");
     }
 
     /// Tells a failure: the words on stderr, and with `--json`, when no data was printed, one
     /// object on stdout: `error`, `exit_code`, and `problem` when the cluster refused.
     pub(super) fn failure(self, failure: &Failure) {
-        self.say(&format!("holdfast: {failure}"));
-        self.fact(failure);
+        self.message(&format!("holdfast: {failure}"));
+        self.failure_json(failure);
     }
 
     /// The part of a failure that is for programs.
-    pub(super) fn fact(self, failure: &Failure) {
-        if self.json && !HAS_SPOKEN.load(Ordering::Relaxed) {
+    pub(super) fn failure_json(self, failure: &Failure) {
+        if self.json && !HAS_PRINTED.load(Ordering::Relaxed) {
             self.line(&as_json(failure).to_string());
         }
     }
@@ -125,12 +125,12 @@ fn as_json(failure: &Failure) -> Value {
 }
 
 /// Whether people watch stderr, so that progress may be drawn there.
-pub(super) fn people_watch() -> bool {
+pub(super) fn is_interactive() -> bool {
     std::io::stderr().is_terminal()
 }
 
 /// Escapes control characters other than line ends, so that a terminal shows them as text.
-pub(super) fn plain(text: &str) -> String {
+pub(super) fn escape_controls(text: &str) -> String {
     let mut shown = String::with_capacity(text.len());
     for character in text.chars() {
         if character.is_control() && character != '\n' {
@@ -245,7 +245,7 @@ mod tests {
         let hold = json!({"buyer": "ann", "expires_at": "t", "id": "h1", "item": "x",
             "long": "w ".repeat(200), "list": [{"held": 1}, {"held": 2}]});
         let text = members(&hold).to_string();
-        let at = |words: &str| text.find(words).expect("it is there");
+        let at = |message: &str| text.find(message).expect("it is there");
         assert!(at("h1") < at("ann") && at("ann") < at("long"), "{text}");
         assert!(text.contains("list.1.held"), "{text}");
         assert!(text.lines().all(|line| line.chars().count() <= usize::from(WIDTH_MAX)), "{text}");

@@ -10,7 +10,7 @@ use serde_json::json;
 
 use self::survey::Survey;
 use super::output::prompt;
-use super::{Failure, Reach};
+use super::{Failure, GlobalArgs};
 use crate::clock::WallClock;
 use crate::offline::recover::{
     ClusterRecovery, RecoverError, RecoverOverrides, RecoveryPlan, Voters,
@@ -72,12 +72,12 @@ impl From<RecoverError> for Failure {
 }
 
 impl Recover {
-    pub(super) async fn run(self, reach: Reach) -> Result<(), Failure> {
-        let voice = reach.voice();
+    pub(super) async fn run(self, global: GlobalArgs) -> Result<(), Failure> {
+        let console = global.console();
         let scratch = self.scratch.unwrap_or_else(std::env::temp_dir);
         let recovery = ClusterRecovery::read(&self.dirs, &scratch, self.damaged_log)?;
         let left = recovery.left().clone();
-        let survey = Survey::take(&recovery, &reach).await;
+        let survey = Survey::take(&recovery, &global).await;
         let consent =
             RecoverOverrides { again: self.again, despite_majority: self.despite_majority };
         let objection = survey.objection(&left, consent);
@@ -85,15 +85,15 @@ impl Recover {
             && (consent.again || left.given_up.is_empty())
             && (consent.despite_majority || !left.voters.is_majority);
         if objection.is_none() {
-            voice.say(&words(&left, self.despite_majority));
+            console.message(&summary(&left, self.despite_majority));
         }
-        voice.say(&survey.report());
+        console.message(&survey.report());
         if would_write {
-            voice.say(&survey.condition());
+            console.message(&survey.condition());
         }
         let Some(to) = self.to else {
-            if voice.is_json() {
-                voice.line(&json!({"left": left, "survey": survey}).to_string());
+            if console.is_json() {
+                console.line(&json!({"left": left, "survey": survey}).to_string());
             }
             let next = objection.as_deref().unwrap_or_else(|| next_step(&left));
             return Err(Failure::Attention(format!("nothing was written. {next}")));
@@ -102,13 +102,13 @@ impl Recover {
             return Err(Failure::Usage(format!("nothing was written. {objection}")));
         }
         if would_write && !self.yes {
-            prompt::confirm(voice, "Are all other nodes gone for good?")?;
+            prompt::confirm(console, "Are all other nodes gone for good?")?;
         }
         let made = recovery.write(&to, &WallClock::system(), consent).await?;
-        if voice.is_json() {
-            voice.line(&json!({"left": left, "survey": survey, "made": made}).to_string());
+        if console.is_json() {
+            console.line(&json!({"left": left, "survey": survey, "made": made}).to_string());
         } else {
-            voice.line(&format!(
+            console.line(&format!(
                 "cluster {} with node {} is in {}. Next:\n  \
                  1. holdfast serve --set node.data_dir={} (and the rest of your keys)\n  \
                  2. holdfast audit\n  \
@@ -148,7 +148,7 @@ fn majority(voters: &Voters) -> String {
 }
 
 /// What is left and what may be missing, for people. What makes the rest needless comes first.
-fn words(left: &RecoveryPlan, despite_majority: bool) -> String {
+fn summary(left: &RecoveryPlan, despite_majority: bool) -> String {
     let mut text = String::new();
     for one in &left.given_up {
         // Writing to a String does not fail.

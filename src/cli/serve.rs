@@ -15,7 +15,7 @@ use tracing_subscriber::util::SubscriberInitExt;
 
 use super::Failure;
 use super::item::pair;
-use super::output::people_watch;
+use super::output::is_interactive;
 use crate::config::{Config, LogFormat, LogLevel};
 use crate::node::Node;
 
@@ -69,8 +69,8 @@ impl Serve {
     pub(super) fn run(self) -> Result<(), Failure> {
         let config = Config::load(self.config.as_deref(), std::env::vars(), self.set)
             .map_err(|e| Failure::Usage(e.to_string()))?;
-        allocator::instruct(&config);
-        speak(&config)?;
+        allocator::configure(&config);
+        init_logging(&config)?;
         crate::node::install_panic_hook();
         let join = self.token.filter(|_| !self.join.is_empty()).map(|token| (self.join, token));
         run_node(config, join, self.stop_with_stdin, Duration::from_millis(self.stop_delay_ms))
@@ -78,7 +78,7 @@ impl Serve {
 }
 
 /// Sends the node's words to stderr, as much and in the format that the configuration says.
-fn speak(config: &Config) -> Result<(), Failure> {
+fn init_logging(config: &Config) -> Result<(), Failure> {
     let level = match config.log_output.level {
         LogLevel::Error => LevelFilter::ERROR,
         LogLevel::Warn => LevelFilter::WARN,
@@ -86,11 +86,11 @@ fn speak(config: &Config) -> Result<(), Failure> {
         LogLevel::Debug => LevelFilter::DEBUG,
         LogLevel::Trace => LevelFilter::TRACE,
     };
-    let words = fmt::layer().with_writer(std::io::stderr);
-    let said = tracing_subscriber::registry().with(what_is_said(level));
+    let layer = fmt::layer().with_writer(std::io::stderr);
+    let registry = tracing_subscriber::registry().with(log_filter(level));
     let begun = match config.log_output.format {
-        LogFormat::Text => said.with(words.with_ansi(people_watch())).try_init(),
-        LogFormat::Json => said.with(words.json()).try_init(),
+        LogFormat::Text => registry.with(layer.with_ansi(is_interactive())).try_init(),
+        LogFormat::Json => registry.with(layer.json()).try_init(),
     };
     begun.map_err(|e| Failure::Usage(format!("cannot write a log: {e}")))
 }
@@ -98,13 +98,13 @@ fn speak(config: &Config) -> Result<(), Failure> {
 /// openraft tells the whole of its state at every step, and of a peer that is down at every
 /// attempt, in hundreds of lines a second: it is heard only when it fails, or when somebody looks
 /// for a fault.
-fn what_is_said(level: LevelFilter) -> Targets {
+fn log_filter(level: LevelFilter) -> Targets {
     let of_openraft = if level > LevelFilter::INFO { level } else { level.min(LevelFilter::ERROR) };
     Targets::new().with_default(level).with_target("openraft", of_openraft)
 }
 
 /// What the process exits with when it is told twice: it did not wait for what was under way.
-const AT_ONCE: i32 = 130;
+const FORCED_EXIT_CODE: i32 = 130;
 
 /// Runs a node until it is told to stop, or until it can do nothing any more.
 fn run_node(
@@ -121,11 +121,11 @@ fn run_node(
         config.node.data_dir = std::path::absolute(&config.node.data_dir)?;
         let (version, data_dir) = (super::version(), config.node.data_dir.display());
         tracing::info!("holdfast {version}, data in {data_dir}");
-        let mut orders = Orders::listen()?;
+        let mut signals = StopSignals::listen()?;
         let mut starting = Box::pin(Node::start(config));
         let node = tokio::select! {
             started = &mut starting => started.map_err(|e| Failure::Unavailable(e.to_string()))?,
-            why = orders.next(false) => {
+            why = signals.next(false) => {
                 // A start may be cut at any point. Exiting here keeps the directory locked for as
                 // long as any thread writes to it.
                 tracing::info!(why, "stopped while loading");
@@ -144,7 +144,7 @@ fn run_node(
         };
         let why = tokio::select! {
             why = refused => Err(why),
-            why = orders.next(stop_with_stdin) => Ok(why),
+            why = signals.next(stop_with_stdin) => Ok(why),
             end = node.failed() => Err(end.why),
         };
         match &why {
@@ -154,9 +154,9 @@ fn run_node(
         let delay = if why == Ok(SIGTERM) { stop_delay } else { Duration::ZERO };
         tokio::select! {
             () = stop_after(delay, node) => {}
-            again = orders.next(false) => {
+            again = signals.next(false) => {
                 tracing::warn!(again, "stopping at once");
-                std::process::exit(AT_ONCE);
+                std::process::exit(FORCED_EXIT_CODE);
             }
         }
         tracing::info!("stopped");
@@ -177,24 +177,24 @@ async fn stop_after(delay: Duration, node: Node) {
 }
 
 /// What tells this process to stop. A signal that comes between two looks is not lost.
-struct Orders {
+struct StopSignals {
     terminate: Signal,
     interrupt: Signal,
 }
 
-impl Orders {
+impl StopSignals {
     /// Listens for signals from now on.
     ///
     /// # Errors
     ///
     /// [`Failure::Unavailable`] when they cannot be listened for.
-    fn listen() -> Result<Orders, Failure> {
+    fn listen() -> Result<StopSignals, Failure> {
         let listen = |kind| {
             let failed = |e| Failure::Unavailable(format!("cannot listen for signals: {e}"));
             signal(kind).map_err(failed)
         };
         let (terminate, interrupt) = (SignalKind::terminate(), SignalKind::interrupt());
-        Ok(Orders { terminate: listen(terminate)?, interrupt: listen(interrupt)? })
+        Ok(StopSignals { terminate: listen(terminate)?, interrupt: listen(interrupt)? })
     }
 
     /// Waits for SIGTERM, Ctrl-C or, when asked for, the end of stdin, and tells which came.
@@ -219,20 +219,20 @@ impl Orders {
 /// # Errors
 ///
 /// [`Failure::Unavailable`] when the signals cannot be listened for.
-pub(super) async fn told_to_stop() -> Result<&'static str, Failure> {
-    Ok(Orders::listen()?.next(false).await)
+pub(super) async fn stop_signal() -> Result<&'static str, Failure> {
+    Ok(StopSignals::listen()?.next(false).await)
 }
 
 /// Waits on a thread of its own, which may stay blocked for as long as the process lives.
 async fn end_of_stdin() {
-    let (ended, heard) = tokio::sync::oneshot::channel();
+    let (ended, receiver) = tokio::sync::oneshot::channel();
     std::thread::spawn(move || {
         let mut sink = std::io::sink();
         // An error of stdin ends it just as well.
         let _ = std::io::copy(&mut std::io::stdin().lock(), &mut sink);
         let _ = ended.send(());
     });
-    let _ = heard.await;
+    let _ = receiver.await;
 }
 
 #[cfg(test)]
@@ -241,12 +241,12 @@ mod tests {
 
     #[test]
     fn openraft_is_heard_when_something_is_wrong_or_when_a_fault_is_looked_for() {
-        let heard = |level, of| what_is_said(level).would_enable("openraft::engine", &of);
-        assert!(!heard(LevelFilter::INFO, tracing::Level::INFO));
-        assert!(!heard(LevelFilter::INFO, tracing::Level::WARN));
-        assert!(heard(LevelFilter::INFO, tracing::Level::ERROR));
-        assert!(heard(LevelFilter::DEBUG, tracing::Level::DEBUG));
-        let own = what_is_said(LevelFilter::INFO).would_enable("holdfast", &tracing::Level::INFO);
+        let enabled = |level, of| log_filter(level).would_enable("openraft::engine", &of);
+        assert!(!enabled(LevelFilter::INFO, tracing::Level::INFO));
+        assert!(!enabled(LevelFilter::INFO, tracing::Level::WARN));
+        assert!(enabled(LevelFilter::INFO, tracing::Level::ERROR));
+        assert!(enabled(LevelFilter::DEBUG, tracing::Level::DEBUG));
+        let own = log_filter(LevelFilter::INFO).would_enable("holdfast", &tracing::Level::INFO);
         assert!(own);
     }
 }

@@ -5,7 +5,7 @@ use http::Method;
 use serde_json::{Value, json};
 
 use super::output::{members, rows};
-use super::{Failure, Reach};
+use super::{Failure, GlobalArgs};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ShardVerb {
@@ -40,15 +40,15 @@ pub(super) enum ShardVerb {
 }
 
 impl ShardVerb {
-    pub(super) async fn run(self, reach: Reach) -> Result<(), Failure> {
-        let (client, voice) = (reach.client()?, reach.voice());
+    pub(super) async fn run(self, global: GlobalArgs) -> Result<(), Failure> {
+        let (client, console) = (global.client()?, global.console());
         let (path, body, dry_run) = match self {
             ShardVerb::List => {
-                let told = client.get("/admin/v1/shards").await?.body;
-                let shards = told["shards"].as_array().cloned().unwrap_or_default();
+                let response = client.get("/admin/v1/shards").await?.body;
+                let shards = response["shards"].as_array().cloned().unwrap_or_default();
                 let columns =
                     ["shard", "leader", "preferred", "voters", "learners", "changing", "committed"];
-                voice.data(&told, || rows(&shards, &columns));
+                console.data(&response, || rows(&shards, &columns));
                 return Ok(());
             }
             ShardVerb::Transfer { shard, to, dry_run } => {
@@ -61,8 +61,8 @@ impl ShardVerb {
         };
         let path = if dry_run { format!("{path}?dry_run=true") } else { path };
         let body = (!body.is_null()).then_some(&body);
-        let told = client.send(Method::POST, &path, body, None, client.deadline()).await?.body;
-        voice.data(&told, || members(&told));
+        let response = client.send(Method::POST, &path, body, None, client.deadline()).await?.body;
+        console.data(&response, || members(&response));
         Ok(())
     }
 }

@@ -19,13 +19,13 @@ use comfy_table::Table;
 use serde_json::{Value, json};
 
 use super::output::format::{bar, size, span, trouble};
-use super::output::{Voice, schema_range, table, width};
-use super::{Failure, Reach};
+use super::output::{Console, schema_range, table, width};
+use super::{Failure, GlobalArgs};
 use crate::collect::CollectTree;
 use crate::offline::recover::members_in;
 use crate::runtime::sleep;
-use poll::{Seen, is_stale, stale_trouble};
-use strays::place_of;
+use poll::{ClusterPoll, is_stale, stale_trouble};
+use strays::address_of;
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
@@ -45,46 +45,46 @@ pub(super) struct Status {
 }
 
 /// How long each of the other nodes may take for its own view.
-const OTHERS_WITHIN: Duration = Duration::from_millis(1_500);
+const VIEW_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// When it looks again at what is wrong: all nodes have heard of each other since.
-const AGAIN_AFTER: Duration = Duration::from_millis(1_200);
+const SECOND_POLL_DELAY: Duration = Duration::from_millis(1_200);
 /// Columns of a bar.
-const BAR: usize = 8;
+const BAR_WIDTH: usize = 8;
 
 impl Status {
-    pub(super) async fn run(self, mut reach: Reach) -> Result<(), Failure> {
+    pub(super) async fn run(self, mut global: GlobalArgs) -> Result<(), Failure> {
         if let Some(dir) = self.data_dir {
             let wrong = |error| Failure::Usage(format!("{}: {error}", dir.display()));
             let members = members_in(&dir).map_err(wrong)?;
-            reach.url = members.iter().map(|one| format!("http://{}", one.http_addr)).collect();
+            global.url = members.iter().map(|one| format!("http://{}", one.http_addr)).collect();
         }
-        let voice = reach.voice();
-        let mut seen = Seen::now(&reach).await?;
-        if seen.is_worth_another_look() {
-            sleep(AGAIN_AFTER).await;
+        let console = global.console();
+        let mut seen = ClusterPoll::fetch(&global).await?;
+        if seen.needs_second_poll() {
+            sleep(SECOND_POLL_DELAY).await;
             // If the second poll fails, keep the first result.
-            seen = Seen::now(&reach).await.unwrap_or(seen);
+            seen = ClusterPoll::fetch(&global).await.unwrap_or(seen);
         }
-        let Seen { mut cluster, views, troubles, told_by_another } = seen;
+        let ClusterPoll { mut cluster, views, troubles, from_other_member } = seen;
         if let Some(members) = cluster.as_object_mut() {
             let others = views.iter().skip(1).cloned().collect();
             members.insert("views".to_owned(), Value::Array(others));
         }
-        show(voice, &cluster, &views, &troubles);
+        show(console, &cluster, &views, &troubles);
         if let Some(why) = cluster.get("stopped").and_then(Value::as_str) {
             return Err(Failure::Unavailable(format!("this node takes no part: {why}")));
         }
         if is_absent(cluster.get("cluster_id")) {
             return Err(Failure::Unavailable(uninitialised(&cluster)));
         }
-        if told_by_another {
-            let asked = reach.url.iter().map(|url| place_of(url)).collect::<Vec<_>>().join(", ");
-            let words = format!("{asked} does not serve: the above is from other members");
-            return Err(Failure::Unavailable(words));
+        if from_other_member {
+            let asked = global.url.iter().map(|url| address_of(url)).collect::<Vec<_>>().join(", ");
+            let message = format!("{asked} does not serve: the above is from other members");
+            return Err(Failure::Unavailable(message));
         }
-        let ill = ill_shards(&cluster);
-        if !ill.is_empty() {
-            return Err(Failure::Unavailable(format!("not serving: {}", ill.join(", "))));
+        let outage = unavailable_shards(&cluster);
+        if !outage.is_empty() {
+            return Err(Failure::Unavailable(format!("not serving: {}", outage.join(", "))));
         }
         if strays::are_two_clusters(&cluster) {
             return Err(Failure::Attention(
@@ -102,7 +102,7 @@ impl Status {
 /// What is wrong by the word of all nodes, each thing once, the worst first. A node that does not
 /// answer this command is told of as well, unless another one tells of it already.
 fn all_troubles(cluster: &Value, views: &[Value]) -> Vec<Value> {
-    let (mut told, mut down) = (strays::troubles(cluster), Vec::new());
+    let (mut found, mut down) = (strays::troubles(cluster), Vec::new());
     for node in list(cluster, "nodes").iter().filter(|node| view_of(views, node).is_none()) {
         let id = node.get("id").map(Value::to_string).unwrap_or_default();
         let address = node.get("http_addr").and_then(Value::as_str).unwrap_or_default();
@@ -110,7 +110,7 @@ fn all_troubles(cluster: &Value, views: &[Value]) -> Vec<Value> {
         if stray_at(cluster, node).is_some() {
             continue;
         }
-        told.push(json!({
+        found.push(json!({
             "severity": "warning",
             "what": format!("node {id} ({address}) does not answer"),
             "why": "every shard has lost one copy for as long as it is away",
@@ -120,8 +120,8 @@ fn all_troubles(cluster: &Value, views: &[Value]) -> Vec<Value> {
             ),
         }));
     }
-    told.extend(views.iter().filter(|view| is_stale(cluster, view)).map(stale_trouble));
-    told.extend(uneven_settings(views));
+    found.extend(views.iter().filter(|view| is_stale(cluster, view)).map(stale_trouble));
+    found.extend(differing_settings(views));
     let reported = views.iter().flat_map(|view| {
         // A stale node takes its own isolation for the cluster's loss of quorum.
         let is_mistaken = move |one: &&Value| {
@@ -137,16 +137,16 @@ fn all_troubles(cluster: &Value, views: &[Value]) -> Vec<Value> {
         if down.iter().any(|known| what.starts_with(known.as_str())) {
             continue;
         }
-        if !told.iter().any(|known| known.get("what") == one.get("what")) {
-            told.push(one.clone());
+        if !found.iter().any(|known| known.get("what") == one.get("what")) {
+            found.push(one.clone());
         }
     }
-    told.sort_by_key(|one| one.get("severity").and_then(Value::as_str) != Some("broken"));
-    told
+    found.sort_by_key(|one| one.get("severity").and_then(Value::as_str) != Some("broken"));
+    found
 }
 
 /// Tells of nodes that do not have the others' configuration where all must have the same.
-fn uneven_settings(views: &[Value]) -> Option<Value> {
+fn differing_settings(views: &[Value]) -> Option<Value> {
     let settings = |view: &Value| -> BTreeMap<String, Value> {
         // A node of an older version tells no timers.
         let timers = view["timers"].as_object().into_iter().flatten();
@@ -156,22 +156,22 @@ fn uneven_settings(views: &[Value]) -> Option<Value> {
         all.extend(bound.map(|ms| ("clock.offset_ms_max".to_owned(), ms)));
         all
     };
-    let mut uneven = BTreeMap::new();
+    let mut differing = BTreeMap::new();
     let mut known: BTreeMap<String, (&Value, Value)> = BTreeMap::new();
     for view in views.iter().filter(|view| takes_part(view)) {
         let node = &view["node"];
         for (name, ms) in settings(view) {
             let (first, has) = known.entry(name.clone()).or_insert((node, ms.clone()));
             if *has != ms {
-                let words = format!("{name} is {has} on node {first} and {ms} on node {node}");
-                uneven.entry(name).or_insert(words);
+                let message = format!("{name} is {has} on node {first} and {ms} on node {node}");
+                differing.entry(name).or_insert(message);
             }
         }
     }
-    (!uneven.is_empty()).then(|| {
+    (!differing.is_empty()).then(|| {
         json!({
             "severity": "warning",
-            "what": uneven.into_values().collect::<Vec<_>>().join("; "),
+            "what": differing.into_values().collect::<Vec<_>>().join("; "),
             "why": "a leader may answer from memory while the others elect another one already, or \
                     they disagree about whose clock is wrong",
             "act": "give every node the same [raft] and [clock] and restart them one by one",
@@ -179,25 +179,25 @@ fn uneven_settings(views: &[Value]) -> Option<Value> {
     })
 }
 
-fn show(voice: Voice, cluster: &Value, views: &[Value], troubles: &[Value]) {
-    if voice.is_json() {
-        voice.line(&cluster.to_string());
+fn show(console: Console, cluster: &Value, views: &[Value], troubles: &[Value]) {
+    if console.is_json() {
+        console.line(&cluster.to_string());
         return;
     }
-    voice.line(&width::wrap(&head(cluster, views), 0, width::of_terminal()));
+    console.line(&width::wrap(&head(cluster, views), 0, width::of_terminal()));
     if !list(cluster, "nodes").is_empty() {
-        voice.table(nodes(cluster, views));
+        console.table(nodes(cluster, views));
     }
     if !list(cluster, "shards").is_empty() {
-        voice.table(shards(cluster, views));
+        console.table(shards(cluster, views));
     }
     for one in troubles {
         let text = |name: &str| one.get(name).and_then(Value::as_str).unwrap_or_default();
         let mark = if text("severity") == "broken" { "✗" } else { "!" };
-        voice.line(&trouble(mark, text("what"), text("why"), text("act")));
+        console.line(&trouble(mark, text("what"), text("why"), text("act")));
     }
     if troubles.is_empty() && !is_absent(cluster.get("cluster_id")) {
-        voice.line("all serve; nothing to act on");
+        console.line("all serve; nothing to act on");
     }
 }
 
@@ -320,7 +320,7 @@ fn nodes(cluster: &Value, views: &[Value]) -> Table {
 fn clock(cluster: &Value, node: &Value) -> String {
     let bound = cluster.pointer("/clock/offset_ms_max").and_then(Value::as_u64).unwrap_or(2_000);
     match node.get("clock_offset_ms").and_then(Value::as_i64) {
-        Some(ms) => format!("{} {ms:+} ms", bar(ms.unsigned_abs(), bound, BAR / 2)),
+        Some(ms) => format!("{} {ms:+} ms", bar(ms.unsigned_abs(), bound, BAR_WIDTH / 2)),
         None => String::new(),
     }
 }
@@ -337,7 +337,7 @@ fn free(view: &Value) -> String {
         (None, true) => " FULL",
         (None, false) => "",
     };
-    format!("{} {}{word}", bar(total.saturating_sub(free), total, BAR), size(free))
+    format!("{} {}{word}", bar(total.saturating_sub(free), total, BAR_WIDTH), size(free))
 }
 
 /// How long a sync of a node's log takes, or what stands in its way.
@@ -367,7 +367,7 @@ fn shards(cluster: &Value, views: &[Value]) -> Table {
             .and_then(|view| list(view, "shards").iter().find(|own| number(own, "shard") == id))
             .unwrap_or(shard);
         let age = number(seen, "quorum_age_ms");
-        let age = age.map(|ms| format!("{} {}", bar(ms, 300, BAR / 2), span(ms)));
+        let age = age.map(|ms| format!("{} {}", bar(ms, 300, BAR_WIDTH / 2), span(ms)));
         let checkpoint = number(seen, "checkpoint_age_ms").map(|ms| format!("{} ago", span(ms)));
         rows.add_row([
             id.map(|id| id.to_string()).unwrap_or_default(),
@@ -376,7 +376,7 @@ fn shards(cluster: &Value, views: &[Value]) -> Table {
             age.unwrap_or_default(),
             seen.get("applied").map(Value::to_string).unwrap_or_default(),
             checkpoint.unwrap_or_default(),
-            ill(shard).unwrap_or_else(|| "grants".to_owned()),
+            outage(shard).unwrap_or_else(|| "grants".to_owned()),
         ]);
     }
     rows
@@ -392,7 +392,7 @@ fn preferred(leader: Option<u64>, preferred: Option<u64>) -> String {
 }
 
 /// What is wrong with a shard that grants nothing now.
-fn ill(shard: &Value) -> Option<String> {
+fn outage(shard: &Value) -> Option<String> {
     if is_absent(shard.get("leader")) {
         Some("has no leader".to_owned())
     } else if !is_absent(shard.get("paused")) {
@@ -404,12 +404,12 @@ fn ill(shard: &Value) -> Option<String> {
 }
 
 /// The shards that grant nothing now, with what is wrong.
-pub(super) fn ill_shards(cluster: &Value) -> Vec<String> {
-    let words = |shard: &Value| {
+pub(super) fn unavailable_shards(cluster: &Value) -> Vec<String> {
+    let message = |shard: &Value| {
         let number = shard.get("shard").map(Value::to_string).unwrap_or_default();
-        ill(shard).map(|what| format!("shard {number} {what}"))
+        outage(shard).map(|what| format!("shard {number} {what}"))
     };
-    list(cluster, "shards").iter().filter_map(words).collect()
+    list(cluster, "shards").iter().filter_map(message).collect()
 }
 
 fn list<'a>(value: &'a Value, name: &str) -> &'a [Value] {
@@ -459,7 +459,7 @@ mod tests {
     #[test]
     fn a_shard_without_a_leader_or_paused_is_ill() {
         assert_eq!(
-            ill_shards(&cluster()),
+            unavailable_shards(&cluster()),
             ["shard 1 has no leader", "shard 2 is paused (quorum-lost)"]
         );
     }
@@ -472,11 +472,11 @@ mod tests {
                 "clock": {"offset_ms_max": bound}})
         };
         let old = json!({"cluster_id": "c", "node": 4});
-        assert_eq!(uneven_settings(&[old.clone(), node(1, 50, 9), node(2, 50, 9)]), None);
-        let told = uneven_settings(&[old, node(1, 50, 9), node(2, 50, 9), node(3, 60, 8)]);
+        assert_eq!(differing_settings(&[old.clone(), node(1, 50, 9), node(2, 50, 9)]), None);
+        let found = differing_settings(&[old, node(1, 50, 9), node(2, 50, 9), node(3, 60, 8)]);
         let expected = "clock.offset_ms_max is 9 on node 1 and 8 on node 3; \
                         raft.heartbeat_ms is 50 on node 1 and 60 on node 3";
-        assert_eq!(told.expect("a trouble")["what"], expected);
+        assert_eq!(found.expect("a trouble")["what"], expected);
     }
 
     #[test]
@@ -512,18 +512,18 @@ mod tests {
 
     #[test]
     fn a_node_without_a_cluster_is_named_by_what_it_has_a_name_and_an_address() {
-        let told = json!({"node": 0, "name": "n2", "http_addr": "h:7102"});
-        let words = uninitialised(&told);
-        assert!(words.starts_with("the node n2, at h:7102 belongs to no cluster"), "{words}");
-        let words = uninitialised(&json!({"node": 0, "http_addr": "h:7102"}));
-        assert!(words.starts_with("the node h:7102 belongs to no cluster"), "{words}");
+        let found = json!({"node": 0, "name": "n2", "http_addr": "h:7102"});
+        let message = uninitialised(&found);
+        assert!(message.starts_with("the node n2, at h:7102 belongs to no cluster"), "{message}");
+        let message = uninitialised(&json!({"node": 0, "http_addr": "h:7102"}));
+        assert!(message.starts_with("the node h:7102 belongs to no cluster"), "{message}");
     }
 
     #[test]
     fn a_node_that_takes_no_part_tells_no_figures_of_its_cluster() {
-        let told = json!({"cluster_id": "c", "node": 3, "stopped": "removed", "nodes": []});
+        let found = json!({"cluster_id": "c", "node": 3, "stopped": "removed", "nodes": []});
         assert_eq!(
-            head(&told, std::slice::from_ref(&told)),
+            head(&found, std::slice::from_ref(&found)),
             "cluster c: this node takes no part in it"
         );
     }
@@ -551,8 +551,8 @@ mod tests {
         let seen = json!({"severity": "warning", "what": "node 2 (h:2) does not answer node 1",
             "why": "", "act": ""});
         other["troubles"].as_array_mut().expect("a list").push(seen);
-        let told = all_troubles(&cluster(), &[cluster(), other]);
-        let what: Vec<_> = told.iter().map(|one| one["what"].as_str().expect("text")).collect();
+        let found = all_troubles(&cluster(), &[cluster(), other]);
+        let what: Vec<_> = found.iter().map(|one| one["what"].as_str().expect("text")).collect();
         assert_eq!(what, ["b", "node 2 (h:2) does not answer", "w"]);
     }
 }

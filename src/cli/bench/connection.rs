@@ -2,8 +2,8 @@
 //!
 //! The load generator shares two cores with the cluster that it measures, so it must cost little:
 //! no header map, no allocation a request, only the status, the length and two headers are read.
-//! Promises: an error before any byte was written is [`WireError::NotSent`]; every later one is
-//! [`WireError::Unanswered`].
+//! Promises: an error before any byte was written is [`ExchangeError::NotSent`]; every later one is
+//! [`ExchangeError::Unanswered`].
 
 use std::net::SocketAddr;
 use std::ops::Range;
@@ -12,11 +12,11 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 /// The largest answer that is read, in bytes.
-const ANSWER_BYTES_MAX: usize = 16 << 20;
+const RESPONSE_BYTES_MAX: usize = 16 << 20;
 
 /// Why there is no answer.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum WireError {
+pub(super) enum ExchangeError {
     #[error("not sent: {0}")]
     NotSent(std::io::Error),
     #[error("sent and not answered: {0}")]
@@ -25,7 +25,7 @@ pub(super) enum WireError {
 
 /// An answer; its texts are borrowed from the connection.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Head {
+pub(super) struct ResponseHead {
     pub(super) status: u16,
     body: Range<usize>,
     location: Option<Range<usize>>,
@@ -34,36 +34,36 @@ pub(super) struct Head {
 }
 
 /// One connection.
-pub(super) struct Wire {
+pub(super) struct HttpConnection {
     stream: TcpStream,
-    inbox: Vec<u8>,
+    buffer: Vec<u8>,
     filled: usize,
 }
 
-impl Wire {
-    pub(super) async fn connect(address: SocketAddr) -> Result<Wire, WireError> {
-        let stream = TcpStream::connect(address).await.map_err(WireError::NotSent)?;
-        stream.set_nodelay(true).map_err(WireError::NotSent)?;
-        Ok(Wire { stream, inbox: vec![0; 8 << 10], filled: 0 })
+impl HttpConnection {
+    pub(super) async fn connect(address: SocketAddr) -> Result<HttpConnection, ExchangeError> {
+        let stream = TcpStream::connect(address).await.map_err(ExchangeError::NotSent)?;
+        stream.set_nodelay(true).map_err(ExchangeError::NotSent)?;
+        Ok(HttpConnection { stream, buffer: vec![0; 8 << 10], filled: 0 })
     }
 
     /// Sends a whole request and reads its answer.
-    pub(super) async fn exchange(&mut self, request: &[u8]) -> Result<Head, WireError> {
-        let broken = |e: std::io::Error| WireError::Unanswered(e.to_string());
+    pub(super) async fn exchange(&mut self, request: &[u8]) -> Result<ResponseHead, ExchangeError> {
+        let broken = |e: std::io::Error| ExchangeError::Unanswered(e.to_string());
         self.filled = 0;
         self.stream.write_all(request).await.map_err(broken)?;
         let mut seen = 0;
         let head_end = loop {
             self.read_more().await?;
-            if let Some(end) = end_of_head(&self.inbox[..self.filled], seen) {
+            if let Some(end) = end_of_head(&self.buffer[..self.filled], seen) {
                 break end;
             }
             seen = self.filled.saturating_sub(3);
         };
-        let (mut head, length) = read_head(&self.inbox[..head_end])?;
+        let (mut head, length) = read_head(&self.buffer[..head_end])?;
         let end = head_end + length;
-        if end > ANSWER_BYTES_MAX {
-            return Err(WireError::Unanswered(format!("an answer of {length} bytes")));
+        if end > RESPONSE_BYTES_MAX {
+            return Err(ExchangeError::Unanswered(format!("an answer of {length} bytes")));
         }
         while self.filled < end {
             self.read_more().await?;
@@ -72,45 +72,45 @@ impl Wire {
         Ok(head)
     }
 
-    async fn read_more(&mut self) -> Result<(), WireError> {
-        if self.filled == self.inbox.len() {
-            let grown = (self.inbox.len() * 2).min(ANSWER_BYTES_MAX);
-            if grown == self.inbox.len() {
-                return Err(WireError::Unanswered("the answer is too long".into()));
+    async fn read_more(&mut self) -> Result<(), ExchangeError> {
+        if self.filled == self.buffer.len() {
+            let grown = (self.buffer.len() * 2).min(RESPONSE_BYTES_MAX);
+            if grown == self.buffer.len() {
+                return Err(ExchangeError::Unanswered("the answer is too long".into()));
             }
-            self.inbox.resize(grown, 0);
+            self.buffer.resize(grown, 0);
         }
-        match self.stream.read(&mut self.inbox[self.filled..]).await {
-            Ok(0) => Err(WireError::Unanswered("the connection was closed".into())),
+        match self.stream.read(&mut self.buffer[self.filled..]).await {
+            Ok(0) => Err(ExchangeError::Unanswered("the connection was closed".into())),
             Ok(read) => {
                 self.filled += read;
                 Ok(())
             }
-            Err(e) => Err(WireError::Unanswered(e.to_string())),
+            Err(e) => Err(ExchangeError::Unanswered(e.to_string())),
         }
     }
 
     /// The answer's body; empty when it is not text.
-    pub(super) fn body(&self, head: &Head) -> &str {
+    pub(super) fn body(&self, head: &ResponseHead) -> &str {
         self.text(&head.body)
     }
 
     /// Where a redirect points to.
-    pub(super) fn location(&self, head: &Head) -> Option<SocketAddr> {
+    pub(super) fn location(&self, head: &ResponseHead) -> Option<SocketAddr> {
         address_in(self.text(head.location.as_ref()?))
     }
 
     /// Who leads, when the answer tells an address.
-    pub(super) fn leader(&self, head: &Head) -> Option<SocketAddr> {
+    pub(super) fn leader(&self, head: &ResponseHead) -> Option<SocketAddr> {
         address_in(self.text(head.leader.as_ref()?))
     }
 
     fn text(&self, range: &Range<usize>) -> &str {
-        std::str::from_utf8(&self.inbox[range.clone()]).unwrap_or_default()
+        std::str::from_utf8(&self.buffer[range.clone()]).unwrap_or_default()
     }
 }
 
-impl Head {
+impl ResponseHead {
     /// Whether the connection ends with this answer.
     pub(super) fn closes(&self) -> bool {
         self.close
@@ -123,8 +123,9 @@ fn end_of_head(bytes: &[u8], from: usize) -> Option<usize> {
 }
 
 /// Reads a head that ends with its empty line; returns it with the length of the body.
-fn read_head(bytes: &[u8]) -> Result<(Head, usize), WireError> {
-    let wrong = |words: &str| WireError::Unanswered(format!("not an HTTP/1.1 answer: {words}"));
+fn read_head(bytes: &[u8]) -> Result<(ResponseHead, usize), ExchangeError> {
+    let wrong =
+        |message: &str| ExchangeError::Unanswered(format!("not an HTTP/1.1 answer: {message}"));
     if !bytes.starts_with(b"HTTP/1.1 ") || bytes.len() < 12 {
         return Err(wrong("its first line"));
     }
@@ -133,7 +134,7 @@ fn read_head(bytes: &[u8]) -> Result<(Head, usize), WireError> {
         return Err(wrong("its status"));
     }
     let status = digits.iter().fold(0, |sum, digit| sum * 10 + u16::from(digit - b'0'));
-    let mut head = Head { status, body: 0..0, location: None, leader: None, close: false };
+    let mut head = ResponseHead { status, body: 0..0, location: None, leader: None, close: false };
     let mut length = None;
     let mut at = 0;
     while let Some(line_end) = bytes[at..].iter().position(|byte| *byte == b'\n') {

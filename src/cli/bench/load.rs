@@ -11,20 +11,20 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use worker::Lane;
+use worker::Worker;
 
-use super::request::Requests;
-use super::routes::Routes;
-use super::tally::Tally;
-use super::timeline::{Tail, Timeline};
-use super::{Failure, Mode};
+use super::request::RequestWriter;
+use super::routes::BuyerRoutes;
+use super::tally::LoadTally;
+use super::timeline::{SelloutTimer, Timeline};
+use super::{Failure, Workload};
 use crate::runtime::{Instant, now, spawn};
 
 /// What a load is.
 #[derive(Debug, Clone)]
-pub(super) struct Plan {
-    pub(super) mode: Mode,
-    pub(super) requests: Requests,
+pub(super) struct LoadPlan {
+    pub(super) mode: Workload,
+    pub(super) requests: RequestWriter,
     pub(super) connections: usize,
     pub(super) threads: usize,
     pub(super) warm_up: Duration,
@@ -34,14 +34,14 @@ pub(super) struct Plan {
     /// How many ids all connections keep.
     pub(super) ids_max: usize,
     /// Connections go round all nodes instead of to one leader.
-    pub(super) round: bool,
+    pub(super) round_robin: bool,
     /// Single placements go straight to the leaders of their buyers' buckets.
-    pub(super) routes: Option<Arc<Routes>>,
+    pub(super) routes: Option<Arc<BuyerRoutes>>,
 }
 
 /// What all connections share.
-pub(super) struct Shared {
-    plan: Plan,
+pub(super) struct LoadState {
+    plan: LoadPlan,
     nodes: Vec<SocketAddr>,
     target: Mutex<SocketAddr>,
     turn: AtomicUsize,
@@ -58,17 +58,17 @@ pub(super) struct Shared {
     /// The first grant of a request that was sent after that.
     pub(super) granted_again: OnceLock<Instant>,
     /// How the last units go, in `tail`.
-    pub(super) tail: Tail,
+    pub(super) tail: SelloutTimer,
     /// Grants in each tenth of a second.
     pub(super) timeline: Timeline,
 }
 
-impl Shared {
-    pub(super) fn new(plan: Plan, nodes: Vec<SocketAddr>, target: SocketAddr) -> Shared {
+impl LoadState {
+    pub(super) fn new(plan: LoadPlan, nodes: Vec<SocketAddr>, target: SocketAddr) -> LoadState {
         let measure_from = now() + plan.warm_up;
         let until = measure_from + plan.duration;
         let timeline = Timeline::of(plan.warm_up + plan.duration);
-        Shared {
+        LoadState {
             plan,
             nodes,
             target: Mutex::new(target),
@@ -81,7 +81,7 @@ impl Shared {
             placed: AtomicU64::new(0),
             killed: OnceLock::new(),
             granted_again: OnceLock::new(),
-            tail: Tail::default(),
+            tail: SelloutTimer::default(),
             timeline,
         }
     }
@@ -115,16 +115,16 @@ impl Shared {
         }
     }
 
-    fn go_to(&self, leader: SocketAddr) {
+    fn follow_leader(&self, leader: SocketAddr) {
         *self.target.lock() = leader;
     }
 }
 
 /// Runs the load on threads of its own; the answer comes when all connections have ended.
 pub(super) fn start(
-    shared: &Arc<Shared>,
-) -> Result<tokio::sync::oneshot::Receiver<Tally>, Failure> {
-    let (done, heard) = tokio::sync::oneshot::channel();
+    shared: &Arc<LoadState>,
+) -> Result<tokio::sync::oneshot::Receiver<LoadTally>, Failure> {
+    let (done, receiver) = tokio::sync::oneshot::channel();
     let threads = shared.plan.threads.max(1);
     let mut running = Vec::new();
     for thread in 0..threads {
@@ -139,7 +139,7 @@ pub(super) fn start(
     }
     std::thread::spawn(move || {
         let ids_max = super::tally::IDS_MAX;
-        let mut sum = Tally::new(ids_max);
+        let mut sum = LoadTally::new(ids_max);
         for thread in running {
             match thread.join() {
                 Ok(tally) => sum.add(tally),
@@ -149,17 +149,17 @@ pub(super) fn start(
         // Nobody listens any more when the run was given up.
         let _ = done.send(sum);
     });
-    Ok(heard)
+    Ok(receiver)
 }
 
-async fn connect_all(shared: Arc<Shared>, connections: usize) -> Tally {
+async fn connect_all(shared: Arc<LoadState>, connections: usize) -> LoadTally {
     let ids_each = shared.plan.ids_max / shared.plan.connections.max(1) + 1;
     let mut tasks = Vec::new();
     for number in 0..connections {
         let shared = shared.clone();
-        tasks.push(spawn(Lane::new(shared, number, ids_each).run()));
+        tasks.push(spawn(Worker::new(shared, number, ids_each).run()));
     }
-    let mut sum = Tally::new(shared.plan.ids_max);
+    let mut sum = LoadTally::new(shared.plan.ids_max);
     for task in tasks {
         match task.await {
             Ok(tally) => sum.add(tally),
@@ -225,20 +225,20 @@ mod tests {
         http(201, "", &format!(r#"{{"id":"hld_{turn}","item":"x","state":"held"}}"#))
     }
 
-    fn run(mode: Mode, connections: usize, holds: u64, target: SocketAddr) -> Tally {
-        let plan = Plan {
+    fn run(mode: Workload, connections: usize, holds: u64, target: SocketAddr) -> LoadTally {
+        let plan = LoadPlan {
             mode,
-            requests: Requests::new("x", None, 100, 10, TTL_MS),
+            requests: RequestWriter::new("x", None, 100, 10, TTL_MS),
             connections,
             threads: 1,
             warm_up: Duration::ZERO,
             duration: Duration::from_secs(60),
             holds: Some(holds),
             ids_max: 1_000,
-            round: false,
+            round_robin: false,
             routes: None,
         };
-        let shared = Arc::new(Shared::new(plan, vec![target], target));
+        let shared = Arc::new(LoadState::new(plan, vec![target], target));
         let ended = start(&shared).expect("it starts");
         ended.blocking_recv().expect("it ends")
     }
@@ -246,7 +246,7 @@ mod tests {
     #[test]
     fn every_request_is_answered_for_or_unknown_and_none_is_sent_twice() {
         let (address, count) = server(|turn| (turn % 10 != 3).then(|| granted(turn)));
-        let tally = run(Mode::Unary, 4, 200, address);
+        let tally = run(Workload::Unary, 4, 200, address);
         assert!(tally.faults.is_empty(), "{:?}", tally.faults);
         assert!(tally.placed >= 200);
         assert!(tally.unknown_keys() >= 20, "{}", tally.unknown_keys());
@@ -264,7 +264,7 @@ mod tests {
         let (follower, asked) = server(move |_| {
             Some(http(307, &format!("location: http://{leader}/v1/items/x/holds\r\n"), ""))
         });
-        let tally = run(Mode::Unary, 1, 50, follower);
+        let tally = run(Workload::Unary, 1, 50, follower);
         assert!(tally.faults.is_empty(), "{:?}", tally.faults);
         assert_eq!((tally.placed, tally.unknown_keys()), (50, 0));
         assert_eq!((asked.load(Ordering::SeqCst), led.load(Ordering::SeqCst)), (1, 50));
@@ -277,7 +277,7 @@ mod tests {
             let results = (0..10).map(result).collect::<Vec<_>>().join(",");
             (turn != 1).then(|| http(200, "", &format!(r#"{{"results":[{results}]}}"#)))
         });
-        let tally = run(Mode::Batch, 1, 40, address);
+        let tally = run(Workload::Batch, 1, 40, address);
         assert!(tally.faults.is_empty(), "{:?}", tally.faults);
         assert_eq!((tally.placed, tally.unknown_keys()), (40, 10));
         assert_eq!(tally.unknown, [KeyRange { first: 10, count: 10 }]);
@@ -288,7 +288,7 @@ mod tests {
     fn a_batch_with_too_few_results_is_a_fault() {
         let short = r#"{"results":[{"status":201,"hold":{"id":"hld_1"}}]}"#;
         let (address, _) = server(move |_| Some(http(200, "", short)));
-        let tally = run(Mode::Batch, 1, 1, address);
+        let tally = run(Workload::Batch, 1, 1, address);
         assert_eq!(tally.faults, ["1 results for 10 operations"]);
     }
 }

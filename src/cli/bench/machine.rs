@@ -65,13 +65,13 @@ impl CpuReading {
     /// Reads the processors' clocks; `None` where `/proc` does not tell them.
     pub(super) fn take(nodes: &[u32]) -> Option<CpuReading> {
         let busy_ticks = busy_ticks(&fs::read_to_string("/proc/stat").ok()?)?;
-        let own = process_ticks(&fs::read_to_string("/proc/self/stat").ok()?)?;
+        let local = process_ticks(&fs::read_to_string("/proc/self/stat").ok()?)?;
         let nodes: u64 = nodes
             .iter()
             .filter_map(|pid| fs::read_to_string(format!("/proc/{pid}/stat")).ok())
             .filter_map(|text| process_ticks(&text))
             .sum();
-        Some(CpuReading { at: now(), busy_ticks, ours_ticks: own + nodes })
+        Some(CpuReading { at: now(), busy_ticks, ours_ticks: local + nodes })
     }
 
     /// Tells who used the processors since `earlier`.

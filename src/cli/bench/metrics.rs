@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::cli::Reach;
+use crate::cli::GlobalArgs;
 
 /// Counter of log entries proposed.
 const ENTRIES: &str = "holdfast_entries_total";
@@ -14,30 +14,30 @@ const MOVED: &str = "holdfast_stock_units_sent_total";
 
 /// Counters summed over nodes and labels.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub(super) struct Counters {
+pub(super) struct MetricSums {
     sums: BTreeMap<String, f64>,
 }
 
 /// What the leaders proposed between two readings.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub(super) struct Proposed {
+pub(super) struct ProposalCounts {
     pub(super) entries: f64,
     pub(super) commands: f64,
 }
 
 /// What moved between buckets from one reading to the next.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub(super) struct Moved {
+pub(super) struct TransferCounts {
     pub(super) transfers: f64,
     pub(super) units: f64,
 }
 
-impl Counters {
+impl MetricSums {
     /// Reads all nodes that answer.
-    pub(super) async fn read(reach: &Reach, nodes: &[String]) -> Counters {
-        let mut counters = Counters::default();
+    pub(super) async fn read(global: &GlobalArgs, nodes: &[String]) -> MetricSums {
+        let mut counters = MetricSums::default();
         for node in nodes {
-            let Ok(client) = reach.client_of(std::slice::from_ref(node)) else { continue };
+            let Ok(client) = global.client_for(std::slice::from_ref(node)) else { continue };
             if let Ok(text) = client.get_text("/metrics").await {
                 counters.add(&text);
             }
@@ -56,20 +56,20 @@ impl Counters {
         }
     }
 
-    fn grown(&self, earlier: &Counters, name: &str) -> Option<f64> {
+    fn grown(&self, earlier: &MetricSums, name: &str) -> Option<f64> {
         Some(self.sums.get(name)? - earlier.sums.get(name)?)
     }
 
     /// What moved since `earlier`; `None` when the nodes do not tell, or have restarted.
-    pub(super) fn moved_since(&self, earlier: &Counters) -> Option<Moved> {
+    pub(super) fn moved_since(&self, earlier: &MetricSums) -> Option<TransferCounts> {
         let grown = |name: &str| self.grown(earlier, name).filter(|grown| *grown >= 0.0);
-        Some(Moved { transfers: grown(TRANSFERS)?, units: grown(MOVED)? })
+        Some(TransferCounts { transfers: grown(TRANSFERS)?, units: grown(MOVED)? })
     }
 
     /// What was proposed since `earlier`; `None` when the nodes do not tell, or have restarted.
-    pub(super) fn since(&self, earlier: &Counters) -> Option<Proposed> {
+    pub(super) fn since(&self, earlier: &MetricSums) -> Option<ProposalCounts> {
         let grown = |name: &str| self.grown(earlier, name);
-        let proposed = Proposed { entries: grown(ENTRIES)?, commands: grown(COMMANDS)? };
+        let proposed = ProposalCounts { entries: grown(ENTRIES)?, commands: grown(COMMANDS)? };
         (proposed.entries > 0.0 && proposed.commands >= 0.0).then_some(proposed)
     }
 }
@@ -80,36 +80,36 @@ mod tests {
 
     #[test]
     fn counters_are_summed_over_labels_and_nodes() {
-        let mut before = Counters::default();
+        let mut before = MetricSums::default();
         before.add("holdfast_entries_total{shard=\"0\"} 5\nholdfast_commands_total 1\n");
-        let mut after = Counters::default();
+        let mut after = MetricSums::default();
         after.add(
             "# HELP x\nholdfast_entries_total{shard=\"0\"} 7\n\
              holdfast_entries_total{shard=\"1\",words=\"a b\"} 3\nholdfast_commands_total 501\n",
         );
         let proposed = after.since(&before).expect("both are told");
-        assert_eq!(proposed, Proposed { entries: 5.0, commands: 500.0 });
+        assert_eq!(proposed, ProposalCounts { entries: 5.0, commands: 500.0 });
     }
 
     #[test]
     fn what_moved_is_told_unless_a_node_has_restarted() {
         let reading = |sends, units| {
-            let mut counters = Counters::default();
+            let mut counters = MetricSums::default();
             counters.add(&format!("{TRANSFERS} {sends}\n{MOVED} {units}\n"));
             counters
         };
         let moved = reading(12, 700).moved_since(&reading(2, 100));
-        assert_eq!(moved, Some(Moved { transfers: 10.0, units: 600.0 }));
+        assert_eq!(moved, Some(TransferCounts { transfers: 10.0, units: 600.0 }));
         assert_eq!(reading(1, 700).moved_since(&reading(2, 100)), None);
     }
 
     #[test]
     fn counters_that_went_back_or_are_missing_tell_nothing() {
-        let mut before = Counters::default();
+        let mut before = MetricSums::default();
         before.add("holdfast_entries_total 9\nholdfast_commands_total 9\n");
-        let mut restarted = Counters::default();
+        let mut restarted = MetricSums::default();
         restarted.add("holdfast_entries_total 1\nholdfast_commands_total 1\n");
         assert_eq!(restarted.since(&before), None);
-        assert_eq!(Counters::default().since(&before), None);
+        assert_eq!(MetricSums::default().since(&before), None);
     }
 }

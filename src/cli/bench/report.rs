@@ -6,11 +6,11 @@ use comfy_table::Table;
 use serde_json::{Value, json};
 
 use super::machine::CpuUse;
-use super::metrics::{Moved, Proposed};
-use super::tally::Tally;
-use super::timeline::Around;
-use super::verdict::Verdict;
-use super::{Bench, Mode};
+use super::metrics::{ProposalCounts, TransferCounts};
+use super::tally::LoadTally;
+use super::timeline::KillWindow;
+use super::verdict::BenchVerdict;
+use super::{Bench, Workload};
 use crate::cli::demo::span;
 use crate::cli::output::table;
 
@@ -18,29 +18,29 @@ use crate::cli::output::table;
 pub(super) const OTHERS_MAX: f64 = 0.1;
 
 /// Everything about one run.
-pub(super) struct Report {
+pub(super) struct BenchReport {
     pub(super) what: String,
-    pub(super) mode: Mode,
+    pub(super) mode: Workload,
     pub(super) item: String,
     pub(super) seconds: f64,
-    pub(super) tally: Tally,
+    pub(super) tally: LoadTally,
     pub(super) sync_p50: Option<Duration>,
-    pub(super) proposed: Option<Proposed>,
+    pub(super) proposed: Option<ProposalCounts>,
     /// Of the whole run, warm-up and all.
     pub(super) ran_for: Duration,
     pub(super) cpu: Option<CpuUse>,
     pub(super) empty_per_second: Option<f64>,
     pub(super) failover: Option<Option<Duration>>,
     /// The grants around the kill.
-    pub(super) around: Option<Around>,
+    pub(super) around: Option<KillWindow>,
     /// What moved between the buckets of a spread item while it was measured.
-    pub(super) moved: Option<Moved>,
+    pub(super) moved: Option<TransferCounts>,
     /// How long the last hundredth of the units took, in `tail`; `None` within: it was not sold.
     pub(super) tail: Option<Option<Duration>>,
-    pub(super) verdict: Option<Verdict>,
+    pub(super) verdict: Option<BenchVerdict>,
 }
 
-impl Report {
+impl BenchReport {
     pub(super) fn per_second(&self, count: u64) -> f64 {
         count as f64 / self.seconds.max(1e-9)
     }
@@ -76,7 +76,7 @@ impl Report {
             "empty_handler_per_s": self.empty_per_second,
             "of_empty_handler": self.ratio(),
             "failover_ms": self.failover.flatten().map(|gap| gap.as_secs_f64() * 1e3),
-            "kept_in_the_second_of_the_kill": self.around.as_ref().map(Around::kept),
+            "kept_in_the_second_of_the_kill": self.around.as_ref().map(KillWindow::kept),
             "grants_per_100_ms_around_the_kill": self.around.as_ref().map(|seen| &seen.slots),
             "transfers": self.moved.map(|moved| moved.transfers),
             "transfers_per_unit": self.transfers_per_unit(),
@@ -100,7 +100,7 @@ impl Report {
         for (reason, times) in &self.tally.refused {
             row(&format!("refused: {reason}"), grouped(*times as f64));
         }
-        row("unknown outcomes", self.unknown_words());
+        row("unknown outcomes", self.unknown_text());
         if let Some(empty) = self.empty_per_second {
             let ratio = self.ratio().unwrap_or_default();
             row("empty handler", format!("{}/s; this is {ratio:.2} of it", grouped(empty)));
@@ -111,7 +111,7 @@ impl Report {
             None => {}
         }
         if let Some(seen) = &self.around {
-            row("grants each 100 ms", slots_words(seen));
+            row("grants each 100 ms", slots_text(seen));
             let kept = seen.kept();
             let before = grouped(seen.before_per_s);
             row("kept", format!("{kept:.2} of {before}/s in the second from the kill on"));
@@ -125,11 +125,11 @@ impl Report {
             Some(None) => row("the last hundredth", "was not sold".into()),
             None => {}
         }
-        row("log", self.log_words());
+        row("log", self.log_text());
         row("fdatasync p50 before", self.sync_p50.map_or_else(|| "not measured".into(), span));
-        row("processors", self.cpu_words());
+        row("processors", self.cpu_text());
         if let Some(verdict) = &self.verdict {
-            row("audit", verdict_words(verdict));
+            row("audit", verdict_text(verdict));
         }
         shown
     }
@@ -151,25 +151,25 @@ impl Report {
         )
     }
 
-    fn unknown_words(&self) -> String {
+    fn unknown_text(&self) -> String {
         let made = self.verdict.as_ref().map_or(0, |verdict| verdict.unknown_made);
         let unknown = self.tally.unknown_keys();
         format!("{unknown} ({made} had made a hold), {} changes", self.tally.unknown_changes)
     }
 
-    fn log_words(&self) -> String {
+    fn log_text(&self) -> String {
         match self.proposed {
             Some(proposed) => format!(
                 "{} entries/s, {:.1} commands an entry",
                 grouped(proposed.entries / self.ran_for.as_secs_f64()),
                 proposed.commands / proposed.entries
             ),
-            None if self.mode == Mode::SoldOut => "nothing was proposed, or not told".into(),
+            None if self.mode == Workload::SoldOut => "nothing was proposed, or not told".into(),
             None => "not told".into(),
         }
     }
 
-    fn cpu_words(&self) -> String {
+    fn cpu_text(&self) -> String {
         match self.cpu {
             Some(cpu) => {
                 let mark = if self.disturbed() { "  DISTURBED: measure again" } else { "" };
@@ -181,7 +181,7 @@ impl Report {
 }
 
 /// The grants around a kill, a second a line.
-fn slots_words(seen: &Around) -> String {
+fn slots_text(seen: &KillWindow) -> String {
     let mut text = String::new();
     for (at, count) in seen.slots.iter().enumerate() {
         if at > 0 {
@@ -195,23 +195,23 @@ fn slots_words(seen: &Around) -> String {
     text
 }
 
-fn verdict_words(verdict: &Verdict) -> String {
+fn verdict_text(verdict: &BenchVerdict) -> String {
     format!("the laws hold; {} acknowledged holds looked up, none missing", verdict.looked_up)
 }
 
 /// Tells a run in one line.
-pub(super) fn words_of(bench: &Bench) -> String {
+pub(super) fn describe_run(bench: &Bench) -> String {
     let mode = match bench.mode {
-        Mode::Unary => "one placement a request".to_owned(),
-        Mode::Batch => format!("batches of {}", bench.batch),
-        Mode::SoldOut => "sold-out refusals, one a request".to_owned(),
-        Mode::LifeCycle => "place, extend, confirm or release".to_owned(),
-        Mode::Tail => format!("{} units sold out, one a request", bench.total),
-        Mode::Empty => "an empty handler".to_owned(),
-        Mode::Preload => format!("{} holds placed", bench.holds),
-        Mode::Restart => format!("a restart with {} holds", bench.holds),
-        Mode::Resize => format!("{} holds, a machine joins, the leader goes", bench.holds),
-        Mode::Rolling => format!("a rolling restart under {} placements/s", bench.rate),
+        Workload::Unary => "one placement a request".to_owned(),
+        Workload::Batch => format!("batches of {}", bench.batch),
+        Workload::SoldOut => "sold-out refusals, one a request".to_owned(),
+        Workload::LifeCycle => "place, extend, confirm or release".to_owned(),
+        Workload::Tail => format!("{} units sold out, one a request", bench.total),
+        Workload::Empty => "an empty handler".to_owned(),
+        Workload::Preload => format!("{} holds placed", bench.holds),
+        Workload::Restart => format!("a restart with {} holds", bench.holds),
+        Workload::Resize => format!("{} holds, a machine joins, the leader goes", bench.holds),
+        Workload::Rolling => format!("a rolling restart under {} placements/s", bench.rate),
     };
     let nodes = match bench.cluster {
         Some(nodes) => format!(", {nodes} nodes on this machine"),
@@ -253,13 +253,13 @@ mod tests {
 
     #[test]
     fn a_run_in_which_others_took_a_tenth_of_a_core_is_marked() {
-        let mut report = Report {
+        let mut report = BenchReport {
             what: "x".into(),
-            mode: Mode::Unary,
+            mode: Workload::Unary,
             tail: None,
             item: "x".into(),
             seconds: 2.0,
-            tally: Tally::new(0),
+            tally: LoadTally::new(0),
             sync_p50: None,
             proposed: None,
             ran_for: Duration::from_secs(2),
@@ -273,18 +273,18 @@ mod tests {
         report.tally.measured(Duration::from_millis(1), 50);
         assert!(!report.disturbed());
         report.cpu = Some(CpuUse { ours: 1.8, others: 0.2 });
-        let told = report.to_json();
-        assert_eq!(told["disturbed"], true);
-        assert_eq!(told["decisions_per_s"], 25.0);
-        assert_eq!(told["of_empty_handler"], 0.005);
+        let fields = report.to_json();
+        assert_eq!(fields["disturbed"], true);
+        assert_eq!(fields["decisions_per_s"], 25.0);
+        assert_eq!(fields["of_empty_handler"], 0.005);
         assert!(report.to_table().to_string().contains("DISTURBED"));
         report.tally.granted = 50;
-        report.moved = Some(Moved { transfers: 2.0, units: 40.0 });
+        report.moved = Some(TransferCounts { transfers: 2.0, units: 40.0 });
         let (slots, before_per_s) = (vec![9, 8, 4], 85.0);
-        report.around = Some(Around { slots, kill_at: 2, before_per_s, second: 34 });
-        let told = report.to_json();
+        report.around = Some(KillWindow { slots, kill_at: 2, before_per_s, second: 34 });
+        let fields = report.to_json();
         assert_eq!(
-            (&told["transfers_per_unit"], &told["kept_in_the_second_of_the_kill"]),
+            (&fields["transfers_per_unit"], &fields["kept_in_the_second_of_the_kill"]),
             (&json!(0.04), &json!(0.4))
         );
         assert!(report.to_table().to_string().contains("†4"));

@@ -12,7 +12,7 @@ const PLACE_BODY_BYTES: usize = r#"{"quantity":1,"buyer":"b","ttl_ms":}"#.len();
 
 /// Everything that is the same in all requests of a run.
 #[derive(Debug, Clone)]
-pub(super) struct Requests {
+pub(super) struct RequestWriter {
     /// The item as a JSON string, quotes and all.
     item_json: String,
     place_head: String,
@@ -22,19 +22,19 @@ pub(super) struct Requests {
     buyers: u64,
     batch: u64,
     ttl_ms: u64,
-    crowd: Crowd,
+    mix: BuyerMix,
 }
 
 /// How the buyers are spread.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Crowd {
+pub(super) struct BuyerMix {
     /// Regions that they belong to in turn; none is named with fewer than two.
     pub(super) regions: u64,
     /// Percent of the placements that one buyer makes.
     pub(super) skew: u64,
 }
 
-impl Requests {
+impl RequestWriter {
     /// Prepares the heads. `buyers` and `batch` are at least 1.
     pub(super) fn new(
         item: &str,
@@ -42,14 +42,14 @@ impl Requests {
         buyers: u64,
         batch: u64,
         ttl_ms: u64,
-    ) -> Requests {
+    ) -> RequestWriter {
         let tenant = tenant.map(|name| format!("holdfast-tenant: {name}\r\n")).unwrap_or_default();
         let shared = format!(
             "host: holdfast\r\ncontent-type: application/json\r\nprefer: redirect\r\n\
              holdfast-deadline-ms: 4000\r\n{tenant}"
         );
         let path = path_segment(item);
-        Requests {
+        RequestWriter {
             item_json: serde_json::Value::from(item).to_string(),
             place_head: format!("POST /v1/items/{path}/holds HTTP/1.1\r\n{shared}"),
             batch_head: format!("POST /v1/holds:batch HTTP/1.1\r\n{shared}"),
@@ -58,13 +58,13 @@ impl Requests {
             buyers: buyers.max(1),
             batch: batch.max(1),
             ttl_ms,
-            crowd: Crowd::default(),
+            mix: BuyerMix::default(),
         }
     }
 
     /// Spreads the buyers, and asks any node instead of being sent to a leader.
-    pub(super) fn spread(mut self, crowd: Crowd) -> Requests {
-        self.crowd = crowd;
+    pub(super) fn spread(mut self, mix: BuyerMix) -> RequestWriter {
+        self.mix = mix;
         for head in [&mut self.place_head, &mut self.batch_head, &mut self.change_tail] {
             *head = head.replace("prefer: redirect\r\n", "");
         }
@@ -87,18 +87,18 @@ impl Requests {
     }
 
     fn buyer_number(&self, number: u64) -> u64 {
-        if number % 100 < self.crowd.skew { 0 } else { number % self.buyers }
+        if number % 100 < self.mix.skew { 0 } else { number % self.buyers }
     }
 
     /// The region of the operation with this number, as its buyer has it.
     pub(super) fn region(&self, number: u64) -> Option<String> {
-        let regions = self.crowd.regions;
+        let regions = self.mix.regions;
         (regions > 1).then(|| format!("r{}", self.buyer_number(number) % regions))
     }
 
     /// Of the regions, the one that the operation with this number belongs to.
     pub(super) fn region_at(&self, number: u64) -> usize {
-        let regions = self.crowd.regions.max(1);
+        let regions = self.mix.regions.max(1);
         usize::try_from(self.buyer_number(number) % regions).unwrap_or(0)
     }
 
@@ -202,7 +202,7 @@ fn id_of(rest: &str) -> Option<&str> {
 
 /// What the results of a batch came to.
 #[derive(Debug, Default)]
-pub(super) struct Results {
+pub(super) struct BatchResults {
     pub(super) count: u64,
     pub(super) granted: u64,
     pub(super) refused: BTreeMap<String, u64>,
@@ -210,7 +210,7 @@ pub(super) struct Results {
     pub(super) ids: Vec<String>,
 }
 
-impl Results {
+impl BatchResults {
     pub(super) fn unknown_count(&self) -> u64 {
         self.unknown.iter().map(|range| range.count).sum()
     }
@@ -220,9 +220,9 @@ impl Results {
 ///
 /// A result looks like `{"status":201,"hold":{…}}` or `{"status":409,"problem":{…,"status":409}}`:
 /// only a `status` that opens an object is a result's own.
-pub(super) fn results_of(body: &str, first: u64, keep_ids: bool) -> Results {
+pub(super) fn results_of(body: &str, first: u64, keep_ids: bool) -> BatchResults {
     const MARK: &str = "{\"status\":";
-    let mut results = Results::default();
+    let mut results = BatchResults::default();
     for at in memchr::memmem::find_iter(body.as_bytes(), MARK) {
         let rest = &body[at + MARK.len()..];
         let status: u16 = rest.get(..3).and_then(|text| text.parse().ok()).unwrap_or(0);
@@ -249,15 +249,15 @@ pub(super) fn results_of(body: &str, first: u64, keep_ids: bool) -> Results {
 mod tests {
     use super::*;
 
-    fn requests(batch: u64) -> Requests {
-        Requests::new("it \"em", Some("shop"), 1_000, batch, 60_000)
+    fn requests(batch: u64) -> RequestWriter {
+        RequestWriter::new("it \"em", Some("shop"), 1_000, batch, 60_000)
     }
 
     fn split(bytes: &[u8]) -> (String, serde_json::Value) {
         let text = String::from_utf8(bytes.to_vec()).expect("text");
         let (head, body) = text.split_once("\r\n\r\n").expect("a head and a body");
-        let told = field_of_head(head, "content-length").parse::<usize>().expect("a number");
-        assert_eq!(told, body.len(), "{head}");
+        let report = field_of_head(head, "content-length").parse::<usize>().expect("a number");
+        assert_eq!(report, body.len(), "{head}");
         (head.to_owned(), serde_json::from_str(body).expect("JSON"))
     }
 
@@ -281,7 +281,7 @@ mod tests {
 
     #[test]
     fn spread_buyers_name_their_regions_and_ask_any_node() {
-        let spread = requests(2).spread(Crowd { regions: 3, skew: 50 });
+        let spread = requests(2).spread(BuyerMix { regions: 3, skew: 50 });
         let mut out = Vec::new();
         for number in [7, 70, 171] {
             spread.place(number, &mut out);

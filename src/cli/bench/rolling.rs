@@ -15,35 +15,35 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::report::grouped;
-use super::request::Requests;
-use super::run::{Field, Stage, TTL_MS, probe};
-use super::tally::{KeyRange, Tally};
+use super::request::RequestWriter;
+use super::run::{BenchItem, TTL_MS, Testbed, probe};
+use super::tally::{KeyRange, LoadTally};
 use super::{Bench, verdict};
 use crate::cli::local_cluster::LocalCluster;
 use crate::cli::output::progress::spinner;
 use crate::cli::output::table;
-use crate::cli::{Failure, Reach};
+use crate::cli::{Failure, GlobalArgs};
 use crate::client::{Client, NewHold, Placing};
 use crate::runtime::{Instant, now, sleep, sleep_until, spawn, timeout};
 
 /// How long a buyer goes on for one unit, retries and all.
-const BUYER_WITHIN: Duration = Duration::from_secs(10);
+const BUYER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Buyers at once; when so many wait, the load itself is late, and that counts in the latencies.
 const BUYERS_MAX: u64 = 20_000;
 /// How often due requests are sent: the grain of the timers.
 const TICK: Duration = Duration::from_millis(1);
 /// How long a node may take to stop, and to be ready again.
-const STEP_WITHIN: Duration = Duration::from_secs(60);
+const STEP_TIMEOUT: Duration = Duration::from_secs(60);
 /// How often a stopping or starting node is looked at.
-const LOOK_AGAIN: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// What all buyers share.
-struct Crowd {
+struct OpenLoad {
     client: Client,
     item: String,
-    requests: Requests,
+    requests: RequestWriter,
     begun: Instant,
-    tally: Mutex<Tally>,
+    tally: Mutex<LoadTally>,
     unresolved: Mutex<Vec<String>>,
     refused: Mutex<BTreeMap<String, u64>>,
     buying: AtomicU64,
@@ -53,7 +53,7 @@ struct Crowd {
 }
 
 /// One node's restart.
-struct Restart {
+struct RestartTimes {
     node: usize,
     stopped_in: Duration,
     ready_in: Duration,
@@ -61,66 +61,67 @@ struct Restart {
 }
 
 /// Runs the measurement.
-pub(super) async fn run(mut bench: Bench, reach: &Reach) -> Result<(), Failure> {
-    let voice = reach.voice();
+pub(super) async fn run(mut bench: Bench, global: &GlobalArgs) -> Result<(), Failure> {
+    let console = global.console();
     let sync_p50 = probe(bench.data.as_deref(), true)?;
-    let mut field = Field::open(&mut bench, reach).await?;
-    let stage = Stage::set(&bench, &field.client).await?;
+    let mut testbed = Testbed::open(&mut bench, global).await?;
+    let stage = BenchItem::set(&bench, &testbed.client).await?;
     let config = crate::client::ClientConfig {
-        operation_within: BUYER_WITHIN,
-        ..reach.config_of(&field.urls)
+        operation_within: BUYER_TIMEOUT,
+        ..global.client_config(&testbed.urls)
     };
     let client = Client::new(config)?;
     client.learn_nodes().await?;
-    let requests = Requests::new(&stage.item, reach.tenant.as_deref(), bench.buyers, 1, TTL_MS);
-    let crowd = Arc::new(Crowd::new(client, stage.item.clone(), requests));
+    let requests =
+        RequestWriter::new(&stage.item, global.tenant.as_deref(), bench.buyers, 1, TTL_MS);
+    let buyers = Arc::new(OpenLoad::new(client, stage.item.clone(), requests));
     let shown = spinner(format!("{} a second, node after node restarted", bench.rate));
-    let load = on_a_thread_of_its_own(Arc::clone(&crowd), bench.rate)?;
+    let load = on_a_thread_of_its_own(Arc::clone(&buyers), bench.rate)?;
     sleep(bench.warm_up).await;
     let mut restarts = Vec::new();
-    let own = field.own.as_mut().ok_or_else(|| Failure::Usage("needs --cluster N".into()))?;
-    for node in own.ids() {
+    let local = testbed.local.as_mut().ok_or_else(|| Failure::Usage("needs --cluster N".into()))?;
+    for node in local.ids() {
         shown.set_message(format!("restarting node {node}"));
-        crowd.forget_gap();
-        restarts.push(restart(own, node, reach, &crowd).await?);
+        buyers.forget_gap();
+        restarts.push(restart(local, node, global, &buyers).await?);
     }
-    crowd.over.store(true, Ordering::Release);
+    buyers.over.store(true, Ordering::Release);
     load.await.map_err(|_| Failure::Unavailable("the load generator died".into()))?;
     shown.finish_and_clear();
-    let ran_for = now() - crowd.begun;
-    let tally = crowd.tally.lock().clone();
-    let found = verdict::reach(
-        &field.client,
+    let ran_for = now() - buyers.begun;
+    let tally = buyers.tally.lock().clone();
+    let found = verdict::verify(
+        &testbed.client,
         &stage.item,
         bench.mode,
         stage.before,
-        &crowd.requests,
+        &buyers.requests,
         &tally,
     )
     .await?;
-    field.close().await?;
+    testbed.close().await?;
     let lost: Vec<&String> = found.faults.iter().collect();
-    let unresolved = crowd.unresolved.lock().len();
-    let told = told(&bench, &crowd, &tally, &restarts, ran_for, sync_p50, lost.len());
-    if !found.good() {
+    let unresolved = buyers.unresolved.lock().len();
+    let report = report(&bench, &buyers, &tally, &restarts, ran_for, sync_p50, lost.len());
+    if !found.passed() {
         let faults = found.faults.join("\n");
         return Err(Failure::Broken(format!("the run does not count:\n{faults}")));
     }
-    voice.data(&told, || rows(&told));
+    console.data(&report, || rows(&report));
     if unresolved > 0 {
         return Err(Failure::Broken(format!("{unresolved} outcomes stayed unknown")));
     }
     Ok(())
 }
 
-impl Crowd {
-    fn new(client: Client, item: String, requests: Requests) -> Crowd {
-        Crowd {
+impl OpenLoad {
+    fn new(client: Client, item: String, requests: RequestWriter) -> OpenLoad {
+        OpenLoad {
             client,
             item,
             requests,
             begun: now(),
-            tally: Mutex::new(Tally::new(super::tally::IDS_MAX)),
+            tally: Mutex::new(LoadTally::new(super::tally::IDS_MAX)),
             unresolved: Mutex::default(),
             refused: Mutex::default(),
             buying: AtomicU64::new(0),
@@ -169,7 +170,7 @@ impl Crowd {
                 self.tally.lock().unknown.push(KeyRange { first: number, count: 1 });
                 self.unresolved.lock().push(last);
             }
-            Placing::Invalid(words) => self.tally.lock().fault(words),
+            Placing::Invalid(message) => self.tally.lock().fault(message),
         }
         self.buying.fetch_sub(1, Ordering::AcqRel);
     }
@@ -177,85 +178,85 @@ impl Crowd {
 
 /// Runs the load on an event loop of its own; the answer comes when every buyer has one.
 fn on_a_thread_of_its_own(
-    crowd: Arc<Crowd>,
+    buyers: Arc<OpenLoad>,
     rate: u64,
 ) -> Result<tokio::sync::oneshot::Receiver<()>, Failure> {
-    let (done, heard) = tokio::sync::oneshot::channel();
+    let (done, receiver) = tokio::sync::oneshot::channel();
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
         .map_err(|e| Failure::Unavailable(format!("cannot start an event loop: {e}")))?;
     std::thread::spawn(move || {
-        runtime.block_on(load(crowd, rate));
+        runtime.block_on(load(buyers, rate));
         // Nobody listens any more when the run was given up.
         let _ = done.send(());
     });
-    Ok(heard)
+    Ok(receiver)
 }
 
 /// Sends what is due, tick after tick.
-async fn load(crowd: Arc<Crowd>, rate: u64) {
+async fn load(buyers: Arc<OpenLoad>, rate: u64) {
     let begun = now();
     let mut number = 0;
-    while !crowd.over.load(Ordering::Acquire) {
+    while !buyers.over.load(Ordering::Acquire) {
         let passed = now() - begun;
         let due = u64::try_from(passed.as_micros()).unwrap_or(u64::MAX).saturating_mul(rate);
-        while number < due / 1_000_000 && crowd.buying.load(Ordering::Acquire) < BUYERS_MAX {
+        while number < due / 1_000_000 && buyers.buying.load(Ordering::Acquire) < BUYERS_MAX {
             let at = begun + Duration::from_micros(number.saturating_mul(1_000_000) / rate.max(1));
-            crowd.buying.fetch_add(1, Ordering::AcqRel);
-            let buyer = Arc::clone(&crowd);
+            buyers.buying.fetch_add(1, Ordering::AcqRel);
+            let buyer = Arc::clone(&buyers);
             drop(spawn(async move { buyer.buy(number, at).await }));
             number += 1;
         }
         sleep(TICK).await;
     }
-    let until = now() + BUYER_WITHIN * 2;
-    while crowd.buying.load(Ordering::Acquire) > 0 && now() < until {
-        sleep_until(now() + LOOK_AGAIN).await;
+    let until = now() + BUYER_TIMEOUT * 2;
+    while buyers.buying.load(Ordering::Acquire) > 0 && now() < until {
+        sleep_until(now() + POLL_INTERVAL).await;
     }
 }
 
 /// Tells one node to stop, starts it again, and waits until every node is ready.
 async fn restart(
-    own: &mut LocalCluster,
+    local: &mut LocalCluster,
     node: usize,
-    reach: &Reach,
-    crowd: &Crowd,
-) -> Result<Restart, Failure> {
+    global: &GlobalArgs,
+    buyers: &OpenLoad,
+) -> Result<RestartTimes, Failure> {
     let begun = now();
-    own.terminate(node)?;
+    local.terminate(node)?;
     let late = |what: &str| Failure::Unavailable(format!("node {node} did not {what} in time"));
-    while own.is_running(node)? {
-        if now() - begun > STEP_WITHIN {
+    while local.is_running(node)? {
+        if now() - begun > STEP_TIMEOUT {
             return Err(late("stop"));
         }
-        sleep(LOOK_AGAIN).await;
+        sleep(POLL_INTERVAL).await;
     }
     let stopped_in = now() - begun;
     let again = now();
-    own.start_node(node)?;
-    own.wait_until_up(node, reach).await?;
-    for url in own.urls() {
-        let client = Reach { timeout_ms: 1_000, ..reach.clone() }.client_of(&[url])?;
+    local.start_node(node)?;
+    local.wait_until_up(node, global).await?;
+    for url in local.urls() {
+        let client = GlobalArgs { timeout_ms: 1_000, ..global.clone() }.client_for(&[url])?;
         let ready = async {
             while client.get_text("/readyz").await.is_err() {
-                sleep(LOOK_AGAIN).await;
+                sleep(POLL_INTERVAL).await;
             }
         };
-        timeout(STEP_WITHIN, ready).await.map_err(|_| late("become ready"))?;
+        timeout(STEP_TIMEOUT, ready).await.map_err(|_| late("become ready"))?;
     }
     let ready_in = now() - again;
     // What was late on account of this restart is told with it.
     sleep(Duration::from_millis(500)).await;
-    let gap = *crowd.longest_gap.lock();
-    Ok(Restart { node, stopped_in, ready_in, gap })
+    let gap = *buyers.longest_gap.lock();
+    Ok(RestartTimes { node, stopped_in, ready_in, gap })
 }
 
-fn told(
+fn report(
     bench: &Bench,
-    crowd: &Crowd,
-    tally: &Tally,
-    restarts: &[Restart],
+    buyers: &OpenLoad,
+    tally: &LoadTally,
+    restarts: &[RestartTimes],
     ran_for: Duration,
     sync_p50: Option<Duration>,
     lost: usize,
@@ -274,26 +275,26 @@ fn told(
         .collect();
     json!({
         "what": format!("rolling restart under {} unary requests/s", bench.rate),
-        "item": crowd.item,
+        "item": buyers.item,
         "measured_s": ran_for.as_secs_f64(),
         "granted": tally.granted,
         "granted_per_s": tally.granted as f64 / ran_for.as_secs_f64().max(1e-9),
         "latency_ms": tally.latency_json(),
-        "refused": *crowd.refused.lock(),
+        "refused": *buyers.refused.lock(),
         "lost": lost,
-        "unresolved": crowd.unresolved.lock().len(),
+        "unresolved": buyers.unresolved.lock().len(),
         "restarts": restarts,
         "fdatasync_p50_ms": sync_p50.map(ms),
     })
 }
 
-fn rows(told: &Value) -> Table {
+fn rows(report: &Value) -> Table {
     let mut shown = table(&[]);
-    let number = |path: &str| told.pointer(path).and_then(Value::as_f64).unwrap_or_default();
+    let number = |path: &str| report.pointer(path).and_then(Value::as_f64).unwrap_or_default();
     let mut row = |name: &str, value: String| {
         shown.add_row(vec![name.to_owned(), value]);
     };
-    row("run", told["what"].as_str().unwrap_or_default().to_owned());
+    row("run", report["what"].as_str().unwrap_or_default().to_owned());
     row("measured", format!("{:.1} s", number("/measured_s")));
     row("granted", format!("{}/s", grouped(number("/granted_per_s"))));
     row(
@@ -306,12 +307,12 @@ fn rows(told: &Value) -> Table {
             number("/latency_ms/max")
         ),
     );
-    for (reason, times) in told["refused"].as_object().into_iter().flatten() {
+    for (reason, times) in report["refused"].as_object().into_iter().flatten() {
         row(&format!("refused: {reason}"), times.to_string());
     }
-    row("lost", told["lost"].to_string());
-    row("unresolved", told["unresolved"].to_string());
-    for one in told["restarts"].as_array().into_iter().flatten() {
+    row("lost", report["lost"].to_string());
+    row("unresolved", report["unresolved"].to_string());
+    for one in report["restarts"].as_array().into_iter().flatten() {
         let of = |name: &str| one[name].as_f64().unwrap_or_default();
         row(
             &format!("node {}", one["node"]),

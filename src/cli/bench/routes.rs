@@ -14,21 +14,21 @@ use crate::client::{Client, path_segment};
 
 /// The routes of one item.
 #[derive(Debug)]
-pub(super) struct Routes {
-    regions: Vec<Region>,
+pub(super) struct BuyerRoutes {
+    regions: Vec<RegionRoute>,
     /// By shard.
     leaders: Mutex<Vec<SocketAddr>>,
     nodes: Vec<SocketAddr>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Region {
+struct RegionRoute {
     seed: u64,
     /// The shards of its buckets.
     shards: Vec<usize>,
 }
 
-impl Routes {
+impl BuyerRoutes {
     /// Reads an item's layout and who leads its shards; `nodes` are the cluster's by their ids,
     /// from 1 on. `None` when that is not what the nodes are.
     pub(super) async fn read(
@@ -36,7 +36,7 @@ impl Routes {
         item: &str,
         nodes: &[SocketAddr],
         regions: usize,
-    ) -> Result<Option<Routes>, Failure> {
+    ) -> Result<Option<BuyerRoutes>, Failure> {
         let path = format!("/v1/items/{}/layout", path_segment(item));
         let layout = client.get(&path).await?.body;
         let cluster = client.get("/admin/v1/cluster").await?.body;
@@ -46,7 +46,7 @@ impl Routes {
         } else {
             vec![layout["default_region"].as_str().unwrap_or_default().to_owned()]
         };
-        let regions: Option<Vec<Region>> =
+        let regions: Option<Vec<RegionRoute>> =
             names.iter().map(|name| region_of(&layout, name)).collect();
         let leader = |shard: &Value| {
             let id = usize::try_from(shard["leader"].as_u64()?).ok()?;
@@ -54,7 +54,7 @@ impl Routes {
         };
         let leaders: Option<Vec<SocketAddr>> =
             cluster["shards"].as_array().and_then(|shards| shards.iter().map(leader).collect());
-        Ok(regions.zip(leaders).map(|(regions, leaders)| Routes {
+        Ok(regions.zip(leaders).map(|(regions, leaders)| BuyerRoutes {
             regions,
             leaders: Mutex::new(leaders),
             nodes: nodes.to_vec(),
@@ -91,7 +91,7 @@ impl Routes {
     }
 }
 
-impl Region {
+impl RegionRoute {
     fn shard_of(&self, buyer: &str) -> usize {
         let count = self.shards.len().max(1) as u64;
         let place = xxh3_64_with_seed(buyer.as_bytes(), self.seed) % count;
@@ -99,7 +99,7 @@ impl Region {
     }
 }
 
-fn region_of(layout: &Value, name: &str) -> Option<Region> {
+fn region_of(layout: &Value, name: &str) -> Option<RegionRoute> {
     let seed = layout["regions"][name]["buyers_seed"].as_str()?;
     let seed = u64::from_str_radix(seed, 16).ok()?;
     let buckets = layout["buckets"].as_array()?.iter();
@@ -107,7 +107,7 @@ fn region_of(layout: &Value, name: &str) -> Option<Region> {
     let shards: Option<Vec<usize>> = shards
         .map(|bucket| bucket["shard"].as_u64().and_then(|shard| usize::try_from(shard).ok()))
         .collect();
-    Some(Region { seed, shards: shards? }).filter(|region| !region.shards.is_empty())
+    Some(RegionRoute { seed, shards: shards? }).filter(|region| !region.shards.is_empty())
 }
 
 #[cfg(test)]
@@ -126,7 +126,7 @@ mod tests {
             ],
         });
         let region = region_of(&layout, "eu").expect("it is told");
-        assert_eq!(region, Region { seed: 0x0070_6c61_6365_0001, shards: vec![2, 0] });
+        assert_eq!(region, RegionRoute { seed: 0x0070_6c61_6365_0001, shards: vec![2, 0] });
         let counts = (0..1_000).fold([0_u32; 4], |mut counts, n| {
             counts[region.shard_of(&format!("b{n}"))] += 1;
             counts
@@ -139,9 +139,9 @@ mod tests {
     fn the_next_node_is_asked_once_for_all_who_found_the_leader_gone() {
         let node = |port| SocketAddr::from(([127, 0, 0, 1], port));
         let nodes: Vec<_> = (1..=3).map(node).collect();
-        let region = Region { seed: 0, shards: vec![0, 1] };
+        let region = RegionRoute { seed: 0, shards: vec![0, 1] };
         let leaders = Mutex::new(vec![node(1), node(2)]);
-        let routes = Routes { regions: vec![region], leaders, nodes };
+        let routes = BuyerRoutes { regions: vec![region], leaders, nodes };
         for _ in 0..2 {
             routes.leave(1, node(2));
         }

@@ -14,7 +14,7 @@ pub(super) const IDS_MAX: usize = 200_000;
 
 /// Counts and times.
 #[derive(Debug, Clone)]
-pub(super) struct Tally {
+pub(super) struct LoadTally {
     /// Requests measured.
     pub(super) requests: u64,
     /// Decisions measured: an answer for or against one operation.
@@ -52,10 +52,10 @@ pub(super) struct KeyRange {
 /// The most faults that are told.
 const FAULTS_MAX: usize = 20;
 
-impl Tally {
+impl LoadTally {
     /// Makes an empty tally that keeps at most `ids_max` ids.
-    pub(super) fn new(ids_max: usize) -> Tally {
-        Tally {
+    pub(super) fn new(ids_max: usize) -> LoadTally {
+        LoadTally {
             requests: 0,
             decisions: 0,
             latency_us: Histogram::new(3).expect("3 significant figures are allowed"),
@@ -102,9 +102,9 @@ impl Tally {
     }
 
     /// Notes what no right server answers.
-    pub(super) fn fault(&mut self, words: String) {
+    pub(super) fn fault(&mut self, message: String) {
         if self.faults.len() < FAULTS_MAX {
-            self.faults.push(words);
+            self.faults.push(message);
         }
     }
 
@@ -114,7 +114,7 @@ impl Tally {
     }
 
     /// Adds another connection's tally.
-    pub(super) fn add(&mut self, other: Tally) {
+    pub(super) fn add(&mut self, other: LoadTally) {
         self.requests += other.requests;
         self.decisions += other.decisions;
         self.latency_us.add(&other.latency_us).expect("both have the same figures and grow");
@@ -167,7 +167,7 @@ mod tests {
 
     #[test]
     fn quantiles_of_a_known_run_are_told_within_a_thousandth() {
-        let mut tally = Tally::new(0);
+        let mut tally = LoadTally::new(0);
         for us in 1..=10_000 {
             tally.measured(Duration::from_micros(us), 1);
         }
@@ -182,8 +182,8 @@ mod tests {
 
     #[test]
     fn adding_tallies_keeps_every_count_and_the_bound_of_ids() {
-        let mut one = Tally::new(3);
-        let mut two = Tally::new(3);
+        let mut one = LoadTally::new(3);
+        let mut two = LoadTally::new(3);
         for (tally, us) in [(&mut one, 10), (&mut two, 1_000)] {
             tally.measured(Duration::from_micros(us), 100);
             tally.refused("sold-out", 2);

@@ -9,7 +9,7 @@ use crate::runtime::{Instant, now};
 
 /// How the last units went.
 #[derive(Debug, Default)]
-pub(super) struct Tail {
+pub(super) struct SelloutTimer {
     /// Units whose grant begins the last hundredth.
     pub(super) from: u64,
     /// Units that there are.
@@ -18,10 +18,10 @@ pub(super) struct Tail {
     pub(super) ended: OnceLock<Instant>,
 }
 
-impl Tail {
+impl SelloutTimer {
     /// The tail of so many units.
-    pub(super) fn of(total: u64) -> Tail {
-        Tail { from: total - total.div_ceil(100), total, ..Tail::default() }
+    pub(super) fn of(total: u64) -> SelloutTimer {
+        SelloutTimer { from: total - total.div_ceil(100), total, ..SelloutTimer::default() }
     }
 
     /// Takes note of the grant of the `count`-th unit.
@@ -76,7 +76,7 @@ impl Timeline {
 
     /// What became of the grants when a leader was killed, in a run whose measuring began at
     /// `measured_from`. `None` when the run did not last for a second from then on.
-    pub(super) fn around(&self, measured_from: Instant, killed: Instant) -> Option<Around> {
+    pub(super) fn around(&self, measured_from: Instant, killed: Instant) -> Option<KillWindow> {
         let counts: Vec<u64> = self.slots.iter().map(|slot| slot.load(Ordering::Relaxed)).collect();
         around(&counts, self.slot(measured_from) + 1, self.slot(killed))
     }
@@ -84,7 +84,7 @@ impl Timeline {
 
 /// Grants before and after a leader was killed.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) struct Around {
+pub(super) struct KillWindow {
     /// Grants of each slot, a second before and two behind.
     pub(super) slots: Vec<u64>,
     /// Which of them is the one of the kill.
@@ -95,14 +95,14 @@ pub(super) struct Around {
     pub(super) second: u64,
 }
 
-impl Around {
+impl KillWindow {
     /// What was kept of the rate.
     pub(super) fn kept(&self) -> f64 {
         self.second as f64 / self.before_per_s.max(1e-9)
     }
 }
 
-fn around(counts: &[u64], from: usize, kill: usize) -> Option<Around> {
+fn around(counts: &[u64], from: usize, kill: usize) -> Option<KillWindow> {
     let before = counts.get(from..kill).filter(|slots| !slots.is_empty())?;
     let per_second = 1.0 / SLOT.as_secs_f64();
     let before_per_s = before.iter().sum::<u64>() as f64 / before.len() as f64 * per_second;
@@ -110,7 +110,7 @@ fn around(counts: &[u64], from: usize, kill: usize) -> Option<Around> {
     let first = kill.saturating_sub(SHOWN.0);
     let last = (kill + SHOWN.1).min(counts.len());
     let slots = counts[first..last].to_vec();
-    Some(Around { slots, kill_at: kill - first, before_per_s, second })
+    Some(KillWindow { slots, kill_at: kill - first, before_per_s, second })
 }
 
 #[cfg(test)]

@@ -5,9 +5,9 @@
 
 use serde_json::Value;
 
-use super::request::Requests;
-use super::tally::Tally;
-use super::{Duration, Mode};
+use super::request::RequestWriter;
+use super::tally::LoadTally;
+use super::{Duration, Workload};
 use crate::cli::Failure;
 use crate::cli::audit;
 use crate::cli::output::progress::bar;
@@ -27,7 +27,7 @@ const IN_FLIGHT_PAUSE: Duration = Duration::from_millis(50);
 
 /// What was found.
 #[derive(Debug, Default)]
-pub(super) struct Verdict {
+pub(super) struct BenchVerdict {
     pub(super) audit: Value,
     /// Units that stood before the run.
     pub(super) before: u64,
@@ -41,22 +41,23 @@ pub(super) struct Verdict {
     pub(super) faults: Vec<String>,
 }
 
-impl Verdict {
-    pub(super) fn good(&self) -> bool {
+impl BenchVerdict {
+    pub(super) fn passed(&self) -> bool {
         self.faults.is_empty()
     }
 }
 
 /// Audits the item and compares it with the books.
-pub(super) async fn reach(
+pub(super) async fn verify(
     client: &Client,
     item: &str,
-    mode: Mode,
+    mode: Workload,
     before: u64,
-    requests: &Requests,
-    tally: &Tally,
-) -> Result<Verdict, Failure> {
-    let mut verdict = Verdict { before, faults: tally.faults.clone(), ..Verdict::default() };
+    requests: &RequestWriter,
+    tally: &LoadTally,
+) -> Result<BenchVerdict, Failure> {
+    let mut verdict =
+        BenchVerdict { before, faults: tally.faults.clone(), ..BenchVerdict::default() };
     verdict.look_up_unknown(client, item, requests, tally).await?;
     verdict.look_up_acknowledged(client, item, tally).await?;
     verdict.audit = audit::read(client, item).await?;
@@ -64,13 +65,13 @@ pub(super) async fn reach(
     Ok(verdict)
 }
 
-impl Verdict {
+impl BenchVerdict {
     async fn look_up_unknown(
         &mut self,
         client: &Client,
         item: &str,
-        requests: &Requests,
-        tally: &Tally,
+        requests: &RequestWriter,
+        tally: &LoadTally,
     ) -> Result<(), Failure> {
         let unknown = tally.unknown_keys();
         let shown = bar(unknown.min(UNKNOWN_LOOKUPS_MAX), "looking up unknown outcomes");
@@ -100,7 +101,7 @@ impl Verdict {
         &mut self,
         client: &Client,
         item: &str,
-        tally: &Tally,
+        tally: &LoadTally,
     ) -> Result<(), Failure> {
         if tally.placed + self.before <= LIST_MAX {
             return self.look_in_list(client, item, tally).await;
@@ -132,7 +133,7 @@ impl Verdict {
         &mut self,
         client: &Client,
         item: &str,
-        tally: &Tally,
+        tally: &LoadTally,
     ) -> Result<(), Failure> {
         let shown = bar(tally.placed, "looking for acknowledged holds");
         let mut found = std::collections::BTreeSet::new();
@@ -165,8 +166,8 @@ impl Verdict {
         Ok(())
     }
 
-    fn compare(&mut self, mode: Mode, tally: &Tally) {
-        if !audit::holds(&self.audit) {
+    fn compare(&mut self, mode: Workload, tally: &LoadTally) {
+        if !audit::is_conserved(&self.audit) {
             self.faults.push("A LAW IS BROKEN: the sums of the audit do not hold".into());
         }
         let (held, sold) = (audit::sum(&self.audit, "held"), audit::sum(&self.audit, "sold"));
@@ -176,20 +177,20 @@ impl Verdict {
         }
         let made = tally.placed + self.unknown_made + self.before;
         match mode {
-            Mode::SoldOut if tally.placed + self.unknown_made > 0 => {
+            Workload::SoldOut if tally.placed + self.unknown_made > 0 => {
                 self.faults.push(format!("{} units of a sold-out item were granted", tally.placed));
             }
-            Mode::Unary
-            | Mode::Batch
-            | Mode::SoldOut
-            | Mode::Tail
-            | Mode::Preload
-            | Mode::Rolling
-            | Mode::Resize
-            | Mode::Restart => {
+            Workload::Unary
+            | Workload::Batch
+            | Workload::SoldOut
+            | Workload::Tail
+            | Workload::Preload
+            | Workload::Rolling
+            | Workload::Resize
+            | Workload::Restart => {
                 self.within("held or sold", held + sold, made, made + self.unknown_left);
             }
-            Mode::LifeCycle => {
+            Workload::LifeCycle => {
                 let unknown = tally.unknown_changes;
                 self.within("sold", sold, tally.confirmed, tally.confirmed + unknown);
                 // Held is what was placed and neither sold nor given back, as far as is known.
@@ -197,7 +198,7 @@ impl Verdict {
                 let least = open.saturating_sub(unknown);
                 self.within("held", held, least, open + self.unknown_left);
             }
-            Mode::Empty => {}
+            Workload::Empty => {}
         }
     }
 
@@ -236,47 +237,53 @@ mod tests {
     use super::*;
     use serde_json::json;
 
-    fn compared(mode: Mode, tally: &Tally, held: u64, sold: u64, unknown_made: u64) -> Verdict {
+    fn compared(
+        mode: Workload,
+        tally: &LoadTally,
+        held: u64,
+        sold: u64,
+        unknown_made: u64,
+    ) -> BenchVerdict {
         let audit = json!({"conserved": true, "total": 1_000, "held": held, "sold": sold});
-        let mut verdict = Verdict { audit, unknown_made, ..Verdict::default() };
+        let mut verdict = BenchVerdict { audit, unknown_made, ..BenchVerdict::default() };
         verdict.compare(mode, tally);
         verdict
     }
 
     #[test]
     fn one_acknowledged_hold_that_is_not_there_fails_the_run() {
-        let mut tally = Tally::new(0);
+        let mut tally = LoadTally::new(0);
         tally.placed = 500;
-        assert!(compared(Mode::Batch, &tally, 500, 0, 0).good());
-        assert!(compared(Mode::Batch, &tally, 503, 0, 3).good());
-        assert!(!compared(Mode::Batch, &tally, 499, 0, 0).good());
-        assert!(!compared(Mode::Batch, &tally, 501, 0, 0).good());
+        assert!(compared(Workload::Batch, &tally, 500, 0, 0).passed());
+        assert!(compared(Workload::Batch, &tally, 503, 0, 3).passed());
+        assert!(!compared(Workload::Batch, &tally, 499, 0, 0).passed());
+        assert!(!compared(Workload::Batch, &tally, 501, 0, 0).passed());
     }
 
     #[test]
     fn a_grant_of_a_sold_out_item_fails_the_run() {
-        let mut tally = Tally::new(0);
-        assert!(compared(Mode::SoldOut, &tally, 0, 0, 0).good());
+        let mut tally = LoadTally::new(0);
+        assert!(compared(Workload::SoldOut, &tally, 0, 0, 0).passed());
         tally.placed = 1;
-        assert!(!compared(Mode::SoldOut, &tally, 1, 0, 0).good());
+        assert!(!compared(Workload::SoldOut, &tally, 1, 0, 0).passed());
     }
 
     #[test]
     fn a_life_cycle_is_judged_by_its_sales_and_what_is_still_open() {
-        let mut tally = Tally::new(0);
+        let mut tally = LoadTally::new(0);
         (tally.placed, tally.confirmed, tally.released) = (30, 19, 9);
-        assert!(compared(Mode::LifeCycle, &tally, 2, 19, 0).good());
-        assert!(!compared(Mode::LifeCycle, &tally, 2, 18, 0).good());
-        assert!(!compared(Mode::LifeCycle, &tally, 1, 19, 0).good());
+        assert!(compared(Workload::LifeCycle, &tally, 2, 19, 0).passed());
+        assert!(!compared(Workload::LifeCycle, &tally, 2, 18, 0).passed());
+        assert!(!compared(Workload::LifeCycle, &tally, 1, 19, 0).passed());
         tally.unknown_changes = 1;
-        assert!(compared(Mode::LifeCycle, &tally, 1, 20, 0).good());
+        assert!(compared(Workload::LifeCycle, &tally, 1, 20, 0).passed());
     }
 
     #[test]
     fn a_broken_sum_fails_the_run_whatever_the_books_say() {
         let audit = json!({"conserved": false, "total": 10, "held": 0, "sold": 0});
-        let mut verdict = Verdict { audit, ..Verdict::default() };
-        verdict.compare(Mode::Unary, &Tally::new(0));
-        assert!(!verdict.good());
+        let mut verdict = BenchVerdict { audit, ..BenchVerdict::default() };
+        verdict.compare(Workload::Unary, &LoadTally::new(0));
+        assert!(!verdict.passed());
     }
 }

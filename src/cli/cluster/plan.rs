@@ -12,22 +12,22 @@ use crate::cli::Failure;
 
 /// What is offered to the nodes, kept until all have it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Plan {
+pub(super) struct InitPlan {
     pub(super) cluster_id: String,
     pub(super) nodes: Vec<String>,
     pub(super) settings: ClusterSettings,
 }
 
 /// Reads the plan of an earlier run, or makes one and puts it on disk.
-pub(super) fn plan_of(
+pub(super) fn load_or_create(
     file: &Path,
     nodes: &[String],
     settings: ClusterSettings,
-) -> Result<Plan, Failure> {
-    let wrong = |words: String| Failure::Usage(format!("{}: {words}", file.display()));
+) -> Result<InitPlan, Failure> {
+    let wrong = |message: String| Failure::Usage(format!("{}: {message}", file.display()));
     if file.exists() {
         let text = std::fs::read_to_string(file).map_err(|e| wrong(e.to_string()))?;
-        let plan: Plan = serde_json::from_str(&text).map_err(|e| wrong(e.to_string()))?;
+        let plan: InitPlan = serde_json::from_str(&text).map_err(|e| wrong(e.to_string()))?;
         if plan.nodes != nodes || plan.settings.shards != settings.shards {
             return Err(wrong(format!(
                 "an earlier run offered {} with {} shards; run that again, or remove the file if \
@@ -39,7 +39,7 @@ pub(super) fn plan_of(
         return Ok(plan);
     }
     let cluster_id = format!("{:032x}", rand::random::<u128>());
-    let plan = Plan { cluster_id, nodes: nodes.to_vec(), settings };
+    let plan = InitPlan { cluster_id, nodes: nodes.to_vec(), settings };
     let text = serde_json::to_vec_pretty(&plan).map_err(|e| wrong(e.to_string()))?;
     let mut open = std::fs::OpenOptions::new();
     let mut written = open
@@ -54,7 +54,7 @@ pub(super) fn plan_of(
 
 #[cfg(test)]
 mod tests {
-    use super::super::{already_founded, settings};
+    use super::super::{existing_cluster, settings};
     use super::*;
     use crate::config::Cluster;
 
@@ -64,12 +64,12 @@ mod tests {
         let file = dir.path().join("plan.json");
         let nodes = ["http://a:1".to_owned()];
         let of = |shards| settings(Cluster { shards, ..Cluster::default() });
-        let first = plan_of(&file, &nodes, of(4)).expect("made");
-        let again = plan_of(&file, &nodes, of(4)).expect("read");
+        let first = load_or_create(&file, &nodes, of(4)).expect("made");
+        let again = load_or_create(&file, &nodes, of(4)).expect("read");
         assert_eq!(first, again);
         let known = [Some(first.cluster_id), None];
-        assert_eq!(already_founded(&known, true).expect("goes on"), None);
-        let other = plan_of(&file, &nodes, of(8)).expect_err("another number of shards");
+        assert_eq!(existing_cluster(&known, true).expect("goes on"), None);
+        let other = load_or_create(&file, &nodes, of(8)).expect_err("another number of shards");
         assert!(other.to_string().contains("earlier run"), "{other}");
     }
 }

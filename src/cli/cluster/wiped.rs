@@ -3,21 +3,22 @@
 
 use std::time::Duration;
 
-use super::View;
-use crate::cli::status::strays::{Told, others_known, place_of};
-use crate::cli::{Failure, Reach};
+use super::InitView;
+use crate::cli::status::strays::{NodeReply, address_of, other_known_urls};
+use crate::cli::{Failure, GlobalArgs};
 
 /// Refuses to found a cluster on a place that a cluster beyond these nodes counts as its own.
 ///
 /// # Errors
 ///
 /// [`Failure::Usage`] naming the command that brings the node back.
-pub(super) async fn refuse_members(reach: &Reach, nodes: &[String]) -> Result<(), Failure> {
-    let others = Told::by_all(reach, &others_known(reach, nodes), Duration::ZERO).await;
+pub(super) async fn refuse_members(global: &GlobalArgs, nodes: &[String]) -> Result<(), Failure> {
+    let others =
+        NodeReply::fetch_all(global, &other_known_urls(global, nodes), Duration::ZERO).await;
     for other in others {
-        let member = |url: &&String| Told::nothing(url).member_of(&other.view).is_some();
+        let member = |url: &&String| NodeReply::unasked(url).member_of(&other.view).is_some();
         let theirs: Vec<String> = nodes.iter().filter(member).cloned().collect();
-        let asked = Told::by_all(reach, &theirs, Duration::ZERO).await;
+        let asked = NodeReply::fetch_all(global, &theirs, Duration::ZERO).await;
         // Of those that have a cluster the founding itself says what is wrong.
         if let Some(empty) = asked.iter().find(|one| one.is_empty())
             && let Some(node) = empty.member_of(&other.view)
@@ -29,15 +30,16 @@ pub(super) async fn refuse_members(reach: &Reach, nodes: &[String]) -> Result<()
 }
 
 /// Finds an empty node at the place of a member that another of these nodes knows.
-pub(super) fn lost_member(nodes: &[String], views: &[Option<View>]) -> Option<Failure> {
-    let has_cluster = |view: &Option<View>| view.as_ref().is_some_and(|v| v.cluster_id.is_some());
+pub(super) fn lost_member(nodes: &[String], views: &[Option<InitView>]) -> Option<Failure> {
+    let has_cluster =
+        |view: &Option<InitView>| view.as_ref().is_some_and(|v| v.cluster_id.is_some());
     let empty = nodes.iter().zip(views).filter(|(_, view)| !has_cluster(view));
-    let empty: Vec<&str> = empty.map(|(url, _)| place_of(url)).collect();
+    let empty: Vec<&str> = empty.map(|(url, _)| address_of(url)).collect();
     nodes.iter().zip(views).filter_map(|(url, view)| Some((url, view.as_ref()?))).find_map(
         |(url, view)| {
             let lost_one =
                 view.nodes.iter().find(|node| empty.contains(&node.http_addr.as_str()))?;
-            Some(lost(&lost_one.http_addr, lost_one.id, place_of(url)))
+            Some(lost(&lost_one.http_addr, lost_one.id, address_of(url)))
         },
     )
 }
@@ -53,17 +55,18 @@ fn lost(at: &str, node: u64, other: &str) -> Failure {
 
 #[cfg(test)]
 mod tests {
-    use super::super::Seen;
+    use super::super::MemberAddress;
     use super::*;
 
     #[test]
     fn empty_node_among_members_is_named_with_the_command_that_brings_it_back() {
         let urls = ["http://h:1".to_owned(), "http://h:2/".to_owned()];
-        let nodes = [1, 2].map(|id| Seen { id, http_addr: format!("h:{id}") }).to_vec();
-        let member = View { cluster_id: Some("c".to_owned()), node: 1, nodes, ..View::default() };
-        for empty in [None, Some(View::default())] {
-            let words = lost_member(&urls, &[Some(member.clone()), empty]).expect("a failure");
-            assert!(words.to_string().contains("node replace 2 --url http://h:1"), "{words}");
+        let nodes = [1, 2].map(|id| MemberAddress { id, http_addr: format!("h:{id}") }).to_vec();
+        let member =
+            InitView { cluster_id: Some("c".to_owned()), node: 1, nodes, ..InitView::default() };
+        for empty in [None, Some(InitView::default())] {
+            let message = lost_member(&urls, &[Some(member.clone()), empty]).expect("a failure");
+            assert!(message.to_string().contains("node replace 2 --url http://h:1"), "{message}");
         }
         assert!(lost_member(&urls, &[Some(member.clone()), Some(member)]).is_none());
         assert!(lost_member(&urls, &[None, None]).is_none());

@@ -5,31 +5,34 @@ use std::time::Duration;
 use comfy_table::Table;
 use serde_json::Value;
 
-use super::sale::Told;
+use super::sale::SaleReport;
 use crate::cli::audit;
 use crate::cli::output::table;
 
 /// Shows what was asked, what was answered, and whether it adds up.
-pub(super) fn table_of(told: &Told, audited: &Value) -> Table {
-    let books = &told.books;
+pub(super) fn table_of(outcome: &SaleReport, audited: &Value) -> Table {
+    let tally = &outcome.tally;
     let mut shown = table(&[]);
     let mut row = |name: &str, value: String| {
         shown.add_row(vec![name.to_owned(), value]);
     };
-    row("the sale", format!("{} buyers, {} units, {}", told.buyers, told.units, span(told.took)));
-    let placed = format!("{} (units that came back are placed again)", books.placed);
+    row(
+        "the sale",
+        format!("{} buyers, {} units, {}", outcome.buyers, outcome.units, span(outcome.took)),
+    );
+    let placed = format!("{} (units that came back are placed again)", tally.placed);
     row("holds placed", placed);
-    row("  confirmed", books.confirmed.len().to_string());
-    row("  given back", books.released.to_string());
-    row("  walked away from", format!("{} (expired, and were sold again)", books.walked_away));
-    row("retries with the same key", format!("{} (each found its own hold)", books.retried));
-    for (reason, times) in &books.refused {
+    row("  confirmed", tally.confirmed.len().to_string());
+    row("  given back", tally.released.to_string());
+    row("  walked away from", format!("{} (expired, and were sold again)", tally.walked_away));
+    row("retries with the same key", format!("{} (each found its own hold)", tally.retried));
+    for (reason, times) in &tally.refused {
         row(&format!("refused: {reason}"), times.to_string());
     }
-    let unanswered = format!("{} / {} (nobody answered in time)", books.gave_up, books.unknown);
+    let unanswered = format!("{} / {} (nobody answered in time)", tally.gave_up, tally.unknown);
     row("gave up / unknown", unanswered);
-    row("a placement took", latencies(told));
-    match (told.killed, told.gap) {
+    row("a placement took", latencies(outcome));
+    match (outcome.killed, outcome.gap) {
         (Some(node), Some(gap)) => {
             row(&format!("kill -9 of node {node}"), format!("next grant after {}", span(gap)));
         }
@@ -39,18 +42,18 @@ pub(super) fn table_of(told: &Told, audited: &Value) -> Table {
     let sums = ["total", "available", "held", "sold"]
         .map(|name| format!("{} {name}", audit::sum(audited, name)));
     row("audit", sums.join(", "));
-    row("the laws", if audit::holds(audited) { "hold" } else { "ARE BROKEN" }.to_owned());
+    row("the laws", if audit::is_conserved(audited) { "hold" } else { "ARE BROKEN" }.to_owned());
     shown
 }
 
-fn latencies(told: &Told) -> String {
-    let times = &told.books.placing_us;
+fn latencies(outcome: &SaleReport) -> String {
+    let times = &outcome.tally.placing_us;
     format!(
         "p50 {}, p99 {}, max {}{}",
         span(Duration::from_micros(times.value_at_quantile(0.5))),
         span(Duration::from_micros(times.value_at_quantile(0.99))),
         span(Duration::from_micros(times.max())),
-        if told.killed.is_some() { " (with the kill)" } else { "" },
+        if outcome.killed.is_some() { " (with the kill)" } else { "" },
     )
 }
 

@@ -6,7 +6,7 @@ use serde_json::Value;
 use super::path;
 use crate::api::{LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX};
 use crate::cli::Failure;
-use crate::cli::output::{Voice, list_in, rows};
+use crate::cli::output::{Console, list_in, rows};
 use crate::client::Client;
 
 /// The page of adjustments to show.
@@ -24,14 +24,14 @@ pub(in crate::cli) struct ListAdjustments {
 }
 
 impl ListAdjustments {
-    pub(super) async fn run(self, client: &Client, voice: Voice) -> Result<(), Failure> {
+    pub(super) async fn run(self, client: &Client, console: Console) -> Result<(), Failure> {
         let cursor = self.cursor.map(|cursor| format!("&cursor={cursor}")).unwrap_or_default();
         let tail = format!("/adjustments?limit={}{cursor}", self.limit);
         let page = client.get(&path(&self.item, &tail)).await?.body;
         let columns = ["at", "delta", "set_total", "region", "reason"];
-        voice.data(&page, || rows(list_in(&page), &columns));
+        console.data(&page, || rows(list_in(&page), &columns));
         if let Some(cursor) = page.get("next_cursor").and_then(Value::as_str) {
-            voice.say(&format!("older adjustments follow: add --cursor {cursor}"));
+            console.message(&format!("older adjustments follow: add --cursor {cursor}"));
         }
         Ok(())
     }

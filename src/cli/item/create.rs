@@ -8,7 +8,7 @@ use http::Method;
 use serde_json::{Map, Value, json};
 
 use super::path;
-use crate::cli::output::Voice;
+use crate::cli::output::Console;
 use crate::cli::{Failure, repeatable};
 use crate::client::{CallError, Client};
 
@@ -26,7 +26,7 @@ const RULES: [(&str, &str); 7] = [
 /// Makes an item, or finds it as it was asked for.
 pub(super) async fn create(
     client: &Client,
-    voice: Voice,
+    console: Console,
     item: &str,
     asked: Map<String, Value>,
 ) -> Result<Value, Failure> {
@@ -34,14 +34,14 @@ pub(super) async fn create(
     match client.get(&path).await {
         // Making it waits until that has ended.
         Ok(found) if found.body["paused_reason"] == "deletion" => {
-            voice.say(&format!("{item} is being deleted: it is made anew after that"));
+            console.message(&format!("{item} is being deleted: it is made anew after that"));
         }
         Ok(found) => {
             let found = found.body;
-            if let Some(words) = difference(item, &asked, &found) {
-                return Err(Failure::Broken(words));
+            if let Some(message) = difference(item, &asked, &found) {
+                return Err(Failure::Broken(message));
             }
-            voice.say(&format!("{item} exists already, as asked: nothing was changed"));
+            console.message(&format!("{item} exists already, as asked: nothing was changed"));
             return Ok(found);
         }
         Err(CallError::Refused(problem)) if problem.slug == "not-found" => {}
@@ -50,7 +50,7 @@ pub(super) async fn create(
     let made = client.send(Method::PUT, &path, Some(&asked), None, client.deadline());
     let made = repeatable(made).await??;
     if made.status == 200 && !made.after_unanswered {
-        voice.say(&format!(
+        console.message(&format!(
             "note: somebody else created {item} at the same moment; its rules are now those that \
              you gave"
         ));
@@ -64,7 +64,7 @@ struct Difference {
     /// A line for each thing.
     lines: Vec<String>,
     /// What changes it.
-    helps: Vec<String>,
+    remedies: Vec<String>,
 }
 
 impl Difference {
@@ -76,12 +76,12 @@ impl Difference {
 
 /// Says what differs and what to do; `None` when all that was asked for is so already.
 fn difference(item: &str, asked: &Value, found: &Value) -> Option<String> {
-    let item = &crate::cli::output::advice::shell_word(item);
+    let item = &crate::cli::output::advice::shell_quote(item);
     let mut all = Difference::default();
     let number = |value: &Value| value.get("total").and_then(Value::as_i64);
     if let Some((asked, is)) = number(asked).zip(number(found)).filter(|(asked, is)| asked != is) {
         all.add("--total", &asked.to_string(), found.get("total"));
-        all.helps.push(format!("holdfast item adjust {item} --delta {}", asked - is));
+        all.remedies.push(format!("holdfast item adjust {item} --delta {}", asked - is));
     }
     compare_buckets(item, asked, found, &mut all);
     let mut set = String::new();
@@ -105,7 +105,7 @@ fn difference(item: &str, asked: &Value, found: &Value) -> Option<String> {
         }
     }
     if !set.is_empty() {
-        all.helps.push(format!("holdfast item set {item}{set}"));
+        all.remedies.push(format!("holdfast item set {item}{set}"));
     }
     if all.lines.is_empty() {
         return None;
@@ -114,7 +114,7 @@ fn difference(item: &str, asked: &Value, found: &Value) -> Option<String> {
         "refused: {item} exists already, and not as asked; nothing was changed:\n  {}\nTo change \
          it:\n  {}",
         all.lines.join("\n  "),
-        all.helps.join("\n  ")
+        all.remedies.join("\n  ")
     ))
 }
 
@@ -127,7 +127,7 @@ fn compare_buckets(item: &str, asked: &Value, found: &Value, all: &mut Differenc
             let all_in = if regions.len() > 1 { " in several regions" } else { "" };
             let is = format!("{has}{all_in}, and fixed for good");
             all.add("--buckets", &plain(wanted), Some(&json!(is)));
-            all.helps.push(format!(
+            all.remedies.push(format!(
                 "holdfast item regions {item} --set …   # a new region brings buckets of its own"
             ));
         }
@@ -139,7 +139,7 @@ fn compare_buckets(item: &str, asked: &Value, found: &Value, all: &mut Differenc
     let (wanted, has) = (names(wanted), names(&regions));
     if wanted != has {
         all.add("--region", &wanted.join(" "), Some(&json!(has.join(" "))));
-        all.helps.push(format!("holdfast item regions {item} --set …"));
+        all.remedies.push(format!("holdfast item regions {item} --set …"));
     }
 }
 
@@ -194,9 +194,9 @@ mod tests {
             (json!({"buckets": 4}), "--buckets 4: it is 1", "item regions x"),
             (json!({"regions": {"eu": {"quota": 100}}}), "--region eu=100:0:1", "item regions x"),
         ] {
-            let told = difference("x", &asked, &ticket()).expect("it differs");
-            assert!(told.contains(line) && told.contains(help), "{asked}: {told}");
-            assert!(told.contains("nothing was changed"), "{told}");
+            let response = difference("x", &asked, &ticket()).expect("it differs");
+            assert!(response.contains(line) && response.contains(help), "{asked}: {response}");
+            assert!(response.contains("nothing was changed"), "{response}");
         }
     }
 }

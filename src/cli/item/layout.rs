@@ -10,14 +10,14 @@ use serde_json::{Map, Value, json};
 
 use super::{path, quantity};
 use crate::cli::output::progress::spinner;
-use crate::cli::output::{Voice, members, table};
-use crate::cli::{Failure, under_key};
+use crate::cli::output::{Console, members, table};
+use crate::cli::{Failure, with_key};
 use crate::client::Client;
 use crate::collect::CollectTree;
 use crate::runtime::{now, sleep};
 
 /// How often a change under way is looked at.
-const FOLLOW_EVERY: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How wide the longest bar is, in characters.
 const BAR_WIDTH: u64 = 40;
 
@@ -98,17 +98,21 @@ pub(in crate::cli) fn region(text: &str) -> Result<(String, Value), String> {
 }
 
 impl LayoutVerb {
-    pub(in crate::cli) async fn run(self, client: &Client, voice: Voice) -> Result<(), Failure> {
+    pub(in crate::cli) async fn run(
+        self,
+        client: &Client,
+        console: Console,
+    ) -> Result<(), Failure> {
         match self {
             LayoutVerb::Layout { item } => {
                 let layout = read(client, &item).await?;
-                voice.data(&layout, || picture(&layout));
+                console.data(&layout, || buckets_table(&layout));
                 Ok(())
             }
             LayoutVerb::Transfer { item, from, to, quantity, key } => {
                 let Some(((from, to), quantity)) = from.zip(to).zip(quantity) else {
                     let done = client.get(&path(&item, "/transfers")).await?.body;
-                    voice.data(&done, || {
+                    console.data(&done, || {
                         let list = done.get("transfers").and_then(Value::as_array);
                         let list = list.map(Vec::as_slice).unwrap_or_default();
                         crate::cli::output::rows(list, &["from", "to", "sent", "accepted"])
@@ -119,9 +123,9 @@ impl LayoutVerb {
                 let body = json!({"from": from, "to": to, "quantity": quantity});
                 let (tail, within) = (path(&item, "/transfers"), client.deadline());
                 let sent = client.send(Method::POST, &tail, Some(&body), Some(&key), within);
-                let moved = under_key(&key, sent).await??.body;
-                voice.data(&moved, || members(&moved));
-                voice.say(&format!(
+                let moved = with_key(&key, sent).await??.body;
+                console.data(&moved, || members(&moved));
+                console.message(&format!(
                     "bucket {from} gave {quantity} to bucket {to} once under the key {key}; `sent` \
                      and `accepted` are all that ever went that way"
                 ));
@@ -131,11 +135,13 @@ impl LayoutVerb {
                 if set.is_empty() {
                     let layout = read(client, &item).await?;
                     let regions = layout.get("regions").cloned().unwrap_or_default();
-                    voice.data(&regions, || regions_table(&regions));
+                    console.data(&regions, || regions_table(&regions));
                     return Ok(());
                 }
-                let told = change(client, &item, set, dry_run, if_match).await?;
-                voice.data(&told, || if dry_run { members(&told) } else { picture(&told) });
+                let response = change(client, &item, set, dry_run, if_match).await?;
+                console.data(&response, || {
+                    if dry_run { members(&response) } else { buckets_table(&response) }
+                });
                 Ok(())
             }
         }
@@ -184,7 +190,7 @@ async fn follow(client: &Client, item: &str, layout: &Value) -> Result<Value, Fa
         if operation["state"] == json!("done") {
             break;
         }
-        sleep(FOLLOW_EVERY).await;
+        sleep(POLL_INTERVAL).await;
     }
     shown.finish_and_clear();
     read(client, item).await
@@ -217,7 +223,7 @@ fn list<'a>(layout: &'a Value, name: &str) -> &'a [Value] {
 }
 
 /// The buckets as bars.
-fn picture(layout: &Value) -> Table {
+fn buckets_table(layout: &Value) -> Table {
     let header = "█ sold  ▓ held  ░ free";
     let mut shown =
         table(&["bucket", "shard", "region", header, "sold", "held", "free", "on its way"]);
@@ -293,7 +299,7 @@ mod tests {
     #[test]
     fn picture_has_one_bar_a_bucket() {
         let bucket = |id: u64| json!({"id": id, "shard": 3, "region": "eu", "available": 5});
-        let text = picture(&json!({"buckets": [bucket(0), bucket(1)]})).to_string();
+        let text = buckets_table(&json!({"buckets": [bucket(0), bucket(1)]})).to_string();
         assert_eq!(text.matches(&"░".repeat(40)).count(), 2, "{text}");
     }
 }

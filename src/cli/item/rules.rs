@@ -5,11 +5,11 @@ use serde_json::{Map, Value, json};
 
 use super::{pair, quantity, whole_ms};
 use crate::api::Timestamp;
-use crate::cli::output::Voice;
+use crate::cli::output::Console;
 
 /// The rules of an item.
 #[derive(Debug, Args)]
-pub(in crate::cli) struct Rules {
+pub(in crate::cli) struct RuleArgs {
     /// Lifetime of a hold that names none, in ms.
     #[arg(long, value_name = "MS", value_parser = whole_ms)]
     ttl_ms: Option<u64>,
@@ -31,10 +31,10 @@ pub(in crate::cli) struct Rules {
         default_missing_value = "true")]
     buyer_required: Option<bool>,
     /// No hold before this moment: a time of any time zone, like 2026-12-23T10:00:00+01:00.
-    #[arg(long, value_name = "TIME", value_parser = moment)]
+    #[arg(long, value_name = "TIME", value_parser = timestamp)]
     opens_at: Option<Timestamp>,
     /// No hold from this moment on: a time of any time zone, like 2026-12-24T18:00:00Z.
-    #[arg(long, value_name = "TIME", value_parser = moment)]
+    #[arg(long, value_name = "TIME", value_parser = timestamp)]
     closes_at: Option<Timestamp>,
     /// Words of your own, `name=value`; may be given often.
     #[arg(long, value_name = "NAME=VALUE", value_parser = pair)]
@@ -42,11 +42,11 @@ pub(in crate::cli) struct Rules {
 }
 
 /// Reads a time as the API does.
-fn moment(text: &str) -> Result<Timestamp, String> {
+fn timestamp(text: &str) -> Result<Timestamp, String> {
     Timestamp::read(text).map_err(str::to_owned)
 }
 
-impl Rules {
+impl RuleArgs {
     /// Writes the rules that were named into a definition.
     pub(super) fn write_into(&self, definition: &mut Map<String, Value>) {
         let hold = [
@@ -61,8 +61,8 @@ impl Rules {
             ("closes_at", self.closes_at.map(|at| json!(at))),
         ];
         put_inner(definition, "sale", sale);
-        let words = self.metadata.iter().map(|(name, value)| (name.as_str(), Some(json!(value))));
-        put_inner(definition, "metadata", words);
+        let message = self.metadata.iter().map(|(name, value)| (name.as_str(), Some(json!(value))));
+        put_inner(definition, "metadata", message);
         if let Some(limit) = self.limit_per_buyer {
             definition.insert("limit_per_buyer".to_owned(), json!(limit));
         }
@@ -72,10 +72,10 @@ impl Rules {
     }
 
     /// Warns if these rules set a limit that holds without a buyer can bypass.
-    pub(super) fn warn_of_open_limit(&self, item: &Value, voice: Voice) {
+    pub(super) fn warn_of_open_limit(&self, item: &Value, console: Console) {
         let is_decided = self.buyer_required.is_some() || item["buyer_required"] == true;
         if self.limit_per_buyer.is_some() && !is_decided {
-            voice.say(
+            console.message(
                 "warning: holds without a buyer bypass --limit-per-buyer. To refuse them, run \
                  `holdfast item set` with --buyer-required",
             );
@@ -106,7 +106,7 @@ mod tests {
 
     #[test]
     fn a_changed_rule_leaves_its_neighbours_as_they_were() {
-        let rules = Rules {
+        let rules = RuleArgs {
             ttl_ms: Some(5),
             max_ttl_ms: None,
             max_extends: None,
@@ -126,14 +126,14 @@ mod tests {
 
     #[test]
     fn time_of_any_zone_is_sent_in_utc_and_a_wrong_one_is_shown_a_right_one() {
-        let sent = |text: &str| moment(text).map(|at| at.to_string());
+        let sent = |text: &str| timestamp(text).map(|at| at.to_string());
         let ten_in_paris = Ok("2026-12-23T09:00:00.000Z".to_owned());
         assert_eq!(sent("2026-12-23T10:00:00+01:00"), ten_in_paris);
         assert_eq!(sent("2026-12-23T09:00:00Z"), ten_in_paris);
         assert_eq!(sent("2026-12-23T03:30:00.000999-05:30"), ten_in_paris);
         for wrong in ["", "tomorrow", "2026-12-23", "2026-12-23T10:00:00", "1969-12-31T23:59:59Z"] {
-            let told = moment(wrong).expect_err(wrong);
-            assert!(told.contains("2026-12-23T10:00:00+01:00"), "{wrong}: {told}");
+            let response = timestamp(wrong).expect_err(wrong);
+            assert!(response.contains("2026-12-23T10:00:00+01:00"), "{wrong}: {response}");
         }
     }
 }

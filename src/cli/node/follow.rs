@@ -9,58 +9,58 @@ use comfy_table::Table;
 use serde_json::{Value, json};
 
 use crate::cli::output::progress::spinner;
-use crate::cli::output::{Voice, members, people_watch, rows};
-use crate::cli::{Failure, Reach};
+use crate::cli::output::{Console, is_interactive, members, rows};
+use crate::cli::{Failure, GlobalArgs};
 use crate::client::{CallError, Client, WAS_REMOVED};
 use crate::runtime::{now, sleep};
 
 /// How often an operation is looked at.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// How long nodes that cannot be connected to are tried before others are asked.
-const UNREACHABLE_WITHIN: Duration = Duration::from_secs(2);
+const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Whoever can tell how an operation stands.
-pub(super) struct Witnesses {
+pub(super) struct OperationWatcher {
     /// Who is asked: at first the nodes that were named.
     asked: Client,
     /// Who is asked when those cannot tell.
     others: Option<Client>,
 }
 
-impl Witnesses {
+impl OperationWatcher {
     /// Learns who else is a member, while somebody can tell.
-    pub(super) async fn find(reach: &Reach) -> Result<Witnesses, Failure> {
+    pub(super) async fn find(global: &GlobalArgs) -> Result<OperationWatcher, Failure> {
         let client = |nodes: &[String]| {
-            let mut config = reach.config_of(nodes);
-            config.unreachable_within = UNREACHABLE_WITHIN;
+            let mut config = global.client_config(nodes);
+            config.unreachable_within = UNREACHABLE_TIMEOUT;
             Client::new(config)
         };
-        let asked = client(&reach.url)?;
-        let told = match asked.get("/admin/v1/cluster").await {
-            Ok(told) => told.body,
+        let asked = client(&global.url)?;
+        let response = match asked.get("/admin/v1/cluster").await {
+            Ok(response) => response.body,
             Err(error @ CallError::Unavailable(_)) => return Err(error.into()),
             // Whoever gives the order is told what is wrong.
             Err(_) => Value::Null,
         };
-        let known = told["nodes"].as_array().into_iter().flatten();
+        let known = response["nodes"].as_array().into_iter().flatten();
         let known = known.filter_map(|node| node["http_addr"].as_str());
         let known = known.map(|address| format!("http://{address}"));
-        let others: Vec<String> = known.filter(|one| !reach.url.contains(one)).collect();
+        let others: Vec<String> = known.filter(|one| !global.url.contains(one)).collect();
         // An address that no URL can have is nobody to ask.
-        Ok(Witnesses { asked, others: client(&others).ok() })
+        Ok(OperationWatcher { asked, others: client(&others).ok() })
     }
 
     /// Asks how an operation stands.
-    async fn tell(&mut self, path: &str) -> Result<Value, CallError> {
+    async fn fetch(&mut self, path: &str) -> Result<Value, CallError> {
         let why = match self.asked.get(path).await {
             Err(CallError::Unavailable(why)) => why,
             answered => return Ok(answered?.body),
         };
         let Some(others) = self.others.take() else { return Err(CallError::Unavailable(why)) };
         match others.get(path).await {
-            Ok(told) => {
+            Ok(response) => {
                 self.others = Some(std::mem::replace(&mut self.asked, others));
-                Ok(told.body)
+                Ok(response.body)
             }
             Err(CallError::Unavailable(also)) => {
                 self.others = Some(others);
@@ -74,18 +74,20 @@ impl Witnesses {
     /// it was begun, where that is known.
     pub(super) async fn watch(
         mut self,
-        voice: Voice,
+        console: Console,
         operation: u64,
         mut last: Value,
         within: Duration,
     ) -> Result<(), Failure> {
         let (until, path) = (now() + within, format!("/admin/v1/operations/{operation}"));
         let bar = spinner("waiting for the cluster");
-        let (mut said, mut at) = (0, Value::Null);
+        let (mut printed, mut at) = (0, Value::Null);
         loop {
-            let told = match self.tell(&path).await {
-                Ok(told) => told,
-                Err(CallError::Unavailable(why)) if says_its_end(&why, &last) => ended(&last),
+            let response = match self.fetch(&path).await {
+                Ok(response) => response,
+                Err(CallError::Unavailable(why)) if confirms_removal(&why, &last) => {
+                    as_completed(&last)
+                }
                 // Nobody else is known, and this one never serves again.
                 Err(error @ CallError::Unavailable(_))
                     if self.others.is_none() && error.to_string().contains(WAS_REMOVED) =>
@@ -95,42 +97,42 @@ impl Witnesses {
                 // The cluster may have no leader for a moment, and the operation goes on.
                 Err(CallError::Unavailable(why)) if now() < until => {
                     bar.set_message(format!("no node could say how it stands: {why}"));
-                    sleep(LOOK_EVERY).await;
+                    sleep(POLL_INTERVAL).await;
                     continue;
                 }
                 Err(error) => return Err(error.into()),
             };
-            let steps = steps_of(&told);
+            let steps = steps_of(&response);
             let done = steps.iter().take_while(|step| step["state"] == "done").count();
-            for step in steps.iter().take(done).skip(said) {
-                bar.suspend(|| voice.say(&format!("done: {}", text(step, "title"))));
+            for step in steps.iter().take(done).skip(printed) {
+                bar.suspend(|| console.message(&format!("done: {}", text(step, "title"))));
             }
-            said = said.max(done);
+            printed = printed.max(done);
             let running = steps.iter().find(|step| step["state"] == "running");
             if let Some(step) = running {
-                let words = format!("{}: {}", text(step, "title"), text(step, "detail"));
+                let message = format!("{}: {}", text(step, "title"), text(step, "detail"));
                 // Who sees no moving display is told once for each step.
-                if !people_watch() && at != step["step"] {
-                    voice.say(&format!("now: {}", words.trim_end_matches(": ")));
+                if !is_interactive() && at != step["step"] {
+                    console.message(&format!("now: {}", message.trim_end_matches(": ")));
                 }
                 at = step["step"].clone();
-                bar.set_message(words);
+                bar.set_message(message);
             }
-            match text(&told, "state") {
+            match text(&response, "state") {
                 "done" => {
                     bar.finish_and_clear();
-                    let note = text(&told, "note");
+                    let note = text(&response, "note");
                     if !note.is_empty() && !steps.iter().any(|step| step["title"] == note) {
-                        voice.say(note);
+                        console.message(note);
                     }
-                    voice.data(&told, || shown_steps(&told, &steps));
+                    console.data(&response, || shown_steps(&response, &steps));
                     return Ok(());
                 }
                 "cancelled" => {
                     bar.finish_and_clear();
-                    let note = text(&told, "note");
-                    let words = format!("operation {operation} was given up: {note}");
-                    return Err(Failure::Broken(words));
+                    let note = text(&response, "note");
+                    let message = format!("operation {operation} was given up: {note}");
+                    return Err(Failure::Broken(message));
                 }
                 _ => {}
             }
@@ -138,7 +140,7 @@ impl Witnesses {
                 bar.finish_and_clear();
                 let at = match running.map(|step| text(step, "detail")) {
                     None => "it has not begun",
-                    Some("") if text(&told, "state") == "queued" => "it waits for its turn",
+                    Some("") if text(&response, "state") == "queued" => "it waits for its turn",
                     Some("") => "it has begun",
                     Some(detail) => detail,
                 };
@@ -147,8 +149,8 @@ impl Witnesses {
                      {operation}`"
                 )));
             }
-            last = told;
-            sleep(LOOK_EVERY).await;
+            last = response;
+            sleep(POLL_INTERVAL).await;
         }
     }
 }
@@ -158,7 +160,7 @@ fn text<'a>(value: &'a Value, name: &str) -> &'a str {
 }
 
 /// Whether the only nodes that answer say that the one which an operation takes out was removed.
-fn says_its_end(why: &str, last: &Value) -> bool {
+fn confirms_removal(why: &str, last: &Value) -> bool {
     let leaver = match text(last, "kind") {
         "remove" => last["node"].as_u64(),
         "replace" => last["replaces"].as_u64(),
@@ -168,35 +170,35 @@ fn says_its_end(why: &str, last: &Value) -> bool {
 }
 
 /// An operation whose last step has been seen from the other side.
-fn ended(last: &Value) -> Value {
-    let mut told = last.clone();
-    for step in told["steps"].as_array_mut().into_iter().flatten() {
+fn as_completed(last: &Value) -> Value {
+    let mut response = last.clone();
+    for step in response["steps"].as_array_mut().into_iter().flatten() {
         step["state"] = json!("done");
     }
-    told["state"] = json!("done");
-    told["note"] =
+    response["state"] = json!("done");
+    response["note"] =
         json!("the node that was taken out says so itself; no other node could be asked");
-    told
+    response
 }
 
 /// The steps of an operation. Of telling a node that it was removed the note says what came of it.
-fn steps_of(told: &Value) -> Vec<Value> {
-    let mut steps = told["steps"].as_array().cloned().unwrap_or_default();
-    let note = text(told, "note");
-    let tell = steps.iter_mut().find(|step| step["step"] == "tell" && step["state"] == "done");
-    if let Some(tell) = tell.filter(|_| !note.is_empty()) {
-        tell["title"] = json!(note);
+fn steps_of(response: &Value) -> Vec<Value> {
+    let mut steps = response["steps"].as_array().cloned().unwrap_or_default();
+    let note = text(response, "note");
+    let notify = steps.iter_mut().find(|step| step["step"] == "tell" && step["state"] == "done");
+    if let Some(notify) = notify.filter(|_| !note.is_empty()) {
+        notify["title"] = json!(note);
     }
     steps
 }
 
 /// The steps of an operation that is done; what it was, when it had none.
-fn shown_steps(told: &Value, steps: &[Value]) -> Table {
+fn shown_steps(response: &Value, steps: &[Value]) -> Table {
     if !steps.is_empty() {
         return rows(steps, &["step", "state", "title"]);
     }
-    let kind = text(told, "kind");
-    members(&json!({"done": format!("{kind} of node {}", told["node"])}))
+    let kind = text(response, "kind");
+    members(&json!({"done": format!("{kind} of node {}", response["node"])}))
 }
 
 #[cfg(test)]
@@ -208,7 +210,7 @@ mod tests {
     fn word_of_a_removed_node_ends_its_own_removal_and_no_other() {
         let why =
             format!("this node takes no part: {}", crate::membership::removal_message(NodeId(3)));
-        let says = |last: Value| says_its_end(&why, &last);
+        let says = |last: Value| confirms_removal(&why, &last);
         assert!(says(json!({"kind": "remove", "node": 3})));
         assert!(says(json!({"kind": "replace", "node": 4, "replaces": 3})));
         assert!(!says(json!({"kind": "remove", "node": 33})));
@@ -228,8 +230,8 @@ mod tests {
 
     #[test]
     fn an_operation_without_steps_is_shown_as_done_and_not_as_an_empty_table() {
-        let told = json!({"kind": "undrain", "node": 2, "steps": []});
-        let shown = shown_steps(&told, &[]).to_string();
+        let response = json!({"kind": "undrain", "node": 2, "steps": []});
+        let shown = shown_steps(&response, &[]).to_string();
         assert!(shown.contains("undrain of node 2"), "{shown}");
     }
 }

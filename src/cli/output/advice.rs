@@ -6,14 +6,14 @@ use serde_json::Value;
 use crate::client::Problem;
 
 /// Says what was refused and what helps.
-pub(in crate::cli) fn spoken(problem: &Problem) -> String {
-    let words = in_own_words(problem).unwrap_or_else(|| problem.detail.clone());
-    let words = words.trim_end();
-    if words.is_empty() { problem.to_string() } else { format!("{}: {words}", problem.slug) }
+pub(in crate::cli) fn describe(problem: &Problem) -> String {
+    let message = cli_detail(problem).unwrap_or_else(|| problem.detail.clone());
+    let message = message.trim_end();
+    if message.is_empty() { problem.to_string() } else { format!("{}: {message}", problem.slug) }
 }
 
 /// Quotes a name for a command line that the user may paste into a shell.
-pub(in crate::cli) fn shell_word(name: &str) -> String {
+pub(in crate::cli) fn shell_quote(name: &str) -> String {
     if name.chars().all(|c| c.is_alphanumeric() || "-_.,:/@+%".contains(c)) {
         return name.to_owned();
     }
@@ -21,10 +21,10 @@ pub(in crate::cli) fn shell_word(name: &str) -> String {
 }
 
 /// The words for problems whose detail speaks of HTTP.
-fn in_own_words(problem: &Problem) -> Option<String> {
+fn cli_detail(problem: &Problem) -> Option<String> {
     let number = |name: &str| problem.members.get(name).and_then(Value::as_u64);
     let text = |name: &str| problem.members.get(name).and_then(Value::as_str);
-    let words = match problem.slug.as_str() {
+    let message = match problem.slug.as_str() {
         "use-adjustments" => format!(
             "the item exists, and its total is {}. Change the total with `holdfast item adjust`, \
              and the rules with `holdfast item set`.",
@@ -64,7 +64,7 @@ fn in_own_words(problem: &Problem) -> Option<String> {
         ),
         _ => return None,
     };
-    Some(words)
+    Some(message)
 }
 
 #[cfg(test)]
@@ -81,32 +81,32 @@ mod tests {
 
     #[test]
     fn a_refusal_names_verbs_and_flags_where_the_api_names_paths() {
-        let words = spoken(&problem("hold-confirmed", json!({})));
-        assert!(words.contains("hold return") && !words.contains("POST"), "{words}");
-        let words = spoken(&problem("use-adjustments", json!({"total": 7})));
-        assert!(words.contains("7") && words.contains("item adjust"), "{words}");
-        let words = spoken(&problem("hold-expired", json!({"expired_at": "then"})));
-        assert!(words.contains("--reacquire") && words.contains("then"), "{words}");
+        let message = describe(&problem("hold-confirmed", json!({})));
+        assert!(message.contains("hold return") && !message.contains("POST"), "{message}");
+        let message = describe(&problem("use-adjustments", json!({"total": 7})));
+        assert!(message.contains("7") && message.contains("item adjust"), "{message}");
+        let message = describe(&problem("hold-expired", json!({"expired_at": "then"})));
+        assert!(message.contains("--reacquire") && message.contains("then"), "{message}");
     }
 
     #[test]
     fn name_in_a_suggested_command_is_one_shell_word() {
-        assert_eq!(shell_word("Größe-M/1"), "Größe-M/1");
-        assert_eq!(shell_word("it's $5"), r"'it'\''s $5'");
+        assert_eq!(shell_quote("Größe-M/1"), "Größe-M/1");
+        assert_eq!(shell_quote("it's $5"), r"'it'\''s $5'");
     }
 
     #[test]
     fn every_field_that_breaks_a_rule_has_a_line() {
         let errors = json!([{"field": "total", "rule": "is required"},
             {"field": "hold.ttl_ms", "rule": "is at most 5"}]);
-        let words = spoken(&problem("validation", json!({ "errors": errors })));
+        let message = describe(&problem("validation", json!({ "errors": errors })));
         let expected = "2 fields break a rule:\n  total: is required\n  hold.ttl_ms: is at most 5";
-        assert_eq!(words, format!("validation: {expected}"));
+        assert_eq!(message, format!("validation: {expected}"));
     }
 
     #[test]
     fn a_problem_without_its_figures_keeps_the_words_of_the_cluster() {
-        let words = spoken(&problem("use-adjustments", json!({})));
-        assert_eq!(words, "use-adjustments: POST to …/return");
+        let message = describe(&problem("use-adjustments", json!({})));
+        assert_eq!(message, "use-adjustments: POST to …/return");
     }
 }

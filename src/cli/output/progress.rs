@@ -4,37 +4,37 @@ use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
-use super::people_watch;
+use super::is_interactive;
 
 /// How often a moving display is drawn anew.
 const TICK: Duration = Duration::from_millis(120);
 
 /// Shows that something of unknown length goes on.
-pub(in crate::cli) fn spinner(words: impl Into<String>) -> ProgressBar {
-    let bar = hidden_unless_watched(ProgressBar::no_length());
+pub(in crate::cli) fn spinner(message: impl Into<String>) -> ProgressBar {
+    let bar = hide_unless_interactive(ProgressBar::no_length());
     bar.set_style(
         ProgressStyle::with_template("{spinner:.cyan} {msg}").expect("the template is constant"),
     );
-    bar.set_message(words.into());
-    if people_watch() {
+    bar.set_message(message.into());
+    if is_interactive() {
         bar.enable_steady_tick(TICK);
     }
     bar
 }
 
 /// Shows how much of a known length is done.
-pub(in crate::cli) fn bar(length: u64, words: impl Into<String>) -> ProgressBar {
-    let bar = hidden_unless_watched(ProgressBar::new(length));
+pub(in crate::cli) fn bar(length: u64, message: impl Into<String>) -> ProgressBar {
+    let bar = hide_unless_interactive(ProgressBar::new(length));
     bar.set_style(
         ProgressStyle::with_template("{bar:32.cyan/dim} {pos}/{len}  {msg}")
             .expect("the template is constant"),
     );
-    bar.set_message(words.into());
+    bar.set_message(message.into());
     bar
 }
 
-fn hidden_unless_watched(bar: ProgressBar) -> ProgressBar {
-    if !people_watch() {
+fn hide_unless_interactive(bar: ProgressBar) -> ProgressBar {
+    if !is_interactive() {
         bar.set_draw_target(ProgressDrawTarget::hidden());
     }
     bar

@@ -2,7 +2,7 @@
 
 use std::io::{BufRead, IsTerminal, Read, Write};
 
-use super::{Voice, people_watch};
+use super::{Console, is_interactive};
 use crate::cli::Failure;
 
 /// The longest answer that is read, in bytes: a terminal's line.
@@ -13,9 +13,9 @@ const ANSWER_BYTES_MAX: u64 = 4_096;
 /// # Errors
 ///
 /// [`Failure::Usage`] for any other answer, and for the end of the input.
-pub(in crate::cli) fn confirm(voice: Voice, question: &str) -> Result<(), Failure> {
+pub(in crate::cli) fn confirm(console: Console, question: &str) -> Result<(), Failure> {
     let input = std::io::stdin();
-    if voice.is_json() || !input.is_terminal() || !people_watch() {
+    if console.is_json() || !input.is_terminal() || !is_interactive() {
         return Ok(());
     }
     write!(std::io::stderr(), "{question} [y/N] ")?;

@@ -2,7 +2,7 @@
 
 use comfy_table::{ColumnConstraint, Table, Width};
 
-use super::{WIDTH_MAX, plain, table};
+use super::{WIDTH_MAX, escape_controls, table};
 
 /// A cell up to this wide stays on one line, in terminal columns.
 const UNWRAPPED_MAX: usize = 24;
@@ -25,7 +25,8 @@ struct TextColumn {
 impl TextColumn {
     fn of(whole: &Table, index: usize) -> TextColumn {
         let rows = whole.header().into_iter().chain(whole.row_iter());
-        let cells = rows.map(|row| row.cell_iter().nth(index).map(|cell| plain(&cell.content())));
+        let cells =
+            rows.map(|row| row.cell_iter().nth(index).map(|cell| escape_controls(&cell.content())));
         let cells: Vec<String> = cells.map(Option::unwrap_or_default).collect();
         let width_max = widest(cells.iter().map(String::as_str));
         let word = widest(cells.iter().flat_map(|cell| cell.split(' ')));
@@ -90,7 +91,7 @@ fn render(columns: &[&TextColumn], has_header: bool, width: usize) -> String {
 pub(in crate::cli) fn wrap(text: &str, indent: usize, terminal: Option<usize>) -> String {
     let width = terminal.unwrap_or(usize::MAX);
     let mut lines = Vec::new();
-    for paragraph in plain(text).lines() {
+    for paragraph in escape_controls(text).lines() {
         let mut line = String::new();
         for word in paragraph.split_inclusive(' ') {
             let used = line.chars().count();

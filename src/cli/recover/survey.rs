@@ -9,8 +9,8 @@ use std::time::Duration;
 use futures_util::future::{join_all, join3};
 use serde::{Deserialize, Serialize};
 
-use crate::cli::Reach;
-use crate::cli::output::plain;
+use crate::cli::GlobalArgs;
+use crate::cli::output::escape_controls;
 use crate::cli::status::discovery;
 use crate::client::{Outgoing, Tcp, Transport};
 use crate::collect::CollectTree;
@@ -19,7 +19,7 @@ use crate::ledger::NodeId;
 use crate::offline::recover::{ClusterRecovery, RecoverOverrides, RecoveryPlan};
 
 /// How long a peer port may take to answer.
-const PEER_WITHIN: Duration = Duration::from_secs(2);
+const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The parts of `GET /admin/v1/cluster` that decide about a recovery.
 #[derive(Debug, Default, Deserialize)]
@@ -57,11 +57,12 @@ pub(super) struct Survey {
 
 impl Survey {
     /// Asks both ports of every member on record, and the members that those name.
-    pub(super) async fn take(recovery: &ClusterRecovery, reach: &Reach) -> Survey {
+    pub(super) async fn take(recovery: &ClusterRecovery, global: &GlobalArgs) -> Survey {
         let (members, left) = (recovery.members(), recovery.left());
         let urls = members.iter().map(|member| format!("http://{}", member.http_addr)).collect();
-        let http = discovery::ask_members(reach, Some(&left.cluster_id), urls, &[], Duration::ZERO);
-        let peers = members.iter().map(|member| recovery.peer_answers(member, PEER_WITHIN));
+        let http =
+            discovery::ask_members(global, Some(&left.cluster_id), urls, &[], Duration::ZERO);
+        let peers = members.iter().map(|member| recovery.peer_answers(member, PEER_TIMEOUT));
         let loading = join_all(members.iter().map(|member| is_loading(&member.http_addr)));
         let (http, peers, loading) = join3(http, join_all(peers), loading).await;
         let mut survey = Survey::default();
@@ -112,7 +113,7 @@ impl Survey {
 
     /// Lists the answers, for people.
     pub(super) fn report(&self) -> String {
-        let line = |(at, answer)| format!("\n  {}", plain(&format!("{at}: {answer}")));
+        let line = |(at, answer)| format!("\n  {}", escape_controls(&format!("{at}: {answer}")));
         let lines: String = self.answers.iter().map(line).collect();
         format!("The old cluster's addresses:{}", if lines.is_empty() { " none" } else { &lines })
     }
@@ -182,7 +183,7 @@ async fn is_loading(http_addr: &str) -> bool {
         headers: http::HeaderMap::new(),
         body: bytes::Bytes::new(),
     };
-    let answer = Tcp::new().send(request, crate::runtime::now() + PEER_WITHIN).await;
+    let answer = Tcp::new().send(request, crate::runtime::now() + PEER_TIMEOUT).await;
     answer.is_ok_and(|answer| String::from_utf8_lossy(&answer.body).contains(LOADING))
 }
 

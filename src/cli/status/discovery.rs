@@ -6,8 +6,8 @@ use std::time::Duration;
 use serde_json::Value;
 
 use super::list;
-use super::strays::{Told, place_of};
-use crate::cli::Reach;
+use super::strays::{NodeReply, address_of};
+use crate::cli::GlobalArgs;
 use crate::collect::CollectTree;
 
 /// The most addresses that one search asks: several times the largest cluster.
@@ -18,7 +18,7 @@ const LOCAL_CLUSTER: [&str; 3] = ["127.0.0.1:7101", "127.0.0.1:7102", "127.0.0.1
 
 /// Returns the URLs of the documented local cluster's other nodes, if `urls` names one of them.
 pub(super) fn local_siblings(urls: &[String]) -> Vec<String> {
-    let is_named = |address: &&str| urls.iter().any(|url| place_of(url) == *address);
+    let is_named = |address: &&str| urls.iter().any(|url| address_of(url) == *address);
     if !LOCAL_CLUSTER.iter().any(is_named) {
         return Vec::new();
     }
@@ -35,17 +35,17 @@ pub(super) fn members_of(view: &Value) -> Vec<String> {
 /// Asks `urls`, then every further member that a node of this cluster names. Each address is asked
 /// once, and none of `skipped`. A closed port is retried for as long as `patience` lasts.
 pub(in crate::cli) async fn ask_members(
-    reach: &Reach,
+    global: &GlobalArgs,
     cluster_id: Option<&str>,
     mut urls: Vec<String>,
     skipped: &[&str],
     patience: Duration,
-) -> Vec<Told> {
+) -> Vec<NodeReply> {
     let mut asked: BTreeSet<String> = skipped.iter().map(|at| (*at).to_owned()).collect_tree();
     let mut answers = Vec::new();
     while !urls.is_empty() {
-        urls.retain(|url| asked.len() < ADDRESSES_MAX && asked.insert(place_of(url).to_owned()));
-        let round = Told::by_all(reach, &urls, patience).await;
+        urls.retain(|url| asked.len() < ADDRESSES_MAX && asked.insert(address_of(url).to_owned()));
+        let round = NodeReply::fetch_all(global, &urls, patience).await;
         let ours = round.iter().filter(|one| one.view["cluster_id"].as_str() == cluster_id);
         urls = ours.flat_map(|one| members_of(&one.view)).collect();
         answers.extend(round);

@@ -5,67 +5,68 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::discovery::{ask_members, local_siblings, members_of};
-use super::strays::{self, Told, others_known, place_of};
-use super::{OTHERS_WITHIN, all_troubles, ill_shards, is_absent, list, takes_part};
-use crate::cli::{Failure, Reach};
+use super::strays::{self, NodeReply, address_of, other_known_urls};
+use super::{VIEW_TIMEOUT, all_troubles, is_absent, list, takes_part, unavailable_shards};
+use crate::cli::{Failure, GlobalArgs};
 
 /// The state of the cluster at one moment.
-pub(super) struct Seen {
+pub(super) struct ClusterPoll {
     /// The view to show: a named node's, unless another member sees more shards serve.
     pub(super) cluster: Value,
     /// That view, then those of the other members that answer.
     pub(super) views: Vec<Value>,
     pub(super) troubles: Vec<Value>,
     /// The view is not from a named node: each of them is down, empty or stale.
-    pub(super) told_by_another: bool,
+    pub(super) from_other_member: bool,
 }
 
-impl Seen {
-    pub(super) async fn now(reach: &Reach) -> Result<Seen, Failure> {
-        let (first, named) = first_contact(reach).await?;
+impl ClusterPoll {
+    pub(super) async fn fetch(global: &GlobalArgs) -> Result<ClusterPoll, Failure> {
+        let (first, named) = first_contact(global).await?;
         let (id, own) = (first["cluster_id"].as_str(), first["http_addr"].as_str());
         let urls = members_of(&first);
-        let answered = ask_members(reach, id, urls, own.as_slice(), OTHERS_WITHIN).await;
-        let (others, strays) = strays::part(&first, answered, &named);
+        let answered = ask_members(global, id, urls, own.as_slice(), VIEW_TIMEOUT).await;
+        let (others, strays) = strays::partition(&first, answered, &named);
         let mut views: Vec<Value> = std::iter::once(first).chain(others).collect();
         let is_named = |view: &Value| {
             let is_same =
-                |one: &Told| ["cluster_id", "node"].iter().all(|k| one.view[k] == view[k]);
+                |one: &NodeReply| ["cluster_id", "node"].iter().all(|k| one.view[k] == view[k]);
             named.iter().any(is_same)
         };
         let best = (0..views.len())
             .filter(|at| takes_part(&views[*at]) && !list(&views[*at], "shards").is_empty())
-            .min_by_key(|at| (ill_shards(&views[*at]).len(), !is_named(&views[*at])));
+            .min_by_key(|at| (unavailable_shards(&views[*at]).len(), !is_named(&views[*at])));
         views.swap(0, best.unwrap_or(0));
         let mut cluster = views[0].clone();
         if let Some(members) = cluster.as_object_mut().filter(|_| !strays.is_empty()) {
             members.insert("strays".to_owned(), Value::Array(strays));
         }
         let troubles = all_troubles(&cluster, &views);
-        Ok(Seen { told_by_another: !is_named(&cluster), cluster, views, troubles })
+        Ok(ClusterPoll { from_other_member: !is_named(&cluster), cluster, views, troubles })
     }
 
-    pub(super) fn is_worth_another_look(&self) -> bool {
+    pub(super) fn needs_second_poll(&self) -> bool {
         takes_part(&self.cluster)
-            && !(self.troubles.is_empty() && ill_shards(&self.cluster).is_empty())
+            && !(self.troubles.is_empty() && unavailable_shards(&self.cluster).is_empty())
     }
 }
 
 /// Returns a view to begin with, and the answers of the nodes that `--url` names.
-async fn first_contact(reach: &Reach) -> Result<(Value, Vec<Told>), Failure> {
-    let mut named = match reach.url.as_slice() {
+async fn first_contact(global: &GlobalArgs) -> Result<(Value, Vec<NodeReply>), Failure> {
+    let mut named = match global.url.as_slice() {
         [_] => Vec::new(),
-        several => Told::by_all(reach, several, OTHERS_WITHIN).await,
+        several => NodeReply::fetch_all(global, several, VIEW_TIMEOUT).await,
     };
     if named.is_empty() {
-        let silent: Vec<Told> = reach.url.iter().map(|url| Told::nothing(url)).collect();
-        match reach.impatient_client()?.get("/admin/v1/cluster").await {
+        let silent: Vec<NodeReply> = global.url.iter().map(|url| NodeReply::unasked(url)).collect();
+        match global.impatient_client()?.get("/admin/v1/cluster").await {
             Ok(answer) => {
-                let at = reach.url.first().map(|url| place_of(url)).unwrap_or_default().to_owned();
-                named.push(Told { at, view: answer.body });
+                let at =
+                    global.url.first().map(|url| address_of(url)).unwrap_or_default().to_owned();
+                named.push(NodeReply { at, view: answer.body });
             }
             Err(error) => {
-                let view = cluster_of(reach, &silent, &local_siblings(&reach.url)).await;
+                let view = cluster_of(global, &silent, &local_siblings(&global.url)).await;
                 return view.map(|view| (view, named)).ok_or_else(|| with_next_steps(error.into()));
             }
         }
@@ -73,15 +74,17 @@ async fn first_contact(reach: &Reach) -> Result<(Value, Vec<Told>), Failure> {
     let best = named.iter().find(|one| takes_part(&one.view)).or(named.first());
     let mut view = best.map(|one| one.view.clone()).unwrap_or_default();
     if is_absent(view.get("cluster_id")) {
-        view = cluster_of(reach, &named, &others_known(reach, &reach.url)).await.unwrap_or(view);
+        view = cluster_of(global, &named, &other_known_urls(global, &global.url))
+            .await
+            .unwrap_or(view);
     }
     Ok((view, named))
 }
 
 /// Looks at `urls` for a cluster that lists one of these nodes as a member.
-async fn cluster_of(reach: &Reach, nodes: &[Told], urls: &[String]) -> Option<Value> {
-    let others = Told::by_all(reach, urls, Duration::ZERO).await;
-    let lists = |other: &Told| nodes.iter().any(|one| one.member_of(&other.view).is_some());
+async fn cluster_of(global: &GlobalArgs, nodes: &[NodeReply], urls: &[String]) -> Option<Value> {
+    let others = NodeReply::fetch_all(global, urls, Duration::ZERO).await;
+    let lists = |other: &NodeReply| nodes.iter().any(|one| one.member_of(&other.view).is_some());
     others.into_iter().find(|other| takes_part(&other.view) && lists(other)).map(|one| one.view)
 }
 
@@ -97,7 +100,7 @@ fn with_next_steps(failure: Failure) -> Failure {
 
 /// Returns whether a node misses a quorum or a leader that the shown view has.
 pub(super) fn is_stale(cluster: &Value, view: &Value) -> bool {
-    takes_part(view) && ill_shards(view).len() > ill_shards(cluster).len()
+    takes_part(view) && unavailable_shards(view).len() > unavailable_shards(cluster).len()
 }
 
 /// Describes a stale node as a trouble.

@@ -12,41 +12,41 @@ use clap::Parser;
 use serde_json::{Value, json};
 
 use super::discovery::local_siblings;
-use super::{OTHERS_WITHIN, is_absent, list, number};
-use crate::cli::{CommandLine, Reach};
+use super::{VIEW_TIMEOUT, is_absent, list, number};
+use crate::cli::{CommandLine, GlobalArgs};
 use crate::client::Client;
 use crate::collect::CollectTree;
 
 /// What a node told of itself and its cluster.
 #[derive(Debug, Clone)]
-pub(in crate::cli) struct Told {
+pub(in crate::cli) struct NodeReply {
     /// Where it was asked, `host:port`.
     pub(in crate::cli) at: String,
     /// Its view of the cluster.
     pub(in crate::cli) view: Value,
 }
 
-impl Told {
+impl NodeReply {
     /// Asks every one of these at once, and those where nobody listens again for as long as
     /// `patience` lasts. Those that do not answer soon are left out.
-    pub(in crate::cli) async fn by_all(
-        reach: &Reach,
+    pub(in crate::cli) async fn fetch_all(
+        global: &GlobalArgs,
         urls: &[String],
         patience: Duration,
-    ) -> Vec<Told> {
+    ) -> Vec<NodeReply> {
         let asked = urls.iter().map(|url| async move {
-            let mut config = reach.config_of(std::slice::from_ref(url));
-            config.operation_within = OTHERS_WITHIN;
+            let mut config = global.client_config(std::slice::from_ref(url));
+            config.operation_within = VIEW_TIMEOUT;
             config.unreachable_within = patience;
             let view = Client::new(config).ok()?.get("/admin/v1/cluster").await.ok()?.body;
-            Some(Told { at: place_of(url).to_owned(), view })
+            Some(NodeReply { at: address_of(url).to_owned(), view })
         });
         futures_util::future::join_all(asked).await.into_iter().flatten().collect()
     }
 
     /// A node that was not asked yet.
-    pub(in crate::cli) fn nothing(url: &str) -> Told {
-        Told { at: place_of(url).to_owned(), view: Value::Null }
+    pub(in crate::cli) fn unasked(url: &str) -> NodeReply {
+        NodeReply { at: address_of(url).to_owned(), view: Value::Null }
     }
 
     /// Tells whether it belongs to no cluster, and to none that it had to leave.
@@ -60,30 +60,30 @@ impl Told {
         // Every machine has a 127.0.0.1 of its own.
         let own = Some(own).filter(|own| is_local(&self.at) || !is_local(own));
         let has_it = |node: &&Value| {
-            let place = node.get("http_addr").and_then(Value::as_str).unwrap_or_default();
-            !place.is_empty() && (place == self.at || Some(place) == own)
+            let address = node.get("http_addr").and_then(Value::as_str).unwrap_or_default();
+            !address.is_empty() && (address == self.at || Some(address) == own)
         };
         list(cluster, "nodes").iter().find(has_it).and_then(|node| number(node, "id"))
     }
 }
 
 /// `host:port` of a base URL.
-pub(in crate::cli) fn place_of(url: &str) -> &str {
+pub(in crate::cli) fn address_of(url: &str) -> &str {
     url.trim_start_matches("http://").trim_end_matches('/')
 }
 
-fn is_local(place: &str) -> bool {
-    ["127.", "localhost:", "[::1]:"].iter().any(|local| place.starts_with(local))
+fn is_local(address: &str) -> bool {
+    ["127.", "localhost:", "[::1]:"].iter().any(|local| address.starts_with(local))
 }
 
 /// The nodes that are known here beyond these: those of `--url`, those that a command without
 /// it asks, and the rest of the documented local cluster.
-pub(in crate::cli) fn others_known(reach: &Reach, but: &[String]) -> Vec<String> {
-    let usual = CommandLine::try_parse_from(["holdfast", "status"]);
-    let usual = usual.map(|line| line.reach.url).unwrap_or_default();
+pub(in crate::cli) fn other_known_urls(global: &GlobalArgs, excluded: &[String]) -> Vec<String> {
+    let defaults = CommandLine::try_parse_from(["holdfast", "status"]);
+    let defaults = defaults.map(|line| line.global.url).unwrap_or_default();
     let mut others: Vec<String> = Vec::new();
-    for url in reach.url.iter().chain(&usual).chain(&local_siblings(but)) {
-        let known = but.iter().chain(&others).any(|one| place_of(one) == place_of(url));
+    for url in global.url.iter().chain(&defaults).chain(&local_siblings(excluded)) {
+        let known = excluded.iter().chain(&others).any(|one| address_of(one) == address_of(url));
         if !known {
             others.push(url.clone());
         }
@@ -93,15 +93,16 @@ pub(in crate::cli) fn others_known(reach: &Reach, but: &[String]) -> Vec<String>
 
 /// Finds among those who answered at the members' addresses the views of this cluster, and among
 /// them and all that were `named` the strays, each once.
-pub(super) fn part(
+pub(super) fn partition(
     cluster: &Value,
-    members: Vec<Told>,
-    named: &[Told],
+    members: Vec<NodeReply>,
+    named: &[NodeReply],
 ) -> (Vec<Value>, Vec<Value>) {
     let id = |view: &Value| view.get("cluster_id").and_then(Value::as_str).map(str::to_owned);
     let own = id(cluster);
-    let is_stray =
-        |one: &&Told| own.is_some() && id(&one.view) != own && is_absent(one.view.get("stopped"));
+    let is_stray = |one: &&NodeReply| {
+        own.is_some() && id(&one.view) != own && is_absent(one.view.get("stopped"))
+    };
     let strays = members.iter().chain(named).filter(is_stray).map(|one| {
         let stray = json!({
             "http_addr": one.at,
@@ -169,8 +170,8 @@ pub(super) fn troubles(cluster: &Value) -> Vec<Value> {
         }
     }
     for (other, strays) in others {
-        let places: Vec<String> = strays.iter().map(|stray| text(stray, "http_addr")).collect();
-        let first = places.first().cloned().unwrap_or_default();
+        let addresses: Vec<String> = strays.iter().map(|stray| text(stray, "http_addr")).collect();
+        let first = addresses.first().cloned().unwrap_or_default();
         let lost = strays.iter().filter_map(|stray| number(stray, "in_place_of"));
         let lost: String =
             lost.map(|node| format!(". Then, for its machine: {}", replace(node))).collect();
@@ -178,7 +179,7 @@ pub(super) fn troubles(cluster: &Value) -> Vec<Value> {
             "severity": "broken",
             "what": format!(
                 "TWO CLUSTERS answer here, not one: {id} at {own}, and {other} at {}",
-                places.join(", ")
+                addresses.join(", ")
             ),
             "why": "each knows only its own holds: it answers buyers of the other with \
                     `not-found`, and may sell the same stock once more",
@@ -207,17 +208,17 @@ mod tests {
             {"id": 3, "http_addr": "h:3"}]})
     }
 
-    fn told(at: &str, view: Value) -> Told {
-        Told { at: at.to_owned(), view }
+    fn reply(at: &str, view: Value) -> NodeReply {
+        NodeReply { at: at.to_owned(), view }
     }
 
     /// The only advice is the right one: `cluster init` there would found a second cluster.
     #[test]
     fn empty_node_at_a_members_address_is_to_be_replaced() {
         let mut seen = cluster();
-        let wiped = told("h:2", json!({"node": 0, "nodes": []}));
-        let members = vec![told("h:1", cluster()), wiped.clone()];
-        let (ours, strays) = part(&seen, members, &[wiped]);
+        let wiped = reply("h:2", json!({"node": 0, "nodes": []}));
+        let members = vec![reply("h:1", cluster()), wiped.clone()];
+        let (ours, strays) = partition(&seen, members, &[wiped]);
         assert_eq!((ours.len(), strays.len()), (1, 1));
         seen["strays"] = json!(strays);
         let found = troubles(&seen);
@@ -231,9 +232,9 @@ mod tests {
     #[test]
     fn no_command_for_nodes_is_advised_when_a_majority_is_empty() {
         let mut seen = cluster();
-        let wiped = |at| told(at, json!({"node": 0, "nodes": [], "data_dir": "/oops/n"}));
+        let wiped = |at| reply(at, json!({"node": 0, "nodes": [], "data_dir": "/oops/n"}));
         let (_, strays) =
-            part(&seen, vec![told("h:1", cluster()), wiped("h:2"), wiped("h:3")], &[]);
+            partition(&seen, vec![reply("h:1", cluster()), wiped("h:2"), wiped("h:3")], &[]);
         seen["strays"] = json!(strays);
         let found = troubles(&seen);
         assert_eq!(found.len(), 2, "{found:?}");
@@ -249,13 +250,13 @@ mod tests {
     fn nodes_of_two_clusters_are_called_so() {
         let mut seen = cluster();
         let other = |node: u64| json!({"cluster_id": "d", "node": node, "nodes": []});
-        let (_, strays) = part(&seen, vec![told("h:2", other(1))], &[told("h:9", other(4))]);
+        let (_, strays) = partition(&seen, vec![reply("h:2", other(1))], &[reply("h:9", other(4))]);
         seen["strays"] = json!(strays);
         let found = troubles(&seen);
         assert_eq!((found.len(), &found[0]["severity"]), (1, &json!("broken")));
-        let words = found[0].to_string();
-        for part in ["TWO CLUSTERS", "c at h:1", "d at h:2, h:9", "node replace 2"] {
-            assert!(words.contains(part), "{part}: {words}");
+        let message = found[0].to_string();
+        for partition in ["TWO CLUSTERS", "c at h:1", "d at h:2, h:9", "node replace 2"] {
+            assert!(message.contains(partition), "{partition}: {message}");
         }
         assert!(are_two_clusters(&seen));
     }
@@ -264,7 +265,8 @@ mod tests {
     fn node_that_was_removed_is_no_stray() {
         let removed = json!({"cluster_id": "c", "node": 3, "stopped": "removed"});
         let foreign = json!({"cluster_id": "d", "node": 3, "stopped": "removed"});
-        let (_, strays) = part(&cluster(), vec![], &[told("h:3", removed), told("h:4", foreign)]);
+        let (_, strays) =
+            partition(&cluster(), vec![], &[reply("h:3", removed), reply("h:4", foreign)]);
         assert!(strays.is_empty(), "{strays:?}");
     }
 
@@ -272,7 +274,7 @@ mod tests {
     fn loopback_address_is_a_members_only_on_its_own_machine() {
         let seen = json!({"nodes": [{"id": 3, "http_addr": "127.0.0.1:7103"}]});
         let view = json!({"http_addr": "127.0.0.1:7103"});
-        assert_eq!(told("localhost:7103", view.clone()).member_of(&seen), Some(3));
-        assert_eq!(told("10.0.0.9:7103", view).member_of(&seen), None);
+        assert_eq!(reply("localhost:7103", view.clone()).member_of(&seen), Some(3));
+        assert_eq!(reply("10.0.0.9:7103", view).member_of(&seen), None);
     }
 }

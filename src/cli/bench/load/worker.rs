@@ -5,94 +5,102 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use super::Shared;
-use crate::cli::bench::Mode;
-use crate::cli::bench::connection::{Head, Wire, WireError};
+use super::LoadState;
+use crate::cli::bench::Workload;
+use crate::cli::bench::connection::{ExchangeError, HttpConnection, ResponseHead};
 use crate::cli::bench::request::{field, results_of, slug_of};
-use crate::cli::bench::routes::Routes;
-use crate::cli::bench::tally::{KeyRange, Tally};
+use crate::cli::bench::routes::BuyerRoutes;
+use crate::cli::bench::tally::{KeyRange, LoadTally};
 use crate::runtime::{Instant, now, sleep, timeout};
 
 /// How long an answer may take before its outcome counts as unknown.
-const ANSWER_WITHIN: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The pause after a node could not be reached or could not act.
 const PAUSE: Duration = Duration::from_millis(5);
 
 /// One connection.
-pub(super) struct Lane {
-    shared: Arc<Shared>,
-    wire: Option<(SocketAddr, Wire)>,
+pub(super) struct Worker {
+    shared: Arc<LoadState>,
+    connection: Option<(SocketAddr, HttpConnection)>,
     /// Open connections to other nodes.
-    parked: Vec<(SocketAddr, Wire)>,
+    parked: Vec<(SocketAddr, HttpConnection)>,
     request: Vec<u8>,
-    tally: Tally,
+    tally: LoadTally,
     /// Its turn among the nodes, when connections go round them.
-    round: Option<usize>,
+    round_robin: Option<usize>,
     /// The shard that the request belongs to, when that is known.
     shard: Option<usize>,
 }
 
 /// An answered request.
-struct Sent {
+struct TimedResponse {
     begun: Instant,
     ended: Instant,
-    head: Head,
+    head: ResponseHead,
 }
 
-impl Lane {
+impl Worker {
     /// Connection `number`, which keeps `ids_max` ids of holds.
-    pub(super) fn new(shared: Arc<Shared>, number: usize, ids_max: usize) -> Lane {
-        let round = shared.plan.round.then_some(number);
-        let (wire, parked, request, shard) = (None, Vec::new(), Vec::new(), None);
-        Lane { shared, wire, parked, request, tally: Tally::new(ids_max), round, shard }
+    pub(super) fn new(shared: Arc<LoadState>, number: usize, ids_max: usize) -> Worker {
+        let round_robin = shared.plan.round_robin.then_some(number);
+        let (connection, parked, request, shard) = (None, Vec::new(), Vec::new(), None);
+        Worker {
+            shared,
+            connection,
+            parked,
+            request,
+            tally: LoadTally::new(ids_max),
+            round_robin,
+            shard,
+        }
     }
 
     /// Sends until the load is over, and returns what came of it.
-    pub(super) async fn run(mut self) -> Tally {
+    pub(super) async fn run(mut self) -> LoadTally {
         while !self.shared.over() && now() < self.shared.until {
             match self.shared.plan.mode {
-                Mode::Unary
-                | Mode::SoldOut
-                | Mode::Tail
-                | Mode::Empty
-                | Mode::Rolling
-                | Mode::Resize => {
+                Workload::Unary
+                | Workload::SoldOut
+                | Workload::Tail
+                | Workload::Empty
+                | Workload::Rolling
+                | Workload::Resize => {
                     self.place_one().await;
                 }
-                Mode::Batch | Mode::Preload | Mode::Restart => self.place_batch().await,
-                Mode::LifeCycle => self.live().await,
+                Workload::Batch | Workload::Preload | Workload::Restart => self.place_batch().await,
+                Workload::LifeCycle => self.life_cycle().await,
             }
         }
         self.tally
     }
 
     /// Sends `self.request`; `None` when there is no answer (then it says whether it was sent).
-    async fn send(&mut self) -> Result<Sent, bool> {
+    async fn send(&mut self) -> Result<TimedResponse, bool> {
         let target = self.target();
-        self.take_wire(target);
-        if self.wire.as_ref().is_none_or(|(address, _)| *address != target) {
-            match timeout(ANSWER_WITHIN, Wire::connect(target)).await {
-                Ok(Ok(wire)) => self.wire = Some((target, wire)),
+        self.switch_connection(target);
+        if self.connection.as_ref().is_none_or(|(address, _)| *address != target) {
+            match timeout(RESPONSE_TIMEOUT, HttpConnection::connect(target)).await {
+                Ok(Ok(connection)) => self.connection = Some((target, connection)),
                 Ok(Err(_)) | Err(_) => return Err(self.lost(target, false).await),
             }
         }
-        let Some((_, wire)) = self.wire.as_mut() else { return Err(false) };
+        let Some((_, connection)) = self.connection.as_mut() else { return Err(false) };
         let begun = now();
-        match timeout(ANSWER_WITHIN, wire.exchange(&self.request)).await {
-            Ok(Ok(head)) => Ok(Sent { begun, ended: now(), head }),
-            Ok(Err(WireError::NotSent(_))) => Err(self.lost(target, false).await),
-            Ok(Err(WireError::Unanswered(_))) | Err(_) => Err(self.lost(target, true).await),
+        match timeout(RESPONSE_TIMEOUT, connection.exchange(&self.request)).await {
+            Ok(Ok(head)) => Ok(TimedResponse { begun, ended: now(), head }),
+            Ok(Err(ExchangeError::NotSent(_))) => Err(self.lost(target, false).await),
+            Ok(Err(ExchangeError::Unanswered(_))) | Err(_) => Err(self.lost(target, true).await),
         }
     }
 
     /// Goes on with the connection to this node that was opened before, if any.
-    fn take_wire(&mut self, target: SocketAddr) {
-        if self.wire.as_ref().is_some_and(|(address, _)| *address == target) {
+    fn switch_connection(&mut self, target: SocketAddr) {
+        if self.connection.as_ref().is_some_and(|(address, _)| *address == target) {
             return;
         }
         let known = self.parked.iter().position(|(address, _)| *address == target);
         let known = known.map(|at| self.parked.swap_remove(at));
-        if let Some(left) = std::mem::replace(&mut self.wire, known)
+        if let Some(left) = std::mem::replace(&mut self.connection, known)
             && self.shared.plan.routes.is_some()
         {
             self.parked.push(left);
@@ -100,7 +108,7 @@ impl Lane {
     }
 
     /// Where the request goes straight to.
-    fn route(&self) -> Option<(&Routes, usize)> {
+    fn route(&self) -> Option<(&BuyerRoutes, usize)> {
         self.shared.plan.routes.as_deref().zip(self.shard)
     }
 
@@ -109,16 +117,16 @@ impl Lane {
             return leader;
         }
         let nodes = &self.shared.nodes;
-        let own = self.round.and_then(|turn| nodes.get(turn % nodes.len().max(1)));
-        own.copied().unwrap_or_else(|| self.shared.target())
+        let local = self.round_robin.and_then(|turn| nodes.get(turn % nodes.len().max(1)));
+        local.copied().unwrap_or_else(|| self.shared.target())
     }
 
     async fn lost(&mut self, target: SocketAddr, sent: bool) -> bool {
-        self.wire = None;
+        self.connection = None;
         if let Some((routes, shard)) = self.route() {
             routes.leave(shard, target);
         }
-        match &mut self.round {
+        match &mut self.round_robin {
             Some(turn) => *turn += 1,
             None => self.shared.leave(target),
         }
@@ -128,28 +136,31 @@ impl Lane {
 
     /// Follows a redirect or a hint; drops a connection that closes. Returns whether the request
     /// must be sent again because it was only redirected.
-    fn follow(&mut self, head: &Head) -> bool {
-        let Some((address, wire)) = self.wire.as_ref() else { return false };
+    fn follow(&mut self, head: &ResponseHead) -> bool {
+        let Some((address, connection)) = self.connection.as_ref() else { return false };
         let redirected = (300..400).contains(&head.status);
-        let leader = if redirected { wire.location(head) } else { wire.leader(head) };
-        let stays = self.round.is_some();
+        let leader = if redirected { connection.location(head) } else { connection.leader(head) };
+        let stays = self.round_robin.is_some();
         if let (Some((routes, shard)), Some(leader)) = (self.route(), leader) {
             routes.learn(shard, leader);
         }
         if let Some(leader) = leader.filter(|leader| leader != address && !stays) {
-            self.shared.go_to(leader);
+            self.shared.follow_leader(leader);
         }
         if head.closes() {
-            self.wire = None;
+            self.connection = None;
         }
         redirected
     }
 
-    fn body<'a>(wire: &'a Option<(SocketAddr, Wire)>, head: &Head) -> &'a str {
-        wire.as_ref().map(|(_, wire)| wire.body(head)).unwrap_or_default()
+    fn body<'a>(
+        connection: &'a Option<(SocketAddr, HttpConnection)>,
+        head: &ResponseHead,
+    ) -> &'a str {
+        connection.as_ref().map(|(_, connection)| connection.body(head)).unwrap_or_default()
     }
 
-    fn measure(&mut self, sent: &Sent, decisions: u64) -> bool {
+    fn measure(&mut self, sent: &TimedResponse, decisions: u64) -> bool {
         self.shared.decided.fetch_add(decisions, Ordering::Relaxed);
         let within = sent.begun >= self.shared.measure_from && sent.ended <= self.shared.until;
         if within {
@@ -158,11 +169,11 @@ impl Lane {
         within
     }
 
-    fn granted(&mut self, sent: &Sent, units: u64, within: bool) {
+    fn granted(&mut self, sent: &TimedResponse, units: u64, within: bool) {
         self.tally.placed += units;
         self.shared.timeline.granted(units, sent.ended);
         let placed = self.shared.placed.fetch_add(units, Ordering::Relaxed) + units;
-        if self.shared.plan.mode == Mode::Tail {
+        if self.shared.plan.mode == Workload::Tail {
             self.shared.tail.granted(placed, sent.ended);
         }
         if within {
@@ -201,26 +212,26 @@ impl Lane {
                 Err(false) => continue,
             };
             let status = sent.head.status;
-            let body = Self::body(&self.wire, &sent.head);
+            let body = Self::body(&self.connection, &sent.head);
             let id = field(body, "id").map(str::to_owned);
             let slug = if status >= 400 { slug_of(body).to_owned() } else { String::new() };
             if self.follow(&sent.head) {
                 sleep(PAUSE).await;
                 continue;
             }
-            return self.judge_place(key, &sent, id, &slug).await;
+            return self.record_placement(key, &sent, id, &slug).await;
         }
     }
 
-    async fn judge_place(
+    async fn record_placement(
         &mut self,
         key: u64,
-        sent: &Sent,
+        sent: &TimedResponse,
         id: Option<String>,
         slug: &str,
     ) -> Option<String> {
         match sent.head.status {
-            200 if self.shared.plan.mode == Mode::Empty => {
+            200 if self.shared.plan.mode == Workload::Empty => {
                 self.measure(sent, 1);
                 None
             }
@@ -271,22 +282,22 @@ impl Lane {
                 Err(false) if self.shared.over() || now() >= self.shared.until => return,
                 Err(false) => continue,
             };
-            let (head, body) = (&sent.head, Self::body(&self.wire, &sent.head));
+            let (head, body) = (&sent.head, Self::body(&self.connection, &sent.head));
             if head.status != 200 {
                 let slug = slug_of(body).to_owned();
                 if self.follow(&sent.head) {
                     sleep(PAUSE).await;
                     continue;
                 }
-                self.judge_whole(first, count, sent.head.status, &slug).await;
+                self.record_failed_batch(first, count, sent.head.status, &slug).await;
                 return;
             }
             let keep = self.tally.has_room();
             let results = results_of(body, first, keep);
             self.follow(&sent.head);
             if results.count != count {
-                let words = format!("{} results for {count} operations", results.count);
-                self.tally.fault(words);
+                let message = format!("{} results for {count} operations", results.count);
+                self.tally.fault(message);
             }
             let within = self.measure(&sent, results.count - results.unknown_count());
             self.granted(&sent, results.granted, within);
@@ -302,7 +313,7 @@ impl Lane {
     }
 
     /// A batch that was answered as a whole.
-    async fn judge_whole(&mut self, first: u64, count: u64, status: u16, slug: &str) {
+    async fn record_failed_batch(&mut self, first: u64, count: u64, status: u16, slug: &str) {
         if matches!(status, 503 | 429) && !slug.is_empty() {
             self.tally.refused(slug, count);
         } else if status >= 500 {
@@ -314,7 +325,7 @@ impl Lane {
     }
 
     /// One hold's life: placed, extended, then sold (two of three) or given back.
-    async fn live(&mut self) {
+    async fn life_cycle(&mut self) {
         let Some(id) = self.place().await else { return };
         self.change(&id, "extend").await;
         let sells = !self.tally.placed.is_multiple_of(3);
@@ -343,7 +354,7 @@ impl Lane {
                 Err(false) if self.shared.over() || now() >= self.shared.until => return false,
                 Err(false) => continue,
             };
-            let slug = slug_of(Self::body(&self.wire, &sent.head)).to_owned();
+            let slug = slug_of(Self::body(&self.connection, &sent.head)).to_owned();
             if self.follow(&sent.head) {
                 sleep(PAUSE).await;
                 continue;
