@@ -4,9 +4,11 @@ use clap::Args;
 use comfy_table::Table;
 use serde_json::{Value, json};
 
-use super::output::{Console, list_in, members, rows, table};
+use super::json::JsonFields;
+use super::output::{Console, members, rows, table};
+use super::request::{for_each_listed, item_path};
 use super::{Failure, GlobalArgs};
-use crate::client::{Client, path_segment};
+use crate::client::Client;
 
 /// Items on one page of the list.
 const PAGE_SIZE: usize = 500;
@@ -44,11 +46,7 @@ pub(super) async fn show_item(
     item: &str,
 ) -> Result<(), Failure> {
     let audit = read(client, item).await?;
-    if console.is_json() {
-        console.line(&audit.to_string());
-    } else {
-        console.line(&render(&audit));
-    }
+    console.report(&audit, || render(&audit));
     verdict(&[(item.to_owned(), is_conserved(&audit))])
 }
 
@@ -60,9 +58,8 @@ fn render(audit: &Value) -> String {
         members.remove("transfers");
     }
     let mut text = members(&summary).to_string();
-    let list = |name: &str| audit.get(name).and_then(Value::as_array).cloned().unwrap_or_default();
-    let (buckets, transfers) = (list("buckets"), list("transfers"));
-    let regions = by_region(&buckets);
+    let (buckets, transfers) = (audit.list("buckets"), audit.list("transfers"));
+    let regions = by_region(buckets);
     if regions.len() > 1 {
         let mut shown = table(&["region", "buckets", "available", "held", "sold", "written off"]);
         for (region, count, sums) in regions {
@@ -76,10 +73,10 @@ fn render(audit: &Value) -> String {
         columns.into_iter().chain(["sold", "written_off", "sent", "holds"]).collect();
     text.push_str(&format!(
         "\n\nbuckets: received + accepted = available + held + sold + written off + sent\n{}",
-        rows(&buckets, &columns)
+        rows(buckets, &columns)
     ));
     if !transfers.is_empty() {
-        let shown = rows(&transfers, &["from", "to", "sent", "accepted"]);
+        let shown = rows(transfers, &["from", "to", "sent", "accepted"]);
         text.push_str(&format!(
             "\n\ntransfers: sent, and accepted; the rest is on its way\n{shown}"
         ));
@@ -91,9 +88,8 @@ fn render(audit: &Value) -> String {
 fn by_region(buckets: &[Value]) -> Vec<(String, usize, [u64; 4])> {
     let mut regions: Vec<(String, usize, [u64; 4])> = Vec::new();
     for bucket in buckets {
-        let name = bucket.get("region").and_then(Value::as_str).unwrap_or_default();
-        let of = |name: &str| bucket.get(name).and_then(Value::as_u64).unwrap_or(0);
-        let units = ["available", "held", "sold", "written_off"].map(of);
+        let name = bucket.text("region");
+        let units = ["available", "held", "sold", "written_off"].map(|name| bucket.count(name));
         match regions.iter_mut().find(|(region, ..)| region == name) {
             Some((_, count, sums)) => {
                 *count += 1;
@@ -108,21 +104,15 @@ fn by_region(buckets: &[Value]) -> Vec<(String, usize, [u64; 4])> {
 }
 
 async fn show_all(client: &Client, console: Console) -> Result<(), Failure> {
-    let mut audits = Vec::new();
-    let mut cursor: Option<String> = None;
-    loop {
-        let tail = cursor.map(|c| format!("&cursor={}", path_segment(&c))).unwrap_or_default();
-        let page = client.get(&format!("/v1/items?limit={PAGE_SIZE}{tail}")).await?.body;
-        for item in list_in(&page) {
-            let Some(name) = name_of(item) else {
-                return Err(Failure::Usage("an item in the list has no name".into()));
-            };
-            audits.push((name.to_owned(), read(client, name).await?));
+    let (mut names, mut audits) = (Vec::new(), Vec::new());
+    let path = format!("/v1/items?limit={PAGE_SIZE}");
+    for_each_listed(client, &path, |item| names.push(item.text("item").to_owned())).await?;
+    for name in names {
+        if name.is_empty() {
+            return Err(Failure::Usage("an item in the list has no name".into()));
         }
-        match page.get("next_cursor").and_then(Value::as_str) {
-            Some(next) => cursor = Some(next.to_owned()),
-            None => break,
-        }
+        let audit = read(client, &name).await?;
+        audits.push((name, audit));
     }
     let verdicts: Vec<_> =
         audits.iter().map(|(name, audit)| (name.clone(), is_conserved(audit))).collect();
@@ -141,40 +131,40 @@ async fn show_all(client: &Client, console: Console) -> Result<(), Failure> {
 
 /// Reads one item's audit.
 pub(super) async fn read(client: &Client, item: &str) -> Result<Value, Failure> {
-    Ok(client.get(&format!("/v1/items/{}/audit", path_segment(item))).await?.body)
+    Ok(client.get(&item_path(item, "/audit")).await?.body)
 }
 
 /// Whether an audit says that every equation holds. Absent is not "yes".
 pub(super) fn is_conserved(audit: &Value) -> bool {
-    audit.get("conserved").and_then(Value::as_bool) == Some(true)
+    audit["conserved"].as_bool() == Some(true)
 }
 
 /// A sum of an audit: the item's own, or over its buckets.
 pub(super) fn sum(audit: &Value, name: &str) -> u64 {
-    if let Some(sum) = audit.get(name).and_then(Value::as_u64) {
-        return sum;
-    }
-    let buckets = audit.get("buckets").and_then(Value::as_array).map(Vec::as_slice);
-    let each = buckets.unwrap_or_default().iter();
-    each.filter_map(|bucket| bucket.get(name).and_then(Value::as_u64)).sum()
+    let of_buckets = || audit.list("buckets").iter().map(|bucket| bucket.count(name)).sum();
+    audit[name].as_u64().unwrap_or_else(of_buckets)
 }
 
-/// The name of an item in a list.
-fn name_of(item: &Value) -> Option<&str> {
-    item.get("item")?.as_str()
+/// Returns the laws that an audit of an item with `total` units shows to be broken.
+pub(super) fn violations(audit: &Value, total: u64) -> Vec<String> {
+    let mut faults = Vec::new();
+    if !is_conserved(audit) {
+        faults.push("A LAW IS BROKEN: the audit's sums do not balance".into());
+    }
+    let (held, sold) = (sum(audit, "held"), sum(audit, "sold"));
+    if held + sold > total {
+        faults.push(format!("OVERSOLD: {held} held and {sold} sold of {total}"));
+    }
+    faults
 }
 
 fn audits_table(audits: &[(String, Value)]) -> Table {
     let mut shown = table(&["item", "law", "total", "available", "held", "sold", "written off"]);
     for (name, audit) in audits {
-        let mut row =
-            vec![name.clone(), if is_conserved(audit) { "holds" } else { "BROKEN" }.to_owned()];
-        row.extend(
-            ["total", "available", "held", "sold", "written_off"]
-                .iter()
-                .map(|column| sum(audit, column).to_string()),
-        );
-        shown.add_row(row);
+        let law = if is_conserved(audit) { "holds" } else { "BROKEN" };
+        let columns = ["total", "available", "held", "sold", "written_off"];
+        let sums = columns.map(|column| sum(audit, column).to_string());
+        shown.add_row([name.clone(), law.to_owned()].into_iter().chain(sums));
     }
     shown
 }

@@ -4,7 +4,6 @@
 //! found; a run in which others used more than a tenth of a core is marked.
 
 mod connection;
-mod empty;
 mod load;
 mod machine;
 mod memory;
@@ -16,6 +15,7 @@ mod rolling;
 mod routes;
 mod run;
 mod tally;
+mod testbed;
 mod timeline;
 mod verdict;
 
@@ -23,19 +23,20 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
+use tokio::sync::oneshot::Receiver;
 
-use super::item::pair;
+use super::parse::{pair, quantity};
 use super::serve::stop_signal;
 use super::{Failure, GlobalArgs};
-pub(super) use tally::record;
 
 /// Units that `tail` sells at most.
 const TAIL_UNITS_MAX: u64 = 100_000_000;
 
 /// What the load is made of.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum)]
 pub(super) enum Workload {
     /// One placement a request.
+    #[default]
     Unary,
     /// Many placements a request (`--batch`).
     Batch,
@@ -93,7 +94,7 @@ pub(super) struct Bench {
     #[arg(long)]
     item: Option<String>,
     /// Units of the new item.
-    #[arg(long, value_parser = super::item::quantity, default_value = "1000000000000")]
+    #[arg(long, value_parser = quantity, default_value = "1000000000000")]
     total: u64,
     /// Over how many shards the new item is spread (a cluster of its own gets as many). Single
     /// placements go straight to the leaders of their buyers' buckets then, batches round all
@@ -164,11 +165,6 @@ impl Bench {
         self.buckets > 1 || self.regions > 1
     }
 
-    /// Whether placements go to their buckets' leaders: those of one bucket do anyway.
-    fn goes_straight(&self) -> bool {
-        self.is_spread() && !self.any_node
-    }
-
     pub(super) async fn run(self, global: GlobalArgs) -> Result<(), Failure> {
         let needs_cluster = matches!(
             self.mode,
@@ -191,7 +187,7 @@ impl Bench {
         }
     }
 
-    async fn measure(self, global: &GlobalArgs) -> Result<(), Failure> {
+    async fn measure(&self, global: &GlobalArgs) -> Result<(), Failure> {
         match self.mode {
             Workload::Preload | Workload::Restart => memory::run(self, global).await,
             Workload::Rolling => rolling::run(self, global).await,
@@ -204,6 +200,16 @@ impl Bench {
             | Workload::Tail => run::measure(self, global).await,
         }
     }
+}
+
+/// Runs a task on a new thread with its own event loop. The receiver fails if the task panics.
+fn on_thread<T: Send + 'static>(
+    task: impl Future<Output = T> + Send + 'static,
+) -> Result<Receiver<T>, Failure> {
+    let (runtime, (sender, receiver)) = (super::event_loop()?, tokio::sync::oneshot::channel());
+    // The receiver is gone if the run was interrupted.
+    std::thread::Builder::new().spawn(move || drop(sender.send(runtime.block_on(task))))?;
+    Ok(receiver)
 }
 
 #[cfg(test)]

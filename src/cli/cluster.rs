@@ -19,9 +19,10 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use self::plan::{InitPlan, load_or_create};
-use super::item::send;
-use super::output::members;
+use super::json::JsonFields;
+use super::output::format::listed;
 use super::output::progress::spinner;
+use super::request::send;
 use super::{Failure, GlobalArgs};
 use crate::api::{Adopt, Adopted, Begin, ClusterSettings, Member};
 use crate::client::{CallError, Client, Problem};
@@ -82,25 +83,18 @@ impl ClusterVerb {
             .cluster;
         // Only what was asked for can differ from a cluster that is there already.
         let asked = init.shards.or(init.config.is_some().then_some(proposed.shards));
-        let proposed = config::Cluster { shards: asked.unwrap_or(proposed.shards), ..proposed };
-        let wanted = InitSpec { nodes: &init.nodes, shards: asked, settings: settings(proposed) };
         wiped::refuse_members(&global, &init.nodes).await?;
-        let founded = initialise(&global, wanted, &init.plan).await?;
-        console.data(&founded.shown, || members(&founded.shown));
-        if founded.is_new {
-            console.message("the cluster is ready");
-            if init.nodes.len() < 3 {
-                console.message(
-                    "it pauses when a node dies: three survive that (`holdfast node add` brings \
-                     more in)",
-                );
-            }
-        } else {
-            let nodes = founded.shown.get("nodes").and_then(Value::as_array);
-            let nodes = nodes.into_iter().flatten().filter_map(Value::as_str).collect::<Vec<_>>();
-            let shards = founded.shown.get("shards").and_then(Value::as_u64).unwrap_or_default();
-            let nodes = nodes.join(", ");
+        let InitResult { cluster_id, shards, is_new } =
+            initialise(&global, &init.nodes, asked, proposed, &init.plan).await?;
+        console.object(&json!({"cluster_id": cluster_id, "nodes": init.nodes, "shards": shards}));
+        if !is_new {
+            let nodes = init.nodes.join(", ");
             console.message(&format!("already a cluster: nodes {nodes}, shards {shards}"));
+            return Ok(());
+        }
+        console.message("the cluster is ready");
+        if init.nodes.len() < 3 {
+            console.message("it pauses if a node fails: grow it to three with `holdfast node add`");
         }
         Ok(())
     }
@@ -111,31 +105,20 @@ async fn upgrade(global: &GlobalArgs, dry_run: bool) -> Result<(), Failure> {
     let (client, console) = (global.client()?, global.console());
     let query = if dry_run { "?dry_run=true" } else { "" };
     let path = format!("/admin/v1/cluster/upgrade{query}");
-    let response = send(&client, Method::POST, &path, None).await?;
-    console.data(&response, || members(&response));
+    console.object(&send(&client, Method::POST, &path, None).await?);
     Ok(())
-}
-
-/// What a cluster is to be.
-pub(super) struct InitSpec<'a> {
-    /// Its nodes' base URLs, in the order of their ids.
-    pub(super) nodes: &'a [String],
-    /// How many shards, when that was asked for.
-    pub(super) shards: Option<u16>,
-    /// What is proposed.
-    pub(super) settings: ClusterSettings,
 }
 
 /// A cluster whose shards have leaders.
 pub(super) struct InitResult {
-    /// Its id, its nodes, its shards.
-    shown: Value,
+    cluster_id: String,
+    shards: usize,
     /// Whether it was made now.
     is_new: bool,
 }
 
 /// The settings of a new cluster, with a random key for the hold ids' tags.
-pub(super) fn settings(proposed: config::Cluster) -> ClusterSettings {
+fn settings(proposed: config::Cluster) -> ClusterSettings {
     ClusterSettings {
         shards: proposed.shards,
         tag_key: format!("{:032x}", rand::random::<u128>()),
@@ -153,10 +136,12 @@ pub(super) fn settings(proposed: config::Cluster) -> ClusterSettings {
 /// [`Failure`] naming the node and what is wrong with it; run again when that is mended.
 pub(super) async fn initialise(
     global: &GlobalArgs,
-    wanted: InitSpec<'_>,
+    nodes: &[String],
+    shards: Option<u16>,
+    mut proposed: config::Cluster,
     plan_file: &Path,
 ) -> Result<InitResult, Failure> {
-    let InitSpec { nodes, shards, settings } = wanted;
+    proposed.shards = shards.unwrap_or(proposed.shards);
     let distinct: BTreeSet<_> = nodes.iter().map(|url| url.trim_end_matches('/')).collect_tree();
     if distinct.len() != nodes.len() {
         return Err(Failure::Usage("a node is named twice".into()));
@@ -177,7 +162,7 @@ pub(super) async fn initialise(
         check_same_cluster(&views, shards)?;
         return wait_for_leaders(&clients, &cluster, false).await;
     }
-    let plan = load_or_create(plan_file, nodes, settings)?;
+    let plan = load_or_create(plan_file, nodes, settings(proposed))?;
     let foreign = known.iter().flatten().find(|cluster| **cluster != plan.cluster_id);
     if let Some(cluster) = foreign {
         return Err(Failure::Usage(format!(
@@ -189,8 +174,7 @@ pub(super) async fn initialise(
     bar.set_message("step 1 of 2: every node adopts its identity");
     let members = adopt(&clients, &plan).await?;
     bar.set_message("step 2 of 2: every node begins");
-    let begin =
-        serde_json::to_value(Begin { members }).map_err(|e| Failure::Usage(e.to_string()))?;
+    let begin = json!(Begin { members });
     // Whoever runs already is asked first: it knows the members by their logs, and refuses when one
     // has lost its disk since. Empty nodes would found a second cluster beside it.
     let runs = |view: &Option<InitView>| view.as_ref().is_some_and(|view| !view.nodes.is_empty());
@@ -233,9 +217,7 @@ async fn views(clients: &[(&str, Client)]) -> Result<Vec<Option<InitView>>, Fail
     let mut views = Vec::new();
     for (url, client) in clients {
         views.push(match client.get("/admin/v1/cluster").await {
-            Ok(response) => Some(serde_json::from_value(response.body).map_err(|e| {
-                Failure::Usage(format!("{url} does not answer as a node does: {e}"))
-            })?),
+            Ok(response) => Some(decode(url, response.body)?),
             // An empty node may have nothing to tell yet.
             Err(CallError::Refused(problem)) if problem.status == 404 => None,
             Err(CallError::Unavailable(last))
@@ -306,7 +288,7 @@ fn existing_cluster(known: &[Option<String>], offered: bool) -> Result<Option<St
         )),
         (_, _) => Err(Failure::Usage(format!(
             "these nodes belong to different clusters: {}",
-            named.into_iter().cloned().collect::<Vec<_>>().join(", ")
+            listed(named)
         ))),
     }
 }
@@ -331,26 +313,17 @@ async fn adopt(clients: &[(&str, Client)], plan: &InitPlan) -> Result<Vec<Member
             node: id,
             settings: plan.settings.clone(),
         };
-        let offer = serde_json::to_value(&offer).map_err(|e| Failure::Usage(e.to_string()))?;
-        let answer = post(client, url, "/admin/v1/adopt", &offer).await?;
-        let adopted: Adopted = serde_json::from_value(answer)
-            .map_err(|e| Failure::Usage(format!("{url} does not answer as a node does: {e}")))?;
-        let twin = members.iter().find(|other| {
-            other.log_uuid == adopted.log_uuid || other.peer_addr == adopted.peer_addr
-        });
+        let answer = post(client, url, "/admin/v1/adopt", &json!(offer)).await?;
+        let Adopted { log_uuid, peer_addr, http_addr, region, .. } = decode(url, answer)?;
+        let twin =
+            members.iter().find(|other| other.log_uuid == log_uuid || other.peer_addr == peer_addr);
         if let Some(twin) = twin {
             return Err(Failure::Usage(format!(
-                "{url} is the same node as {} or shares its peer address {}",
-                twin.http_addr, adopted.peer_addr
+                "{url} is the same node as {} or shares its peer address {peer_addr}",
+                twin.http_addr
             )));
         }
-        members.push(Member {
-            node: id,
-            log_uuid: adopted.log_uuid,
-            peer_addr: adopted.peer_addr,
-            http_addr: adopted.http_addr,
-            region: adopted.region,
-        });
+        members.push(Member { node: id, log_uuid, peer_addr, http_addr, region });
     }
     Ok(members)
 }
@@ -382,7 +355,7 @@ async fn wait_for_leaders(
         let (mut ready, mut shards) = (0, 0);
         for (url, client) in clients {
             let Ok(response) = client.get("/admin/v1/cluster").await else { break };
-            shards = response.body.get("shards").and_then(Value::as_array).map_or(0, Vec::len);
+            shards = response.body.list("shards").len();
             let ill = super::status::unavailable_shards(&response.body);
             if shards == 0 || !ill.is_empty() {
                 missing = format!("{url} knows {shards} shards; {}", ill.join(", "));
@@ -391,13 +364,7 @@ async fn wait_for_leaders(
             ready += 1;
         }
         if ready == clients.len() {
-            bar.finish_and_clear();
-            let shown = json!({
-                "cluster_id": cluster,
-                "nodes": clients.iter().map(|(url, _)| *url).collect::<Vec<_>>(),
-                "shards": shards,
-            });
-            return Ok(InitResult { shown, is_new });
+            return Ok(InitResult { cluster_id: cluster.to_owned(), shards, is_new });
         }
         bar.set_message(format!("the shards elect their leaders: {missing}"));
         sleep(POLL_INTERVAL).await;
@@ -441,6 +408,11 @@ async fn upgrade_to_newest(clients: &[(&str, Client)]) -> Result<(), Failure> {
 /// Tells whether some node does not read the next schema version.
 fn is_held_back(problem: &Problem) -> bool {
     problem.members.get("reason").and_then(Value::as_str) == Some("every-node-reads-it")
+}
+
+fn decode<T: serde::de::DeserializeOwned>(url: &str, body: Value) -> Result<T, Failure> {
+    serde_json::from_value(body)
+        .map_err(|e| Failure::Usage(format!("{url} does not respond like a Holdfast node: {e}")))
 }
 
 #[cfg(test)]

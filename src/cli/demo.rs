@@ -11,9 +11,7 @@ use serde_json::json;
 use super::local_cluster::{LocalCluster, LocalSpec};
 use super::output::Console;
 use super::{Failure, GlobalArgs, audit, serve};
-pub(super) use report::span;
 use sale::DemoSale;
-pub(super) use sale::leader_of_commit;
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
@@ -73,7 +71,7 @@ impl Demo {
             http_port: self.http_port,
             set: Vec::new(),
         };
-        let mut cluster = LocalCluster::start(wanted, global, console).await?;
+        let mut cluster = LocalCluster::start(wanted, global).await?;
         console.message(&format!(
             "{} nodes at {}\ndata in {}",
             self.nodes,

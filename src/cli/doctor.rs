@@ -1,6 +1,5 @@
 //! `holdfast doctor`: looks at the data directory of a node that does not run, and changes nothing.
 
-use std::fmt::Write;
 use std::path::PathBuf;
 
 use clap::Args;
@@ -81,51 +80,42 @@ fn verdict(found: &Inspection) -> Result<(), Failure> {
 
 /// The whole picture for people.
 fn render(found: &Inspection) -> String {
-    let mut text = String::new();
     if found.kind != DirectoryKind::Node {
-        return text;
+        return String::new();
     }
-    // Writing to a String does not fail.
-    let _ = writeln!(text, "{}", head(found));
-    if let Some(log) = &found.log {
-        let _ = writeln!(text, "{}", log_line(log));
-    }
+    let mut lines = vec![head(found)];
+    lines.extend(found.log.as_ref().map(log_line));
     for shard in &found.shards {
-        let vote = shard.vote.map_or_else(
-            || "no vote".to_owned(),
-            |vote| {
-                let how = if vote.committed { "follows" } else { "voted for" };
-                format!("{how} node {} in term {}", vote.node, vote.term)
-            },
-        );
+        let vote = match shard.vote {
+            Some(vote) if vote.committed => {
+                format!("follows node {} in term {}", vote.node, vote.term)
+            }
+            Some(vote) => format!("voted for node {} in term {}", vote.node, vote.term),
+            None => "no vote".to_owned(),
+        };
         let index = |at: Option<u64>| at.map_or_else(|| "-".to_owned(), |at| at.to_string());
         let log = format!("log {}..{}", index(shard.purged), index(shard.last));
-        let _ = writeln!(text, "shard {:<3} {log:<24} {vote}", shard.shard.to_string());
+        lines.push(format!("shard {:<3} {log:<24} {vote}", shard.shard.to_string()));
         for database in &shard.databases {
             let starts = shard.starts_from == Some(database.name);
-            let _ = writeln!(text, "{}", database_line(database, starts));
+            lines.push(database_line(database, starts));
         }
     }
     let disk = &found.disk;
     if let Some(free) = disk.free_bytes {
         let used = disk.used_bytes;
-        let _ = writeln!(
-            text,
-            "disk      {}  {} here, {} free, ballast {}",
-            bar(used, used.saturating_add(free), 10),
-            size(used),
-            size(free),
-            size(disk.ballast_bytes)
-        );
+        let gauge = bar(used, used.saturating_add(free), 10);
+        let [used, free, ballast] = [used, free, disk.ballast_bytes].map(size);
+        lines.push(format!("disk      {gauge}  {used} here, {free} free, ballast {ballast}"));
     }
-    let _ = writeln!(text);
+    lines.push(String::new());
     for finding in &found.findings {
         let mark = match finding.severity {
             Severity::Broken => "✗",
             Severity::Warning => "!",
             Severity::Note => "·",
         };
-        let _ = writeln!(text, "{}", trouble(mark, &finding.what, &finding.why, &finding.act));
+        lines.push(trouble(mark, &finding.what, &finding.why, &finding.act));
     }
     let last = match found.worst {
         None => "sound: the node starts",
@@ -133,8 +123,8 @@ fn render(found: &Inspection) -> String {
         Some(Severity::Warning) => "the node starts; act on the above",
         Some(Severity::Broken) => "this node cannot take part as it is",
     };
-    let _ = writeln!(text, "{last}");
-    text
+    lines.push(last.to_owned());
+    lines.join("\n")
 }
 
 fn head(found: &Inspection) -> String {
@@ -165,35 +155,23 @@ fn log_line(log: &LogFacts) -> String {
     if log.segments == 0 {
         return format!("log       {word}, {} in files", size(log.bytes));
     }
+    let LogFacts { frames, synced, segments, spares, .. } = log;
+    let plural = if *segments == 1 { "" } else { "s" };
+    let (each, all) = (size(log.segment_bytes), size(log.bytes));
     format!(
-        "log       {word}: {} frames, synced up to {}, {} of {} and {} spare ({})",
-        log.frames,
-        log.synced,
-        if log.segments == 1 {
-            "1 segment".to_owned()
-        } else {
-            format!("{} segments", log.segments)
-        },
-        size(log.segment_bytes),
-        log.spares,
-        size(log.bytes)
+        "log       {word}: {frames} frames, synced up to {synced}, {segments} segment{plural} of \
+         {each} and {spares} spare ({all})"
     )
 }
 
 fn database_line(database: &DatabaseFacts, starts: bool) -> String {
-    let name = database.name;
+    let file = size(database.file_bytes);
     let mark = if starts { "►" } else { " " };
-    match database.state {
-        DatabaseState::Empty => format!("  {mark} {name}     empty"),
-        DatabaseState::Unfinished => {
-            format!("  {mark} {name}     unfinished ({})", size(database.file_bytes))
-        }
-        DatabaseState::Damaged => {
-            format!("  {mark} {name}     DAMAGED ({})", size(database.file_bytes))
-        }
-        DatabaseState::Foreign => {
-            format!("  {mark} {name}     FOREIGN ({})", size(database.file_bytes))
-        }
+    let state = match database.state {
+        DatabaseState::Empty => "empty".to_owned(),
+        DatabaseState::Unfinished => format!("unfinished ({file})"),
+        DatabaseState::Damaged => format!("DAMAGED ({file})"),
+        DatabaseState::Foreign => format!("FOREIGN ({file})"),
         DatabaseState::Good => {
             let digest = database.digest.as_deref().unwrap_or_default();
             let proof = match database.digest_holds {
@@ -202,15 +180,14 @@ fn database_line(database: &DatabaseFacts, starts: bool) -> String {
                 None => "as its header says",
             };
             format!(
-                "  {mark} {name}     good: #{} at index {}, {} pages of {} in {}, digest {} \
-                 ({proof})",
+                "good: #{} at index {}, {} pages of {} in {file}, digest {} ({proof})",
                 database.sequence.unwrap_or_default(),
                 database.index.map_or_else(|| "-".to_owned(), |at| at.to_string()),
                 database.pages,
                 size(database.page_bytes),
-                size(database.file_bytes),
                 digest.get(..8).unwrap_or(digest)
             )
         }
-    }
+    };
+    format!("  {mark} {}     {state}", database.name)
 }

@@ -1,15 +1,18 @@
 //! `holdfast hold …`: units set aside for a buyer.
 
 use std::io::Read;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use http::Method;
-use serde_json::Value;
+use serde_json::{Value, json};
 
-use super::item::{quantity, whole_ms};
-use super::output::{Console, list_in, members, rows};
-use super::{Failure, GlobalArgs, with_key};
+use super::json::JsonFields;
+use super::output::advice::shell_quote;
+use super::output::{Console, list_in, rows};
+use super::parse::{quantity, whole_ms};
+use super::request::{KeyArg, with_key};
+use super::{Failure, GlobalArgs};
 use crate::client::{
     Changed, Client, Hold, NewHold, Placing, Problem, Step, Voiding, path_segment,
 };
@@ -55,13 +58,11 @@ pub(super) enum HoldVerb {
     #[command(after_help = "Example:
   holdfast hold extend hld_... --ttl-ms 300000")]
     Extend {
-        /// The hold's id.
-        id: String,
         /// Its lifetime from now on, in ms; the hold's own when absent.
         #[arg(long, value_name = "MS", value_parser = whole_ms)]
         ttl_ms: Option<u64>,
         #[command(flatten)]
-        key: KeyArg,
+        hold: HoldArgs,
     },
     /// Sell what is held.
     #[command(after_help = "Examples:
@@ -69,8 +70,6 @@ pub(super) enum HoldVerb {
   holdfast hold confirm hld_... --quantity 1        # sell one, give the rest back
   holdfast hold confirm hld_... --reacquire         # also when it has expired, if stock is left")]
     Confirm {
-        /// The hold's id.
-        id: String,
         /// Fewer units than held.
         #[arg(long, value_parser = quantity)]
         quantity: Option<u64>,
@@ -81,31 +80,27 @@ pub(super) enum HoldVerb {
         #[arg(long)]
         reference: Option<String>,
         #[command(flatten)]
-        key: KeyArg,
+        hold: HoldArgs,
     },
     /// Give a hold's units back.
     #[command(after_help = "Example:
   holdfast hold release hld_... --reason 'cart emptied'")]
     Release {
-        /// The hold's id.
-        id: String,
         /// Why, for the record.
         #[arg(long)]
         reason: Option<String>,
         #[command(flatten)]
-        key: KeyArg,
+        hold: HoldArgs,
     },
     /// Bring sold units back to stock.
     #[command(after_help = "Example:
   holdfast hold return hld_... --quantity 1")]
     Return {
-        /// The hold's id.
-        id: String,
         /// How many; all when absent.
         #[arg(long, value_parser = quantity)]
         quantity: Option<u64>,
         #[command(flatten)]
-        key: KeyArg,
+        hold: HoldArgs,
     },
     /// List holds of an item.
     #[command(after_help = "Examples:
@@ -151,18 +146,13 @@ Exits 1 when any operation was refused; each result says which.")]
     },
 }
 
-/// The idempotency key.
+/// The hold that a command changes.
 #[derive(Debug, Args)]
-pub(super) struct KeyArg {
-    /// The idempotency key: the same key never acts twice. Made when absent.
-    #[arg(long)]
-    key: Option<String>,
-}
-
-impl KeyArg {
-    fn or_fresh(self, client: &Client) -> String {
-        self.key.unwrap_or_else(|| client.fresh_key())
-    }
+pub(super) struct HoldArgs {
+    /// The hold's id.
+    id: String,
+    #[command(flatten)]
+    key: KeyArg,
 }
 
 /// A placing key and what it belongs to.
@@ -198,9 +188,8 @@ impl HoldVerb {
                         false => client.place_again(&item, &new, &key, until).await,
                     }
                 });
-                let placing = placing.await?;
-                let (hold, replayed) = placed(placing)?;
-                show(console, &hold);
+                let (hold, replayed) = placed(placing.await?)?;
+                console.object(&json!(hold));
                 if replayed {
                     console.message("(answered before: the same key, the same hold)");
                 }
@@ -208,21 +197,20 @@ impl HoldVerb {
             HoldVerb::Get { id, local } => {
                 let tail = if local { "?consistency=local" } else { "" };
                 let path = format!("/v1/holds/{}{tail}", path_segment(&id));
-                let shown = client.get(&path).await?.body;
-                console.data(&shown, || members(&shown));
+                console.object(&client.get(&path).await?.body);
             }
-            HoldVerb::Extend { id, ttl_ms, key } => {
-                change(&client, console, &id, Step::Extend { ttl_ms }, key).await?;
+            HoldVerb::Extend { ttl_ms, hold } => {
+                hold.change(&client, console, Step::Extend { ttl_ms }).await?;
             }
-            HoldVerb::Confirm { id, quantity, reacquire, reference, key } => {
+            HoldVerb::Confirm { quantity, reacquire, reference, hold } => {
                 let step = Step::Confirm { quantity, reacquire, reference };
-                change(&client, console, &id, step, key).await?;
+                hold.change(&client, console, step).await?;
             }
-            HoldVerb::Release { id, reason, key } => {
-                change(&client, console, &id, Step::Release { reason }, key).await?;
+            HoldVerb::Release { reason, hold } => {
+                hold.change(&client, console, Step::Release { reason }).await?;
             }
-            HoldVerb::Return { id, quantity, key } => {
-                change(&client, console, &id, Step::Return { quantity }, key).await?;
+            HoldVerb::Return { quantity, hold } => {
+                hold.change(&client, console, Step::Return { quantity }).await?;
             }
             HoldVerb::List { item, item_named, buyer, state, limit, cursor } => {
                 let query = query(&[
@@ -235,7 +223,7 @@ impl HoldVerb {
                 let shown = client.get(&format!("/v1/holds?{query}")).await?.body;
                 let columns = ["id", "state", "quantity", "sold", "buyer", "region", "expires_at"];
                 console.data(&shown, || rows(list_in(&shown), &columns));
-                if let Some(next) = shown.get("next_cursor").and_then(Value::as_str) {
+                if let Some(next) = shown["next_cursor"].as_str() {
                     console.message(&format!("more: --cursor {next}"));
                 }
             }
@@ -247,8 +235,8 @@ impl HoldVerb {
                 ]);
                 let path = format!("/v1/receipts/{}?{query}", path_segment(&scope.key));
                 let shown = client.get(&path).await?.body;
-                console.data(&shown, || members(&shown));
-                if shown.get("state").and_then(Value::as_str) == Some("not_found") {
+                console.object(&shown);
+                if shown["state"] == "not_found" {
                     console.message(
                         "nothing yet; an attempt may still be on its way: `holdfast hold void` \
                          makes it certain",
@@ -273,7 +261,7 @@ pub(super) fn placed(placing: Placing) -> Result<(Hold, bool), Failure> {
         ))),
         Placing::Unresolved { key, by_this_call: true, last } => Err(Failure::unknown(&key, &last)),
         Placing::Unresolved { key, by_this_call: false, last } => {
-            let key = super::output::advice::shell_quote(&key);
+            let key = shell_quote(&key);
             Err(Failure::Unavailable(format!(
                 "no node could act in time, and this run took nothing: {last}\nRun the same \
                  command again with --key {key}: it also finds the hold of an earlier run with \
@@ -284,66 +272,49 @@ pub(super) fn placed(placing: Placing) -> Result<(Hold, bool), Failure> {
     }
 }
 
-fn show(console: Console, hold: &Hold) {
-    let shown = serde_json::to_value(hold).expect("a hold of strings and numbers is JSON");
-    console.data(&shown, || members(&shown));
-}
-
-async fn change(
-    client: &Client,
-    console: Console,
-    id: &str,
-    step: Step,
-    key: KeyArg,
-) -> Result<(), Failure> {
-    let key = key.or_fresh(client);
-    match with_key(&key, client.change(id, &step, &key, client.deadline())).await? {
-        Changed::Done { hold, replayed } => {
-            show(console, &hold);
-            if replayed {
-                console.message("(done before: nothing was changed now)");
-            } else if !moved_deadline(&step, hold.expires_in_ms) {
-                console.message("(the hold lasts longer than that already: its deadline stays)");
+impl HoldArgs {
+    async fn change(self, client: &Client, console: Console, step: Step) -> Result<(), Failure> {
+        let (id, key) = (&self.id, self.key.or_fresh(client));
+        match with_key(&key, client.change(id, &step, &key, client.deadline())).await? {
+            Changed::Done { hold, replayed } => {
+                console.object(&json!(hold));
+                if replayed {
+                    console.message("(done before: nothing was changed now)");
+                } else if !moved_deadline(&step, hold.expires_in_ms) {
+                    console
+                        .message("(the hold lasts longer than that already: its deadline stays)");
+                }
+                Ok(())
             }
-            Ok(())
+            Changed::Refused(problem) => Err(Failure::Refused(problem)),
+            Changed::Unavailable(last) => Err(Failure::Unavailable(format!(
+                "no node could act in time, and nothing was changed: {last}\nRun it again"
+            ))),
+            Changed::Unresolved { key, last } if matches!(step, Step::Confirm { .. }) => {
+                let last = format!("{last}\nDo not refund until this confirmation has an answer.");
+                Err(Failure::unknown(&key, &last))
+            }
+            Changed::Unresolved { key, last } => Err(Failure::unknown(&key, &last)),
+            Changed::Invalid(message) => Err(Failure::Usage(message)),
         }
-        Changed::Refused(problem) => Err(Failure::Refused(problem)),
-        Changed::Unavailable(last) => Err(Failure::Unavailable(format!(
-            "no node could act in time, and nothing was changed: {last}\nRun the same command again"
-        ))),
-        Changed::Unresolved { key, last } if matches!(step, Step::Confirm { .. }) => {
-            Err(Failure::unknown(
-                &key,
-                &format!("{last}\nRefund nothing until this confirm is answered."),
-            ))
-        }
-        Changed::Unresolved { key, last } => Err(Failure::unknown(&key, &last)),
-        Changed::Invalid(message) => Err(Failure::Usage(message)),
     }
 }
 
 /// Whether a step has moved the deadline, as far as it names one: an extension is never to an
 /// earlier moment than the deadline that there is.
 fn moved_deadline(step: &Step, expires_in_ms: u64) -> bool {
-    match step {
-        Step::Extend { ttl_ms: Some(ttl_ms) } => expires_in_ms <= *ttl_ms,
-        Step::Extend { ttl_ms: None }
-        | Step::Confirm { .. }
-        | Step::Release { .. }
-        | Step::Return { .. } => true,
-    }
+    !matches!(step, Step::Extend { ttl_ms: Some(ttl_ms) } if expires_in_ms > *ttl_ms)
 }
 
 async fn void(client: &Client, console: Console, scope: &KeyScope) -> Result<(), Failure> {
     let (buyer, region) = (scope.buyer.as_deref(), scope.region.as_deref());
     match client.void(&scope.item, buyer, region, &scope.key, client.deadline()).await? {
         Voiding::Voided => {
-            let shown = serde_json::json!({ "key": scope.key, "state": "voided" });
-            console.data(&shown, || members(&shown));
+            console.object(&serde_json::json!({ "key": scope.key, "state": "voided" }));
             console.message(crate::api::VOIDED_MEANS);
         }
         Voiding::Made(hold) => {
-            show(console, &hold);
+            console.object(&json!(hold));
             console.message(&format!(
                 "the key had made this hold, which stands. To give it back: holdfast hold \
                  release {}",
@@ -357,13 +328,12 @@ async fn void(client: &Client, console: Console, scope: &KeyScope) -> Result<(),
 /// The largest file that `hold batch` reads, in bytes.
 const BATCH_BYTES_MAX: u64 = 16 << 20;
 
-async fn batch(client: &Client, console: Console, file: &PathBuf) -> Result<(), Failure> {
+async fn batch(client: &Client, console: Console, file: &Path) -> Result<(), Failure> {
     let mut text = String::new();
     let mut source: Box<dyn Read> = if file.as_os_str() == "-" {
         Box::new(std::io::stdin().lock())
     } else {
-        let open = std::fs::File::open(file);
-        Box::new(open.map_err(|e| Failure::Usage(format!("{}: {e}", file.display())))?)
+        Box::new(std::fs::File::open(file).map_err(|e| Failure::file(file, e))?)
     };
     source.by_ref().take(BATCH_BYTES_MAX).read_to_string(&mut text)?;
     // Windows editors begin a UTF-8 file with a byte order mark.
@@ -377,7 +347,7 @@ async fn batch(client: &Client, console: Console, file: &PathBuf) -> Result<(), 
     console.data(&answer, || {
         rows(&results.iter().map(with_full_detail).collect::<Vec<_>>(), &columns)
     });
-    let status = |result: &Value| result.get("status").and_then(Value::as_u64).unwrap_or(0);
+    let status = |result: &Value| result.count("status");
     let failed = results.iter().filter(|result| status(result) >= 400).count();
     // What an earlier copy of the request, which nobody answered, may still do is not refused.
     let is_open =
@@ -461,7 +431,7 @@ mod tests {
             {"field": "quantity", "rule": "is an integer"}]);
         let problem = serde_json::json!({"detail": "2 fields; see `errors`.", "errors": errors});
         let shown = with_full_detail(&serde_json::json!({"status": 422, "problem": problem}));
-        let detail = shown["problem"]["detail"].as_str().unwrap_or_default();
+        let detail = shown["problem"].text("detail");
         assert!(detail.contains("key: is required; quantity: is an integer"), "{shown}");
     }
 

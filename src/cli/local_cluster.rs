@@ -4,7 +4,6 @@
 //! a free one unless it was asked for; the children die with their parent, however it dies (their
 //! stdin ends); a directory that holds a cluster is started again as it was.
 
-use std::fmt::Write as _;
 use std::fs::{self, File};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::os::unix::process::CommandExt;
@@ -14,10 +13,10 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::json::read_file;
 use super::output::Console;
 use super::output::progress::spinner;
 use super::{Failure, GlobalArgs, cluster};
-use crate::client::Client;
 use crate::runtime::{now, sleep};
 
 /// Where the HTTP ports begin; node n wants this + n − 1.
@@ -74,8 +73,8 @@ impl LocalCluster {
     pub(super) async fn start(
         wanted: LocalSpec,
         global: &GlobalArgs,
-        console: Console,
     ) -> Result<LocalCluster, Failure> {
+        let console = global.console();
         let temporary = wanted.data.is_none();
         let data = wanted.data.unwrap_or_else(|| {
             std::env::temp_dir().join(format!("holdfast-{:08x}", rand::random::<u32>()))
@@ -89,8 +88,7 @@ impl LocalCluster {
             None => {
                 let layout =
                     LocalLayout::choose(wanted.nodes, wanted.shards, wanted.http_port, console)?;
-                fs::create_dir_all(&data)
-                    .map_err(|e| Failure::Usage(format!("{}: {e}", data.display())))?;
+                fs::create_dir_all(&data).map_err(|e| Failure::file(&data, e))?;
                 layout.write(&data)?;
                 layout
             }
@@ -106,13 +104,8 @@ impl LocalCluster {
             cluster.wait_until_up(id, global).await?;
         }
         bar.finish_and_clear();
-        let shards = cluster.layout.shards;
-        let proposed = crate::config::Cluster { shards, ..crate::config::Cluster::default() };
-        let settings = cluster::settings(proposed);
-        let plan = cluster.data.join("init.json");
-        let urls = cluster.urls();
-        let founding = cluster::InitSpec { nodes: &urls, shards: Some(shards), settings };
-        cluster::initialise(global, founding, &plan).await?;
+        let (shards, plan) = (Some(cluster.layout.shards), cluster.data.join("init.json"));
+        cluster::initialise(global, &cluster.urls(), shards, Default::default(), &plan).await?;
         Ok(cluster)
     }
 
@@ -123,7 +116,7 @@ impl LocalCluster {
 
     /// The base URLs of its nodes.
     pub(super) fn urls(&self) -> Vec<String> {
-        self.layout.nodes.iter().map(|place| format!("http://{}", place.http)).collect()
+        self.layout.nodes.iter().map(|ports| format!("http://{}", ports.http)).collect()
     }
 
     /// Where its data lies.
@@ -145,14 +138,20 @@ impl LocalCluster {
         self.spawn(id, &[])
     }
 
+    /// Starts a stopped node and waits until it responds.
+    pub(super) async fn restart(&mut self, id: usize, global: &GlobalArgs) -> Result<(), Failure> {
+        self.start_node(id)?;
+        self.wait_until_up(id, global).await
+    }
+
     /// Starts one more node, which asks the first to be let in.
     pub(super) fn start_new_node(&mut self, token: &str) -> Result<(), Failure> {
         // Both are open before one is closed, so that they differ.
         let (http, peer) = (free_listener()?, free_listener()?);
-        let place = NodePorts { http: http.local_addr()?, peer: peer.local_addr()? };
+        let ports = NodePorts { http: http.local_addr()?, peer: peer.local_addr()? };
         drop((http, peer));
         let first = self.urls().swap_remove(0);
-        self.layout.nodes.push(place);
+        self.layout.nodes.push(ports);
         self.layout.write(&self.data)?;
         self.children.push(None);
         self.spawn(self.layout.nodes.len(), &["--join", &first, "--token", token])
@@ -163,8 +162,8 @@ impl LocalCluster {
         let cannot = |e: std::io::Error| Failure::Usage(format!("cannot start node {id}: {e}"));
         fs::create_dir_all(&dir).map_err(cannot)?;
         let config = dir.join("node.toml");
-        let place = &self.layout.nodes[id - 1];
-        fs::write(&config, node_config(place, &dir, self.layout.shards)).map_err(cannot)?;
+        let ports = &self.layout.nodes[id - 1];
+        fs::write(&config, node_config(ports, &dir, self.layout.shards)).map_err(cannot)?;
         let log =
             File::options().create(true).append(true).open(dir.join("node.log")).map_err(cannot)?;
         let mut command = Command::new(std::env::current_exe().map_err(cannot)?);
@@ -194,12 +193,8 @@ impl LocalCluster {
     /// # Errors
     ///
     /// [`Failure::Unavailable`] with the end of its log when it has stopped, or takes too long.
-    pub(super) async fn wait_until_up(
-        &mut self,
-        id: usize,
-        global: &GlobalArgs,
-    ) -> Result<(), Failure> {
-        let client = self.client_for(id, global)?;
+    async fn wait_until_up(&mut self, id: usize, global: &GlobalArgs) -> Result<(), Failure> {
+        let client = global.with_timeout_ms(200).client_for(&self.urls()[id - 1..id])?;
         let until = now() + UP_TIMEOUT;
         while now() < until {
             if let Some(child) = self.children[id - 1].as_mut()
@@ -217,12 +212,6 @@ impl LocalCluster {
             sleep(POLL_INTERVAL).await;
         }
         Err(Failure::Unavailable(format!("node {id} does not answer")))
-    }
-
-    /// A client of one node that gives up fast.
-    fn client_for(&self, id: usize, global: &GlobalArgs) -> Result<Client, Failure> {
-        let quick = GlobalArgs { timeout_ms: 200, ..global.clone() };
-        quick.client_for(&[format!("http://{}", self.layout.nodes[id - 1].http)])
     }
 
     /// Kills one node with SIGKILL: what it has not synced is lost.
@@ -256,21 +245,16 @@ impl LocalCluster {
 
     /// Stops all nodes and removes the data when it was not asked for.
     pub(super) async fn stop(mut self) -> Result<(), Failure> {
-        let bar = spinner("stopping the nodes");
+        let _spinner = spinner("stopping the nodes");
         for child in self.children.iter_mut().flatten() {
             drop(child.stdin.take());
         }
         let until = now() + DOWN_TIMEOUT;
-        for slot in &mut self.children {
-            let Some(child) = slot else { continue };
-            while child.try_wait()?.is_none() && now() < until {
+        for id in self.ids() {
+            while self.is_running(id)? && now() < until {
                 sleep(POLL_INTERVAL).await;
             }
-            if child.try_wait()?.is_some() {
-                *slot = None;
-            }
         }
-        bar.finish_and_clear();
         Ok(())
     }
 }
@@ -291,12 +275,7 @@ impl Drop for LocalCluster {
 impl LocalLayout {
     fn read(data: &Path) -> Result<Option<LocalLayout>, Failure> {
         let file = data.join(LAYOUT_FILE);
-        if !file.exists() {
-            return Ok(None);
-        }
-        let wrong = |e: String| Failure::Usage(format!("{}: {e}", file.display()));
-        let text = fs::read_to_string(&file).map_err(|e| wrong(e.to_string()))?;
-        serde_json::from_str(&text).map(Some).map_err(|e| wrong(e.to_string()))
+        file.exists().then(|| read_file(&file)).transpose()
     }
 
     fn write(&self, data: &Path) -> Result<(), Failure> {
@@ -360,17 +339,13 @@ fn free_listener() -> std::io::Result<TcpListener> {
 }
 
 /// One node's configuration file.
-fn node_config(place: &NodePorts, dir: &Path, shards: u16) -> String {
-    let mut text = String::new();
+fn node_config(ports: &NodePorts, dir: &Path, shards: u16) -> String {
     let data = toml::Value::String(dir.display().to_string());
-    write!(
-        text,
+    format!(
         "[cluster]\nshards = {shards}\n\n[node]\ndata_dir = {data}\n\n[http]\nlisten = \"{}\"\n\n\
          [peer]\nlisten = \"{}\"\n",
-        place.http, place.peer
+        ports.http, ports.peer
     )
-    .expect("a String takes every write");
-    text
 }
 
 /// The last lines of a node's log.
@@ -392,7 +367,7 @@ mod tests {
         let layout = LocalLayout::choose(5, 4, None, Console::new(true)).expect("free ports");
         assert_ne!(layout.nodes[0].http.port(), HTTP_PORT_FIRST);
         let mut ports: Vec<_> =
-            layout.nodes.iter().flat_map(|place| [place.http.port(), place.peer.port()]).collect();
+            layout.nodes.iter().flat_map(|ports| [ports.http.port(), ports.peer.port()]).collect();
         ports.sort_unstable();
         ports.dedup();
         assert_eq!(ports.len(), 10);
@@ -401,11 +376,11 @@ mod tests {
     #[test]
     fn the_file_of_a_local_node_is_a_valid_configuration() {
         let at = |port| SocketAddr::from((Ipv4Addr::LOCALHOST, port));
-        let place = NodePorts { http: at(7301), peer: at(7302) };
-        let text = node_config(&place, Path::new("/d/\"quoted\" dir"), 2);
+        let ports = NodePorts { http: at(7301), peer: at(7302) };
+        let text = node_config(&ports, Path::new("/d/\"quoted\" dir"), 2);
         let config = crate::config::Config::from_parts(Some(&text), [], []).expect("valid");
-        assert_eq!(config.http.listen, place.http);
-        assert_eq!(config.peer.listen, place.peer);
+        assert_eq!(config.http.listen, ports.http);
+        assert_eq!(config.peer.listen, ports.peer);
         assert_eq!(config.cluster.shards, 2);
         assert_eq!(config.node.data_dir, Path::new("/d/\"quoted\" dir"));
     }

@@ -9,12 +9,17 @@ mod bench;
 mod cluster;
 mod demo;
 mod doctor;
+mod failure;
 mod hold;
 mod item;
+mod json;
+mod latency;
 mod local_cluster;
 mod node;
 mod output;
+mod parse;
 mod recover;
+mod request;
 mod serve;
 mod shard;
 mod status;
@@ -28,10 +33,11 @@ use std::time::Duration;
 use clap::error::ErrorKind;
 use clap::{Args, Parser, Subcommand};
 
-use crate::client::{CallError, Client, ClientConfig, Problem};
+use crate::client::{CallError, Client, ClientConfig};
 use crate::ledger::{SchemaRange, SchemaVersion};
 use crate::runtime;
-use output::{Console, advice, is_interactive};
+use failure::Failure;
+use output::{Console, is_interactive};
 
 /// Exit codes, for `--help`.
 const EXIT_CODES: &str = "\
@@ -59,9 +65,6 @@ fn version_of(commit: &str) -> String {
     let reads = SchemaRange::up_to(SchemaVersion::NEWEST);
     format!("{} ({commit}schema versions {reads}){planted}", env!("CARGO_PKG_VERSION"))
 }
-
-/// How long a look at a cluster of which no node listens may take.
-const UNREACHABLE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Sells the last unit exactly once: a replicated, durable inventory store.
 #[derive(Debug, Parser)]
@@ -113,17 +116,18 @@ impl GlobalArgs {
     }
 
     fn client_config(&self, nodes: &[String]) -> ClientConfig {
-        let mut config = ClientConfig::new(nodes);
-        config.tenant.clone_from(&self.tenant);
-        config.operation_within = Duration::from_millis(self.timeout_ms);
-        config
+        let operation_within = Duration::from_millis(self.timeout_ms);
+        ClientConfig { tenant: self.tenant.clone(), operation_within, ..ClientConfig::new(nodes) }
     }
 
-    /// A client that gives up at once when nobody listens.
-    fn impatient_client(&self) -> Result<Client, Failure> {
-        let mut config = self.client_config(&self.url);
-        config.unreachable_within = UNREACHABLE_TIMEOUT;
-        Ok(Client::new(config)?)
+    /// Returns these options with another `--timeout-ms`.
+    fn with_timeout_ms(&self, timeout_ms: u64) -> GlobalArgs {
+        GlobalArgs { timeout_ms, ..self.clone() }
+    }
+
+    /// Returns a client that retries closed ports only for as long as `patience`.
+    fn impatient_client(&self, nodes: &[String], patience: Duration) -> Result<Client, CallError> {
+        Client::new(ClientConfig { unreachable_within: patience, ..self.client_config(nodes) })
     }
 
     fn console(&self) -> Console {
@@ -190,68 +194,6 @@ enum Verb {
     Bench(Box<bench::Bench>),
 }
 
-/// Why a verb did not do what it was asked.
-#[derive(Debug, thiserror::Error)]
-enum Failure {
-    /// A definite no of the cluster.
-    #[error("refused: {}", advice::describe(.0))]
-    Refused(Problem),
-    /// A law is broken, or an acknowledged hold is missing.
-    #[error("{0}")]
-    Broken(String),
-    /// The command line, a file or an answer is wrong.
-    #[error("{0}")]
-    Usage(String),
-    /// No node could act, or the outcome is unknown.
-    #[error("{0}")]
-    Unavailable(String),
-    /// All is done, and somebody should look at what was found.
-    #[error("{0}")]
-    Attention(String),
-}
-
-impl Failure {
-    fn exit_code(&self) -> u8 {
-        match self {
-            Failure::Refused(_) | Failure::Broken(_) => 1,
-            Failure::Usage(_) => 2,
-            Failure::Unavailable(_) => 3,
-            Failure::Attention(_) => 4,
-        }
-    }
-}
-
-impl From<CallError> for Failure {
-    fn from(error: CallError) -> Failure {
-        match error {
-            CallError::Refused(problem) => Failure::Refused(problem),
-            CallError::Invalid(message) => Failure::Usage(message),
-            CallError::Unavailable(_) => Failure::Unavailable(error.to_string()),
-            CallError::Unknown { key: Some(key), last } => Failure::unknown(&key, &last),
-            CallError::Unknown { key: None, .. } => Failure::Unavailable(format!(
-                "{error}\nIt may still take effect. Run the same command again: doing it twice \
-                 does no harm"
-            )),
-        }
-    }
-}
-
-impl From<std::io::Error> for Failure {
-    fn from(error: std::io::Error) -> Failure {
-        Failure::Usage(error.to_string())
-    }
-}
-
-impl Failure {
-    fn unknown(key: &str, last: &str) -> Failure {
-        let key = advice::shell_quote(key);
-        Failure::Unavailable(format!(
-            "the outcome is unknown: {last}\nIt may still take effect. \
-             Run the same command again with --key {key}"
-        ))
-    }
-}
-
 /// Reads a command line, the program's name first, runs its verb and returns the process's exit
 /// code.
 pub fn run(arguments: Vec<OsString>) -> ExitCode {
@@ -311,33 +253,6 @@ fn run_verb(line: CommandLine) -> ExitCode {
     }
 }
 
-/// Does what acts once under `key`. Ctrl-C ends the wait, not what is under way: run again without
-/// the key, the same line would act a second time.
-async fn with_key<T>(key: &str, work: impl Future<Output = T>) -> Result<T, Failure> {
-    unless_interrupted(work).await.ok_or_else(|| Failure::unknown(key, "interrupted"))
-}
-
-/// Does what may be asked for twice without a key.
-async fn repeatable<T>(work: impl Future<Output = T>) -> Result<T, Failure> {
-    unless_interrupted(work).await.ok_or_else(|| {
-        Failure::Unavailable(
-            "interrupted: it may still take effect. Run the same command again to see it done: \
-             that does nothing twice"
-                .to_owned(),
-        )
-    })
-}
-
-/// Does something that Ctrl-C does not undo; `None` when it came first.
-async fn unless_interrupted<T>(work: impl Future<Output = T>) -> Option<T> {
-    tokio::select! {
-        // Listened for before anything is sent.
-        biased;
-        Ok(()) = tokio::signal::ctrl_c() => None,
-        done = work => Some(done),
-    }
-}
-
 /// Runs a verb that is mostly done at once, and says so when it is not.
 async fn with_wait_notice(
     console: Console,
@@ -356,17 +271,19 @@ async fn with_wait_notice(
 
 /// Runs a verb on this thread.
 fn block_on(verb: impl Future<Output = Result<(), Failure>>) -> Result<(), Failure> {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .map_err(|e| Failure::Unavailable(format!("cannot start an event loop: {e}")))?;
     // Boxed, so that the event loop is compiled once for all verbs.
-    runtime.block_on(futures_util::FutureExt::boxed_local(verb))
+    event_loop()?.block_on(futures_util::FutureExt::boxed_local(verb))
+}
+
+fn event_loop() -> Result<tokio::runtime::Runtime, Failure> {
+    let built = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    built.map_err(|e| Failure::Unavailable(format!("cannot start an event loop: {e}")))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::client::Problem;
     use clap::CommandFactory;
 
     #[test]

@@ -11,8 +11,9 @@ use clap::{Args, Subcommand};
 use http::Method;
 use serde_json::{Value, json};
 
-use super::item::send;
-use super::output::{Console, is_interactive, rows, schema_range};
+use super::json::{JsonFields, without_nulls};
+use super::output::{Console, cell, is_interactive, rows, schema_range};
+use super::request::send;
 use super::{Failure, GlobalArgs};
 use crate::client::{CallError, Client, Problem};
 use follow::OperationWatcher;
@@ -38,9 +39,7 @@ On the new, empty machine:
         #[arg(long, value_name = "NAME")]
         region: Option<String>,
         #[command(flatten)]
-        token: TokenArgs,
-        #[command(flatten)]
-        options: ChangeOptions,
+        invite: InviteArgs,
     },
     /// Let a learner vote in every shard, when it has caught up.
     #[command(after_help = "Example:
@@ -70,9 +69,7 @@ On the new, empty machine:
         /// The node that goes.
         node: u64,
         #[command(flatten)]
-        token: TokenArgs,
-        #[command(flatten)]
-        options: ChangeOptions,
+        invite: InviteArgs,
     },
     /// Show an operation's steps until it is done. `node list` shows the operations.
     #[command(after_help = "Example:
@@ -108,11 +105,13 @@ pub(super) struct ChangeOptions {
 }
 
 #[derive(Debug, Clone, Args)]
-pub(super) struct TokenArgs {
+pub(super) struct InviteArgs {
     /// How long the token lets somebody in, in ms.
     #[arg(long, default_value_t = 3_600_000, value_name = "MS",
         value_parser = clap::value_parser!(u64).range(1_000..=604_800_000))]
     valid_ms: u64,
+    #[command(flatten)]
+    options: ChangeOptions,
 }
 
 #[derive(Debug, Clone, Args)]
@@ -138,44 +137,34 @@ pub(super) struct ShrinkArgs {
 struct ChangeRequest {
     method: Method,
     path: String,
-    body: Option<Value>,
+    /// The request for a join token, if the change brings in a new node.
+    invitation: Option<Value>,
     fewer: bool,
-    /// Whether it makes a token for a new machine.
-    invites: bool,
     options: ChangeOptions,
 }
 
 impl ChangeRequest {
     fn post(path: String, options: ChangeOptions) -> ChangeRequest {
-        ChangeRequest {
-            method: Method::POST,
-            path,
-            body: None,
-            fewer: false,
-            invites: false,
-            options,
-        }
+        ChangeRequest { method: Method::POST, path, invitation: None, fewer: false, options }
     }
 
     fn url(&self) -> String {
-        let mut query = Vec::new();
-        if self.options.dry_run {
-            query.push("dry_run=true");
-        }
-        if self.fewer {
-            query.push("allow_fewer=true");
-        }
-        match query.is_empty() {
-            true => self.path.clone(),
-            false => format!("{}?{}", self.path, query.join("&")),
-        }
+        let query = match (self.options.dry_run, self.fewer) {
+            (true, true) => "?dry_run=true&allow_fewer=true",
+            (true, false) => "?dry_run=true",
+            (false, true) => "?allow_fewer=true",
+            (false, false) => "",
+        };
+        format!("{}{query}", self.path)
     }
 }
 
 impl NodeVerb {
     pub(super) async fn run(self, global: GlobalArgs) -> Result<(), Failure> {
         let (client, console) = (global.client()?, global.console());
-        let at = |node: u64, verb: &str| format!("/admin/v1/nodes/{node}{verb}");
+        let post = |node: u64, verb: &str, options| {
+            ChangeRequest::post(format!("/admin/v1/nodes/{node}{verb}"), options)
+        };
         let change = match self {
             NodeVerb::List => return list(&client, console).await,
             NodeVerb::Wait { operation, wait_ms } => {
@@ -185,87 +174,64 @@ impl NodeVerb {
             }
             NodeVerb::Cancel { operation } => {
                 let path = format!("/admin/v1/operations/{operation}/cancel");
-                let done = send(&client, Method::POST, &path, None).await?;
-                console.data(&done, || super::output::members(&done));
+                console.object(&send(&client, Method::POST, &path, None).await?);
                 return Ok(());
             }
-            NodeVerb::Add { learner, region, token: TokenArgs { valid_ms }, options } => {
-                let mut body = json!({"learner": learner, "valid_ms": valid_ms});
-                if let Some(region) = region {
-                    body["region"] = json!(region);
-                }
+            NodeVerb::Add { learner, region, invite: InviteArgs { valid_ms, options } } => {
+                let body = json!({"learner": learner, "valid_ms": valid_ms, "region": region});
                 let change = ChangeRequest::post("/admin/v1/nodes".to_owned(), options);
-                ChangeRequest { body: Some(body), invites: true, ..change }
+                ChangeRequest { invitation: Some(without_nulls(body)), ..change }
             }
-            NodeVerb::Replace { node, token: TokenArgs { valid_ms }, options } => {
-                let body = json!({"valid_ms": valid_ms});
-                ChangeRequest {
-                    body: Some(body),
-                    invites: true,
-                    ..ChangeRequest::post(at(node, "/replace"), options)
-                }
+            NodeVerb::Replace { node, invite: InviteArgs { valid_ms, options } } => {
+                let invitation = Some(json!({"valid_ms": valid_ms}));
+                ChangeRequest { invitation, ..post(node, "/replace", options) }
             }
-            NodeVerb::Promote(NodeArgs { node, options }) => {
-                ChangeRequest::post(at(node, "/promote"), options)
+            NodeVerb::Promote(NodeArgs { node, options }) => post(node, "/promote", options),
+            NodeVerb::Drain(NodeArgs { node, options }) => post(node, "/drain", options),
+            NodeVerb::Undrain(NodeArgs { node, options }) => post(node, "/undrain", options),
+            NodeVerb::Demote(ShrinkArgs { node, allow_fewer, options }) => {
+                ChangeRequest { fewer: allow_fewer, ..post(node, "/demote", options) }
             }
-            NodeVerb::Drain(NodeArgs { node, options }) => {
-                ChangeRequest::post(at(node, "/drain"), options)
-            }
-            NodeVerb::Undrain(NodeArgs { node, options }) => {
-                ChangeRequest::post(at(node, "/undrain"), options)
-            }
-            NodeVerb::Demote(ShrinkArgs { node, allow_fewer, options }) => ChangeRequest {
-                fewer: allow_fewer,
-                ..ChangeRequest::post(at(node, "/demote"), options)
-            },
             NodeVerb::Remove(ShrinkArgs { node, allow_fewer, options }) => {
-                let change = ChangeRequest::post(at(node, ""), options);
+                let change = post(node, "", options);
                 ChangeRequest { method: Method::DELETE, fewer: allow_fewer, ..change }
             }
         };
-        begin(&client, console, change, &global).await
+        begin(&client, change, &global).await
     }
 }
 
-async fn begin(
-    client: &Client,
-    console: Console,
-    change: ChangeRequest,
-    global: &GlobalArgs,
-) -> Result<(), Failure> {
-    let url = change.url();
-    let (method, body) = (change.method.clone(), change.body.as_ref());
+async fn begin(client: &Client, change: ChangeRequest, global: &GlobalArgs) -> Result<(), Failure> {
+    let (url, console) = (change.url(), global.console());
     // Before the order: the node that is asked may be the one that goes.
     let watches = !change.options.dry_run && !change.options.no_wait;
     let watcher = if watches { Some(OperationWatcher::find(global).await?) } else { None };
-    let response = if change.invites {
-        invite(client, method, &url, body).await
-    } else {
-        send(client, method, &url, body).await
+    let response = match &change.invitation {
+        Some(body) => invite(client, &url, body).await,
+        None => send(client, change.method, &url, None).await,
     };
     let response = match response {
         Err(Failure::Refused(problem)) if is_already_done(&change.path, &problem) => {
-            let done = json!({ "done": problem.detail });
-            console.data(&done, || super::output::members(&done));
+            console.object(&json!({ "done": problem.detail }));
             return Ok(());
         }
         response => response?,
     };
-    for warning in texts(&response, "warnings") {
+    for warning in response.list("warnings").iter().map(cell) {
         console.message(&format!("note: {warning}"));
     }
     if change.options.dry_run {
         if console.is_json() {
             console.line(&response.to_string());
         } else {
-            for (at, step) in texts(&response, "steps").iter().enumerate() {
+            for (at, step) in response.list("steps").iter().map(cell).enumerate() {
                 console.line(&format!("{}. {step}", at + 1));
             }
             console.message("nothing was changed: run it again without --dry-run");
         }
         return Ok(());
     }
-    let operation = response["operation"]["id"].as_u64().unwrap_or_default();
+    let operation = response["operation"].count("id");
     if let Some(token) = response["token"].as_str() {
         let url = global.url.first().map(String::as_str).unwrap_or_default();
         console.message(&format!(
@@ -275,7 +241,7 @@ async fn begin(
     }
     let Some(watcher) = watcher else {
         // With its token, which is shown only here.
-        console.data(&response, || super::output::members(&response));
+        console.object(&response);
         return Ok(());
     };
     console.message(&format!(
@@ -297,13 +263,8 @@ fn is_already_done(path: &str, problem: &Problem) -> bool {
 }
 
 /// Sends what makes a token: a second copy would make another, and the first would be lost.
-async fn invite(
-    client: &Client,
-    method: Method,
-    url: &str,
-    body: Option<&Value>,
-) -> Result<Value, Failure> {
-    match client.send_once(method, url, body, client.deadline()).await {
+async fn invite(client: &Client, url: &str, body: &Value) -> Result<Value, Failure> {
+    match client.send_once(Method::POST, url, Some(body), client.deadline()).await {
         Ok(answered) => Ok(answered.body),
         Err(CallError::Unknown { last, .. }) => Err(Failure::Unavailable(format!(
             "the outcome is unknown: {last}\nIts token, if there is one, is lost: look at \
@@ -314,18 +275,13 @@ async fn invite(
     }
 }
 
-fn texts(value: &Value, name: &str) -> Vec<String> {
-    let list = value.get(name).and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default();
-    list.iter().filter_map(Value::as_str).map(str::to_owned).collect()
-}
-
 async fn list(client: &Client, console: Console) -> Result<(), Failure> {
     let response = client.get("/admin/v1/nodes").await?.body;
     if console.is_json() {
         console.line(&response.to_string());
         return Ok(());
     }
-    let nodes = response["nodes"].as_array().cloned().unwrap_or_default();
+    let nodes = response.list("nodes");
     let shown: Vec<Value> = nodes.iter().map(with_schema).collect();
     let columns =
         ["id", "state", "answers", "http_addr", "peer_addr", "region", "leads", "lag", "schema"];
@@ -339,7 +295,7 @@ async fn list(client: &Client, console: Console) -> Result<(), Failure> {
         ),
         None => format!("schema version {active}"),
     });
-    let operations = response["operations"].as_array().cloned().unwrap_or_default();
+    let operations = response.list("operations");
     if !operations.is_empty() {
         let shown: Vec<Value> = operations.iter().map(with_step).collect();
         let columns = ["id", "kind", "node", "replaces", "state", "step", "note"];
@@ -356,22 +312,18 @@ async fn list(client: &Client, console: Console) -> Result<(), Failure> {
 /// A node with the schema versions that it reads, in words.
 fn with_schema(node: &Value) -> Value {
     let mut node = node.clone();
-    node["schema"] = json!(schema_range(node.get("reads_schema")));
+    node["schema"] = json!(schema_range(&node["reads_schema"]));
     node
 }
 
-/// An operation with the step that it has come to.
+/// Adds the running step and its detail to an operation, for the table.
 fn with_step(operation: &Value) -> Value {
-    let mut operation = operation.clone();
-    let steps = operation["steps"].as_array();
-    let running = steps.into_iter().flatten().find(|step| step["state"] == "running").cloned();
-    if let (Some(step), Some(members)) = (running, operation.as_object_mut()) {
-        members.insert("step".to_owned(), step["step"].clone());
-        if members.get("note").is_none() {
-            members.insert("note".to_owned(), step["detail"].clone());
-        }
+    let mut row = operation.clone();
+    if let Some(step) = operation.list("steps").iter().find(|step| step["state"] == "running") {
+        row["step"] = step["step"].clone();
+        row["note"] = operation.get("note").unwrap_or(&step["detail"]).clone();
     }
-    operation
+    row
 }
 
 #[cfg(test)]

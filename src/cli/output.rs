@@ -12,7 +12,6 @@ use std::io::{IsTerminal, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use comfy_table::{ContentArrangement, Table, presets};
-
 use serde_json::{Value, json};
 
 use super::Failure;
@@ -69,11 +68,17 @@ impl Console {
 
     /// Prints data: the JSON in one line, or the table for people.
     pub(super) fn data(self, value: &Value, table: impl FnOnce() -> Table) {
-        if self.json {
-            self.line(&value.to_string());
-        } else {
-            self.table(table());
-        }
+        self.report(value, || width::fit(table(), width::of_terminal()));
+    }
+
+    /// Prints one object: as JSON, or as a table of its fields.
+    pub(super) fn object(self, value: &Value) {
+        self.data(value, || members(value));
+    }
+
+    /// Prints `value` as JSON with `--json`, and the text otherwise.
+    pub(super) fn report(self, value: &Value, text: impl FnOnce() -> String) {
+        self.line(&if self.json { value.to_string() } else { text() });
     }
 
     /// Prints a table, fitted to the terminal.
@@ -110,16 +115,9 @@ impl Console {
 
 /// A failure for programs.
 fn as_json(failure: &Failure) -> Value {
-    let problem = match failure {
-        Failure::Refused(problem) => Some(&problem.members),
-        Failure::Broken(_)
-        | Failure::Usage(_)
-        | Failure::Unavailable(_)
-        | Failure::Attention(_) => None,
-    };
     let mut value = json!({ "error": failure.to_string(), "exit_code": failure.exit_code() });
-    if let (Some(problem), Some(members)) = (problem, value.as_object_mut()) {
-        members.insert("problem".to_owned(), Value::Object(problem.clone()));
+    if let Failure::Refused(problem) = failure {
+        value["problem"] = json!(problem.members);
     }
     value
 }
@@ -153,13 +151,10 @@ pub(super) fn table(header: &[&str]) -> Table {
     table
 }
 
-/// The schema versions that a node reads, in words; none when it does not say.
-pub(super) fn schema_range(reads: Option<&Value>) -> String {
-    let of = |name: &str| reads.and_then(|reads| reads.get(name)).and_then(Value::as_u64);
-    match (of("oldest"), of("newest")) {
-        (Some(oldest), Some(newest)) => format!("{oldest}-{newest}"),
-        (Some(_) | None, Some(_) | None) => String::new(),
-    }
+/// Formats the schema versions that a node reads; empty if the node does not report them.
+pub(super) fn schema_range(reads: &Value) -> String {
+    let range = reads["oldest"].as_u64().zip(reads["newest"].as_u64());
+    range.map(|(oldest, newest)| format!("{oldest}-{newest}")).unwrap_or_default()
 }
 
 /// Shows one object as two columns, nested members as `outer.inner`, objects in lists as
@@ -171,31 +166,21 @@ pub(super) fn members(value: &Value) -> Table {
 }
 
 fn rows_of(table: &mut Table, prefix: &str, value: &Value) {
-    let Some(object) = value.as_object() else {
-        table.add_row(vec![prefix.to_owned(), cell(value)]);
-        return;
-    };
-    let place = |name: &str| FIRST.iter().position(|first| *first == name).unwrap_or(FIRST.len());
-    let mut sorted: Vec<(&String, &Value)> = object.iter().collect();
-    sorted.sort_by_key(|(name, _)| place(name));
-    for (name, member) in sorted {
-        let name = if prefix.is_empty() { name.clone() } else { format!("{prefix}.{name}") };
-        match member {
-            Value::Object(inner) if !inner.is_empty() => rows_of(table, &name, member),
-            Value::Array(list) if list.iter().any(Value::is_object) => {
-                for (at, one) in list.iter().enumerate() {
-                    rows_of(table, &format!("{name}.{at}"), one);
-                }
-            }
-            Value::Null
-            | Value::Bool(_)
-            | Value::Number(_)
-            | Value::String(_)
-            | Value::Array(_)
-            | Value::Object(_) => {
-                table.add_row(vec![name, cell(member)]);
-            }
+    let nested =
+        |name: &str| if prefix.is_empty() { name.to_owned() } else { format!("{prefix}.{name}") };
+    if let Some(object) = value.as_object().filter(|all| prefix.is_empty() || !all.is_empty()) {
+        let rank = |name: &str| FIRST.iter().position(|key| *key == name).unwrap_or(FIRST.len());
+        let mut sorted: Vec<(&String, &Value)> = object.iter().collect();
+        sorted.sort_by_key(|(name, _)| rank(name));
+        for (name, member) in sorted {
+            rows_of(table, &nested(name), member);
         }
+    } else if let Some(list) = value.as_array().filter(|list| list.iter().any(Value::is_object)) {
+        for (index, entry) in list.iter().enumerate() {
+            rows_of(table, &nested(&index.to_string()), entry);
+        }
+    } else {
+        table.add_row([prefix, &cell(value)]);
     }
 }
 
@@ -213,13 +198,12 @@ pub(super) fn rows(list: &[Value], columns: &[&str]) -> Table {
 
 /// Returns the list in `value`: itself, or its first member that is a list.
 pub(super) fn list_in(value: &Value) -> &[Value] {
-    let inner = value.as_array().or_else(|| {
-        value.as_object().and_then(|members| members.values().find_map(Value::as_array))
-    });
+    let inner = value.as_array().or_else(|| value.as_object()?.values().find_map(Value::as_array));
     inner.map(Vec::as_slice).unwrap_or_default()
 }
 
-fn cell(value: &Value) -> String {
+/// Formats a value for a table: strings without quotes, `null` as nothing.
+pub(super) fn cell(value: &Value) -> String {
     match value {
         Value::Null => String::new(),
         Value::String(text) => text.clone(),

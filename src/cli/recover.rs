@@ -2,13 +2,13 @@
 
 mod survey;
 
-use std::fmt::Write;
 use std::path::PathBuf;
 
 use clap::Args;
 use serde_json::json;
 
 use self::survey::Survey;
+use super::output::format::listed;
 use super::output::prompt;
 use super::{Failure, GlobalArgs};
 use crate::clock::WallClock;
@@ -149,32 +149,17 @@ fn majority(voters: &Voters) -> String {
 
 /// What is left and what may be missing, for people. What makes the rest needless comes first.
 fn summary(left: &RecoveryPlan, despite_majority: bool) -> String {
-    let mut text = String::new();
-    for one in &left.given_up {
-        // Writing to a String does not fail.
-        let _ = writeln!(text, "{}.", one.words());
-    }
+    let mut lines: Vec<_> = left.given_up.iter().map(|one| format!("{}.", one.words())).collect();
     if left.voters.is_majority {
-        let _ = writeln!(text, "{}", majority(&left.voters));
+        lines.push(majority(&left.voters));
     }
-    let missing: Vec<String> = left
-        .members
-        .iter()
-        .filter(|node| !left.given.contains(node))
-        .map(ToString::to_string)
-        .collect();
-    let given: Vec<String> = left.given.iter().map(ToString::to_string).collect();
-    let missing = if missing.is_empty() { "none".to_owned() } else { missing.join(", ") };
-    let _ = writeln!(
-        text,
-        "cluster {}: nodes here: {}; missing: {missing}.",
-        left.cluster_id,
-        given.join(", "),
-    );
+    let missing = listed(left.members.iter().filter(|node| !left.given.contains(node)));
+    let missing = if missing.is_empty() { "none" } else { &missing };
+    let given = listed(&left.given);
+    lines.push(format!("cluster {}: nodes here: {given}; missing: {missing}.", left.cluster_id));
     for shard in &left.shards {
         let time = crate::api::Timestamp(shard.ledger_now_ms);
-        let _ = writeln!(
-            text,
+        lines.push(format!(
             "shard {}: up to index {} (term {}, node {}) from {}: {} items, {} held, {} sold; the \
              newest stamp is {time}",
             shard.shard,
@@ -185,24 +170,23 @@ fn summary(left: &RecoveryPlan, despite_majority: bool) -> String {
             shard.items,
             shard.held,
             shard.sold
-        );
+        ));
     }
     if left.voters.is_majority && !despite_majority {
-        return text.trim_end().to_owned();
+        return lines.join("\n");
     }
-    let _ = write!(
-        text,
+    lines.push(format!(
         "What may be missing: whatever the nodes that are not here acknowledged behind these \
          indexes: holds, confirmations, releases, returns and changes of items later than those \
          stamps. What is here counts as done, also what nobody was told of.\n{} items will be \
          paused.",
         left.paused
-    );
+    ));
     if !left.doubts.is_empty() {
-        let _ = write!(text, "\nDo not resume these before you have decided about them:");
+        lines.push("Review these items before you resume them:".to_owned());
     }
     for doubt in &left.doubts {
-        let _ = write!(text, "\n  {} of tenant {}: {}.", doubt.item, doubt.tenant, doubt.why);
+        lines.push(format!("  {} of tenant {}: {}.", doubt.item, doubt.tenant, doubt.why));
     }
-    text
+    lines.join("\n")
 }

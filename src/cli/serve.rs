@@ -6,7 +6,6 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::fmt;
@@ -14,8 +13,8 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 
 use super::Failure;
-use super::item::pair;
 use super::output::is_interactive;
+use super::parse::pair;
 use crate::config::{Config, LogFormat, LogLevel};
 use crate::node::Node;
 
@@ -199,17 +198,10 @@ impl StopSignals {
 
     /// Waits for SIGTERM, Ctrl-C or, when asked for, the end of stdin, and tells which came.
     async fn next(&mut self, with_stdin: bool) -> &'static str {
-        let stdin_ended = async {
-            if with_stdin {
-                end_of_stdin().await;
-            } else {
-                std::future::pending::<()>().await;
-            }
-        };
         tokio::select! {
             _ = self.terminate.recv() => SIGTERM,
             _ = self.interrupt.recv() => "Ctrl-C",
-            () = stdin_ended => "the end of its stdin",
+            () = end_of_stdin(), if with_stdin => "the end of its stdin",
         }
     }
 }

@@ -2,9 +2,10 @@
 
 use clap::Subcommand;
 use http::Method;
-use serde_json::{Value, json};
+use serde_json::json;
 
-use super::output::{members, rows};
+use super::json::{JsonFields, without_nulls};
+use super::output::rows;
 use super::{Failure, GlobalArgs};
 
 #[derive(Debug, Subcommand)]
@@ -45,24 +46,23 @@ impl ShardVerb {
         let (path, body, dry_run) = match self {
             ShardVerb::List => {
                 let response = client.get("/admin/v1/shards").await?.body;
-                let shards = response["shards"].as_array().cloned().unwrap_or_default();
                 let columns =
                     ["shard", "leader", "preferred", "voters", "learners", "changing", "committed"];
-                console.data(&response, || rows(&shards, &columns));
+                console.data(&response, || rows(response.list("shards"), &columns));
                 return Ok(());
             }
             ShardVerb::Transfer { shard, to, dry_run } => {
-                let body = to.map_or(json!({}), |node| json!({ "node": node }));
+                let body = Some(without_nulls(json!({ "node": to })));
                 (format!("/admin/v1/shards/{shard}/leader"), body, dry_run)
             }
             ShardVerb::Checkpoint { shard, dry_run } => {
-                (format!("/admin/v1/shards/{shard}/checkpoint"), Value::Null, dry_run)
+                (format!("/admin/v1/shards/{shard}/checkpoint"), None, dry_run)
             }
         };
         let path = if dry_run { format!("{path}?dry_run=true") } else { path };
-        let body = (!body.is_null()).then_some(&body);
+        let body = body.as_ref();
         let response = client.send(Method::POST, &path, body, None, client.deadline()).await?.body;
-        console.data(&response, || members(&response));
+        console.object(&response);
         Ok(())
     }
 }

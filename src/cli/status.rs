@@ -18,8 +18,9 @@ use clap::Args;
 use comfy_table::Table;
 use serde_json::{Value, json};
 
-use super::output::format::{bar, size, span, trouble};
-use super::output::{Console, schema_range, table, width};
+use super::json::JsonFields;
+use super::output::format::{bar, listed, size, span, trouble};
+use super::output::{Console, cell, schema_range, table, width};
 use super::{Failure, GlobalArgs};
 use crate::collect::CollectTree;
 use crate::offline::recover::members_in;
@@ -44,8 +45,9 @@ pub(super) struct Status {
     data_dir: Option<PathBuf>,
 }
 
-/// How long each of the other nodes may take for its own view.
-const VIEW_TIMEOUT: Duration = Duration::from_millis(1_500);
+/// How long each other node may take to return its view.
+const VIEW_TIMEOUT_MS: u64 = 1_500;
+const VIEW_TIMEOUT: Duration = Duration::from_millis(VIEW_TIMEOUT_MS);
 /// When it looks again at what is wrong: all nodes have heard of each other since.
 const SECOND_POLL_DELAY: Duration = Duration::from_millis(1_200);
 /// Columns of a bar.
@@ -54,8 +56,7 @@ const BAR_WIDTH: usize = 8;
 impl Status {
     pub(super) async fn run(self, mut global: GlobalArgs) -> Result<(), Failure> {
         if let Some(dir) = self.data_dir {
-            let wrong = |error| Failure::Usage(format!("{}: {error}", dir.display()));
-            let members = members_in(&dir).map_err(wrong)?;
+            let members = members_in(&dir).map_err(|error| Failure::file(&dir, error))?;
             global.url = members.iter().map(|one| format!("http://{}", one.http_addr)).collect();
         }
         let console = global.console();
@@ -71,14 +72,14 @@ impl Status {
             members.insert("views".to_owned(), Value::Array(others));
         }
         show(console, &cluster, &views, &troubles);
-        if let Some(why) = cluster.get("stopped").and_then(Value::as_str) {
+        if let Some(why) = cluster["stopped"].as_str() {
             return Err(Failure::Unavailable(format!("this node takes no part: {why}")));
         }
-        if is_absent(cluster.get("cluster_id")) {
+        if !cluster.has("cluster_id") {
             return Err(Failure::Unavailable(uninitialised(&cluster)));
         }
         if from_other_member {
-            let asked = global.url.iter().map(|url| address_of(url)).collect::<Vec<_>>().join(", ");
+            let asked = listed(global.url.iter().map(|url| address_of(url)));
             let message = format!("{asked} does not serve: the above is from other members");
             return Err(Failure::Unavailable(message));
         }
@@ -103,45 +104,38 @@ impl Status {
 /// answer this command is told of as well, unless another one tells of it already.
 fn all_troubles(cluster: &Value, views: &[Value]) -> Vec<Value> {
     let (mut found, mut down) = (strays::troubles(cluster), Vec::new());
-    for node in list(cluster, "nodes").iter().filter(|node| view_of(views, node).is_none()) {
-        let id = node.get("id").map(Value::to_string).unwrap_or_default();
-        let address = node.get("http_addr").and_then(Value::as_str).unwrap_or_default();
+    for node in cluster.list("nodes").iter().filter(|node| view_of(views, node).is_none()) {
+        let (id, address) = (&node["id"], node.text("http_addr"));
         down.push(format!("node {id} ({address}) does not answer "));
         if stray_at(cluster, node).is_some() {
             continue;
         }
-        found.push(json!({
-            "severity": "warning",
-            "what": format!("node {id} ({address}) does not answer"),
-            "why": "every shard has lost one copy for as long as it is away",
-            "act": format!(
-                "on its machine: systemctl status holdfast; journalctl -u holdfast -n 50. If the \
-                 machine is gone: holdfast node replace {id}"
-            ),
-        }));
+        let why = "every shard has one replica fewer while the node is down";
+        let act = format!(
+            "on its machine: systemctl status holdfast; journalctl -u holdfast -n 50. If the \
+             machine is lost: holdfast node replace {id}"
+        );
+        found.push(warning(&format!("node {id} ({address}) does not answer"), why, &act));
     }
     found.extend(views.iter().filter(|view| is_stale(cluster, view)).map(stale_trouble));
     found.extend(differing_settings(views));
     let reported = views.iter().flat_map(|view| {
         // A stale node takes its own isolation for the cluster's loss of quorum.
         let is_mistaken = move |one: &&Value| {
-            let what = one["what"].as_str().unwrap_or_default();
+            let what = one.text("what");
             is_stale(cluster, view)
                 && (what.ends_with("paused (quorum-lost)") || what.contains("no leader is known"))
         };
-        list(view, "troubles").iter().filter(move |one| !is_mistaken(one))
+        view.list("troubles").iter().filter(move |one| !is_mistaken(one))
     });
     for one in reported {
         // "node 2 (…) does not answer node 1" of a node that answers nobody.
-        let what = one.get("what").and_then(Value::as_str).unwrap_or_default();
-        if down.iter().any(|known| what.starts_with(known.as_str())) {
-            continue;
-        }
-        if !found.iter().any(|known| known.get("what") == one.get("what")) {
+        let is_implied = down.iter().any(|known| one.text("what").starts_with(known.as_str()));
+        if !is_implied && !found.iter().any(|known| known["what"] == one["what"]) {
             found.push(one.clone());
         }
     }
-    found.sort_by_key(|one| one.get("severity").and_then(Value::as_str) != Some("broken"));
+    found.sort_by_key(|one| one["severity"] != "broken");
     found
 }
 
@@ -168,15 +162,11 @@ fn differing_settings(views: &[Value]) -> Option<Value> {
             }
         }
     }
-    (!differing.is_empty()).then(|| {
-        json!({
-            "severity": "warning",
-            "what": differing.into_values().collect::<Vec<_>>().join("; "),
-            "why": "a leader may answer from memory while the others elect another one already, or \
-                    they disagree about whose clock is wrong",
-            "act": "give every node the same [raft] and [clock] and restart them one by one",
-        })
-    })
+    let what = differing.into_values().collect::<Vec<_>>().join("; ");
+    let why = "a leader may still answer from memory while the others elect a new one, or nodes \
+               may disagree about whose clock is wrong";
+    let act = "give every node the same [raft] and [clock] and restart them one by one";
+    (!what.is_empty()).then(|| warning(&what, why, act))
 }
 
 fn show(console: Console, cluster: &Value, views: &[Value], troubles: &[Value]) {
@@ -185,27 +175,25 @@ fn show(console: Console, cluster: &Value, views: &[Value], troubles: &[Value]) 
         return;
     }
     console.line(&width::wrap(&head(cluster, views), 0, width::of_terminal()));
-    if !list(cluster, "nodes").is_empty() {
+    if !cluster.list("nodes").is_empty() {
         console.table(nodes(cluster, views));
     }
-    if !list(cluster, "shards").is_empty() {
+    if !cluster.list("shards").is_empty() {
         console.table(shards(cluster, views));
     }
     for one in troubles {
-        let text = |name: &str| one.get(name).and_then(Value::as_str).unwrap_or_default();
-        let mark = if text("severity") == "broken" { "✗" } else { "!" };
-        console.line(&trouble(mark, text("what"), text("why"), text("act")));
+        let mark = if one.text("severity") == "broken" { "✗" } else { "!" };
+        console.line(&trouble(mark, one.text("what"), one.text("why"), one.text("act")));
     }
-    if troubles.is_empty() && !is_absent(cluster.get("cluster_id")) {
+    if troubles.is_empty() && cluster.has("cluster_id") {
         console.line("all serve; nothing to act on");
     }
 }
 
 /// What a node without a cluster is, and which it is.
 fn uninitialised(cluster: &Value) -> String {
-    let text = |name: &str| cluster.get(name).and_then(Value::as_str).unwrap_or_default();
-    let named = [text("name"), text("http_addr")].into_iter().filter(|word| !word.is_empty());
-    let named = named.collect::<Vec<_>>().join(", at ");
+    let names = [cluster.text("name"), cluster.text("http_addr")];
+    let named = names.into_iter().filter(|name| !name.is_empty()).collect::<Vec<_>>().join(", at ");
     format!(
         "the node {named} belongs to no cluster: make one with `holdfast cluster init --nodes \
          URL,URL,URL`. If it was wiped and its cluster goes on, found no second one: name a node \
@@ -215,14 +203,14 @@ fn uninitialised(cluster: &Value) -> String {
 }
 
 fn head(cluster: &Value, views: &[Value]) -> String {
-    let Some(id) = cluster.get("cluster_id").and_then(Value::as_str) else {
+    let Some(id) = cluster["cluster_id"].as_str() else {
         return "cluster (none)".to_owned();
     };
-    if !is_absent(cluster.get("stopped")) {
+    if cluster.has("stopped") {
         return format!("cluster {id}: this node takes no part in it");
     }
-    let (nodes, shards) = (list(cluster, "nodes").len(), list(cluster, "shards").len());
-    let up = list(cluster, "nodes").iter().filter(|node| view_of(views, node).is_some()).count();
+    let (nodes, shards) = (cluster.list("nodes").len(), cluster.list("shards").len());
+    let up = cluster.list("nodes").iter().filter(|node| view_of(views, node).is_some()).count();
     let active = cluster.pointer("/schema/active").and_then(Value::as_u64).unwrap_or(1);
     let more = may_fail(cluster, views);
     format!(
@@ -234,33 +222,30 @@ fn head(cluster: &Value, views: &[Value]) -> String {
 /// How many more nodes may fail until some shard grants nothing: it needs a majority whose logs
 /// take entries, and of those one with room on its disk to lead.
 fn may_fail(cluster: &Value, views: &[Value]) -> usize {
-    let has_no = |view: &Value, what: &str| is_absent(view.pointer(&format!("/disk/{what}")));
     let writes = |view: &&Value| {
-        takes_part(view)
-            && !is_stale(cluster, view)
-            && has_no(view, "log_failed")
-            && has_no(view, "waits_for_room_ms")
+        let is_blocked = view["disk"].has("log_failed") || view["disk"].has("waits_for_room_ms");
+        takes_part(view) && !is_stale(cluster, view) && !is_blocked
     };
     let more = |shard: &Value| {
-        let voters = list(shard, "voters");
+        let voters = shard.list("voters");
         let seen = |id: &Value| views.iter().find(|view| view.get("node") == Some(id));
         let writing: Vec<_> = voters.iter().filter_map(seen).filter(writes).collect();
-        let selling = writing.iter().filter(|view| has_no(view, "full")).count();
+        let selling = writing.iter().filter(|view| !view["disk"].has("full")).count();
         writing.len().saturating_sub(voters.len() / 2 + 1).min(selling.saturating_sub(1))
     };
-    list(cluster, "shards").iter().map(more).min().unwrap_or_default()
+    cluster.list("shards").iter().map(more).min().unwrap_or_default()
 }
 
 /// The view that a node has of itself.
 fn view_of<'a>(views: &'a [Value], node: &Value) -> Option<&'a Value> {
-    let id = number(node, "id")?;
-    views.iter().find(|view| number(view, "node") == Some(id))
+    let id = node["id"].as_u64()?;
+    views.iter().find(|view| view["node"].as_u64() == Some(id))
 }
 
 /// The node of no cluster, or of another one, that answers where a member should.
 fn stray_at<'a>(cluster: &'a Value, node: &Value) -> Option<&'a Value> {
-    let id = number(node, "id")?;
-    list(cluster, "strays").iter().find(|stray| number(stray, "in_place_of") == Some(id))
+    let id = node["id"].as_u64()?;
+    cluster.list("strays").iter().find(|stray| stray["in_place_of"].as_u64() == Some(id))
 }
 
 fn nodes(cluster: &Value, views: &[Value]) -> Table {
@@ -278,39 +263,34 @@ fn nodes(cluster: &Value, views: &[Value]) -> Table {
         "disk free",
         "sync",
     ]);
-    for node in list(cluster, "nodes") {
+    for node in cluster.list("nodes") {
         let view = view_of(views, node);
-        let state = match view.map(|view| is_absent(view.get("stopped"))) {
-            None => match stray_at(cluster, node) {
-                Some(stray) if is_absent(stray.get("cluster_id")) => "EMPTY",
-                Some(_) => "OTHER",
-                None => "DOWN",
-            },
-            Some(false) => "STOPPED",
-            Some(true) if view.is_some_and(|view| is_stale(cluster, view)) => "STALE",
-            Some(true) => "up",
+        let state = match (view, stray_at(cluster, node)) {
+            (Some(view), _) if view.has("stopped") => "STOPPED",
+            (Some(view), _) if is_stale(cluster, view) => "STALE",
+            (Some(_), _) => "up",
+            (None, Some(stray)) if stray.has("cluster_id") => "OTHER",
+            (None, Some(_)) => "EMPTY",
+            (None, None) => "DOWN",
         };
-        let text = |name: &str| node.get(name).and_then(Value::as_str).unwrap_or_default();
-        let version = view.and_then(|view| view.get("version")).and_then(Value::as_str);
-        let leads: Vec<String> = list(node, "leads").iter().map(Value::to_string).collect();
-        let lag = views.iter().filter_map(|view| {
-            let id = number(node, "id");
-            let seen = list(view, "nodes").iter().find(|other| number(other, "id") == id)?;
-            number(seen, "lag")
-        });
+        let view = view.unwrap_or(&Value::Null);
+        let leads: Vec<String> = node.list("leads").iter().map(Value::to_string).collect();
+        let reports = views.iter().flat_map(|view| view.list("nodes"));
+        let reports = reports.filter(|other| other["id"] == node["id"]);
+        let lag = reports.filter_map(|other| other["lag"].as_u64()).max();
         rows.add_row([
-            node.get("id").map(Value::to_string).unwrap_or_default(),
-            view.and_then(|view| view["name"].as_str()).unwrap_or_default().to_owned(),
+            cell(&node["id"]),
+            cell(&view["name"]),
             state.to_owned(),
-            version.unwrap_or_default().to_owned(),
-            schema_range(view.and_then(|view| view.pointer("/schema/reads"))),
-            text("http_addr").to_owned(),
-            text("region").to_owned(),
+            cell(&view["version"]),
+            schema_range(&view["schema"]["reads"]),
+            cell(&node["http_addr"]),
+            cell(&node["region"]),
             leads.join(" "),
-            lag.max().map(|lag| lag.to_string()).unwrap_or_default(),
+            lag.map(|lag| lag.to_string()).unwrap_or_default(),
             clock(cluster, node),
-            view.map(free).unwrap_or_default(),
-            view.map(sync).unwrap_or_default(),
+            free(&view["disk"]),
+            sync(&view["disk"]),
         ]);
     }
     rows
@@ -319,20 +299,19 @@ fn nodes(cluster: &Value, views: &[Value]) -> Table {
 /// A node's clock against that of the node that was asked.
 fn clock(cluster: &Value, node: &Value) -> String {
     let bound = cluster.pointer("/clock/offset_ms_max").and_then(Value::as_u64).unwrap_or(2_000);
-    match node.get("clock_offset_ms").and_then(Value::as_i64) {
+    match node["clock_offset_ms"].as_i64() {
         Some(ms) => format!("{} {ms:+} ms", bar(ms.unsigned_abs(), bound, BAR_WIDTH / 2)),
         None => String::new(),
     }
 }
 
 /// How much of a node's disk is taken, and what is left.
-fn free(view: &Value) -> String {
-    let of = |name: &str| view.pointer(&format!("/disk/{name}")).and_then(Value::as_u64);
+fn free(disk: &Value) -> String {
+    let of = |name: &str| disk[name].as_u64();
     let (Some(free), Some(total)) = (of("free_bytes"), of("total_bytes")) else {
         return String::new();
     };
-    let full = view.pointer("/disk/full").and_then(Value::as_bool).unwrap_or(false);
-    let word = match (of("waits_for_room_ms"), full) {
+    let word = match (of("waits_for_room_ms"), disk.has("full")) {
         (Some(_), _) => " NO ROOM",
         (None, true) => " FULL",
         (None, false) => "",
@@ -341,11 +320,11 @@ fn free(view: &Value) -> String {
 }
 
 /// How long a sync of a node's log takes, or what stands in its way.
-fn sync(view: &Value) -> String {
-    if !is_absent(view.pointer("/disk/log_failed")) {
+fn sync(disk: &Value) -> String {
+    if disk.has("log_failed") {
         return "FAILED".to_owned();
     }
-    let of = |name: &str| view.pointer(&format!("/disk/{name}")).and_then(Value::as_u64);
+    let of = |name: &str| disk[name].as_u64();
     let waiting = of("oldest_unsynced_ms").filter(|ms| *ms >= 100);
     match (waiting, of("sync_p50_us")) {
         (Some(ms), _) => format!("waits {}", span(ms)),
@@ -357,22 +336,22 @@ fn sync(view: &Value) -> String {
 fn shards(cluster: &Value, views: &[Value]) -> Table {
     let mut rows =
         table(&["shard", "leader", "preferred", "quorum age", "applied", "checkpoint", "state"]);
-    for shard in list(cluster, "shards") {
-        let id = number(shard, "shard");
-        let leader = number(shard, "leader");
+    for shard in cluster.list("shards") {
+        let id = shard["shard"].as_u64();
+        let leader = shard["leader"].as_u64();
         // The leader's own word on its quorum, when it answers.
         let seen = views
             .iter()
-            .find(|view| leader.is_some() && number(view, "node") == leader)
-            .and_then(|view| list(view, "shards").iter().find(|own| number(own, "shard") == id))
+            .find(|view| leader.is_some() && view["node"].as_u64() == leader)
+            .and_then(|view| view.list("shards").iter().find(|own| own["shard"].as_u64() == id))
             .unwrap_or(shard);
-        let age = number(seen, "quorum_age_ms");
+        let age = seen["quorum_age_ms"].as_u64();
         let age = age.map(|ms| format!("{} {}", bar(ms, 300, BAR_WIDTH / 2), span(ms)));
-        let checkpoint = number(seen, "checkpoint_age_ms").map(|ms| format!("{} ago", span(ms)));
+        let checkpoint = seen["checkpoint_age_ms"].as_u64().map(|ms| format!("{} ago", span(ms)));
         rows.add_row([
             id.map(|id| id.to_string()).unwrap_or_default(),
             leader.map_or_else(|| "NONE".to_owned(), |leader| leader.to_string()),
-            preferred(leader, number(seen, "preferred")),
+            preferred(leader, seen["preferred"].as_u64()),
             age.unwrap_or_default(),
             seen.get("applied").map(Value::to_string).unwrap_or_default(),
             checkpoint.unwrap_or_default(),
@@ -393,10 +372,10 @@ fn preferred(leader: Option<u64>, preferred: Option<u64>) -> String {
 
 /// What is wrong with a shard that grants nothing now.
 fn outage(shard: &Value) -> Option<String> {
-    if is_absent(shard.get("leader")) {
+    if !shard.has("leader") {
         Some("has no leader".to_owned())
-    } else if !is_absent(shard.get("paused")) {
-        let reason = shard.get("paused").and_then(Value::as_str).unwrap_or("yes");
+    } else if shard.has("paused") {
+        let reason = shard["paused"].as_str().unwrap_or("yes");
         Some(format!("is paused ({reason})"))
     } else {
         None
@@ -405,27 +384,17 @@ fn outage(shard: &Value) -> Option<String> {
 
 /// The shards that grant nothing now, with what is wrong.
 pub(super) fn unavailable_shards(cluster: &Value) -> Vec<String> {
-    let message = |shard: &Value| {
-        let number = shard.get("shard").map(Value::to_string).unwrap_or_default();
-        outage(shard).map(|what| format!("shard {number} {what}"))
-    };
-    list(cluster, "shards").iter().filter_map(message).collect()
-}
-
-fn list<'a>(value: &'a Value, name: &str) -> &'a [Value] {
-    value.get(name).and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default()
-}
-
-fn number(value: &Value, name: &str) -> Option<u64> {
-    value.get(name).and_then(Value::as_u64)
+    let message = |shard: &Value| Some(format!("shard {} {}", shard["shard"], outage(shard)?));
+    cluster.list("shards").iter().filter_map(message).collect()
 }
 
 fn takes_part(cluster: &Value) -> bool {
-    !is_absent(cluster.get("cluster_id")) && is_absent(cluster.get("stopped"))
+    cluster.has("cluster_id") && !cluster.has("stopped")
 }
 
-fn is_absent(value: Option<&Value>) -> bool {
-    matches!(value, None | Some(Value::Null | Value::Bool(false)))
+/// Builds a trouble in the form in which nodes report theirs.
+fn warning(what: &str, why: &str, act: &str) -> Value {
+    json!({"severity": "warning", "what": what, "why": why, "act": act})
 }
 
 #[cfg(test)]

@@ -11,16 +11,18 @@ use std::ops::Range;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
+use self::ExchangeError::Unanswered;
+
 /// The largest answer that is read, in bytes.
 const RESPONSE_BYTES_MAX: usize = 16 << 20;
 
-/// Why there is no answer.
-#[derive(Debug, thiserror::Error)]
+/// Why a request has no response.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum ExchangeError {
-    #[error("not sent: {0}")]
-    NotSent(std::io::Error),
-    #[error("sent and not answered: {0}")]
-    Unanswered(String),
+    /// No byte was written, so the request had no effect.
+    NotSent,
+    /// The response is missing, malformed or too large, so the outcome is unknown.
+    Unanswered,
 }
 
 /// An answer; its texts are borrowed from the connection.
@@ -28,30 +30,35 @@ pub(super) enum ExchangeError {
 pub(super) struct ResponseHead {
     pub(super) status: u16,
     body: Range<usize>,
-    location: Option<Range<usize>>,
-    leader: Option<Range<usize>>,
+    /// The target of a redirect.
+    pub(super) location: Option<SocketAddr>,
+    /// The address in `Holdfast-Leader`.
+    pub(super) leader: Option<SocketAddr>,
     close: bool,
 }
 
 /// One connection.
 pub(super) struct HttpConnection {
+    pub(super) address: SocketAddr,
+    /// Whether the last response announced that the server closes the connection.
+    pub(super) is_closed: bool,
     stream: TcpStream,
     buffer: Vec<u8>,
     filled: usize,
 }
 
 impl HttpConnection {
-    pub(super) async fn connect(address: SocketAddr) -> Result<HttpConnection, ExchangeError> {
-        let stream = TcpStream::connect(address).await.map_err(ExchangeError::NotSent)?;
-        stream.set_nodelay(true).map_err(ExchangeError::NotSent)?;
-        Ok(HttpConnection { stream, buffer: vec![0; 8 << 10], filled: 0 })
+    pub(super) async fn connect(address: SocketAddr) -> std::io::Result<HttpConnection> {
+        let stream = TcpStream::connect(address).await?;
+        stream.set_nodelay(true)?;
+        let buffer = vec![0; 8 << 10];
+        Ok(HttpConnection { address, is_closed: false, stream, buffer, filled: 0 })
     }
 
-    /// Sends a whole request and reads its answer.
+    /// Sends a complete request and reads its response.
     pub(super) async fn exchange(&mut self, request: &[u8]) -> Result<ResponseHead, ExchangeError> {
-        let broken = |e: std::io::Error| ExchangeError::Unanswered(e.to_string());
         self.filled = 0;
-        self.stream.write_all(request).await.map_err(broken)?;
+        self.stream.write_all(request).await.map_err(|_| Unanswered)?;
         let mut seen = 0;
         let head_end = loop {
             self.read_more().await?;
@@ -60,60 +67,34 @@ impl HttpConnection {
             }
             seen = self.filled.saturating_sub(3);
         };
-        let (mut head, length) = read_head(&self.buffer[..head_end])?;
-        let end = head_end + length;
+        let (mut head, length) = read_head(&self.buffer[..head_end]).ok_or(Unanswered)?;
+        let end = head_end.saturating_add(length);
         if end > RESPONSE_BYTES_MAX {
-            return Err(ExchangeError::Unanswered(format!("an answer of {length} bytes")));
+            return Err(Unanswered);
         }
         while self.filled < end {
             self.read_more().await?;
         }
         head.body = head_end..end;
+        self.is_closed = head.close;
         Ok(head)
     }
 
     async fn read_more(&mut self) -> Result<(), ExchangeError> {
+        if self.filled == RESPONSE_BYTES_MAX {
+            return Err(Unanswered);
+        }
         if self.filled == self.buffer.len() {
-            let grown = (self.buffer.len() * 2).min(RESPONSE_BYTES_MAX);
-            if grown == self.buffer.len() {
-                return Err(ExchangeError::Unanswered("the answer is too long".into()));
-            }
-            self.buffer.resize(grown, 0);
+            self.buffer.resize((self.filled * 2).min(RESPONSE_BYTES_MAX), 0);
         }
-        match self.stream.read(&mut self.buffer[self.filled..]).await {
-            Ok(0) => Err(ExchangeError::Unanswered("the connection was closed".into())),
-            Ok(read) => {
-                self.filled += read;
-                Ok(())
-            }
-            Err(e) => Err(ExchangeError::Unanswered(e.to_string())),
-        }
+        let read = self.stream.read(&mut self.buffer[self.filled..]).await;
+        self.filled += read.ok().filter(|bytes| *bytes > 0).ok_or(Unanswered)?;
+        Ok(())
     }
 
-    /// The answer's body; empty when it is not text.
+    /// Returns the body of the last response; empty if it is not UTF-8.
     pub(super) fn body(&self, head: &ResponseHead) -> &str {
-        self.text(&head.body)
-    }
-
-    /// Where a redirect points to.
-    pub(super) fn location(&self, head: &ResponseHead) -> Option<SocketAddr> {
-        address_in(self.text(head.location.as_ref()?))
-    }
-
-    /// Who leads, when the answer tells an address.
-    pub(super) fn leader(&self, head: &ResponseHead) -> Option<SocketAddr> {
-        address_in(self.text(head.leader.as_ref()?))
-    }
-
-    fn text(&self, range: &Range<usize>) -> &str {
-        std::str::from_utf8(&self.buffer[range.clone()]).unwrap_or_default()
-    }
-}
-
-impl ResponseHead {
-    /// Whether the connection ends with this answer.
-    pub(super) fn closes(&self) -> bool {
-        self.close
+        str::from_utf8(&self.buffer[head.body.clone()]).unwrap_or_default()
     }
 }
 
@@ -122,57 +103,29 @@ fn end_of_head(bytes: &[u8], from: usize) -> Option<usize> {
     bytes[from..].windows(4).position(|four| four == b"\r\n\r\n").map(|at| from + at + 4)
 }
 
-/// Reads a head that ends with its empty line; returns it with the length of the body.
-fn read_head(bytes: &[u8]) -> Result<(ResponseHead, usize), ExchangeError> {
-    let wrong =
-        |message: &str| ExchangeError::Unanswered(format!("not an HTTP/1.1 answer: {message}"));
-    if !bytes.starts_with(b"HTTP/1.1 ") || bytes.len() < 12 {
-        return Err(wrong("its first line"));
-    }
-    let digits = &bytes[9..12];
-    if !digits.iter().all(u8::is_ascii_digit) {
-        return Err(wrong("its status"));
-    }
-    let status = digits.iter().fold(0, |sum, digit| sum * 10 + u16::from(digit - b'0'));
+/// Parses a response head and its body length. Returns `None` if it is malformed or chunked.
+fn read_head(bytes: &[u8]) -> Option<(ResponseHead, usize)> {
+    let digits = bytes.strip_prefix(b"HTTP/1.1 ")?.get(..3)?;
+    let status = str::from_utf8(digits).ok()?.parse().ok().filter(|status| *status >= 100)?;
     let mut head = ResponseHead { status, body: 0..0, location: None, leader: None, close: false };
-    let mut length = None;
-    let mut at = 0;
-    while let Some(line_end) = bytes[at..].iter().position(|byte| *byte == b'\n') {
-        let line = at..at + line_end;
-        at += line_end + 1;
-        let Some(colon) = bytes[line.clone()].iter().position(|byte| *byte == b':') else {
-            continue;
-        };
-        let name = &bytes[line.start..line.start + colon];
-        let value = trimmed(bytes, line.start + colon + 1..line.end);
+    let mut length = matches!(status, 204 | 304).then_some(0);
+    for line in bytes.split(|byte| *byte == b'\n') {
+        let Some(colon) = line.iter().position(|byte| *byte == b':') else { continue };
+        let name = &line[..colon];
+        let value = || str::from_utf8(line[colon + 1..].trim_ascii()).unwrap_or_default();
         if name.eq_ignore_ascii_case(b"content-length") {
-            let text = std::str::from_utf8(&bytes[value]).map_err(|_| wrong("its length"))?;
-            length = Some(text.parse::<usize>().map_err(|_| wrong("its length"))?);
+            length = Some(value().parse().ok()?);
         } else if name.eq_ignore_ascii_case(b"transfer-encoding") {
-            return Err(wrong("it comes in chunks, which this reader does not take"));
+            return None;
         } else if name.eq_ignore_ascii_case(b"location") {
-            head.location = Some(value);
+            head.location = address_in(value());
         } else if name.eq_ignore_ascii_case(b"holdfast-leader") {
-            head.leader = Some(value);
+            head.leader = address_in(value());
         } else if name.eq_ignore_ascii_case(b"connection") {
-            head.close = bytes[value].eq_ignore_ascii_case(b"close");
+            head.close = value().eq_ignore_ascii_case("close");
         }
     }
-    match length {
-        Some(length) => Ok((head, length)),
-        None if matches!(status, 204 | 304) => Ok((head, 0)),
-        None => Err(wrong("it tells no length")),
-    }
-}
-
-fn trimmed(bytes: &[u8], range: Range<usize>) -> Range<usize> {
-    let value = &bytes[range.clone()];
-    let lead = value.iter().take_while(|byte| byte.is_ascii_whitespace()).count();
-    let tail = value.iter().rev().take_while(|byte| byte.is_ascii_whitespace()).count();
-    if lead + tail >= value.len() {
-        return range.start..range.start;
-    }
-    range.start + lead..range.end - tail
+    Some((head, length?))
 }
 
 /// The address in `http://host:port/…` or `host:port`.
@@ -192,8 +145,7 @@ mod tests {
             content-Length: 12\r\nconnection: close\r\n\r\n";
         let (head, length) = read_head(bytes).expect("a right head");
         assert_eq!((head.status, length, head.close), (307, 12, true));
-        let location = std::str::from_utf8(&bytes[head.location.expect("there")]).expect("text");
-        assert_eq!(address_in(location), "127.0.0.1:7102".parse().ok());
+        assert_eq!(head.location, "127.0.0.1:7102".parse().ok());
     }
 
     #[test]
@@ -205,7 +157,7 @@ mod tests {
             b"HTTP/1.1 200 OK\r\ncontent-length: -1\r\n\r\n",
             b"HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n",
         ] {
-            assert!(read_head(bad).is_err(), "{}", String::from_utf8_lossy(bad));
+            assert!(read_head(bad).is_none(), "{}", String::from_utf8_lossy(bad));
         }
     }
 

@@ -11,14 +11,16 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use worker::Worker;
+use tokio::sync::oneshot::Receiver;
 
-use super::request::RequestWriter;
+use super::request::{BuyerMix, RequestWriter, TTL_MS};
 use super::routes::BuyerRoutes;
-use super::tally::LoadTally;
+use super::tally::{IDS_MAX, LoadTally};
 use super::timeline::{SelloutTimer, Timeline};
-use super::{Failure, Workload};
+use super::{Bench, Workload, on_thread};
+use crate::cli::Failure;
 use crate::runtime::{Instant, now, spawn};
+use worker::Worker;
 
 /// What a load is.
 #[derive(Debug, Clone)]
@@ -31,12 +33,34 @@ pub(super) struct LoadPlan {
     pub(super) duration: Duration,
     /// Ends after so many holds, whatever the time.
     pub(super) holds: Option<u64>,
-    /// How many ids all connections keep.
-    pub(super) ids_max: usize,
     /// Connections go round all nodes instead of to one leader.
     pub(super) round_robin: bool,
     /// Single placements go straight to the leaders of their buyers' buckets.
     pub(super) routes: Option<Arc<BuyerRoutes>>,
+}
+
+impl LoadPlan {
+    pub(super) fn new(bench: &Bench, item: &str, tenant: Option<&str>) -> LoadPlan {
+        let requests = RequestWriter::new(item, tenant, bench.buyers, bench.batch, TTL_MS);
+        let mix = BuyerMix { regions: bench.regions.into(), skew: bench.skew.into() };
+        LoadPlan {
+            mode: bench.mode,
+            requests: if bench.is_spread() { requests.spread(mix) } else { requests },
+            connections: bench.connections as usize,
+            threads: usize::from(bench.threads),
+            warm_up: bench.warm_up,
+            duration: bench.duration,
+            holds: None,
+            round_robin: bench.is_spread(),
+            routes: None,
+        }
+    }
+
+    /// Turns the plan into one that places `holds` holds in batches, within one hour.
+    pub(super) fn preload(self, holds: u64) -> LoadPlan {
+        let (warm_up, duration) = (Duration::ZERO, Duration::from_secs(3_600));
+        LoadPlan { mode: Workload::Preload, holds: Some(holds), warm_up, duration, ..self }
+    }
 }
 
 /// What all connections share.
@@ -47,7 +71,7 @@ pub(super) struct LoadState {
     turn: AtomicUsize,
     next_key: AtomicU64,
     stop: AtomicBool,
-    measure_from: Instant,
+    pub(super) measure_from: Instant,
     until: Instant,
     /// Decisions so far, for the display.
     pub(super) decided: AtomicU64,
@@ -86,23 +110,16 @@ impl LoadState {
         }
     }
 
-    /// When measuring begins.
-    pub(super) fn measure_from(&self) -> Instant {
-        self.measure_from
-    }
-
-    fn over(&self) -> bool {
+    fn is_over(&self) -> bool {
         let enough = |holds| self.placed.load(Ordering::Relaxed) >= holds;
-        self.stop.load(Ordering::Relaxed) || self.plan.holds.is_some_and(enough)
+        self.stop.load(Ordering::Relaxed)
+            || self.plan.holds.is_some_and(enough)
+            || now() >= self.until
     }
 
     /// Ends the load early.
     pub(super) fn stop(&self) {
         self.stop.store(true, Ordering::Relaxed);
-    }
-
-    fn target(&self) -> SocketAddr {
-        *self.target.lock()
     }
 
     /// Leaves a node that did not answer, unless another connection already has.
@@ -114,56 +131,31 @@ impl LoadState {
             *target = others.get(turn % others.len().max(1)).map_or(failed, |node| **node);
         }
     }
-
-    fn follow_leader(&self, leader: SocketAddr) {
-        *self.target.lock() = leader;
-    }
 }
 
-/// Runs the load on threads of its own; the answer comes when all connections have ended.
-pub(super) fn start(
-    shared: &Arc<LoadState>,
-) -> Result<tokio::sync::oneshot::Receiver<LoadTally>, Failure> {
-    let (done, receiver) = tokio::sync::oneshot::channel();
+/// Starts the load on its own threads. The tally arrives when all connections have finished.
+pub(super) fn start(shared: &Arc<LoadState>) -> Result<Receiver<LoadTally>, Failure> {
     let threads = shared.plan.threads.max(1);
-    let mut running = Vec::new();
-    for thread in 0..threads {
+    let running = (0..threads).map(|thread| {
         let connections = (shared.plan.connections + threads - 1 - thread) / threads;
-        let shared = shared.clone();
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .build()
-            .map_err(|e| Failure::Unavailable(format!("cannot start an event loop: {e}")))?;
-        running
-            .push(std::thread::spawn(move || runtime.block_on(connect_all(shared, connections))));
-    }
-    std::thread::spawn(move || {
-        let ids_max = super::tally::IDS_MAX;
-        let mut sum = LoadTally::new(ids_max);
-        for thread in running {
-            match thread.join() {
-                Ok(tally) => sum.add(tally),
-                Err(_) => sum.fault("a thread of the load generator panicked".into()),
-            }
-        }
-        // Nobody listens any more when the run was given up.
-        let _ = done.send(sum);
+        on_thread(connect_all(shared.clone(), connections))
     });
-    Ok(receiver)
+    on_thread(sum(running.collect::<Result<_, _>>()?))
 }
 
 async fn connect_all(shared: Arc<LoadState>, connections: usize) -> LoadTally {
-    let ids_each = shared.plan.ids_max / shared.plan.connections.max(1) + 1;
-    let mut tasks = Vec::new();
-    for number in 0..connections {
-        let shared = shared.clone();
-        tasks.push(spawn(Worker::new(shared, number, ids_each).run()));
-    }
-    let mut sum = LoadTally::new(shared.plan.ids_max);
-    for task in tasks {
-        match task.await {
+    let ids_each = IDS_MAX / shared.plan.connections.max(1) + 1;
+    let start = |number| spawn(Worker::new(shared.clone(), number, ids_each).run());
+    sum((0..connections).map(start).collect()).await
+}
+
+/// Waits for threads or tasks and adds up their tallies.
+async fn sum<E>(parts: Vec<impl Future<Output = Result<LoadTally, E>>>) -> LoadTally {
+    let mut sum = LoadTally::new(IDS_MAX);
+    for part in parts {
+        match part.await {
             Ok(tally) => sum.add(tally),
-            Err(_) => sum.fault("a connection's task panicked".into()),
+            Err(_) => sum.fault("the load generator panicked".into()),
         }
     }
     sum
@@ -174,7 +166,6 @@ mod tests {
     use std::io::{Read, Write};
     use std::net::{TcpListener, TcpStream};
 
-    use super::super::run::TTL_MS;
     use super::super::tally::KeyRange;
     use super::*;
 
@@ -234,7 +225,6 @@ mod tests {
             warm_up: Duration::ZERO,
             duration: Duration::from_secs(60),
             holds: Some(holds),
-            ids_max: 1_000,
             round_robin: false,
             routes: None,
         };

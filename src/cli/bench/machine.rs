@@ -19,6 +19,7 @@ const TICKS_PER_SECOND: f64 = 100.0;
 
 /// Measures the median time of one fdatasync on the disk under `dir`.
 pub(super) fn fdatasync_p50(dir: &Path) -> io::Result<Duration> {
+    fs::create_dir_all(dir)?;
     let path = dir.join(format!("holdfast-sync-probe-{:08x}", rand::random::<u32>()));
     let measured = time_syncs(&path);
     let removed = fs::remove_file(&path);

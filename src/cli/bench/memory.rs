@@ -4,18 +4,18 @@ use std::time::Duration;
 
 use serde_json::json;
 
+use super::load::LoadPlan;
 use super::machine::resident_bytes;
-use super::report::describe_run;
-use super::run::{self, BenchItem, Testbed};
-use super::{Bench, Workload, verdict};
-use crate::cli::output::members;
+use super::request::TTL_MS;
+use super::testbed::Testbed;
+use super::{Bench, Workload, run};
+use crate::cli::output::format::millis;
 use crate::cli::output::progress::spinner;
+use crate::cli::request::availability_path;
 use crate::cli::{Failure, GlobalArgs, audit};
-use crate::client::{Client, NewHold, Placing, path_segment};
+use crate::client::{NewHold, Placing};
 use crate::runtime::{now, sleep};
 
-/// The longest time that placing the holds may take.
-const PLACING_TIMEOUT: Duration = Duration::from_secs(3_600);
 /// The longest time that a restart may take.
 const SERVING_TIMEOUT: Duration = Duration::from_secs(120);
 /// How long nodes that have nothing to do may go on giving memory back.
@@ -28,17 +28,12 @@ const REST_STEP: Duration = Duration::from_millis(500);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Places the holds, tells what each costs, and (for `restart`) stops and starts all nodes.
-pub(super) async fn run(mut bench: Bench, global: &GlobalArgs) -> Result<(), Failure> {
-    let console = global.console();
-    let sync_p50 = run::probe(bench.data.as_deref(), true)?;
-    let mut testbed = Testbed::open(&mut bench, global).await?;
-    let stage = BenchItem::set(&bench, &testbed.client).await?;
-    let mut plan = run::plan_of(&bench, &stage.item, global);
-    (plan.warm_up, plan.duration) = (Duration::ZERO, PLACING_TIMEOUT);
-    plan.holds = Some(bench.holds);
+pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<(), Failure> {
+    let mut testbed = Testbed::open(bench, global).await?;
+    let plan = LoadPlan::new(bench, &testbed.item, global.tenant.as_deref()).preload(bench.holds);
     let requests = plan.requests.clone();
     let before = resident(&testbed.pids());
-    let result = run::drive(&bench, plan, &mut testbed, stage.leader, global).await?;
+    let result = run::drive(bench, plan, &mut testbed, global).await?;
     let placed = result.tally.placed.max(1);
     let at_once = resident(&testbed.pids());
     let after = at_rest(&testbed.pids()).await;
@@ -46,51 +41,29 @@ pub(super) async fn run(mut bench: Bench, global: &GlobalArgs) -> Result<(), Fai
         let grown = before.iter().zip(after).map(|(b, a)| a.saturating_sub(*b));
         grown.map(|bytes| bytes as f64 / placed as f64).collect()
     };
-    let restarted = match (bench.mode, &mut testbed.local) {
-        (Workload::Restart, Some(local)) => {
-            for id in local.ids() {
-                local.kill(id)?;
-            }
-            let begun = now();
-            for id in local.ids() {
-                local.start_node(id)?;
-            }
-            Some(until_serving(&testbed.client, &stage.item, begun).await?)
-        }
-        (_, _) => None,
-    };
-    // The hold that proved that it serves again is one more.
-    let before_run = stage.before + u64::from(restarted.is_some());
-    let client = &testbed.client;
-    let verdict =
-        verdict::verify(client, &stage.item, bench.mode, before_run, &requests, &result.tally)
-            .await?;
-    if !verdict.passed() {
-        return Err(Failure::Broken(format!(
-            "the run does not count:\n{}",
-            verdict.faults.join("\n")
-        )));
-    }
+    let restarted =
+        if bench.mode == Workload::Restart { Some(restart_all(&mut testbed).await?) } else { None };
+    let verdict = testbed.finish(bench.mode, &requests, &result.tally).await?;
     let report = json!({
-        "what": describe_run(&bench),
+        "what": result.what,
         "holds": placed,
         "placed_in_s": result.ran_for.as_secs_f64(),
         "resident_before_bytes": before,
         "resident_after_bytes": after,
         "bytes_a_hold": each(&after),
         "bytes_a_hold_at_once": each(&at_once),
-        "kill_9_of_all_to_serving_ms": restarted.map(|time| time.as_secs_f64() * 1e3),
-        "fdatasync_p50_ms": sync_p50.map(|time| time.as_secs_f64() * 1e3),
+        "kill_9_of_all_to_serving_ms": restarted.map(millis),
+        "fdatasync_p50_ms": testbed.sync_p50.map(millis),
         "audit_holds": audit::is_conserved(&verdict.audit),
         "holds_looked_up": verdict.looked_up,
     });
-    console.data(&report, || members(&report));
-    testbed.close().await
+    global.console().object(&report);
+    Ok(())
 }
 
 /// The memory of each node once it no longer shrinks: what the requests needed is given back late.
 async fn at_rest(pids: &[u32]) -> Vec<u64> {
-    let bar = spinner("waiting until the nodes have given back what the requests needed");
+    let _spinner = spinner("waiting until the nodes have given back what the requests needed");
     let until = now() + RESTING_TIMEOUT;
     let (mut least, mut since) = (resident(pids), now());
     while now() < until && now() - since < RESTED {
@@ -101,7 +74,6 @@ async fn at_rest(pids: &[u32]) -> Vec<u64> {
         }
         least = seen;
     }
-    bar.finish_and_clear();
     least
 }
 
@@ -109,14 +81,17 @@ fn resident(pids: &[u32]) -> Vec<u64> {
     pids.iter().map(|pid| resident_bytes(*pid).unwrap_or(0)).collect()
 }
 
-/// Waits until the truth can be read and a hold is granted again.
-async fn until_serving(
-    client: &Client,
-    item: &str,
-    begun: crate::runtime::Instant,
-) -> Result<Duration, Failure> {
-    let bar = spinner("waiting until the cluster serves again");
-    let path = format!("/v1/items/{}/availability?consistency=linearizable", path_segment(item));
+/// Kills and restarts all nodes. Returns the time until a linearizable read and a hold succeed.
+async fn restart_all(testbed: &mut Testbed) -> Result<Duration, Failure> {
+    let cluster = testbed.cluster()?;
+    cluster.ids().try_for_each(|id| cluster.kill(id))?;
+    let begun = now();
+    cluster.ids().try_for_each(|id| cluster.start_node(id))?;
+    // The audit will also find the hold placed below.
+    testbed.before += 1;
+    let (client, item) = (&testbed.client, &testbed.item);
+    let _spinner = spinner("waiting until the cluster serves again");
+    let path = availability_path(item);
     let until = begun + SERVING_TIMEOUT;
     while client.get(&path).await.is_err() {
         if now() > until {
@@ -124,7 +99,7 @@ async fn until_serving(
         }
         sleep(POLL_INTERVAL).await;
     }
-    let new = NewHold { ttl_ms: Some(run::TTL_MS), ..NewHold::new(1, "after-the-restart") };
+    let new = NewHold { ttl_ms: Some(TTL_MS), ..NewHold::new(1, "after-the-restart") };
     match client.place(item, &new, &client.fresh_key(), until).await {
         Placing::Placed { .. } => {}
         Placing::Refused(problem) => {
@@ -135,6 +110,5 @@ async fn until_serving(
         }
         Placing::Invalid(message) => return Err(Failure::Usage(message)),
     }
-    bar.finish_and_clear();
     Ok(now() - begun)
 }

@@ -11,13 +11,14 @@ use super::tally::LoadTally;
 use super::timeline::KillWindow;
 use super::verdict::BenchVerdict;
 use super::{Bench, Workload};
-use crate::cli::demo::span;
+use crate::cli::output::format::{duration, failover_text, grouped, millis};
 use crate::cli::output::table;
 
 /// Others may take so much of a core before a run is marked.
 pub(super) const OTHERS_MAX: f64 = 0.1;
 
 /// Everything about one run.
+#[derive(Default)]
 pub(super) struct BenchReport {
     pub(super) what: String,
     pub(super) mode: Workload,
@@ -66,8 +67,8 @@ impl BenchReport {
             "granted": self.tally.granted,
             "refused": self.tally.refused,
             "unknown": self.tally.unknown_keys() + self.tally.unknown_changes,
-            "latency_ms": self.tally.latency_json(),
-            "fdatasync_p50_ms": self.sync_p50.map(|time| time.as_secs_f64() * 1e3),
+            "latency_ms": self.tally.latency.to_json(),
+            "fdatasync_p50_ms": self.sync_p50.map(millis),
             "entries_per_s": self.proposed.map(|p| p.entries / self.ran_for.as_secs_f64()),
             "commands_per_entry": self.proposed.map(|p| p.commands / p.entries),
             "cpu_others_cores": self.cpu.map(|cpu| cpu.others),
@@ -75,12 +76,12 @@ impl BenchReport {
             "disturbed": self.disturbed(),
             "empty_handler_per_s": self.empty_per_second,
             "of_empty_handler": self.ratio(),
-            "failover_ms": self.failover.flatten().map(|gap| gap.as_secs_f64() * 1e3),
+            "failover_ms": self.failover.flatten().map(millis),
             "kept_in_the_second_of_the_kill": self.around.as_ref().map(KillWindow::kept),
             "grants_per_100_ms_around_the_kill": self.around.as_ref().map(|seen| &seen.slots),
             "transfers": self.moved.map(|moved| moved.transfers),
             "transfers_per_unit": self.transfers_per_unit(),
-            "tail_ms": self.tail.flatten().map(|took| took.as_secs_f64() * 1e3),
+            "tail_ms": self.tail.flatten().map(millis),
             "audit": verdict.map(|verdict| &verdict.audit),
             "unknown_made_a_hold": verdict.map(|verdict| verdict.unknown_made),
             "holds_looked_up": verdict.map(|verdict| verdict.looked_up),
@@ -89,14 +90,12 @@ impl BenchReport {
 
     pub(super) fn to_table(&self) -> Table {
         let mut shown = table(&[]);
-        let mut row = |name: &str, value: String| {
-            shown.add_row(vec![name.to_owned(), value]);
-        };
+        let mut row = |name: &str, value: String| _ = shown.add_row([name, &value]);
         row("run", self.what.clone());
         row("measured", format!("{:.1} s", self.seconds));
         row("decisions", format!("{}/s", grouped(self.per_second(self.tally.decisions))));
         row("requests", format!("{}/s", grouped(self.per_second(self.tally.requests))));
-        row("latency", self.latencies());
+        row("latency", self.tally.latency.summary());
         for (reason, times) in &self.tally.refused {
             row(&format!("refused: {reason}"), grouped(*times as f64));
         }
@@ -105,10 +104,8 @@ impl BenchReport {
             let ratio = self.ratio().unwrap_or_default();
             row("empty handler", format!("{}/s; this is {ratio:.2} of it", grouped(empty)));
         }
-        match self.failover {
-            Some(Some(gap)) => row("leader killed", format!("next grant after {}", span(gap))),
-            Some(None) => row("leader killed", "no grant after it".into()),
-            None => {}
+        if let Some(gap) = self.failover {
+            row("leader killed", failover_text(gap));
         }
         if let Some(seen) = &self.around {
             row("grants each 100 ms", slots_text(seen));
@@ -121,15 +118,17 @@ impl BenchReport {
             row("transfers", format!("{transfers} of {units} units: {each:.5} a unit granted"));
         }
         match self.tail {
-            Some(Some(took)) => row("the last hundredth", format!("sold within {}", span(took))),
+            Some(Some(took)) => {
+                row("the last hundredth", format!("sold within {}", duration(took)))
+            }
             Some(None) => row("the last hundredth", "was not sold".into()),
             None => {}
         }
         row("log", self.log_text());
-        row("fdatasync p50 before", self.sync_p50.map_or_else(|| "not measured".into(), span));
+        row("fdatasync p50 before", self.sync_p50.map_or_else(|| "not measured".into(), duration));
         row("processors", self.cpu_text());
         if let Some(verdict) = &self.verdict {
-            row("audit", verdict_text(verdict));
+            row("audit", verdict_text(verdict.looked_up));
         }
         shown
     }
@@ -137,18 +136,6 @@ impl BenchReport {
     fn transfers_per_unit(&self) -> Option<f64> {
         let granted = self.tally.granted;
         self.moved.filter(|_| granted > 0).map(|moved| moved.transfers / granted as f64)
-    }
-
-    fn latencies(&self) -> String {
-        let at = |quantile: f64| span(self.tally.latency(quantile));
-        let max = span(Duration::from_micros(self.tally.latency_us.max()));
-        format!(
-            "p50 {}  p90 {}  p99 {}  p99.9 {}  max {max}",
-            at(0.5),
-            at(0.9),
-            at(0.99),
-            at(0.999)
-        )
     }
 
     fn unknown_text(&self) -> String {
@@ -195,13 +182,13 @@ fn slots_text(seen: &KillWindow) -> String {
     text
 }
 
-fn verdict_text(verdict: &BenchVerdict) -> String {
-    format!("the laws hold; {} acknowledged holds looked up, none missing", verdict.looked_up)
+pub(super) fn verdict_text(looked_up: u64) -> String {
+    format!("the laws hold; {looked_up} acknowledged holds looked up, none missing")
 }
 
 /// Tells a run in one line.
 pub(super) fn describe_run(bench: &Bench) -> String {
-    let mode = match bench.mode {
+    let mut text = match bench.mode {
         Workload::Unary => "one placement a request".to_owned(),
         Workload::Batch => format!("batches of {}", bench.batch),
         Workload::SoldOut => "sold-out refusals, one a request".to_owned(),
@@ -213,43 +200,19 @@ pub(super) fn describe_run(bench: &Bench) -> String {
         Workload::Resize => format!("{} holds, a machine joins, the leader goes", bench.holds),
         Workload::Rolling => format!("a rolling restart under {} placements/s", bench.rate),
     };
-    let nodes = match bench.cluster {
-        Some(nodes) => format!(", {nodes} nodes on this machine"),
-        None => String::new(),
-    };
-    let mut spread = String::new();
     if bench.is_spread() {
-        spread = format!(", {} regions of {} buckets", bench.regions, bench.buckets);
+        text += &format!(", {} regions of {} buckets", bench.regions, bench.buckets);
     }
     if bench.skew > 0 {
-        spread.push_str(&format!(", {} % by one buyer", bench.skew));
+        text += &format!(", {} % by one buyer", bench.skew);
     }
-    format!("{mode}{spread}, {} connections{nodes}", bench.connections)
-}
-
-/// A count for people: `12,345`.
-pub(super) fn grouped(count: f64) -> String {
-    let digits = format!("{count:.0}");
-    let mut text = String::new();
-    for (at, digit) in digits.chars().enumerate() {
-        if at > 0 && (digits.len() - at).is_multiple_of(3) {
-            text.push(',');
-        }
-        text.push(digit);
-    }
-    text
+    let nodes = bench.cluster.map(|nodes| format!(", {nodes} nodes on this machine"));
+    format!("{text}, {} connections{}", bench.connections, nodes.unwrap_or_default())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn counts_are_grouped_by_thousands() {
-        for (count, expected) in [(0.0, "0"), (999.6, "1,000"), (1_234_567.0, "1,234,567")] {
-            assert_eq!(grouped(count), expected);
-        }
-    }
 
     #[test]
     fn a_run_in_which_others_took_a_tenth_of_a_core_is_marked() {

@@ -7,6 +7,9 @@ use std::io::Write;
 use super::tally::KeyRange;
 use crate::client::path_segment;
 
+/// Lifetime of the bench's holds, in ms: none may expire before the audit.
+pub(super) const TTL_MS: u64 = 3_600_000;
+
 /// The length of a placement's body without its two numbers.
 const PLACE_BODY_BYTES: usize = r#"{"quantity":1,"buyer":"b","ttl_ms":}"#.len();
 
@@ -20,7 +23,8 @@ pub(super) struct RequestWriter {
     change_tail: String,
     key_prefix: String,
     buyers: u64,
-    batch: u64,
+    /// Operations per batch.
+    pub(super) batch: u64,
     ttl_ms: u64,
     mix: BuyerMix,
 }
@@ -69,11 +73,6 @@ impl RequestWriter {
             *head = head.replace("prefer: redirect\r\n", "");
         }
         self
-    }
-
-    /// How many operations a batch has.
-    pub(super) fn batch(&self) -> u64 {
-        self.batch
     }
 
     /// The key with this number.

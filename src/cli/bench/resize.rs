@@ -9,20 +9,22 @@ use comfy_table::Table;
 use http::Method;
 use serde_json::{Value, json};
 
-use super::load::{self, LoadState};
-use super::report::{describe_run, grouped};
-use super::run::{BenchItem, Testbed, drive, plan_of, probe, watch};
-use super::{Bench, Workload, verdict};
-use crate::cli::demo::leader_of_commit;
-use crate::cli::item::send;
+use super::Bench;
+use super::load::{self, LoadPlan, LoadState};
+use super::report::verdict_text;
+use super::run::{drive, watch};
+use super::testbed::{Testbed, units_taken};
+use super::timeline::GrantGaps;
+use super::verdict::invalid_run;
+use crate::cli::json::JsonFields;
+use crate::cli::output::format::{grouped, millis};
 use crate::cli::output::progress::spinner;
 use crate::cli::output::table;
-use crate::cli::{Failure, GlobalArgs, audit};
-use crate::client::{CallError, path_segment};
-use crate::runtime::{Instant, now, sleep};
+use crate::cli::request::{availability_path, leader_of_commit, send};
+use crate::cli::{Failure, GlobalArgs};
+use crate::client::CallError;
+use crate::runtime::{now, sleep};
 
-/// The longest time that placing the holds may take.
-const PLACING_TIMEOUT: Duration = Duration::from_secs(3_600);
 /// The longest time that all the steps may take; the load ends then.
 const LOAD_TIMEOUT: Duration = Duration::from_secs(1_800);
 /// The longest time that one change of the members may take.
@@ -51,57 +53,44 @@ impl Phase {
 }
 
 /// Runs the measurement.
-pub(super) async fn run(mut bench: Bench, global: &GlobalArgs) -> Result<(), Failure> {
-    let console = global.console();
-    let sync_p50 = probe(bench.data.as_deref(), true)?;
-    let mut testbed = Testbed::open(&mut bench, global).await?;
-    let stage = BenchItem::set(&bench, &testbed.client).await?;
-    let mut filling = plan_of(&bench, &stage.item, global);
-    (filling.mode, filling.holds) = (Workload::Preload, Some(bench.holds));
-    (filling.warm_up, filling.duration) = (Duration::ZERO, PLACING_TIMEOUT);
-    let filled = drive(&bench, filling, &mut testbed, stage.leader, global).await?;
-    if let Some(fault) = filled.tally.faults.first() {
-        return Err(Failure::Broken(format!("the run does not count:\n{fault}")));
+pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<(), Failure> {
+    let mut testbed = Testbed::open(bench, global).await?;
+    // Each plan draws its own key prefix.
+    let new_plan = |item: &str| LoadPlan::new(bench, item, global.tenant.as_deref());
+    let preload = new_plan(&testbed.item).preload(bench.holds);
+    let filled = drive(bench, preload, &mut testbed, global).await?;
+    if !filled.tally.faults.is_empty() {
+        return Err(invalid_run(&filled.tally.faults));
     }
-    let found = audit::read(&testbed.client, &stage.item).await?;
-    let before = audit::sum(&found, "held") + audit::sum(&found, "sold");
+    testbed.before = units_taken(&testbed.client, &testbed.item).await?;
 
-    let mut plan = plan_of(&bench, &stage.item, global);
-    plan.duration = LOAD_TIMEOUT;
+    let plan = LoadPlan { duration: LOAD_TIMEOUT, ..new_plan(&testbed.item) };
     let requests = plan.requests.clone();
     let nodes = testbed.addresses()?;
     let target = *nodes.first().ok_or_else(|| Failure::Usage("needs --cluster N".into()))?;
     let shared = Arc::new(LoadState::new(plan, nodes, target));
     let running = load::start(&shared)?;
     let steps = async {
-        let made = steps(&bench, &mut testbed, &stage.item, &shared).await;
+        let made = steps(bench, &mut testbed, &shared).await;
         shared.stop();
         made
     };
-    let message = describe_run(&bench);
-    let (tally, phases) = tokio::join!(watch(&shared, running, &message), steps);
+    let (tally, phases) = tokio::join!(watch(&shared, running, &filled.what), steps);
     let (tally, phases) = (tally?, phases?);
-    let verdict =
-        verdict::verify(&testbed.client, &stage.item, Workload::Unary, before, &requests, &tally)
-            .await?;
-    if !verdict.passed() {
-        let faults = verdict.faults.join("\n");
-        return Err(Failure::Broken(format!("the run does not count:\n{faults}")));
-    }
-    testbed.close().await?;
+    let verdict = testbed.finish(bench.mode, &requests, &tally).await?;
     let report = json!({
-        "what": message,
-        "item": stage.item,
-        "holds_before": before,
+        "what": filled.what,
+        "item": testbed.item,
+        "holds_before": testbed.before,
         "stretches": report(&phases),
         "unknown": tally.unknown_keys(),
         "refused": tally.refused,
-        "latency_ms": tally.latency_json(),
-        "fdatasync_p50_ms": sync_p50.map(|time| time.as_secs_f64() * 1e3),
+        "latency_ms": tally.latency.to_json(),
+        "fdatasync_p50_ms": testbed.sync_p50.map(millis),
         "audit": verdict.audit,
         "holds_looked_up": verdict.looked_up,
     });
-    console.data(&report, || rows(&report));
+    global.console().data(&report, || rows(&report));
     Ok(())
 }
 
@@ -109,17 +98,16 @@ pub(super) async fn run(mut bench: Bench, global: &GlobalArgs) -> Result<(), Fai
 async fn steps(
     bench: &Bench,
     testbed: &mut Testbed,
-    item: &str,
-    shared: &Arc<LoadState>,
+    shared: &LoadState,
 ) -> Result<Vec<Phase>, Failure> {
     sleep(bench.warm_up).await;
-    let (alone, ()) = phase(shared, "undisturbed", rest(bench.duration)).await?;
-    let (joined, ()) = phase(shared, "a machine joins", join(testbed)).await?;
+    let alone = phase(shared, "undisturbed", rest(bench.duration)).await?;
+    let joined = phase(shared, "a machine joins", join(testbed)).await?;
     sleep(SETTLED).await;
-    let (four, ()) = phase(shared, "with one node more", rest(bench.duration)).await?;
-    let leader = gather_leaderships(testbed, item).await?;
+    let four = phase(shared, "with one node more", rest(bench.duration)).await?;
+    let leader = gather_leaderships(testbed).await?;
     sleep(SETTLED).await;
-    let gone = phase(shared, "the leader of every shard goes", remove(testbed, leader)).await?.0;
+    let gone = phase(shared, "the leader of every shard goes", remove(testbed, leader)).await?;
     Ok(vec![alone, joined, four, gone])
 }
 
@@ -129,15 +117,15 @@ async fn rest(duration: Duration) -> Result<(), Failure> {
 }
 
 /// Counts the grants until `work` is done.
-async fn phase<T>(
+async fn phase(
     shared: &LoadState,
     name: &'static str,
-    work: impl Future<Output = Result<T, Failure>>,
-) -> Result<(Phase, T), Failure> {
-    let shown = spinner(name);
+    work: impl Future<Output = Result<(), Failure>>,
+) -> Result<Phase, Failure> {
+    let _spinner = spinner(name);
     let (begun, placed) = (now(), || shared.placed.load(Ordering::Relaxed));
-    let mut gaps = Gaps { count: placed(), since: begun, longest: Duration::ZERO };
-    let first = gaps.count;
+    let first = placed();
+    let mut gaps = GrantGaps::new(first);
     tokio::pin!(work);
     let done = loop {
         tokio::select! {
@@ -146,49 +134,27 @@ async fn phase<T>(
         }
     };
     gaps.sample(placed(), now());
-    shown.finish_and_clear();
     let (took, grants) = (now() - begun, placed() - first);
-    Ok((Phase { name, took, grants, gap: gaps.longest }, done?))
-}
-
-/// The longest time in which a count stood still.
-#[derive(Debug)]
-struct Gaps {
-    count: u64,
-    since: Instant,
-    longest: Duration,
-}
-
-impl Gaps {
-    fn sample(&mut self, count: u64, at: Instant) {
-        let stood = at - self.since;
-        self.longest = self.longest.max(stood);
-        if count != self.count {
-            (self.count, self.since) = (count, at);
-        }
-    }
+    done.map(|()| Phase { name, took, grants, gap: gaps.longest })
 }
 
 /// Brings a new node in and waits until it votes in every shard.
 async fn join(testbed: &mut Testbed) -> Result<(), Failure> {
     let body = json!({"learner": false});
     let report = send(&testbed.client, Method::POST, "/admin/v1/nodes", Some(&body)).await?;
-    let token = report["token"].as_str().unwrap_or_default();
-    let local = testbed.local.as_mut().ok_or_else(|| Failure::Usage("needs --cluster N".into()))?;
-    local.start_new_node(token)?;
+    testbed.cluster()?.start_new_node(report.text("token"))?;
     until_done(testbed, &report).await
 }
 
 /// Gives the leaderships of all shards to the node that leads the item's, and returns that node.
-async fn gather_leaderships(testbed: &Testbed, item: &str) -> Result<u64, Failure> {
-    let path = format!("/v1/items/{}/availability?consistency=linearizable", path_segment(item));
-    let commit = testbed.client.get(&path).await?.commit;
+async fn gather_leaderships(testbed: &Testbed) -> Result<usize, Failure> {
+    let commit = testbed.client.get(&availability_path(&testbed.item)).await?.commit;
     let nobody = || Failure::Unavailable("the item's shard does not say who leads it".into());
     let leader = commit.as_deref().and_then(leader_of_commit).ok_or_else(nobody)?;
     let until = now() + CHANGE_TIMEOUT;
     loop {
         let report = testbed.client.get("/admin/v1/shards").await?.body;
-        let shards = report["shards"].as_array().cloned().unwrap_or_default();
+        let shards = report.list("shards");
         let others: Vec<&Value> =
             shards.iter().filter(|shard| shard["leader"] != json!(leader)).collect();
         if others.is_empty() && !shards.is_empty() {
@@ -210,7 +176,7 @@ async fn gather_leaderships(testbed: &Testbed, item: &str) -> Result<u64, Failur
     }
 }
 
-async fn remove(testbed: &Testbed, node: u64) -> Result<(), Failure> {
+async fn remove(testbed: &Testbed, node: usize) -> Result<(), Failure> {
     let path = format!("/admin/v1/nodes/{node}");
     let report = send(&testbed.client, Method::DELETE, &path, None).await?;
     until_done(testbed, &report).await
@@ -218,7 +184,7 @@ async fn remove(testbed: &Testbed, node: u64) -> Result<(), Failure> {
 
 /// Waits until the operation that was begun has ended.
 async fn until_done(testbed: &Testbed, begun: &Value) -> Result<(), Failure> {
-    let id = begun["operation"]["id"].as_u64().unwrap_or_default();
+    let id = begun["operation"].count("id");
     let (path, until) = (format!("/admin/v1/operations/{id}"), now() + CHANGE_TIMEOUT);
     loop {
         let report = match testbed.client.get(&path).await {
@@ -248,7 +214,7 @@ fn report(phases: &[Phase]) -> Vec<Value> {
             "took_s": one.took.as_secs_f64(),
             "grants_per_s": one.per_second(),
             "of_undisturbed": one.per_second() / undisturbed.max(1e-9),
-            "longest_without_a_grant_ms": one.gap.as_secs_f64() * 1e3,
+            "longest_without_a_grant_ms": millis(one.gap),
         })
     };
     phases.iter().map(report).collect()
@@ -256,50 +222,27 @@ fn report(phases: &[Phase]) -> Vec<Value> {
 
 fn rows(report: &Value) -> Table {
     let mut shown = table(&[]);
-    let mut row = |name: &str, value: String| {
-        shown.add_row(vec![name.to_owned(), value]);
-    };
-    row("run", report["what"].as_str().unwrap_or_default().to_owned());
-    let held = report["holds_before"].as_f64().unwrap_or_default();
+    let mut row = |name: &str, value: String| _ = shown.add_row([name, &value]);
+    row("run", report.text("what").to_owned());
+    let held = report.float("holds_before");
     row("held before", grouped(held));
-    for one in report["stretches"].as_array().into_iter().flatten() {
-        let of = |name: &str| one[name].as_f64().unwrap_or_default();
-        row(
-            one["stretch"].as_str().unwrap_or_default(),
-            format!(
-                "{:.1} s, {} grants/s ({:.2} of undisturbed), longest without one {:.0} ms",
-                of("took_s"),
-                grouped(of("grants_per_s")),
-                of("of_undisturbed"),
-                of("longest_without_a_grant_ms")
-            ),
-        );
+    for one in report.list("stretches") {
+        let (took, rate) = (one.float("took_s"), grouped(one.float("grants_per_s")));
+        let (share, gap) = (one.float("of_undisturbed"), one.float("longest_without_a_grant_ms"));
+        let pace = format!("{took:.1} s, {rate} grants/s ({share:.2} of undisturbed)");
+        row(one.text("stretch"), format!("{pace}, longest gap {gap:.0} ms"));
     }
     for (reason, times) in report["refused"].as_object().into_iter().flatten() {
         row(&format!("refused: {reason}"), times.to_string());
     }
     row("unknown outcomes, looked up", report["unknown"].to_string());
-    let looked_up = &report["holds_looked_up"];
-    row("audit", format!("the laws hold; {looked_up} acknowledged holds looked up, none missing"));
+    row("audit", verdict_text(report.count("holds_looked_up")));
     shown
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_longest_gap_is_the_longest_time_in_which_the_count_stood_still() {
-        let begun = now();
-        let at = |ms| begun + Duration::from_millis(ms);
-        let mut gaps = Gaps { count: 7, since: begun, longest: Duration::ZERO };
-        for (count, ms) in [(8, 5), (8, 10), (8, 300), (9, 305), (10, 310), (10, 320)] {
-            gaps.sample(count, at(ms));
-        }
-        assert_eq!(gaps.longest, Duration::from_millis(300), "from the look at 5 ms to 305 ms");
-        gaps.sample(10, at(900));
-        assert_eq!(gaps.longest, Duration::from_millis(590), "also one that has not ended");
-    }
 
     #[test]
     fn stretches_are_told_as_shares_of_the_first() {

@@ -5,7 +5,6 @@
 //! from the moment at which its request was due. Buyers do what services should: they retry with
 //! the same key until they have a definite answer.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -14,20 +13,22 @@ use comfy_table::Table;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
-use super::report::grouped;
-use super::request::RequestWriter;
-use super::run::{BenchItem, TTL_MS, Testbed, probe};
+use super::Bench;
+use super::request::{RequestWriter, TTL_MS};
 use super::tally::{KeyRange, LoadTally};
-use super::{Bench, verdict};
+use super::testbed::Testbed;
+use super::timeline::GrantGaps;
+use crate::cli::json::JsonFields;
 use crate::cli::local_cluster::LocalCluster;
+use crate::cli::output::format::{grouped, millis};
 use crate::cli::output::progress::spinner;
 use crate::cli::output::table;
 use crate::cli::{Failure, GlobalArgs};
 use crate::client::{Client, NewHold, Placing};
-use crate::runtime::{Instant, now, sleep, sleep_until, spawn, timeout};
+use crate::runtime::{Instant, now, sleep, spawn, timeout};
 
-/// How long a buyer goes on for one unit, retries and all.
-const BUYER_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a buyer tries to place one unit, including retries.
+const BUYER_TIMEOUT_MS: u64 = 10_000;
 /// Buyers at once; when so many wait, the load itself is late, and that counts in the latencies.
 const BUYERS_MAX: u64 = 20_000;
 /// How often due requests are sent: the grain of the timers.
@@ -42,72 +43,57 @@ struct OpenLoad {
     client: Client,
     item: String,
     requests: RequestWriter,
-    begun: Instant,
     tally: Mutex<LoadTally>,
-    unresolved: Mutex<Vec<String>>,
-    refused: Mutex<BTreeMap<String, u64>>,
     buying: AtomicU64,
     over: AtomicBool,
-    last_grant: Mutex<Instant>,
-    longest_gap: Mutex<Duration>,
-}
-
-/// One node's restart.
-struct RestartTimes {
-    node: usize,
-    stopped_in: Duration,
-    ready_in: Duration,
-    gap: Duration,
+    gaps: Mutex<GrantGaps>,
 }
 
 /// Runs the measurement.
-pub(super) async fn run(mut bench: Bench, global: &GlobalArgs) -> Result<(), Failure> {
-    let console = global.console();
-    let sync_p50 = probe(bench.data.as_deref(), true)?;
-    let mut testbed = Testbed::open(&mut bench, global).await?;
-    let stage = BenchItem::set(&bench, &testbed.client).await?;
-    let config = crate::client::ClientConfig {
-        operation_within: BUYER_TIMEOUT,
-        ..global.client_config(&testbed.urls)
-    };
-    let client = Client::new(config)?;
+pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<(), Failure> {
+    let mut testbed = Testbed::open(bench, global).await?;
+    let client = global.with_timeout_ms(BUYER_TIMEOUT_MS).client_for(&testbed.urls)?;
     client.learn_nodes().await?;
-    let requests =
-        RequestWriter::new(&stage.item, global.tenant.as_deref(), bench.buyers, 1, TTL_MS);
-    let buyers = Arc::new(OpenLoad::new(client, stage.item.clone(), requests));
-    let shown = spinner(format!("{} a second, node after node restarted", bench.rate));
-    let load = on_a_thread_of_its_own(Arc::clone(&buyers), bench.rate)?;
+    let (begun, tenant) = (now(), global.tenant.as_deref());
+    let buyers = Arc::new(OpenLoad {
+        client,
+        item: testbed.item.clone(),
+        requests: RequestWriter::new(&testbed.item, tenant, bench.buyers, 1, TTL_MS),
+        tally: Mutex::new(LoadTally::new(super::tally::IDS_MAX)),
+        buying: AtomicU64::new(0),
+        over: AtomicBool::new(false),
+        gaps: Mutex::new(GrantGaps::new(0)),
+    });
+    let shown = spinner(format!("warming up at {} placements/s", bench.rate));
+    let load = super::on_thread(load(Arc::clone(&buyers), bench.rate))?;
     sleep(bench.warm_up).await;
-    let mut restarts = Vec::new();
-    let local = testbed.local.as_mut().ok_or_else(|| Failure::Usage("needs --cluster N".into()))?;
-    for node in local.ids() {
+    let (cluster, mut restarts) = (testbed.cluster()?, Vec::new());
+    for node in cluster.ids() {
         shown.set_message(format!("restarting node {node}"));
-        buyers.forget_gap();
-        restarts.push(restart(local, node, global, &buyers).await?);
+        *buyers.gaps.lock() = GrantGaps::new(0);
+        restarts.push(restart(cluster, node, global, &buyers).await?);
     }
     buyers.over.store(true, Ordering::Release);
     load.await.map_err(|_| Failure::Unavailable("the load generator died".into()))?;
     shown.finish_and_clear();
-    let ran_for = now() - buyers.begun;
+    let seconds = (now() - begun).as_secs_f64();
     let tally = buyers.tally.lock().clone();
-    let found = verdict::verify(
-        &testbed.client,
-        &stage.item,
-        bench.mode,
-        stage.before,
-        &buyers.requests,
-        &tally,
-    )
-    .await?;
-    testbed.close().await?;
-    let lost: Vec<&String> = found.faults.iter().collect();
-    let unresolved = buyers.unresolved.lock().len();
-    let report = report(&bench, &buyers, &tally, &restarts, ran_for, sync_p50, lost.len());
-    if !found.passed() {
-        let faults = found.faults.join("\n");
-        return Err(Failure::Broken(format!("the run does not count:\n{faults}")));
-    }
-    console.data(&report, || rows(&report));
+    let verdict = testbed.finish(bench.mode, &buyers.requests, &tally).await?;
+    let unresolved = tally.unknown_keys();
+    let report = json!({
+        "what": format!("rolling restart under {} unary requests/s", bench.rate),
+        "item": testbed.item,
+        "measured_s": seconds,
+        "granted": tally.granted,
+        "granted_per_s": tally.granted as f64 / seconds.max(1e-9),
+        "latency_ms": tally.latency.to_json(),
+        "refused": tally.refused,
+        "lost": verdict.faults.len(),
+        "unresolved": unresolved,
+        "restarts": restarts,
+        "fdatasync_p50_ms": testbed.sync_p50.map(millis),
+    });
+    global.console().data(&report, || rows(&report, &tally));
     if unresolved > 0 {
         return Err(Failure::Broken(format!("{unresolved} outcomes stayed unknown")));
     }
@@ -115,83 +101,27 @@ pub(super) async fn run(mut bench: Bench, global: &GlobalArgs) -> Result<(), Fai
 }
 
 impl OpenLoad {
-    fn new(client: Client, item: String, requests: RequestWriter) -> OpenLoad {
-        OpenLoad {
-            client,
-            item,
-            requests,
-            begun: now(),
-            tally: Mutex::new(LoadTally::new(super::tally::IDS_MAX)),
-            unresolved: Mutex::default(),
-            refused: Mutex::default(),
-            buying: AtomicU64::new(0),
-            over: AtomicBool::new(false),
-            last_grant: Mutex::new(now()),
-            longest_gap: Mutex::default(),
-        }
-    }
-
-    fn forget_gap(&self) {
-        *self.last_grant.lock() = now();
-        *self.longest_gap.lock() = Duration::ZERO;
-    }
-
-    fn granted(&self, id: &str, due: Instant) {
-        let at = now();
-        let gap = {
-            let mut last = self.last_grant.lock();
-            let gap = if at > *last { at - *last } else { Duration::ZERO };
-            *last = at;
-            gap
-        };
-        let mut longest = self.longest_gap.lock();
-        *longest = gap.max(*longest);
-        drop(longest);
-        let mut tally = self.tally.lock();
-        tally.measured(at - due, 1);
-        tally.placed += 1;
-        tally.granted += 1;
-        tally.keep(id);
-    }
-
     /// Buys one unit, retries and all.
     async fn buy(&self, number: u64, due: Instant) {
         let new = NewHold { ttl_ms: Some(TTL_MS), ..NewHold::new(1, self.requests.buyer(number)) };
         let key = self.requests.key(number);
-        match self.client.place(&self.item, &new, &key, self.client.deadline()).await {
-            Placing::Placed { hold, .. } => self.granted(&hold.id, due),
-            Placing::Refused(problem) => {
-                *self.refused.lock().entry(problem.slug).or_default() += 1;
+        let placing = self.client.place(&self.item, &new, &key, self.client.deadline()).await;
+        let mut tally = self.tally.lock();
+        match placing {
+            Placing::Placed { hold, .. } => {
+                tally.measured(now() - due, 1);
+                tally.placed += 1;
+                tally.granted += 1;
+                tally.keep(&hold.id);
+                self.gaps.lock().sample(tally.placed, now());
             }
-            Placing::GaveUp { last, .. } => {
-                *self.refused.lock().entry(format!("gave up: {last}")).or_default() += 1;
-            }
-            Placing::Unresolved { last, .. } => {
-                self.tally.lock().unknown.push(KeyRange { first: number, count: 1 });
-                self.unresolved.lock().push(last);
-            }
-            Placing::Invalid(message) => self.tally.lock().fault(message),
+            Placing::Refused(problem) => tally.refused(&problem.slug, 1),
+            Placing::GaveUp { last, .. } => tally.refused(&format!("gave up: {last}"), 1),
+            Placing::Unresolved { .. } => tally.unknown.push(KeyRange { first: number, count: 1 }),
+            Placing::Invalid(message) => tally.fault(message),
         }
         self.buying.fetch_sub(1, Ordering::AcqRel);
     }
-}
-
-/// Runs the load on an event loop of its own; the answer comes when every buyer has one.
-fn on_a_thread_of_its_own(
-    buyers: Arc<OpenLoad>,
-    rate: u64,
-) -> Result<tokio::sync::oneshot::Receiver<()>, Failure> {
-    let (done, receiver) = tokio::sync::oneshot::channel();
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .map_err(|e| Failure::Unavailable(format!("cannot start an event loop: {e}")))?;
-    std::thread::spawn(move || {
-        runtime.block_on(load(buyers, rate));
-        // Nobody listens any more when the run was given up.
-        let _ = done.send(());
-    });
-    Ok(receiver)
 }
 
 /// Sends what is due, tick after tick.
@@ -210,9 +140,9 @@ async fn load(buyers: Arc<OpenLoad>, rate: u64) {
         }
         sleep(TICK).await;
     }
-    let until = now() + BUYER_TIMEOUT * 2;
+    let until = now() + Duration::from_millis(2 * BUYER_TIMEOUT_MS);
     while buyers.buying.load(Ordering::Acquire) > 0 && now() < until {
-        sleep_until(now() + POLL_INTERVAL).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -222,7 +152,7 @@ async fn restart(
     node: usize,
     global: &GlobalArgs,
     buyers: &OpenLoad,
-) -> Result<RestartTimes, Failure> {
+) -> Result<Value, Failure> {
     let begun = now();
     local.terminate(node)?;
     let late = |what: &str| Failure::Unavailable(format!("node {node} did not {what} in time"));
@@ -234,10 +164,9 @@ async fn restart(
     }
     let stopped_in = now() - begun;
     let again = now();
-    local.start_node(node)?;
-    local.wait_until_up(node, global).await?;
+    local.restart(node, global).await?;
     for url in local.urls() {
-        let client = GlobalArgs { timeout_ms: 1_000, ..global.clone() }.client_for(&[url])?;
+        let client = global.with_timeout_ms(1_000).client_for(&[url])?;
         let ready = async {
             while client.get_text("/readyz").await.is_err() {
                 sleep(POLL_INTERVAL).await;
@@ -248,81 +177,31 @@ async fn restart(
     let ready_in = now() - again;
     // What was late on account of this restart is told with it.
     sleep(Duration::from_millis(500)).await;
-    let gap = *buyers.longest_gap.lock();
-    Ok(RestartTimes { node, stopped_in, ready_in, gap })
+    Ok(json!({
+        "node": node,
+        "stopped_in_ms": millis(stopped_in),
+        "ready_again_in_ms": millis(ready_in),
+        "longest_without_a_grant_ms": millis(buyers.gaps.lock().longest),
+    }))
 }
 
-fn report(
-    bench: &Bench,
-    buyers: &OpenLoad,
-    tally: &LoadTally,
-    restarts: &[RestartTimes],
-    ran_for: Duration,
-    sync_p50: Option<Duration>,
-    lost: usize,
-) -> Value {
-    let ms = |time: Duration| time.as_secs_f64() * 1e3;
-    let restarts: Vec<Value> = restarts
-        .iter()
-        .map(|one| {
-            json!({
-                "node": one.node,
-                "stopped_in_ms": ms(one.stopped_in),
-                "ready_again_in_ms": ms(one.ready_in),
-                "longest_without_a_grant_ms": ms(one.gap),
-            })
-        })
-        .collect();
-    json!({
-        "what": format!("rolling restart under {} unary requests/s", bench.rate),
-        "item": buyers.item,
-        "measured_s": ran_for.as_secs_f64(),
-        "granted": tally.granted,
-        "granted_per_s": tally.granted as f64 / ran_for.as_secs_f64().max(1e-9),
-        "latency_ms": tally.latency_json(),
-        "refused": *buyers.refused.lock(),
-        "lost": lost,
-        "unresolved": buyers.unresolved.lock().len(),
-        "restarts": restarts,
-        "fdatasync_p50_ms": sync_p50.map(ms),
-    })
-}
-
-fn rows(report: &Value) -> Table {
+fn rows(report: &Value, tally: &LoadTally) -> Table {
     let mut shown = table(&[]);
-    let number = |path: &str| report.pointer(path).and_then(Value::as_f64).unwrap_or_default();
-    let mut row = |name: &str, value: String| {
-        shown.add_row(vec![name.to_owned(), value]);
-    };
-    row("run", report["what"].as_str().unwrap_or_default().to_owned());
-    row("measured", format!("{:.1} s", number("/measured_s")));
-    row("granted", format!("{}/s", grouped(number("/granted_per_s"))));
-    row(
-        "latency of what was granted",
-        format!(
-            "p50 {:.1} ms, p99 {:.1} ms, p99.9 {:.1} ms, max {:.1} ms",
-            number("/latency_ms/p50"),
-            number("/latency_ms/p99"),
-            number("/latency_ms/p99_9"),
-            number("/latency_ms/max")
-        ),
-    );
-    for (reason, times) in report["refused"].as_object().into_iter().flatten() {
+    let mut row = |name: &str, value: String| _ = shown.add_row([name, &value]);
+    row("run", report.text("what").to_owned());
+    row("measured", format!("{:.1} s", report.float("measured_s")));
+    row("granted", format!("{}/s", grouped(report.float("granted_per_s"))));
+    row("latency of grants", tally.latency.summary());
+    for (reason, times) in &tally.refused {
         row(&format!("refused: {reason}"), times.to_string());
     }
     row("lost", report["lost"].to_string());
     row("unresolved", report["unresolved"].to_string());
-    for one in report["restarts"].as_array().into_iter().flatten() {
-        let of = |name: &str| one[name].as_f64().unwrap_or_default();
-        row(
-            &format!("node {}", one["node"]),
-            format!(
-                "stopped in {:.0} ms, ready again in {:.0} ms, longest without a grant {:.0} ms",
-                of("stopped_in_ms"),
-                of("ready_again_in_ms"),
-                of("longest_without_a_grant_ms")
-            ),
-        );
+    for restart in report.list("restarts") {
+        let times = ["stopped_in_ms", "ready_again_in_ms", "longest_without_a_grant_ms"];
+        let [stopped, ready, gap] = times.map(|name| format!("{:.0} ms", restart.float(name)));
+        let text = format!("stopped in {stopped}, ready again in {ready}, longest gap {gap}");
+        row(&format!("node {}", restart["node"]), text);
     }
     shown
 }

@@ -9,8 +9,10 @@ use parking_lot::Mutex;
 use serde_json::Value;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use super::testbed::Testbed;
 use crate::cli::Failure;
-use crate::client::{Client, path_segment};
+use crate::cli::json::JsonFields;
+use crate::cli::request::item_path;
 
 /// The routes of one item.
 #[derive(Debug)]
@@ -31,20 +33,13 @@ struct RegionRoute {
 impl BuyerRoutes {
     /// Reads an item's layout and who leads its shards; `nodes` are the cluster's by their ids,
     /// from 1 on. `None` when that is not what the nodes are.
-    pub(super) async fn read(
-        client: &Client,
-        item: &str,
-        nodes: &[SocketAddr],
-        regions: usize,
-    ) -> Result<Option<BuyerRoutes>, Failure> {
-        let path = format!("/v1/items/{}/layout", path_segment(item));
-        let layout = client.get(&path).await?.body;
-        let cluster = client.get("/admin/v1/cluster").await?.body;
-        let names = (0..regions).map(|at| format!("r{at}"));
-        let names: Vec<String> = if regions > 1 {
-            names.collect()
-        } else {
-            vec![layout["default_region"].as_str().unwrap_or_default().to_owned()]
+    pub(super) async fn read(testbed: &Testbed, regions: u16) -> Result<Option<Self>, Failure> {
+        let nodes = testbed.addresses()?;
+        let layout = testbed.client.get(&item_path(&testbed.item, "/layout")).await?.body;
+        let cluster = testbed.client.get("/admin/v1/cluster").await?.body;
+        let names: Vec<String> = match regions {
+            1 => vec![layout.text("default_region").to_owned()],
+            _ => (0..regions).map(|at| format!("r{at}")).collect(),
         };
         let regions: Option<Vec<RegionRoute>> =
             names.iter().map(|name| region_of(&layout, name)).collect();
@@ -54,11 +49,8 @@ impl BuyerRoutes {
         };
         let leaders: Option<Vec<SocketAddr>> =
             cluster["shards"].as_array().and_then(|shards| shards.iter().map(leader).collect());
-        Ok(regions.zip(leaders).map(|(regions, leaders)| BuyerRoutes {
-            regions,
-            leaders: Mutex::new(leaders),
-            nodes: nodes.to_vec(),
-        }))
+        let known = regions.zip(leaders.map(Mutex::new));
+        Ok(known.map(|(regions, leaders)| BuyerRoutes { regions, leaders, nodes }))
     }
 
     /// The shard that serves a buyer of a region.

@@ -6,21 +6,20 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use hdrhistogram::Histogram;
-use serde_json::{Value, json};
+use crate::cli::latency::Latencies;
 
 /// The most hold ids that are kept for the check after the run, over all connections.
 pub(super) const IDS_MAX: usize = 200_000;
 
 /// Counts and times.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct LoadTally {
     /// Requests measured.
     pub(super) requests: u64,
     /// Decisions measured: an answer for or against one operation.
     pub(super) decisions: u64,
     /// Latencies measured, a request, in µs.
-    pub(super) latency_us: Histogram<u64>,
+    pub(super) latency: Latencies,
     /// Refusals measured, by reason.
     pub(super) refused: BTreeMap<String, u64>,
     /// Grants measured.
@@ -55,26 +54,12 @@ const FAULTS_MAX: usize = 20;
 impl LoadTally {
     /// Makes an empty tally that keeps at most `ids_max` ids.
     pub(super) fn new(ids_max: usize) -> LoadTally {
-        LoadTally {
-            requests: 0,
-            decisions: 0,
-            latency_us: Histogram::new(3).expect("3 significant figures are allowed"),
-            refused: BTreeMap::new(),
-            granted: 0,
-            unknown: Vec::new(),
-            placed: 0,
-            confirmed: 0,
-            released: 0,
-            unknown_changes: 0,
-            ids: Vec::new(),
-            ids_max,
-            faults: Vec::new(),
-        }
+        LoadTally { ids_max, ..LoadTally::default() }
     }
 
     /// Notes one answered request of `decisions` decisions.
     pub(super) fn measured(&mut self, took: Duration, decisions: u64) {
-        record(&mut self.latency_us, took);
+        self.latency.record(took);
         self.requests += 1;
         self.decisions += decisions;
     }
@@ -117,7 +102,7 @@ impl LoadTally {
     pub(super) fn add(&mut self, other: LoadTally) {
         self.requests += other.requests;
         self.decisions += other.decisions;
-        self.latency_us.add(&other.latency_us).expect("both have the same figures and grow");
+        self.latency.0.add(&other.latency.0).expect("both have the same figures and grow");
         for (reason, times) in &other.refused {
             self.refused(reason, *times);
         }
@@ -133,37 +118,12 @@ impl LoadTally {
             self.fault(fault);
         }
     }
-
-    /// Latency at a quantile.
-    pub(super) fn latency(&self, quantile: f64) -> Duration {
-        Duration::from_micros(self.latency_us.value_at_quantile(quantile))
-    }
-
-    /// The latencies for programs, in ms.
-    pub(super) fn latency_json(&self) -> Value {
-        let ms = |time: Duration| time.as_secs_f64() * 1e3;
-        json!({
-            "p50": ms(self.latency(0.5)),
-            "p90": ms(self.latency(0.9)),
-            "p99": ms(self.latency(0.99)),
-            "p99_9": ms(self.latency(0.999)),
-            "max": ms(Duration::from_micros(self.latency_us.max())),
-        })
-    }
-}
-
-/// The longest time that a histogram tells apart, in µs: an hour.
-const TIME_US_MAX: u64 = 3_600_000_000;
-
-/// Records a time in µs. (`saturating_record` would not let the histogram grow.)
-pub(in crate::cli) fn record(histogram: &mut Histogram<u64>, took: Duration) {
-    let us = u64::try_from(took.as_micros()).unwrap_or(u64::MAX).clamp(1, TIME_US_MAX);
-    histogram.record(us).expect("a histogram made by `new` grows to an hour");
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cli::latency::TIME_US_MAX;
 
     #[test]
     fn quantiles_of_a_known_run_are_told_within_a_thousandth() {
@@ -172,12 +132,12 @@ mod tests {
             tally.measured(Duration::from_micros(us), 1);
         }
         for (quantile, expected) in [(0.5, 5_000.0), (0.9, 9_000.0), (0.99, 9_900.0)] {
-            let found = tally.latency(quantile).as_secs_f64() * 1e6;
+            let found = tally.latency.at(quantile).as_secs_f64() * 1e6;
             assert!((found / expected - 1.0).abs() < 0.001, "{quantile}: {found} µs");
         }
         assert_eq!((tally.requests, tally.decisions), (10_000, 10_000));
         tally.measured(Duration::MAX, 1);
-        assert!(tally.latency_us.max() >= TIME_US_MAX);
+        assert!(tally.latency.0.max() >= TIME_US_MAX);
     }
 
     #[test]
@@ -197,6 +157,6 @@ mod tests {
         assert_eq!(one.refused["sold-out"], 4);
         assert_eq!(one.unknown_keys(), 200);
         assert_eq!(one.ids.len(), 3);
-        assert_eq!(one.latency_us.len(), 2);
+        assert_eq!(one.latency.0.len(), 2);
     }
 }

@@ -113,9 +113,44 @@ fn around(counts: &[u64], from: usize, kill: usize) -> Option<KillWindow> {
     Some(KillWindow { slots, kill_at: kill - first, before_per_s, second })
 }
 
+/// The longest time in which a count stood still.
+#[derive(Debug)]
+pub(super) struct GrantGaps {
+    count: u64,
+    since: Instant,
+    pub(super) longest: Duration,
+}
+
+impl GrantGaps {
+    pub(super) fn new(count: u64) -> GrantGaps {
+        GrantGaps { count, since: now(), longest: Duration::ZERO }
+    }
+
+    pub(super) fn sample(&mut self, count: u64, at: Instant) {
+        let stood = at - self.since;
+        self.longest = self.longest.max(stood);
+        if count != self.count {
+            (self.count, self.since) = (count, at);
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_longest_gap_is_the_longest_time_in_which_the_count_stood_still() {
+        let begun = now();
+        let at = |ms| begun + Duration::from_millis(ms);
+        let mut gaps = GrantGaps { count: 7, since: begun, longest: Duration::ZERO };
+        for (count, ms) in [(8, 5), (8, 10), (8, 300), (9, 305), (10, 310), (10, 320)] {
+            gaps.sample(count, at(ms));
+        }
+        assert_eq!(gaps.longest, Duration::from_millis(300), "from the look at 5 ms to 305 ms");
+        gaps.sample(10, at(900));
+        assert_eq!(gaps.longest, Duration::from_millis(590), "also one that has not ended");
+    }
 
     #[test]
     fn what_was_kept_is_the_second_from_the_kill_on_against_the_time_before() {

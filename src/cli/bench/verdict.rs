@@ -3,14 +3,18 @@
 //! Every unknown outcome is looked up by its key, so that for placements the books must match the
 //! audit exactly: what is held and sold = what was acknowledged + what turned out to be made.
 
+use std::time::Duration;
+
 use serde_json::Value;
 
+use super::Workload;
 use super::request::RequestWriter;
 use super::tally::LoadTally;
-use super::{Duration, Workload};
-use crate::cli::Failure;
-use crate::cli::audit;
+use super::testbed::Testbed;
+use crate::cli::json::JsonFields;
 use crate::cli::output::progress::bar;
+use crate::cli::request::for_each_listed;
+use crate::cli::{Failure, audit};
 use crate::client::{CallError, Client, path_segment};
 use crate::runtime::sleep;
 
@@ -45,31 +49,10 @@ impl BenchVerdict {
     pub(super) fn passed(&self) -> bool {
         self.faults.is_empty()
     }
-}
 
-/// Audits the item and compares it with the books.
-pub(super) async fn verify(
-    client: &Client,
-    item: &str,
-    mode: Workload,
-    before: u64,
-    requests: &RequestWriter,
-    tally: &LoadTally,
-) -> Result<BenchVerdict, Failure> {
-    let mut verdict =
-        BenchVerdict { before, faults: tally.faults.clone(), ..BenchVerdict::default() };
-    verdict.look_up_unknown(client, item, requests, tally).await?;
-    verdict.look_up_acknowledged(client, item, tally).await?;
-    verdict.audit = audit::read(client, item).await?;
-    verdict.compare(mode, tally);
-    Ok(verdict)
-}
-
-impl BenchVerdict {
-    async fn look_up_unknown(
+    pub(super) async fn look_up_unknown(
         &mut self,
-        client: &Client,
-        item: &str,
+        testbed: &Testbed,
         requests: &RequestWriter,
         tally: &LoadTally,
     ) -> Result<(), Failure> {
@@ -83,28 +66,26 @@ impl BenchVerdict {
             let path = format!(
                 "/v1/receipts/{}?item={}&buyer={}{}",
                 requests.key(number),
-                path_segment(item),
+                path_segment(&testbed.item),
                 requests.buyer(number),
                 region.unwrap_or_default()
             );
-            if made_a_hold(client, &path).await? {
+            if made_a_hold(&testbed.client, &path).await? {
                 self.unknown_made += 1;
             }
         }
-        shown.finish_and_clear();
         Ok(())
     }
 
     /// Looks for acknowledged holds: all of them in the item's list when it is short enough, else
     /// a sample, evenly spread over the run.
-    async fn look_up_acknowledged(
+    pub(super) async fn look_up_acknowledged(
         &mut self,
-        client: &Client,
-        item: &str,
+        testbed: &Testbed,
         tally: &LoadTally,
     ) -> Result<(), Failure> {
         if tally.placed + self.before <= LIST_MAX {
-            return self.look_in_list(client, item, tally).await;
+            return self.look_in_list(testbed, tally).await;
         }
         let stride = tally.ids.len().div_ceil(LOOKUPS_MAX).max(1);
         let sample: Vec<_> = tally.ids.iter().step_by(stride).collect();
@@ -112,9 +93,9 @@ impl BenchVerdict {
         for id in sample {
             self.looked_up += 1;
             shown.inc(1);
-            match client.get(&format!("/v1/holds/{}", path_segment(id))).await {
+            match testbed.client.get(&format!("/v1/holds/{}", path_segment(id))).await {
                 Ok(answer) => {
-                    let state = answer.body.get("state").and_then(Value::as_str).unwrap_or("?");
+                    let state = answer.body["state"].as_str().unwrap_or("?");
                     if !matches!(state, "held" | "sold") {
                         self.faults.push(format!("the acknowledged hold {id} is {state}"));
                     }
@@ -125,36 +106,20 @@ impl BenchVerdict {
                 Err(e) => return Err(e.into()),
             }
         }
-        shown.finish_and_clear();
         Ok(())
     }
 
-    async fn look_in_list(
-        &mut self,
-        client: &Client,
-        item: &str,
-        tally: &LoadTally,
-    ) -> Result<(), Failure> {
+    async fn look_in_list(&mut self, testbed: &Testbed, tally: &LoadTally) -> Result<(), Failure> {
         let shown = bar(tally.placed, "looking for acknowledged holds");
         let mut found = std::collections::BTreeSet::new();
-        let mut cursor = String::new();
-        loop {
-            let path = format!("/v1/holds?item={}&limit=1000{cursor}", path_segment(item));
-            let page = client.get(&path).await?.body;
-            let holds = page.get("holds").and_then(Value::as_array).cloned().unwrap_or_default();
-            for hold in &holds {
-                let text = |name: &str| hold.get(name).and_then(Value::as_str).unwrap_or_default();
-                if matches!(text("state"), "held" | "sold") {
-                    found.insert(text("id").to_owned());
-                }
+        let path = format!("/v1/holds?item={}&limit=1000", path_segment(&testbed.item));
+        let note = |hold: &Value| {
+            if matches!(hold.text("state"), "held" | "sold") {
+                found.insert(hold.text("id").to_owned());
+                shown.inc(1);
             }
-            shown.set_position(found.len() as u64);
-            match page.get("next_cursor").and_then(Value::as_str) {
-                Some(next) => cursor = format!("&cursor={}", path_segment(next)),
-                None => break,
-            }
-        }
-        shown.finish_and_clear();
+        };
+        for_each_listed(&testbed.client, &path, note).await?;
         self.looked_up += tally.ids.len() as u64;
         let missing: Vec<_> = tally.ids.iter().filter(|id| !found.contains(*id)).collect();
         if let Some(first) = missing.first() {
@@ -166,52 +131,30 @@ impl BenchVerdict {
         Ok(())
     }
 
-    fn compare(&mut self, mode: Workload, tally: &LoadTally) {
-        if !audit::is_conserved(&self.audit) {
-            self.faults.push("A LAW IS BROKEN: the sums of the audit do not hold".into());
-        }
+    pub(super) fn compare(&mut self, mode: Workload, tally: &LoadTally) {
+        self.faults.extend(audit::violations(&self.audit, audit::sum(&self.audit, "total")));
         let (held, sold) = (audit::sum(&self.audit, "held"), audit::sum(&self.audit, "sold"));
-        let total = audit::sum(&self.audit, "total");
-        if held + sold > total {
-            self.faults.push(format!("OVERSOLD: {held} held and {sold} sold of {total}"));
-        }
         let made = tally.placed + self.unknown_made + self.before;
-        match mode {
-            Workload::SoldOut if tally.placed + self.unknown_made > 0 => {
-                self.faults.push(format!("{} units of a sold-out item were granted", tally.placed));
-            }
-            Workload::Unary
-            | Workload::Batch
-            | Workload::SoldOut
-            | Workload::Tail
-            | Workload::Preload
-            | Workload::Rolling
-            | Workload::Resize
-            | Workload::Restart => {
-                self.within("held or sold", held + sold, made, made + self.unknown_left);
-            }
-            Workload::LifeCycle => {
-                let unknown = tally.unknown_changes;
-                self.within("sold", sold, tally.confirmed, tally.confirmed + unknown);
-                // Held is what was placed and neither sold nor given back, as far as is known.
-                let open = made.saturating_sub(tally.confirmed + tally.released);
-                let least = open.saturating_sub(unknown);
-                self.within("held", held, least, open + self.unknown_left);
-            }
-            Workload::Empty => {}
+        if mode == Workload::SoldOut && tally.placed + self.unknown_made > 0 {
+            self.faults.push(format!("{} units of a sold-out item were granted", tally.placed));
+        } else if mode == Workload::LifeCycle {
+            let unknown = tally.unknown_changes;
+            self.within("sold", sold, tally.confirmed, tally.confirmed + unknown);
+            // Held is what was placed and neither sold nor given back, as far as is known.
+            let open = made.saturating_sub(tally.confirmed + tally.released);
+            let least = open.saturating_sub(unknown);
+            self.within("held", held, least, open + self.unknown_left);
+        } else {
+            self.within("held or sold", held + sold, made, made + self.unknown_left);
         }
     }
 
     fn within(&mut self, what: &str, found: u64, least: u64, most: u64) {
         if found < least {
-            self.faults.push(format!(
-                "MISSING: {least} units must be {what} by what was acknowledged, {found} are"
-            ));
+            self.faults.push(format!("MISSING: {found} units {what}, {least} acknowledged"));
         }
         if found > most {
-            self.faults.push(format!(
-                "at most {most} units can be {what} by what was answered, {found} are"
-            ));
+            self.faults.push(format!("{found} units {what}, but at most {most} were granted"));
         }
     }
 }
@@ -220,7 +163,7 @@ impl BenchVerdict {
 async fn made_a_hold(client: &Client, path: &str) -> Result<bool, Failure> {
     for _ in 0..IN_FLIGHT_TRIES {
         let receipt = client.get(path).await?.body;
-        match receipt.get("state").and_then(Value::as_str) {
+        match receipt["state"].as_str() {
             Some("committed") => return Ok(true),
             Some("voided" | "not_found") => return Ok(false),
             Some("in_flight") => sleep(IN_FLIGHT_PAUSE).await,
@@ -230,6 +173,11 @@ async fn made_a_hold(client: &Client, path: &str) -> Result<bool, Failure> {
         }
     }
     Err(Failure::Unavailable("a key stays in flight for ever".into()))
+}
+
+/// Returns the failure of a run whose figures must not be reported.
+pub(super) fn invalid_run(faults: &[String]) -> Failure {
+    Failure::Broken(format!("the run does not count:\n{}", faults.join("\n")))
 }
 
 #[cfg(test)]

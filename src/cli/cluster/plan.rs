@@ -1,6 +1,7 @@
 //! The plan of `cluster init`: the identity that is offered, on disk before the first node takes
 //! it, so that a run that died is gone on with and never offers a second one.
 
+use std::fs::File;
 use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
@@ -9,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::api::ClusterSettings;
 use crate::cli::Failure;
+use crate::cli::json::read_file;
 
 /// What is offered to the nodes, kept until all have it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,31 +26,27 @@ pub(super) fn load_or_create(
     nodes: &[String],
     settings: ClusterSettings,
 ) -> Result<InitPlan, Failure> {
-    let wrong = |message: String| Failure::Usage(format!("{}: {message}", file.display()));
     if file.exists() {
-        let text = std::fs::read_to_string(file).map_err(|e| wrong(e.to_string()))?;
-        let plan: InitPlan = serde_json::from_str(&text).map_err(|e| wrong(e.to_string()))?;
+        let plan: InitPlan = read_file(file)?;
         if plan.nodes != nodes || plan.settings.shards != settings.shards {
-            return Err(wrong(format!(
+            let message = format!(
                 "an earlier run offered {} with {} shards; run that again, or remove the file if \
                  no node has adopted it",
                 plan.nodes.join(","),
                 plan.settings.shards
-            )));
+            );
+            return Err(Failure::file(file, message));
         }
         return Ok(plan);
     }
     let cluster_id = format!("{:032x}", rand::random::<u128>());
     let plan = InitPlan { cluster_id, nodes: nodes.to_vec(), settings };
-    let text = serde_json::to_vec_pretty(&plan).map_err(|e| wrong(e.to_string()))?;
-    let mut open = std::fs::OpenOptions::new();
-    let mut written = open
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(file)
-        .map_err(|e| wrong(e.to_string()))?;
-    written.write_all(&text).and_then(|()| written.sync_all()).map_err(|e| wrong(e.to_string()))?;
+    let write = || {
+        let mut created = File::options().write(true).create_new(true).mode(0o600).open(file)?;
+        created.write_all(&serde_json::to_vec_pretty(&plan)?)?;
+        created.sync_all()
+    };
+    write().map_err(|e| Failure::file(file, e))?;
     Ok(plan)
 }
 

@@ -35,13 +35,10 @@ pub(super) fn lost_member(nodes: &[String], views: &[Option<InitView>]) -> Optio
         |view: &Option<InitView>| view.as_ref().is_some_and(|v| v.cluster_id.is_some());
     let empty = nodes.iter().zip(views).filter(|(_, view)| !has_cluster(view));
     let empty: Vec<&str> = empty.map(|(url, _)| address_of(url)).collect();
-    nodes.iter().zip(views).filter_map(|(url, view)| Some((url, view.as_ref()?))).find_map(
-        |(url, view)| {
-            let lost_one =
-                view.nodes.iter().find(|node| empty.contains(&node.http_addr.as_str()))?;
-            Some(lost(&lost_one.http_addr, lost_one.id, address_of(url)))
-        },
-    )
+    nodes.iter().zip(views).find_map(|(url, view)| {
+        let wiped = view.as_ref()?.nodes.iter().find(|node| empty.contains(&&*node.http_addr))?;
+        Some(lost(&wiped.http_addr, wiped.id, address_of(url)))
+    })
 }
 
 fn lost(at: &str, node: u64, other: &str) -> Failure {

@@ -5,21 +5,20 @@
 //! compared with.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use hdrhistogram::Histogram;
-use http::Method;
+use futures_util::{StreamExt, stream};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
-use crate::cli::bench::record;
+use crate::cli::latency::Latencies;
 use crate::cli::local_cluster::LocalCluster;
+use crate::cli::output::format::millis;
 use crate::cli::output::progress::{bar, spinner};
+use crate::cli::request::{availability_path, create_trial_item};
 use crate::cli::{Failure, GlobalArgs, audit};
-use crate::client::{Changed, Client, NewHold, Placing, Step, path_segment};
-use crate::runtime::{Instant, now, sleep, spawn};
+use crate::client::{Changed, Client, Hold, NewHold, Placing, Step};
+use crate::runtime::{Instant, now, sleep};
 
 /// Buyers who ask at the same time.
 const CONCURRENCY: usize = 64;
@@ -42,7 +41,7 @@ pub(super) struct DemoSale {
 }
 
 /// What the buyers were answered.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct SaleTally {
     pub(super) placed: u64,
     pub(super) confirmed: BTreeSet<String>,
@@ -53,38 +52,22 @@ pub(super) struct SaleTally {
     pub(super) gave_up: u64,
     pub(super) unknown: u64,
     pub(super) faults: Vec<String>,
-    /// Time of a placement, in µs.
-    pub(super) placing_us: Histogram<u64>,
-    first_grant_after: Option<(Instant, Option<Instant>)>,
-}
-
-impl SaleTally {
-    fn new() -> SaleTally {
-        SaleTally {
-            placed: 0,
-            confirmed: BTreeSet::new(),
-            released: 0,
-            walked_away: 0,
-            retried: 0,
-            refused: BTreeMap::new(),
-            gave_up: 0,
-            unknown: 0,
-            faults: Vec::new(),
-            placing_us: Histogram::new(3).expect("3 significant figures are allowed"),
-            first_grant_after: None,
-        }
-    }
+    pub(super) placing: Latencies,
+    killed_at: Option<Instant>,
+    /// Time from the kill to the next grant.
+    pub(super) failover: Option<Duration>,
 }
 
 /// What came of it.
 pub(super) struct SaleReport {
     pub(super) item: String,
     pub(super) buyers: u32,
+    /// Buyers beyond `--buyers`, sent in afterwards to buy the units that were left.
+    pub(super) extra_buyers: u32,
     pub(super) units: u32,
     pub(super) tally: SaleTally,
     pub(super) took: Duration,
-    pub(super) killed: Option<u64>,
-    pub(super) gap: Option<Duration>,
+    pub(super) killed: Option<usize>,
 }
 
 /// What a buyer does with a hold.
@@ -107,7 +90,7 @@ fn behaviour_of(buyer: u32) -> Behaviour {
 impl DemoSale {
     pub(super) fn new(client: Client, buyers: u32, units: u32) -> DemoSale {
         let item = format!("last-tickets-{:04x}", rand::random::<u16>());
-        DemoSale { client, buyers, units, item, tally: Mutex::new(SaleTally::new()) }
+        DemoSale { client, buyers, units, item, tally: Mutex::default() }
     }
 
     /// Runs the sale; with `kill`, the leader of the item's shard is killed half-way.
@@ -118,79 +101,34 @@ impl DemoSale {
         kill: bool,
     ) -> Result<SaleReport, Failure> {
         let begun = now();
-        let leader = self.open().await?;
-        let sale = Arc::new(self);
-        let half = (sale.units / 2).min(sale.buyers);
-        sale.clone().run_buyers(0..half, false).await;
-        let mut killed = None;
-        if let (true, Some(leader)) = (kill, leader) {
-            sale.tally.lock().first_grant_after = Some((now(), None));
-            cluster
-                .kill(usize::try_from(leader).unwrap_or(usize::MAX).min(*cluster.ids().end()))?;
-            killed = Some(leader);
+        let rules = json!({"total": self.units, "limit_per_buyer": 1, "buyer_required": true});
+        let leader = create_trial_item(&self.client, &self.item, rules, TTL_MS).await?;
+        let half = (self.units / 2).min(self.buyers);
+        self.run_buyers(0..half, false).await;
+        let killed = leader.filter(|_| kill).map(|id| id.min(*cluster.ids().end()));
+        if let Some(id) = killed {
+            self.tally.lock().killed_at = Some(now());
+            cluster.kill(id)?;
         }
-        sale.clone().run_buyers(half..sale.buyers, false).await;
-        let buyers = sale.clone().sell_remaining().await?;
-        if let Some(leader) = killed {
-            let id = usize::try_from(leader).unwrap_or(usize::MAX).min(*cluster.ids().end());
-            cluster.start_node(id)?;
-            cluster.wait_until_up(id, global).await?;
+        self.run_buyers(half..self.buyers, false).await;
+        let extra_buyers = self.sell_remaining().await? - self.buyers;
+        if let Some(id) = killed {
+            cluster.restart(id, global).await?;
         }
-        let took = now() - begun;
-        let tally = std::mem::replace(&mut *sale.tally.lock(), SaleTally::new());
-        let gap = tally.first_grant_after.and_then(|(killed, next)| Some(next? - killed));
-        let (item, units) = (sale.item.clone(), sale.units);
-        Ok(SaleReport { item, buyers, units, tally, took, killed, gap })
-    }
-
-    /// Creates the item and returns the node that leads its shard.
-    async fn open(&self) -> Result<Option<u64>, Failure> {
-        let path = format!("/v1/items/{}", path_segment(&self.item));
-        let body = json!({
-            "total": self.units,
-            "limit_per_buyer": 1,
-            "buyer_required": true,
-            "hold": {
-                "ttl_ms": TTL_MS,
-                "max_ttl_ms": TTL_MS,
-                "max_extends": 1,
-                "max_lifetime_ms": 2 * TTL_MS,
-            },
-        });
-        let key = self.client.fresh_key();
-        let deadline = self.client.deadline();
-        let made = self.client.send(Method::PUT, &path, Some(&body), Some(&key), deadline).await?;
-        Ok(made.commit.as_deref().and_then(leader_of_commit))
+        let DemoSale { item, buyers, units, tally, .. } = self;
+        let (tally, took) = (tally.into_inner(), now() - begun);
+        Ok(SaleReport { item, buyers, extra_buyers, units, tally, took, killed })
     }
 
     /// Lets these buyers come, so many at once.
-    async fn run_buyers(self: Arc<Self>, buyers: std::ops::Range<u32>, all_pay: bool) {
+    async fn run_buyers(&self, buyers: std::ops::Range<u32>, all_pay: bool) {
         let message = if all_pay { "the last units" } else { "buyers" };
-        let shown = bar(u64::from(buyers.end - buyers.start), message);
-        let (first, count) = (buyers.start, (buyers.end - buyers.start) as usize);
-        let next = Arc::new(AtomicUsize::new(0));
-        let mut tasks = Vec::new();
-        for _ in 0..CONCURRENCY.min(count) {
-            let (sale, next, shown) = (self.clone(), next.clone(), shown.clone());
-            tasks.push(spawn(async move {
-                loop {
-                    let turn = next.fetch_add(1, Ordering::Relaxed);
-                    if turn >= count {
-                        break;
-                    }
-                    let buyer = first + u32::try_from(turn).expect("fewer than the buyers, a u32");
-                    let behaviour = if all_pay { Behaviour::Pays } else { behaviour_of(buyer) };
-                    sale.buy(buyer, behaviour).await;
-                    shown.inc(1);
-                }
-            }));
-        }
-        for task in tasks {
-            if task.await.is_err() {
-                self.tally.lock().faults.push("a buyer's task panicked".into());
-            }
-        }
-        shown.finish_and_clear();
+        let progress = &bar(u64::from(buyers.end - buyers.start), message);
+        let visit = |buyer| async move {
+            self.buy(buyer, if all_pay { Behaviour::Pays } else { behaviour_of(buyer) }).await;
+            progress.inc(1);
+        };
+        stream::iter(buyers).for_each_concurrent(CONCURRENCY, visit).await;
     }
 
     async fn buy(&self, buyer: u32, behaviour: Behaviour) {
@@ -198,35 +136,7 @@ impl DemoSale {
         let key = self.client.fresh_key();
         let begun = now();
         let placing = self.client.place(&self.item, &new, &key, begun + OPERATION_TIMEOUT).await;
-        let hold = match placing {
-            Placing::Placed { hold, .. } => hold,
-            Placing::Refused(problem) => {
-                let mut tally = self.tally.lock();
-                note_time(&mut tally, begun);
-                *tally.refused.entry(problem.slug).or_default() += 1;
-                return;
-            }
-            Placing::GaveUp { .. } => {
-                self.tally.lock().gave_up += 1;
-                return;
-            }
-            Placing::Unresolved { .. } => {
-                self.tally.lock().unknown += 1;
-                return;
-            }
-            Placing::Invalid(message) => {
-                self.tally.lock().faults.push(message);
-                return;
-            }
-        };
-        {
-            let mut tally = self.tally.lock();
-            note_time(&mut tally, begun);
-            tally.placed += 1;
-            if let Some((killed, next @ None)) = &mut tally.first_grant_after {
-                *next = Some(now().max(*killed));
-            }
-        }
+        let Some(hold) = self.tally.lock().record(placing, now() - begun) else { return };
         if buyer.is_multiple_of(4) {
             self.retry(&new, &key, &hold.id).await;
         }
@@ -276,8 +186,8 @@ impl DemoSale {
     }
 
     /// Sells what comes back, until nothing is left; returns how many buyers have come by then.
-    async fn sell_remaining(self: Arc<Self>) -> Result<u32, Failure> {
-        let shown = spinner("selling what was walked away from");
+    async fn sell_remaining(&self) -> Result<u32, Failure> {
+        let _spinner = spinner("selling what was walked away from");
         let until = now() + TAIL_TIMEOUT;
         let mut newcomer = self.buyers;
         while now() < until {
@@ -286,11 +196,7 @@ impl DemoSale {
             if left == 0 {
                 break;
             }
-            let path = format!(
-                "/v1/items/{}/availability?consistency=linearizable",
-                path_segment(&self.item)
-            );
-            let stock = self.client.get(&path).await?.body;
+            let stock = self.client.get(&availability_path(&self.item)).await?.body;
             let available = audit::sum(&stock, "available").min(left);
             if available == 0 {
                 sleep(POLL_INTERVAL).await;
@@ -298,35 +204,41 @@ impl DemoSale {
             }
             let come = u32::try_from(available).unwrap_or(self.units);
             let next = newcomer.saturating_add(come);
-            self.clone().run_buyers(newcomer..next, true).await;
+            self.run_buyers(newcomer..next, true).await;
             newcomer = next;
         }
-        shown.finish_and_clear();
         Ok(newcomer)
     }
 }
 
-fn note_time(tally: &mut SaleTally, begun: Instant) {
-    record(&mut tally.placing_us, now() - begun);
-}
-
-/// Reads the leading node of `shard:term.node:index`.
-pub(in crate::cli) fn leader_of_commit(commit: &str) -> Option<u64> {
-    let leadership = commit.split(':').nth(1)?;
-    leadership.split_once('.')?.1.parse().ok()
+impl SaleTally {
+    /// Counts a placement, and returns its hold if it was granted.
+    fn record(&mut self, placing: Placing, took: Duration) -> Option<Hold> {
+        match placing {
+            Placing::Placed { hold, .. } => {
+                self.placing.record(took);
+                self.placed += 1;
+                self.failover = self.failover.or(self.killed_at.map(|killed| now() - killed));
+                return Some(hold);
+            }
+            Placing::Refused(problem) => {
+                self.placing.record(took);
+                *self.refused.entry(problem.slug).or_default() += 1;
+            }
+            Placing::GaveUp { .. } => self.gave_up += 1,
+            Placing::Unresolved { .. } => self.unknown += 1,
+            Placing::Invalid(message) => self.faults.push(message),
+        }
+        None
+    }
 }
 
 impl SaleReport {
     /// Everything that is wrong, from the books and the audit.
     pub(super) fn faults(&self, audited: &Value) -> Vec<String> {
         let mut faults = self.tally.faults.clone();
-        if !audit::is_conserved(audited) {
-            faults.push("A LAW IS BROKEN: the sums of the audit do not hold".into());
-        }
-        let (held, sold) = (audit::sum(audited, "held"), audit::sum(audited, "sold"));
-        if held + sold > u64::from(self.units) {
-            faults.push(format!("OVERSOLD: {held} held and {sold} sold of {}", self.units));
-        }
+        faults.extend(audit::violations(audited, self.units.into()));
+        let sold = audit::sum(audited, "sold");
         let acknowledged = self.tally.confirmed.len() as u64;
         if sold < acknowledged || sold > acknowledged + self.tally.unknown {
             faults.push(format!(
@@ -341,10 +253,10 @@ impl SaleReport {
     /// The sale for programs.
     pub(super) fn to_json(&self) -> Value {
         let tally = &self.tally;
-        let ms = |quantile: f64| tally.placing_us.value_at_quantile(quantile) as f64 / 1_000.0;
+        let ms = |quantile| millis(tally.placing.at(quantile));
         json!({
             "item": self.item,
-            "buyers": self.buyers,
+            "buyers": self.buyers + self.extra_buyers,
             "units": self.units,
             "took_ms": u64::try_from(self.took.as_millis()).unwrap_or(u64::MAX),
             "placed": tally.placed,
@@ -355,13 +267,9 @@ impl SaleReport {
             "refused": tally.refused,
             "gave_up": tally.gave_up,
             "unknown": tally.unknown,
-            "placing_ms": {
-                "p50": ms(0.5),
-                "p99": ms(0.99),
-                "max": tally.placing_us.max() as f64 / 1_000.0,
-            },
+            "placing_ms": {"p50": ms(0.5), "p99": ms(0.99), "max": ms(1.0)},
             "killed_node": self.killed,
-            "failover_ms": self.gap.map(|gap| gap.as_millis()),
+            "failover_ms": tally.failover.map(|gap| gap.as_millis()),
         })
     }
 }
@@ -371,9 +279,8 @@ mod tests {
     use super::*;
 
     fn outcome(confirmed: u64, unknown: u64) -> SaleReport {
-        let mut tally = SaleTally::new();
-        tally.confirmed = (0..confirmed).map(|n| format!("hld_{n}")).collect();
-        tally.unknown = unknown;
+        let confirmed = (0..confirmed).map(|n| format!("hld_{n}")).collect();
+        let tally = SaleTally { confirmed, unknown, ..SaleTally::default() };
         SaleReport {
             item: "x".into(),
             buyers: 10,
@@ -381,16 +288,17 @@ mod tests {
             tally,
             took: Duration::ZERO,
             killed: None,
-            gap: None,
+            extra_buyers: 0,
         }
     }
 
     #[test]
-    fn the_leader_is_read_from_a_commit() {
-        assert_eq!(leader_of_commit("3:7.2:81244"), Some(2));
-        for bad in ["", "3", "3:7:1", "3:7.x:1"] {
-            assert_eq!(leader_of_commit(bad), None, "{bad}");
-        }
+    fn extra_buyers_are_reported_apart_from_the_requested_ones() {
+        let text = |sale| crate::cli::demo::report::table_of(sale, &json!({})).to_string();
+        let (plain, sale) = (outcome(3, 0), SaleReport { extra_buyers: 2, ..outcome(3, 0) });
+        assert!(text(&sale).contains("10 buyers") && text(&sale).contains("2 (sent in"));
+        assert!(!text(&plain).contains("extra buyers"));
+        assert_eq!(sale.to_json()["buyers"], 12);
     }
 
     #[test]

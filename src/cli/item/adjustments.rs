@@ -1,13 +1,84 @@
 //! `holdfast item adjustments`: the history of an item's total.
 
-use clap::Args;
-use serde_json::Value;
+use clap::{ArgGroup, Args};
+use http::Method;
+use serde_json::{Value, json};
 
-use super::path;
 use crate::api::{LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX};
 use crate::cli::Failure;
+use crate::cli::json::without_nulls;
+use crate::cli::output::advice::shell_quote;
 use crate::cli::output::{Console, list_in, rows};
-use crate::client::Client;
+use crate::cli::parse::total_units;
+use crate::cli::request::{KeyArg, item_path, with_key};
+use crate::client::{CallError, Client, Problem};
+
+#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("change").required(true).args(["delta", "set_total"])))]
+pub(in crate::cli) struct AdjustArgs {
+    /// The item's id.
+    item: String,
+    /// Units more, or less.
+    #[arg(long, value_name = "UNITS", allow_negative_numbers = true)]
+    delta: Option<i64>,
+    /// The region whose quota changes by as much. An item with several regions needs it for
+    /// fewer units.
+    #[arg(long, value_name = "NAME", conflicts_with = "set_total")]
+    region: Option<String>,
+    /// The new total, if the item is still as you read it (--if-match).
+    #[arg(long, value_name = "UNITS", value_parser = total_units, requires = "if_match",
+            allow_negative_numbers = true)]
+    set_total: Option<u64>,
+    /// The item's revision as you read it; only with --set-total, which needs it.
+    #[arg(long, value_name = "REVISION", alias = "if-revision", conflicts_with = "delta")]
+    if_match: Option<u64>,
+    /// Why; `item adjustments` shows it.
+    #[arg(long, default_value = "operator")]
+    reason: String,
+    #[command(flatten)]
+    key: KeyArg,
+}
+
+impl AdjustArgs {
+    pub(super) async fn run(self, client: &Client) -> Result<Value, Failure> {
+        let AdjustArgs { item, delta, region, set_total, if_match, reason, key } = self;
+        let body = without_nulls(
+            json!({"delta": delta, "region": region, "set_total": set_total, "reason": reason}),
+        );
+        let (key, path) = (key.or_fresh(client), item_path(&item, "/adjustments"));
+        let deadline = client.deadline();
+        let sent = async {
+            match if_match {
+                None => client.send(Method::POST, &path, Some(&body), Some(&key), deadline).await,
+                Some(revision) => {
+                    client.send_if_match(&path, &body, &key, revision, deadline).await
+                }
+            }
+        };
+        match with_key(&key, sent).await? {
+            Err(CallError::Refused(problem)) => {
+                Err(Failure::Refused(with_quota_advice(problem, &item, region.is_some())))
+            }
+            answered => Ok(answered?.body),
+        }
+    }
+}
+
+/// Says what helps when fewer units would not cover what the regions were given.
+fn with_quota_advice(problem: Problem, item: &str, has_region: bool) -> Problem {
+    let rules = problem.broken_rules();
+    if !rules.iter().any(|rule| rule.contains("the quotas, and their floors")) {
+        return problem;
+    }
+    let item = shell_quote(item);
+    let way = if has_region {
+        "A region keeps its floor: take fewer, or lower the floor first"
+    } else {
+        "Say with --region which region gives the units up"
+    };
+    let detail = format!("{} {way}. `holdfast item regions {item}` shows them.", problem.detail);
+    Problem { detail, ..problem }
+}
 
 /// The page of adjustments to show.
 #[derive(Debug, Args)]
@@ -27,12 +98,36 @@ impl ListAdjustments {
     pub(super) async fn run(self, client: &Client, console: Console) -> Result<(), Failure> {
         let cursor = self.cursor.map(|cursor| format!("&cursor={cursor}")).unwrap_or_default();
         let tail = format!("/adjustments?limit={}{cursor}", self.limit);
-        let page = client.get(&path(&self.item, &tail)).await?.body;
+        let page = client.get(&item_path(&self.item, &tail)).await?.body;
         let columns = ["at", "delta", "set_total", "region", "reason"];
         console.data(&page, || rows(list_in(&page), &columns));
-        if let Some(cursor) = page.get("next_cursor").and_then(Value::as_str) {
+        if let Some(cursor) = page["next_cursor"].as_str() {
             console.message(&format!("older adjustments follow: add --cursor {cursor}"));
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn fewer_units_than_the_regions_were_given_name_the_flag_that_helps() {
+        let refused = |rule: &str| {
+            let errors = json!([{"field": "delta", "rule": rule}]);
+            let members = json!({"detail": format!("`delta`: {rule}."), "errors": errors});
+            Problem::from_members(422, members.as_object().cloned().unwrap_or_default(), None)
+        };
+        let quotas = "the quotas, and their floors, would be more than the total";
+        let response = with_quota_advice(refused(quotas), "x", false).detail;
+        assert!(
+            response.contains("--region") && response.contains("holdfast item regions x"),
+            "{response}"
+        );
+        let response = with_quota_advice(refused(quotas), "x", true).detail;
+        assert!(response.contains("floor first") && !response.contains("--region"), "{response}");
+        let other = refused("is not 0");
+        assert_eq!(with_quota_advice(other.clone(), "x", false), other);
     }
 }

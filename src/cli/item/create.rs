@@ -4,13 +4,20 @@
 //! success, so that a script may be run again. `PUT` itself makes or changes, whichever it finds:
 //! of two that create the same item at the same moment the later one sets the rules, and is told.
 
+use clap::Args;
 use http::Method;
 use serde_json::{Map, Value, json};
 
-use super::path;
-use crate::cli::output::Console;
-use crate::cli::{Failure, repeatable};
+use super::layout;
+use super::rules::RuleArgs;
+use crate::cli::Failure;
+use crate::cli::json::JsonFields;
+use crate::cli::output::advice::shell_quote;
+use crate::cli::output::{Console, cell};
+use crate::cli::parse::total_units;
+use crate::cli::request::{item_path, repeatable};
 use crate::client::{CallError, Client};
+use crate::collect::CollectTree;
 
 /// Where a rule stands in a definition, and the flag that sets it.
 const RULES: [(&str, &str); 7] = [
@@ -23,14 +30,49 @@ const RULES: [(&str, &str); 7] = [
     ("/sale/closes_at", "--closes-at"),
 ];
 
-/// Makes an item, or finds it as it was asked for.
-pub(super) async fn create(
+#[derive(Debug, Args)]
+pub(in crate::cli) struct CreateArgs {
+    /// The item's id.
+    item: String,
+    /// Units that exist.
+    #[arg(long, value_name = "UNITS", value_parser = total_units,
+            allow_negative_numbers = true)]
+    total: u64,
+    /// Over how many shards the item is spread, each selling a share of it. Fixed for good.
+    #[arg(long, value_name = "N", conflicts_with = "region",
+            value_parser = clap::value_parser!(u16).range(1..))]
+    buckets: Option<u16>,
+    /// A region: the units that it starts with (quota), those of them that no other region may
+    /// take (floor, 0), and over how many shards it is spread (1, fixed for good). The quota is
+    /// no cap: a region that has sold out takes what others have above their floors.
+    #[arg(long, value_name = "NAME=QUOTA[:FLOOR[:BUCKETS]]", value_parser = layout::region)]
+    region: Vec<(String, Value)>,
+    #[command(flatten)]
+    rules: RuleArgs,
+}
+
+impl CreateArgs {
+    pub(super) async fn run(self, client: &Client, console: Console) -> Result<Value, Failure> {
+        let regions: Map<String, Value> = self.region.into_iter().collect_tree();
+        let mut body = Map::new();
+        body.insert("total".to_owned(), json!(self.total));
+        body.extend(self.buckets.map(|buckets| ("buckets".to_owned(), json!(buckets))));
+        body.extend((!regions.is_empty()).then(|| ("regions".to_owned(), regions.into())));
+        self.rules.write_into(&mut body);
+        let created = create(client, console, &self.item, body.into()).await?;
+        self.rules.warn_of_open_limit(&created, console);
+        Ok(created)
+    }
+}
+
+/// Creates the item, or returns the existing one if it matches the request.
+async fn create(
     client: &Client,
     console: Console,
     item: &str,
-    asked: Map<String, Value>,
+    asked: Value,
 ) -> Result<Value, Failure> {
-    let (path, asked) = (path(item, ""), Value::Object(asked));
+    let path = item_path(item, "");
     match client.get(&path).await {
         // Making it waits until that has ended.
         Ok(found) if found.body["paused_reason"] == "deletion" => {
@@ -69,16 +111,16 @@ struct Difference {
 
 impl Difference {
     fn add(&mut self, flag: &str, asked: &str, is: Option<&Value>) {
-        let is = is.filter(|is| !is.is_null()).map_or_else(|| "not set".to_owned(), plain);
+        let is = is.filter(|is| !is.is_null()).map_or_else(|| "not set".to_owned(), cell);
         self.lines.push(format!("{flag} {asked}: it is {is}"));
     }
 }
 
 /// Says what differs and what to do; `None` when all that was asked for is so already.
 fn difference(item: &str, asked: &Value, found: &Value) -> Option<String> {
-    let item = &crate::cli::output::advice::shell_quote(item);
+    let item = &shell_quote(item);
     let mut all = Difference::default();
-    let number = |value: &Value| value.get("total").and_then(Value::as_i64);
+    let number = |value: &Value| value["total"].as_i64();
     if let Some((asked, is)) = number(asked).zip(number(found)).filter(|(asked, is)| asked != is) {
         all.add("--total", &asked.to_string(), found.get("total"));
         all.remedies.push(format!("holdfast item adjust {item} --delta {}", asked - is));
@@ -88,8 +130,8 @@ fn difference(item: &str, asked: &Value, found: &Value) -> Option<String> {
     for (at, flag) in RULES {
         let Some(asked) = asked.pointer(at) else { continue };
         if found.pointer(at) != Some(asked) {
-            all.add(flag, &plain(asked), found.pointer(at));
-            set.push_str(&format!(" {flag} {}", plain(asked)));
+            all.add(flag, &cell(asked), found.pointer(at));
+            set.push_str(&format!(" {flag} {}", cell(asked)));
         }
     }
     let is_required = found["buyer_required"] == true;
@@ -100,8 +142,8 @@ fn difference(item: &str, asked: &Value, found: &Value) -> Option<String> {
     for (name, asked) in asked["metadata"].as_object().into_iter().flatten() {
         let is = found["metadata"].get(name);
         if is != Some(asked) {
-            all.add("--metadata", &format!("{name}={}", plain(asked)), is);
-            set.push_str(&format!(" --metadata '{name}={}'", plain(asked)));
+            all.add("--metadata", &format!("{name}={}", cell(asked)), is);
+            set.push_str(&format!(" --metadata '{name}={}'", cell(asked)));
         }
     }
     if !set.is_empty() {
@@ -122,11 +164,11 @@ fn difference(item: &str, asked: &Value, found: &Value) -> Option<String> {
 fn compare_buckets(item: &str, asked: &Value, found: &Value, all: &mut Difference) {
     let regions = found["regions"].as_object().cloned().unwrap_or_default();
     if let Some(wanted) = asked.get("buckets") {
-        let has = found.pointer("/layout/buckets").and_then(Value::as_array).map_or(0, Vec::len);
+        let has = found["layout"].list("buckets").len();
         if regions.len() != 1 || *wanted != json!(has) {
             let all_in = if regions.len() > 1 { " in several regions" } else { "" };
             let is = format!("{has}{all_in}, and fixed for good");
-            all.add("--buckets", &plain(wanted), Some(&json!(is)));
+            all.add("--buckets", &cell(wanted), Some(&json!(is)));
             all.remedies.push(format!(
                 "holdfast item regions {item} --set …   # a new region brings buckets of its own"
             ));
@@ -147,10 +189,6 @@ fn compare_buckets(item: &str, asked: &Value, found: &Value, all: &mut Differenc
 fn spread(region: &Value) -> String {
     let of = |name: &str, otherwise| region[name].as_u64().unwrap_or(otherwise);
     format!("{}:{}:{}", of("quota", 0), of("floor", 0), of("buckets", 1))
-}
-
-fn plain(value: &Value) -> String {
-    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }
 
 #[cfg(test)]

@@ -8,10 +8,13 @@ use comfy_table::Table;
 use http::Method;
 use serde_json::{Map, Value, json};
 
-use super::{path, quantity};
+use super::ItemArg;
+use crate::cli::Failure;
+use crate::cli::json::JsonFields;
 use crate::cli::output::progress::spinner;
-use crate::cli::output::{Console, members, table};
-use crate::cli::{Failure, with_key};
+use crate::cli::output::{Console, cell, members, rows, table};
+use crate::cli::parse::quantity;
+use crate::cli::request::{item_path, with_key};
 use crate::client::Client;
 use crate::collect::CollectTree;
 use crate::runtime::{now, sleep};
@@ -27,10 +30,7 @@ pub(in crate::cli) enum LayoutVerb {
     #[command(after_help = "Examples:
   holdfast item layout ticket-1
   holdfast item layout ticket-1 --json | jq '.buckets[] | {id, shard, available}'")]
-    Layout {
-        /// The item's id.
-        item: String,
-    },
+    Layout(ItemArg),
     /// Move stock from one bucket to another.
     #[command(after_help = "Examples:
   holdfast item transfer ticket-1                       # what ever moved
@@ -104,32 +104,27 @@ impl LayoutVerb {
         console: Console,
     ) -> Result<(), Failure> {
         match self {
-            LayoutVerb::Layout { item } => {
+            LayoutVerb::Layout(ItemArg { item }) => {
                 let layout = read(client, &item).await?;
                 console.data(&layout, || buckets_table(&layout));
-                Ok(())
             }
             LayoutVerb::Transfer { item, from, to, quantity, key } => {
                 let Some(((from, to), quantity)) = from.zip(to).zip(quantity) else {
-                    let done = client.get(&path(&item, "/transfers")).await?.body;
-                    console.data(&done, || {
-                        let list = done.get("transfers").and_then(Value::as_array);
-                        let list = list.map(Vec::as_slice).unwrap_or_default();
-                        crate::cli::output::rows(list, &["from", "to", "sent", "accepted"])
-                    });
+                    let done = client.get(&item_path(&item, "/transfers")).await?.body;
+                    let columns = ["from", "to", "sent", "accepted"];
+                    console.data(&done, || rows(done.list("transfers"), &columns));
                     return Ok(());
                 };
                 let key = key.unwrap_or_else(|| client.fresh_key());
                 let body = json!({"from": from, "to": to, "quantity": quantity});
-                let (tail, within) = (path(&item, "/transfers"), client.deadline());
+                let (tail, within) = (item_path(&item, "/transfers"), client.deadline());
                 let sent = client.send(Method::POST, &tail, Some(&body), Some(&key), within);
                 let moved = with_key(&key, sent).await??.body;
-                console.data(&moved, || members(&moved));
+                console.object(&moved);
                 console.message(&format!(
                     "bucket {from} gave {quantity} to bucket {to} once under the key {key}; `sent` \
                      and `accepted` are all that ever went that way"
                 ));
-                Ok(())
             }
             LayoutVerb::Regions { item, set, dry_run, if_match } => {
                 if set.is_empty() {
@@ -142,14 +137,14 @@ impl LayoutVerb {
                 console.data(&response, || {
                     if dry_run { members(&response) } else { buckets_table(&response) }
                 });
-                Ok(())
             }
         }
+        Ok(())
     }
 }
 
 async fn read(client: &Client, item: &str) -> Result<Value, Failure> {
-    Ok(client.get(&path(item, "/layout")).await?.body)
+    Ok(client.get(&item_path(item, "/layout")).await?.body)
 }
 
 /// Changes the regions of an item as it was read.
@@ -168,7 +163,7 @@ async fn change(
     let regions: Map<String, Value> = set.into_iter().collect_tree();
     let body = json!({ "regions": regions });
     let tail = if dry_run { "/layout?dry_run=true" } else { "/layout" };
-    let path = path(item, tail);
+    let path = item_path(item, tail);
     let sent = client.put_if_match(&path, &body, revision, client.deadline()).await?;
     if sent.status != 202 {
         return Ok(sent.body);
@@ -178,13 +173,13 @@ async fn change(
 
 /// Follows a change to its end, or until the command's time is up; shows how far it has come.
 async fn follow(client: &Client, item: &str, layout: &Value) -> Result<Value, Failure> {
-    let (number, version) = (units(layout, "number"), units(layout, "version"));
-    let tail = path(item, &format!("/operations/{number}-{version}"));
+    let (number, version) = (layout.count("number"), layout.count("version"));
+    let tail = item_path(item, &format!("/operations/{number}-{version}"));
     let shown = spinner("the shards of the item take the change over");
     let until = client.deadline();
     while now() < until {
         let operation = client.get(&tail).await?.body;
-        let steps = list(&operation, "steps");
+        let steps = operation.list("steps");
         let done = steps.iter().filter(|step| step["done"] == json!(true)).count();
         shown.set_message(format!("{done} of {} shards have the change", steps.len()));
         if operation["state"] == json!("done") {
@@ -192,12 +187,7 @@ async fn follow(client: &Client, item: &str, layout: &Value) -> Result<Value, Fa
         }
         sleep(POLL_INTERVAL).await;
     }
-    shown.finish_and_clear();
     read(client, item).await
-}
-
-fn units(value: &Value, name: &str) -> u64 {
-    value.get(name).and_then(Value::as_u64).unwrap_or(0)
 }
 
 /// A bar of an object's sold (█), held (▓) and free (░) units; `longest` units fill the width.
@@ -205,11 +195,11 @@ fn bar(one: &Value, longest: u64) -> String {
     let mut text = String::new();
     let (mut upto, mut drawn) = (0_u64, 0_u64);
     for (name, mark) in [("sold", '█'), ("held", '▓'), ("available", '░')] {
-        upto = upto.saturating_add(units(one, name));
+        upto = upto.saturating_add(one.count(name));
         let wide = u128::from(upto) * u128::from(BAR_WIDTH) / u128::from(longest.max(1));
         let end = u64::try_from(wide).unwrap_or(BAR_WIDTH).min(BAR_WIDTH);
         // What is there is seen, however little it is.
-        let end = if units(one, name) > 0 { end.max(drawn + 1).min(BAR_WIDTH) } else { end };
+        let end = if one.count(name) > 0 { end.max(drawn + 1).min(BAR_WIDTH) } else { end };
         while drawn < end {
             text.push(mark);
             drawn += 1;
@@ -218,32 +208,18 @@ fn bar(one: &Value, longest: u64) -> String {
     text
 }
 
-fn list<'a>(layout: &'a Value, name: &str) -> &'a [Value] {
-    layout.get(name).and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default()
-}
-
 /// The buckets as bars.
 fn buckets_table(layout: &Value) -> Table {
     let header = "█ sold  ▓ held  ░ free";
     let mut shown =
         table(&["bucket", "shard", "region", header, "sold", "held", "free", "on its way"]);
-    let all = |one: &Value| {
-        ["sold", "held", "available"].iter().map(|name| units(one, name)).sum::<u64>()
-    };
-    let buckets = list(layout, "buckets");
+    let all = |one: &Value| one.count("sold") + one.count("held") + one.count("available");
+    let buckets = layout.list("buckets");
     let longest = buckets.iter().map(all).max().unwrap_or(0);
     for one in buckets {
-        let region = one.get("region").and_then(Value::as_str).unwrap_or_default();
-        shown.add_row(vec![
-            units(one, "id").to_string(),
-            units(one, "shard").to_string(),
-            region.to_owned(),
-            bar(one, longest),
-            units(one, "sold").to_string(),
-            units(one, "held").to_string(),
-            units(one, "available").to_string(),
-            units(one, "in_transit").to_string(),
-        ]);
+        let names = ["id", "shard", "region"].map(|name| cell(&one[name]));
+        let units = counts(one, ["sold", "held", "available", "in_transit"]);
+        shown.add_row(names.into_iter().chain([bar(one, longest)]).chain(units));
     }
     shown
 }
@@ -252,19 +228,16 @@ fn regions_table(regions: &Value) -> Table {
     let columns = ["region", "quota", "floor", "buckets", "closed", "sold", "held", "free"];
     let mut shown = table(&columns);
     for (name, one) in regions.as_object().into_iter().flatten() {
-        let closed = one.get("closed").and_then(Value::as_bool) == Some(true);
-        shown.add_row(vec![
-            name.clone(),
-            units(one, "quota").to_string(),
-            units(one, "floor").to_string(),
-            units(one, "buckets").to_string(),
-            if closed { "yes" } else { "no" }.to_owned(),
-            units(one, "sold").to_string(),
-            units(one, "held").to_string(),
-            units(one, "available").to_string(),
-        ]);
+        let closed = if one.has("closed") { "yes" } else { "no" }.to_owned();
+        let [quota, floor, buckets, sold, held, free] =
+            counts(one, ["quota", "floor", "buckets", "sold", "held", "available"]);
+        shown.add_row([name.clone(), quota, floor, buckets, closed, sold, held, free]);
     }
     shown
+}
+
+fn counts<const N: usize>(object: &Value, names: [&str; N]) -> [String; N] {
+    names.map(|name| object.count(name).to_string())
 }
 
 #[cfg(test)]

@@ -3,9 +3,9 @@
 use clap::Args;
 use serde_json::{Map, Value, json};
 
-use super::{pair, quantity, whole_ms};
 use crate::api::Timestamp;
 use crate::cli::output::Console;
+use crate::cli::parse::{pair, quantity, whole_ms};
 
 /// The rules of an item.
 #[derive(Debug, Args)]
@@ -88,16 +88,15 @@ fn put_inner<'a>(
     name: &str,
     pairs: impl IntoIterator<Item = (&'a str, Option<Value>)>,
 ) {
-    let named: Vec<_> =
-        pairs.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).collect();
-    if named.is_empty() {
-        return;
+    for (field, value) in pairs {
+        if let Some(value) = value {
+            let inner = outer.entry(name).or_insert(Value::Null);
+            if !inner.is_object() {
+                *inner = json!({});
+            }
+            inner[field] = value;
+        }
     }
-    let inner = outer.entry(name).or_insert_with(|| json!({}));
-    if !inner.is_object() {
-        *inner = json!({});
-    }
-    inner.as_object_mut().expect("it was made an object above").extend(named);
 }
 
 #[cfg(test)]

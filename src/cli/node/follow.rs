@@ -8,6 +8,7 @@ use std::time::Duration;
 use comfy_table::Table;
 use serde_json::{Value, json};
 
+use crate::cli::json::JsonFields;
 use crate::cli::output::progress::spinner;
 use crate::cli::output::{Console, is_interactive, members, rows};
 use crate::cli::{Failure, GlobalArgs};
@@ -30,11 +31,7 @@ pub(super) struct OperationWatcher {
 impl OperationWatcher {
     /// Learns who else is a member, while somebody can tell.
     pub(super) async fn find(global: &GlobalArgs) -> Result<OperationWatcher, Failure> {
-        let client = |nodes: &[String]| {
-            let mut config = global.client_config(nodes);
-            config.unreachable_within = UNREACHABLE_TIMEOUT;
-            Client::new(config)
-        };
+        let client = |nodes: &[String]| global.impatient_client(nodes, UNREACHABLE_TIMEOUT);
         let asked = client(&global.url)?;
         let response = match asked.get("/admin/v1/cluster").await {
             Ok(response) => response.body,
@@ -42,7 +39,7 @@ impl OperationWatcher {
             // Whoever gives the order is told what is wrong.
             Err(_) => Value::Null,
         };
-        let known = response["nodes"].as_array().into_iter().flatten();
+        let known = response.list("nodes").iter();
         let known = known.filter_map(|node| node["http_addr"].as_str());
         let known = known.map(|address| format!("http://{address}"));
         let others: Vec<String> = known.filter(|one| !global.url.contains(one)).collect();
@@ -105,12 +102,12 @@ impl OperationWatcher {
             let steps = steps_of(&response);
             let done = steps.iter().take_while(|step| step["state"] == "done").count();
             for step in steps.iter().take(done).skip(printed) {
-                bar.suspend(|| console.message(&format!("done: {}", text(step, "title"))));
+                bar.suspend(|| console.message(&format!("done: {}", step.text("title"))));
             }
             printed = printed.max(done);
             let running = steps.iter().find(|step| step["state"] == "running");
             if let Some(step) = running {
-                let message = format!("{}: {}", text(step, "title"), text(step, "detail"));
+                let message = format!("{}: {}", step.text("title"), step.text("detail"));
                 // Who sees no moving display is told once for each step.
                 if !is_interactive() && at != step["step"] {
                     console.message(&format!("now: {}", message.trim_end_matches(": ")));
@@ -118,10 +115,10 @@ impl OperationWatcher {
                 at = step["step"].clone();
                 bar.set_message(message);
             }
-            match text(&response, "state") {
+            match response.text("state") {
                 "done" => {
                     bar.finish_and_clear();
-                    let note = text(&response, "note");
+                    let note = response.text("note");
                     if !note.is_empty() && !steps.iter().any(|step| step["title"] == note) {
                         console.message(note);
                     }
@@ -129,18 +126,16 @@ impl OperationWatcher {
                     return Ok(());
                 }
                 "cancelled" => {
-                    bar.finish_and_clear();
-                    let note = text(&response, "note");
+                    let note = response.text("note");
                     let message = format!("operation {operation} was given up: {note}");
                     return Err(Failure::Broken(message));
                 }
                 _ => {}
             }
             if now() >= until {
-                bar.finish_and_clear();
-                let at = match running.map(|step| text(step, "detail")) {
+                let at = match running.map(|step| step.text("detail")) {
                     None => "it has not begun",
-                    Some("") if text(&response, "state") == "queued" => "it waits for its turn",
+                    Some("") if response.text("state") == "queued" => "it waits for its turn",
                     Some("") => "it has begun",
                     Some(detail) => detail,
                 };
@@ -155,13 +150,9 @@ impl OperationWatcher {
     }
 }
 
-fn text<'a>(value: &'a Value, name: &str) -> &'a str {
-    value[name].as_str().unwrap_or_default()
-}
-
 /// Whether the only nodes that answer say that the one which an operation takes out was removed.
 fn confirms_removal(why: &str, last: &Value) -> bool {
-    let leaver = match text(last, "kind") {
+    let leaver = match last.text("kind") {
         "remove" => last["node"].as_u64(),
         "replace" => last["replaces"].as_u64(),
         _ => None,
@@ -183,8 +174,8 @@ fn as_completed(last: &Value) -> Value {
 
 /// The steps of an operation. Of telling a node that it was removed the note says what came of it.
 fn steps_of(response: &Value) -> Vec<Value> {
-    let mut steps = response["steps"].as_array().cloned().unwrap_or_default();
-    let note = text(response, "note");
+    let mut steps = response.list("steps").to_vec();
+    let note = response.text("note");
     let notify = steps.iter_mut().find(|step| step["step"] == "tell" && step["state"] == "done");
     if let Some(notify) = notify.filter(|_| !note.is_empty()) {
         notify["title"] = json!(note);
@@ -197,7 +188,7 @@ fn shown_steps(response: &Value, steps: &[Value]) -> Table {
     if !steps.is_empty() {
         return rows(steps, &["step", "state", "title"]);
     }
-    let kind = text(response, "kind");
+    let kind = response.text("kind");
     members(&json!({"done": format!("{kind} of node {}", response["node"])}))
 }
 

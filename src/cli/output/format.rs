@@ -1,5 +1,7 @@
 //! Small pictures in text: bars, sizes, and the three lines of what is wrong.
 
+use std::time::Duration;
+
 use super::width;
 
 /// Draws how much of a whole is taken: `████░░░░` for a half, in `width` columns.
@@ -41,9 +43,55 @@ pub(in crate::cli) fn trouble(mark: &str, what: &str, why: &str, act: &str) -> S
     format!("{head}\n{advice}")
 }
 
+/// A duration of time for people: three figures and a unit.
+pub(in crate::cli) fn duration(time: Duration) -> String {
+    let us = time.as_secs_f64() * 1e6;
+    match us {
+        us if us < 1_000.0 => format!("{us:.0} µs"),
+        us if us < 10_000.0 => format!("{:.2} ms", us / 1e3),
+        us if us < 1_000_000.0 => format!("{:.0} ms", us / 1e3),
+        us => format!("{:.2} s", us / 1e6),
+    }
+}
+
+/// A count for people: `12,345`.
+pub(in crate::cli) fn grouped(count: f64) -> String {
+    let digits = format!("{count:.0}");
+    let mut text = String::new();
+    for (at, digit) in digits.chars().enumerate() {
+        if at > 0 && (digits.len() - at).is_multiple_of(3) {
+            text.push(',');
+        }
+        text.push(digit);
+    }
+    text
+}
+
+/// Converts a duration to fractional milliseconds, for JSON.
+pub(in crate::cli) fn millis(time: Duration) -> f64 {
+    time.as_nanos() as f64 / 1e6
+}
+
+/// Joins values with commas.
+pub(in crate::cli) fn listed(values: impl IntoIterator<Item = impl ToString>) -> String {
+    values.into_iter().map(|value| value.to_string()).collect::<Vec<_>>().join(", ")
+}
+
+/// Describes the time from a leader's kill to the next grant, if there was one.
+pub(in crate::cli) fn failover_text(gap: Option<Duration>) -> String {
+    gap.map_or("no grant afterwards".into(), |gap| format!("next grant after {}", duration(gap)))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn counts_are_grouped_by_thousands() {
+        for (count, expected) in [(0.0, "0"), (999.6, "1,000"), (1_234_567.0, "1,234,567")] {
+            assert_eq!(grouped(count), expected);
+        }
+    }
 
     #[test]
     fn a_bar_shows_a_little_as_something_and_never_more_than_its_width() {

@@ -11,11 +11,7 @@ const TICK: Duration = Duration::from_millis(120);
 
 /// Shows that something of unknown length goes on.
 pub(in crate::cli) fn spinner(message: impl Into<String>) -> ProgressBar {
-    let bar = hide_unless_interactive(ProgressBar::no_length());
-    bar.set_style(
-        ProgressStyle::with_template("{spinner:.cyan} {msg}").expect("the template is constant"),
-    );
-    bar.set_message(message.into());
+    let bar = styled(None, "{spinner:.cyan} {msg}", message.into());
     if is_interactive() {
         bar.enable_steady_tick(TICK);
     }
@@ -24,18 +20,12 @@ pub(in crate::cli) fn spinner(message: impl Into<String>) -> ProgressBar {
 
 /// Shows how much of a known length is done.
 pub(in crate::cli) fn bar(length: u64, message: impl Into<String>) -> ProgressBar {
-    let bar = hide_unless_interactive(ProgressBar::new(length));
-    bar.set_style(
-        ProgressStyle::with_template("{bar:32.cyan/dim} {pos}/{len}  {msg}")
-            .expect("the template is constant"),
-    );
-    bar.set_message(message.into());
-    bar
+    styled(Some(length), "{bar:32.cyan/dim} {pos}/{len}  {msg}", message.into())
 }
 
-fn hide_unless_interactive(bar: ProgressBar) -> ProgressBar {
-    if !is_interactive() {
-        bar.set_draw_target(ProgressDrawTarget::hidden());
-    }
-    bar
+fn styled(length: Option<u64>, template: &str, message: String) -> ProgressBar {
+    let style = ProgressStyle::with_template(template).expect("the template is constant");
+    // This target hides itself when stderr is not a terminal.
+    let bar = ProgressBar::with_draw_target(length, ProgressDrawTarget::stderr());
+    bar.with_style(style).with_message(message)
 }

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::cli::GlobalArgs;
 use crate::cli::output::escape_controls;
+use crate::cli::output::format::listed;
 use crate::cli::status::discovery;
 use crate::client::{Outgoing, Tcp, Transport};
 use crate::collect::CollectTree;
@@ -185,10 +186,6 @@ async fn is_loading(http_addr: &str) -> bool {
     };
     let answer = Tcp::new().send(request, crate::runtime::now() + PEER_TIMEOUT).await;
     answer.is_ok_and(|answer| String::from_utf8_lossy(&answer.body).contains(LOADING))
-}
-
-fn listed(nodes: impl Iterator<Item = u64>) -> String {
-    nodes.map(|node| node.to_string()).collect::<Vec<_>>().join(", ")
 }
 
 #[cfg(test)]

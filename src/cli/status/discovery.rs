@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use super::list;
 use super::strays::{NodeReply, address_of};
 use crate::cli::GlobalArgs;
+use crate::cli::json::JsonFields;
 use crate::collect::CollectTree;
 
 /// The most addresses that one search asks: several times the largest cluster.
@@ -28,7 +28,7 @@ pub(super) fn local_siblings(urls: &[String]) -> Vec<String> {
 
 /// Returns the URLs of the other members in a node's view.
 pub(super) fn members_of(view: &Value) -> Vec<String> {
-    let others = list(view, "nodes").iter().filter(|node| node["id"] != view["node"]);
+    let others = view.list("nodes").iter().filter(|node| node["id"] != view["node"]);
     others.filter_map(|node| Some(format!("http://{}", node["http_addr"].as_str()?))).collect()
 }
 

@@ -2,12 +2,16 @@
 
 use std::time::Duration;
 
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::discovery::{ask_members, local_siblings, members_of};
 use super::strays::{self, NodeReply, address_of, other_known_urls};
-use super::{VIEW_TIMEOUT, all_troubles, is_absent, list, takes_part, unavailable_shards};
+use super::{VIEW_TIMEOUT, all_troubles, takes_part, unavailable_shards};
+use crate::cli::json::JsonFields;
 use crate::cli::{Failure, GlobalArgs};
+
+/// How long to retry when none of the given nodes accepts a connection.
+const UNREACHABLE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The state of the cluster at one moment.
 pub(super) struct ClusterPoll {
@@ -34,7 +38,7 @@ impl ClusterPoll {
             named.iter().any(is_same)
         };
         let best = (0..views.len())
-            .filter(|at| takes_part(&views[*at]) && !list(&views[*at], "shards").is_empty())
+            .filter(|at| takes_part(&views[*at]) && !views[*at].list("shards").is_empty())
             .min_by_key(|at| (unavailable_shards(&views[*at]).len(), !is_named(&views[*at])));
         views.swap(0, best.unwrap_or(0));
         let mut cluster = views[0].clone();
@@ -59,7 +63,11 @@ async fn first_contact(global: &GlobalArgs) -> Result<(Value, Vec<NodeReply>), F
     };
     if named.is_empty() {
         let silent: Vec<NodeReply> = global.url.iter().map(|url| NodeReply::unasked(url)).collect();
-        match global.impatient_client()?.get("/admin/v1/cluster").await {
+        match global
+            .impatient_client(&global.url, UNREACHABLE_TIMEOUT)?
+            .get("/admin/v1/cluster")
+            .await
+        {
             Ok(answer) => {
                 let at =
                     global.url.first().map(|url| address_of(url)).unwrap_or_default().to_owned();
@@ -73,7 +81,7 @@ async fn first_contact(global: &GlobalArgs) -> Result<(Value, Vec<NodeReply>), F
     }
     let best = named.iter().find(|one| takes_part(&one.view)).or(named.first());
     let mut view = best.map(|one| one.view.clone()).unwrap_or_default();
-    if is_absent(view.get("cluster_id")) {
+    if !view.has("cluster_id") {
         view = cluster_of(global, &named, &other_known_urls(global, &global.url))
             .await
             .unwrap_or(view);
@@ -105,11 +113,12 @@ pub(super) fn is_stale(cluster: &Value, view: &Value) -> bool {
 
 /// Describes a stale node as a trouble.
 pub(super) fn stale_trouble(view: &Value) -> Value {
-    let (node, at) = (&view["node"], view["http_addr"].as_str().unwrap_or_default());
-    json!({
-        "severity": "warning",
-        "what": format!("node {node} ({at}) is stale: it has lost touch with shards that serve"),
-        "why": "requests that reach this node fail, and its local reads may be old",
-        "act": format!("check its peer connections: curl 'http://{at}/readyz?verbose'"),
-    })
+    let (node, at) = (&view["node"], view.text("http_addr"));
+    let what = format!("node {node} ({at}) is stale: it has lost touch with shards that serve");
+    let act = format!("check its peer connections: curl 'http://{at}/readyz?verbose'");
+    super::warning(
+        &what,
+        "requests that reach this node fail, and its local reads may be old",
+        &act,
+    )
 }

@@ -12,9 +12,9 @@ use clap::Parser;
 use serde_json::{Value, json};
 
 use super::discovery::local_siblings;
-use super::{VIEW_TIMEOUT, is_absent, list, number};
+use super::{VIEW_TIMEOUT_MS, warning};
+use crate::cli::json::JsonFields;
 use crate::cli::{CommandLine, GlobalArgs};
-use crate::client::Client;
 use crate::collect::CollectTree;
 
 /// What a node told of itself and its cluster.
@@ -35,10 +35,9 @@ impl NodeReply {
         patience: Duration,
     ) -> Vec<NodeReply> {
         let asked = urls.iter().map(|url| async move {
-            let mut config = global.client_config(std::slice::from_ref(url));
-            config.operation_within = VIEW_TIMEOUT;
-            config.unreachable_within = patience;
-            let view = Client::new(config).ok()?.get("/admin/v1/cluster").await.ok()?.body;
+            let global = global.with_timeout_ms(VIEW_TIMEOUT_MS);
+            let client = global.impatient_client(std::slice::from_ref(url), patience).ok()?;
+            let view = client.get("/admin/v1/cluster").await.ok()?.body;
             Some(NodeReply { at: address_of(url).to_owned(), view })
         });
         futures_util::future::join_all(asked).await.into_iter().flatten().collect()
@@ -51,19 +50,19 @@ impl NodeReply {
 
     /// Tells whether it belongs to no cluster, and to none that it had to leave.
     pub(in crate::cli) fn is_empty(&self) -> bool {
-        is_absent(self.view.get("cluster_id")) && is_absent(self.view.get("stopped"))
+        !self.view.has("cluster_id") && !self.view.has("stopped")
     }
 
     /// The member of this cluster whose place the node has.
     pub(in crate::cli) fn member_of(&self, cluster: &Value) -> Option<u64> {
-        let own = self.view.get("http_addr").and_then(Value::as_str).unwrap_or_default();
+        let own = self.view.text("http_addr");
         // Every machine has a 127.0.0.1 of its own.
         let own = Some(own).filter(|own| is_local(&self.at) || !is_local(own));
         let has_it = |node: &&Value| {
-            let address = node.get("http_addr").and_then(Value::as_str).unwrap_or_default();
+            let address = node.text("http_addr");
             !address.is_empty() && (address == self.at || Some(address) == own)
         };
-        list(cluster, "nodes").iter().find(has_it).and_then(|node| number(node, "id"))
+        cluster.list("nodes").iter().find(has_it).and_then(|node| node["id"].as_u64())
     }
 }
 
@@ -98,11 +97,10 @@ pub(super) fn partition(
     members: Vec<NodeReply>,
     named: &[NodeReply],
 ) -> (Vec<Value>, Vec<Value>) {
-    let id = |view: &Value| view.get("cluster_id").and_then(Value::as_str).map(str::to_owned);
+    let id = |view: &Value| view["cluster_id"].as_str().map(str::to_owned);
     let own = id(cluster);
-    let is_stray = |one: &&NodeReply| {
-        own.is_some() && id(&one.view) != own && is_absent(one.view.get("stopped"))
-    };
+    let is_stray =
+        |one: &&NodeReply| own.is_some() && id(&one.view) != own && !one.view.has("stopped");
     let strays = members.iter().chain(named).filter(is_stray).map(|one| {
         let stray = json!({
             "http_addr": one.at,
@@ -116,28 +114,23 @@ pub(super) fn partition(
     let strays = strays.into_values().collect();
     // One that stopped before it knew its cluster tells why.
     let ours = members.into_iter().map(|one| one.view);
-    let ours = ours
-        .filter(|view| id(view) == own || id(view).is_none() && !is_absent(view.get("stopped")));
+    let ours = ours.filter(|view| id(view) == own || id(view).is_none() && view.has("stopped"));
     (ours.collect(), strays)
 }
 
 /// What is wrong with the strays that a cluster's view names.
 pub(super) fn troubles(cluster: &Value) -> Vec<Value> {
-    let text = |value: &Value, name: &str| {
-        value.get(name).and_then(Value::as_str).unwrap_or_default().to_owned()
-    };
-    let (own, id) = (text(cluster, "http_addr"), text(cluster, "cluster_id"));
+    let (own, id) = (cluster.text("http_addr"), cluster.text("cluster_id"));
     let replace = |node: u64| format!("holdfast node replace {node} --url http://{own}");
     let mut found = Vec::new();
-    let is_wiped =
-        |stray: &&Value| is_absent(stray.get("cluster_id")) && !is_absent(stray.get("in_place_of"));
+    let is_wiped = |stray: &&Value| !stray.has("cluster_id") && stray.has("in_place_of");
     let (members, wiped) =
-        (list(cluster, "nodes").len(), list(cluster, "strays").iter().filter(is_wiped).count());
+        (cluster.list("nodes").len(), cluster.list("strays").iter().filter(is_wiped).count());
     let has_majority = 2 * members.saturating_sub(wiped) > members;
     let mut others: BTreeMap<String, Vec<&Value>> = BTreeMap::new();
-    for stray in list(cluster, "strays") {
-        let at = text(stray, "http_addr");
-        match (stray.get("cluster_id").and_then(Value::as_str), number(stray, "in_place_of")) {
+    for stray in cluster.list("strays") {
+        let at = stray.text("http_addr");
+        match (stray["cluster_id"].as_str(), stray["in_place_of"].as_u64()) {
             (Some(other), _) => others.entry(other.to_owned()).or_default().push(stray),
             (None, Some(node)) => {
                 let (why, act) = if has_majority {
@@ -153,26 +146,21 @@ pub(super) fn troubles(cluster: &Value) -> Vec<Value> {
                                recover --help";
                     (why, act.to_owned())
                 };
-                let dir = text(stray, "data_dir");
-                found.push(json!({
-                    "severity": "warning",
-                    "what": format!("node {node} ({at}) has lost its data: {dir} is empty"),
-                    "why": why,
-                    "act": act,
-                }));
+                let dir = stray.text("data_dir");
+                let what = format!("node {node} ({at}) has lost its data: {dir} is empty");
+                found.push(warning(&what, why, &act));
             }
-            (None, None) => found.push(json!({
-                "severity": "warning",
-                "what": format!("the node at {at} is empty: it does not belong to this cluster"),
-                "why": "it answers nobody who is sent there",
-                "act": format!("to bring it in: holdfast node add --url http://{own}"),
-            })),
+            (None, None) => found.push(warning(
+                &format!("the node at {at} is empty: it does not belong to this cluster"),
+                "requests sent to it fail",
+                &format!("to add it: holdfast node add --url http://{own}"),
+            )),
         }
     }
     for (other, strays) in others {
-        let addresses: Vec<String> = strays.iter().map(|stray| text(stray, "http_addr")).collect();
-        let first = addresses.first().cloned().unwrap_or_default();
-        let lost = strays.iter().filter_map(|stray| number(stray, "in_place_of"));
+        let addresses: Vec<&str> = strays.iter().map(|stray| stray.text("http_addr")).collect();
+        let first = addresses.first().copied().unwrap_or_default();
+        let lost = strays.iter().filter_map(|stray| stray["in_place_of"].as_u64());
         let lost: String =
             lost.map(|node| format!(". Then, for its machine: {}", replace(node))).collect();
         found.push(json!({
@@ -195,7 +183,7 @@ pub(super) fn troubles(cluster: &Value) -> Vec<Value> {
 
 /// Tells whether a cluster's view names nodes of a second one.
 pub(super) fn are_two_clusters(cluster: &Value) -> bool {
-    list(cluster, "strays").iter().any(|stray| !is_absent(stray.get("cluster_id")))
+    cluster.list("strays").iter().any(|stray| stray.has("cluster_id"))
 }
 
 #[cfg(test)]

@@ -21,9 +21,9 @@ const PAUSE: Duration = Duration::from_millis(5);
 /// One connection.
 pub(super) struct Worker {
     shared: Arc<LoadState>,
-    connection: Option<(SocketAddr, HttpConnection)>,
+    connection: Option<HttpConnection>,
     /// Open connections to other nodes.
-    parked: Vec<(SocketAddr, HttpConnection)>,
+    parked: Vec<HttpConnection>,
     request: Vec<u8>,
     tally: LoadTally,
     /// Its turn among the nodes, when connections go round them.
@@ -57,7 +57,7 @@ impl Worker {
 
     /// Sends until the load is over, and returns what came of it.
     pub(super) async fn run(mut self) -> LoadTally {
-        while !self.shared.over() && now() < self.shared.until {
+        while !self.shared.is_over() {
             match self.shared.plan.mode {
                 Workload::Unary
                 | Workload::SoldOut
@@ -65,7 +65,9 @@ impl Worker {
                 | Workload::Empty
                 | Workload::Rolling
                 | Workload::Resize => {
-                    self.place_one().await;
+                    if let Some(id) = self.place().await {
+                        self.tally.keep(&id);
+                    }
                 }
                 Workload::Batch | Workload::Preload | Workload::Restart => self.place_batch().await,
                 Workload::LifeCycle => self.life_cycle().await,
@@ -74,37 +76,48 @@ impl Worker {
         self.tally
     }
 
-    /// Sends `self.request`; `None` when there is no answer (then it says whether it was sent).
-    async fn send(&mut self) -> Result<TimedResponse, bool> {
-        let target = self.target();
-        self.switch_connection(target);
-        if self.connection.as_ref().is_none_or(|(address, _)| *address != target) {
-            match timeout(RESPONSE_TIMEOUT, HttpConnection::connect(target)).await {
-                Ok(Ok(connection)) => self.connection = Some((target, connection)),
-                Ok(Err(_)) | Err(_) => return Err(self.lost(target, false).await),
+    /// Sends `self.request` until a node responds with something other than a redirect. A request
+    /// that may have arrived is never repeated. Fails with `NotSent` only when the load is over.
+    async fn send(&mut self) -> Result<TimedResponse, ExchangeError> {
+        loop {
+            let target = self.target();
+            match self.send_to(target).await {
+                Ok(sent) if (300..400).contains(&sent.head.status) => {
+                    self.follow(target, sent.head.location);
+                    sleep(PAUSE).await;
+                }
+                Ok(sent) => {
+                    self.follow(target, sent.head.leader);
+                    return Ok(sent);
+                }
+                Err(error) => {
+                    self.leave(target);
+                    sleep(PAUSE).await;
+                    if error == ExchangeError::Unanswered || self.shared.is_over() {
+                        return Err(error);
+                    }
+                }
             }
-        }
-        let Some((_, connection)) = self.connection.as_mut() else { return Err(false) };
-        let begun = now();
-        match timeout(RESPONSE_TIMEOUT, connection.exchange(&self.request)).await {
-            Ok(Ok(head)) => Ok(TimedResponse { begun, ended: now(), head }),
-            Ok(Err(ExchangeError::NotSent(_))) => Err(self.lost(target, false).await),
-            Ok(Err(ExchangeError::Unanswered(_))) | Err(_) => Err(self.lost(target, true).await),
         }
     }
 
-    /// Goes on with the connection to this node that was opened before, if any.
-    fn switch_connection(&mut self, target: SocketAddr) {
-        if self.connection.as_ref().is_some_and(|(address, _)| *address == target) {
-            return;
+    async fn send_to(&mut self, target: SocketAddr) -> Result<TimedResponse, ExchangeError> {
+        self.connection.take_if(|open| open.is_closed);
+        if self.connection.as_ref().is_none_or(|open| open.address != target) {
+            let previous = self.connection.take().filter(|_| self.shared.plan.routes.is_some());
+            self.parked.extend(previous);
+            self.connection = match self.parked.iter().position(|open| open.address == target) {
+                Some(index) => Some(self.parked.swap_remove(index)),
+                None => {
+                    let opened = timeout(RESPONSE_TIMEOUT, HttpConnection::connect(target)).await;
+                    opened.ok().and_then(Result::ok)
+                }
+            };
         }
-        let known = self.parked.iter().position(|(address, _)| *address == target);
-        let known = known.map(|at| self.parked.swap_remove(at));
-        if let Some(left) = std::mem::replace(&mut self.connection, known)
-            && self.shared.plan.routes.is_some()
-        {
-            self.parked.push(left);
-        }
+        let connection = self.connection.as_mut().ok_or(ExchangeError::NotSent)?;
+        let begun = now();
+        let head = timeout(RESPONSE_TIMEOUT, connection.exchange(&self.request)).await;
+        Ok(TimedResponse { begun, ended: now(), head: head.or(Err(ExchangeError::Unanswered))?? })
     }
 
     /// Where the request goes straight to.
@@ -118,10 +131,11 @@ impl Worker {
         }
         let nodes = &self.shared.nodes;
         let local = self.round_robin.and_then(|turn| nodes.get(turn % nodes.len().max(1)));
-        local.copied().unwrap_or_else(|| self.shared.target())
+        local.copied().unwrap_or_else(|| *self.shared.target.lock())
     }
 
-    async fn lost(&mut self, target: SocketAddr, sent: bool) -> bool {
+    /// Drops the connection to a node that failed, and chooses another node.
+    fn leave(&mut self, target: SocketAddr) {
         self.connection = None;
         if let Some((routes, shard)) = self.route() {
             routes.leave(shard, target);
@@ -130,34 +144,41 @@ impl Worker {
             Some(turn) => *turn += 1,
             None => self.shared.leave(target),
         }
-        sleep(PAUSE).await;
-        sent
     }
 
-    /// Follows a redirect or a hint; drops a connection that closes. Returns whether the request
-    /// must be sent again because it was only redirected.
-    fn follow(&mut self, head: &ResponseHead) -> bool {
-        let Some((address, connection)) = self.connection.as_ref() else { return false };
-        let redirected = (300..400).contains(&head.status);
-        let leader = if redirected { connection.location(head) } else { connection.leader(head) };
-        let stays = self.round_robin.is_some();
-        if let (Some((routes, shard)), Some(leader)) = (self.route(), leader) {
+    /// Sends later requests to the leader that a response from `target` named.
+    fn follow(&self, target: SocketAddr, leader: Option<SocketAddr>) {
+        let Some(leader) = leader else { return };
+        if let Some((routes, shard)) = self.route() {
             routes.learn(shard, leader);
         }
-        if let Some(leader) = leader.filter(|leader| leader != address && !stays) {
-            self.shared.follow_leader(leader);
+        if leader != target && self.round_robin.is_none() {
+            *self.shared.target.lock() = leader;
         }
-        if head.closes() {
-            self.connection = None;
-        }
-        redirected
     }
 
-    fn body<'a>(
-        connection: &'a Option<(SocketAddr, HttpConnection)>,
-        head: &ResponseHead,
-    ) -> &'a str {
-        connection.as_ref().map(|(_, connection)| connection.body(head)).unwrap_or_default()
+    fn body(&self, sent: &TimedResponse) -> &str {
+        self.connection.as_ref().map_or("", |open| open.body(&sent.head))
+    }
+
+    /// Sends the placements of `keys`, and records them as unknown if no response arrives.
+    async fn send_placements(&mut self, keys: KeyRange) -> Option<TimedResponse> {
+        let sent = self.send().await;
+        if let Err(ExchangeError::Unanswered) = sent {
+            self.tally.unknown.push(keys);
+        }
+        sent.ok()
+    }
+
+    /// Records a request that failed as a whole, then backs off.
+    async fn record_failure(&mut self, keys: KeyRange, sent: &TimedResponse) {
+        let slug = slug_of(self.body(sent)).to_owned();
+        match sent.head.status {
+            503 | 429 if !slug.is_empty() => self.tally.refused(&slug, keys.count),
+            500.. => self.tally.unknown.push(keys),
+            status => self.tally.fault(format!("a placement failed with {status} {slug}")),
+        }
+        sleep(PAUSE).await;
     }
 
     fn measure(&mut self, sent: &TimedResponse, decisions: u64) -> bool {
@@ -186,12 +207,6 @@ impl Worker {
         }
     }
 
-    async fn place_one(&mut self) {
-        if let Some(id) = self.place().await {
-            self.tally.keep(&id);
-        }
-    }
-
     /// Places one unit; returns the hold's id when it was granted.
     async fn place(&mut self) -> Option<String> {
         let key = self.shared.next_key.fetch_add(1, Ordering::Relaxed);
@@ -201,127 +216,56 @@ impl Worker {
             .routes
             .as_ref()
             .map(|routes| routes.shard_of(plan.requests.region_at(key), &plan.requests.buyer(key)));
-        loop {
-            let sent = match self.send().await {
-                Ok(sent) => sent,
-                Err(true) => {
-                    self.tally.unknown.push(KeyRange { first: key, count: 1 });
-                    return None;
-                }
-                Err(false) if self.shared.over() || now() >= self.shared.until => return None,
-                Err(false) => continue,
-            };
-            let status = sent.head.status;
-            let body = Self::body(&self.connection, &sent.head);
-            let id = field(body, "id").map(str::to_owned);
-            let slug = if status >= 400 { slug_of(body).to_owned() } else { String::new() };
-            if self.follow(&sent.head) {
-                sleep(PAUSE).await;
-                continue;
-            }
-            return self.record_placement(key, &sent, id, &slug).await;
-        }
-    }
-
-    async fn record_placement(
-        &mut self,
-        key: u64,
-        sent: &TimedResponse,
-        id: Option<String>,
-        slug: &str,
-    ) -> Option<String> {
+        let keys = KeyRange { first: key, count: 1 };
+        let sent = self.send_placements(keys).await?;
         match sent.head.status {
             200 if self.shared.plan.mode == Workload::Empty => {
-                self.measure(sent, 1);
-                None
+                self.measure(&sent, 1);
             }
             200 | 201 => {
-                let within = self.measure(sent, 1);
-                self.granted(sent, 1, within);
+                let id = field(self.body(&sent), "id").map(str::to_owned);
+                let within = self.measure(&sent, 1);
+                self.granted(&sent, 1, within);
                 if id.is_none() {
-                    self.tally.fault("a granted hold without an id".into());
+                    self.tally.fault("a granted hold has no id".into());
                 }
-                id
-            }
-            503 | 429 if !slug.is_empty() => {
-                self.tally.refused(slug, 1);
-                sleep(PAUSE).await;
-                None
-            }
-            status if status >= 500 => {
-                self.tally.unknown.push(KeyRange { first: key, count: 1 });
-                sleep(PAUSE).await;
-                None
+                return id;
             }
             409 => {
-                if self.measure(sent, 1) {
-                    self.tally.refused(slug, 1);
+                let slug = slug_of(self.body(&sent)).to_owned();
+                if self.measure(&sent, 1) {
+                    self.tally.refused(&slug, 1);
                 }
-                None
             }
-            status => {
-                self.tally.fault(format!("a placement was answered {status} {slug}"));
-                sleep(PAUSE).await;
-                None
-            }
+            _ => self.record_failure(keys, &sent).await,
         }
+        None
     }
 
     async fn place_batch(&mut self) {
-        let count = self.shared.plan.requests.batch();
+        let count = self.shared.plan.requests.batch;
         let first = self.shared.next_key.fetch_add(count, Ordering::Relaxed);
         self.shared.plan.requests.place_batch(first, &mut self.request);
         self.shard = None;
-        loop {
-            let sent = match self.send().await {
-                Ok(sent) => sent,
-                Err(true) => {
-                    self.tally.unknown.push(KeyRange { first, count });
-                    return;
-                }
-                Err(false) if self.shared.over() || now() >= self.shared.until => return,
-                Err(false) => continue,
-            };
-            let (head, body) = (&sent.head, Self::body(&self.connection, &sent.head));
-            if head.status != 200 {
-                let slug = slug_of(body).to_owned();
-                if self.follow(&sent.head) {
-                    sleep(PAUSE).await;
-                    continue;
-                }
-                self.record_failed_batch(first, count, sent.head.status, &slug).await;
-                return;
-            }
-            let keep = self.tally.has_room();
-            let results = results_of(body, first, keep);
-            self.follow(&sent.head);
-            if results.count != count {
-                let message = format!("{} results for {count} operations", results.count);
-                self.tally.fault(message);
-            }
-            let within = self.measure(&sent, results.count - results.unknown_count());
-            self.granted(&sent, results.granted, within);
-            for (reason, times) in &results.refused {
-                self.tally.refused(reason, *times);
-            }
-            self.tally.unknown.extend(results.unknown);
-            for id in results.ids {
-                self.tally.keep(&id);
-            }
-            return;
+        let keys = KeyRange { first, count };
+        let Some(sent) = self.send_placements(keys).await else { return };
+        if sent.head.status != 200 {
+            return self.record_failure(keys, &sent).await;
         }
-    }
-
-    /// A batch that was answered as a whole.
-    async fn record_failed_batch(&mut self, first: u64, count: u64, status: u16, slug: &str) {
-        if matches!(status, 503 | 429) && !slug.is_empty() {
-            self.tally.refused(slug, count);
-        } else if status >= 500 {
-            self.tally.unknown.push(KeyRange { first, count });
-        } else {
-            self.tally.fault(format!("a batch was answered {status} {slug}"));
+        let results = results_of(self.body(&sent), first, self.tally.has_room());
+        if results.count != count {
+            let message = format!("{} results for {count} operations", results.count);
+            self.tally.fault(message);
         }
-        sleep(PAUSE).await;
+        let within = self.measure(&sent, results.count - results.unknown_count());
+        self.granted(&sent, results.granted, within);
+        for (reason, times) in &results.refused {
+            self.tally.refused(reason, *times);
+        }
+        self.tally.unknown.extend(results.unknown);
+        for id in results.ids {
+            self.tally.keep(&id);
+        }
     }
 
     /// One hold's life: placed, extended, then sold (two of three) or given back.
@@ -347,18 +291,12 @@ impl Worker {
         loop {
             let sent = match self.send().await {
                 Ok(sent) => sent,
-                Err(true) => {
-                    self.tally.unknown_changes += 1;
+                Err(error) => {
+                    self.tally.unknown_changes += u64::from(error == ExchangeError::Unanswered);
                     return false;
                 }
-                Err(false) if self.shared.over() || now() >= self.shared.until => return false,
-                Err(false) => continue,
             };
-            let slug = slug_of(Self::body(&self.connection, &sent.head)).to_owned();
-            if self.follow(&sent.head) {
-                sleep(PAUSE).await;
-                continue;
-            }
+            let slug = slug_of(self.body(&sent)).to_owned();
             match sent.head.status {
                 200 | 201 => {
                     self.measure(&sent, 1);
@@ -367,25 +305,19 @@ impl Worker {
                 503 | 429 if !slug.is_empty() => {
                     self.tally.refused(&slug, 1);
                     sleep(PAUSE).await;
+                    if !self.shared.is_over() {
+                        continue;
+                    }
                 }
-                status if status >= 500 => {
-                    self.tally.unknown_changes += 1;
-                    return false;
-                }
+                500.. => self.tally.unknown_changes += 1,
                 409 | 410 | 422 => {
                     if self.measure(&sent, 1) {
                         self.tally.refused(&slug, 1);
                     }
-                    return false;
                 }
-                status => {
-                    self.tally.fault(format!("{verb} was answered {status} {slug}"));
-                    return false;
-                }
+                status => self.tally.fault(format!("{verb} failed with {status} {slug}")),
             }
-            if self.shared.over() || now() >= self.shared.until {
-                return false;
-            }
+            return false;
         }
     }
 }

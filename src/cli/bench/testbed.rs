@@ -1,0 +1,139 @@
+//! The cluster and the item of a benchmark: set up before the load, verified after it.
+
+use std::net::{SocketAddr, ToSocketAddrs};
+use std::time::Duration;
+
+use serde_json::json;
+
+use super::connection::address_in;
+use super::request::{RequestWriter, TTL_MS};
+use super::tally::LoadTally;
+use super::verdict::{BenchVerdict, invalid_run};
+use super::{Bench, Workload, machine};
+use crate::cli::hold::placed;
+use crate::cli::local_cluster::{LocalCluster, LocalSpec};
+use crate::cli::request::create_trial_item;
+use crate::cli::{Failure, GlobalArgs, audit};
+use crate::client::{Client, NewHold};
+use crate::collect::CollectTree;
+
+/// The cluster under test and the item that it sells.
+pub(super) struct Testbed {
+    /// The cluster's processes, if `--cluster` started them.
+    pub(super) local: Option<LocalCluster>,
+    pub(super) urls: Vec<String>,
+    pub(super) client: Client,
+    pub(super) item: String,
+    /// Units held or sold that the load did not place.
+    pub(super) before: u64,
+    /// The node that leads the item's home shard; known for a local cluster only.
+    pub(super) leader: Option<usize>,
+    /// The median fdatasync time before the run; unknown for the disks of remote nodes.
+    pub(super) sync_p50: Option<Duration>,
+}
+
+impl Testbed {
+    /// Measures the disk, starts a local cluster if requested, and creates the item.
+    pub(super) async fn open(bench: &Bench, global: &GlobalArgs) -> Result<Testbed, Failure> {
+        let dir = bench.data.clone().or_else(|| bench.cluster.map(|_| std::env::temp_dir()));
+        let sync_p50 = dir.as_deref().map(machine::fdatasync_p50).transpose()?;
+        let mut local = None;
+        if let Some(nodes) = bench.cluster {
+            let (data, set) = (bench.data.clone(), bench.set.clone());
+            let shards = bench.shards.max(bench.buckets);
+            let spec = LocalSpec { nodes, shards, data, http_port: None, set };
+            local = Some(LocalCluster::start(spec, global).await?);
+        }
+        let urls = local.as_ref().map_or_else(|| global.url.clone(), LocalCluster::urls);
+        // The reads after a run may take longer than a normal operation.
+        let client = global.with_timeout_ms(global.timeout_ms.max(30_000)).client_for(&urls)?;
+        let item = bench.item.clone().unwrap_or(format!("bench-{:08x}", rand::random::<u32>()));
+        let leader = create_item(bench, &client, &item).await?;
+        let leader = leader.filter(|_| local.is_some()).map(|id| id.clamp(1, urls.len()));
+        let before = units_taken(&client, &item).await?;
+        Ok(Testbed { local, urls, client, item, before, leader, sync_p50 })
+    }
+
+    /// Returns the local cluster, for workloads that start and stop nodes.
+    pub(super) fn cluster(&mut self) -> Result<&mut LocalCluster, Failure> {
+        self.local.as_mut().ok_or_else(|| Failure::Usage("needs --cluster N".into()))
+    }
+
+    pub(super) fn pids(&self) -> Vec<u32> {
+        self.local.as_ref().map(LocalCluster::pids).unwrap_or_default()
+    }
+
+    pub(super) fn addresses(&self) -> Result<Vec<SocketAddr>, Failure> {
+        self.urls.iter().map(|url| resolve(url)).collect()
+    }
+
+    /// Verifies the run against the cluster, then stops a local cluster.
+    ///
+    /// # Errors
+    ///
+    /// [`Failure::Broken`] if a law is broken or an acknowledged hold is missing.
+    pub(super) async fn finish(
+        &mut self,
+        mode: Workload,
+        requests: &RequestWriter,
+        tally: &LoadTally,
+    ) -> Result<BenchVerdict, Failure> {
+        let mut verdict = BenchVerdict { before: self.before, ..BenchVerdict::default() };
+        verdict.faults.clone_from(&tally.faults);
+        verdict.look_up_unknown(self, requests, tally).await?;
+        verdict.look_up_acknowledged(self, tally).await?;
+        verdict.audit = audit::read(&self.client, &self.item).await?;
+        verdict.compare(mode, tally);
+        if let Some(local) = self.local.take() {
+            local.stop().await?;
+        }
+        if verdict.passed() { Ok(verdict) } else { Err(invalid_run(&verdict.faults)) }
+    }
+}
+
+/// Returns how many units of the item are held or sold.
+pub(super) async fn units_taken(client: &Client, item: &str) -> Result<u64, Failure> {
+    let audited = audit::read(client, item).await?;
+    Ok(audit::sum(&audited, "held") + audit::sum(&audited, "sold"))
+}
+
+/// Creates the item and, for `sold-out`, takes its only unit. Returns the leader of its shard.
+async fn create_item(bench: &Bench, client: &Client, item: &str) -> Result<Option<usize>, Failure> {
+    let total = if bench.mode == Workload::SoldOut { 1 } else { bench.total };
+    let mut body = json!({"total": total});
+    if bench.regions > 1 {
+        body["regions"] = regions(total, bench.regions, bench.buckets);
+    } else if bench.buckets > 1 {
+        body["buckets"] = json!(bench.buckets);
+    }
+    let leader = create_trial_item(client, item, body, TTL_MS).await?;
+    if bench.mode == Workload::SoldOut {
+        let last = NewHold { ttl_ms: Some(TTL_MS), ..NewHold::new(1, "the-last-buyer") };
+        match placed(client.place(item, &last, &client.fresh_key(), client.deadline()).await) {
+            Ok(_) => {}
+            // An item given by `--item` may be sold out already.
+            Err(Failure::Refused(problem)) if problem.slug == "sold-out" => {}
+            Err(failure) => return Err(failure),
+        }
+    }
+    Ok(leader)
+}
+
+fn resolve(url: &str) -> Result<SocketAddr, Failure> {
+    if let Some(address) = address_in(url) {
+        return Ok(address);
+    }
+    let host = url.trim_start_matches("http://").split('/').next().unwrap_or_default();
+    let mut found = host.to_socket_addrs().map_err(|e| Failure::Usage(format!("{url}: {e}")))?;
+    found.next().ok_or_else(|| Failure::Usage(format!("{url} has no address")))
+}
+
+/// Regions r0, r1, … that share a total.
+fn regions(total: u64, count: u16, buckets: u16) -> serde_json::Value {
+    let count = u64::from(count);
+    let plan = |at: u64| {
+        let quota = total / count + u64::from(at < total % count);
+        (format!("r{at}"), json!({"quota": quota, "buckets": buckets}))
+    };
+    (0..count).map(plan).collect_tree::<serde_json::Map<_, _>>().into()
+}

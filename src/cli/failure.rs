@@ -1,0 +1,73 @@
+//! The ways in which a command fails, and their exit codes.
+
+use std::fmt::Display;
+use std::path::Path;
+
+use super::output::advice;
+use crate::client::{CallError, Problem};
+
+/// Why a verb did not do what it was asked.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Failure {
+    /// A definite no of the cluster.
+    #[error("refused: {}", advice::describe(.0))]
+    Refused(Problem),
+    /// A law is broken, or an acknowledged hold is missing.
+    #[error("{0}")]
+    Broken(String),
+    /// The command line, a file or an answer is wrong.
+    #[error("{0}")]
+    Usage(String),
+    /// No node could act, or the outcome is unknown.
+    #[error("{0}")]
+    Unavailable(String),
+    /// All is done, and somebody should look at what was found.
+    #[error("{0}")]
+    Attention(String),
+}
+
+impl Failure {
+    pub(super) fn exit_code(&self) -> u8 {
+        match self {
+            Failure::Refused(_) | Failure::Broken(_) => 1,
+            Failure::Usage(_) => 2,
+            Failure::Unavailable(_) => 3,
+            Failure::Attention(_) => 4,
+        }
+    }
+
+    /// Reports a file that cannot be read, parsed or written.
+    pub(super) fn file(path: &Path, error: impl Display) -> Failure {
+        Failure::Usage(format!("{}: {error}", path.display()))
+    }
+
+    /// Reports an unknown outcome, with the key that makes a retry safe.
+    pub(super) fn unknown(key: &str, last: &str) -> Failure {
+        let key = advice::shell_quote(key);
+        Failure::Unavailable(format!(
+            "the outcome is unknown: {last}\nIt may still take effect. \
+             Run the same command again with --key {key}"
+        ))
+    }
+}
+
+impl From<CallError> for Failure {
+    fn from(error: CallError) -> Failure {
+        match error {
+            CallError::Refused(problem) => Failure::Refused(problem),
+            CallError::Invalid(message) => Failure::Usage(message),
+            CallError::Unavailable(_) => Failure::Unavailable(error.to_string()),
+            CallError::Unknown { key: Some(key), last } => Failure::unknown(&key, &last),
+            CallError::Unknown { key: None, .. } => Failure::Unavailable(format!(
+                "{error}\nIt may still take effect. Run the same command again: doing it twice \
+                 does no harm"
+            )),
+        }
+    }
+}
+
+impl From<std::io::Error> for Failure {
+    fn from(error: std::io::Error) -> Failure {
+        Failure::Usage(error.to_string())
+    }
+}

@@ -1,0 +1,54 @@
+//! Lenient access to JSON responses. Nodes of other versions may omit fields, so a missing or
+//! mistyped field reads as empty or zero.
+
+use std::path::Path;
+
+use serde_json::Value;
+
+use super::Failure;
+
+/// Typed access to the fields of a JSON object.
+pub(super) trait JsonFields {
+    fn text(&self, name: &str) -> &str;
+    fn count(&self, name: &str) -> u64;
+    fn float(&self, name: &str) -> f64;
+    fn list(&self, name: &str) -> &[Value];
+    /// Returns whether the field is present and neither `null` nor `false`.
+    fn has(&self, name: &str) -> bool;
+}
+
+impl JsonFields for Value {
+    fn text(&self, name: &str) -> &str {
+        self[name].as_str().unwrap_or_default()
+    }
+
+    fn count(&self, name: &str) -> u64 {
+        self[name].as_u64().unwrap_or_default()
+    }
+
+    fn float(&self, name: &str) -> f64 {
+        self[name].as_f64().unwrap_or_default()
+    }
+
+    fn list(&self, name: &str) -> &[Value] {
+        self[name].as_array().map_or(&[], Vec::as_slice)
+    }
+
+    fn has(&self, name: &str) -> bool {
+        !matches!(self[name], Value::Null | Value::Bool(false))
+    }
+}
+
+/// Removes an object's `null` fields, so that a request carries only the flags that were given.
+pub(super) fn without_nulls(mut object: Value) -> Value {
+    if let Some(fields) = object.as_object_mut() {
+        fields.retain(|_, value| !value.is_null());
+    }
+    object
+}
+
+/// Reads and parses a JSON file. An error names the file.
+pub(super) fn read_file<T: serde::de::DeserializeOwned>(file: &Path) -> Result<T, Failure> {
+    let text = std::fs::read_to_string(file).map_err(|e| Failure::file(file, e))?;
+    serde_json::from_str(&text).map_err(|e| Failure::file(file, e))
+}

@@ -1,0 +1,122 @@
+//! Requests that several commands share: paths, idempotency keys, and Ctrl-C during a write.
+
+use clap::Args;
+use http::Method;
+use serde_json::{Value, json};
+
+use super::Failure;
+use super::output::list_in;
+use crate::client::{Client, path_segment};
+
+/// Does what acts once under `key`. Ctrl-C ends the wait, not what is under way: run again without
+/// the key, the same line would act a second time.
+pub(super) async fn with_key<T>(key: &str, work: impl Future<Output = T>) -> Result<T, Failure> {
+    unless_interrupted(work).await.ok_or_else(|| Failure::unknown(key, "interrupted"))
+}
+
+/// Does what may be asked for twice without a key.
+pub(super) async fn repeatable<T>(work: impl Future<Output = T>) -> Result<T, Failure> {
+    unless_interrupted(work).await.ok_or_else(|| {
+        Failure::Unavailable(
+            "interrupted: it may still take effect. Run the same command again to see it done: \
+             that does nothing twice"
+                .to_owned(),
+        )
+    })
+}
+
+/// Does something that Ctrl-C does not undo; `None` when it came first.
+async fn unless_interrupted<T>(work: impl Future<Output = T>) -> Option<T> {
+    tokio::select! {
+        // Listened for before anything is sent.
+        biased;
+        Ok(()) = tokio::signal::ctrl_c() => None,
+        done = work => Some(done),
+    }
+}
+
+/// Sends a change that may be repeated without a key: it says how things are to be.
+pub(super) async fn send(
+    client: &Client,
+    method: Method,
+    path: &str,
+    body: Option<&Value>,
+) -> Result<Value, Failure> {
+    Ok(repeatable(client.send(method, path, body, None, client.deadline())).await??.body)
+}
+
+pub(super) fn item_path(item: &str, tail: &str) -> String {
+    format!("/v1/items/{}{tail}", path_segment(item))
+}
+
+/// The idempotency key.
+#[derive(Debug, Args)]
+pub(super) struct KeyArg {
+    /// The idempotency key: the same key never acts twice. Made when absent.
+    #[arg(long)]
+    pub(super) key: Option<String>,
+}
+
+impl KeyArg {
+    pub(super) fn or_fresh(self, client: &Client) -> String {
+        self.key.unwrap_or_else(|| client.fresh_key())
+    }
+}
+
+/// Returns the path of a linearizable read of an item's availability.
+pub(super) fn availability_path(item: &str) -> String {
+    item_path(item, "/availability?consistency=linearizable")
+}
+
+/// Reads every page of a list and passes each entry to `visit`. `path` must have a query already.
+pub(super) async fn for_each_listed(
+    client: &Client,
+    path: &str,
+    mut visit: impl FnMut(&Value),
+) -> Result<(), Failure> {
+    let mut cursor = String::new();
+    loop {
+        let page = client.get(&format!("{path}{cursor}")).await?.body;
+        list_in(&page).iter().for_each(&mut visit);
+        let Some(next) = page["next_cursor"].as_str() else { return Ok(()) };
+        cursor = format!("&cursor={}", path_segment(next));
+    }
+}
+
+/// Creates the item of a demo or benchmark, whose holds last `ttl_ms` and may be extended once.
+/// Returns the node that leads its home shard.
+pub(super) async fn create_trial_item(
+    client: &Client,
+    item: &str,
+    mut body: Value,
+    ttl_ms: u64,
+) -> Result<Option<usize>, Failure> {
+    body["hold"] = json!({
+        "ttl_ms": ttl_ms,
+        "max_ttl_ms": ttl_ms,
+        "max_extends": 1,
+        "max_lifetime_ms": 2 * ttl_ms,
+    });
+    let (path, key) = (item_path(item, ""), client.fresh_key());
+    let made = client.send(Method::PUT, &path, Some(&body), Some(&key), client.deadline()).await?;
+    Ok(made.commit.as_deref().and_then(leader_of_commit))
+}
+
+/// Reads the leading node of `shard:term.node:index`.
+pub(super) fn leader_of_commit(commit: &str) -> Option<usize> {
+    let leadership = commit.split(':').nth(1)?;
+    leadership.split_once('.')?.1.parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_leader_is_read_from_a_commit() {
+        assert_eq!(leader_of_commit("3:7.2:81244"), Some(2));
+        for bad in ["", "3", "3:7:1", "3:7.x:1"] {
+            assert_eq!(leader_of_commit(bad), None, "{bad}");
+        }
+    }
+}
