@@ -1,4 +1,4 @@
-//! `holdfast audit`: is every unit accounted for?
+//! `holdfast audit`: checks that every unit is accounted for.
 
 use clap::Args;
 use comfy_table::Table;
@@ -10,7 +10,7 @@ use super::request::{for_each_listed, item_path};
 use super::{Failure, GlobalArgs};
 use crate::client::Client;
 
-/// Items on one page of the list.
+/// Items per page of the item list.
 const PAGE_SIZE: usize = 500;
 
 #[derive(Debug, Args)]
@@ -21,9 +21,9 @@ const PAGE_SIZE: usize = 500;
 
 Exits 1 when a law is broken.")]
 pub(super) struct AuditVerb {
-    /// Only this item; all of the tenant's when absent.
+    /// The item to audit. Default: all items of the tenant.
     item: Option<String>,
-    /// The same by name.
+    /// The item, given as a flag instead of an argument.
     #[arg(long = "item", value_name = "ITEM", conflicts_with = "item")]
     item_named: Option<String>,
 }
@@ -50,7 +50,7 @@ pub(super) async fn show_item(
     verdict(&[(item.to_owned(), is_conserved(&audit))])
 }
 
-/// One item's audit for people: its sums, then its regions, its buckets and what moved between.
+/// Renders an audit as tables of its sums, regions, buckets and transfers.
 fn render(audit: &Value) -> String {
     let mut summary = audit.clone();
     if let Some(members) = summary.as_object_mut() {
@@ -77,14 +77,12 @@ fn render(audit: &Value) -> String {
     ));
     if !transfers.is_empty() {
         let shown = rows(transfers, &["from", "to", "sent", "accepted"]);
-        text.push_str(&format!(
-            "\n\ntransfers: sent, and accepted; the rest is on its way\n{shown}"
-        ));
+        text.push_str(&format!("\n\ntransfers: sent - accepted = in transit\n{shown}"));
     }
     text
 }
 
-/// Each region with the number of its buckets and their sums, in the order of its first bucket.
+/// Returns each region's bucket count and sums, in order of first appearance.
 fn by_region(buckets: &[Value]) -> Vec<(String, usize, [u64; 4])> {
     let mut regions: Vec<(String, usize, [u64; 4])> = Vec::new();
     for bucket in buckets {
@@ -134,12 +132,12 @@ pub(super) async fn read(client: &Client, item: &str) -> Result<Value, Failure> 
     Ok(client.get(&item_path(item, "/audit")).await?.body)
 }
 
-/// Whether an audit says that every equation holds. Absent is not "yes".
+/// Returns whether the audit confirms every equation. A missing verdict counts as a failure.
 pub(super) fn is_conserved(audit: &Value) -> bool {
     audit["conserved"].as_bool() == Some(true)
 }
 
-/// A sum of an audit: the item's own, or over its buckets.
+/// Returns an item-level figure of an audit, or else the sum over its buckets.
 pub(super) fn sum(audit: &Value, name: &str) -> u64 {
     let of_buckets = || audit.list("buckets").iter().map(|bucket| bucket.count(name)).sum();
     audit[name].as_u64().unwrap_or_else(of_buckets)

@@ -1,7 +1,7 @@
 //! `holdfast bench`: measures a cluster with a closed-loop load, then audits it.
 //!
-//! Promises: figures are told as good only when every law holds and every acknowledged hold is
-//! found; a run in which others used more than a tenth of a core is marked.
+//! Figures are reported only if every law holds and every acknowledged hold is found. A run is
+//! marked as disturbed if other processes used more than a tenth of a core.
 
 mod connection;
 mod load;
@@ -29,33 +29,32 @@ use super::parse::{pair, quantity};
 use super::serve::stop_signal;
 use super::{Failure, GlobalArgs};
 
-/// Units that `tail` sells at most.
+/// The largest `--total` that `tail` accepts.
 const TAIL_UNITS_MAX: u64 = 100_000_000;
 
-/// What the load is made of.
+/// The workload to run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum)]
 pub(super) enum Workload {
-    /// One placement a request.
+    /// One placement per request.
     #[default]
     Unary,
-    /// Many placements a request (`--batch`).
+    /// Many placements per request (`--batch`).
     Batch,
-    /// Placements that are all refused, one a request.
+    /// One placement per request, on a sold-out item.
     SoldOut,
-    /// Place, extend, then confirm two of three and release the third.
+    /// Place and extend holds, then confirm two in three and release the rest.
     LifeCycle,
-    /// Sell `--total` units out, one a request, and tell how the last hundredth goes.
+    /// Sell all `--total` units, one per request, and time the last 1%.
     Tail,
-    /// An empty handler in this process: what HTTP alone costs.
+    /// Call an empty handler in this process, to measure the cost of HTTP alone.
     Empty,
-    /// Places `--holds` holds and tells the memory of each (needs --cluster).
+    /// Place `--holds` holds and report the memory per hold (needs --cluster).
     Preload,
-    /// Restarts every node in turn under `--rate` placements a second (needs --cluster).
+    /// Restart each node in turn under `--rate` placements per second (needs --cluster).
     Rolling,
-    /// Preloads, then lets a machine in and removes the leader of every shard, under single
-    /// placements (needs --cluster).
+    /// Preload, then add a node and remove the leader of all shards under load (needs --cluster).
     Resize,
-    /// Preloads, stops all nodes, and tells how long they take to serve again (needs --cluster).
+    /// Preload, kill all nodes, and time their restart (needs --cluster).
     Restart,
 }
 
@@ -78,79 +77,77 @@ pub(super) enum Workload {
 Exits 1, and reports no figures, when the audit afterwards finds a law broken or an acknowledged
 hold missing. Use a release build.")]
 pub(super) struct Bench {
-    /// What the load is made of.
+    /// The workload to run.
     #[arg(value_enum, default_value_t = Workload::Unary)]
     mode: Workload,
-    /// Connections; each sends its next request when it has its last answer.
+    /// Number of connections, each with one request in flight.
     #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     connections: u32,
-    /// Seconds that are measured.
+    /// Length of the measurement.
     #[arg(long, default_value = "10", value_name = "SECONDS", value_parser = seconds)]
     duration: Duration,
-    /// Seconds before that.
+    /// Length of the warm-up before the measurement.
     #[arg(long, default_value = "2", value_name = "SECONDS", value_parser = seconds)]
     warm_up: Duration,
-    /// The item that is sold; a new one when absent.
+    /// The item to sell. Default: a new item.
     #[arg(long)]
     item: Option<String>,
-    /// Units of the new item.
+    /// Total units of the new item.
     #[arg(long, value_parser = quantity, default_value = "1000000000000")]
     total: u64,
-    /// Over how many shards the new item is spread (a cluster of its own gets as many). Single
-    /// placements go straight to the leaders of their buyers' buckets then, batches round all
-    /// nodes.
+    /// Number of shards to spread the new item over; --cluster gets at least as many. Single
+    /// placements then go directly to the leader of the buyer's bucket, and batches to all nodes.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..))]
     buckets: u16,
-    /// Regions of the new item (r0, r1, …), each spread over `--buckets`; buyers belong to them in
-    /// turn.
+    /// Number of regions of the new item (r0, r1, …), each with `--buckets` buckets. Buyers are
+    /// assigned round-robin.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=16))]
     regions: u16,
-    /// Placements of a spread item go round all nodes, which forward them, instead of straight to
-    /// the leaders.
+    /// Send a spread item's placements to all nodes, which forward them, instead of to the leaders.
     #[arg(long)]
     any_node: bool,
-    /// Percent of the placements that one buyer makes: all of them meet the same bucket.
+    /// Percentage of placements that come from a single buyer, and so hit a single bucket.
     #[arg(long, default_value_t = 0, value_name = "PERCENT",
         value_parser = clap::value_parser!(u8).range(0..=100))]
     skew: u8,
-    /// How many different buyers there are.
+    /// Number of distinct buyers.
     #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u64).range(1..))]
     buyers: u64,
-    /// Operations a request in `batch`, `preload`, `resize` and `restart`.
+    /// Operations per request in `batch`, `preload`, `resize` and `restart`.
     #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u64).range(1..=1_000))]
     batch: u64,
-    /// Placements a second in `rolling`, due at that rate whatever the answers do.
+    /// Placements per second in `rolling`, regardless of response times.
     #[arg(long, default_value_t = 5_000,
         value_parser = clap::value_parser!(u64).range(1..=100_000))]
     rate: u64,
-    /// Threads of the load generator, each with its own event loop.
+    /// Number of load generator threads, each with its own event loop.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=256))]
     threads: u16,
-    /// Holds that `preload`, `resize` and `restart` place.
+    /// Number of holds that `preload`, `resize` and `restart` place.
     #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u64).range(1..))]
     holds: u64,
-    /// Start a cluster of so many nodes on this machine, and stop it afterwards.
+    /// Start a local cluster with this many nodes, and stop it afterwards.
     #[arg(long, value_name = "NODES", value_parser = clap::value_parser!(u16).range(1..=7))]
     cluster: Option<u16>,
-    /// Shards of that cluster.
+    /// Number of shards of the local cluster.
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u16).range(1..=64))]
     shards: u16,
-    /// Where that cluster keeps its data, and where fdatasync is measured.
+    /// Data directory of the local cluster. The fdatasync time is measured there.
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
-    /// Sets a configuration key of that cluster's nodes; may be given often.
+    /// Set a configuration key on the local cluster's nodes (repeatable).
     #[arg(long, value_name = "KEY=VALUE", value_parser = pair)]
     set: Vec<(String, String)>,
-    /// Measure an empty handler first, with the same client, and tell the ratio.
+    /// Measure an empty handler first, with the same client, and report the ratio.
     #[arg(long)]
     compare_empty: bool,
-    /// Kill the leader (kill -9) half-way, tell the time to the next grant, and of a spread item
-    /// what was kept of its grants in the second from then on (needs --cluster).
+    /// Kill the leader (kill -9) half-way. Report the time to the next grant and the share of
+    /// throughput kept in the following second (needs --cluster).
     #[arg(long, requires = "cluster")]
     kill_leader: bool,
 }
 
-/// Seconds on the command line, fractions too, at most a day.
+/// Parses whole or fractional seconds, up to one day.
 fn seconds(text: &str) -> Result<Duration, String> {
     let seconds = text.trim_end_matches('s').parse::<f64>().ok();
     match seconds.filter(|seconds| (0.0..=86_400.0).contains(seconds)) {
@@ -160,7 +157,7 @@ fn seconds(text: &str) -> Result<Duration, String> {
 }
 
 impl Bench {
-    /// Whether the item lies on several buckets.
+    /// Returns whether the item has several buckets.
     pub(super) fn is_spread(&self) -> bool {
         self.buckets > 1 || self.regions > 1
     }
@@ -175,14 +172,14 @@ impl Bench {
         }
         if self.mode == Workload::Tail && self.total > TAIL_UNITS_MAX {
             let message =
-                format!("`tail` sells everything: name --total, at most {TAIL_UNITS_MAX}");
+                format!("`tail` sells every unit: set --total to at most {TAIL_UNITS_MAX}");
             return Err(Failure::Usage(message));
         }
-        // Ctrl-C ends whatever goes on; a cluster of its own is stopped on the way out.
+        // Ctrl-C drops the run, which kills a local cluster.
         tokio::select! {
             done = self.measure(&global) => done,
             stopped = stop_signal() => {
-                Err(Failure::Unavailable(format!("{}: the run was given up", stopped?)))
+                Err(Failure::Unavailable(format!("{}: the run was aborted", stopped?)))
             }
         }
     }

@@ -1,10 +1,9 @@
-//! `holdfast cluster init`: makes a cluster of running, empty nodes.
+//! `holdfast cluster`: creates a cluster from running, empty nodes, or upgrades its schema.
 //!
-//! Two steps, so that nothing votes before everything is known: every node *adopts* an identity
-//! and makes its log; then every node *begins* with the whole list of members and their logs.
-//! Promises: the offer is on disk before the first node adopts it, so a run that dies can be run
-//! again and does the rest; a node that belongs to a cluster is never touched, and of a cluster
-//! that is there already it says so, and how it differs from what was asked for.
+//! `init` has two steps, so that no node votes before all members are known. Each node first
+//! *adopts* an identity and creates its log, then *begins* with the full list of members and their
+//! logs. The plan is on disk before the first step, so an interrupted run can be repeated. An
+//! existing cluster is never changed: `init` reports it and how it differs from the request.
 
 mod plan;
 mod wiped;
@@ -30,26 +29,26 @@ use crate::collect::CollectTree;
 use crate::config::{self, Config};
 use crate::runtime::{now, sleep};
 
-/// How often the cluster is asked whether its shards have leaders.
+/// The interval between polls of a new cluster.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// How long the first elections may take before it is said that they have failed.
+/// How long the first elections may take.
 const LEADERS_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ClusterVerb {
-    /// Make a cluster of running, empty nodes.
+    /// Create a cluster from running, empty nodes.
     #[command(after_help = "Example (three terminals run `holdfast serve` with n1 ... n3.toml):
   holdfast cluster init --nodes http://127.0.0.1:7101,http://127.0.0.1:7102,http://127.0.0.1:7103
 
-Safe to repeat: the plan file remembers the identity that was offered.")]
+Safe to repeat: the plan file keeps the cluster's identity between runs.")]
     Init(Init),
-    /// Take the cluster to the next schema version, when every node runs a version that reads it.
-    /// There is no way back.
+    /// Upgrade the cluster to the next schema version, once every node supports it. This cannot be
+    /// undone.
     #[command(after_help = "Examples:
   holdfast cluster upgrade --dry-run
   holdfast cluster upgrade")]
     Upgrade {
-        /// Print what would be done, or what stands in the way, and change nothing.
+        /// Show the planned change or its obstacles without changing anything.
         #[arg(long)]
         dry_run: bool,
     },
@@ -57,16 +56,16 @@ Safe to repeat: the plan file remembers the identity that was offered.")]
 
 #[derive(Debug, Args)]
 pub(super) struct Init {
-    /// Base URLs of all nodes, in the order of their ids; 3 or 5 survive 1 or 2 deaths.
+    /// Base URLs of all nodes, in id order. Three nodes tolerate one failure, five tolerate two.
     #[arg(long, required = true, value_delimiter = ',', value_name = "URL")]
     nodes: Vec<String>,
-    /// How many shards, fixed for the life of the cluster; 4 when neither this nor --config says.
+    /// Number of shards, fixed for the life of the cluster. Default: from --config, or 4.
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=64))]
     shards: Option<u16>,
-    /// Propose the `[cluster]` keys of this file instead of their defaults.
+    /// Use the `[cluster]` keys of this file instead of the defaults.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Where the offered identity is kept until all nodes have it (it holds a secret).
+    /// File that keeps the cluster's identity until all nodes have it. It contains a secret.
     #[arg(long, default_value = "holdfast-init.json", value_name = "FILE")]
     plan: PathBuf,
 }
@@ -81,7 +80,7 @@ impl ClusterVerb {
         let proposed = Config::load(init.config.as_deref(), std::env::vars(), [])
             .map_err(|e| Failure::Usage(e.to_string()))?
             .cluster;
-        // Only what was asked for can differ from a cluster that is there already.
+        // Only an explicit shard count is compared with an existing cluster.
         let asked = init.shards.or(init.config.is_some().then_some(proposed.shards));
         wiped::refuse_members(&global, &init.nodes).await?;
         let InitResult { cluster_id, shards, is_new } =
@@ -100,7 +99,7 @@ impl ClusterVerb {
     }
 }
 
-/// Takes a running cluster to the next schema version.
+/// Upgrades a running cluster to the next schema version.
 async fn upgrade(global: &GlobalArgs, dry_run: bool) -> Result<(), Failure> {
     let (client, console) = (global.client()?, global.console());
     let query = if dry_run { "?dry_run=true" } else { "" };
@@ -113,11 +112,11 @@ async fn upgrade(global: &GlobalArgs, dry_run: bool) -> Result<(), Failure> {
 pub(super) struct InitResult {
     cluster_id: String,
     shards: usize,
-    /// Whether it was made now.
+    /// Whether this run created the cluster.
     is_new: bool,
 }
 
-/// The settings of a new cluster, with a random key for the hold ids' tags.
+/// Returns the settings of a new cluster, with a random key for the tags of hold ids.
 fn settings(proposed: config::Cluster) -> ClusterSettings {
     ClusterSettings {
         shards: proposed.shards,
@@ -129,11 +128,12 @@ fn settings(proposed: config::Cluster) -> ClusterSettings {
     }
 }
 
-/// Makes a cluster of these nodes and waits until every shard has a leader.
+/// Creates a cluster from these nodes and waits until every shard has a leader. `shards` overrides
+/// the proposed count, and an existing cluster must match it.
 ///
 /// # Errors
 ///
-/// [`Failure`] naming the node and what is wrong with it; run again when that is mended.
+/// A [`Failure`] that names the node and its problem. The call is safe to repeat.
 pub(super) async fn initialise(
     global: &GlobalArgs,
     nodes: &[String],
@@ -144,14 +144,14 @@ pub(super) async fn initialise(
     proposed.shards = shards.unwrap_or(proposed.shards);
     let distinct: BTreeSet<_> = nodes.iter().map(|url| url.trim_end_matches('/')).collect_tree();
     if distinct.len() != nodes.len() {
-        return Err(Failure::Usage("a node is named twice".into()));
+        return Err(Failure::Usage("a node is listed twice".into()));
     }
     let clients = nodes
         .iter()
         .map(|url| Ok((url.as_str(), global.client_for(std::slice::from_ref(url))?)))
         .collect::<Result<Vec<_>, Failure>>()?;
     let offered = plan_file.exists();
-    let bar = spinner("asking the nodes who they are");
+    let bar = spinner("contacting the nodes");
     let views = views(&clients).await?;
     let known: Vec<_> = views.iter().map(|view| view.as_ref()?.cluster_id.clone()).collect();
     let founded = existing_cluster(&known, offered)
@@ -171,12 +171,12 @@ pub(super) async fn initialise(
             plan.cluster_id
         )));
     }
-    bar.set_message("step 1 of 2: every node adopts its identity");
+    bar.set_message("step 1 of 2: assigning identities");
     let members = adopt(&clients, &plan).await?;
-    bar.set_message("step 2 of 2: every node begins");
+    bar.set_message("step 2 of 2: starting the shards");
     let begin = json!(Begin { members });
-    // Whoever runs already is asked first: it knows the members by their logs, and refuses when one
-    // has lost its disk since. Empty nodes would found a second cluster beside it.
+    // Running nodes go first: they know each member's log and refuse if one was wiped since. Empty
+    // nodes would otherwise form a second cluster.
     let runs = |view: &Option<InitView>| view.as_ref().is_some_and(|view| !view.nodes.is_empty());
     let (running, new): (Vec<_>, Vec<_>) =
         clients.iter().zip(&views).partition(|(_, view)| runs(view));
@@ -189,12 +189,12 @@ pub(super) async fn initialise(
     bar.finish_and_clear();
     let ready = wait_for_leaders(&clients, &plan.cluster_id, true).await?;
     upgrade_to_newest(&clients).await?;
-    // All nodes have it: the secret need not lie about. A file that cannot be removed hurts nobody.
+    // All nodes have the secret now. A leftover file does not affect the cluster.
     let _ = std::fs::remove_file(plan_file);
     Ok(ready)
 }
 
-/// What a node tells of its cluster, as far as `init` goes by it.
+/// The fields of a node's cluster view that `init` needs.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default)]
 struct InitView {
@@ -205,44 +205,42 @@ struct InitView {
     stopped: Option<String>,
 }
 
-/// A member in it.
 #[derive(Debug, Clone, Deserialize)]
 struct MemberAddress {
     id: u64,
     http_addr: String,
 }
 
-/// Asks every node how it sees the cluster that it belongs to.
+/// Fetches each node's view of its cluster.
 async fn views(clients: &[(&str, Client)]) -> Result<Vec<Option<InitView>>, Failure> {
     let mut views = Vec::new();
     for (url, client) in clients {
         views.push(match client.get("/admin/v1/cluster").await {
             Ok(response) => Some(decode(url, response.body)?),
-            // An empty node may have nothing to tell yet.
+            // An empty node may have no view yet.
             Err(CallError::Refused(problem)) if problem.status == 404 => None,
             Err(CallError::Unavailable(last))
                 if last.contains("not-serving") && !last.contains(crate::http::LOADING) =>
             {
                 None
             }
-            Err(e) => return Err(Failure::Unavailable(format!("{url} cannot be asked: {e}"))),
+            Err(e) => return Err(Failure::Unavailable(format!("cannot query {url}: {e}"))),
         });
     }
     Ok(views)
 }
 
-/// Makes sure that the nodes that were named are a cluster's members, all of them, and that it has
-/// as many shards as were asked for.
+/// Checks that an existing cluster has exactly the given nodes and the requested shard count.
 ///
 /// # Errors
 ///
-/// [`Failure::Usage`] naming the difference, [`Failure::Unavailable`] when no node takes part.
+/// [`Failure::Usage`] lists the differences. [`Failure::Unavailable`] means that no node is active.
 fn check_same_cluster(views: &[&InitView], shards: Option<u16>) -> Result<(), Failure> {
     let named: BTreeSet<u64> = views.iter().map(|view| view.node).collect_tree();
     let Some(view) = views.iter().find(|view| view.stopped.is_none() && !view.nodes.is_empty())
     else {
         let why = views.iter().find_map(|view| view.stopped.clone()).unwrap_or_default();
-        let message = format!("these nodes belong to a cluster and take no part in it now: {why}");
+        let message = format!("these nodes belong to a cluster but are not active in it: {why}");
         return Err(Failure::Unavailable(message));
     };
     let members: BTreeMap<u64, &str> =
@@ -250,28 +248,29 @@ fn check_same_cluster(views: &[&InitView], shards: Option<u16>) -> Result<(), Fa
     let mut differences: Vec<String> = members
         .iter()
         .filter(|(id, _)| !named.contains(id))
-        .map(|(id, at)| format!("node {id} at {at} belongs to it and was not named"))
+        .map(|(id, at)| format!("node {id} at {at} is a member but was not listed"))
         .collect();
     let strangers = named.iter().filter(|id| !members.contains_key(id));
-    differences.extend(strangers.map(|id| format!("node {id} was named and is no member of it")));
+    differences.extend(strangers.map(|id| format!("node {id} was listed but is not a member")));
     let has = view.shards.len();
     if let Some(shards) = shards.filter(|shards| usize::from(*shards) != has) {
-        differences.push(format!("it has {has} shards, for its whole life, and not {shards}"));
+        differences.push(format!("it has {has} shards, not {shards}, and the count is fixed"));
     }
     if differences.is_empty() {
         return Ok(());
     }
     Err(Failure::Usage(format!(
-        "already a cluster, another one than asked for; nothing was changed: {}",
+        "already a cluster, which differs from the request; nothing was changed: {}",
         differences.join("; ")
     )))
 }
 
-/// Returns the cluster when all nodes belong to one already.
+/// Returns the cluster id if all nodes already belong to one cluster and no plan is pending.
 ///
 /// # Errors
 ///
-/// [`Failure::Usage`] when some belong to a cluster that no plan of ours has offered.
+/// [`Failure::Usage`] if the nodes belong to different clusters, or only some belong to one and
+/// there is no plan to resume.
 fn existing_cluster(known: &[Option<String>], offered: bool) -> Result<Option<String>, Failure> {
     let named: BTreeSet<_> = known.iter().flatten().collect_tree();
     let all = known.iter().all(Option::is_some);
@@ -280,10 +279,10 @@ fn existing_cluster(known: &[Option<String>], offered: bool) -> Result<Option<St
         (1, true) if !offered => Ok(known.first().cloned().flatten()),
         (1, _) if offered => Ok(None),
         (1, _) => Err(Failure::Usage(
-            "some of these nodes belong to a cluster already and others are empty. `holdfast node \
-             add` brings a node in, and `holdfast node replace ID` one for a node that lost its \
-             disk (docs/operations.md); an interrupted `cluster init` goes on when it is run again \
-             with its plan file"
+            "some of these nodes belong to a cluster already and others are empty. Use `holdfast \
+             node add` for a new node, or `holdfast node replace ID` for one that lost its disk \
+             (docs/operations.md). To resume an interrupted `cluster init`, run it again with its \
+             plan file"
                 .into(),
         )),
         (_, _) => Err(Failure::Usage(format!(
@@ -293,18 +292,18 @@ fn existing_cluster(known: &[Option<String>], offered: bool) -> Result<Option<St
     }
 }
 
-/// Says what to do when a node that runs refuses the members that the others are now.
+/// Adds recovery advice when a running node refuses the member list.
 fn lost(url: &str, failure: Failure) -> Failure {
     let Failure::Refused(problem) = failure else { return failure };
     Failure::Usage(format!(
-        "{} Nothing was founded: the cluster of {url} exists, and other nodes of it have lost \
-         their disks. If a majority is left, `holdfast --url {url} node replace ID` brings each \
-         in again; if not, see `holdfast recover --help`",
+        "{} Nothing was founded: the cluster of {url} exists, and some of its nodes have lost \
+         their disks. If a majority is left, run `holdfast --url {url} node replace ID` for each; \
+         otherwise see `holdfast recover --help`",
         problem.detail
     ))
 }
 
-/// Step 1: every node takes its identity and tells its log and its addresses.
+/// Step 1: gives each node its identity, and collects its log id and addresses.
 async fn adopt(clients: &[(&str, Client)], plan: &InitPlan) -> Result<Vec<Member>, Failure> {
     let mut members: Vec<Member> = Vec::new();
     for ((url, client), id) in clients.iter().zip(1_u64..) {
@@ -333,7 +332,7 @@ async fn post(client: &Client, url: &str, path: &str, body: &Value) -> Result<Va
     match client.send(Method::POST, path, Some(body), Some(&key), client.deadline()).await {
         Ok(answer) => Ok(answer.body),
         Err(CallError::Refused(problem)) => Err(Failure::Refused(Problem {
-            detail: format!("{url} says: {}", problem.detail),
+            detail: format!("{url}: {}", problem.detail),
             ..problem
         })),
         Err(e) => Err(Failure::Unavailable(format!(
@@ -348,9 +347,9 @@ async fn wait_for_leaders(
     cluster: &str,
     is_new: bool,
 ) -> Result<InitResult, Failure> {
-    let bar = spinner("the shards elect their leaders");
+    let bar = spinner("waiting for leader elections");
     let until = now() + LEADERS_TIMEOUT;
-    let mut missing = "nobody answered".to_owned();
+    let mut missing = "no node responded".to_owned();
     while now() < until {
         let (mut ready, mut shards) = (0, 0);
         for (url, client) in clients {
@@ -366,14 +365,14 @@ async fn wait_for_leaders(
         if ready == clients.len() {
             return Ok(InitResult { cluster_id: cluster.to_owned(), shards, is_new });
         }
-        bar.set_message(format!("the shards elect their leaders: {missing}"));
+        bar.set_message(format!("waiting for leader elections: {missing}"));
         sleep(POLL_INTERVAL).await;
     }
-    Err(Failure::Unavailable(format!("the cluster is made, but not serving: {missing}")))
+    Err(Failure::Unavailable(format!("the cluster was created but is not serving: {missing}")))
 }
 
-/// Takes a new cluster to the newest schema version that all of its nodes read: it has nothing that
-/// an older build wrote. A node that is held back holds it back.
+/// Upgrades a new cluster to the newest schema version that all its nodes support. This is safe
+/// because the cluster has no data from an older build.
 async fn upgrade_to_newest(clients: &[(&str, Client)]) -> Result<(), Failure> {
     let Some((_, first)) = clients.first() else { return Ok(()) };
     let version =
@@ -391,12 +390,12 @@ async fn upgrade_to_newest(clients: &[(&str, Client)]) -> Result<(), Failure> {
             Err(failure) => return Err(failure),
         }
     }
-    // Each node goes by what it has applied.
+    // A node uses the new version only after it has applied the upgrade.
     let until = now() + LEADERS_TIMEOUT;
     for (url, client) in clients {
         while version(&client.get("/admin/v1/cluster").await?.body, "/schema/active") < newest {
             if now() >= until {
-                let message = format!("{url} has not come to schema version {newest}");
+                let message = format!("{url} has not reached schema version {newest}");
                 return Err(Failure::Unavailable(message));
             }
             sleep(POLL_INTERVAL).await;
@@ -405,7 +404,7 @@ async fn upgrade_to_newest(clients: &[(&str, Client)]) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Tells whether some node does not read the next schema version.
+/// Returns whether an upgrade was refused because a node does not support the version.
 fn is_held_back(problem: &Problem) -> bool {
     problem.members.get("reason").and_then(Value::as_str) == Some("every-node-reads-it")
 }

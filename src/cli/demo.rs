@@ -1,4 +1,4 @@
-//! `holdfast demo`: a whole cluster on this machine, and a small sale that it survives.
+//! `holdfast demo`: starts a local cluster and runs a small sale with a failover.
 
 mod report;
 mod sale;
@@ -15,40 +15,40 @@ use sale::DemoSale;
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
-  holdfast demo                    # stays until Ctrl-C, so that you can try it with curl
+  holdfast demo                    # runs until Ctrl-C, so that you can try it with curl
   holdfast demo --http-port 8101   # on ports 8101 to 8103
   holdfast demo --once --json      # for scripts: sells, audits, exits 0
 
 The leader is killed (kill -9) in the middle of the sale unless --no-kill is given.")]
 pub(super) struct Demo {
-    /// How many nodes.
+    /// Number of nodes.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=7))]
     nodes: u16,
     /// Exit after the sale and its audit.
     #[arg(long)]
     once: bool,
-    /// Keep the data here; otherwise it is removed at the end.
+    /// Keep the data in this directory. Default: a temporary directory, removed on exit.
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
-    /// The first node's HTTP port, at most 65000; the others count up, and peer ports lie 100
-    /// above. Without it: 7101, or free ports in place of those that are taken.
+    /// HTTP port of the first node, at most 65000. Further nodes count up, and peer ports are 100
+    /// higher. Default: 7101, with free ports replacing any that are in use.
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..=65_000))]
     http_port: Option<u16>,
-    /// How many shards.
+    /// Number of shards.
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u16).range(1..=64))]
     shards: u16,
-    /// How many buyers come.
+    /// Number of buyers. If they leave units unsold, extra buyers follow and buy those.
     #[arg(long, default_value_t = 1_000, value_parser = count_from(10))]
     buyers: u32,
-    /// How many units there are.
+    /// Number of units on sale.
     #[arg(long, default_value_t = 100, value_parser = count_from(2))]
     units: u32,
-    /// Let the leader live.
+    /// Do not kill the leader.
     #[arg(long)]
     no_kill: bool,
 }
 
-/// A count of buyers or units, at least `least` and at most a million.
+/// Parses a count from `least` to one million.
 fn count_from(least: i64) -> clap::builder::RangedI64ValueParser<u32> {
     clap::value_parser!(u32).range(least..=1_000_000)
 }
@@ -56,7 +56,7 @@ fn count_from(least: i64) -> clap::builder::RangedI64ValueParser<u32> {
 impl Demo {
     pub(super) async fn run(self, global: GlobalArgs) -> Result<(), Failure> {
         let console = global.console();
-        // Ctrl-C ends whatever goes on; the cluster is stopped on the way out.
+        // Ctrl-C drops the demo, which kills its cluster.
         tokio::select! {
             done = self.show(&global, console) => done,
             stopped = serve::stop_signal() => stopped.map(|why| console.message(why)),
@@ -104,7 +104,7 @@ impl Demo {
 fn hints(url: &str, item: &str) -> String {
     let json = "-H 'content-type: application/json'";
     format!(
-        "\nThe cluster stays until Ctrl-C. Try:\n  \
+        "\nThe cluster runs until Ctrl-C. Try:\n  \
          curl {url}/v1/items/{item}/audit\n  \
          curl -X PUT {url}/v1/items/mine {json} -d '{{\"total\": 5}}'\n  \
          curl {url}/v1/items/mine/holds {json} \\\n    \

@@ -1,4 +1,4 @@
-//! `holdfast doctor`: looks at the data directory of a node that does not run, and changes nothing.
+//! `holdfast doctor`: inspects a stopped node's data directory without changing it.
 
 use std::path::PathBuf;
 
@@ -18,19 +18,19 @@ use crate::storage::DataDirError;
   holdfast doctor --json /var/lib/holdfast | jq '.findings[] | select(.severity == \"broken\")'
   holdfast doctor --quick /var/lib/holdfast && systemctl start holdfast
 
-Changes nothing in the directory. Exit codes:
+The directory is never changed. Exit codes:
   0  sound: the node starts
-  1  this node cannot take part as it is; what to do is said
-  2  no node's data: not a directory, empty, or something else's
-  3  a node runs in it: ask that one (`holdfast status`)
-  4  the node starts, and there is something to act on")]
+  1  the node cannot rejoin in this state; the output gives the remedy
+  2  no node data: the path is not a directory, is empty, or holds other files
+  3  a running node uses the directory: query it with `holdfast status`
+  4  the node starts, but needs attention")]
 pub(super) struct Doctor {
     /// The data directory (`node.data_dir`).
     dir: PathBuf,
-    /// Look at names, lengths and headers of the page databases only; the log is read in any case.
+    /// Check only the names, sizes and headers of the page databases. The log is always read.
     #[arg(long)]
     quick: bool,
-    /// Where page databases are copied to, one at a time, to recompute their digests.
+    /// Directory for temporary copies of the page databases, one at a time, to recompute digests.
     #[arg(long, value_name = "DIR")]
     scratch: Option<PathBuf>,
 }
@@ -42,7 +42,7 @@ impl Doctor {
         let how = InspectOptions { scratch, reads_pages: !self.quick };
         let found = inspect(&self.dir, &how).map_err(|error| match error {
             DataDirError::InUse { .. } => Failure::Unavailable(format!(
-                "{error}. Ask that node (`holdfast status`), or stop it first"
+                "{error}. Query that node with `holdfast status`, or stop it first"
             )),
             DataDirError::Io { .. } => Failure::Usage(error.to_string()),
         })?;
@@ -56,29 +56,29 @@ impl Doctor {
     }
 }
 
-/// What the exit code says.
+/// Maps the findings to an exit code.
 fn verdict(found: &Inspection) -> Result<(), Failure> {
     let dir = &found.dir;
     match (found.kind, found.worst) {
         (DirectoryKind::NotOurs, _) => Err(Failure::Usage(format!(
-            "{dir} is no data directory of holdfast. One of several nodes, as `demo --data` makes \
-             it, has theirs in it: {dir}/n1, {dir}/n2 …"
+            "{dir} is not a Holdfast data directory. A directory from `demo --data` has one for \
+             each node: {dir}/n1, {dir}/n2 …"
         ))),
         (DirectoryKind::Empty, _) => Err(Failure::Usage(format!(
-            "{dir} has no node's data in it. Is its disk mounted? A node that starts here is new: \
-             it waits for `holdfast cluster init` or joins with `holdfast serve --join`"
+            "{dir} contains no node data. Is its disk mounted? A node started here is new: it \
+             waits for `holdfast cluster init` or joins with `holdfast serve --join`"
         ))),
         (DirectoryKind::Node, Some(Severity::Broken)) => {
-            Err(Failure::Broken("this node cannot take part as it is: see above".to_owned()))
+            Err(Failure::Broken("this node cannot rejoin in this state: see above".to_owned()))
         }
         (DirectoryKind::Node, Some(Severity::Warning)) => {
-            Err(Failure::Attention("the node starts, and there is something to act on".to_owned()))
+            Err(Failure::Attention("the node starts, but needs attention".to_owned()))
         }
         (DirectoryKind::Node, Some(Severity::Note) | None) => Ok(()),
     }
 }
 
-/// The whole picture for people.
+/// Renders the inspection as text.
 fn render(found: &Inspection) -> String {
     if found.kind != DirectoryKind::Node {
         return String::new();
@@ -119,9 +119,9 @@ fn render(found: &Inspection) -> String {
     }
     let last = match found.worst {
         None => "sound: the node starts",
-        Some(Severity::Note) => "sound: the node starts, and deals with the above itself",
+        Some(Severity::Note) => "sound: the node starts, and handles the above itself",
         Some(Severity::Warning) => "the node starts; act on the above",
-        Some(Severity::Broken) => "this node cannot take part as it is",
+        Some(Severity::Broken) => "this node cannot rejoin in this state",
     };
     lines.push(last.to_owned());
     lines.join("\n")
@@ -139,13 +139,13 @@ fn head(found: &Inspection) -> String {
             found.schema_version,
             identity.log_uuid
         ),
-        None => format!("{}\nwhose data this is cannot be read", found.dir),
+        None => format!("{}\nthe node's identity cannot be read", found.dir),
     }
 }
 
 fn log_line(log: &LogFacts) -> String {
     let word = match log.verdict {
-        LogVerdict::Whole => "whole",
+        LogVerdict::Whole => "intact",
         LogVerdict::Torn => "torn tail",
         LogVerdict::Damaged => "DAMAGED",
         LogVerdict::Lost => "LOST",
@@ -177,7 +177,7 @@ fn database_line(database: &DatabaseFacts, starts: bool) -> String {
             let proof = match database.digest_holds {
                 Some(true) => "recomputed",
                 Some(false) => "WRONG",
-                None => "as its header says",
+                None => "from the header",
             };
             format!(
                 "good: #{} at index {}, {} pages of {} in {file}, digest {} ({proof})",

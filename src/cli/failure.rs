@@ -6,22 +6,22 @@ use std::path::Path;
 use super::output::advice;
 use crate::client::{CallError, Problem};
 
-/// Why a verb did not do what it was asked.
+/// The reason for a non-zero exit code.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Failure {
-    /// A definite no of the cluster.
+    /// The cluster definitely refused the request.
     #[error("refused: {}", advice::describe(.0))]
     Refused(Problem),
     /// A law is broken, or an acknowledged hold is missing.
     #[error("{0}")]
     Broken(String),
-    /// The command line, a file or an answer is wrong.
+    /// The command line, a file or a response is invalid.
     #[error("{0}")]
     Usage(String),
     /// No node could act, or the outcome is unknown.
     #[error("{0}")]
     Unavailable(String),
-    /// All is done, and somebody should look at what was found.
+    /// The command completed, but its findings need attention.
     #[error("{0}")]
     Attention(String),
 }
@@ -59,8 +59,8 @@ impl From<CallError> for Failure {
             CallError::Unavailable(_) => Failure::Unavailable(error.to_string()),
             CallError::Unknown { key: Some(key), last } => Failure::unknown(&key, &last),
             CallError::Unknown { key: None, .. } => Failure::Unavailable(format!(
-                "{error}\nIt may still take effect. Run the same command again: doing it twice \
-                 does no harm"
+                "{error}\nIt may still take effect. Run the same command again: it is safe to \
+                 repeat"
             )),
         }
     }

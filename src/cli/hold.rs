@@ -1,4 +1,4 @@
-//! `holdfast hold …`: units set aside for a buyer.
+//! `holdfast hold`: places, changes and looks up holds.
 
 use std::io::Read;
 use std::path::{Path, PathBuf};
@@ -26,19 +26,19 @@ pub(super) enum HoldVerb {
     Place {
         /// The item's id.
         item: String,
-        /// Units.
+        /// Number of units.
         #[arg(long, default_value = "1", value_parser = quantity, allow_negative_numbers = true)]
         quantity: u64,
-        /// Who buys.
+        /// The buyer's id.
         #[arg(long)]
         buyer: Option<String>,
         /// The buyer's region.
         #[arg(long)]
         region: Option<String>,
-        /// Lifetime in ms.
+        /// Lifetime of the hold, in ms.
         #[arg(long, value_name = "MS", value_parser = whole_ms)]
         ttl_ms: Option<u64>,
-        /// Your own reference, a cart or an order.
+        /// Your own reference, such as a cart or order id.
         #[arg(long)]
         reference: Option<String>,
         #[command(flatten)]
@@ -50,30 +50,30 @@ pub(super) enum HoldVerb {
     Get {
         /// The hold's id.
         id: String,
-        /// What the asked node knows, without asking the leader.
+        /// Read the contacted node's replica, which may be stale, instead of asking the leader.
         #[arg(long)]
         local: bool,
     },
-    /// Move a hold's deadline within its budget.
+    /// Extend a hold's deadline, within the item's limits.
     #[command(after_help = "Example:
   holdfast hold extend hld_... --ttl-ms 300000")]
     Extend {
-        /// Its lifetime from now on, in ms; the hold's own when absent.
+        /// New lifetime from now, in ms. Default: the hold's own lifetime.
         #[arg(long, value_name = "MS", value_parser = whole_ms)]
         ttl_ms: Option<u64>,
         #[command(flatten)]
         hold: HoldArgs,
     },
-    /// Sell what is held.
+    /// Turn a hold into a sale.
     #[command(after_help = "Examples:
   holdfast hold confirm hld_...
-  holdfast hold confirm hld_... --quantity 1        # sell one, give the rest back
-  holdfast hold confirm hld_... --reacquire         # also when it has expired, if stock is left")]
+  holdfast hold confirm hld_... --quantity 1        # sell one, release the rest
+  holdfast hold confirm hld_... --reacquire         # even after expiry, if stock remains")]
     Confirm {
-        /// Fewer units than held.
+        /// Sell only this many units and release the rest.
         #[arg(long, value_parser = quantity)]
         quantity: Option<u64>,
-        /// Take stock again when the hold has expired.
+        /// If the hold has expired, take its units from stock again.
         #[arg(long)]
         reacquire: bool,
         /// Your own reference.
@@ -82,27 +82,27 @@ pub(super) enum HoldVerb {
         #[command(flatten)]
         hold: HoldArgs,
     },
-    /// Give a hold's units back.
+    /// Cancel a hold and free its units.
     #[command(after_help = "Example:
   holdfast hold release hld_... --reason 'cart emptied'")]
     Release {
-        /// Why, for the record.
+        /// The reason to record.
         #[arg(long)]
         reason: Option<String>,
         #[command(flatten)]
         hold: HoldArgs,
     },
-    /// Bring sold units back to stock.
+    /// Return sold units to stock.
     #[command(after_help = "Example:
   holdfast hold return hld_... --quantity 1")]
     Return {
-        /// How many; all when absent.
+        /// Number of units. Default: all.
         #[arg(long, value_parser = quantity)]
         quantity: Option<u64>,
         #[command(flatten)]
         hold: HoldArgs,
     },
-    /// List holds of an item.
+    /// List an item's holds.
     #[command(after_help = "Examples:
   holdfast hold list ticket-1 --state held
   holdfast hold list --item ticket-1 --buyer ann --json")]
@@ -110,27 +110,27 @@ pub(super) enum HoldVerb {
         /// The item's id.
         #[arg(required_unless_present = "item_named")]
         item: Option<String>,
-        /// The same by name.
+        /// The item, given as a flag instead of an argument.
         #[arg(long = "item", value_name = "ITEM", conflicts_with = "item")]
         item_named: Option<String>,
-        /// Only this buyer's.
+        /// List only this buyer's holds.
         #[arg(long)]
         buyer: Option<String>,
-        /// Only in this state.
+        /// List only holds in this state.
         #[arg(long, value_parser = ["held", "sold", "released", "expired", "returned"])]
         state: Option<String>,
-        /// At most so many.
+        /// Maximum number of holds to list.
         #[arg(long, default_value_t = 100)]
         limit: u32,
-        /// Go on where the last list ended.
+        /// Continue from the cursor that the previous page printed.
         #[arg(long)]
         cursor: Option<String>,
     },
-    /// Tell what became of a placing key.
+    /// Look up the outcome of a placement by its idempotency key.
     #[command(after_help = "Example:
   holdfast hold receipt 7c9e --item ticket-1 --buyer ann")]
     Receipt(KeyScope),
-    /// Give up on a placing key for good; never undoes a confirm.
+    /// Void a placement's key so that it can no longer create a hold. Never undoes a sale.
     #[command(after_help = "Example:
   holdfast hold void 7c9e --item ticket-1 --buyer ann")]
     Void(KeyScope),
@@ -139,7 +139,7 @@ pub(super) enum HoldVerb {
   echo '{\"operations\":[{\"op\":\"place\",\"key\":\"k1\",\"item\":\"ticket-1\",\"quantity\":1}]}' |
     holdfast hold batch -
 
-Exits 1 when any operation was refused; each result says which.")]
+Exits 1 when any operation was refused; the results show which.")]
     Batch {
         /// The file, or `-` for stdin.
         file: PathBuf,
@@ -155,18 +155,18 @@ pub(super) struct HoldArgs {
     key: KeyArg,
 }
 
-/// A placing key and what it belongs to.
+/// A placement's idempotency key and its scope.
 #[derive(Debug, Args)]
 pub(super) struct KeyScope {
-    /// The key.
+    /// The placement's idempotency key.
     key: String,
     /// The item's id.
     #[arg(long)]
     item: String,
-    /// The buyer that was named with it.
+    /// The buyer given in the placement.
     #[arg(long)]
     buyer: Option<String>,
-    /// The region that was named with it.
+    /// The region given in the placement.
     #[arg(long)]
     region: Option<String>,
 }
@@ -184,14 +184,14 @@ impl HoldVerb {
                 let placing = with_key(&key, async {
                     match is_fresh {
                         true => client.place(&item, &new, &key, until).await,
-                        // It may be the second run of a command whose outcome was unknown.
+                        // An earlier run with this key may have had an unknown outcome.
                         false => client.place_again(&item, &new, &key, until).await,
                     }
                 });
                 let (hold, replayed) = placed(placing.await?)?;
                 console.object(&json!(hold));
                 if replayed {
-                    console.message("(answered before: the same key, the same hold)");
+                    console.message("(replayed: this key already created this hold)");
                 }
             }
             HoldVerb::Get { id, local } => {
@@ -238,8 +238,8 @@ impl HoldVerb {
                 console.object(&shown);
                 if shown["state"] == "not_found" {
                     console.message(
-                        "nothing yet; an attempt may still be on its way: `holdfast hold void` \
-                         makes it certain",
+                        "no result yet, but an attempt may still be in flight: use `holdfast hold \
+                         void` to settle it",
                     );
                 }
             }
@@ -250,14 +250,14 @@ impl HoldVerb {
     }
 }
 
-/// What a placement means to a script.
+/// Converts a placement's outcome to the hold and its replay flag, or to a failure.
 pub(super) fn placed(placing: Placing) -> Result<(Hold, bool), Failure> {
     match placing {
         Placing::Placed { hold, replayed } => Ok((hold, replayed)),
         Placing::Refused(problem) => Err(Failure::Refused(problem)),
         Placing::GaveUp { key, last } => Err(Failure::Unavailable(format!(
-            "gave up; there is certainly no hold. Place anew, with another key than {key}, which \
-             may be void.\nThe last answer, when there was time: {last}"
+            "gave up; there is certainly no hold. Retry with another key than {key}, which may be \
+             void.\nLast response: {last}"
         ))),
         Placing::Unresolved { key, by_this_call: true, last } => Err(Failure::unknown(&key, &last)),
         Placing::Unresolved { key, by_this_call: false, last } => {
@@ -279,10 +279,9 @@ impl HoldArgs {
             Changed::Done { hold, replayed } => {
                 console.object(&json!(hold));
                 if replayed {
-                    console.message("(done before: nothing was changed now)");
+                    console.message("(already done: nothing was changed now)");
                 } else if !moved_deadline(&step, hold.expires_in_ms) {
-                    console
-                        .message("(the hold lasts longer than that already: its deadline stays)");
+                    console.message("(deadline unchanged: the hold already lasts longer)");
                 }
                 Ok(())
             }
@@ -300,8 +299,8 @@ impl HoldArgs {
     }
 }
 
-/// Whether a step has moved the deadline, as far as it names one: an extension is never to an
-/// earlier moment than the deadline that there is.
+/// Returns `false` if an extension asked for less time than the hold has left. An extension never
+/// shortens a hold.
 fn moved_deadline(step: &Step, expires_in_ms: u64) -> bool {
     !matches!(step, Step::Extend { ttl_ms: Some(ttl_ms) } if expires_in_ms > *ttl_ms)
 }
@@ -316,8 +315,7 @@ async fn void(client: &Client, console: Console, scope: &KeyScope) -> Result<(),
         Voiding::Made(hold) => {
             console.object(&json!(hold));
             console.message(&format!(
-                "the key had made this hold, which stands. To give it back: holdfast hold \
-                 release {}",
+                "the key had already created this hold. To release it: holdfast hold release {}",
                 hold.id
             ));
         }
@@ -349,16 +347,16 @@ async fn batch(client: &Client, console: Console, file: &Path) -> Result<(), Fai
     });
     let status = |result: &Value| result.count("status");
     let failed = results.iter().filter(|result| status(result) >= 400).count();
-    // What an earlier copy of the request, which nobody answered, may still do is not refused.
+    // After an unanswered attempt no refusal is definite: that attempt may still commit.
     let is_open =
         |result: &Value| (status(result) >= 500 && !is_operator_pause(result)) || in_doubt;
     let unknown = results.iter().filter(|result| status(result) >= 400 && is_open(result)).count();
     let refused = failed - unknown;
     if unknown > 0 {
         return Err(Failure::Unavailable(format!(
-            "{unknown} operations were not decided or are unknown: run the same file again, and \
-             void the keys of placements that you give up (`holdfast hold void`). Other operations \
-             cannot be given up: refund nothing until a confirm is answered"
+            "{unknown} operations are undecided or unknown: run the same file again. To abandon a \
+             placement, void its key (`holdfast hold void`). Other operations cannot be \
+             abandoned: do not refund until a confirmation has an answer"
         )));
     }
     if refused > 0 {
@@ -367,7 +365,7 @@ async fn batch(client: &Client, console: Console, file: &Path) -> Result<(), Fai
     Ok(())
 }
 
-/// A result whose problem names every field that breaks a rule.
+/// Expands the detail of a result's problem to list every invalid field.
 fn with_full_detail(result: &Value) -> Value {
     let mut result = result.clone();
     if let Some(problem) = result.get_mut("problem").and_then(Value::as_object_mut) {
@@ -377,8 +375,7 @@ fn with_full_detail(result: &Value) -> Value {
     result
 }
 
-/// Whether a result with a status of the server's is a definite no all the same: an item that an
-/// operator paused.
+/// Returns whether a 5xx result is a definite refusal because an operator paused the item.
 fn is_operator_pause(result: &Value) -> bool {
     let members = result.get("problem").and_then(Value::as_object).cloned().unwrap_or_default();
     Problem::from_members(503, members, None).waits_for_an_operator()
@@ -396,7 +393,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn extension_that_ends_before_the_hold_does_is_told_to_have_moved_nothing() {
+    fn short_extension_is_reported_as_unchanged() {
         let extend = |ttl_ms| Step::Extend { ttl_ms };
         assert!(!moved_deadline(&extend(Some(1_000)), 1_001));
         assert!(

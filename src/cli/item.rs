@@ -1,4 +1,4 @@
-//! `holdfast item …`: what is sold.
+//! `holdfast item`: creates, changes and inspects items.
 
 mod adjustments;
 mod create;
@@ -19,27 +19,26 @@ use rules::RuleArgs;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ItemVerb {
-    /// Create an item; one that exists is left as it is.
+    /// Create an item. An existing item is never changed.
     ///
-    /// When the item exists and is as asked, that is a success: a script may be run again. When it
-    /// differs, the command is refused: `item set` changes rules, `item adjust` the total.
+    /// The command succeeds if the item exists and matches, so scripts can repeat it. If the item
+    /// differs, the command is refused: use `item set` for rules and `item adjust` for the total.
     ///
-    /// How many buckets an item has is fixed for good: choose --buckets for the busiest hour. The
-    /// way round is a region that is opened later (`item regions --set`): it brings buckets of its
-    /// own, for buyers who name it.
+    /// The number of buckets cannot be changed, so size --buckets for peak load. A region added
+    /// later (`item regions --set`) brings its own buckets, for the buyers who name that region.
     #[command(after_help = "Examples:
   holdfast item create ticket-1 --total 100
   holdfast item create ticket-1 --total 100 --limit-per-buyer 2 --buyer-required --ttl-ms 600000
   holdfast item create ticket-1 --total 10000 --buckets 4
   holdfast item create ticket-1 --total 100 --region eu=60:10:2 --region us=40:15:2")]
     Create(Box<create::CreateArgs>),
-    /// Change an item's rules; what is not named stays as it is.
+    /// Change the given rules of an item and keep the others.
     #[command(after_help = "Example:
   holdfast item set ticket-1 --limit-per-buyer 4 --buyer-required")]
     Set {
         /// The item's id.
         item: String,
-        /// Taken only to tell where the total is changed.
+        /// Accepted only to point the user to `item adjust`.
         #[arg(long, hide = true, value_name = "UNITS")]
         total: Option<String>,
         #[command(flatten)]
@@ -53,7 +52,7 @@ pub(super) enum ItemVerb {
     #[command(after_help = "Example:
   holdfast item list --json | jq -r '.items[].item'")]
     List,
-    /// Change how many units exist.
+    /// Change an item's total.
     #[command(after_help = "Examples:
   holdfast item adjust ticket-1 --delta 50 --reason 'second batch'
   holdfast item adjust ticket-1 --delta -10 --reason damaged
@@ -72,15 +71,15 @@ pub(super) enum ItemVerb {
     #[command(after_help = "Example:
   holdfast item resume ticket-1")]
     Resume(ItemArg),
-    /// Take no more holds, for good; open ones can still be confirmed.
+    /// Stop granting holds permanently. Open holds can still be confirmed.
     ///
-    /// Closing is final: a closed item cannot be opened again. To stop for a while, `pause` it.
+    /// A closed item cannot be reopened. To stop selling temporarily, use `pause`.
     #[command(after_help = "Example:
   holdfast item close ticket-1")]
     Close {
         #[command(flatten)]
         named: ItemArg,
-        /// Do not ask. Without a terminal, or with --json, it never asks.
+        /// Skip the confirmation prompt. There is none without a terminal or with --json.
         #[arg(long, short)]
         yes: bool,
     },
@@ -94,40 +93,39 @@ pub(super) enum ItemVerb {
         #[arg(long, value_name = "REVISION")]
         if_match: Option<u64>,
     },
-    /// Show what is left.
+    /// Show how many units are available.
     #[command(after_help = "Examples:
   holdfast item availability ticket-1
   holdfast item availability ticket-1 --linearizable --buckets --json")]
     Availability {
         /// The item's id.
         item: String,
-        /// The truth at some moment of this call, instead of what the asked node knows.
+        /// Read current figures instead of the contacted node's, which may be stale.
         #[arg(long)]
         linearizable: bool,
-        /// Per bucket.
+        /// Show each bucket.
         #[arg(long)]
         buckets: bool,
     },
     #[command(flatten)]
     Layout(layout::LayoutVerb),
-    /// Show the conservation sums of one item; exits 1 when they do not hold.
+    /// Show an item's conservation sums. Exits 1 if they do not balance.
     #[command(after_help = "Example:
   holdfast item audit ticket-1 && echo 'every unit is accounted for'")]
     Audit(ItemArg),
 }
 
-/// An item.
 #[derive(Debug, Args)]
 pub(super) struct ItemArg {
     /// The item's id.
     item: String,
 }
 
-/// The members of an item's definition that `PUT` takes.
+/// The fields of an item's definition that `PUT` accepts.
 const DEFINITION: [&str; 5] = ["hold", "limit_per_buyer", "buyer_required", "sale", "metadata"];
 
 impl ItemVerb {
-    /// Asks a person at a terminal before an item is closed.
+    /// Prompts for confirmation on a terminal before an item is closed.
     pub(super) fn confirm(&self, console: Console) -> Result<(), Failure> {
         let ItemVerb::Close { named: ItemArg { item }, yes: false } = self else { return Ok(()) };
         let question = format!(
@@ -145,9 +143,8 @@ impl ItemVerb {
             ItemVerb::Set { item, total: Some(total), .. } => {
                 let item = shell_quote(&item);
                 return Err(Failure::Usage(format!(
-                    "the total is none of an item's rules: `holdfast item adjust {item} --delta \
-                     UNITS` adds or takes units, and `--set-total {total} --if-match REVISION` \
-                     sets it"
+                    "`item set` cannot change the total: use `holdfast item adjust {item}` with \
+                     `--delta UNITS`, or with `--set-total {total} --if-match REVISION`"
                 )));
             }
             ItemVerb::Set { item, total: None, rules } => {
@@ -196,10 +193,10 @@ impl ItemArg {
     }
 }
 
-/// How often a definition is read again because somebody else has changed it meanwhile.
+/// The most attempts of `item set` when concurrent changes conflict with it.
 const SET_TRIES: usize = 10;
 
-/// Reads the definition, changes what was named, writes it back if it is still as it was read.
+/// Applies the rules by read-modify-write, conditional on the item's revision.
 async fn set(client: &Client, item: &str, rules: &RuleArgs) -> Result<Value, Failure> {
     let path = item_path(item, "");
     for _ in 0..SET_TRIES {
@@ -213,6 +210,6 @@ async fn set(client: &Client, item: &str, rules: &RuleArgs) -> Result<Value, Fai
             answered => return Ok(answered?.body),
         }
     }
-    let message = format!("others change {item} all the time: nothing was changed, try again");
+    let message = format!("{item} keeps changing concurrently: nothing was changed, try again");
     Err(Failure::Unavailable(message))
 }

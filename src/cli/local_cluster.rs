@@ -1,8 +1,8 @@
-//! A whole cluster on this machine: N `holdfast serve` child processes of this very executable.
+//! A local cluster of `holdfast serve` child processes, for `demo` and `bench`.
 //!
-//! Real processes, so that a kill is a real kill. Promises: a taken port is named, and replaced by
-//! a free one unless it was asked for; the children die with their parent, however it dies (their
-//! stdin ends); a directory that holds a cluster is started again as it was.
+//! The nodes are real processes, so they can be killed. They stop when their stdin closes, and so
+//! never outlive the parent. A busy port is reported and replaced by a free one, unless it was
+//! requested. A directory that already holds a cluster is restarted with its stored layout.
 
 use std::fs::{self, File};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
@@ -19,30 +19,30 @@ use super::output::progress::spinner;
 use super::{Failure, GlobalArgs, cluster};
 use crate::runtime::{now, sleep};
 
-/// Where the HTTP ports begin; node n wants this + n − 1.
+/// The default HTTP port of node 1. Further nodes count up.
 const HTTP_PORT_FIRST: u16 = 7101;
 /// A node's peer port is this far above its HTTP port.
 const PEER_PORT_OFFSET: u16 = 100;
-/// How long a node may take until it answers.
+/// How long a node may take to start.
 const UP_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a node may take to stop before it is killed.
 const DOWN_TIMEOUT: Duration = Duration::from_secs(10);
-/// How often a child is looked at while it starts or stops.
+/// The interval between polls of a starting or stopping node.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// The file in the data directory that tells what was started there.
+/// The file in the data directory that records the shard count and the ports.
 const LAYOUT_FILE: &str = "local-cluster.json";
 
-/// What a local cluster is made of.
+/// The parameters of a local cluster.
 pub(super) struct LocalSpec {
-    /// How many nodes.
+    /// Number of nodes.
     pub(super) nodes: u16,
-    /// How many shards.
+    /// Number of shards.
     pub(super) shards: u16,
-    /// Where the data goes; a directory of its own, removed at the end, when absent.
+    /// The data directory. `None` uses a temporary directory that is removed on drop.
     pub(super) data: Option<PathBuf>,
-    /// The first HTTP port; the documented ports, or free ones, when absent.
+    /// The first HTTP port. `None` uses the default ports, or free ones.
     pub(super) http_port: Option<u16>,
-    /// More configuration of every node, `section.key` and value.
+    /// Configuration overrides for every node: `section.key` and value.
     pub(super) set: Vec<(String, String)>,
 }
 
@@ -68,8 +68,8 @@ pub(super) struct LocalCluster {
 }
 
 impl LocalCluster {
-    /// Starts the nodes, makes a cluster of them (unless the directory holds one) and waits until
-    /// every shard has a leader.
+    /// Starts the nodes, initialises the cluster if it is new, and waits until every shard has a
+    /// leader.
     pub(super) async fn start(
         wanted: LocalSpec,
         global: &GlobalArgs,
@@ -109,22 +109,22 @@ impl LocalCluster {
         Ok(cluster)
     }
 
-    /// The ids of its nodes, from 1.
+    /// Returns the node ids, which start at 1.
     pub(super) fn ids(&self) -> std::ops::RangeInclusive<usize> {
         1..=self.layout.nodes.len()
     }
 
-    /// The base URLs of its nodes.
+    /// Returns the nodes' base URLs, in id order.
     pub(super) fn urls(&self) -> Vec<String> {
         self.layout.nodes.iter().map(|ports| format!("http://{}", ports.http)).collect()
     }
 
-    /// Where its data lies.
+    /// Returns the data directory.
     pub(super) fn data(&self) -> &Path {
         &self.data
     }
 
-    /// Process ids of the nodes that run.
+    /// Returns the process ids of the running nodes.
     pub(super) fn pids(&self) -> Vec<u32> {
         self.children.iter().flatten().map(Child::id).collect()
     }
@@ -144,9 +144,9 @@ impl LocalCluster {
         self.wait_until_up(id, global).await
     }
 
-    /// Starts one more node, which asks the first to be let in.
+    /// Starts an additional node, which joins through node 1.
     pub(super) fn start_new_node(&mut self, token: &str) -> Result<(), Failure> {
-        // Both are open before one is closed, so that they differ.
+        // Binding both at once guarantees distinct ports.
         let (http, peer) = (free_listener()?, free_listener()?);
         let ports = NodePorts { http: http.local_addr()?, peer: peer.local_addr()? };
         drop((http, peer));
@@ -168,7 +168,7 @@ impl LocalCluster {
             File::options().create(true).append(true).open(dir.join("node.log")).map_err(cannot)?;
         let mut command = Command::new(std::env::current_exe().map_err(cannot)?);
         command.arg("serve").arg("--config").arg(&config).arg("--stop-with-stdin").args(more);
-        // They share this machine's cores.
+        // The nodes share this machine's cores.
         let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
         let threads = (cores / self.layout.nodes.len().max(1)).max(1);
         command.arg("--set").arg(format!("node.shard_threads={threads}"));
@@ -176,7 +176,7 @@ impl LocalCluster {
         for (key, value) in &self.set {
             command.arg("--set").arg(format!("{key}={value}"));
         }
-        // A group of its own: Ctrl-C reaches only the parent, which then stops the children.
+        // With separate process groups, Ctrl-C reaches only the parent, which stops the children.
         let child = command
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
@@ -192,7 +192,7 @@ impl LocalCluster {
     ///
     /// # Errors
     ///
-    /// [`Failure::Unavailable`] with the end of its log when it has stopped, or takes too long.
+    /// [`Failure::Unavailable`] on a timeout, or with the tail of the log if the node exited.
     async fn wait_until_up(&mut self, id: usize, global: &GlobalArgs) -> Result<(), Failure> {
         let client = global.with_timeout_ms(200).client_for(&self.urls()[id - 1..id])?;
         let until = now() + UP_TIMEOUT;
@@ -214,7 +214,7 @@ impl LocalCluster {
         Err(Failure::Unavailable(format!("node {id} does not answer")))
     }
 
-    /// Kills one node with SIGKILL: what it has not synced is lost.
+    /// Kills one node with SIGKILL.
     pub(super) fn kill(&mut self, id: usize) -> Result<(), Failure> {
         if let Some(mut child) = self.children[id - 1].take() {
             child.kill()?;
@@ -223,7 +223,7 @@ impl LocalCluster {
         Ok(())
     }
 
-    /// Tells one node to stop, with SIGTERM.
+    /// Sends SIGTERM to one node.
     pub(super) fn terminate(&self, id: usize) -> Result<(), Failure> {
         if let Some(child) = &self.children[id - 1] {
             let pid = rustix::process::Pid::from_child(child);
@@ -233,7 +233,7 @@ impl LocalCluster {
         Ok(())
     }
 
-    /// Tells whether one node's process is still there.
+    /// Returns whether a node's process is still running.
     pub(super) fn is_running(&mut self, id: usize) -> Result<bool, Failure> {
         let Some(child) = &mut self.children[id - 1] else { return Ok(false) };
         if child.try_wait()?.is_some() {
@@ -243,7 +243,7 @@ impl LocalCluster {
         Ok(true)
     }
 
-    /// Stops all nodes and removes the data when it was not asked for.
+    /// Stops all nodes gracefully. A temporary data directory is removed.
     pub(super) async fn stop(mut self) -> Result<(), Failure> {
         let _spinner = spinner("stopping the nodes");
         for child in self.children.iter_mut().flatten() {
@@ -262,7 +262,7 @@ impl LocalCluster {
 impl Drop for LocalCluster {
     fn drop(&mut self) {
         for child in self.children.iter_mut().flatten() {
-            // A child that has gone already is what is wanted.
+            // An error means that the child has already exited.
             let _ = child.kill();
             let _ = child.wait();
         }
@@ -287,22 +287,21 @@ impl LocalLayout {
     fn check_first_port(&self, asked: Option<u16>) -> Result<(), Failure> {
         match asked.zip(self.nodes.first().map(|node| node.http.port())) {
             Some((asked, stored)) if asked != stored => Err(Failure::Usage(format!(
-                "the cluster in this directory begins at port {stored}, not {asked}: leave \
-                 --http-port out, or name another --data"
+                "the cluster in this directory starts at port {stored}, not {asked}: omit \
+                 --http-port, or use another --data"
             ))),
             Some(_) | None => Ok(()),
         }
     }
 
-    /// Chooses ports. A taken one is replaced by a free one, unless it is an HTTP port that was
-    /// asked for.
+    /// Chooses ports. A busy port is replaced by a free one, unless it is a requested HTTP port.
     fn choose(
         nodes: u16,
         shards: u16,
         http_port: Option<u16>,
         console: Console,
     ) -> Result<LocalLayout, Failure> {
-        // All are kept open until all are chosen, so that no two get the same.
+        // The listeners stay open until the end, so that all ports are distinct.
         let mut open = Vec::new();
         let mut choose = |wanted: u16, is_fixed: bool| -> Result<SocketAddr, Failure> {
             let listener = match TcpListener::bind((Ipv4Addr::LOCALHOST, wanted)) {
@@ -338,7 +337,7 @@ fn free_listener() -> std::io::Result<TcpListener> {
     TcpListener::bind((Ipv4Addr::LOCALHOST, 0))
 }
 
-/// One node's configuration file.
+/// Returns the text of a node's configuration file.
 fn node_config(ports: &NodePorts, dir: &Path, shards: u16) -> String {
     let data = toml::Value::String(dir.display().to_string());
     format!(
@@ -348,7 +347,7 @@ fn node_config(ports: &NodePorts, dir: &Path, shards: u16) -> String {
     )
 }
 
-/// The last lines of a node's log.
+/// Returns the last lines of a node's log.
 fn log_tail(dir: &Path) -> String {
     const LINES: usize = 15;
     let text = fs::read_to_string(dir.join("node.log")).unwrap_or_default();
@@ -362,7 +361,7 @@ mod tests {
 
     #[test]
     fn a_taken_port_is_replaced_by_a_free_one_and_no_two_are_the_same() {
-        // Whether or not another cluster runs here, this one is taken now.
+        // If the bind fails, another process has the port. Either way it is busy.
         let _taken = TcpListener::bind((Ipv4Addr::LOCALHOST, HTTP_PORT_FIRST));
         let layout = LocalLayout::choose(5, 4, None, Console::new(true)).expect("free ports");
         assert_ne!(layout.nodes[0].http.port(), HTTP_PORT_FIRST);

@@ -1,8 +1,8 @@
-//! The command line: one verb a file, data on stdout, words on stderr.
+//! The command line, with one file per verb. Data goes to stdout and messages to stderr.
 //!
-//! Promises: with `--json` stdout carries JSON and nothing else, also when the command line itself
-//! is wrong; the exit code tells a script what happened (`Failure`); an outcome that is not known
-//! is never reported as "no". Never prints progress to anything but a terminal.
+//! With `--json`, stdout carries only JSON, even for usage errors. The exit code classifies the
+//! result (`Failure`), and an unknown outcome is never reported as a refusal. Progress is drawn
+//! only on a terminal.
 
 mod audit;
 mod bench;
@@ -44,15 +44,15 @@ const EXIT_CODES: &str = "\
 Exit codes:
   0  done
   1  refused (sold out, not found, ...), or a law is broken (audit, bench)
-  2  the command line or a file is wrong
-  3  no node could act, or the outcome is unknown (stderr tells the key to retry with)
-  4  done, and there is something to act on (doctor, recover, status)";
+  2  the command line or a file is invalid
+  3  no node could act, or the outcome is unknown (stderr shows the key to retry with)
+  4  done, but something needs attention (doctor, recover, status)";
 
-/// How long a command that is mostly done at once says nothing to people who wait.
+/// How long a normally quick command waits before it prints a notice.
 const WAIT_NOTICE_AFTER: Duration = Duration::from_millis(1_500);
 
-/// What `--version` says: the version, the commit of a release build made where git knows it, and
-/// the schema versions that this build reads and writes.
+/// Returns the text of `--version`: the package version, the commit of a release build from a git
+/// checkout, and the supported schema versions.
 fn version() -> &'static str {
     static TEXT: LazyLock<String> = LazyLock::new(|| version_of(env!("SOURCE_COMMIT")));
     &TEXT
@@ -76,10 +76,10 @@ struct CommandLine {
     verb: Verb,
 }
 
-/// How to reach a cluster, and how to answer.
+/// The flags that all verbs accept.
 #[derive(Debug, Clone, Args)]
 struct GlobalArgs {
-    /// Base URLs of the nodes, separated by commas; one is enough, more survive its death.
+    /// Base URLs of the nodes, separated by commas. One is enough; more allow failover.
     #[arg(
         long,
         global = true,
@@ -89,13 +89,13 @@ struct GlobalArgs {
         value_name = "URL"
     )]
     url: Vec<String>,
-    /// The tenant; the server's default when absent.
+    /// The tenant. Default: the server's default tenant.
     #[arg(long, global = true, env = "HOLDFAST_TENANT", value_name = "NAME")]
     tenant: Option<String>,
     /// Print JSON on stdout instead of tables.
     #[arg(long, global = true)]
     json: bool,
-    /// How long one operation may take, retries and all, in ms.
+    /// Timeout of one operation, including retries, in ms.
     #[arg(
         long,
         global = true,
@@ -139,16 +139,16 @@ impl GlobalArgs {
 enum Verb {
     /// Run one node.
     Serve(serve::Serve),
-    /// Start a whole cluster on this machine and run a small sale.
+    /// Start a local cluster and run a small sale.
     Demo(demo::Demo),
-    /// Make a cluster of running, empty nodes.
+    /// Create a cluster from running, empty nodes.
     #[command(
         subcommand,
         after_help = "Example:
   holdfast cluster init --nodes http://127.0.0.1:7101,http://127.0.0.1:7102,http://127.0.0.1:7103"
     )]
     Cluster(cluster::ClusterVerb),
-    /// Create, configure, watch and delete items.
+    /// Create, configure, inspect and delete items.
     #[command(
         subcommand,
         after_help = "Examples:
@@ -166,7 +166,7 @@ enum Verb {
   holdfast hold list ticket-1 --state held"
     )]
     Hold(hold::HoldVerb),
-    /// Bring nodes into a running cluster, drain them, take them out.
+    /// Add, drain, replace and remove the nodes of a running cluster.
     #[command(
         subcommand,
         after_help = "Examples:
@@ -175,18 +175,18 @@ enum Verb {
   holdfast node replace 3"
     )]
     Node(node::NodeVerb),
-    /// Who leads and votes in each shard; moves of leadership; checkpoints.
+    /// List shards, transfer leadership and write checkpoints.
     #[command(
         subcommand,
         after_help = "Example:
   holdfast shard list"
     )]
     Shard(shard::ShardVerb),
-    /// Tell how the nodes and shards are.
+    /// Show the health of the nodes and shards.
     Status(status::Status),
-    /// Look at the data directory of a node that does not run, and change nothing in it.
+    /// Inspect a stopped node's data directory without changing it.
     Doctor(doctor::Doctor),
-    /// Make a new cluster of what is left of one that lost its quorum, every item paused.
+    /// Build a new cluster, with every item paused, from the data of one that lost its quorum.
     Recover(recover::Recover),
     /// Check that every unit is accounted for; exits 1 when a law is broken.
     Audit(audit::AuditVerb),
@@ -194,8 +194,7 @@ enum Verb {
     Bench(Box<bench::Bench>),
 }
 
-/// Reads a command line, the program's name first, runs its verb and returns the process's exit
-/// code.
+/// Parses the arguments, starting with the program name, runs the verb and returns the exit code.
 pub fn run(arguments: Vec<OsString>) -> ExitCode {
     match CommandLine::try_parse_from(&arguments) {
         Ok(line) => run_verb(line),
@@ -203,15 +202,15 @@ pub fn run(arguments: Vec<OsString>) -> ExitCode {
     }
 }
 
-/// Tells whether a line that cannot be read asks for JSON.
+/// Returns whether a command line that failed to parse contains `--json`.
 fn wants_json(arguments: &[OsString]) -> bool {
     let mut flags = arguments.iter().take_while(|argument| *argument != "--");
     flags.any(|flag| flag == "--json" || flag.to_string_lossy().starts_with("--json="))
 }
 
-/// Says what is wrong with a command line, or shows the help that it asks for.
+/// Prints a usage error, or the requested help or version.
 fn reject_arguments(error: &clap::Error, is_json: bool) -> ExitCode {
-    // As with every other word of ours: a reader that has gone is no error.
+    // A closed pipe is not an error.
     let _ = error.print();
     if is_json && error.use_stderr() {
         let missing = error.kind() == ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand;
@@ -253,7 +252,7 @@ fn run_verb(line: CommandLine) -> ExitCode {
     }
 }
 
-/// Runs a verb that is mostly done at once, and says so when it is not.
+/// Runs a normally quick verb, and prints a notice on a terminal if it is slow.
 async fn with_wait_notice(
     console: Console,
     verb: impl Future<Output = Result<(), Failure>>,
@@ -264,7 +263,7 @@ async fn with_wait_notice(
         () = runtime::sleep(WAIT_NOTICE_AFTER) => {}
     }
     if is_interactive() {
-        console.message("no answer yet: it is asked again until --timeout-ms has passed");
+        console.message("no response yet: retrying until --timeout-ms has passed");
     }
     verb.await
 }

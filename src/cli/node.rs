@@ -1,7 +1,8 @@
-//! `holdfast node`: the nodes of a running cluster, brought in, drained, and taken out.
+//! `holdfast node`: adds, drains and removes the nodes of a running cluster.
 //!
-//! Each verb begins an operation, which the cluster carries out whoever watches; without
-//! `--no-wait` the verb shows its steps until it is done. Stopping the verb stops nothing.
+//! Each change starts an operation that the cluster runs by itself. Without `--no-wait`, the
+//! command shows its steps until it completes. Interrupting the command does not cancel the
+//! operation.
 
 mod follow;
 
@@ -24,7 +25,7 @@ pub(super) enum NodeVerb {
     #[command(after_help = "Example:
   holdfast node list")]
     List,
-    /// Print a token that lets one new machine in, and show how it comes in.
+    /// Print a join token for one new node, and wait for the node to join.
     #[command(after_help = "Examples:
   holdfast node add                 # prints the command to run on the new machine, then waits
   holdfast node add --learner --no-wait --json
@@ -32,24 +33,24 @@ pub(super) enum NodeVerb {
 On the new, empty machine:
   holdfast serve --config FILE --join URL --token TOKEN")]
     Add {
-        /// Let it follow only, without a vote.
+        /// Add the node as a learner, which replicates but does not vote.
         #[arg(long)]
         learner: bool,
-        /// Let a machine of this region in, and no other.
+        /// Accept only a node in this region.
         #[arg(long, value_name = "NAME")]
         region: Option<String>,
         #[command(flatten)]
         invite: InviteArgs,
     },
-    /// Let a learner vote in every shard, when it has caught up.
+    /// Make a learner a voter in every shard, once it has caught up.
     #[command(after_help = "Example:
   holdfast node promote 4")]
     Promote(NodeArgs),
-    /// Take a voter's vote in every shard; it goes on following.
+    /// Make a voter a learner in every shard.
     #[command(after_help = "Example:
   holdfast node demote 4")]
     Demote(ShrinkArgs),
-    /// Hand a node's leaderships over and give it none, before work on its machine.
+    /// Move all leaderships off a node and keep them off, for maintenance.
     #[command(after_help = "Example:
   holdfast node drain 2")]
     Drain(NodeArgs),
@@ -57,16 +58,16 @@ On the new, empty machine:
     #[command(after_help = "Example:
   holdfast node undrain 2")]
     Undrain(NodeArgs),
-    /// Take a node out of every shard, for good.
+    /// Remove a node from every shard permanently.
     #[command(after_help = "Examples:
   holdfast node remove 4 --dry-run
   holdfast node remove 4")]
     Remove(ShrinkArgs),
-    /// Bring a new machine in for a node that is lost, then take the node out.
+    /// Add a new node, then remove the lost node that it replaces.
     #[command(after_help = "Example:
   holdfast node replace 3           # prints the command to run on the new machine, then waits")]
     Replace {
-        /// The node that goes.
+        /// The id of the node to replace.
         node: u64,
         #[command(flatten)]
         invite: InviteArgs,
@@ -75,38 +76,38 @@ On the new, empty machine:
     #[command(after_help = "Example:
   holdfast node wait 7")]
     Wait {
-        /// The operation.
+        /// The operation's id.
         operation: u64,
         /// How long to wait, in ms.
         #[arg(long, default_value_t = 600_000, value_name = "MS")]
         wait_ms: u64,
     },
-    /// Give up an operation whose machine has not come; its token lets nobody in any more.
+    /// Cancel an operation whose new node has not joined, and revoke its token.
     #[command(after_help = "Example:
   holdfast node cancel 7")]
     Cancel {
-        /// The operation.
+        /// The operation's id.
         operation: u64,
     },
 }
 
-/// How a change is made.
+/// The flags that all membership changes accept.
 #[derive(Debug, Clone, Args)]
 pub(super) struct ChangeOptions {
-    /// Print what would be done, and what is wrong with it, and change nothing.
+    /// Show the planned steps and any problems without changing anything.
     #[arg(long)]
     dry_run: bool,
     /// Return as soon as the operation has begun.
     #[arg(long)]
     no_wait: bool,
-    /// How long to wait until it is done, in ms. It goes on all the same.
+    /// How long to wait for completion, in ms. The operation continues after a timeout.
     #[arg(long, default_value_t = 600_000, value_name = "MS")]
     wait_ms: u64,
 }
 
 #[derive(Debug, Clone, Args)]
 pub(super) struct InviteArgs {
-    /// How long the token lets somebody in, in ms.
+    /// How long the join token is valid, in ms.
     #[arg(long, default_value_t = 3_600_000, value_name = "MS",
         value_parser = clap::value_parser!(u64).range(1_000..=604_800_000))]
     valid_ms: u64,
@@ -116,7 +117,7 @@ pub(super) struct InviteArgs {
 
 #[derive(Debug, Clone, Args)]
 pub(super) struct NodeArgs {
-    /// The node.
+    /// The node's id.
     node: u64,
     #[command(flatten)]
     options: ChangeOptions,
@@ -124,16 +125,16 @@ pub(super) struct NodeArgs {
 
 #[derive(Debug, Clone, Args)]
 pub(super) struct ShrinkArgs {
-    /// The node.
+    /// The node's id.
     node: u64,
-    /// Go on also when fewer than three voters are left, which survive no death.
+    /// Allow fewer than three voters to remain. Such a cluster tolerates no failure.
     #[arg(long)]
     allow_fewer: bool,
     #[command(flatten)]
     options: ChangeOptions,
 }
 
-/// A change as it goes over HTTP.
+/// The HTTP request for a membership change.
 struct ChangeRequest {
     method: Method,
     path: String,
@@ -203,7 +204,7 @@ impl NodeVerb {
 
 async fn begin(client: &Client, change: ChangeRequest, global: &GlobalArgs) -> Result<(), Failure> {
     let (url, console) = (change.url(), global.console());
-    // Before the order: the node that is asked may be the one that goes.
+    // Discover the members first: the change may remove the contacted node.
     let watches = !change.options.dry_run && !change.options.no_wait;
     let watcher = if watches { Some(OperationWatcher::find(global).await?) } else { None };
     let response = match &change.invitation {
@@ -240,19 +241,17 @@ async fn begin(client: &Client, change: ChangeRequest, global: &GlobalArgs) -> R
         ));
     }
     let Some(watcher) = watcher else {
-        // With its token, which is shown only here.
+        // The response includes the token, which cannot be retrieved later.
         console.object(&response);
         return Ok(());
     };
-    console.message(&format!(
-        "operation {operation} has begun; it goes on when this command is stopped"
-    ));
+    console.message(&format!("operation {operation} has begun; it continues if you exit"));
     let (last, within) =
         (response["operation"].clone(), Duration::from_millis(change.options.wait_ms));
     watcher.watch(console, operation, last, within).await
 }
 
-/// Whether a refusal says that a node is drained already, or not drained: nothing is left to do.
+/// Returns whether a drain or undrain was refused because the node is already in that state.
 fn is_already_done(path: &str, problem: &Problem) -> bool {
     let rule = problem.members.get("reason").and_then(Value::as_str);
     match rule {
@@ -262,14 +261,14 @@ fn is_already_done(path: &str, problem: &Problem) -> bool {
     }
 }
 
-/// Sends what makes a token: a second copy would make another, and the first would be lost.
+/// Requests a join token at most once: a retry would create a second token and lose the first.
 async fn invite(client: &Client, url: &str, body: &Value) -> Result<Value, Failure> {
     match client.send_once(Method::POST, url, Some(body), client.deadline()).await {
         Ok(answered) => Ok(answered.body),
         Err(CallError::Unknown { last, .. }) => Err(Failure::Unavailable(format!(
-            "the outcome is unknown: {last}\nIts token, if there is one, is lost: look at \
-             `holdfast node list`, give up an operation that waits for a machine with \
-             `holdfast node cancel ID`, then run this again"
+            "the outcome is unknown: {last}\nAny token is lost. Check `holdfast node list`, \
+             cancel a waiting operation with `holdfast node cancel ID`, then run this command \
+             again"
         ))),
         Err(error) => Err(error.into()),
     }
@@ -302,14 +301,12 @@ async fn list(client: &Client, console: Console) -> Result<(), Failure> {
         console.table(rows(&shown, &columns));
     }
     if is_interactive() && nodes.iter().any(|node| node["answers"] == json!(false)) {
-        console.message(
-            "a node that does not answer and will not come back: `holdfast node replace ID`",
-        );
+        console.message("if a node is lost permanently, run `holdfast node replace ID`");
     }
     Ok(())
 }
 
-/// A node with the schema versions that it reads, in words.
+/// Adds the supported schema range to a node, for the table.
 fn with_schema(node: &Value) -> Value {
     let mut node = node.clone();
     node["schema"] = json!(schema_range(&node["reads_schema"]));
@@ -354,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_asked_for_stands_in_the_query() {
+    fn flags_become_query_parameters() {
         let options = ChangeOptions { dry_run: true, no_wait: false, wait_ms: 1 };
         let change = ChangeRequest { fewer: true, ..ChangeRequest::post("/x".to_owned(), options) };
         assert_eq!(change.url(), "/x?dry_run=true&allow_fewer=true");

@@ -1,6 +1,6 @@
-//! How a verb speaks: data on stdout (JSON or a table), words on stderr.
+//! The output of all verbs: JSON or tables on stdout, messages on stderr.
 //!
-//! Never panics because the reader of a pipe has gone.
+//! A closed pipe never causes a panic.
 
 pub(super) mod advice;
 pub(super) mod format;
@@ -16,13 +16,13 @@ use serde_json::{Value, json};
 
 use super::Failure;
 
-/// Whether this process has put anything on stdout: a failure that comes after data adds nothing.
+/// Whether stdout has been written to. A failure after data adds no second JSON object.
 static HAS_PRINTED: AtomicBool = AtomicBool::new(false);
 
 /// Long cells wrap between words to keep a table this narrow, in columns.
 const WIDTH_MAX: u16 = 118;
 
-/// Members that people look for first, in this order; the others follow as they come.
+/// Fields that tables show first, in this order. Other fields keep their order.
 const FIRST: [&str; 25] = [
     "id",
     "item",
@@ -51,7 +51,7 @@ const FIRST: [&str; 25] = [
     "sale",
 ];
 
-/// Where a verb's answers go and how they look.
+/// Prints data and messages in the selected format.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Console {
     json: bool,
@@ -66,7 +66,7 @@ impl Console {
         self.json
     }
 
-    /// Prints data: the JSON in one line, or the table for people.
+    /// Prints `value` as one line of JSON with `--json`, and the table otherwise.
     pub(super) fn data(self, value: &Value, table: impl FnOnce() -> Table) {
         self.report(value, || width::fit(table(), width::of_terminal()));
     }
@@ -86,26 +86,25 @@ impl Console {
         self.line(&width::fit(table, width::of_terminal()));
     }
 
-    /// Prints data that is a text in both cases.
+    /// Prints text on stdout, in either format.
     pub(super) fn line(self, text: &str) {
         HAS_PRINTED.store(true, Ordering::Relaxed);
-        // A reader that has gone (`| head`) is no error.
+        // A closed pipe (`| head`) is not an error.
         let _ = writeln!(std::io::stdout().lock(), "{text}");
     }
 
-    /// Says something to people.
+    /// Prints a message on stderr.
     pub(super) fn message(self, message: &str) {
         let _ = writeln!(std::io::stderr().lock(), "{message}");
     }
 
-    /// Tells a failure: the words on stderr, and with `--json`, when no data was printed, one
-    /// object on stdout: `error`, `exit_code`, and `problem` when the cluster refused.
+    /// Reports a failure on stderr and, with `--json`, on stdout.
     pub(super) fn failure(self, failure: &Failure) {
         self.message(&format!("holdfast: {failure}"));
         self.failure_json(failure);
     }
 
-    /// The part of a failure that is for programs.
+    /// With `--json`, prints a failure on stdout unless data was already printed.
     pub(super) fn failure_json(self, failure: &Failure) {
         if self.json && !HAS_PRINTED.load(Ordering::Relaxed) {
             self.line(&as_json(failure).to_string());
@@ -113,7 +112,7 @@ impl Console {
     }
 }
 
-/// A failure for programs.
+/// Returns a failure as JSON: `error`, `exit_code`, and `problem` if the cluster refused.
 fn as_json(failure: &Failure) -> Value {
     let mut value = json!({ "error": failure.to_string(), "exit_code": failure.exit_code() });
     if let Failure::Refused(problem) = failure {
@@ -122,7 +121,7 @@ fn as_json(failure: &Failure) -> Value {
     value
 }
 
-/// Whether people watch stderr, so that progress may be drawn there.
+/// Returns whether stderr is a terminal.
 pub(super) fn is_interactive() -> bool {
     std::io::stderr().is_terminal()
 }
@@ -140,7 +139,7 @@ pub(super) fn escape_controls(text: &str) -> String {
     shown
 }
 
-/// Makes an empty table of the house style.
+/// Creates an empty table in the common style.
 pub(super) fn table(header: &[&str]) -> Table {
     let mut table = Table::new();
     table.load_style(presets::UTF8_BORDERS_ONLY);
@@ -157,8 +156,8 @@ pub(super) fn schema_range(reads: &Value) -> String {
     range.map(|(oldest, newest)| format!("{oldest}-{newest}")).unwrap_or_default()
 }
 
-/// Shows one object as two columns, nested members as `outer.inner`, objects in lists as
-/// `outer.0.inner`; what people look for stands first.
+/// Tabulates an object as names and values. Nested fields appear as `outer.inner`, and fields of
+/// objects in lists as `outer.0.inner`.
 pub(super) fn members(value: &Value) -> Table {
     let mut table = table(&[]);
     rows_of(&mut table, "", value);
@@ -184,7 +183,7 @@ fn rows_of(table: &mut Table, prefix: &str, value: &Value) {
     }
 }
 
-/// Shows a list of objects, one a row, with these columns (`outer.inner` reaches into members).
+/// Tabulates objects, one per row. A column named `outer.inner` selects a nested field.
 pub(super) fn rows(list: &[Value], columns: &[&str]) -> Table {
     let mut table = table(columns);
     for row in list {
@@ -196,7 +195,7 @@ pub(super) fn rows(list: &[Value], columns: &[&str]) -> Table {
     table
 }
 
-/// Returns the list in `value`: itself, or its first member that is a list.
+/// Returns `value` if it is a list, or else its first field that is a list.
 pub(super) fn list_in(value: &Value) -> &[Value] {
     let inner = value.as_array().or_else(|| value.as_object()?.values().find_map(Value::as_array));
     inner.map(Vec::as_slice).unwrap_or_default()
@@ -225,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn what_people_look_for_stands_first_and_nothing_is_wider_than_the_bound() {
+    fn key_fields_come_first_and_width_is_bounded() {
         let hold = json!({"buyer": "ann", "expires_at": "t", "id": "h1", "item": "x",
             "long": "w ".repeat(200), "list": [{"held": 1}, {"held": 2}]});
         let text = members(&hold).to_string();

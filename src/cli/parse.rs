@@ -17,12 +17,12 @@ fn units_from(least: u64, text: &str) -> Result<u64, String> {
     units.ok_or_else(|| format!("must be a whole number from {least} to {QUANTITY_MAX}"))
 }
 
-/// A lifetime on the command line, in ms. The server knows its bounds.
+/// Parses a lifetime in ms. The server checks its bounds.
 pub(super) fn whole_ms(text: &str) -> Result<u64, String> {
     text.parse().map_err(|_| "must be whole milliseconds, like 5000".to_owned())
 }
 
-/// `name=value`.
+/// Parses `name=value`.
 pub(super) fn pair(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((name, value)) if !name.is_empty() => Ok((name.to_owned(), value.to_owned())),

@@ -1,4 +1,4 @@
-//! `holdfast recover`: the way back from a lost quorum, offline and explicit.
+//! `holdfast recover`: builds a new cluster offline after the loss of a quorum.
 
 mod survey;
 
@@ -21,41 +21,40 @@ use crate::offline::recover::{
   holdfast recover /var/lib/holdfast
   holdfast recover /mnt/n1 /mnt/n3 --to /var/lib/holdfast-new --accept-loss
 
-Only when a majority of the nodes is lost for good: a minority cannot know what was acknowledged
-without it. Stop every node that is left first, and never start one of the old cluster again.
-Without --to it says what is left and writes nothing. With it, a new cluster of one node is written,
-every item paused: start it, audit it, and resume item by item.
+Use this only if a majority of the nodes is lost permanently: a minority may lack acknowledged
+writes. Stop all surviving nodes first, and never start a node of the old cluster again.
+Without --to, the command only reports the surviving data. With --to, it writes a new one-node
+cluster with every item paused: start it, audit it, and resume the items one by one.
 
-It first asks every address that the directories know, and refuses while the old cluster has or can
-form a majority. Nodes that are only cut off look the same as nodes that are gone: check yourself.
+The command first queries every address that the directories list, and refuses if the old cluster
+has or can form a majority. It cannot distinguish a partitioned node from a lost one: you must.
 
-Name all directories that are left. When they are a majority, it says so: start those nodes instead.
-It is done once: directories that were given up for a new cluster are refused from then on.")]
+Pass all surviving directories. If they are a majority, start those nodes instead.
+Recovery marks the directories and refuses to use them a second time.")]
 pub(super) struct Recover {
-    /// The data directories that are left, of one cluster; the first gives the addresses.
+    /// The surviving data directories of one cluster. The first supplies the addresses.
     #[arg(required = true, value_name = "DIR")]
     dirs: Vec<PathBuf>,
-    /// The data directory of the new cluster's node; must not be there, or be empty.
+    /// Data directory for the new cluster's node. It must be absent or empty.
     #[arg(long, value_name = "NEW_DIR", requires = "accept_loss")]
     to: Option<PathBuf>,
-    /// Say that what is not in these directories may be lost.
+    /// Accept the loss of any data that is not in these directories.
     #[arg(long)]
     accept_loss: bool,
-    /// Do not ask whether the other nodes are gone. Without a terminal, or with --json, it never
-    /// asks.
+    /// Skip the prompt about the other nodes. There is none without a terminal or with --json.
     #[arg(long, short, requires = "to")]
     yes: bool,
-    /// Also take logs that are damaged, up to the damage: what was written behind it is lost.
+    /// Accept damaged logs up to the damage. Later entries are lost.
     #[arg(long)]
     damaged_log: bool,
-    /// Make another new cluster of directories that were given up for one before. Only when that
-    /// one is gone for good: two of them sell the same stock twice.
+    /// Reuse directories that were already recovered. Do this only if the earlier recovered cluster
+    /// is gone permanently: two clusters would sell the same stock twice.
     #[arg(long, requires = "to")]
     again: bool,
-    /// Make a new cluster although a majority of the old one is here and could just be started.
+    /// Recover even if these directories are a majority that could simply be restarted.
     #[arg(long, requires = "to")]
     despite_majority: bool,
-    /// Where page databases are copied to, one at a time, to be read.
+    /// Directory for temporary copies of the page databases, one at a time.
     #[arg(long, value_name = "DIR")]
     scratch: Option<PathBuf>,
 }
@@ -122,32 +121,31 @@ impl Recover {
     }
 }
 
-/// What to do after a look at what is left.
+/// Returns the advice that ends a run without `--to`.
 fn next_step(left: &RecoveryPlan) -> &'static str {
     if !left.given_up.is_empty() {
-        "Start the cluster that was made before, if it is there"
+        "Start the previously recovered cluster, if it still exists"
     } else if left.voters.is_majority {
-        "Start the nodes that are here, as they are"
+        "Start these nodes unchanged"
     } else {
-        "If that is so: the same command with --to NEW_DIR --accept-loss"
+        "To proceed, repeat the command with --to NEW_DIR --accept-loss"
     }
 }
 
-/// Says that nothing is lost.
+/// Explains that a surviving majority needs no recovery.
 fn majority(voters: &Voters) -> String {
     let (here, all) = (voters.sound.len(), voters.all.len());
     if all == 1 {
-        return "The only node of this cluster is here with its log whole: just start it, nothing \
-                is lost."
+        return "The cluster's only node is here with an intact log: start it, nothing is lost."
             .to_owned();
     }
     format!(
-        "{here} of {all} nodes are here with whole logs, which is a majority: just start them, \
-         nothing is lost. For a machine that is gone: `holdfast node replace ID`, once they run."
+        "{here} of {all} nodes are here with intact logs, which is a majority: start them, \
+         nothing is lost. Then run `holdfast node replace ID` for each lost machine."
     )
 }
 
-/// What is left and what may be missing, for people. What makes the rest needless comes first.
+/// Describes the surviving data and the possible loss. Reasons not to recover come first.
 fn summary(left: &RecoveryPlan, despite_majority: bool) -> String {
     let mut lines: Vec<_> = left.given_up.iter().map(|one| format!("{}.", one.words())).collect();
     if left.voters.is_majority {
@@ -176,10 +174,9 @@ fn summary(left: &RecoveryPlan, despite_majority: bool) -> String {
         return lines.join("\n");
     }
     lines.push(format!(
-        "What may be missing: whatever the nodes that are not here acknowledged behind these \
-         indexes: holds, confirmations, releases, returns and changes of items later than those \
-         stamps. What is here counts as done, also what nobody was told of.\n{} items will be \
-         paused.",
+        "Anything that the missing nodes acknowledged after these indexes and stamps may be lost: \
+         holds, confirmations, releases, returns and item changes. Every entry found here counts \
+         as committed, even if it was never acknowledged.\n{} items will be paused.",
         left.paused
     ));
     if !left.doubts.is_empty() {

@@ -8,34 +8,32 @@ use super::Failure;
 use super::output::list_in;
 use crate::client::{Client, path_segment};
 
-/// Does what acts once under `key`. Ctrl-C ends the wait, not what is under way: run again without
-/// the key, the same line would act a second time.
+/// Awaits a write with an idempotency key. Ctrl-C cannot cancel the write, so the failure names the
+/// key: a rerun without it would act twice.
 pub(super) async fn with_key<T>(key: &str, work: impl Future<Output = T>) -> Result<T, Failure> {
     unless_interrupted(work).await.ok_or_else(|| Failure::unknown(key, "interrupted"))
 }
 
-/// Does what may be asked for twice without a key.
+/// Awaits a write that is safe to repeat without a key.
 pub(super) async fn repeatable<T>(work: impl Future<Output = T>) -> Result<T, Failure> {
     unless_interrupted(work).await.ok_or_else(|| {
         Failure::Unavailable(
-            "interrupted: it may still take effect. Run the same command again to see it done: \
-             that does nothing twice"
-                .to_owned(),
+            "interrupted: it may still take effect. The command is safe to repeat".to_owned(),
         )
     })
 }
 
-/// Does something that Ctrl-C does not undo; `None` when it came first.
+/// Awaits `work`. Returns `None` if Ctrl-C arrives first.
 async fn unless_interrupted<T>(work: impl Future<Output = T>) -> Option<T> {
     tokio::select! {
-        // Listened for before anything is sent.
+        // Install the signal handler before anything is sent.
         biased;
         Ok(()) = tokio::signal::ctrl_c() => None,
         done = work => Some(done),
     }
 }
 
-/// Sends a change that may be repeated without a key: it says how things are to be.
+/// Sends an idempotent change that needs no key.
 pub(super) async fn send(
     client: &Client,
     method: Method,
@@ -52,7 +50,7 @@ pub(super) fn item_path(item: &str, tail: &str) -> String {
 /// The idempotency key.
 #[derive(Debug, Args)]
 pub(super) struct KeyArg {
-    /// The idempotency key: the same key never acts twice. Made when absent.
+    /// Idempotency key: the same key never acts twice. Default: a new key.
     #[arg(long)]
     pub(super) key: Option<String>,
 }
@@ -102,7 +100,7 @@ pub(super) async fn create_trial_item(
     Ok(made.commit.as_deref().and_then(leader_of_commit))
 }
 
-/// Reads the leading node of `shard:term.node:index`.
+/// Parses the leader's id from a commit position, `shard:term.node:index`.
 pub(super) fn leader_of_commit(commit: &str) -> Option<usize> {
     let leadership = commit.split(':').nth(1)?;
     leadership.split_once('.')?.1.parse().ok()

@@ -1,4 +1,4 @@
-//! `holdfast serve`: runs one node until it is told to stop.
+//! `holdfast serve`: runs one node until a signal stops it.
 
 mod allocator;
 
@@ -20,7 +20,7 @@ use crate::node::Node;
 
 /// The longest `--stop-delay-ms`: ten minutes, as for `http.drain_ms`.
 const STOP_DELAY_MS_MAX: u64 = 600_000;
-/// The only reason to stop that is delayed: supervisors send it, people press Ctrl-C.
+/// The only stop reason that `--stop-delay-ms` applies to: supervisors send it.
 const SIGTERM: &str = "SIGTERM";
 
 #[derive(Debug, Args)]
@@ -30,22 +30,22 @@ const SIGTERM: &str = "SIGTERM";
 
   holdfast serve --config n4.toml --join http://127.0.0.1:7101 --token hfj-...
 
-A new node is empty until `holdfast cluster init` makes it part of a cluster, or --join brings it
-into one that runs (`holdfast node add` prints the token).
-SIGTERM and Ctrl-C hand leadership over and answer what is under way, then stop.
-A second one stops at once, with exit code 130.
+A new node is empty until `holdfast cluster init` creates a cluster with it, or --join adds it to a
+running cluster (`holdfast node add` prints the token).
+On SIGTERM or Ctrl-C the node transfers leadership, finishes pending requests and stops.
+A second signal stops it immediately, with exit code 130.
 A node whose log or replica fails exits with code 3: run it under a supervisor that restarts it.")]
 pub(super) struct Serve {
-    /// The TOML file; defaults and the environment alone when absent.
+    /// The TOML configuration file. Without it, only defaults and the environment apply.
     #[arg(long, value_name = "FILE", env = "HOLDFAST_CONFIG")]
     config: Option<PathBuf>,
-    /// Sets one key above file and environment; may be given often.
+    /// Set a configuration key, overriding the file and the environment (repeatable).
     #[arg(long, value_name = "KEY=VALUE", value_parser = pair)]
     set: Vec<(String, String)>,
-    /// Join the cluster that answers at one of these URLs, as a new node, when this one is empty.
+    /// If this node is empty, join the cluster at one of these URLs.
     #[arg(long, value_name = "URL", value_delimiter = ',', requires = "token")]
     join: Vec<String>,
-    /// The token that `holdfast node add` printed; it lets one machine in, once.
+    /// The single-use join token from `holdfast node add`.
     #[arg(
         long,
         value_name = "TOKEN",
@@ -54,12 +54,12 @@ pub(super) struct Serve {
         requires = "join"
     )]
     token: Option<String>,
-    /// After SIGTERM, go on serving for so many ms (at most 600000) while /readyz answers 503, so
-    /// that load balancers take the node out before its port closes.
+    /// After SIGTERM, keep serving for this many ms (at most 600000) while /readyz returns 503, so
+    /// that load balancers remove the node before its port closes.
     #[arg(long, value_name = "MS", env = "HOLDFAST_STOP_DELAY_MS", default_value_t = 0,
         value_parser = clap::value_parser!(u64).range(..=STOP_DELAY_MS_MAX))]
     stop_delay_ms: u64,
-    /// Also stop when stdin ends: a node that `demo` or `bench` started dies with its parent.
+    /// Also stop when stdin closes, so that a node of `demo` or `bench` exits with its parent.
     #[arg(long, hide = true)]
     stop_with_stdin: bool,
 }
@@ -76,7 +76,7 @@ impl Serve {
     }
 }
 
-/// Sends the node's words to stderr, as much and in the format that the configuration says.
+/// Sends log output to stderr, with the configured level and format.
 fn init_logging(config: &Config) -> Result<(), Failure> {
     let level = match config.log_output.level {
         LogLevel::Error => LevelFilter::ERROR,
@@ -91,21 +91,20 @@ fn init_logging(config: &Config) -> Result<(), Failure> {
         LogFormat::Text => registry.with(layer.with_ansi(is_interactive())).try_init(),
         LogFormat::Json => registry.with(layer.json()).try_init(),
     };
-    begun.map_err(|e| Failure::Usage(format!("cannot write a log: {e}")))
+    begun.map_err(|e| Failure::Usage(format!("cannot set up logging: {e}")))
 }
 
-/// openraft tells the whole of its state at every step, and of a peer that is down at every
-/// attempt, in hundreds of lines a second: it is heard only when it fails, or when somebody looks
-/// for a fault.
+/// Limits openraft to errors unless the level is debug or trace. It logs every state change and
+/// every attempt to reach a dead peer: hundreds of lines per second.
 fn log_filter(level: LevelFilter) -> Targets {
     let of_openraft = if level > LevelFilter::INFO { level } else { level.min(LevelFilter::ERROR) };
     Targets::new().with_default(level).with_target("openraft", of_openraft)
 }
 
-/// What the process exits with when it is told twice: it did not wait for what was under way.
+/// The exit code after a second signal, which skips the graceful shutdown.
 const FORCED_EXIT_CODE: i32 = 130;
 
-/// Runs a node until it is told to stop, or until it can do nothing any more.
+/// Runs a node until it receives a stop signal or fails.
 fn run_node(
     mut config: Config,
     join: Option<(Vec<String>, String)>,
@@ -116,7 +115,7 @@ fn run_node(
         if let Some(confession) = crate::planted::confession() {
             eprintln!("{confession}");
         }
-        // Whoever starts it elsewhere by mistake reads where it looked.
+        // An absolute path in the log reveals a start in the wrong working directory.
         config.node.data_dir = std::path::absolute(&config.node.data_dir)?;
         let (version, data_dir) = (super::version(), config.node.data_dir.display());
         tracing::info!("holdfast {version}, data in {data_dir}");
@@ -125,14 +124,14 @@ fn run_node(
         let node = tokio::select! {
             started = &mut starting => started.map_err(|e| Failure::Unavailable(e.to_string()))?,
             why = signals.next(false) => {
-                // A start may be cut at any point. Exiting here keeps the directory locked for as
-                // long as any thread writes to it.
+                // Startup is safe to interrupt. Exiting here keeps the directory locked for as long
+                // as any thread writes to it.
                 tracing::info!(why, "stopped while loading");
                 std::process::exit(0);
             }
         };
         let office = std::sync::Arc::clone(node.office());
-        // Ends only when it failed: a node that has joined goes on.
+        // This future completes only if joining fails.
         let refused = async move {
             if let Some((urls, token)) = join
                 && let Err(why) = office.join(&urls, &token).await
@@ -148,7 +147,7 @@ fn run_node(
         };
         match &why {
             Ok(why) => tracing::info!(why, "stopping"),
-            Err(why) => tracing::error!(why, "stopping: this node can do nothing any more"),
+            Err(why) => tracing::error!(why, "stopping: the node has failed"),
         }
         let delay = if why == Ok(SIGTERM) { stop_delay } else { Duration::ZERO };
         tokio::select! {
@@ -167,7 +166,7 @@ fn run_node(
 async fn stop_after(delay: Duration, node: Node) {
     if !delay.is_zero() {
         node.announce_shutdown();
-        tracing::info!(?delay, "serving on while balancers take this node out");
+        tracing::info!(?delay, "still serving while load balancers remove this node");
         if let Ok(end) = crate::runtime::timeout(delay, node.failed()).await {
             tracing::error!(why = end.why, "the node failed while it was stopping");
         }
@@ -175,18 +174,18 @@ async fn stop_after(delay: Duration, node: Node) {
     node.shutdown().await;
 }
 
-/// What tells this process to stop. A signal that comes between two looks is not lost.
+/// The signals that stop the process. A signal that arrives between two waits is kept.
 struct StopSignals {
     terminate: Signal,
     interrupt: Signal,
 }
 
 impl StopSignals {
-    /// Listens for signals from now on.
+    /// Installs the signal handlers.
     ///
     /// # Errors
     ///
-    /// [`Failure::Unavailable`] when they cannot be listened for.
+    /// [`Failure::Unavailable`] if a handler cannot be installed.
     fn listen() -> Result<StopSignals, Failure> {
         let listen = |kind| {
             let failed = |e| Failure::Unavailable(format!("cannot listen for signals: {e}"));
@@ -196,7 +195,7 @@ impl StopSignals {
         Ok(StopSignals { terminate: listen(terminate)?, interrupt: listen(interrupt)? })
     }
 
-    /// Waits for SIGTERM, Ctrl-C or, when asked for, the end of stdin, and tells which came.
+    /// Waits for SIGTERM, Ctrl-C or, optionally, the end of stdin. Returns the cause.
     async fn next(&mut self, with_stdin: bool) -> &'static str {
         tokio::select! {
             _ = self.terminate.recv() => SIGTERM,
@@ -206,21 +205,21 @@ impl StopSignals {
     }
 }
 
-/// Waits for SIGTERM or Ctrl-C and tells which came.
+/// Waits for SIGTERM or Ctrl-C. Returns the cause.
 ///
 /// # Errors
 ///
-/// [`Failure::Unavailable`] when the signals cannot be listened for.
+/// [`Failure::Unavailable`] if a handler cannot be installed.
 pub(super) async fn stop_signal() -> Result<&'static str, Failure> {
     Ok(StopSignals::listen()?.next(false).await)
 }
 
-/// Waits on a thread of its own, which may stay blocked for as long as the process lives.
+/// Waits for stdin to close. The reading thread may block until the process exits.
 async fn end_of_stdin() {
     let (ended, receiver) = tokio::sync::oneshot::channel();
     std::thread::spawn(move || {
         let mut sink = std::io::sink();
-        // An error of stdin ends it just as well.
+        // A read error counts as the end of input.
         let _ = std::io::copy(&mut std::io::stdin().lock(), &mut sink);
         let _ = ended.send(());
     });
@@ -232,7 +231,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn openraft_is_heard_when_something_is_wrong_or_when_a_fault_is_looked_for() {
+    fn openraft_logs_only_errors_unless_debugging() {
         let enabled = |level, of| log_filter(level).would_enable("openraft::engine", &of);
         assert!(!enabled(LevelFilter::INFO, tracing::Level::INFO));
         assert!(!enabled(LevelFilter::INFO, tracing::Level::WARN));

@@ -1,4 +1,4 @@
-//! `holdfast shard`: who leads and votes in each shard, moves of leadership, checkpoints.
+//! `holdfast shard`: lists shards, transfers leadership and writes checkpoints.
 
 use clap::Subcommand;
 use http::Method;
@@ -14,27 +14,27 @@ pub(super) enum ShardVerb {
     #[command(after_help = "Example:
   holdfast shard list")]
     List,
-    /// Move a shard's leadership to a voter that can win.
+    /// Transfer a shard's leadership to an up-to-date voter.
     #[command(after_help = "Examples:
   holdfast shard transfer 0 --to 2
-  holdfast shard transfer 0          # to whoever can win")]
+  holdfast shard transfer 0          # to any eligible voter")]
     Transfer {
-        /// The shard.
+        /// The shard's number.
         shard: u16,
-        /// The node; whoever can win when absent.
+        /// The new leader. Default: any eligible voter.
         #[arg(long, value_name = "NODE")]
         to: Option<u64>,
-        /// Print what would be done, and change nothing.
+        /// Show the planned action without changing anything.
         #[arg(long)]
         dry_run: bool,
     },
-    /// Make a checkpoint of a shard on the node that leads it, and purge its log.
+    /// Write a checkpoint on a shard's leader and purge its log.
     #[command(after_help = "Example:
   holdfast shard checkpoint 0")]
     Checkpoint {
-        /// The shard.
+        /// The shard's number.
         shard: u16,
-        /// Print what would be done, and change nothing.
+        /// Show the planned action without changing anything.
         #[arg(long)]
         dry_run: bool,
     },

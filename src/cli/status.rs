@@ -1,10 +1,8 @@
-//! `holdfast status`: how the nodes and shards are, on one screen, and what to do about what is
-//! wrong.
+//! `holdfast status`: shows the health of nodes and shards, with a remedy for each problem.
 //!
-//! It asks one node who is there, and then every other node for its own view: disks and clocks are
-//! known to their own node only, and lag to the leaders. What is wrong is looked at twice: nodes
-//! tell each other how they are once a second, so that one which has just come back is still
-//! missed.
+//! The command gets the member list from one node, then fetches every member's view: only a node
+//! knows its own disk and clock, and only leaders know the lag. A second poll confirms problems,
+//! because nodes exchange reports once per second and may still miss a node that just returned.
 
 pub(super) mod discovery;
 mod poll;
@@ -35,10 +33,11 @@ use strays::address_of;
   holdfast status --data-dir /var/lib/holdfast
   watch -n 2 holdfast status
 
-Exits 3 when a shard has no leader or is paused, and when no node of --url serves; 4 when all
-serve and there is something to act on. `DOWN` is a node that does not answer this command, `STALE`
-one that has lost touch with leaders, `EMPTY` one that has lost its data, `OTHER` one of another
-cluster.")]
+Exits 3 if a shard has no leader or is paused, or if no node of --url is serving.
+Exits 4 if all shards are serving but something needs attention.
+
+Node states: DOWN does not respond to this command, STALE has lost contact with leaders, EMPTY has
+lost its data, OTHER belongs to another cluster.")]
 pub(super) struct Status {
     /// Ask the members that this data directory lists, instead of --url. Its node may be down.
     #[arg(long, value_name = "DIR")]
@@ -48,9 +47,9 @@ pub(super) struct Status {
 /// How long each other node may take to return its view.
 const VIEW_TIMEOUT_MS: u64 = 1_500;
 const VIEW_TIMEOUT: Duration = Duration::from_millis(VIEW_TIMEOUT_MS);
-/// When it looks again at what is wrong: all nodes have heard of each other since.
+/// The delay before the second poll: long enough for all nodes to exchange reports.
 const SECOND_POLL_DELAY: Duration = Duration::from_millis(1_200);
-/// Columns of a bar.
+/// The width of a bar, in columns.
 const BAR_WIDTH: usize = 8;
 
 impl Status {
@@ -80,7 +79,7 @@ impl Status {
         }
         if from_other_member {
             let asked = listed(global.url.iter().map(|url| address_of(url)));
-            let message = format!("{asked} does not serve: the above is from other members");
+            let message = format!("{asked} is not serving: the above is from other members");
             return Err(Failure::Unavailable(message));
         }
         let outage = unavailable_shards(&cluster);
@@ -94,14 +93,14 @@ impl Status {
         }
         match troubles.len() {
             0 => Ok(()),
-            1 => Err(Failure::Attention("one thing to act on".to_owned())),
-            more => Err(Failure::Attention(format!("{more} things to act on"))),
+            1 => Err(Failure::Attention("one problem needs attention".to_owned())),
+            more => Err(Failure::Attention(format!("{more} problems need attention"))),
         }
     }
 }
 
-/// What is wrong by the word of all nodes, each thing once, the worst first. A node that does not
-/// answer this command is told of as well, unless another one tells of it already.
+/// Merges the troubles of all nodes, without duplicates and worst first. Adds one for each member
+/// that does not respond.
 fn all_troubles(cluster: &Value, views: &[Value]) -> Vec<Value> {
     let (mut found, mut down) = (strays::troubles(cluster), Vec::new());
     for node in cluster.list("nodes").iter().filter(|node| view_of(views, node).is_none()) {
@@ -120,7 +119,7 @@ fn all_troubles(cluster: &Value, views: &[Value]) -> Vec<Value> {
     found.extend(views.iter().filter(|view| is_stale(cluster, view)).map(stale_trouble));
     found.extend(differing_settings(views));
     let reported = views.iter().flat_map(|view| {
-        // A stale node takes its own isolation for the cluster's loss of quorum.
+        // A stale node mistakes its own isolation for a loss of quorum.
         let is_mistaken = move |one: &&Value| {
             let what = one.text("what");
             is_stale(cluster, view)
@@ -129,7 +128,7 @@ fn all_troubles(cluster: &Value, views: &[Value]) -> Vec<Value> {
         view.list("troubles").iter().filter(move |one| !is_mistaken(one))
     });
     for one in reported {
-        // "node 2 (…) does not answer node 1" of a node that answers nobody.
+        // Skip "node 2 (…) does not answer node 1" if node 2 is already reported as down.
         let is_implied = down.iter().any(|known| one.text("what").starts_with(known.as_str()));
         if !is_implied && !found.iter().any(|known| known["what"] == one["what"]) {
             found.push(one.clone());
@@ -139,10 +138,10 @@ fn all_troubles(cluster: &Value, views: &[Value]) -> Vec<Value> {
     found
 }
 
-/// Tells of nodes that do not have the others' configuration where all must have the same.
+/// Reports settings that must be equal on all nodes but differ.
 fn differing_settings(views: &[Value]) -> Option<Value> {
     let settings = |view: &Value| -> BTreeMap<String, Value> {
-        // A node of an older version tells no timers.
+        // Older versions do not report their timers.
         let timers = view["timers"].as_object().into_iter().flatten();
         let mut all: BTreeMap<_, _> =
             timers.map(|(name, ms)| (format!("raft.{name}"), ms.clone())).collect_tree();
@@ -186,19 +185,19 @@ fn show(console: Console, cluster: &Value, views: &[Value], troubles: &[Value]) 
         console.line(&trouble(mark, one.text("what"), one.text("why"), one.text("act")));
     }
     if troubles.is_empty() && cluster.has("cluster_id") {
-        console.line("all serve; nothing to act on");
+        console.line("all nodes are serving; nothing to act on");
     }
 }
 
-/// What a node without a cluster is, and which it is.
+/// Describes a node that belongs to no cluster, and the next step.
 fn uninitialised(cluster: &Value) -> String {
     let names = [cluster.text("name"), cluster.text("http_addr")];
     let named = names.into_iter().filter(|name| !name.is_empty()).collect::<Vec<_>>().join(", at ");
     format!(
-        "the node {named} belongs to no cluster: make one with `holdfast cluster init --nodes \
-         URL,URL,URL`. If it was wiped and its cluster goes on, found no second one: name a node \
-         of that cluster in --url too, and this command tells the `holdfast node replace ID` that \
-         brings it back"
+        "the node {named} belongs to no cluster: create one with `holdfast cluster init --nodes \
+         URL,URL,URL`. If the node was wiped and its cluster still runs, do not create a second \
+         one: add a member to --url, and this command prints the `holdfast node replace ID` that \
+         restores it"
     )
 }
 
@@ -219,8 +218,8 @@ fn head(cluster: &Value, views: &[Value]) -> String {
     )
 }
 
-/// How many more nodes may fail until some shard grants nothing: it needs a majority whose logs
-/// take entries, and of those one with room on its disk to lead.
+/// Returns how many more nodes may fail while every shard still grants. A shard needs a majority
+/// with writable logs, including one node with enough disk space to lead.
 fn may_fail(cluster: &Value, views: &[Value]) -> usize {
     let writes = |view: &&Value| {
         let is_blocked = view["disk"].has("log_failed") || view["disk"].has("waits_for_room_ms");
@@ -236,13 +235,13 @@ fn may_fail(cluster: &Value, views: &[Value]) -> usize {
     cluster.list("shards").iter().map(more).min().unwrap_or_default()
 }
 
-/// The view that a node has of itself.
+/// Finds a member's own view.
 fn view_of<'a>(views: &'a [Value], node: &Value) -> Option<&'a Value> {
     let id = node["id"].as_u64()?;
     views.iter().find(|view| view["node"].as_u64() == Some(id))
 }
 
-/// The node of no cluster, or of another one, that answers where a member should.
+/// Finds the empty or foreign node that responds at a member's address.
 fn stray_at<'a>(cluster: &'a Value, node: &Value) -> Option<&'a Value> {
     let id = node["id"].as_u64()?;
     cluster.list("strays").iter().find(|stray| stray["in_place_of"].as_u64() == Some(id))
@@ -296,7 +295,7 @@ fn nodes(cluster: &Value, views: &[Value]) -> Table {
     rows
 }
 
-/// A node's clock against that of the node that was asked.
+/// Formats a node's clock offset from the node whose view is shown.
 fn clock(cluster: &Value, node: &Value) -> String {
     let bound = cluster.pointer("/clock/offset_ms_max").and_then(Value::as_u64).unwrap_or(2_000);
     match node["clock_offset_ms"].as_i64() {
@@ -305,7 +304,7 @@ fn clock(cluster: &Value, node: &Value) -> String {
     }
 }
 
-/// How much of a node's disk is taken, and what is left.
+/// Formats a disk's usage and free space.
 fn free(disk: &Value) -> String {
     let of = |name: &str| disk[name].as_u64();
     let (Some(free), Some(total)) = (of("free_bytes"), of("total_bytes")) else {
@@ -319,7 +318,7 @@ fn free(disk: &Value) -> String {
     format!("{} {}{word}", bar(total.saturating_sub(free), total, BAR_WIDTH), size(free))
 }
 
-/// How long a sync of a node's log takes, or what stands in its way.
+/// Formats the log's median sync time, or its stall or failure.
 fn sync(disk: &Value) -> String {
     if disk.has("log_failed") {
         return "FAILED".to_owned();
@@ -339,7 +338,7 @@ fn shards(cluster: &Value, views: &[Value]) -> Table {
     for shard in cluster.list("shards") {
         let id = shard["shard"].as_u64();
         let leader = shard["leader"].as_u64();
-        // The leader's own word on its quorum, when it answers.
+        // Prefer the leader's own view of its quorum.
         let seen = views
             .iter()
             .find(|view| leader.is_some() && view["node"].as_u64() == leader)
@@ -361,7 +360,7 @@ fn shards(cluster: &Value, views: &[Value]) -> Table {
     rows
 }
 
-/// The node that is meant to lead a shard, marked when another does.
+/// Formats a shard's preferred leader, with a mark if it is not leading.
 fn preferred(leader: Option<u64>, preferred: Option<u64>) -> String {
     match preferred {
         Some(node) if leader == Some(node) => node.to_string(),
@@ -370,7 +369,7 @@ fn preferred(leader: Option<u64>, preferred: Option<u64>) -> String {
     }
 }
 
-/// What is wrong with a shard that grants nothing now.
+/// Returns the reason why a shard cannot grant, if any.
 fn outage(shard: &Value) -> Option<String> {
     if !shard.has("leader") {
         Some("has no leader".to_owned())
@@ -382,7 +381,7 @@ fn outage(shard: &Value) -> Option<String> {
     }
 }
 
-/// The shards that grant nothing now, with what is wrong.
+/// Describes each shard that cannot grant.
 pub(super) fn unavailable_shards(cluster: &Value) -> Vec<String> {
     let message = |shard: &Value| Some(format!("shard {} {}", shard["shard"], outage(shard)?));
     cluster.list("shards").iter().filter_map(message).collect()
@@ -418,7 +417,7 @@ mod tests {
     }
 
     #[test]
-    fn node_that_was_removed_or_is_empty_tells_less_than_another_that_was_named() {
+    fn removed_or_empty_node_takes_no_part() {
         let serving = json!({"cluster_id": "cb63", "stopped": null});
         let removed = json!({"cluster_id": "cb63", "stopped": "node 4 was removed"});
         let empty = json!({"cluster_id": null, "stopped": null});
@@ -426,7 +425,7 @@ mod tests {
     }
 
     #[test]
-    fn a_shard_without_a_leader_or_paused_is_ill() {
+    fn leaderless_or_paused_shard_is_unavailable() {
         assert_eq!(
             unavailable_shards(&cluster()),
             ["shard 1 has no leader", "shard 2 is paused (quorum-lost)"]
@@ -498,7 +497,7 @@ mod tests {
     }
 
     #[test]
-    fn who_leads_a_shard_stands_beside_who_is_meant_to() {
+    fn preferred_leader_is_shown_beside_the_leader() {
         let mut view = cluster();
         for (at, node) in [1, 1, 1].into_iter().enumerate() {
             view["shards"][at]["preferred"] = json!(node);
@@ -513,7 +512,7 @@ mod tests {
     }
 
     #[test]
-    fn what_several_nodes_tell_is_told_once_and_the_worst_first() {
+    fn troubles_are_deduplicated_and_sorted_worst_first() {
         let mut other = cluster();
         let broken = json!({"severity": "broken", "what": "b", "why": "", "act": ""});
         other["troubles"].as_array_mut().expect("a list").push(broken);

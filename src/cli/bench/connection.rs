@@ -1,9 +1,7 @@
-//! A lean HTTP/1.1 connection: one request at a time, hand-written, kept alive.
+//! A minimal keep-alive HTTP/1.1 client connection, with one request in flight.
 //!
-//! The load generator shares two cores with the cluster that it measures, so it must cost little:
-//! no header map, no allocation a request, only the status, the length and two headers are read.
-//! Promises: an error before any byte was written is [`ExchangeError::NotSent`]; every later one is
-//! [`ExchangeError::Unanswered`].
+//! The load generator may share its cores with the cluster under test, so it builds no header map,
+//! allocates nothing per request, and parses only the status and the headers that it needs.
 
 use std::net::SocketAddr;
 use std::ops::Range;
@@ -13,7 +11,7 @@ use tokio::net::TcpStream;
 
 use self::ExchangeError::Unanswered;
 
-/// The largest answer that is read, in bytes.
+/// The size limit of a response.
 const RESPONSE_BYTES_MAX: usize = 16 << 20;
 
 /// Why a request has no response.
@@ -25,7 +23,7 @@ pub(super) enum ExchangeError {
     Unanswered,
 }
 
-/// An answer; its texts are borrowed from the connection.
+/// A parsed response head. The body stays in the connection's buffer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct ResponseHead {
     pub(super) status: u16,
@@ -37,7 +35,6 @@ pub(super) struct ResponseHead {
     close: bool,
 }
 
-/// One connection.
 pub(super) struct HttpConnection {
     pub(super) address: SocketAddr,
     /// Whether the last response announced that the server closes the connection.
@@ -98,7 +95,7 @@ impl HttpConnection {
     }
 }
 
-/// Finds the end of the head (just behind the empty line), looking from `from` on.
+/// Returns the offset after the empty line that ends the head, searching from `from`.
 fn end_of_head(bytes: &[u8], from: usize) -> Option<usize> {
     bytes[from..].windows(4).position(|four| four == b"\r\n\r\n").map(|at| from + at + 4)
 }
@@ -128,7 +125,7 @@ fn read_head(bytes: &[u8]) -> Option<(ResponseHead, usize)> {
     Some((head, length?))
 }
 
-/// The address in `http://host:port/…` or `host:port`.
+/// Parses the address in `http://host:port/…` or `host:port`.
 pub(super) fn address_in(text: &str) -> Option<SocketAddr> {
     let rest = text.strip_prefix("http://").unwrap_or(text);
     rest.split('/').next()?.parse().ok()
@@ -139,7 +136,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_head_tells_status_length_and_where_to_go() {
+    fn head_yields_status_length_and_location() {
         let bytes =
             b"HTTP/1.1 307 Temporary Redirect\r\nLocation:  http://127.0.0.1:7102/v1/x \r\n\
             content-Length: 12\r\nconnection: close\r\n\r\n";
@@ -149,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_an_answer_is_an_error_and_never_a_status() {
+    fn malformed_head_is_rejected() {
         for bad in [
             &b"HTTP/1.1 2x0 OK\r\ncontent-length: 0\r\n\r\n"[..],
             b"HTTP/1.0 200 OK\r\ncontent-length: 0\r\n\r\n",

@@ -1,7 +1,7 @@
-//! The closed loop: every connection sends its next request when it has its last answer.
+//! The closed-loop load: each connection sends its next request after the previous response.
 //!
-//! Promises: each key is used for one operation; a request that was sent and not answered is
-//! counted as unknown with its keys and never repeated, so that the verdict can look each up.
+//! Each key is used for one operation. A request without a response is never repeated: its keys are
+//! recorded as unknown and looked up after the run.
 
 mod worker;
 
@@ -22,7 +22,7 @@ use crate::cli::Failure;
 use crate::runtime::{Instant, now, spawn};
 use worker::Worker;
 
-/// What a load is.
+/// The parameters of a load.
 #[derive(Debug, Clone)]
 pub(super) struct LoadPlan {
     pub(super) mode: Workload,
@@ -31,11 +31,11 @@ pub(super) struct LoadPlan {
     pub(super) threads: usize,
     pub(super) warm_up: Duration,
     pub(super) duration: Duration,
-    /// Ends after so many holds, whatever the time.
+    /// Ends the load early after this many holds.
     pub(super) holds: Option<u64>,
-    /// Connections go round all nodes instead of to one leader.
+    /// Distributes connections over all nodes instead of following one leader.
     pub(super) round_robin: bool,
-    /// Single placements go straight to the leaders of their buyers' buckets.
+    /// Sends each single placement directly to the leader of its buyer's bucket.
     pub(super) routes: Option<Arc<BuyerRoutes>>,
 }
 
@@ -63,7 +63,7 @@ impl LoadPlan {
     }
 }
 
-/// What all connections share.
+/// State shared by all connections.
 pub(super) struct LoadState {
     plan: LoadPlan,
     nodes: Vec<SocketAddr>,
@@ -79,11 +79,10 @@ pub(super) struct LoadState {
     pub(super) placed: AtomicU64,
     /// When the leader was killed.
     pub(super) killed: OnceLock<Instant>,
-    /// The first grant of a request that was sent after that.
+    /// When the first request sent after the kill was granted.
     pub(super) granted_again: OnceLock<Instant>,
-    /// How the last units go, in `tail`.
+    /// Used by the `tail` workload only.
     pub(super) tail: SelloutTimer,
-    /// Grants in each tenth of a second.
     pub(super) timeline: Timeline,
 }
 
@@ -122,7 +121,7 @@ impl LoadState {
         self.stop.store(true, Ordering::Relaxed);
     }
 
-    /// Leaves a node that did not answer, unless another connection already has.
+    /// Moves the target away from a failed node, unless another connection already has.
     fn leave(&self, failed: SocketAddr) {
         let turn = self.turn.fetch_add(1, Ordering::Relaxed);
         let mut target = self.target.lock();
@@ -169,8 +168,8 @@ mod tests {
     use super::super::tally::KeyRange;
     use super::*;
 
-    /// Answers each request by `answer(turn)`; `None` closes the connection without an answer.
-    /// Returns the address and the count of requests.
+    /// Starts a server that responds with `answer(turn)`, or closes the connection on `None`.
+    /// Returns its address and request counter.
     fn server(
         answer: impl Fn(u64) -> Option<String> + Send + Sync + 'static,
     ) -> (SocketAddr, Arc<AtomicU64>) {
@@ -195,7 +194,7 @@ mod tests {
                 Ok(read) if read > 0 => bytes.extend_from_slice(&part[..read]),
                 Ok(_) | Err(_) => return,
             }
-            // The bench sends one request at a time, and its bodies end so.
+            // Requests arrive one at a time, and every body ends with a brace.
             let whole = bytes.ends_with(b"}") && bytes.windows(4).any(|four| four == b"\r\n\r\n");
             if !whole {
                 continue;

@@ -1,5 +1,4 @@
-//! The machine under the measurement: what a sync costs, who else used the processors, and how
-//! much memory the nodes have.
+//! Measurements of the host: sync time, CPU use and resident memory.
 
 use std::fs::{self, File};
 use std::io::{self, Seek, SeekFrom, Write};
@@ -8,13 +7,13 @@ use std::time::Duration;
 
 use crate::runtime::{Instant, now};
 
-/// Bytes of the probe file, written full of zeros first, as the log's segments are.
+/// Size of the probe file. Like a log segment, it is filled with zeros first.
 const PROBE_BYTES: usize = 4 << 20;
-/// Bytes a probe write.
+/// Bytes per probe write.
 const PROBE_WRITE: usize = 4 << 10;
 /// How many syncs are timed.
 const PROBE_SYNCS: u64 = 200;
-/// Ticks a second of `/proc/…/stat`; fixed in Linux's interface to programs.
+/// Clock ticks per second in `/proc/…/stat`, fixed by the Linux ABI.
 const TICKS_PER_SECOND: f64 = 100.0;
 
 /// Measures the median time of one fdatasync on the disk under `dir`.
@@ -46,24 +45,24 @@ fn time_syncs(path: &Path) -> io::Result<Duration> {
     Ok(times[times.len() / 2])
 }
 
-/// Processor time at one moment.
+/// CPU time counters at one moment.
 pub(super) struct CpuReading {
     at: Instant,
     busy_ticks: u64,
     ours_ticks: u64,
 }
 
-/// Who used the processors between two readings, in cores.
+/// CPU use between two readings, in cores.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) struct CpuUse {
     /// This command and the nodes that it started.
     pub(super) ours: f64,
-    /// Everything else on the machine, and what its host took.
+    /// All other processes, plus time stolen by the hypervisor.
     pub(super) others: f64,
 }
 
 impl CpuReading {
-    /// Reads the processors' clocks; `None` where `/proc` does not tell them.
+    /// Reads the counters. Returns `None` if `/proc` does not provide them.
     pub(super) fn take(nodes: &[u32]) -> Option<CpuReading> {
         let busy_ticks = busy_ticks(&fs::read_to_string("/proc/stat").ok()?)?;
         let local = process_ticks(&fs::read_to_string("/proc/self/stat").ok()?)?;
@@ -75,7 +74,7 @@ impl CpuReading {
         Some(CpuReading { at: now(), busy_ticks, ours_ticks: local + nodes })
     }
 
-    /// Tells who used the processors since `earlier`.
+    /// Returns the CPU use since `earlier`.
     pub(super) fn since(&self, earlier: &CpuReading) -> CpuUse {
         let seconds = (self.at - earlier.at).as_secs_f64().max(1e-9);
         let cores = |ticks: u64| ticks as f64 / TICKS_PER_SECOND / seconds;
@@ -85,16 +84,16 @@ impl CpuReading {
     }
 }
 
-/// user + nice + system + irq + softirq + steal of all processors.
+/// Sums user, nice, system, irq, softirq and steal time over all CPUs.
 fn busy_ticks(stat: &str) -> Option<u64> {
     let line = stat.lines().find(|line| line.starts_with("cpu "))?;
     let ticks: Vec<u64> = line.split_whitespace().skip(1).map_while(|n| n.parse().ok()).collect();
     Some([0, 1, 2, 5, 6, 7].iter().filter_map(|at| ticks.get(*at)).sum())
 }
 
-/// utime + stime of a process, all its threads.
+/// Sums utime and stime of a process, including all its threads.
 fn process_ticks(stat: &str) -> Option<u64> {
-    // The name stands in parentheses and may hold spaces.
+    // The process name is in parentheses and may contain spaces.
     let rest = &stat[stat.rfind(')')? + 1..];
     let mut fields = rest.split_whitespace().skip(11);
     let user: u64 = fields.next()?.parse().ok()?;
@@ -102,7 +101,7 @@ fn process_ticks(stat: &str) -> Option<u64> {
     Some(user + system)
 }
 
-/// Resident memory of a process, in bytes.
+/// Returns the resident memory of a process.
 pub(super) fn resident_bytes(pid: u32) -> Option<u64> {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
     resident_in(&status)
@@ -125,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn idle_and_waiting_are_not_busy_and_what_the_host_took_is() {
+    fn busy_time_includes_steal_but_not_idle_or_iowait() {
         let stat = "cpu  1 2 4 1000 1000 8 16 32 64 64\ncpu0 9 9 9 9\n";
         assert_eq!(busy_ticks(stat), Some(1 + 2 + 4 + 8 + 16 + 32));
     }

@@ -1,4 +1,4 @@
-//! Memory of live holds, and the time that a cluster full of them takes to serve again.
+//! `holdfast bench preload` and `restart`: memory per hold, and restart time of a full cluster.
 
 use std::time::Duration;
 
@@ -16,18 +16,19 @@ use crate::cli::{Failure, GlobalArgs, audit};
 use crate::client::{NewHold, Placing};
 use crate::runtime::{now, sleep};
 
-/// The longest time that a restart may take.
+/// How long a restart may take.
 const SERVING_TIMEOUT: Duration = Duration::from_secs(120);
-/// How long nodes that have nothing to do may go on giving memory back.
+/// The longest wait for idle nodes to release memory.
 const RESTING_TIMEOUT: Duration = Duration::from_secs(60);
-/// Nodes that have not given any back for so long are at rest: longer than they keep it.
+/// Memory counts as settled after this long without a decrease. Exceeds the allocator's purge
+/// delay.
 const RESTED: Duration = Duration::from_secs(15);
-/// How often they are looked at meanwhile.
+/// The interval between memory samples.
 const REST_STEP: Duration = Duration::from_millis(500);
-/// How often a restarting cluster is asked.
+/// The interval between requests to a restarting cluster.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// Places the holds, tells what each costs, and (for `restart`) stops and starts all nodes.
+/// Places the holds and reports their memory. For `restart`, also restarts all nodes.
 pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<(), Failure> {
     let mut testbed = Testbed::open(bench, global).await?;
     let plan = LoadPlan::new(bench, &testbed.item, global.tenant.as_deref()).preload(bench.holds);
@@ -61,9 +62,9 @@ pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<(), Failur
     Ok(())
 }
 
-/// The memory of each node once it no longer shrinks: what the requests needed is given back late.
+/// Returns each node's memory once it stops shrinking: request buffers are released late.
 async fn at_rest(pids: &[u32]) -> Vec<u64> {
-    let _spinner = spinner("waiting until the nodes have given back what the requests needed");
+    let _spinner = spinner("waiting for the nodes to release unused memory");
     let until = now() + RESTING_TIMEOUT;
     let (mut least, mut since) = (resident(pids), now());
     while now() < until && now() - since < RESTED {
@@ -95,7 +96,7 @@ async fn restart_all(testbed: &mut Testbed) -> Result<Duration, Failure> {
     let until = begun + SERVING_TIMEOUT;
     while client.get(&path).await.is_err() {
         if now() > until {
-            return Err(Failure::Unavailable("the cluster does not serve again".into()));
+            return Err(Failure::Unavailable("the cluster did not restart in time".into()));
         }
         sleep(POLL_INTERVAL).await;
     }

@@ -1,4 +1,4 @@
-//! What the nodes count themselves (`/metrics`), before and after a run.
+//! Reads the nodes' counters from `/metrics` before and after a run.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use crate::cli::GlobalArgs;
 const ENTRIES: &str = "holdfast_entries_total";
 /// Counter of commands proposed.
 const COMMANDS: &str = "holdfast_commands_total";
-/// Counter of transfers between buckets, and of the units in them.
+/// Counters of transfers between buckets and of the units transferred.
 const TRANSFERS: &str = "holdfast_stock_sends_total";
 const MOVED: &str = "holdfast_stock_units_sent_total";
 
@@ -18,14 +18,14 @@ pub(super) struct MetricSums {
     sums: BTreeMap<String, f64>,
 }
 
-/// What the leaders proposed between two readings.
+/// Log entries and commands proposed between two readings.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) struct ProposalCounts {
     pub(super) entries: f64,
     pub(super) commands: f64,
 }
 
-/// What moved between buckets from one reading to the next.
+/// Transfers between buckets between two readings.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) struct TransferCounts {
     pub(super) transfers: f64,
@@ -33,7 +33,7 @@ pub(super) struct TransferCounts {
 }
 
 impl MetricSums {
-    /// Reads all nodes that answer.
+    /// Sums the counters of all nodes that respond.
     pub(super) async fn read(global: &GlobalArgs, nodes: &[String]) -> MetricSums {
         let mut counters = MetricSums::default();
         for node in nodes {
@@ -47,7 +47,7 @@ impl MetricSums {
 
     fn add(&mut self, text: &str) {
         for line in text.lines().filter(|line| !line.starts_with('#')) {
-            // A label's value may hold spaces; the number is what stands behind the last one.
+            // Label values may contain spaces, so the number follows the last space.
             let Some((series, value)) = line.rsplit_once(' ') else { continue };
             let name = series.split('{').next().unwrap_or(series);
             if let Ok(value) = value.parse::<f64>() {
@@ -60,13 +60,13 @@ impl MetricSums {
         Some(self.sums.get(name)? - earlier.sums.get(name)?)
     }
 
-    /// What moved since `earlier`; `None` when the nodes do not tell, or have restarted.
+    /// Returns the transfers since `earlier`, or `None` if a counter is missing or was reset.
     pub(super) fn moved_since(&self, earlier: &MetricSums) -> Option<TransferCounts> {
         let grown = |name: &str| self.grown(earlier, name).filter(|grown| *grown >= 0.0);
         Some(TransferCounts { transfers: grown(TRANSFERS)?, units: grown(MOVED)? })
     }
 
-    /// What was proposed since `earlier`; `None` when the nodes do not tell, or have restarted.
+    /// Returns the proposals since `earlier`, or `None` if a counter is missing or was reset.
     pub(super) fn since(&self, earlier: &MetricSums) -> Option<ProposalCounts> {
         let grown = |name: &str| self.grown(earlier, name);
         let proposed = ProposalCounts { entries: grown(ENTRIES)?, commands: grown(COMMANDS)? };
@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn what_moved_is_told_unless_a_node_has_restarted() {
+    fn transfers_are_reported_unless_a_node_restarted() {
         let reading = |sends, units| {
             let mut counters = MetricSums::default();
             counters.add(&format!("{TRANSFERS} {sends}\n{MOVED} {units}\n"));
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn counters_that_went_back_or_are_missing_tell_nothing() {
+    fn reset_or_missing_counters_yield_nothing() {
         let mut before = MetricSums::default();
         before.add("holdfast_entries_total 9\nholdfast_commands_total 9\n");
         let mut restarted = MetricSums::default();

@@ -1,4 +1,4 @@
-//! What a run is told as.
+//! The report of a run, as JSON and as a table.
 
 use std::time::Duration;
 
@@ -14,10 +14,10 @@ use super::{Bench, Workload};
 use crate::cli::output::format::{duration, failover_text, grouped, millis};
 use crate::cli::output::table;
 
-/// Others may take so much of a core before a run is marked.
+/// A run is marked as disturbed if other processes use more than this many cores.
 pub(super) const OTHERS_MAX: f64 = 0.1;
 
-/// Everything about one run.
+/// The results of one run.
 #[derive(Default)]
 pub(super) struct BenchReport {
     pub(super) what: String,
@@ -27,16 +27,16 @@ pub(super) struct BenchReport {
     pub(super) tally: LoadTally,
     pub(super) sync_p50: Option<Duration>,
     pub(super) proposed: Option<ProposalCounts>,
-    /// Of the whole run, warm-up and all.
+    /// Length of the whole run, including the warm-up.
     pub(super) ran_for: Duration,
     pub(super) cpu: Option<CpuUse>,
     pub(super) empty_per_second: Option<f64>,
     pub(super) failover: Option<Option<Duration>>,
     /// The grants around the kill.
     pub(super) around: Option<KillWindow>,
-    /// What moved between the buckets of a spread item while it was measured.
+    /// Transfers between a spread item's buckets during the measurement.
     pub(super) moved: Option<TransferCounts>,
-    /// How long the last hundredth of the units took, in `tail`; `None` within: it was not sold.
+    /// In `tail`, the time to sell the last 1% of the units; `Some(None)` if units were left.
     pub(super) tail: Option<Option<Duration>>,
     pub(super) verdict: Option<BenchVerdict>,
 }
@@ -50,7 +50,7 @@ impl BenchReport {
         self.empty_per_second.map(|empty| self.per_second(self.tally.requests) / empty.max(1e-9))
     }
 
-    /// Whether others disturbed the run.
+    /// Returns whether other processes used too much CPU during the run.
     pub(super) fn disturbed(&self) -> bool {
         self.cpu.is_some_and(|cpu| cpu.others > OTHERS_MAX)
     }
@@ -102,26 +102,24 @@ impl BenchReport {
         row("unknown outcomes", self.unknown_text());
         if let Some(empty) = self.empty_per_second {
             let ratio = self.ratio().unwrap_or_default();
-            row("empty handler", format!("{}/s; this is {ratio:.2} of it", grouped(empty)));
+            row("empty handler", format!("{}/s; ratio {ratio:.2}", grouped(empty)));
         }
         if let Some(gap) = self.failover {
             row("leader killed", failover_text(gap));
         }
         if let Some(seen) = &self.around {
-            row("grants each 100 ms", slots_text(seen));
+            row("grants per 100 ms", slots_text(seen));
             let kept = seen.kept();
             let before = grouped(seen.before_per_s);
-            row("kept", format!("{kept:.2} of {before}/s in the second from the kill on"));
+            row("kept", format!("{kept:.2} of {before}/s in the second after the kill"));
         }
         if let (Some(moved), Some(each)) = (self.moved, self.transfers_per_unit()) {
             let (transfers, units) = (grouped(moved.transfers), grouped(moved.units));
-            row("transfers", format!("{transfers} of {units} units: {each:.5} a unit granted"));
+            row("transfers", format!("{transfers} of {units} units: {each:.5} per unit granted"));
         }
         match self.tail {
-            Some(Some(took)) => {
-                row("the last hundredth", format!("sold within {}", duration(took)))
-            }
-            Some(None) => row("the last hundredth", "was not sold".into()),
+            Some(Some(took)) => row("last 1% of units", format!("sold within {}", duration(took))),
+            Some(None) => row("last 1% of units", "was not sold".into()),
             None => {}
         }
         row("log", self.log_text());
@@ -141,18 +139,18 @@ impl BenchReport {
     fn unknown_text(&self) -> String {
         let made = self.verdict.as_ref().map_or(0, |verdict| verdict.unknown_made);
         let unknown = self.tally.unknown_keys();
-        format!("{unknown} ({made} had made a hold), {} changes", self.tally.unknown_changes)
+        format!("{unknown} ({made} created a hold), {} changes", self.tally.unknown_changes)
     }
 
     fn log_text(&self) -> String {
         match self.proposed {
             Some(proposed) => format!(
-                "{} entries/s, {:.1} commands an entry",
+                "{} entries/s, {:.1} commands per entry",
                 grouped(proposed.entries / self.ran_for.as_secs_f64()),
                 proposed.commands / proposed.entries
             ),
-            None if self.mode == Workload::SoldOut => "nothing was proposed, or not told".into(),
-            None => "not told".into(),
+            None if self.mode == Workload::SoldOut => "no entries, or no metrics".into(),
+            None => "no metrics".into(),
         }
     }
 
@@ -160,14 +158,14 @@ impl BenchReport {
         match self.cpu {
             Some(cpu) => {
                 let mark = if self.disturbed() { "  DISTURBED: measure again" } else { "" };
-                format!("{:.2} cores ours, {:.2} of others{mark}", cpu.ours, cpu.others)
+                format!("{:.2} cores for this run, {:.2} for others{mark}", cpu.ours, cpu.others)
             }
-            None => "not told (the nodes are not this command's own)".into(),
+            None => "not measured (remote or killed nodes)".into(),
         }
     }
 }
 
-/// The grants around a kill, a second a line.
+/// Formats the grants around a kill, one second per line.
 fn slots_text(seen: &KillWindow) -> String {
     let mut text = String::new();
     for (at, count) in seen.slots.iter().enumerate() {
@@ -186,7 +184,7 @@ pub(super) fn verdict_text(looked_up: u64) -> String {
     format!("the laws hold; {looked_up} acknowledged holds looked up, none missing")
 }
 
-/// Tells a run in one line.
+/// Describes a run in one line.
 pub(super) fn describe_run(bench: &Bench) -> String {
     let mut text = match bench.mode {
         Workload::Unary => "one placement a request".to_owned(),

@@ -1,5 +1,4 @@
-//! The bench's requests, written with their heads prepared, and the little that it reads of the
-//! answers' bodies.
+//! Writes the load's requests from prepared heads, and scans response bodies without a JSON parser.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -13,10 +12,10 @@ pub(super) const TTL_MS: u64 = 3_600_000;
 /// The length of a placement's body without its two numbers.
 const PLACE_BODY_BYTES: usize = r#"{"quantity":1,"buyer":"b","ttl_ms":}"#.len();
 
-/// Everything that is the same in all requests of a run.
+/// The parts that all requests of a run share.
 #[derive(Debug, Clone)]
 pub(super) struct RequestWriter {
-    /// The item as a JSON string, quotes and all.
+    /// The item's id as a quoted JSON string.
     item_json: String,
     place_head: String,
     batch_head: String,
@@ -29,12 +28,12 @@ pub(super) struct RequestWriter {
     mix: BuyerMix,
 }
 
-/// How the buyers are spread.
+/// The distribution of placements over buyers and regions.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct BuyerMix {
-    /// Regions that they belong to in turn; none is named with fewer than two.
+    /// Number of regions, assigned round-robin. With fewer than two, requests name no region.
     pub(super) regions: u64,
-    /// Percent of the placements that one buyer makes.
+    /// Percentage of placements that come from a single buyer.
     pub(super) skew: u64,
 }
 
@@ -66,7 +65,7 @@ impl RequestWriter {
         }
     }
 
-    /// Spreads the buyers, and asks any node instead of being sent to a leader.
+    /// Sets the buyer mix, and lets nodes forward requests instead of redirecting them.
     pub(super) fn spread(mut self, mix: BuyerMix) -> RequestWriter {
         self.mix = mix;
         for head in [&mut self.place_head, &mut self.batch_head, &mut self.change_tail] {
@@ -75,12 +74,12 @@ impl RequestWriter {
         self
     }
 
-    /// The key with this number.
+    /// Returns the idempotency key of operation `number`.
     pub(super) fn key(&self, number: u64) -> String {
         format!("{}-{number}", self.key_prefix)
     }
 
-    /// The buyer of the operation with this number.
+    /// Returns the buyer of operation `number`.
     pub(super) fn buyer(&self, number: u64) -> String {
         format!("b{}", self.buyer_number(number))
     }
@@ -89,19 +88,19 @@ impl RequestWriter {
         if number % 100 < self.mix.skew { 0 } else { number % self.buyers }
     }
 
-    /// The region of the operation with this number, as its buyer has it.
+    /// Returns the region name of operation `number`, if there are several regions.
     pub(super) fn region(&self, number: u64) -> Option<String> {
         let regions = self.mix.regions;
         (regions > 1).then(|| format!("r{}", self.buyer_number(number) % regions))
     }
 
-    /// Of the regions, the one that the operation with this number belongs to.
+    /// Returns the region index of operation `number`.
     pub(super) fn region_at(&self, number: u64) -> usize {
         let regions = self.mix.regions.max(1);
         usize::try_from(self.buyer_number(number) % regions).unwrap_or(0)
     }
 
-    /// The member that names the region, or nothing.
+    /// Returns the `region` field of the body, or an empty string.
     fn region_member(&self, number: u64) -> String {
         let region = self.region(number);
         region.map(|region| format!(",\"region\":\"{region}\"")).unwrap_or_default()
@@ -121,9 +120,9 @@ impl RequestWriter {
         .expect("a Vec takes every write");
     }
 
-    /// Writes a batch of placements of one unit, with the keys `first` … .
+    /// Writes a batch of single-unit placements, with keys numbered from `first`.
     pub(super) fn place_batch(&self, first: u64, out: &mut Vec<u8>) {
-        /// Room for the length, written last, in front of the body.
+        /// Digits reserved for the content length, which is filled in last.
         const LENGTH_DIGITS: usize = 10;
         out.clear();
         write!(out, "{}content-length: ", self.batch_head).expect("a Vec takes every write");
@@ -132,7 +131,7 @@ impl RequestWriter {
         out.extend_from_slice(b"\r\n\r\n");
         let body_at = out.len();
         out.extend_from_slice(br#"{"operations":["#);
-        // By hand: on one machine the load takes from those who answer it.
+        // The loop avoids `write!`: the generator competes with local nodes for the CPU.
         let before_key = format!("{{\"op\":\"place\",\"key\":\"{}-", self.key_prefix);
         let before_buyer = format!("\",\"item\":{},\"quantity\":1,\"buyer\":\"b", self.item_json);
         let behind_buyer = format!("\",\"ttl_ms\":{}", self.ttl_ms);
@@ -171,7 +170,7 @@ fn digits(number: u64) -> usize {
     number.checked_ilog10().map_or(1, |log| log as usize + 1)
 }
 
-/// The first string member of this name in a flat JSON text.
+/// Finds the first string field with this name in compact JSON.
 pub(super) fn field<'a>(body: &'a str, name: &str) -> Option<&'a str> {
     let mut rest = body;
     loop {
@@ -186,12 +185,12 @@ pub(super) fn field<'a>(body: &'a str, name: &str) -> Option<&'a str> {
     }
 }
 
-/// The slug of a problem, or nothing.
+/// Returns a problem's slug, or an empty string.
 pub(super) fn slug_of(body: &str) -> &str {
     field(body, "type").and_then(|uri| uri.rsplit_once('/')).map_or("", |(_, slug)| slug)
 }
 
-/// The id of the hold in a result, behind its status: nearly always it comes next.
+/// Finds the hold id in the text after a result's status. It is usually the next field.
 fn id_of(rest: &str) -> Option<&str> {
     match rest.strip_prefix(",\"hold\":{\"id\":\"") {
         Some(id) => id.split('"').next(),
@@ -199,7 +198,7 @@ fn id_of(rest: &str) -> Option<&str> {
     }
 }
 
-/// What the results of a batch came to.
+/// The outcomes of one batch.
 #[derive(Debug, Default)]
 pub(super) struct BatchResults {
     pub(super) count: u64,
@@ -215,7 +214,7 @@ impl BatchResults {
     }
 }
 
-/// Reads the dense results of a batch of placements whose first key is `first`.
+/// Scans the compact JSON results of a batch whose first key is `first`.
 ///
 /// A result looks like `{"status":201,"hold":{…}}` or `{"status":409,"problem":{…,"status":409}}`:
 /// only a `status` that opens an object is a result's own.
@@ -266,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn a_placement_tells_its_length_its_key_and_its_buyer() {
+    fn placement_carries_its_length_key_and_buyer() {
         for number in [0, 9, 10, 99_999] {
             let mut out = Vec::new();
             requests(1).place(number, &mut out);

@@ -1,5 +1,5 @@
-//! `holdfast bench resize`: lets a machine into a full cluster that sells, then takes out the node
-//! that leads every shard, and tells what the buyers noticed of either.
+//! `holdfast bench resize`: adds a node to a preloaded cluster under load, then removes the node
+//! that leads all shards, and reports the effect on buyers.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -25,18 +25,18 @@ use crate::cli::{Failure, GlobalArgs};
 use crate::client::CallError;
 use crate::runtime::{now, sleep};
 
-/// The longest time that all the steps may take; the load ends then.
+/// The time limit of the load, which covers all phases.
 const LOAD_TIMEOUT: Duration = Duration::from_secs(1_800);
-/// The longest time that one change of the members may take.
+/// How long one membership change may take.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(600);
-/// How often an operation, and a leadership on its way, is looked at.
+/// The interval between polls of an operation or a leadership transfer.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// How often the grants are counted: the grain of the longest time without one.
+/// The interval between samples of the grant count, and so the resolution of a gap.
 const COUNT_EVERY: Duration = Duration::from_millis(5);
-/// The pause between two changes: what the first left behind is over by then.
+/// The pause that lets the cluster settle between two changes.
 const SETTLED: Duration = Duration::from_secs(5);
 
-/// What the buyers noticed of one stretch of the run.
+/// The throughput during one phase of the run.
 #[derive(Debug, Clone, PartialEq)]
 struct Phase {
     name: &'static str,
@@ -94,7 +94,7 @@ pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<(), Failur
     Ok(())
 }
 
-/// The stretches of the run, one after the other.
+/// Runs the phases in order.
 async fn steps(
     bench: &Bench,
     testbed: &mut Testbed,
@@ -138,7 +138,7 @@ async fn phase(
     done.map(|()| Phase { name, took, grants, gap: gaps.longest })
 }
 
-/// Brings a new node in and waits until it votes in every shard.
+/// Adds a node and waits until it votes in every shard.
 async fn join(testbed: &mut Testbed) -> Result<(), Failure> {
     let body = json!({"learner": false});
     let report = send(&testbed.client, Method::POST, "/admin/v1/nodes", Some(&body)).await?;
@@ -146,10 +146,10 @@ async fn join(testbed: &mut Testbed) -> Result<(), Failure> {
     until_done(testbed, &report).await
 }
 
-/// Gives the leaderships of all shards to the node that leads the item's, and returns that node.
+/// Moves all leaderships to the node that leads the item's shard, and returns that node.
 async fn gather_leaderships(testbed: &Testbed) -> Result<usize, Failure> {
     let commit = testbed.client.get(&availability_path(&testbed.item)).await?.commit;
-    let nobody = || Failure::Unavailable("the item's shard does not say who leads it".into());
+    let nobody = || Failure::Unavailable("the leader of the item's shard is unknown".into());
     let leader = commit.as_deref().and_then(leader_of_commit).ok_or_else(nobody)?;
     let until = now() + CHANGE_TIMEOUT;
     loop {
@@ -161,13 +161,13 @@ async fn gather_leaderships(testbed: &Testbed) -> Result<usize, Failure> {
             return Ok(leader);
         }
         if now() > until {
-            return Err(Failure::Unavailable(format!("not all shards go to node {leader}")));
+            return Err(Failure::Unavailable(format!("cannot move all shards to node {leader}")));
         }
         for shard in others {
             let path = format!("/admin/v1/shards/{}/leader", shard["shard"]);
             let body = json!({"node": leader});
             match send(&testbed.client, Method::POST, &path, Some(&body)).await {
-                // A refusal speaks of this moment: a change of members, a member that is behind.
+                // Refusals are transient here: a membership change or a lagging member.
                 Ok(_) | Err(Failure::Unavailable(_) | Failure::Refused(_)) => {}
                 Err(failure) => return Err(failure),
             }
@@ -182,21 +182,21 @@ async fn remove(testbed: &Testbed, node: usize) -> Result<(), Failure> {
     until_done(testbed, &report).await
 }
 
-/// Waits until the operation that was begun has ended.
+/// Waits until the operation has finished.
 async fn until_done(testbed: &Testbed, begun: &Value) -> Result<(), Failure> {
     let id = begun["operation"].count("id");
     let (path, until) = (format!("/admin/v1/operations/{id}"), now() + CHANGE_TIMEOUT);
     loop {
         let report = match testbed.client.get(&path).await {
             Ok(report) => report.body,
-            // The node that was asked may be the one that goes.
+            // The polled node may be the one being removed.
             Err(CallError::Unavailable(_)) if now() < until => Value::Null,
             Err(error) => return Err(error.into()),
         };
         match report["state"].as_str() {
             Some("done") => return Ok(()),
             Some("cancelled") => {
-                return Err(Failure::Broken(format!("operation {id} was given up: {report}")));
+                return Err(Failure::Broken(format!("operation {id} was cancelled: {report}")));
             }
             _ if now() > until => {
                 return Err(Failure::Unavailable(format!("operation {id} is not done: {report}")));
@@ -245,7 +245,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn stretches_are_told_as_shares_of_the_first() {
+    fn phases_are_reported_relative_to_the_first() {
         let of = |name, grants, s| {
             let (took, gap) = (Duration::from_secs(s), Duration::from_millis(110));
             Phase { name, took, grants, gap }

@@ -1,9 +1,8 @@
-//! `holdfast bench rolling`: restarts every node in turn, in good order, under an even load of
-//! single placements, and tells what the buyers noticed.
+//! `holdfast bench rolling`: gracefully restarts each node in turn under a steady load of single
+//! placements, and reports the effect on buyers.
 //!
-//! The load is open: requests are due at a fixed rate whatever the answers do, and a latency counts
-//! from the moment at which its request was due. Buyers do what services should: they retry with
-//! the same key until they have a definite answer.
+//! The load is open-loop: requests are due at a fixed rate, and latency counts from the due time.
+//! Like a well-behaved service, a buyer retries with the same key until the outcome is definite.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -29,16 +28,16 @@ use crate::runtime::{Instant, now, sleep, spawn, timeout};
 
 /// How long a buyer tries to place one unit, including retries.
 const BUYER_TIMEOUT_MS: u64 = 10_000;
-/// Buyers at once; when so many wait, the load itself is late, and that counts in the latencies.
+/// The limit of concurrent buyers. Further requests start late, which counts in their latency.
 const BUYERS_MAX: u64 = 20_000;
-/// How often due requests are sent: the grain of the timers.
+/// The interval at which due requests are sent: the timer resolution.
 const TICK: Duration = Duration::from_millis(1);
 /// How long a node may take to stop, and to be ready again.
 const STEP_TIMEOUT: Duration = Duration::from_secs(60);
-/// How often a stopping or starting node is looked at.
+/// The interval between polls of a stopping or starting node.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// What all buyers share.
+/// State shared by all buyers.
 struct OpenLoad {
     client: Client,
     item: String,
@@ -101,7 +100,7 @@ pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<(), Failur
 }
 
 impl OpenLoad {
-    /// Buys one unit, retries and all.
+    /// Places one unit, with retries.
     async fn buy(&self, number: u64, due: Instant) {
         let new = NewHold { ttl_ms: Some(TTL_MS), ..NewHold::new(1, self.requests.buyer(number)) };
         let key = self.requests.key(number);
@@ -124,7 +123,7 @@ impl OpenLoad {
     }
 }
 
-/// Sends what is due, tick after tick.
+/// Starts the requests that are due at each tick, until the load is over.
 async fn load(buyers: Arc<OpenLoad>, rate: u64) {
     let begun = now();
     let mut number = 0;
@@ -146,7 +145,7 @@ async fn load(buyers: Arc<OpenLoad>, rate: u64) {
     }
 }
 
-/// Tells one node to stop, starts it again, and waits until every node is ready.
+/// Restarts one node with SIGTERM and waits until all nodes are ready. Returns the timings.
 async fn restart(
     local: &mut LocalCluster,
     node: usize,
@@ -175,7 +174,7 @@ async fn restart(
         timeout(STEP_TIMEOUT, ready).await.map_err(|_| late("become ready"))?;
     }
     let ready_in = now() - again;
-    // What was late on account of this restart is told with it.
+    // Wait for the grants that this restart delayed, so that their gap is attributed to it.
     sleep(Duration::from_millis(500)).await;
     Ok(json!({
         "node": node,

@@ -1,7 +1,6 @@
-//! Where the buyers of a spread item are served, so that the load goes straight there, as a
-//! service's own client can: by the layout's rule and by the leaders that the answers name.
+//! Client-side routing for a spread item, from its layout and the leaders that responses name.
 //!
-//! A wrong guess costs a hop, nothing else: any node takes any call.
+//! A stale route only costs an extra hop, because any node accepts any request.
 
 use std::net::SocketAddr;
 
@@ -18,7 +17,7 @@ use crate::cli::request::item_path;
 #[derive(Debug)]
 pub(super) struct BuyerRoutes {
     regions: Vec<RegionRoute>,
-    /// By shard.
+    /// Indexed by shard.
     leaders: Mutex<Vec<SocketAddr>>,
     nodes: Vec<SocketAddr>,
 }
@@ -26,13 +25,13 @@ pub(super) struct BuyerRoutes {
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct RegionRoute {
     seed: u64,
-    /// The shards of its buckets.
+    /// The shard of each bucket in the region.
     shards: Vec<usize>,
 }
 
 impl BuyerRoutes {
-    /// Reads an item's layout and who leads its shards; `nodes` are the cluster's by their ids,
-    /// from 1 on. `None` when that is not what the nodes are.
+    /// Reads the item's layout and the shard leaders. Assumes that the testbed lists its nodes by
+    /// id, from 1; returns `None` if a leader or a region cannot be found.
     pub(super) async fn read(testbed: &Testbed, regions: u16) -> Result<Option<Self>, Failure> {
         let nodes = testbed.addresses()?;
         let layout = testbed.client.get(&item_path(&testbed.item, "/layout")).await?.body;
@@ -53,24 +52,24 @@ impl BuyerRoutes {
         Ok(known.map(|(regions, leaders)| BuyerRoutes { regions, leaders, nodes }))
     }
 
-    /// The shard that serves a buyer of a region.
+    /// Returns the shard that serves a buyer in a region.
     pub(super) fn shard_of(&self, region: usize, buyer: &str) -> usize {
         self.regions.get(region).map_or(0, |region| region.shard_of(buyer))
     }
 
-    /// Who leads a shard, as far as is known.
+    /// Returns the last known leader of a shard.
     pub(super) fn leader(&self, shard: usize) -> Option<SocketAddr> {
         self.leaders.lock().get(shard).copied()
     }
 
-    /// Takes note of who leads a shard.
+    /// Records the leader of a shard.
     pub(super) fn learn(&self, shard: usize, leader: SocketAddr) {
         if let Some(known) = self.leaders.lock().get_mut(shard) {
             *known = leader;
         }
     }
 
-    /// Asks the next node for a shard whose leader does not answer.
+    /// Routes a shard to the next node, if it is still routed to `failed`.
     pub(super) fn leave(&self, shard: usize, failed: SocketAddr) {
         let at = self.nodes.iter().position(|node| *node == failed).unwrap_or(0);
         let next = self.nodes.get((at + 1) % self.nodes.len().max(1)).copied();

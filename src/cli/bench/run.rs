@@ -1,4 +1,4 @@
-//! One measured run: set up, warm up, measure, look everything up, tell.
+//! One timed run: set up, warm up, measure, verify, report.
 
 use std::net::{Ipv4Addr, TcpListener};
 use std::sync::Arc;
@@ -23,9 +23,9 @@ use crate::cli::{Failure, GlobalArgs};
 use crate::http;
 use crate::runtime::{now, sleep};
 
-/// How often the display moves.
+/// The interval between progress updates.
 const TICK: Duration = Duration::from_millis(250);
-/// How long a killed node may take to be told by the others.
+/// Time for a restarted node to hear from its peers.
 const AFTER_RUN_PAUSE: Duration = Duration::from_millis(100);
 
 /// Measures a workload that runs for a fixed duration.
@@ -148,7 +148,7 @@ pub(super) async fn drive(
     })
 }
 
-/// Shows how the load goes until it has ended. Dropped (Ctrl-C), it stops the load.
+/// Shows progress until the load ends. Dropping the future (Ctrl-C) stops the load.
 pub(super) async fn watch(
     shared: &Arc<LoadState>,
     mut running: Receiver<LoadTally>,

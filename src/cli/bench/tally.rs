@@ -1,43 +1,43 @@
-//! What one connection, or all of them, were answered.
+//! Counts the responses of one connection, or of all.
 //!
-//! Promises: what counts as measured lies within the measured time; what was acknowledged counts
-//! whenever it was, since the audit knows no warm-up.
+//! Rates and latencies cover the measured interval. Acknowledgements cover the whole run, because
+//! the audit also sees the warm-up.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::cli::latency::Latencies;
 
-/// The most hold ids that are kept for the check after the run, over all connections.
+/// The most hold ids kept for verification, over all connections.
 pub(super) const IDS_MAX: usize = 200_000;
 
-/// Counts and times.
+/// The counts and latencies of a load.
 #[derive(Debug, Clone, Default)]
 pub(super) struct LoadTally {
     /// Requests measured.
     pub(super) requests: u64,
-    /// Decisions measured: an answer for or against one operation.
+    /// Decisions measured: each grants or refuses one operation.
     pub(super) decisions: u64,
-    /// Latencies measured, a request, in µs.
+    /// Latencies of the measured requests.
     pub(super) latency: Latencies,
     /// Refusals measured, by reason.
     pub(super) refused: BTreeMap<String, u64>,
     /// Grants measured.
     pub(super) granted: u64,
-    /// Unknown outcomes, ever.
+    /// Placements with an unknown outcome, in the whole run.
     pub(super) unknown: Vec<KeyRange>,
-    /// Holds acknowledged, ever.
+    /// Holds acknowledged in the whole run.
     pub(super) placed: u64,
-    /// Sales acknowledged, ever.
+    /// Confirmations acknowledged in the whole run.
     pub(super) confirmed: u64,
-    /// Releases acknowledged, ever.
+    /// Releases acknowledged in the whole run.
     pub(super) released: u64,
-    /// Changes of holds whose outcome is unknown, ever.
+    /// Changes with an unknown outcome, in the whole run.
     pub(super) unknown_changes: u64,
-    /// Ids of acknowledged holds that nothing has ended, up to a bound.
+    /// Ids of acknowledged holds that must still be held or sold; at most `ids_max`.
     pub(super) ids: Vec<String>,
     ids_max: usize,
-    /// Answers that no right server gives.
+    /// Responses that a correct server never gives.
     pub(super) faults: Vec<String>,
 }
 
@@ -48,23 +48,23 @@ pub(super) struct KeyRange {
     pub(super) count: u64,
 }
 
-/// The most faults that are told.
+/// The most faults that are reported.
 const FAULTS_MAX: usize = 20;
 
 impl LoadTally {
-    /// Makes an empty tally that keeps at most `ids_max` ids.
+    /// Creates an empty tally that keeps at most `ids_max` ids.
     pub(super) fn new(ids_max: usize) -> LoadTally {
         LoadTally { ids_max, ..LoadTally::default() }
     }
 
-    /// Notes one answered request of `decisions` decisions.
+    /// Records a response that carried `decisions` decisions.
     pub(super) fn measured(&mut self, took: Duration, decisions: u64) {
         self.latency.record(took);
         self.requests += 1;
         self.decisions += decisions;
     }
 
-    /// Notes a refusal.
+    /// Counts refusals. Allocates only for a new reason.
     pub(super) fn refused(&mut self, reason: &str, times: u64) {
         match self.refused.get_mut(reason) {
             Some(count) => *count += times,
@@ -74,7 +74,7 @@ impl LoadTally {
         }
     }
 
-    /// Tells whether more ids are kept.
+    /// Returns whether another id can be kept.
     pub(super) fn has_room(&self) -> bool {
         self.ids.len() < self.ids_max
     }
@@ -86,14 +86,14 @@ impl LoadTally {
         }
     }
 
-    /// Notes what no right server answers.
+    /// Records an incorrect response.
     pub(super) fn fault(&mut self, message: String) {
         if self.faults.len() < FAULTS_MAX {
             self.faults.push(message);
         }
     }
 
-    /// How many keys have an unknown outcome.
+    /// Returns the number of keys with an unknown outcome.
     pub(super) fn unknown_keys(&self) -> u64 {
         self.unknown.iter().map(|range| range.count).sum()
     }
@@ -102,7 +102,7 @@ impl LoadTally {
     pub(super) fn add(&mut self, other: LoadTally) {
         self.requests += other.requests;
         self.decisions += other.decisions;
-        self.latency.0.add(&other.latency.0).expect("both have the same figures and grow");
+        self.latency.0.add(&other.latency.0).expect("the histogram resizes itself");
         for (reason, times) in &other.refused {
             self.refused(reason, *times);
         }
@@ -126,7 +126,7 @@ mod tests {
     use crate::cli::latency::TIME_US_MAX;
 
     #[test]
-    fn quantiles_of_a_known_run_are_told_within_a_thousandth() {
+    fn quantiles_are_accurate_to_a_thousandth() {
         let mut tally = LoadTally::new(0);
         for us in 1..=10_000 {
             tally.measured(Duration::from_micros(us), 1);

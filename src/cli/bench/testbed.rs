@@ -128,7 +128,7 @@ fn resolve(url: &str) -> Result<SocketAddr, Failure> {
     found.next().ok_or_else(|| Failure::Usage(format!("{url} has no address")))
 }
 
-/// Regions r0, r1, … that share a total.
+/// Defines regions r0, r1, … with equal shares of the total.
 fn regions(total: u64, count: u16, buckets: u16) -> serde_json::Value {
     let count = u64::from(count);
     let plan = |at: u64| {

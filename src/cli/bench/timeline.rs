@@ -1,5 +1,4 @@
-//! When things happened in a run: how the last units went, and the grants in each tenth of a
-//! second.
+//! The timing of grants: the sale of the last units, throughput over time, and gaps.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -7,24 +6,24 @@ use std::time::Duration;
 
 use crate::runtime::{Instant, now};
 
-/// How the last units went.
+/// Times the sale of the last 1% of an item's units.
 #[derive(Debug, Default)]
 pub(super) struct SelloutTimer {
-    /// Units whose grant begins the last hundredth.
+    /// The grant count at which the last 1% begins.
     pub(super) from: u64,
-    /// Units that there are.
+    /// The item's total.
     pub(super) total: u64,
     pub(super) began: OnceLock<Instant>,
     pub(super) ended: OnceLock<Instant>,
 }
 
 impl SelloutTimer {
-    /// The tail of so many units.
+    /// Creates the timer for an item of `total` units.
     pub(super) fn of(total: u64) -> SelloutTimer {
         SelloutTimer { from: total - total.div_ceil(100), total, ..SelloutTimer::default() }
     }
 
-    /// Takes note of the grant of the `count`-th unit.
+    /// Records the grant of the `count`-th unit.
     pub(super) fn granted(&self, count: u64, at: Instant) {
         if count >= self.from {
             self.began.get_or_init(|| at);
@@ -34,20 +33,20 @@ impl SelloutTimer {
         }
     }
 
-    /// How long the last hundredth took; `None` while units are left.
+    /// Returns the time that the last 1% took, or `None` while units are left.
     pub(super) fn took(&self) -> Option<Duration> {
         Some(*self.ended.get()? - *self.began.get()?)
     }
 }
 
-/// Length of a slot of a timeline.
+/// The resolution of a timeline.
 pub(super) const SLOT: Duration = Duration::from_millis(100);
-/// Slots that are shown before and behind a kill.
+/// Slots shown before and after a kill.
 const SHOWN: (usize, usize) = (10, 20);
-/// Slots of the second that begins with a kill.
+/// Slots per second.
 const SECOND: usize = 10;
 
-/// Grants in each tenth of a second of a run.
+/// Grants per slot over a whole run.
 #[derive(Debug)]
 pub(super) struct Timeline {
     began: Instant,
@@ -55,7 +54,7 @@ pub(super) struct Timeline {
 }
 
 impl Timeline {
-    /// The timeline of a run of this length that begins now.
+    /// Creates the timeline of a run that starts now.
     pub(super) fn of(length: Duration) -> Timeline {
         let slots = length.as_millis() / SLOT.as_millis() + 1;
         let slots = usize::try_from(slots).unwrap_or(1).min(1 << 20);
@@ -67,15 +66,15 @@ impl Timeline {
         usize::try_from(since / SLOT.as_millis()).unwrap_or(usize::MAX)
     }
 
-    /// Takes note of grants.
+    /// Records grants.
     pub(super) fn granted(&self, units: u64, at: Instant) {
         if let Some(slot) = self.slots.get(self.slot(at)) {
             slot.fetch_add(units, Ordering::Relaxed);
         }
     }
 
-    /// What became of the grants when a leader was killed, in a run whose measuring began at
-    /// `measured_from`. `None` when the run did not last for a second from then on.
+    /// Returns the grants around a leader's kill. Returns `None` if nothing was measured before the
+    /// kill, or the run ended within a second of it.
     pub(super) fn around(&self, measured_from: Instant, killed: Instant) -> Option<KillWindow> {
         let counts: Vec<u64> = self.slots.iter().map(|slot| slot.load(Ordering::Relaxed)).collect();
         around(&counts, self.slot(measured_from) + 1, self.slot(killed))
@@ -85,18 +84,18 @@ impl Timeline {
 /// Grants before and after a leader was killed.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct KillWindow {
-    /// Grants of each slot, a second before and two behind.
+    /// Grants per slot, from one second before the kill to two seconds after.
     pub(super) slots: Vec<u64>,
-    /// Which of them is the one of the kill.
+    /// The index of the kill in `slots`.
     pub(super) kill_at: usize,
-    /// Grants a second before the kill.
+    /// Grants per second before the kill.
     pub(super) before_per_s: f64,
     /// Grants in the second that begins with the slot of the kill.
     pub(super) second: u64,
 }
 
 impl KillWindow {
-    /// What was kept of the rate.
+    /// Returns the throughput after the kill as a share of the throughput before.
     pub(super) fn kept(&self) -> f64 {
         self.second as f64 / self.before_per_s.max(1e-9)
     }
@@ -113,7 +112,7 @@ fn around(counts: &[u64], from: usize, kill: usize) -> Option<KillWindow> {
     Some(KillWindow { slots, kill_at: kill - first, before_per_s, second })
 }
 
-/// The longest time in which a count stood still.
+/// Tracks the longest time during which the grant count did not change.
 #[derive(Debug)]
 pub(super) struct GrantGaps {
     count: u64,
@@ -153,8 +152,9 @@ mod tests {
     }
 
     #[test]
-    fn what_was_kept_is_the_second_from_the_kill_on_against_the_time_before() {
-        // 100 a slot, 20 slots of it warm-up; killed in slot 50, half the rate for 6 slots.
+    fn kill_window_compares_the_next_second_with_the_earlier_rate() {
+        // 100 grants per slot after 20 slots of warm-up. The kill in slot 50 halves the rate for 6
+        // slots.
         let counts: Vec<u64> = (0..90)
             .map(|at| match at {
                 0..20 => 7,

@@ -1,7 +1,7 @@
-//! The verdict after a run: do the laws hold, and is everything there that was acknowledged?
+//! Verifies a run: the laws hold, and every acknowledged hold exists.
 //!
-//! Every unknown outcome is looked up by its key, so that for placements the books must match the
-//! audit exactly: what is held and sold = what was acknowledged + what turned out to be made.
+//! Unknown outcomes are looked up by key, so the audit must match exactly: held + sold =
+//! acknowledged placements + unknown placements that committed.
 
 use std::time::Duration;
 
@@ -20,28 +20,28 @@ use crate::runtime::sleep;
 
 /// The most holds that are looked up one by one.
 const LOOKUPS_MAX: usize = 2_000;
-/// The most unknown keys that are looked up; with more, the books must only match within bounds.
+/// The most unknown keys that are looked up. Any further keys widen the accepted range.
 const UNKNOWN_LOOKUPS_MAX: u64 = 20_000;
-/// The most holds that are looked for in the item's list.
+/// Up to this many holds, verification lists them all instead of sampling.
 const LIST_MAX: u64 = 200_000;
-/// How often a key that is still in flight is looked up.
+/// The most lookups of a key that is still in flight.
 const IN_FLIGHT_TRIES: u32 = 100;
-/// The pause between such looks.
+/// The pause between those lookups.
 const IN_FLIGHT_PAUSE: Duration = Duration::from_millis(50);
 
-/// What was found.
+/// The result of the verification.
 #[derive(Debug, Default)]
 pub(super) struct BenchVerdict {
     pub(super) audit: Value,
-    /// Units that stood before the run.
+    /// Units held or sold that the load did not place.
     pub(super) before: u64,
-    /// Unknown keys that had made a hold.
+    /// Unknown keys that created a hold.
     pub(super) unknown_made: u64,
     /// Unknown keys that were not looked up.
     pub(super) unknown_left: u64,
     /// Holds looked up one by one or in the list.
     pub(super) looked_up: u64,
-    /// Everything that is wrong.
+    /// The violations found.
     pub(super) faults: Vec<String>,
 }
 
@@ -77,8 +77,8 @@ impl BenchVerdict {
         Ok(())
     }
 
-    /// Looks for acknowledged holds: all of them in the item's list when it is short enough, else
-    /// a sample, evenly spread over the run.
+    /// Checks that acknowledged holds exist: all of them if the item's list is short enough,
+    /// otherwise an evenly spaced sample.
     pub(super) async fn look_up_acknowledged(
         &mut self,
         testbed: &Testbed,
@@ -124,7 +124,7 @@ impl BenchVerdict {
         let missing: Vec<_> = tally.ids.iter().filter(|id| !found.contains(*id)).collect();
         if let Some(first) = missing.first() {
             self.faults.push(format!(
-                "MISSING: {} acknowledged holds are not in the list, {first} for one",
+                "MISSING: {} acknowledged holds are not listed, including {first}",
                 missing.len()
             ));
         }
@@ -140,7 +140,7 @@ impl BenchVerdict {
         } else if mode == Workload::LifeCycle {
             let unknown = tally.unknown_changes;
             self.within("sold", sold, tally.confirmed, tally.confirmed + unknown);
-            // Held is what was placed and neither sold nor given back, as far as is known.
+            // Holds that are not known to be confirmed or released.
             let open = made.saturating_sub(tally.confirmed + tally.released);
             let least = open.saturating_sub(unknown);
             self.within("held", held, least, open + self.unknown_left);
@@ -159,7 +159,7 @@ impl BenchVerdict {
     }
 }
 
-/// Whether a key has made a hold; waits while it is in flight.
+/// Returns whether a key created a hold. Waits while the key is in flight.
 async fn made_a_hold(client: &Client, path: &str) -> Result<bool, Failure> {
     for _ in 0..IN_FLIGHT_TRIES {
         let receipt = client.get(path).await?.body;
@@ -172,7 +172,7 @@ async fn made_a_hold(client: &Client, path: &str) -> Result<bool, Failure> {
             }
         }
     }
-    Err(Failure::Unavailable("a key stays in flight for ever".into()))
+    Err(Failure::Unavailable("timed out waiting for a key that is in flight".into()))
 }
 
 /// Returns the failure of a run whose figures must not be reported.

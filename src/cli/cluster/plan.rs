@@ -1,5 +1,5 @@
-//! The plan of `cluster init`: the identity that is offered, on disk before the first node takes
-//! it, so that a run that died is gone on with and never offers a second one.
+//! The plan file of `cluster init`. It is synced before any node adopts the cluster's identity, so
+//! a repeated run resumes with the same identity.
 
 use std::fs::File;
 use std::io::Write;
@@ -12,7 +12,7 @@ use crate::api::ClusterSettings;
 use crate::cli::Failure;
 use crate::cli::json::read_file;
 
-/// What is offered to the nodes, kept until all have it.
+/// The identity and settings offered to the nodes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct InitPlan {
     pub(super) cluster_id: String,
@@ -20,7 +20,7 @@ pub(super) struct InitPlan {
     pub(super) settings: ClusterSettings,
 }
 
-/// Reads the plan of an earlier run, or makes one and puts it on disk.
+/// Reads the plan of an earlier run, or creates and syncs a new one.
 pub(super) fn load_or_create(
     file: &Path,
     nodes: &[String],

@@ -1,5 +1,5 @@
-//! Whose place a node has that is to be founded: a wiped member of a cluster that goes on looks
-//! like a new node, and a second cluster there would answer the buyers of the first one.
+//! Detects wiped members before `cluster init`. A wiped member looks like a new node, but a second
+//! cluster at its address would receive the first cluster's buyers.
 
 use std::time::Duration;
 
@@ -7,11 +7,11 @@ use super::InitView;
 use crate::cli::status::strays::{NodeReply, address_of, other_known_urls};
 use crate::cli::{Failure, GlobalArgs};
 
-/// Refuses to found a cluster on a place that a cluster beyond these nodes counts as its own.
+/// Refuses empty nodes whose address another known cluster lists as a member.
 ///
 /// # Errors
 ///
-/// [`Failure::Usage`] naming the command that brings the node back.
+/// [`Failure::Usage`] with the command that replaces the node.
 pub(super) async fn refuse_members(global: &GlobalArgs, nodes: &[String]) -> Result<(), Failure> {
     let others =
         NodeReply::fetch_all(global, &other_known_urls(global, nodes), Duration::ZERO).await;
@@ -19,7 +19,7 @@ pub(super) async fn refuse_members(global: &GlobalArgs, nodes: &[String]) -> Res
         let member = |url: &&String| NodeReply::unasked(url).member_of(&other.view).is_some();
         let theirs: Vec<String> = nodes.iter().filter(member).cloned().collect();
         let asked = NodeReply::fetch_all(global, &theirs, Duration::ZERO).await;
-        // Of those that have a cluster the founding itself says what is wrong.
+        // `initialise` reports the nodes that are not empty.
         if let Some(empty) = asked.iter().find(|one| one.is_empty())
             && let Some(node) = empty.member_of(&other.view)
         {
@@ -29,7 +29,7 @@ pub(super) async fn refuse_members(global: &GlobalArgs, nodes: &[String]) -> Res
     Ok(())
 }
 
-/// Finds an empty node at the place of a member that another of these nodes knows.
+/// Finds an empty node whose address another of these nodes lists as a member.
 pub(super) fn lost_member(nodes: &[String], views: &[Option<InitView>]) -> Option<Failure> {
     let has_cluster =
         |view: &Option<InitView>| view.as_ref().is_some_and(|v| v.cluster_id.is_some());
@@ -43,9 +43,9 @@ pub(super) fn lost_member(nodes: &[String], views: &[Option<InitView>]) -> Optio
 
 fn lost(at: &str, node: u64, other: &str) -> Failure {
     Failure::Usage(format!(
-        "{at} is the place of node {node} of the cluster that {other} belongs to, and is empty: it \
-         was wiped, or its disk is not mounted. Nothing was founded: a second cluster there would \
-         answer buyers of the first one with `not-found`. To bring the node back: holdfast node \
+        "{at} is the address of node {node} in the cluster of {other}, but it is empty: it was \
+         wiped, or its disk is not mounted. Nothing was founded: a second cluster there would \
+         answer the first one's buyers with `not-found`. To restore the node: holdfast node \
          replace {node} --url http://{other} (docs/operations.md)"
     ))
 }

@@ -1,4 +1,4 @@
-//! The report of the demo's sale, for people.
+//! The table that the demo prints after its sale.
 
 use comfy_table::Table;
 use serde_json::Value;

@@ -1,8 +1,7 @@
-//! The demo's sale: more buyers than units; some pay, some give back, some walk away, some retry,
-//! and the leader is killed half-way.
+//! The demo's sale. Buyers confirm, release or abandon their holds, some retry, and the leader is
+//! killed half-way.
 //!
-//! It keeps books of its own from what it was answered, so that the audit has something to be
-//! compared with.
+//! The sale keeps its own tally of the responses, to compare with the audit.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -20,18 +19,17 @@ use crate::cli::{Failure, GlobalArgs, audit};
 use crate::client::{Changed, Client, Hold, NewHold, Placing, Step};
 use crate::runtime::{Instant, now, sleep};
 
-/// Buyers who ask at the same time.
+/// Number of concurrent buyers.
 const CONCURRENCY: usize = 64;
-/// Lifetime of a hold, in ms: short, so that what was walked away from comes back in the demo.
+/// The lifetime of a hold: short, so that abandoned holds expire during the demo.
 const TTL_MS: u64 = 2_000;
 /// How long one operation may take; longer than a failover.
 const OPERATION_TIMEOUT: Duration = Duration::from_secs(20);
-/// How long the last units may take to come back and be sold.
+/// How long selling the leftover units may take.
 const TAIL_TIMEOUT: Duration = Duration::from_secs(30);
-/// The pause before a look at stock that is coming back.
+/// The interval between polls while abandoned holds expire.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// One sale.
 pub(super) struct DemoSale {
     client: Client,
     buyers: u32,
@@ -40,7 +38,7 @@ pub(super) struct DemoSale {
     tally: Mutex<SaleTally>,
 }
 
-/// What the buyers were answered.
+/// The responses that the buyers received.
 #[derive(Debug, Default)]
 pub(super) struct SaleTally {
     pub(super) placed: u64,
@@ -58,7 +56,7 @@ pub(super) struct SaleTally {
     pub(super) failover: Option<Duration>,
 }
 
-/// What came of it.
+/// The result of a sale.
 pub(super) struct SaleReport {
     pub(super) item: String,
     pub(super) buyers: u32,
@@ -70,7 +68,7 @@ pub(super) struct SaleReport {
     pub(super) killed: Option<usize>,
 }
 
-/// What a buyer does with a hold.
+/// A buyer's next step after a grant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Behaviour {
     Pays,
@@ -78,7 +76,7 @@ enum Behaviour {
     WalksAway,
 }
 
-/// Seven of ten pay, two give back, one walks away.
+/// Of ten buyers, seven pay, two release the hold and one abandons it.
 fn behaviour_of(buyer: u32) -> Behaviour {
     match buyer % 10 {
         0..=6 => Behaviour::Pays,
@@ -120,7 +118,7 @@ impl DemoSale {
         Ok(SaleReport { item, buyers, extra_buyers, units, tally, took, killed })
     }
 
-    /// Lets these buyers come, so many at once.
+    /// Runs these buyers, [`CONCURRENCY`] at a time.
     async fn run_buyers(&self, buyers: std::ops::Range<u32>, all_pay: bool) {
         let message = if all_pay { "the last units" } else { "buyers" };
         let progress = &bar(u64::from(buyers.end - buyers.start), message);
@@ -143,7 +141,7 @@ impl DemoSale {
         self.act(behaviour, &hold.id).await;
     }
 
-    /// Sends the same key once more, as a client does whose answer was lost.
+    /// Repeats a placement with the same key, like a client that lost the response.
     async fn retry(&self, new: &NewHold, key: &str, id: &str) {
         let again = self.client.place(&self.item, new, key, now() + OPERATION_TIMEOUT).await;
         let mut tally = self.tally.lock();
@@ -153,7 +151,7 @@ impl DemoSale {
             Placing::Placed { hold, .. } => {
                 tally.faults.push(format!("one key made two holds: {id} and {}", hold.id));
             }
-            // The hold may have ended while the retry was on its way, or time ran out.
+            // The hold may have ended in the meantime, or the retry timed out.
             Placing::Refused(_) | Placing::GaveUp { .. } | Placing::Unresolved { .. } => {}
             Placing::Invalid(message) => tally.faults.push(message),
         }
@@ -185,9 +183,9 @@ impl DemoSale {
         }
     }
 
-    /// Sells what comes back, until nothing is left; returns how many buyers have come by then.
+    /// Sends in extra buyers until every unit is sold. Returns the total number of buyers.
     async fn sell_remaining(&self) -> Result<u32, Failure> {
-        let _spinner = spinner("selling what was walked away from");
+        let _spinner = spinner("selling the leftover units");
         let until = now() + TAIL_TIMEOUT;
         let mut newcomer = self.buyers;
         while now() < until {
@@ -234,7 +232,7 @@ impl SaleTally {
 }
 
 impl SaleReport {
-    /// Everything that is wrong, from the books and the audit.
+    /// Returns the violations found by comparing the tally with the audit.
     pub(super) fn faults(&self, audited: &Value) -> Vec<String> {
         let mut faults = self.tally.faults.clone();
         faults.extend(audit::violations(audited, self.units.into()));
@@ -250,7 +248,7 @@ impl SaleReport {
         faults
     }
 
-    /// The sale for programs.
+    /// Returns the report for `--json`, where `buyers` includes the extra buyers.
     pub(super) fn to_json(&self) -> Value {
         let tally = &self.tally;
         let ms = |quantile| millis(tally.placing.at(quantile));

@@ -1,4 +1,4 @@
-//! `holdfast item adjustments`: the history of an item's total.
+//! `holdfast item adjust` and `adjustments`: changes an item's total and lists the changes.
 
 use clap::{ArgGroup, Args};
 use http::Method;
@@ -18,21 +18,21 @@ use crate::client::{CallError, Client, Problem};
 pub(in crate::cli) struct AdjustArgs {
     /// The item's id.
     item: String,
-    /// Units more, or less.
+    /// Units to add, or to remove if negative.
     #[arg(long, value_name = "UNITS", allow_negative_numbers = true)]
     delta: Option<i64>,
-    /// The region whose quota changes by as much. An item with several regions needs it for
-    /// fewer units.
+    /// The region whose quota changes too. Required to remove units from an item with several
+    /// regions.
     #[arg(long, value_name = "NAME", conflicts_with = "set_total")]
     region: Option<String>,
-    /// The new total, if the item is still as you read it (--if-match).
+    /// The new total. Requires --if-match.
     #[arg(long, value_name = "UNITS", value_parser = total_units, requires = "if_match",
             allow_negative_numbers = true)]
     set_total: Option<u64>,
-    /// The item's revision as you read it; only with --set-total, which needs it.
+    /// Apply --set-total only if the item still has this revision (from `item get`).
     #[arg(long, value_name = "REVISION", alias = "if-revision", conflicts_with = "delta")]
     if_match: Option<u64>,
-    /// Why; `item adjustments` shows it.
+    /// The reason to record; `item adjustments` shows it.
     #[arg(long, default_value = "operator")]
     reason: String,
     #[command(flatten)]
@@ -64,7 +64,7 @@ impl AdjustArgs {
     }
 }
 
-/// Says what helps when fewer units would not cover what the regions were given.
+/// Adds advice to a refusal of a total that would no longer cover the regions' quotas.
 fn with_quota_advice(problem: Problem, item: &str, has_region: bool) -> Problem {
     let rules = problem.broken_rules();
     if !rules.iter().any(|rule| rule.contains("the quotas, and their floors")) {
@@ -72,9 +72,9 @@ fn with_quota_advice(problem: Problem, item: &str, has_region: bool) -> Problem 
     }
     let item = shell_quote(item);
     let way = if has_region {
-        "A region keeps its floor: take fewer, or lower the floor first"
+        "A region keeps its floor: remove fewer units, or lower the floor first"
     } else {
-        "Say with --region which region gives the units up"
+        "Use --region to choose the region that loses the units"
     };
     let detail = format!("{} {way}. `holdfast item regions {item}` shows them.", problem.detail);
     Problem { detail, ..problem }

@@ -1,8 +1,7 @@
-//! `holdfast item create`: makes an item, and changes none that is there.
+//! `holdfast item create`: creates an item without changing an existing one.
 //!
-//! Promises: an item that exists is left as it is; when it is what was asked for, that is a
-//! success, so that a script may be run again. `PUT` itself makes or changes, whichever it finds:
-//! of two that create the same item at the same moment the later one sets the rules, and is told.
+//! An existing item that matches the request is a success, so scripts can repeat the command. `PUT`
+//! both creates and updates: if two commands race, the later one sets the rules and prints a note.
 
 use clap::Args;
 use http::Method;
@@ -19,7 +18,7 @@ use crate::cli::request::{item_path, repeatable};
 use crate::client::{CallError, Client};
 use crate::collect::CollectTree;
 
-/// Where a rule stands in a definition, and the flag that sets it.
+/// The JSON pointer of each rule in a definition, and its flag.
 const RULES: [(&str, &str); 7] = [
     ("/hold/ttl_ms", "--ttl-ms"),
     ("/hold/max_ttl_ms", "--max-ttl-ms"),
@@ -34,17 +33,17 @@ const RULES: [(&str, &str); 7] = [
 pub(in crate::cli) struct CreateArgs {
     /// The item's id.
     item: String,
-    /// Units that exist.
+    /// Total number of units.
     #[arg(long, value_name = "UNITS", value_parser = total_units,
             allow_negative_numbers = true)]
     total: u64,
-    /// Over how many shards the item is spread, each selling a share of it. Fixed for good.
+    /// Number of shards to spread the item over, each selling a share. Cannot be changed later.
     #[arg(long, value_name = "N", conflicts_with = "region",
             value_parser = clap::value_parser!(u16).range(1..))]
     buckets: Option<u16>,
-    /// A region: the units that it starts with (quota), those of them that no other region may
-    /// take (floor, 0), and over how many shards it is spread (1, fixed for good). The quota is
-    /// no cap: a region that has sold out takes what others have above their floors.
+    /// Define a region (repeatable). QUOTA is its initial stock, FLOOR the part that other regions
+    /// cannot take (default 0), BUCKETS its fixed number of shards (default 1). The quota is not a
+    /// cap: a sold-out region takes stock that others have above their floors.
     #[arg(long, value_name = "NAME=QUOTA[:FLOOR[:BUCKETS]]", value_parser = layout::region)]
     region: Vec<(String, Value)>,
     #[command(flatten)]
@@ -74,9 +73,9 @@ async fn create(
 ) -> Result<Value, Failure> {
     let path = item_path(item, "");
     match client.get(&path).await {
-        // Making it waits until that has ended.
+        // The `PUT` below waits for the deletion to finish.
         Ok(found) if found.body["paused_reason"] == "deletion" => {
-            console.message(&format!("{item} is being deleted: it is made anew after that"));
+            console.message(&format!("{item} is being deleted and will then be created again"));
         }
         Ok(found) => {
             let found = found.body;
@@ -93,19 +92,18 @@ async fn create(
     let made = repeatable(made).await??;
     if made.status == 200 && !made.after_unanswered {
         console.message(&format!(
-            "note: somebody else created {item} at the same moment; its rules are now those that \
-             you gave"
+            "note: another client created {item} at the same time; your rules now apply"
         ));
     }
     Ok(made.body)
 }
 
-/// What differs between an item and what was asked for.
+/// The differences between an existing item and the request.
 #[derive(Default)]
 struct Difference {
-    /// A line for each thing.
+    /// One line per difference.
     lines: Vec<String>,
-    /// What changes it.
+    /// Commands that remove the differences.
     remedies: Vec<String>,
 }
 
@@ -116,7 +114,7 @@ impl Difference {
     }
 }
 
-/// Says what differs and what to do; `None` when all that was asked for is so already.
+/// Describes the differences and their remedies. Returns `None` if the item matches.
 fn difference(item: &str, asked: &Value, found: &Value) -> Option<String> {
     let item = &shell_quote(item);
     let mut all = Difference::default();
@@ -153,21 +151,21 @@ fn difference(item: &str, asked: &Value, found: &Value) -> Option<String> {
         return None;
     }
     Some(format!(
-        "refused: {item} exists already, and not as asked; nothing was changed:\n  {}\nTo change \
-         it:\n  {}",
+        "refused: {item} already exists with other settings; nothing was changed:\n  {}\nTo \
+         change it:\n  {}",
         all.lines.join("\n  "),
         all.remedies.join("\n  ")
     ))
 }
 
-/// Compares how the item is spread, as far as anything was asked for.
+/// Compares buckets and regions, if the request specifies them.
 fn compare_buckets(item: &str, asked: &Value, found: &Value, all: &mut Difference) {
     let regions = found["regions"].as_object().cloned().unwrap_or_default();
     if let Some(wanted) = asked.get("buckets") {
         let has = found["layout"].list("buckets").len();
         if regions.len() != 1 || *wanted != json!(has) {
             let all_in = if regions.len() > 1 { " in several regions" } else { "" };
-            let is = format!("{has}{all_in}, and fixed for good");
+            let is = format!("{has}{all_in}, and cannot be changed");
             all.add("--buckets", &cell(wanted), Some(&json!(is)));
             all.remedies.push(format!(
                 "holdfast item regions {item} --set …   # a new region brings buckets of its own"
@@ -185,7 +183,7 @@ fn compare_buckets(item: &str, asked: &Value, found: &Value, all: &mut Differenc
     }
 }
 
-/// A region as the command line names it, with what it has when nothing is said.
+/// Formats a region as `QUOTA:FLOOR:BUCKETS`, with defaults filled in.
 fn spread(region: &Value) -> String {
     let of = |name: &str, otherwise| region[name].as_u64().unwrap_or(otherwise);
     format!("{}:{}:{}", of("quota", 0), of("floor", 0), of("buckets", 1))

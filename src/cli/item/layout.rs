@@ -1,5 +1,4 @@
-//! `holdfast item layout | transfer | regions`: where an item's stock lies, drawn as bars, and
-//! moved by hand.
+//! `holdfast item layout`, `transfer` and `regions`: shows and changes the distribution of stock.
 
 use std::time::Duration;
 
@@ -19,47 +18,47 @@ use crate::client::Client;
 use crate::collect::CollectTree;
 use crate::runtime::{now, sleep};
 
-/// How often a change under way is looked at.
+/// The interval between polls of a change in progress.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// How wide the longest bar is, in characters.
+/// The width of the longest bar, in characters.
 const BAR_WIDTH: u64 = 40;
 
 #[derive(Debug, Subcommand)]
 pub(in crate::cli) enum LayoutVerb {
-    /// Draw where an item's stock lies: sold, held and free in each bucket.
+    /// Chart the sold, held and free units in each of an item's buckets.
     #[command(after_help = "Examples:
   holdfast item layout ticket-1
   holdfast item layout ticket-1 --json | jq '.buckets[] | {id, shard, available}'")]
     Layout(ItemArg),
     /// Move stock from one bucket to another.
     #[command(after_help = "Examples:
-  holdfast item transfer ticket-1                       # what ever moved
+  holdfast item transfer ticket-1                       # list the totals moved so far
   holdfast item transfer ticket-1 --from 0 --to 2 --quantity 50
   holdfast item transfer ticket-1 --from 0 --to 2 --quantity 50 --key restock-7")]
     Transfer {
         /// The item's id.
         item: String,
-        /// The bucket that gives.
+        /// The source bucket.
         #[arg(long, requires_all = ["to", "quantity"])]
         from: Option<u16>,
-        /// The bucket that gets.
+        /// The destination bucket.
         #[arg(long, requires = "from")]
         to: Option<u16>,
-        /// Units.
+        /// Number of units.
         #[arg(long, value_name = "UNITS", value_parser = quantity, requires = "from")]
         quantity: Option<u64>,
-        /// The idempotency key: a second run of the same line with the same key moves nothing.
-        /// Made when absent.
+        /// Idempotency key: repeating the command with the same key moves nothing. Default: a new
+        /// key.
         #[arg(long, requires = "from")]
         key: Option<String>,
     },
     /// Show an item's regions, or change them.
     ///
-    /// A quota is the stock that a region starts with, no cap: when it has sold out it takes what
-    /// other regions have above their floors. A floor is what the others may not take.
+    /// A quota is a region's initial stock, not a cap: a sold-out region takes stock that other
+    /// regions have above their floors. A floor is the stock that other regions cannot take.
     ///
-    /// A change names every region: one that exists keeps its buckets, and its floor when none is
-    /// given; quota 0 closes it, a new name opens one.
+    /// A change must list every region. An existing region keeps its buckets, and its floor unless
+    /// one is given. Quota 0 closes a region, and a new name opens one.
     #[command(after_help = "Examples:
   holdfast item regions ticket-1
   holdfast item regions ticket-1 --set eu=70:10 --set us=30:15 --dry-run
@@ -67,20 +66,20 @@ pub(in crate::cli) enum LayoutVerb {
     Regions {
         /// The item's id.
         item: String,
-        /// A region from now on: quota, floor (as it has; 0 for a new one), buckets (as it has; 1
-        /// for a new one).
+        /// Set a region (repeatable). FLOOR and BUCKETS default to their current values, or to 0
+        /// and 1 for a new region.
         #[arg(long, value_name = "NAME=QUOTA[:FLOOR[:BUCKETS]]", value_parser = region)]
         set: Vec<(String, Value)>,
-        /// Tell what would change, and change nothing.
+        /// Show the planned change without applying it.
         #[arg(long, requires = "set")]
         dry_run: bool,
-        /// The item's revision as you read it; read first when absent.
+        /// Apply the change only if the item has this revision. Default: its current revision.
         #[arg(long, value_name = "REVISION", requires = "set")]
         if_match: Option<u64>,
     },
 }
 
-/// `NAME=QUOTA[:FLOOR[:BUCKETS]]`.
+/// Parses `NAME=QUOTA[:FLOOR[:BUCKETS]]`.
 pub(in crate::cli) fn region(text: &str) -> Result<(String, Value), String> {
     let wrong = || "must look like eu=60, eu=60:10 or eu=60:10:2".to_owned();
     let (name, plan) =
@@ -122,8 +121,8 @@ impl LayoutVerb {
                 let moved = with_key(&key, sent).await??.body;
                 console.object(&moved);
                 console.message(&format!(
-                    "bucket {from} gave {quantity} to bucket {to} once under the key {key}; `sent` \
-                     and `accepted` are all that ever went that way"
+                    "moved {quantity} from bucket {from} to bucket {to} with key {key}; `sent` \
+                     and `accepted` are running totals for this pair"
                 ));
             }
             LayoutVerb::Regions { item, set, dry_run, if_match } => {
@@ -147,7 +146,7 @@ async fn read(client: &Client, item: &str) -> Result<Value, Failure> {
     Ok(client.get(&item_path(item, "/layout")).await?.body)
 }
 
-/// Changes the regions of an item as it was read.
+/// Changes an item's regions, conditional on its revision.
 async fn change(
     client: &Client,
     item: &str,
@@ -171,11 +170,11 @@ async fn change(
     follow(client, item, &sent.body).await
 }
 
-/// Follows a change to its end, or until the command's time is up; shows how far it has come.
+/// Shows a change's progress until it completes or the command times out. Returns the layout.
 async fn follow(client: &Client, item: &str, layout: &Value) -> Result<Value, Failure> {
     let (number, version) = (layout.count("number"), layout.count("version"));
     let tail = item_path(item, &format!("/operations/{number}-{version}"));
-    let shown = spinner("the shards of the item take the change over");
+    let shown = spinner("applying the change to the item's shards");
     let until = client.deadline();
     while now() < until {
         let operation = client.get(&tail).await?.body;
@@ -190,7 +189,7 @@ async fn follow(client: &Client, item: &str, layout: &Value) -> Result<Value, Fa
     read(client, item).await
 }
 
-/// A bar of an object's sold (█), held (▓) and free (░) units; `longest` units fill the width.
+/// Draws sold (█), held (▓) and free (░) units as a bar. `longest` units fill the width.
 fn bar(one: &Value, longest: u64) -> String {
     let mut text = String::new();
     let (mut upto, mut drawn) = (0_u64, 0_u64);
@@ -198,7 +197,7 @@ fn bar(one: &Value, longest: u64) -> String {
         upto = upto.saturating_add(one.count(name));
         let wide = u128::from(upto) * u128::from(BAR_WIDTH) / u128::from(longest.max(1));
         let end = u64::try_from(wide).unwrap_or(BAR_WIDTH).min(BAR_WIDTH);
-        // What is there is seen, however little it is.
+        // Any non-zero amount gets at least one character.
         let end = if one.count(name) > 0 { end.max(drawn + 1).min(BAR_WIDTH) } else { end };
         while drawn < end {
             text.push(mark);
@@ -208,11 +207,11 @@ fn bar(one: &Value, longest: u64) -> String {
     text
 }
 
-/// The buckets as bars.
+/// Tabulates the buckets, with one bar each.
 fn buckets_table(layout: &Value) -> Table {
     let header = "█ sold  ▓ held  ░ free";
     let mut shown =
-        table(&["bucket", "shard", "region", header, "sold", "held", "free", "on its way"]);
+        table(&["bucket", "shard", "region", header, "sold", "held", "free", "in transit"]);
     let all = |one: &Value| one.count("sold") + one.count("held") + one.count("available");
     let buckets = layout.list("buckets");
     let longest = buckets.iter().map(all).max().unwrap_or(0);

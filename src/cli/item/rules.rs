@@ -1,4 +1,4 @@
-//! The rules of an item on the command line, as `item create` and `item set` take them.
+//! The flags for an item's rules, shared by `item create` and `item set`.
 
 use clap::Args;
 use serde_json::{Map, Value, json};
@@ -10,44 +10,44 @@ use crate::cli::parse::{pair, quantity, whole_ms};
 /// The rules of an item.
 #[derive(Debug, Args)]
 pub(in crate::cli) struct RuleArgs {
-    /// Lifetime of a hold that names none, in ms.
+    /// Default lifetime of a hold, in ms.
     #[arg(long, value_name = "MS", value_parser = whole_ms)]
     ttl_ms: Option<u64>,
-    /// The longest lifetime that a hold may ask for, in ms.
+    /// Maximum lifetime that a request may ask for, in ms.
     #[arg(long, value_name = "MS", value_parser = whole_ms)]
     max_ttl_ms: Option<u64>,
-    /// How many times a hold may be extended.
+    /// Maximum number of extensions per hold.
     #[arg(long, value_name = "N")]
     max_extends: Option<u32>,
-    /// The longest time from placement to the last deadline, in ms.
+    /// Maximum time from placement to expiry, including extensions, in ms.
     #[arg(long, value_name = "MS", value_parser = whole_ms)]
     max_lifetime_ms: Option<u64>,
-    /// Units that one buyer may have, held and sold, in each region. A hold without --buyer is not
-    /// counted: add --buyer-required to refuse such holds.
+    /// Maximum units held or sold per buyer and region. Holds without a buyer are not counted: add
+    /// --buyer-required to refuse them.
     #[arg(long, value_name = "UNITS", value_parser = quantity)]
     limit_per_buyer: Option<u64>,
     /// Refuse holds that name no buyer; --buyer-required=false allows them again.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
         default_missing_value = "true")]
     buyer_required: Option<bool>,
-    /// No hold before this moment: a time of any time zone, like 2026-12-23T10:00:00+01:00.
+    /// Start of the sale, with a time zone, such as 2026-12-23T10:00:00+01:00.
     #[arg(long, value_name = "TIME", value_parser = timestamp)]
     opens_at: Option<Timestamp>,
-    /// No hold from this moment on: a time of any time zone, like 2026-12-24T18:00:00Z.
+    /// End of the sale (exclusive), with a time zone, such as 2026-12-24T18:00:00Z.
     #[arg(long, value_name = "TIME", value_parser = timestamp)]
     closes_at: Option<Timestamp>,
-    /// Words of your own, `name=value`; may be given often.
+    /// Attach your own metadata (repeatable).
     #[arg(long, value_name = "NAME=VALUE", value_parser = pair)]
     metadata: Vec<(String, String)>,
 }
 
-/// Reads a time as the API does.
+/// Parses a time by the API's rules.
 fn timestamp(text: &str) -> Result<Timestamp, String> {
     Timestamp::read(text).map_err(str::to_owned)
 }
 
 impl RuleArgs {
-    /// Writes the rules that were named into a definition.
+    /// Writes the given rules into a definition and keeps its other fields.
     pub(super) fn write_into(&self, definition: &mut Map<String, Value>) {
         let hold = [
             ("ttl_ms", self.ttl_ms.map(Value::from)),

@@ -1,7 +1,7 @@
-//! Following an operation to its end, whichever node leaves meanwhile.
+//! Follows a membership operation to completion, even if the contacted node leaves.
 //!
-//! Promises: it asks the nodes that were named, and the other members when those cannot tell. A
-//! node that says that it was removed is believed: of its own removal that is the end.
+//! The watcher polls the nodes of `--url` and falls back to the other members. If a node reports
+//! its own removal, the operation that removes it counts as complete.
 
 use std::time::Duration;
 
@@ -15,39 +15,39 @@ use crate::cli::{Failure, GlobalArgs};
 use crate::client::{CallError, Client, WAS_REMOVED};
 use crate::runtime::{now, sleep};
 
-/// How often an operation is looked at.
+/// The interval between polls of an operation.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// How long nodes that cannot be connected to are tried before others are asked.
+/// How long unreachable nodes are retried before the fallback is used.
 const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Whoever can tell how an operation stands.
+/// Polls the state of an operation.
 pub(super) struct OperationWatcher {
-    /// Who is asked: at first the nodes that were named.
+    /// The nodes being polled: initially those of `--url`.
     asked: Client,
-    /// Who is asked when those cannot tell.
+    /// The fallback nodes.
     others: Option<Client>,
 }
 
 impl OperationWatcher {
-    /// Learns who else is a member, while somebody can tell.
+    /// Discovers the other members while the nodes of `--url` still serve.
     pub(super) async fn find(global: &GlobalArgs) -> Result<OperationWatcher, Failure> {
         let client = |nodes: &[String]| global.impatient_client(nodes, UNREACHABLE_TIMEOUT);
         let asked = client(&global.url)?;
         let response = match asked.get("/admin/v1/cluster").await {
             Ok(response) => response.body,
             Err(error @ CallError::Unavailable(_)) => return Err(error.into()),
-            // Whoever gives the order is told what is wrong.
+            // The request that follows will report the error.
             Err(_) => Value::Null,
         };
         let known = response.list("nodes").iter();
         let known = known.filter_map(|node| node["http_addr"].as_str());
         let known = known.map(|address| format!("http://{address}"));
         let others: Vec<String> = known.filter(|one| !global.url.contains(one)).collect();
-        // An address that no URL can have is nobody to ask.
+        // Without valid addresses there is no fallback.
         Ok(OperationWatcher { asked, others: client(&others).ok() })
     }
 
-    /// Asks how an operation stands.
+    /// Fetches the operation, and switches to the fallback nodes if only they respond.
     async fn fetch(&mut self, path: &str) -> Result<Value, CallError> {
         let why = match self.asked.get(path).await {
             Err(CallError::Unavailable(why)) => why,
@@ -67,8 +67,8 @@ impl OperationWatcher {
         }
     }
 
-    /// Shows an operation's steps as they are done, until it has ended. `last` is how it stood when
-    /// it was begun, where that is known.
+    /// Prints an operation's steps until it ends. `last` is its initial state, or `null` if
+    /// unknown.
     pub(super) async fn watch(
         mut self,
         console: Console,
@@ -85,15 +85,15 @@ impl OperationWatcher {
                 Err(CallError::Unavailable(why)) if confirms_removal(&why, &last) => {
                     as_completed(&last)
                 }
-                // Nobody else is known, and this one never serves again.
+                // The only known node was removed and will never serve again.
                 Err(error @ CallError::Unavailable(_))
                     if self.others.is_none() && error.to_string().contains(WAS_REMOVED) =>
                 {
                     return Err(error.into());
                 }
-                // The cluster may have no leader for a moment, and the operation goes on.
+                // The operation continues while the cluster briefly has no leader.
                 Err(CallError::Unavailable(why)) if now() < until => {
-                    bar.set_message(format!("no node could say how it stands: {why}"));
+                    bar.set_message(format!("cannot fetch the operation: {why}"));
                     sleep(POLL_INTERVAL).await;
                     continue;
                 }
@@ -108,7 +108,7 @@ impl OperationWatcher {
             let running = steps.iter().find(|step| step["state"] == "running");
             if let Some(step) = running {
                 let message = format!("{}: {}", step.text("title"), step.text("detail"));
-                // Who sees no moving display is told once for each step.
+                // Without a spinner, print each step once.
                 if !is_interactive() && at != step["step"] {
                     console.message(&format!("now: {}", message.trim_end_matches(": ")));
                 }
@@ -127,7 +127,7 @@ impl OperationWatcher {
                 }
                 "cancelled" => {
                     let note = response.text("note");
-                    let message = format!("operation {operation} was given up: {note}");
+                    let message = format!("operation {operation} was cancelled: {note}");
                     return Err(Failure::Broken(message));
                 }
                 _ => {}
@@ -135,13 +135,13 @@ impl OperationWatcher {
             if now() >= until {
                 let at = match running.map(|step| step.text("detail")) {
                     None => "it has not begun",
-                    Some("") if response.text("state") == "queued" => "it waits for its turn",
+                    Some("") if response.text("state") == "queued" => "it is queued",
                     Some("") => "it has begun",
                     Some(detail) => detail,
                 };
                 return Err(Failure::Unavailable(format!(
-                    "operation {operation} is not done yet ({at}); it goes on: `holdfast node wait \
-                     {operation}`"
+                    "operation {operation} is still running ({at}). To follow it: `holdfast node \
+                     wait {operation}`"
                 )));
             }
             last = response;
@@ -150,7 +150,7 @@ impl OperationWatcher {
     }
 }
 
-/// Whether the only nodes that answer say that the one which an operation takes out was removed.
+/// Returns whether the error `why` reports the removal of the node that the operation removes.
 fn confirms_removal(why: &str, last: &Value) -> bool {
     let leaver = match last.text("kind") {
         "remove" => last["node"].as_u64(),
@@ -160,7 +160,7 @@ fn confirms_removal(why: &str, last: &Value) -> bool {
     leaver.is_some_and(|node| why.contains(&format!("node {node} {WAS_REMOVED}")))
 }
 
-/// An operation whose last step has been seen from the other side.
+/// Marks an operation as done after the removed node has confirmed its removal.
 fn as_completed(last: &Value) -> Value {
     let mut response = last.clone();
     for step in response["steps"].as_array_mut().into_iter().flatten() {
@@ -172,7 +172,8 @@ fn as_completed(last: &Value) -> Value {
     response
 }
 
-/// The steps of an operation. Of telling a node that it was removed the note says what came of it.
+/// Returns an operation's steps. The note, if any, replaces the title of a finished `tell` step,
+/// because the removed node may not have received the notice.
 fn steps_of(response: &Value) -> Vec<Value> {
     let mut steps = response.list("steps").to_vec();
     let note = response.text("note");
@@ -183,7 +184,7 @@ fn steps_of(response: &Value) -> Vec<Value> {
     steps
 }
 
-/// The steps of an operation that is done; what it was, when it had none.
+/// Tabulates a finished operation's steps, or names the operation if it has none.
 fn shown_steps(response: &Value, steps: &[Value]) -> Table {
     if !steps.is_empty() {
         return rows(steps, &["step", "state", "title"]);
@@ -198,7 +199,7 @@ mod tests {
     use crate::ledger::NodeId;
 
     #[test]
-    fn word_of_a_removed_node_ends_its_own_removal_and_no_other() {
+    fn removed_node_confirms_only_its_own_removal() {
         let why =
             format!("this node takes no part: {}", crate::membership::removal_message(NodeId(3)));
         let says = |last: Value| confirms_removal(&why, &last);
@@ -211,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn node_that_did_not_answer_is_not_said_to_have_been_told() {
+    fn silent_node_is_not_reported_as_notified() {
         let steps = json!([{"step": "forget", "state": "done", "title": "out"},
             {"step": "tell", "state": "done", "title": "the node is told that it was removed"}]);
         let shown = steps_of(&json!({"steps": steps, "note": "node 3 did not answer"}));

@@ -1,11 +1,10 @@
-//! A refusal in the words of the command line: the flags and verbs that help, where the cluster's
-//! own words name paths and headers.
+//! Rewrites refusals to name verbs and flags where the API names paths and headers.
 
 use serde_json::Value;
 
 use crate::client::Problem;
 
-/// Says what was refused and what helps.
+/// Describes a refusal and its remedy.
 pub(in crate::cli) fn describe(problem: &Problem) -> String {
     let message = cli_detail(problem).unwrap_or_else(|| problem.detail.clone());
     let message = message.trim_end();
@@ -20,7 +19,7 @@ pub(in crate::cli) fn shell_quote(name: &str) -> String {
     format!("'{}'", name.replace('\'', r"'\''"))
 }
 
-/// The words for problems whose detail speaks of HTTP.
+/// Returns the command-line wording of a problem whose detail refers to HTTP.
 fn cli_detail(problem: &Problem) -> Option<String> {
     let number = |name: &str| problem.members.get(name).and_then(Value::as_u64);
     let text = |name: &str| problem.members.get(name).and_then(Value::as_str);
@@ -34,12 +33,12 @@ fn cli_detail(problem: &Problem) -> Option<String> {
              stock."
             .to_owned(),
         "hold-expired" => format!(
-            "the hold expired at {}. Undo the payment, or sell it all the same, while units are \
-             left, with `holdfast hold confirm --reacquire`.",
+            "the hold expired at {}. Refund the payment, or use `holdfast hold confirm \
+             --reacquire` to sell it if stock remains.",
             text("expired_at")?
         ),
         "revision-mismatch" => format!(
-            "the revision is {} now. Look at the item again (`holdfast item get`) and decide anew.",
+            "the revision is now {}. Review the item (`holdfast item get`) and try again.",
             number("revision")?
         ),
         "precondition-required" => "--set-total needs --if-match with the revision that you read \
@@ -48,8 +47,10 @@ fn cli_detail(problem: &Problem) -> Option<String> {
         "item-paused" if text("reason") == Some("operator") => "an operator paused the item; it \
              grants again after `holdfast item resume`."
             .to_owned(),
-        "item-paused" if text("reason") == Some("invariant") => "a law was found broken; the item \
-             stays paused until `holdfast item resume`. Look at `holdfast audit` first."
+        "item-paused" if text("reason") == Some("invariant") => "a law is broken, so the item \
+                                                                 stays paused until `holdfast \
+                                                                 item resume`. Check `holdfast \
+                                                                 audit` first."
             .to_owned(),
         "validation" => {
             let rules = problem.broken_rules();
@@ -59,7 +60,7 @@ fn cli_detail(problem: &Problem) -> Option<String> {
             format!("{} fields break a rule:\n  {}", rules.len(), rules.join("\n  "))
         }
         "idempotency-key-reused" if text("reason").is_none() => format!(
-            "the key was used before with another `{}`. Say the same as then, or leave --key out.",
+            "the key was used before with a different `{}`. Repeat that request, or omit --key.",
             text("field")?
         ),
         _ => return None,

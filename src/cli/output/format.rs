@@ -1,10 +1,10 @@
-//! Small pictures in text: bars, sizes, and the three lines of what is wrong.
+//! Formats bars, sizes, durations, counts and findings as text.
 
 use std::time::Duration;
 
 use super::width;
 
-/// Draws how much of a whole is taken: `████░░░░` for a half, in `width` columns.
+/// Draws a fraction in `width` columns: `████░░░░` is one half.
 pub(in crate::cli) fn bar(part: u64, whole: u64, width: usize) -> String {
     let (part, whole) = (u128::from(part.min(whole)), u128::from(whole.max(1)));
     let filled = (part * width as u128).div_ceil(whole);
@@ -12,7 +12,7 @@ pub(in crate::cli) fn bar(part: u64, whole: u64, width: usize) -> String {
     format!("{}{}", "█".repeat(filled), "░".repeat(width - filled))
 }
 
-/// Writes bytes in the unit that people read.
+/// Formats a byte count with a binary unit.
 pub(in crate::cli) fn size(bytes: u64) -> String {
     const UNITS: [(&str, u32); 4] = [("TiB", 40), ("GiB", 30), ("MiB", 20), ("KiB", 10)];
     match UNITS.into_iter().find(|(_, shift)| bytes >> shift > 0) {
@@ -24,7 +24,7 @@ pub(in crate::cli) fn size(bytes: u64) -> String {
     }
 }
 
-/// Writes a span of time in the unit that people read.
+/// Formats an age coarsely, from milliseconds to days.
 pub(in crate::cli) fn span(ms: u64) -> String {
     match ms {
         0..1_000 => format!("{ms} ms"),
@@ -35,7 +35,7 @@ pub(in crate::cli) fn span(ms: u64) -> String {
     }
 }
 
-/// Writes one thing that is wrong: what, why it matters, what to do about it.
+/// Formats a finding in three lines: the problem, its consequence and the remedy.
 pub(in crate::cli) fn trouble(mark: &str, what: &str, why: &str, act: &str) -> String {
     let terminal = width::of_terminal();
     let head = width::wrap(&format!("{mark} {what}"), 2, terminal);
@@ -43,7 +43,7 @@ pub(in crate::cli) fn trouble(mark: &str, what: &str, why: &str, act: &str) -> S
     format!("{head}\n{advice}")
 }
 
-/// A duration of time for people: three figures and a unit.
+/// Formats a measured duration in µs, ms or s.
 pub(in crate::cli) fn duration(time: Duration) -> String {
     let us = time.as_secs_f64() * 1e6;
     match us {
@@ -54,7 +54,7 @@ pub(in crate::cli) fn duration(time: Duration) -> String {
     }
 }
 
-/// A count for people: `12,345`.
+/// Formats a count with thousands separators: `12,345`.
 pub(in crate::cli) fn grouped(count: f64) -> String {
     let digits = format!("{count:.0}");
     let mut text = String::new();

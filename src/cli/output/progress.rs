@@ -1,4 +1,4 @@
-//! Progress on stderr, for people only: nothing is drawn when stderr is not a terminal.
+//! Progress displays on stderr. They appear only on a terminal, and are cleared when dropped.
 
 use std::time::Duration;
 
@@ -6,10 +6,10 @@ use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
 use super::is_interactive;
 
-/// How often a moving display is drawn anew.
+/// The interval between redraws of a spinner.
 const TICK: Duration = Duration::from_millis(120);
 
-/// Shows that something of unknown length goes on.
+/// Shows a spinner for work of unknown length.
 pub(in crate::cli) fn spinner(message: impl Into<String>) -> ProgressBar {
     let bar = styled(None, "{spinner:.cyan} {msg}", message.into());
     if is_interactive() {
@@ -18,7 +18,7 @@ pub(in crate::cli) fn spinner(message: impl Into<String>) -> ProgressBar {
     bar
 }
 
-/// Shows how much of a known length is done.
+/// Shows a bar for work of `length` steps.
 pub(in crate::cli) fn bar(length: u64, message: impl Into<String>) -> ProgressBar {
     styled(Some(length), "{bar:32.cyan/dim} {pos}/{len}  {msg}", message.into())
 }

@@ -43,9 +43,9 @@ struct ShardAnswer {
 /// The answers of the old cluster's addresses.
 #[derive(Debug, Default, Serialize)]
 pub(super) struct Survey {
-    /// The answer of each address, for people.
+    /// A description of each address's response.
     answers: BTreeMap<String, String>,
-    /// The old cluster's nodes that run.
+    /// The old cluster's running nodes.
     running: BTreeSet<NodeId>,
     /// Whether one of them reports a shard that grants.
     is_selling: bool,
@@ -112,14 +112,14 @@ impl Survey {
         self.answers.insert(address, text);
     }
 
-    /// Lists the answers, for people.
+    /// Lists the responses as text.
     pub(super) fn report(&self) -> String {
         let line = |(at, answer)| format!("\n  {}", escape_controls(&format!("{at}: {answer}")));
         let lines: String = self.answers.iter().map(line).collect();
         format!("The old cluster's addresses:{}", if lines.is_empty() { " none" } else { &lines })
     }
 
-    /// Returns why no new cluster may be made, if an answer speaks against it.
+    /// Returns the reason to refuse a recovery, if the responses give one.
     pub(super) fn objection(
         &self,
         left: &RecoveryPlan,

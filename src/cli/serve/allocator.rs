@@ -1,26 +1,26 @@
-//! Tells the allocator how to treat memory, which it hears only as a process starts.
+//! Applies the memory configuration to the allocator.
 //!
-//! mimalloc reads its options from the environment before `main`: a process that was started
-//! without them starts itself once more, under the same process id. Where that is not possible it
-//! goes on as it is: only time is lost.
+//! mimalloc reads its options from the environment before `main`, so the process re-executes itself
+//! with them, keeping its process id. If that fails it continues with the defaults, which only
+//! costs speed.
 
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
 use crate::config::{Config, Switch};
 
-/// Whether memory is asked for in pages of 2 MiB.
+/// Enables 2 MiB pages.
 const HUGE_PAGES: &str = "MIMALLOC_ALLOW_LARGE_OS_PAGES";
-/// How long free memory is kept, in ms; -1 is for ever.
+/// How long freed memory is kept, in ms; -1 keeps it indefinitely.
 const PURGE_DELAY_MS: &str = "MIMALLOC_PURGE_DELAY";
-/// Set for the process that was started once more. One that runs with more rights than its caller
-/// (a file with capabilities) may get its environment taken away, and would start itself for ever.
+/// Marks the re-executed process. A privileged binary (file capabilities) may lose the options from
+/// its environment, and would otherwise re-execute endlessly.
 const REEXECUTED: &str = "_HOLDFAST_ASKED_ALLOCATOR";
-/// The system's word on transparent huge pages, the valid one in brackets.
+/// The kernel's transparent huge page modes, with the active one in brackets.
 const THP_SETTING: &str = "/sys/kernel/mm/transparent_hugepage/enabled";
 
-/// Starts this process once more with what its configuration asks of the allocator, unless the
-/// environment says all of it already. Must come before any thread or file.
+/// Re-executes the process with the configured allocator options, unless the environment already
+/// sets them. Must run before any thread is started or file is opened.
 pub(super) fn configure(config: &Config) {
     let system = std::fs::read_to_string(THP_SETTING).unwrap_or_default();
     let huge = config.memory.huge_pages == Switch::On && gives_huge_pages(&system);
@@ -32,18 +32,18 @@ pub(super) fn configure(config: &Config) {
     let Ok(this) = std::env::current_exe() else { return };
     let mut again = Command::new(this);
     again.args(std::env::args_os().skip(1)).env(REEXECUTED, "1").envs(options);
-    // It returns only when it failed.
-    eprintln!("holdfast: goes on with the allocator's defaults: {}", again.exec());
+    // `exec` returns only on failure.
+    eprintln!("holdfast: continuing with the allocator's defaults: {}", again.exec());
 }
 
-/// The allocator's options for `huge` pages and for memory that was touched ahead of its use.
+/// Returns the allocator options for `huge` pages and for `warm` (pre-faulted) memory.
 fn options(huge: bool, warm: bool) -> Vec<(&'static str, &'static str)> {
     let mut options = Vec::new();
     if huge {
         options.push((HUGE_PAGES, "1"));
     }
-    // The first touch of memory costs most of what using it does, and a large page that is given
-    // back in part is large no more. What was touched at the start is never given back.
+    // Page faults dominate the cost of new memory, and releasing part of a huge page splits it.
+    // Pre-faulted memory is never released.
     match (warm, huge) {
         (true, _) => options.push((PURGE_DELAY_MS, "-1")),
         (false, true) => options.push((PURGE_DELAY_MS, "10000")),
@@ -52,7 +52,7 @@ fn options(huge: bool, warm: bool) -> Vec<(&'static str, &'static str)> {
     options
 }
 
-/// Whether the system gives huge pages to whoever asks.
+/// Returns whether the kernel provides huge pages on request.
 fn gives_huge_pages(system: &str) -> bool {
     system.contains("[madvise]") || system.contains("[always]")
 }

@@ -89,7 +89,7 @@ async fn first_contact(global: &GlobalArgs) -> Result<(Value, Vec<NodeReply>), F
     Ok((view, named))
 }
 
-/// Looks at `urls` for a cluster that lists one of these nodes as a member.
+/// Searches `urls` for a cluster that lists one of these nodes as a member.
 async fn cluster_of(global: &GlobalArgs, nodes: &[NodeReply], urls: &[String]) -> Option<Value> {
     let others = NodeReply::fetch_all(global, urls, Duration::ZERO).await;
     let lists = |other: &NodeReply| nodes.iter().any(|one| one.member_of(&other.view).is_some());

@@ -1,9 +1,8 @@
-//! Nodes that answer and are not of the cluster that was asked: empty ones, among them those that
-//! were wiped, and those of a second cluster.
+//! Detects strays: nodes that respond but are empty or belong to another cluster.
 //!
-//! A wiped node knows nothing of its cluster, so its own advice is to found one. Whoever sees both
-//! knows better: a second cluster at a member's address would tell the buyers of the first one that
-//! their holds were never there.
+//! A wiped node has forgotten its cluster and advises creating one. This module sees both sides and
+//! advises a replacement instead: a second cluster at a member's address would report the first
+//! cluster's holds as not found.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,18 +16,18 @@ use crate::cli::json::JsonFields;
 use crate::cli::{CommandLine, GlobalArgs};
 use crate::collect::CollectTree;
 
-/// What a node told of itself and its cluster.
+/// A node's response to `GET /admin/v1/cluster`.
 #[derive(Debug, Clone)]
 pub(in crate::cli) struct NodeReply {
-    /// Where it was asked, `host:port`.
+    /// The address that was queried, as `host:port`.
     pub(in crate::cli) at: String,
-    /// Its view of the cluster.
+    /// The node's view of its cluster.
     pub(in crate::cli) view: Value,
 }
 
 impl NodeReply {
-    /// Asks every one of these at once, and those where nobody listens again for as long as
-    /// `patience` lasts. Those that do not answer soon are left out.
+    /// Queries all URLs concurrently, retrying closed ports for as long as `patience`. Omits nodes
+    /// that do not respond in time.
     pub(in crate::cli) async fn fetch_all(
         global: &GlobalArgs,
         urls: &[String],
@@ -43,20 +42,20 @@ impl NodeReply {
         futures_util::future::join_all(asked).await.into_iter().flatten().collect()
     }
 
-    /// A node that was not asked yet.
+    /// Returns a placeholder for a node that has not responded.
     pub(in crate::cli) fn unasked(url: &str) -> NodeReply {
         NodeReply { at: address_of(url).to_owned(), view: Value::Null }
     }
 
-    /// Tells whether it belongs to no cluster, and to none that it had to leave.
+    /// Returns whether the node has no cluster and has not stopped.
     pub(in crate::cli) fn is_empty(&self) -> bool {
         !self.view.has("cluster_id") && !self.view.has("stopped")
     }
 
-    /// The member of this cluster whose place the node has.
+    /// Returns the id of the cluster's member that has this node's address.
     pub(in crate::cli) fn member_of(&self, cluster: &Value) -> Option<u64> {
         let own = self.view.text("http_addr");
-        // Every machine has a 127.0.0.1 of its own.
+        // A remote node's loopback address does not identify it.
         let own = Some(own).filter(|own| is_local(&self.at) || !is_local(own));
         let has_it = |node: &&Value| {
             let address = node.text("http_addr");
@@ -66,7 +65,7 @@ impl NodeReply {
     }
 }
 
-/// `host:port` of a base URL.
+/// Returns the `host:port` of a base URL.
 pub(in crate::cli) fn address_of(url: &str) -> &str {
     url.trim_start_matches("http://").trim_end_matches('/')
 }
@@ -75,8 +74,8 @@ fn is_local(address: &str) -> bool {
     ["127.", "localhost:", "[::1]:"].iter().any(|local| address.starts_with(local))
 }
 
-/// The nodes that are known here beyond these: those of `--url`, those that a command without
-/// it asks, and the rest of the documented local cluster.
+/// Returns the URLs of `--url`, of its default and of the documented local cluster, without
+/// `excluded`.
 pub(in crate::cli) fn other_known_urls(global: &GlobalArgs, excluded: &[String]) -> Vec<String> {
     let defaults = CommandLine::try_parse_from(["holdfast", "status"]);
     let defaults = defaults.map(|line| line.global.url).unwrap_or_default();
@@ -90,8 +89,8 @@ pub(in crate::cli) fn other_known_urls(global: &GlobalArgs, excluded: &[String])
     others
 }
 
-/// Finds among those who answered at the members' addresses the views of this cluster, and among
-/// them and all that were `named` the strays, each once.
+/// Splits the replies into this cluster's views, taken from `members`, and the distinct strays
+/// among `members` and `named`.
 pub(super) fn partition(
     cluster: &Value,
     members: Vec<NodeReply>,
@@ -112,13 +111,13 @@ pub(super) fn partition(
     });
     let strays: BTreeMap<&str, Value> = strays.collect_tree();
     let strays = strays.into_values().collect();
-    // One that stopped before it knew its cluster tells why.
+    // Keep a node that stopped before it knew its cluster: its view has the reason.
     let ours = members.into_iter().map(|one| one.view);
     let ours = ours.filter(|view| id(view) == own || id(view).is_none() && view.has("stopped"));
     (ours.collect(), strays)
 }
 
-/// What is wrong with the strays that a cluster's view names.
+/// Returns the troubles caused by the strays in a cluster view.
 pub(super) fn troubles(cluster: &Value) -> Vec<Value> {
     let (own, id) = (cluster.text("http_addr"), cluster.text("cluster_id"));
     let replace = |node: u64| format!("holdfast node replace {node} --url http://{own}");
@@ -134,13 +133,13 @@ pub(super) fn troubles(cluster: &Value) -> Vec<Value> {
             (Some(other), _) => others.entry(other.to_owned()).or_default().push(stray),
             (None, Some(node)) => {
                 let (why, act) = if has_majority {
-                    let why = "unless that is the wrong directory: its cluster goes on without it. \
-                               A second cluster founded there would answer buyers of this one with \
-                               `not-found`";
+                    let why = "the cluster runs without this node (check that the directory is \
+                               right). A second cluster created there would answer this one's \
+                               buyers with `not-found`";
                     (why, replace(node))
                 } else {
-                    let why = "with it the majority is gone: nothing is sold, and no `holdfast \
-                               node` command can help";
+                    let why = "the majority is lost: nothing can be sold, and no `holdfast node` \
+                               command can help";
                     let act = "if its data is elsewhere (another working directory, a disk that \
                                is not mounted), start it there; else stop all nodes: holdfast \
                                recover --help";
@@ -169,8 +168,8 @@ pub(super) fn troubles(cluster: &Value) -> Vec<Value> {
                 "TWO CLUSTERS answer here, not one: {id} at {own}, and {other} at {}",
                 addresses.join(", ")
             ),
-            "why": "each knows only its own holds: it answers buyers of the other with \
-                    `not-found`, and may sell the same stock once more",
+            "why": "each cluster knows only its own holds: it answers the other's buyers with \
+                    `not-found` and may sell the same stock again",
             "act": format!(
                 "see which one has your sales (holdfast audit --url http://{own}; holdfast audit \
                  --url http://{first}), name only its nodes in --url and HOLDFAST_URL, and stop \
@@ -181,7 +180,7 @@ pub(super) fn troubles(cluster: &Value) -> Vec<Value> {
     found
 }
 
-/// Tells whether a cluster's view names nodes of a second one.
+/// Returns whether a cluster view lists strays of a second cluster.
 pub(super) fn are_two_clusters(cluster: &Value) -> bool {
     cluster.list("strays").iter().any(|stray| stray.has("cluster_id"))
 }
@@ -200,7 +199,7 @@ mod tests {
         NodeReply { at: at.to_owned(), view }
     }
 
-    /// The only advice is the right one: `cluster init` there would found a second cluster.
+    /// Advising `cluster init` here would create a second cluster.
     #[test]
     fn empty_node_at_a_members_address_is_to_be_replaced() {
         let mut seen = cluster();
@@ -216,7 +215,7 @@ mod tests {
         assert!(!are_two_clusters(&seen));
     }
 
-    /// `node replace` was advised, which a cluster without a majority cannot do.
+    /// A cluster without a majority cannot run `node replace`.
     #[test]
     fn no_command_for_nodes_is_advised_when_a_majority_is_empty() {
         let mut seen = cluster();
@@ -233,7 +232,7 @@ mod tests {
         }
     }
 
-    /// It was only said that node 4 did not answer.
+    /// A node of another cluster must not be reported as merely down.
     #[test]
     fn nodes_of_two_clusters_are_called_so() {
         let mut seen = cluster();

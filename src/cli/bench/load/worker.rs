@@ -1,4 +1,4 @@
-//! One connection of the load: it sends its next request when it has its last answer.
+//! The request loop of one connection.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -13,12 +13,11 @@ use crate::cli::bench::routes::BuyerRoutes;
 use crate::cli::bench::tally::{KeyRange, LoadTally};
 use crate::runtime::{Instant, now, sleep, timeout};
 
-/// How long an answer may take before its outcome counts as unknown.
+/// How long a response may take before the outcome counts as unknown.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
-/// The pause after a node could not be reached or could not act.
+/// The back-off after a connection error, a redirect or a transient failure.
 const PAUSE: Duration = Duration::from_millis(5);
 
-/// One connection.
 pub(super) struct Worker {
     shared: Arc<LoadState>,
     connection: Option<HttpConnection>,
@@ -26,13 +25,12 @@ pub(super) struct Worker {
     parked: Vec<HttpConnection>,
     request: Vec<u8>,
     tally: LoadTally,
-    /// Its turn among the nodes, when connections go round them.
+    /// This worker's position in the node list, if connections are distributed round-robin.
     round_robin: Option<usize>,
-    /// The shard that the request belongs to, when that is known.
+    /// The shard of the current request, if known.
     shard: Option<usize>,
 }
 
-/// An answered request.
 struct TimedResponse {
     begun: Instant,
     ended: Instant,
@@ -40,7 +38,7 @@ struct TimedResponse {
 }
 
 impl Worker {
-    /// Connection `number`, which keeps `ids_max` ids of holds.
+    /// Creates worker `number`, which keeps at most `ids_max` hold ids.
     pub(super) fn new(shared: Arc<LoadState>, number: usize, ids_max: usize) -> Worker {
         let round_robin = shared.plan.round_robin.then_some(number);
         let (connection, parked, request, shard) = (None, Vec::new(), Vec::new(), None);
@@ -55,7 +53,7 @@ impl Worker {
         }
     }
 
-    /// Sends until the load is over, and returns what came of it.
+    /// Sends requests until the load is over, and returns their tally.
     pub(super) async fn run(mut self) -> LoadTally {
         while !self.shared.is_over() {
             match self.shared.plan.mode {
@@ -120,7 +118,7 @@ impl Worker {
         Ok(TimedResponse { begun, ended: now(), head: head.or(Err(ExchangeError::Unanswered))?? })
     }
 
-    /// Where the request goes straight to.
+    /// Returns the routes and the shard, if the current request is routed directly.
     fn route(&self) -> Option<(&BuyerRoutes, usize)> {
         self.shared.plan.routes.as_deref().zip(self.shard)
     }
@@ -207,7 +205,7 @@ impl Worker {
         }
     }
 
-    /// Places one unit; returns the hold's id when it was granted.
+    /// Places one unit. Returns the hold's id if it was granted.
     async fn place(&mut self) -> Option<String> {
         let key = self.shared.next_key.fetch_add(1, Ordering::Relaxed);
         let plan = &self.shared.plan;
@@ -268,7 +266,7 @@ impl Worker {
         }
     }
 
-    /// One hold's life: placed, extended, then sold (two of three) or given back.
+    /// Places and extends a hold, then confirms it (two in three) or releases it.
     async fn life_cycle(&mut self) {
         let Some(id) = self.place().await else { return };
         self.change(&id, "extend").await;
@@ -284,7 +282,7 @@ impl Worker {
         }
     }
 
-    /// Changes a hold; returns whether that was acknowledged.
+    /// Changes a hold. Returns whether the change was acknowledged.
     async fn change(&mut self, id: &str, verb: &str) -> bool {
         let key = self.shared.next_key.fetch_add(1, Ordering::Relaxed);
         self.shared.plan.requests.change(id, verb, key, &mut self.request);
