@@ -1,5 +1,7 @@
 //! Clusters of real processes on the loopback: races, kills, stops, resizing and upgrades.
 
+#[path = "../dice/mod.rs"]
+mod dice;
 mod drills;
 mod formats;
 mod harness;

@@ -114,7 +114,7 @@ async fn position_and_pages_are_one_unit_c16(site: Site) {
             let (turn, whole) = checkpoints.next_turn();
             let mut writer = checkpoints.begin(turn, whole).await.expect("begins");
             writer.write(book.cut(turn, whole)).await.expect("writes");
-            if dice.roll(4) == 0 {
+            if dice.below(4) == 0 {
                 break;
             }
             writer.finish(book.state()).await.expect("finishes");

@@ -82,7 +82,7 @@ fn any_flipped_bit_of_any_file_costs_that_database_and_no_other_s07() {
             let length = fs::metadata(&path).expect("is there").len();
             let positions: Vec<u64> = match length {
                 0..=64 => (0..length).collect(),
-                _ => (0..20).map(|_| dice.roll(length)).chain([0, length - 1]).collect(),
+                _ => (0..20).map(|_| dice.below(length)).chain([0, length - 1]).collect(),
             };
             for at in positions {
                 flip(&path, at);
@@ -321,9 +321,9 @@ fn damage_under_a_valid_seal_is_found_by_sled_or_by_the_digest() {
             let whole = fs::read(&path).expect("reads");
             for _ in 0..24 {
                 let mut bytes = whole.clone();
-                let at = dice.roll(whole.len() as u64) as usize;
-                match dice.roll(3) {
-                    0 => bytes[at] ^= 1 << dice.roll(8),
+                let at = dice.below(whole.len() as u64) as usize;
+                match dice.below(3) {
+                    0 => bytes[at] ^= 1 << dice.below(8),
                     1 => bytes.truncate(at),
                     _ => bytes[at..(at + 4_096).min(whole.len())].fill(0),
                 }

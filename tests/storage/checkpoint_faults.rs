@@ -64,7 +64,7 @@ impl Life {
         self.book.shake(&mut self.dice, 15, 40);
         self.cut();
         let (turn, whole) = checkpoints.next_turn();
-        let crash_at = self.dice.roll(40) as usize;
+        let crash_at = self.dice.below(40) as usize;
         let mut writer = checkpoints.begin(turn, whole).await.expect("begins");
         for (step, change) in self.book.cut(turn, whole).chunks(4).enumerate() {
             if step == crash_at {
@@ -87,7 +87,7 @@ async fn live(site: Site, seed: u64, rounds: u64) {
     for _ in 0..rounds {
         let checkpoints = life.start(seed).await;
         let mut crashed = false;
-        for _ in 0..=life.dice.roll(4) {
+        for _ in 0..=life.dice.below(4) {
             if !life.checkpoint(&checkpoints).await {
                 crashed = true;
                 break;
@@ -100,12 +100,12 @@ async fn live(site: Site, seed: u64, rounds: u64) {
             && !crashed
             && good(Turn::A)
             && good(Turn::B)
-            && life.dice.roll(2) == 0
+            && life.dice.below(2) == 0
         {
-            let turn = [Turn::A, Turn::B][life.dice.roll(2) as usize];
+            let turn = [Turn::A, Turn::B][life.dice.below(2) as usize];
             let kinds =
                 [SimDamage::Deleted, SimDamage::Plain, SimDamage::Hidden, SimDamage::Silent];
-            pages.damage(turn, kinds[life.dice.roll(4) as usize]);
+            pages.damage(turn, kinds[life.dice.below(4) as usize]);
         }
     }
     life.start(seed).await;

@@ -20,7 +20,7 @@ fn files_settle_when_the_same_pages_are_written_for_ever_s01() {
         let (mut peak, mut whole) = (0, 0);
         for number in 0..CHECKPOINTS {
             for _ in 0..PAGES {
-                let key = key(dice.roll(PAGES));
+                let key = key(dice.below(PAGES));
                 book.put(key, dice.bytes(PAGE_BYTES));
             }
             whole += usize::from(checkpoints.next_turn().1);

@@ -6,6 +6,8 @@ mod checkpoint_faults;
 mod checkpoint_power;
 mod checkpoint_site;
 mod checkpoint_space;
+#[path = "../dice/mod.rs"]
+mod dice;
 mod identity;
 mod wal_crash;
 mod wal_damage;

@@ -18,6 +18,7 @@ mod view;
 mod wire;
 mod witness;
 
+pub(crate) use crate::dice::Dice;
 pub(crate) use books::{Books, Buying, Ended, Kept, all_holds};
 pub(crate) use command::{Finished, command, holdfast};
 pub(crate) use fleet::{Fleet, Plan, try_again};
@@ -49,23 +50,6 @@ pub(crate) fn seed() -> u64 {
     let seed = given.unwrap_or_else(rand::random);
     println!("HOLDFAST_CLUSTER_SEED={seed}");
     seed
-}
-
-/// SplitMix64.
-pub(crate) struct Dice(pub(crate) u64);
-
-impl Dice {
-    pub(crate) fn roll(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
-    }
-
-    pub(crate) fn below(&mut self, bound: u64) -> u64 {
-        self.roll() % bound.max(1)
-    }
 }
 
 /// Looks until `found` finds something.

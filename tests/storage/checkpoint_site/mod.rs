@@ -17,6 +17,8 @@ use holdfast::storage::pages::{PageChange, PageStore, SimPages, SledPages};
 use openraft_rt::AsyncRuntime;
 use xxhash_rust::xxh3::xxh3_128;
 
+pub(crate) use crate::dice::Dice;
+
 pub(crate) type Pages = BTreeMap<PageKey, Vec<u8>>;
 
 /// Runs a test's future on the runtime that this build's nodes run on.
@@ -24,22 +26,11 @@ pub(crate) fn run<T>(future: impl Future<Output = T>) -> T {
     Rt::new(1).block_on(future)
 }
 
-/// SplitMix64.
-pub(crate) struct Dice(pub(crate) u64);
-
 impl Dice {
-    pub(crate) fn roll(&mut self, sides: u64) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (z ^ (z >> 31)) % sides
-    }
-
     pub(crate) fn bytes(&mut self, length: usize) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(length + 8);
         while bytes.len() < length {
-            bytes.extend_from_slice(&self.roll(u64::MAX).to_le_bytes());
+            bytes.extend_from_slice(&self.below(u64::MAX).to_le_bytes());
         }
         bytes.truncate(length);
         bytes
@@ -149,11 +140,11 @@ impl Book {
     /// Puts, changes and removes some pages of `0..keys`.
     pub(crate) fn shake(&mut self, dice: &mut Dice, changes: u64, keys: u64) {
         for _ in 0..changes {
-            let key = key(dice.roll(keys));
-            if dice.roll(5) == 0 {
+            let key = key(dice.below(keys));
+            if dice.below(5) == 0 {
                 self.remove(&key);
             } else {
-                let length = [0, 3, 200, 4_000, 16 << 10][dice.roll(5) as usize];
+                let length = [0, 3, 200, 4_000, 16 << 10][dice.below(5) as usize];
                 self.put(key, dice.bytes(length));
             }
         }
