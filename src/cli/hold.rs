@@ -129,11 +129,11 @@ pub(super) enum HoldVerb {
     /// Look up the outcome of a placement by its idempotency key.
     #[command(after_help = "Example:
   holdfast hold receipt 7c9e --item ticket-1 --buyer ann")]
-    Receipt(KeyScope),
+    Receipt(ReceiptArgs),
     /// Void a placement's key so that it can no longer create a hold. Never undoes a sale.
     #[command(after_help = "Example:
   holdfast hold void 7c9e --item ticket-1 --buyer ann")]
-    Void(KeyScope),
+    Void(ReceiptArgs),
     /// Run up to 1,000 operations in one request, from a JSON file or stdin.
     #[command(after_help = "Example:
   echo '{\"operations\":[{\"op\":\"place\",\"key\":\"k1\",\"item\":\"ticket-1\",\"quantity\":1}]}' |
@@ -157,7 +157,7 @@ pub(super) struct HoldArgs {
 
 /// A placement's idempotency key and its scope.
 #[derive(Debug, Args)]
-pub(super) struct KeyScope {
+pub(super) struct ReceiptArgs {
     /// The placement's idempotency key.
     key: String,
     /// The item's id.
@@ -305,7 +305,7 @@ fn moved_deadline(step: &Step, expires_in_ms: u64) -> bool {
     !matches!(step, Step::Extend { ttl_ms: Some(ttl_ms) } if expires_in_ms > *ttl_ms)
 }
 
-async fn void(client: &Client, console: Console, scope: &KeyScope) -> Result<(), Failure> {
+async fn void(client: &Client, console: Console, scope: &ReceiptArgs) -> Result<(), Failure> {
     let (buyer, region) = (scope.buyer.as_deref(), scope.region.as_deref());
     match client.void(&scope.item, buyer, region, &scope.key, client.deadline()).await? {
         Voiding::Voided => {

@@ -73,7 +73,7 @@ struct CommandLine {
     #[command(flatten)]
     global: GlobalArgs,
     #[command(subcommand)]
-    verb: Verb,
+    verb: CliVerb,
 }
 
 /// The flags that all verbs accept.
@@ -136,7 +136,7 @@ impl GlobalArgs {
 }
 
 #[derive(Debug, Subcommand)]
-enum Verb {
+enum CliVerb {
     /// Run one node.
     Serve(serve::Serve),
     /// Start a local cluster and run a small sale.
@@ -228,20 +228,20 @@ fn run_verb(line: CommandLine) -> ExitCode {
     let CommandLine { global, verb } = line;
     let console = global.console();
     let done = match verb {
-        Verb::Serve(serve) => serve.run(),
-        Verb::Demo(demo) => block_on(demo.run(global)),
-        Verb::Cluster(cluster) => block_on(cluster.run(global)),
-        Verb::Item(item) => item
+        CliVerb::Serve(serve) => serve.run(),
+        CliVerb::Demo(demo) => block_on(demo.run(global)),
+        CliVerb::Cluster(cluster) => block_on(cluster.run(global)),
+        CliVerb::Item(item) => item
             .confirm(console)
             .and_then(|()| block_on(with_wait_notice(console, item.run(global)))),
-        Verb::Hold(hold) => block_on(with_wait_notice(console, hold.run(global))),
-        Verb::Node(node) => block_on(node.run(global)),
-        Verb::Shard(shard) => block_on(with_wait_notice(console, shard.run(global))),
-        Verb::Status(status) => block_on(status.run(global)),
-        Verb::Doctor(doctor) => doctor.run(&global),
-        Verb::Recover(recover) => block_on(recover.run(global)),
-        Verb::Audit(audit) => block_on(with_wait_notice(console, audit.run(global))),
-        Verb::Bench(bench) => block_on(bench.run(global)),
+        CliVerb::Hold(hold) => block_on(with_wait_notice(console, hold.run(global))),
+        CliVerb::Node(node) => block_on(node.run(global)),
+        CliVerb::Shard(shard) => block_on(with_wait_notice(console, shard.run(global))),
+        CliVerb::Status(status) => block_on(status.run(global)),
+        CliVerb::Doctor(doctor) => doctor.run(&global),
+        CliVerb::Recover(recover) => block_on(recover.run(global)),
+        CliVerb::Audit(audit) => block_on(with_wait_notice(console, audit.run(global))),
+        CliVerb::Bench(bench) => block_on(bench.run(global)),
     };
     match done {
         Ok(()) => ExitCode::SUCCESS,

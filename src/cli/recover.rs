@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use clap::Args;
 use serde_json::json;
 
-use self::survey::Survey;
+use self::survey::OldClusterSurvey;
 use super::output::format::listed;
 use super::output::prompt;
 use super::{Failure, GlobalArgs};
@@ -76,7 +76,7 @@ impl Recover {
         let scratch = self.scratch.unwrap_or_else(std::env::temp_dir);
         let recovery = ClusterRecovery::read(&self.dirs, &scratch, self.damaged_log)?;
         let left = recovery.left().clone();
-        let survey = Survey::take(&recovery, &global).await;
+        let survey = OldClusterSurvey::take(&recovery, &global).await;
         let consent =
             RecoverOverrides { again: self.again, despite_majority: self.despite_majority };
         let objection = survey.objection(&left, consent);

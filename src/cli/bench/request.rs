@@ -200,7 +200,7 @@ fn id_of(rest: &str) -> Option<&str> {
 
 /// The outcomes of one batch.
 #[derive(Debug, Default)]
-pub(super) struct BatchResults {
+pub(super) struct BatchTally {
     pub(super) count: u64,
     pub(super) granted: u64,
     pub(super) refused: BTreeMap<String, u64>,
@@ -208,7 +208,7 @@ pub(super) struct BatchResults {
     pub(super) ids: Vec<String>,
 }
 
-impl BatchResults {
+impl BatchTally {
     pub(super) fn unknown_count(&self) -> u64 {
         self.unknown.iter().map(|range| range.count).sum()
     }
@@ -218,9 +218,9 @@ impl BatchResults {
 ///
 /// A result looks like `{"status":201,"hold":{…}}` or `{"status":409,"problem":{…,"status":409}}`:
 /// only a `status` that opens an object is a result's own.
-pub(super) fn results_of(body: &str, first: u64, keep_ids: bool) -> BatchResults {
+pub(super) fn results_of(body: &str, first: u64, keep_ids: bool) -> BatchTally {
     const MARK: &str = "{\"status\":";
-    let mut results = BatchResults::default();
+    let mut results = BatchTally::default();
     for at in memchr::memmem::find_iter(body.as_bytes(), MARK) {
         let rest = &body[at + MARK.len()..];
         let status: u16 = rest.get(..3).and_then(|text| text.parse().ok()).unwrap_or(0);

@@ -38,7 +38,7 @@ const SETTLED: Duration = Duration::from_secs(5);
 
 /// The throughput during one phase of the run.
 #[derive(Debug, Clone, PartialEq)]
-struct Phase {
+struct ResizePhase {
     name: &'static str,
     took: Duration,
     grants: u64,
@@ -46,7 +46,7 @@ struct Phase {
     gap: Duration,
 }
 
-impl Phase {
+impl ResizePhase {
     fn per_second(&self) -> f64 {
         self.grants as f64 / self.took.as_secs_f64().max(1e-9)
     }
@@ -99,7 +99,7 @@ async fn steps(
     bench: &Bench,
     testbed: &mut Testbed,
     shared: &LoadState,
-) -> Result<Vec<Phase>, Failure> {
+) -> Result<Vec<ResizePhase>, Failure> {
     sleep(bench.warm_up).await;
     let alone = phase(shared, "undisturbed", rest(bench.duration)).await?;
     let joined = phase(shared, "a machine joins", join(testbed)).await?;
@@ -121,7 +121,7 @@ async fn phase(
     shared: &LoadState,
     name: &'static str,
     work: impl Future<Output = Result<(), Failure>>,
-) -> Result<Phase, Failure> {
+) -> Result<ResizePhase, Failure> {
     let _spinner = spinner(name);
     let (begun, placed) = (now(), || shared.placed.load(Ordering::Relaxed));
     let first = placed();
@@ -135,7 +135,7 @@ async fn phase(
     };
     gaps.sample(placed(), now());
     let (took, grants) = (now() - begun, placed() - first);
-    done.map(|()| Phase { name, took, grants, gap: gaps.longest })
+    done.map(|()| ResizePhase { name, took, grants, gap: gaps.longest })
 }
 
 /// Adds a node and waits until it votes in every shard.
@@ -206,9 +206,9 @@ async fn until_done(testbed: &Testbed, begun: &Value) -> Result<(), Failure> {
     }
 }
 
-fn report(phases: &[Phase]) -> Vec<Value> {
-    let undisturbed = phases.first().map_or(0.0, Phase::per_second);
-    let report = |one: &Phase| {
+fn report(phases: &[ResizePhase]) -> Vec<Value> {
+    let undisturbed = phases.first().map_or(0.0, ResizePhase::per_second);
+    let report = |one: &ResizePhase| {
         json!({
             "stretch": one.name,
             "took_s": one.took.as_secs_f64(),
@@ -248,7 +248,7 @@ mod tests {
     fn phases_are_reported_relative_to_the_first() {
         let of = |name, grants, s| {
             let (took, gap) = (Duration::from_secs(s), Duration::from_millis(110));
-            Phase { name, took, grants, gap }
+            ResizePhase { name, took, grants, gap }
         };
         let report = report(&[of("undisturbed", 20_000, 2), of("a machine joins", 80_000, 10)]);
         assert_eq!(report[1]["of_undisturbed"], 0.8);

@@ -42,7 +42,7 @@ struct ShardAnswer {
 
 /// The answers of the old cluster's addresses.
 #[derive(Debug, Default, Serialize)]
-pub(super) struct Survey {
+pub(super) struct OldClusterSurvey {
     /// A description of each address's response.
     answers: BTreeMap<String, String>,
     /// The old cluster's running nodes.
@@ -56,9 +56,9 @@ pub(super) struct Survey {
     successor: Option<String>,
 }
 
-impl Survey {
+impl OldClusterSurvey {
     /// Asks both ports of every member on record, and the members that those name.
-    pub(super) async fn take(recovery: &ClusterRecovery, global: &GlobalArgs) -> Survey {
+    pub(super) async fn take(recovery: &ClusterRecovery, global: &GlobalArgs) -> OldClusterSurvey {
         let (members, left) = (recovery.members(), recovery.left());
         let urls = members.iter().map(|member| format!("http://{}", member.http_addr)).collect();
         let http =
@@ -66,7 +66,7 @@ impl Survey {
         let peers = members.iter().map(|member| recovery.peer_answers(member, PEER_TIMEOUT));
         let loading = join_all(members.iter().map(|member| is_loading(&member.http_addr)));
         let (http, peers, loading) = join3(http, join_all(peers), loading).await;
-        let mut survey = Survey::default();
+        let mut survey = OldClusterSurvey::default();
         for (member, answers) in members.iter().zip(peers) {
             let node = member.node;
             let answer = if answers { "runs" } else { "does not answer" };
@@ -222,7 +222,8 @@ mod tests {
             (&[2, 3], true, false),
             (&[2, 3, 4], true, true),
         ] {
-            let survey = Survey { running: nodes(running), ..Survey::default() };
+            let survey =
+                OldClusterSurvey { running: nodes(running), ..OldClusterSurvey::default() };
             let found = [RecoverOverrides::default(), every_flag]
                 .map(|consent| survey.objection(&left(), consent).is_some());
             assert_eq!(found, [refused, refused_with_flags], "{running:?}");
@@ -242,7 +243,8 @@ mod tests {
             (Some("unrelated"), 2, Vec::new(), false),
             (None, 0, Vec::new(), false),
         ] {
-            let (mut survey, cluster_id) = (Survey::default(), cluster.map(str::to_owned));
+            let (mut survey, cluster_id) =
+                (OldClusterSurvey::default(), cluster.map(str::to_owned));
             let answer = NodeAnswer { cluster_id, node: NodeId(node), stopped: None, shards };
             survey.note(&left(), "h:2".to_owned(), answer);
             let objection = survey.objection(&left(), RecoverOverrides::default());

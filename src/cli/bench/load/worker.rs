@@ -128,8 +128,8 @@ impl Worker {
             return leader;
         }
         let nodes = &self.shared.nodes;
-        let local = self.round_robin.and_then(|turn| nodes.get(turn % nodes.len().max(1)));
-        local.copied().unwrap_or_else(|| *self.shared.target.lock())
+        let assigned = self.round_robin.and_then(|turn| nodes.get(turn % nodes.len().max(1)));
+        assigned.copied().unwrap_or_else(|| *self.shared.target.lock())
     }
 
     /// Drops the connection to a node that failed, and chooses another node.
