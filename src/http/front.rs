@@ -15,15 +15,15 @@ use axum::{Json, Router};
 use futures_util::future::{Either, FutureExt as _};
 use http_body_util::BodyExt;
 
-use super::call::Call;
-use super::count::Counts;
-use super::lifecycle::Lifecycle;
-use super::problem::{Failure, Said, Stamp, said};
+use super::admin::{self, nodes};
+use super::health::lifecycle::Lifecycle;
+use super::holds::{self, keys, receipts};
+use super::items::{self, adjustments, conditions, layout, operation, stock};
+use super::metrics::counters::Counts;
+use super::problem::{Failure, Said, Stamp, advice, pages, said};
+use super::request::{Call, explain};
 use super::route::Route;
-use super::{
-    Limits, adjustments, admin, batch, conditions, explain, health, holds, items, keys, layout,
-    metrics, nodes, openapi, operation, pages, receipts, stock, unanswered,
-};
+use super::{Limits, batch, health, metrics, openapi};
 use crate::api::{self, ProblemKind};
 use crate::ledger::{Answer, Command, Found, OperationKind, Query, SchemaVersion, ShardId};
 use crate::runtime::{self, Instant};
@@ -123,7 +123,7 @@ impl Front {
     }
 
     /// Returns the connections of the node, which its HTTP threads share.
-    pub fn connections(&self) -> super::Connections {
+    pub fn connections(&self) -> crate::http::Connections {
         self.counts.connections.clone()
     }
 
@@ -143,8 +143,8 @@ impl Front {
                 };
                 answered.unwrap_or_else(|mut failure| {
                     explain::request(&mut failure.problem, &call.body);
-                    if let Some(verb) = unanswered::verb_of(route) {
-                        unanswered::advise(&mut failure.problem, verb);
+                    if let Some(verb) = advice::verb_of(route) {
+                        advice::advise(&mut failure.problem, verb);
                     }
                     let failure = if route.has_keys() { failure } else { failure.of_keyless() };
                     failure.into_response(&call.parts.uri)

@@ -5,58 +5,30 @@
 //! use no timers or sockets but [`crate::runtime`]'s, so the [`router`] also runs in the simulator
 //! through `Router::oneshot`; only `serve` knows tokio's.
 
-mod adjustments;
 mod admin;
+mod backend;
 mod batch;
-mod bodies;
-mod call;
-mod conditions;
-mod count;
-mod explain;
-mod fields;
-mod framing;
 mod front;
-mod grants;
 mod health;
 mod holds;
 mod items;
-mod json;
-mod keys;
-mod last;
-mod layout;
-mod lifecycle;
-mod listen;
-mod local_replica;
 mod metrics;
-mod names;
-mod nodes;
 mod openapi;
-mod operation;
-mod pages;
 mod problem;
-mod receipts;
-mod region_change;
+mod request;
+mod response;
 mod route;
-mod serve;
-mod shortage;
-mod spread;
-mod steps;
-mod stock;
-mod trouble;
-mod unanswered;
-mod usual;
-mod watched;
-mod wire;
+mod server;
 
 pub use front::{Front, empty_handler_router, router};
+pub(crate) use health::lifecycle::{LOADING, ServiceStage};
 pub(crate) use health::reasons as unready;
-pub(crate) use lifecycle::{LOADING, ServiceStage};
-pub use listen::{bind, listen};
 pub use openapi::{document, document_json};
-pub use pages::page;
+pub use problem::pages::page;
 pub use route::Route;
-pub(crate) use serve::TURNED_AWAY_MAX;
-pub use serve::{Connections, serve};
+pub(crate) use server::TURNED_AWAY_MAX;
+pub use server::listen::{bind, listen};
+pub use server::{Connections, serve};
 
 use std::time::Duration;
 

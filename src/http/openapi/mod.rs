@@ -26,11 +26,10 @@ use utoipa::openapi::{
 };
 
 use self::parameter::{id, integer, key, parameter, text, unicode_name};
-
-use super::call::Call;
-use super::problem::Failure;
+use super::problem::{Failure, advice};
+use super::request::Call;
+use super::response;
 use super::route::Route;
-use super::{unanswered, wire};
 use crate::api::{self, ProblemKind as K};
 use crate::collect::CollectTree;
 
@@ -42,7 +41,7 @@ fn either(one: RefOr<Schema>, other: RefOr<Schema>) -> RefOr<Schema> {
 /// `GET /openapi.json`
 pub(crate) fn answer(call: &Call) -> Result<Answer, Failure> {
     call.query(&[])?;
-    let mut response = wire::text(StatusCode::OK, document_json());
+    let mut response = response::text(StatusCode::OK, document_json());
     let kind = HeaderValue::from_static("application/json");
     response.headers_mut().insert(header::CONTENT_TYPE, kind);
     Ok(response)
@@ -141,7 +140,7 @@ impl Book {
 
     fn operation(&mut self, route: Route) -> Operation {
         let entry = self.entry(route);
-        let advice = unanswered::verb_of(route).map(|verb| unanswered::advice(verb).1);
+        let advice = advice::verb_of(route).map(|verb| advice::advice(verb).1);
         let v1 = route.path().starts_with("/v1/");
         let mut operation = OperationBuilder::new()
             .operation_id(Some(route.word()))

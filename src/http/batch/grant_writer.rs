@@ -1,0 +1,165 @@
+//! Writes the grants of a batch straight into the answer's bytes.
+//!
+//! A batch may hold a thousand of them, and nearly all that they say stands in the placements that
+//! they answer. What is written here is to the byte what [`api::OperationResult`] would serialise
+//! to; a test compares the two.
+//!
+//! [`api::OperationResult`]: crate::api::OperationResult
+
+use std::sync::Arc;
+
+use crate::api::Timestamp;
+use crate::ledger::{CommitPoint, HoldTerms, PlaceRef, Placed};
+
+/// Writes grants one after the other, and remembers what neighbours share.
+#[derive(Debug, Default)]
+pub(crate) struct GrantWriter {
+    item: (String, Vec<u8>),
+    terms: Option<Terms>,
+    commit: (Option<CommitPoint>, Vec<u8>),
+}
+
+/// What a grant says of its hold apart from who has it.
+#[derive(Debug)]
+struct Terms {
+    of: Arc<HoldTerms>,
+    written: Vec<u8>,
+}
+
+impl Terms {
+    fn new(of: &Arc<HoldTerms>) -> Terms {
+        let mut out = b",\"region\":".to_vec();
+        text(&of.region, &mut out);
+        out.extend_from_slice(b",\"placed_at\":\"");
+        out.extend_from_slice(Timestamp(of.placed_at.0).to_string().as_bytes());
+        out.extend_from_slice(b"\",\"expires_at\":\"");
+        out.extend_from_slice(Timestamp(of.expires_at.0).to_string().as_bytes());
+        out.extend_from_slice(b"\",\"expires_in_ms\":");
+        number(of.expires_at.0.saturating_sub(of.placed_at.0), &mut out);
+        out.extend_from_slice(b",\"extends_left\":");
+        number(u64::from(of.extends_left), &mut out);
+        out.extend_from_slice(b",\"revision\":");
+        number(of.revision, &mut out);
+        Terms { of: Arc::clone(of), written: out }
+    }
+
+    fn are(&self, terms: &Arc<HoldTerms>) -> bool {
+        Arc::ptr_eq(&self.of, terms) || self.of == *terms
+    }
+}
+
+impl GrantWriter {
+    /// Writes the result of a placement that made a hold.
+    pub(crate) fn write(
+        &mut self,
+        place: PlaceRef<'_>,
+        placed: &Placed,
+        commit: Option<&CommitPoint>,
+        out: &mut Vec<u8>,
+    ) {
+        let (item, written) = &mut self.item;
+        if item != place.name.item {
+            place.name.item.clone_into(item);
+            written.clear();
+            written.extend_from_slice(b"\",\"item\":");
+            text(item, written);
+            written.extend_from_slice(b",\"state\":\"held\",\"quantity\":");
+        }
+        out.extend_from_slice(b"{\"status\":201,\"hold\":{\"id\":\"");
+        out.extend_from_slice(placed.id.text().as_bytes());
+        out.extend_from_slice(written);
+        number(place.quantity, out);
+        out.extend_from_slice(b",\"sold\":0");
+        if let Some(buyer) = place.buyer {
+            out.extend_from_slice(b",\"buyer\":");
+            text(buyer, out);
+        }
+        let known = self.terms.take().filter(|terms| terms.are(&placed.terms));
+        let terms = self.terms.insert(known.unwrap_or_else(|| Terms::new(&placed.terms)));
+        out.extend_from_slice(&terms.written);
+        if let Some(reference) = place.reference {
+            out.extend_from_slice(b",\"reference\":");
+            text(reference, out);
+        }
+        out.push(b'}');
+        if let Some(commit) = commit {
+            if self.commit.0.as_ref() != Some(commit) {
+                self.commit = (Some(*commit), format!(",\"commit\":\"{commit}\"").into_bytes());
+            }
+            out.extend_from_slice(&self.commit.1);
+        }
+        out.push(b'}');
+    }
+}
+
+fn number(value: u64, out: &mut Vec<u8>) {
+    out.extend_from_slice(itoa::Buffer::new().format(value).as_bytes());
+}
+
+fn text(value: &str, out: &mut Vec<u8>) {
+    if value.bytes().any(|byte| byte < 0x20 || byte == b'"' || byte == b'\\') {
+        serde_json::to_writer(out, value).expect("a Vec takes every text");
+        return;
+    }
+    out.push(b'"');
+    out.extend_from_slice(value.as_bytes());
+    out.push(b'"');
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::OperationResult;
+    use crate::http::response;
+    use crate::ledger::{HoldId, LeaderId, LogIndex, NameRef, NodeId, ShardId, UnixMs};
+
+    #[test]
+    fn a_grant_is_written_as_its_result_serialises() {
+        let name = NameRef { tenant: "t", item: "say \"ticket\\1\"" };
+        let plain = PlaceRef {
+            name,
+            region: None,
+            buyer: None,
+            key: "k",
+            quantity: 1,
+            ttl_ms: None,
+            reference: None,
+        };
+        let words = PlaceRef {
+            quantity: (1 << 53) - 1,
+            buyer: Some("b\\\""),
+            reference: Some("für Ännchen \u{1f3ab} \"q\""),
+            ..plain
+        };
+        let terms = HoldTerms {
+            region: "eu \"west\"".into(),
+            placed_at: UnixMs(1_777_628_800_123),
+            expires_at: UnixMs(1_777_629_400_123),
+            extends_left: 12,
+            revision: 10,
+        };
+        let id = HoldId { sequence: 17, ..HoldId::default() };
+        let later = HoldTerms { expires_at: UnixMs(1_777_629_400_124), ..terms.clone() };
+        let [placed, later] = [terms, later].map(|terms| Placed { id, terms: Arc::new(terms) });
+        let leader = LeaderId { term: 7, node: NodeId(3) };
+        let commit = CommitPoint { shard: ShardId(2), leader, index: LogIndex(99) };
+        let mut writer = GrantWriter::default();
+        for (place, placed, commit) in
+            [(plain, &placed, Some(commit)), (words, &later, None), (words, &placed, Some(commit))]
+        {
+            let result = OperationResult {
+                status: 201,
+                hold: Some(response::hold(placed.view(place))),
+                problem: None,
+                commit: commit.map(|commit| commit.to_string()),
+                replayed: false,
+            };
+            let mut written = Vec::new();
+            writer.write(place, placed, commit.as_ref(), &mut written);
+            assert_eq!(
+                String::from_utf8(written).expect("JSON is UTF-8"),
+                serde_json::to_string(&result).expect("our own types serialise")
+            );
+        }
+    }
+}

@@ -1,0 +1,93 @@
+//! Response bodies with members that the published structs of [`crate::api`] do not have.
+//!
+//! Each body is a superset of its `api` type, so callers can still decode it as that type.
+
+use serde::{Serialize, Serializer};
+
+use crate::api;
+use crate::http::response;
+use crate::ledger::{HoldState, HoldView, ItemView};
+
+/// An [`api::Item`] with `buyer_required`.
+#[derive(Debug, Serialize)]
+pub(crate) struct ItemBody {
+    #[serde(flatten)]
+    item: api::Item,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    buyer_required: bool,
+}
+
+impl From<ItemView> for ItemBody {
+    fn from(view: ItemView) -> ItemBody {
+        ItemBody { buyer_required: view.definition.buyer_required(), item: response::item(view) }
+    }
+}
+
+/// An [`api::ItemList`] of [`ItemBody`].
+#[derive(Debug, Serialize)]
+pub(crate) struct ItemPage {
+    pub(crate) items: Vec<ItemBody>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) next_cursor: Option<String>,
+}
+
+/// An [`api::Hold`] with `confirm_reference` or `release_reason`.
+#[derive(Debug)]
+pub(crate) struct HoldBody {
+    pub(crate) hold: api::Hold,
+    note: Option<HoldNote>,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "snake_case")]
+enum HoldNote {
+    ConfirmReference(String),
+    ReleaseReason(String),
+}
+
+impl From<HoldView> for HoldBody {
+    fn from(view: HoldView) -> HoldBody {
+        let is_released = view.state == HoldState::Released;
+        let member = if is_released { HoldNote::ReleaseReason } else { HoldNote::ConfirmReference };
+        HoldBody { note: view.note().map(str::to_owned).map(member), hold: response::hold(view) }
+    }
+}
+
+impl Serialize for HoldBody {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        #[derive(Serialize)]
+        struct Noted<'a> {
+            #[serde(flatten)]
+            hold: &'a api::Hold,
+            #[serde(flatten)]
+            note: &'a HoldNote,
+        }
+        match &self.note {
+            Some(note) => Noted { hold: &self.hold, note }.serialize(serializer),
+            None => self.hold.serialize(serializer),
+        }
+    }
+}
+
+/// An [`api::HoldList`] of [`HoldBody`].
+#[derive(Debug, Serialize)]
+pub(crate) struct HoldPage {
+    pub(crate) holds: Vec<HoldBody>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) next_cursor: Option<String>,
+}
+
+/// An `api` body whose own member `hold` is unset, followed by a [`HoldBody`] in its place.
+#[derive(Debug, Serialize)]
+pub(crate) struct WithHold<T> {
+    #[serde(flatten)]
+    pub(crate) body: T,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    hold: Option<HoldBody>,
+}
+
+impl<T> WithHold<T> {
+    pub(crate) fn new(body: T, hold: Option<Box<HoldView>>) -> WithHold<T> {
+        WithHold { body, hold: hold.map(|hold| HoldBody::from(*hold)) }
+    }
+}
