@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use super::front::Front;
-use super::problem::Failure;
-use super::request::Call;
+use super::problem::HttpError;
+use super::request::HttpCall;
 use crate::api::ProblemKind;
 use crate::ledger::{CommitPoint, Ledger, Query, SchemaVersion, ShardId};
 use crate::runtime::{self, Instant};
@@ -18,7 +18,7 @@ impl Front {
     /// Reads the local replica of a shard. Returns `None` if the node has none.
     pub(super) fn read_local<T>(&self, shard: ShardId, read: impl Fn(&Ledger) -> T) -> Option<T> {
         let mut result = None;
-        self.desk.read_replica(shard, &mut |ledger, _| result = Some(read(ledger)));
+        self.node.read_replica(shard, &mut |ledger, _| result = Some(read(ledger)));
         result
     }
 
@@ -26,7 +26,7 @@ impl Front {
     pub(super) async fn catch_up(&self, commit: CommitPoint, deadline: Instant) -> bool {
         loop {
             let mut applied = None;
-            self.desk.read_replica(commit.shard, &mut |_, index| applied = Some(index));
+            self.node.read_replica(commit.shard, &mut |_, index| applied = Some(index));
             match applied {
                 Some(index) if index >= commit.index => return true,
                 Some(_) if runtime::now() + POLL_INTERVAL < deadline => {}
@@ -40,28 +40,29 @@ impl Front {
     /// catches up with the leader, because the cluster may just have been upgraded.
     pub(super) async fn schema_for(
         &self,
-        call: &Call,
+        call: &HttpCall,
         wanted: SchemaVersion,
-    ) -> Result<SchemaVersion, Failure> {
-        let known = self.desk.status().schema.active;
+    ) -> Result<SchemaVersion, HttpError> {
+        let known = self.node.status().schema.active;
         if known >= wanted {
             return Ok(known);
         }
-        if let Ok((_, stamp)) = self.find(&call.staying(), Query::Roster, Consistency::Leader).await
-            && let Some(commit) = stamp.commit
+        if let Ok((_, origin)) =
+            self.find(&call.without_redirect(), Query::Roster, Consistency::Leader).await
+            && let Some(commit) = origin.commit
         {
             self.catch_up(commit, call.deadline()?).await;
         }
-        Ok(self.desk.status().schema.active)
+        Ok(self.node.status().schema.active)
     }
 
     /// Refuses `feature` unless the cluster has reached the schema version `since`.
     pub(super) async fn require_schema(
         &self,
-        call: &Call,
+        call: &HttpCall,
         feature: &str,
         since: SchemaVersion,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), HttpError> {
         let active = self.schema_for(call, since).await?;
         if active >= since {
             return Ok(());
@@ -69,7 +70,7 @@ impl Front {
         // A node outside a cluster has no schema version to report.
         self.all_shards()?;
         let detail = active.lacks(feature, since, "an older node could not apply it");
-        let mut failure = Failure::new(ProblemKind::ClusterRefused, detail);
+        let mut failure = HttpError::new(ProblemKind::ClusterRefused, detail);
         failure.problem.reason = Some("schema-version".to_owned());
         Err(failure)
     }

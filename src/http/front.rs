@@ -19,9 +19,9 @@ use super::admin::{self, nodes};
 use super::health::lifecycle::Lifecycle;
 use super::holds::{self, keys, receipts};
 use super::items::{self, adjustments, conditions, layout, operation, stock};
-use super::metrics::counters::Counts;
-use super::problem::{Failure, Said, Stamp, advice, pages, said};
-use super::request::{Call, explain};
+use super::metrics::counters::HttpCounters;
+use super::problem::{HttpError, Origin, Success, advice, map_reply, pages};
+use super::request::{HttpCall, explain};
 use super::route::Route;
 use super::{Limits, batch, health, metrics, openapi};
 use crate::api::{self, ProblemKind};
@@ -37,9 +37,9 @@ const CATCH_UP_MAX: Duration = Duration::from_millis(500);
 
 /// What the calls of one node share.
 pub struct Front {
-    pub(crate) desk: Arc<dyn NodeApi>,
+    pub(crate) node: Arc<dyn NodeApi>,
     pub(crate) limits: Limits,
-    pub(crate) counts: Counts,
+    pub(crate) counts: HttpCounters,
     pub(crate) lifecycle: Lifecycle,
     /// Caches that [`SchemaVersion::WIDE_NAMES`] is active.
     pub(super) wide_names: AtomicBool,
@@ -78,25 +78,25 @@ pub fn router(front: &Arc<Front>) -> Router {
     router
         .fallback(move |request: Request| {
             lost.counts.unrouted(404);
-            let words = if request.uri().path().ends_with('/') {
+            let detail = if request.uri().path().ends_with('/') {
                 "There is no such path: it ends with a trailing slash. Remove the slash, or add \
                  the name that is missing after it. All calls are in /openapi.json."
             } else {
                 "There is no such path. A slash within a name or key must be written %2F. All \
                  calls are in /openapi.json."
             };
-            let failure = Failure::new(ProblemKind::NotFound, words);
+            let failure = HttpError::new(ProblemKind::NotFound, detail);
             std::future::ready(failure.into_response(request.uri()))
         })
         .method_not_allowed_fallback(move |request: Request| {
             wrong.counts.unrouted(405);
-            let words = format!(
+            let detail = format!(
                 "`{}` does not take {}. The header Allow lists what it takes; all calls are \
                  in /openapi.json.",
                 request.uri().path(),
                 request.method()
             );
-            let failure = Failure::new(ProblemKind::MethodNotAllowed, words);
+            let failure = HttpError::new(ProblemKind::MethodNotAllowed, detail);
             std::future::ready(failure.into_response(request.uri()))
         })
 }
@@ -112,11 +112,11 @@ pub fn empty_handler_router() -> Router {
 
 impl Front {
     /// Makes the front of a node.
-    pub fn new(desk: Arc<dyn NodeApi>, limits: Limits) -> Arc<Front> {
+    pub fn new(node: Arc<dyn NodeApi>, limits: Limits) -> Arc<Front> {
         Arc::new(Front {
-            desk,
+            node,
             limits,
-            counts: Counts::default(),
+            counts: HttpCounters::default(),
             lifecycle: Lifecycle::default(),
             wide_names: AtomicBool::new(false),
         })
@@ -134,19 +134,20 @@ impl Front {
         let (parts, body) = request.into_parts();
         let answered = match self.read_body(&parts, body).await {
             Ok(body) => {
-                let call = Call { parts, body, arrived };
+                let call = HttpCall { parts, body, arrived };
                 let answered = loop {
                     match self.dispatch(route, &call).await {
-                        Err(failure) if conditions::lost_a_race(&call, &failure) => {}
+                        Err(failure) if conditions::should_retry(&call, &failure) => {}
                         answered => break answered,
                     }
                 };
                 answered.unwrap_or_else(|mut failure| {
                     explain::request(&mut failure.problem, &call.body);
-                    if let Some(verb) = advice::verb_of(route) {
-                        advice::advise(&mut failure.problem, verb);
+                    if let Some(action) = advice::action_of(route) {
+                        advice::advise(&mut failure.problem, action);
                     }
-                    let failure = if route.has_keys() { failure } else { failure.of_keyless() };
+                    let failure =
+                        if route.has_keys() { failure } else { failure.for_keyless_change() };
                     failure.into_response(&call.parts.uri)
                 })
             }
@@ -156,7 +157,7 @@ impl Front {
         self.lifecycle.finish(answered)
     }
 
-    async fn dispatch(&self, route: Route, call: &Call) -> Result<Response, Failure> {
+    async fn dispatch(&self, route: Route, call: &HttpCall) -> Result<Response, HttpError> {
         if self.lifecycle.in_transition()
             && let Some(response) = self.lifecycle.intercept(route, call).await
         {
@@ -222,12 +223,12 @@ impl Front {
     }
 
     /// Reads a body within its bounds of size and time.
-    async fn read_body(&self, parts: &Parts, body: Body) -> Result<Bytes, Failure> {
+    async fn read_body(&self, parts: &Parts, body: Body) -> Result<Bytes, HttpError> {
         if let Some(encoding) = parts.headers.get(header::CONTENT_ENCODING)
             && !encoding.as_bytes().eq_ignore_ascii_case(b"identity")
         {
-            let words = "Bodies are not compressed: send it without Content-Encoding.";
-            return Err(Failure::malformed(words).closing());
+            let detail = "Bodies are not compressed: send it without Content-Encoding.";
+            return Err(HttpError::malformed(detail).closing());
         }
         let reading = std::pin::pin!(collect(body, self.limits.body_bytes_max));
         // Nearly always the body came together with its head: no timer then.
@@ -236,31 +237,31 @@ impl Front {
             Either::Right(((), reading)) => reading,
         };
         runtime::timeout(self.limits.body_timeout, reading).await.unwrap_or_else(|_| {
-            let words =
+            let detail =
                 "The body did not come in time; nothing was taken. Retry with the same key.";
-            Err(Failure::new(ProblemKind::BodyTimeout, words).closing())
+            Err(HttpError::new(ProblemKind::BodyTimeout, detail).closing())
         })
     }
 
     /// Asks the desk one question.
     pub(crate) async fn ask(
         &self,
-        call: &Call,
+        call: &HttpCall,
         question: Question,
         consistency: Consistency,
-    ) -> Result<(Said, Stamp), Failure> {
+    ) -> Result<(Success, Origin), HttpError> {
         let is_read = matches!(question, Question::Query { .. });
         let ask = Ask { question, deadline: call.deadline()?, consistency, hop: call.hop() };
-        let said = said(self.desk.ask(ask).await);
-        if is_read { said.map_err(Failure::of_read) } else { said }
+        let said = map_reply(self.node.ask(ask).await);
+        if is_read { said.map_err(HttpError::for_read) } else { said }
     }
 
     /// Asks for a change; refuses one that the cluster does not write yet.
     pub(crate) async fn change(
         &self,
-        call: &Call,
+        call: &HttpCall,
         command: Command,
-    ) -> Result<(Answer, Stamp), Failure> {
+    ) -> Result<(Answer, Origin), HttpError> {
         let since = command.since();
         // Nearly everything was there from the first version on.
         if since > SchemaVersion::FIRST {
@@ -272,17 +273,19 @@ impl Front {
     /// Asks for a change that is a question already.
     pub(crate) async fn decide(
         &self,
-        call: &Call,
+        call: &HttpCall,
         mut question: Question,
-    ) -> Result<(Answer, Stamp), Failure> {
+    ) -> Result<(Answer, Origin), HttpError> {
         if let Question::Command(command) = &mut question
             && !keys::is_ready(self, command)
         {
             Box::pin(keys::prepare(self, command, call.deadline()?)).await?;
         }
         match self.ask(call, question, Consistency::Leader).await? {
-            (Said::Answer(answer), stamp) => Ok((answer, stamp)),
-            (other @ (Said::Found(_) | Said::InFlight), _) => Err(Failure::mismatch(&other)),
+            (Success::Answer(answer), origin) => Ok((answer, origin)),
+            (other @ (Success::Found(_) | Success::InFlight), _) => {
+                Err(HttpError::unexpected(&other))
+            }
         }
     }
 
@@ -293,12 +296,12 @@ impl Front {
         consistency: Consistency,
         deadline: Instant,
     ) -> Reply {
-        self.desk.ask(Ask { question, deadline, consistency, hop: Hop::Forward }).await
+        self.node.ask(Ask { question, deadline, consistency, hop: Hop::Forward }).await
     }
 
     /// Waits briefly for this node's replica to reach an answer. Returns whether it still lags.
-    pub(super) async fn lags(&self, stamp: &Stamp, deadline: Instant) -> bool {
-        let Some(commit) = stamp.commit else { return false };
+    pub(super) async fn still_lags(&self, origin: &Origin, deadline: Instant) -> bool {
+        let Some(commit) = origin.commit else { return false };
         let until = deadline.min(runtime::now() + CATCH_UP_MAX);
         !self.catch_up(commit, until).await && self.read_local(commit.shard, |_| ()).is_some()
     }
@@ -306,14 +309,16 @@ impl Front {
     /// Asks the shard that the query routes itself to.
     pub(crate) async fn find(
         &self,
-        call: &Call,
+        call: &HttpCall,
         query: Query,
         consistency: Consistency,
-    ) -> Result<(Found, Stamp), Failure> {
+    ) -> Result<(Found, Origin), HttpError> {
         let question = Question::query(query, None);
         match self.ask(call, question, consistency).await? {
-            (Said::Found(found), stamp) => Ok((found, stamp)),
-            (other @ (Said::Answer(_) | Said::InFlight), _) => Err(Failure::mismatch(&other)),
+            (Success::Found(found), origin) => Ok((found, origin)),
+            (other @ (Success::Answer(_) | Success::InFlight), _) => {
+                Err(HttpError::unexpected(&other))
+            }
         }
     }
 
@@ -321,11 +326,11 @@ impl Front {
     /// is never redirected.
     pub(crate) async fn find_in(
         &self,
-        call: &Call,
+        call: &HttpCall,
         shards: &[ShardId],
         query: &Query,
         consistency: Consistency,
-    ) -> Result<Vec<(ShardId, Found, Stamp)>, Failure> {
+    ) -> Result<Vec<(ShardId, Found, Origin)>, HttpError> {
         let deadline = call.deadline()?;
         let asks = shards
             .iter()
@@ -336,16 +341,16 @@ impl Front {
                 hop: Hop::Forward,
             })
             .collect();
-        let replies: Vec<Reply> = self.desk.ask_many(asks).await;
+        let replies: Vec<Reply> = self.node.ask_many(asks).await;
         if replies.len() != shards.len() {
-            return Err(Failure::mismatch(&replies.len()));
+            return Err(HttpError::unexpected(&replies.len()));
         }
         let mut found = Vec::with_capacity(replies.len());
         for (shard, reply) in shards.iter().zip(replies) {
-            match said(reply).map_err(Failure::of_read)? {
-                (Said::Found(one), stamp) => found.push((*shard, one, stamp)),
-                (other @ (Said::Answer(_) | Said::InFlight), _) => {
-                    return Err(Failure::mismatch(&other));
+            match map_reply(reply).map_err(HttpError::for_read)? {
+                (Success::Found(one), origin) => found.push((*shard, one, origin)),
+                (other @ (Success::Answer(_) | Success::InFlight), _) => {
+                    return Err(HttpError::unexpected(&other));
                 }
             }
         }
@@ -357,12 +362,12 @@ impl Front {
     /// # Errors
     ///
     /// `not-serving` before `cluster init`, and when the node takes no part any more.
-    pub(crate) fn all_shards(&self) -> Result<Vec<ShardId>, Failure> {
-        let shards = self.desk.shards();
+    pub(crate) fn all_shards(&self) -> Result<Vec<ShardId>, HttpError> {
+        let shards = self.node.shards();
         if shards.is_empty() {
-            return Err(Failure::new(
+            return Err(HttpError::new(
                 ProblemKind::NotServing,
-                health::no_shards(&self.desk.status()),
+                health::not_serving_detail(&self.node.status()),
             ));
         }
         Ok(shards)
@@ -371,10 +376,10 @@ impl Front {
 
 /// Reads a body up to `max` bytes; a modest excess is read and thrown away, so that a plain client
 /// has sent everything and reads the 413.
-async fn collect(mut body: Body, max: usize) -> Result<Bytes, Failure> {
+async fn collect(mut body: Body, max: usize) -> Result<Bytes, HttpError> {
     let too_large = || {
-        let words = format!("The body is larger than {max} bytes. Send less, or several batches.");
-        Failure::new(ProblemKind::TooLarge, words).closing()
+        let detail = format!("The body is larger than {max} bytes. Send less, or several batches.");
+        HttpError::new(ProblemKind::TooLarge, detail).closing()
     };
     let drain_max = max.saturating_mul(DRAIN_FACTOR);
     let announced = axum::body::HttpBody::size_hint(&body).lower();
@@ -387,7 +392,7 @@ async fn collect(mut body: Body, max: usize) -> Result<Bytes, Failure> {
     while let Some(frame) = body.frame().await {
         let Ok(frame) = frame else {
             return Err(
-                Failure::malformed("The body broke off, or its framing is wrong.").closing()
+                HttpError::malformed("The body broke off, or its framing is wrong.").closing()
             );
         };
         let Ok(data) = frame.into_data() else { continue };

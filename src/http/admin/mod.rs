@@ -9,10 +9,10 @@ use axum::response::Response;
 
 use super::front::Front;
 use super::health::{self, troubles};
-use super::holds::sound;
-use super::problem::{Failure, Stamp};
-use super::request::Call;
-use super::request::fields::{Broken, Fields};
+use super::holds::validated;
+use super::problem::{HttpError, Origin};
+use super::request::HttpCall;
+use super::request::fields::{Fields, Violations};
 use super::response;
 use crate::api::{self, ProblemKind};
 use crate::ledger::{NodeId, SchemaRange, Settings};
@@ -26,10 +26,10 @@ const MEMBERS_MAX: usize = 64;
 const ADDRESS_BYTES_MAX: usize = 255;
 
 /// `GET /admin/v1/cluster`
-pub(crate) fn cluster(front: &Front, call: &Call) -> Result<Response, Failure> {
+pub(crate) fn cluster(front: &Front, call: &HttpCall) -> Result<Response, HttpError> {
     call.query(&[])?;
-    let status = front.desk.status();
-    Ok(response::json(StatusCode::OK, &view(&status), &Stamp::default()))
+    let status = front.node.status();
+    Ok(response::json(StatusCode::OK, &view(&status), &Origin::default()))
 }
 
 fn view(status: &NodeStatus) -> api::Cluster {
@@ -121,7 +121,7 @@ fn node(member: &MemberSpec, status: &NodeStatus) -> api::Node {
 }
 
 /// Returns the word of a role.
-pub(crate) fn role_word(role: Role) -> &'static str {
+pub(crate) fn role_name(role: Role) -> &'static str {
     match role {
         Role::Leader => "leader",
         Role::Follower => "follower",
@@ -134,7 +134,7 @@ pub(crate) fn role_word(role: Role) -> &'static str {
 fn shard(shard: &ShardStatus) -> api::Shard {
     api::Shard {
         shard: shard.shard.0,
-        role: role_word(shard.role).to_owned(),
+        role: role_name(shard.role).to_owned(),
         leader: shard.leader.map(|leader| leader.node.0),
         preferred: shard.preferred.map(|node| node.0),
         term: shard.term,
@@ -150,11 +150,11 @@ fn shard(shard: &ShardStatus) -> api::Shard {
 }
 
 /// `GET /admin/v1/digest`
-pub(crate) fn digest(front: &Front, call: &Call) -> Result<Response, Failure> {
+pub(crate) fn digest(front: &Front, call: &HttpCall) -> Result<Response, HttpError> {
     call.query(&[])?;
-    let status = front.desk.status();
+    let status = front.node.status();
     if status.shards.is_empty() {
-        return Err(Failure::new(ProblemKind::NotServing, health::no_shards(&status)));
+        return Err(HttpError::new(ProblemKind::NotServing, health::not_serving_detail(&status)));
     }
     let digests = api::Digests {
         node: status.node.0,
@@ -169,13 +169,13 @@ pub(crate) fn digest(front: &Front, call: &Call) -> Result<Response, Failure> {
             })
             .collect(),
     };
-    Ok(response::json(StatusCode::OK, &digests, &Stamp::default()))
+    Ok(response::json(StatusCode::OK, &digests, &Origin::default()))
 }
 
 /// `POST /admin/v1/adopt`
-pub(crate) async fn adopt(front: &Front, call: &Call) -> Result<Response, Failure> {
+pub(crate) async fn adopt(front: &Front, call: &HttpCall) -> Result<Response, HttpError> {
     call.query(&[])?;
-    let mut broken = Broken::default();
+    let mut broken = Violations::default();
     let mut fields = call.fields(false)?;
     let cluster_id = fields.hex16("cluster_id", &mut broken);
     let cluster_id = fields.require("cluster_id", cluster_id, &mut broken);
@@ -190,25 +190,25 @@ pub(crate) async fn adopt(front: &Front, call: &Call) -> Result<Response, Failur
         node: NodeId(node),
         settings,
     });
-    let adopted = front.desk.adopt(sound(offer, broken)?).await.map_err(refused)?;
+    let adopted = front.node.adopt(validated(offer, broken)?).await.map_err(refused)?;
     let adopted = api::Adopted {
         log_uuid: adopted.log_uuid,
         peer_addr: adopted.peer_addr,
         http_addr: adopted.http_addr,
         region: adopted.region,
     };
-    Ok(response::json(StatusCode::OK, &adopted, &Stamp::default()))
+    Ok(response::json(StatusCode::OK, &adopted, &Origin::default()))
 }
 
-fn refused(why: String) -> Failure {
-    Failure::new(ProblemKind::ClusterRefused, why)
+fn refused(why: String) -> HttpError {
+    HttpError::new(ProblemKind::ClusterRefused, why)
 }
 
 fn hex(bytes: &[u8; 16]) -> String {
     format!("{:032x}", u128::from_be_bytes(*bytes))
 }
 
-fn read_settings(mut fields: Fields<'_>, broken: &mut Broken) -> Option<Settings> {
+fn read_settings(mut fields: Fields<'_>, broken: &mut Violations) -> Option<Settings> {
     let shards = fields.integer("shards", 1, 256, broken);
     let shards = fields.require("shards", shards, broken);
     let tag_key = fields.hex16("tag_key", broken);
@@ -233,9 +233,9 @@ fn read_settings(mut fields: Fields<'_>, broken: &mut Broken) -> Option<Settings
 }
 
 /// `POST /admin/v1/begin`
-pub(crate) async fn begin(front: &Front, call: &Call) -> Result<Response, Failure> {
+pub(crate) async fn begin(front: &Front, call: &HttpCall) -> Result<Response, HttpError> {
     call.query(&[])?;
-    let mut broken = Broken::default();
+    let mut broken = Violations::default();
     let mut fields = call.fields(false)?;
     let listed = fields.list("members", &mut broken);
     let listed = fields.require("members", listed, &mut broken).unwrap_or_default();
@@ -255,13 +255,13 @@ pub(crate) async fn begin(front: &Front, call: &Call) -> Result<Response, Failur
             members.push(member);
         }
     }
-    let members = sound(Some(members), broken)?;
+    let members = validated(Some(members), broken)?;
     let told = u64::try_from(members.len()).unwrap_or(u64::MAX);
-    front.desk.begin(members).await.map_err(refused)?;
-    Ok(response::json(StatusCode::OK, &api::Begun { members: told }, &Stamp::default()))
+    front.node.begin(members).await.map_err(refused)?;
+    Ok(response::json(StatusCode::OK, &api::Begun { members: told }, &Origin::default()))
 }
 
-fn read_member(mut fields: Fields<'_>, broken: &mut Broken) -> Option<MemberSpec> {
+fn read_member(mut fields: Fields<'_>, broken: &mut Violations) -> Option<MemberSpec> {
     let node = fields.units("node", broken);
     let node = fields.require("node", node, broken);
     let log_uuid = fields.hex16("log_uuid", broken);

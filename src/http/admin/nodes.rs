@@ -11,10 +11,10 @@ use axum::response::Response;
 
 use crate::api::{self, ProblemKind};
 use crate::http::front::Front;
-use crate::http::holds::sound;
-use crate::http::problem::{Failure, Stamp, not_found};
-use crate::http::request::fields::Broken;
-use crate::http::request::{Call, Parameters};
+use crate::http::holds::validated;
+use crate::http::problem::{HttpError, Origin, not_found};
+use crate::http::request::fields::Violations;
+use crate::http::request::{HttpCall, Parameters};
 use crate::http::response;
 use crate::ledger::{
     NodeId, NodeOperation, OperationKind, OperationState, OperationStep, SchemaRange,
@@ -33,7 +33,7 @@ const VALID_MS_BOUNDS: (u64, u64) = (1_000, 604_800_000);
 /// The longest address, region or token, in bytes.
 const TEXT_BYTES_MAX: usize = 255;
 
-fn failure(rejected: OrderError) -> Failure {
+fn failure(rejected: OrderError) -> HttpError {
     match rejected {
         OrderError::Rule(rule) => {
             let known = ["node-is-known", "operation-is-known", "shard-is-known"];
@@ -42,30 +42,30 @@ fn failure(rejected: OrderError) -> Failure {
             } else {
                 ProblemKind::ClusterRefused
             };
-            let mut failure = Failure::new(kind, rule.words);
+            let mut failure = HttpError::new(kind, rule.words);
             failure.problem.reason = Some(rule.name.to_owned());
             failure
         }
-        OrderError::Unavailable(words) => Failure::new(ProblemKind::NotServing, words),
-        OrderError::Unknown(words) => Failure::new(ProblemKind::OutcomeUnknown, words),
+        OrderError::Unavailable(detail) => HttpError::new(ProblemKind::NotServing, detail),
+        OrderError::Unknown(detail) => HttpError::new(ProblemKind::OutcomeUnknown, detail),
     }
 }
 
-fn number(call: &Call, at: usize, what: &str) -> Result<u64, Failure> {
+fn number(call: &HttpCall, at: usize, what: &str) -> Result<u64, HttpError> {
     let text = call.id_in_path(at, what)?;
-    text.parse().map_err(|_| Failure::from(not_found(what)))
+    text.parse().map_err(|_| HttpError::from(not_found(what)))
 }
 
-fn node_in_path(call: &Call) -> Result<NodeId, Failure> {
+fn node_in_path(call: &HttpCall) -> Result<NodeId, HttpError> {
     number(call, 3, "node").map(NodeId)
 }
 
-fn shard_in_path(call: &Call) -> Result<ShardId, Failure> {
+fn shard_in_path(call: &HttpCall) -> Result<ShardId, HttpError> {
     let number = number(call, 3, "shard")?;
-    u16::try_from(number).map(ShardId).map_err(|_| Failure::from(not_found("shard")))
+    u16::try_from(number).map(ShardId).map_err(|_| HttpError::from(not_found("shard")))
 }
 
-fn flag(parameters: &Parameters, name: &str) -> Result<bool, Failure> {
+fn flag(parameters: &Parameters, name: &str) -> Result<bool, HttpError> {
     match parameters.text(name) {
         None | Some("false") => Ok(false),
         Some("true") => Ok(true),
@@ -76,58 +76,59 @@ fn flag(parameters: &Parameters, name: &str) -> Result<bool, Failure> {
 }
 
 /// `GET /admin/v1/nodes`
-pub(crate) async fn list(front: &Front, call: &Call) -> Result<Response, Failure> {
+pub(crate) async fn list(front: &Front, call: &HttpCall) -> Result<Response, HttpError> {
     call.query(&[])?;
-    let sight = front.desk.sight(call.deadline()?).await.map_err(failure)?;
-    let nodes = sight.roster.nodes.iter().map(|(node, seat)| node_of(*node, seat, &sight));
+    let cluster = front.node.sight(call.deadline()?).await.map_err(failure)?;
+    let nodes = cluster.roster.nodes.iter().map(|(node, seat)| node_of(*node, seat, &cluster));
     let list = api::NodeList {
-        schema_version: sight.schema.0,
+        schema_version: cluster.schema.0,
         nodes: nodes.collect(),
-        operations: operations_of(&sight),
+        operations: operations_of(&cluster),
     };
-    Ok(response::json(StatusCode::OK, &list, &Stamp::default()))
+    Ok(response::json(StatusCode::OK, &list, &Origin::default()))
 }
 
 /// `GET /admin/v1/operations`
-pub(crate) async fn operations(front: &Front, call: &Call) -> Result<Response, Failure> {
+pub(crate) async fn operations(front: &Front, call: &HttpCall) -> Result<Response, HttpError> {
     call.query(&[])?;
-    let sight = front.desk.sight(call.deadline()?).await.map_err(failure)?;
-    let list = api::OperationList { operations: operations_of(&sight) };
-    Ok(response::json(StatusCode::OK, &list, &Stamp::default()))
+    let cluster = front.node.sight(call.deadline()?).await.map_err(failure)?;
+    let list = api::OperationList { operations: operations_of(&cluster) };
+    Ok(response::json(StatusCode::OK, &list, &Origin::default()))
 }
 
 /// `GET /admin/v1/operations/{id}`
-pub(crate) async fn operation(front: &Front, call: &Call) -> Result<Response, Failure> {
+pub(crate) async fn operation(front: &Front, call: &HttpCall) -> Result<Response, HttpError> {
     call.query(&[])?;
     let id = number(call, 3, "operation")?;
-    let sight = front.desk.sight(call.deadline()?).await.map_err(failure)?;
-    let Some(operation) = sight.roster.operations.get(&id) else {
+    let cluster = front.node.sight(call.deadline()?).await.map_err(failure)?;
+    let Some(operation) = cluster.roster.operations.get(&id) else {
         return Err(not_found("operation").into());
     };
-    let shown = operation_of(id, operation, &sight);
-    Ok(response::json(StatusCode::OK, &shown, &Stamp::default()))
+    let shown = operation_of(id, operation, &cluster);
+    Ok(response::json(StatusCode::OK, &shown, &Origin::default()))
 }
 
 /// `GET /admin/v1/shards`
-pub(crate) async fn shards(front: &Front, call: &Call) -> Result<Response, Failure> {
+pub(crate) async fn shards(front: &Front, call: &HttpCall) -> Result<Response, HttpError> {
     call.query(&[])?;
-    let sight = front.desk.sight(call.deadline()?).await.map_err(failure)?;
-    let known = front.desk.status().shards;
+    let cluster = front.node.sight(call.deadline()?).await.map_err(failure)?;
+    let known = front.node.status().shards;
     let preferred = |shard: ShardId| {
         let known = known.iter().find(|known| known.shard == shard)?;
         known.preferred.map(|node| node.0)
     };
-    let shards = sight
-        .all_shards()
-        .map(|shard| api::ShardMembers { preferred: preferred(shard), ..shard_of(shard, &sight) });
+    let shards = cluster.all_shards().map(|shard| api::ShardMembers {
+        preferred: preferred(shard),
+        ..shard_of(shard, &cluster)
+    });
     let shards = shards.collect();
-    Ok(response::json(StatusCode::OK, &api::ShardList { shards }, &Stamp::default()))
+    Ok(response::json(StatusCode::OK, &api::ShardList { shards }, &Origin::default()))
 }
 
 /// `POST /admin/v1/nodes`
-pub(crate) async fn add(front: &Front, call: &Call) -> Result<Response, Failure> {
+pub(crate) async fn add(front: &Front, call: &HttpCall) -> Result<Response, HttpError> {
     let parameters = call.query(&["dry_run"])?;
-    let mut broken = Broken::default();
+    let mut broken = Violations::default();
     let mut fields = call.fields(true)?;
     let learner = fields.flag("learner", &mut broken).unwrap_or(false);
     let (min, max) = VALID_MS_BOUNDS;
@@ -135,30 +136,30 @@ pub(crate) async fn add(front: &Front, call: &Call) -> Result<Response, Failure>
     let region = fields.id_text("region", &mut broken).map(Cow::into_owned);
     fields.end(&mut broken);
     let valid = Duration::from_millis(valid_ms);
-    let order = sound(Some(Order::Add { learner, valid, region }), broken)?;
-    give(front, call, order, flag(&parameters, "dry_run")?).await
+    let order = validated(Some(Order::Add { learner, valid, region }), broken)?;
+    submit(front, call, order, flag(&parameters, "dry_run")?).await
 }
 
 /// `POST /admin/v1/nodes/{id}/replace`
-pub(crate) async fn replace(front: &Front, call: &Call) -> Result<Response, Failure> {
+pub(crate) async fn replace(front: &Front, call: &HttpCall) -> Result<Response, HttpError> {
     let parameters = call.query(&["dry_run"])?;
     let node = node_in_path(call)?;
-    let mut broken = Broken::default();
+    let mut broken = Violations::default();
     let mut fields = call.fields(true)?;
     let (min, max) = VALID_MS_BOUNDS;
     let valid_ms = fields.integer("valid_ms", min, max, &mut broken).unwrap_or(VALID_MS);
     fields.end(&mut broken);
     let valid = Duration::from_millis(valid_ms);
-    let order = sound(Some(Order::Replace { node, valid }), broken)?;
-    give(front, call, order, flag(&parameters, "dry_run")?).await
+    let order = validated(Some(Order::Replace { node, valid }), broken)?;
+    submit(front, call, order, flag(&parameters, "dry_run")?).await
 }
 
 /// `POST /admin/v1/nodes/{id}/promote`, `/demote`, `/drain`, `/undrain`, `DELETE …/{id}`
 pub(crate) async fn change(
     front: &Front,
-    call: &Call,
+    call: &HttpCall,
     kind: OperationKind,
-) -> Result<Response, Failure> {
+) -> Result<Response, HttpError> {
     let node = node_in_path(call)?;
     let shrinks = matches!(kind, OperationKind::Demote | OperationKind::Remove);
     let known: &[&'static str] = if shrinks { &["dry_run", "allow_fewer"] } else { &["dry_run"] };
@@ -174,62 +175,62 @@ pub(crate) async fn change(
         | OperationKind::Replace
         | OperationKind::Remove => Order::Remove { node, fewer },
     };
-    give(front, call, order, flag(&parameters, "dry_run")?).await
+    submit(front, call, order, flag(&parameters, "dry_run")?).await
 }
 
 /// `POST /admin/v1/operations/{id}/cancel`
-pub(crate) async fn cancel(front: &Front, call: &Call) -> Result<Response, Failure> {
+pub(crate) async fn cancel(front: &Front, call: &HttpCall) -> Result<Response, HttpError> {
     call.query(&[])?;
     let operation = number(call, 3, "operation")?;
-    give(front, call, Order::Cancel { operation }, false).await
+    submit(front, call, Order::Cancel { operation }, false).await
 }
 
 /// `POST /admin/v1/shards/{shard}/leader`
-pub(crate) async fn move_leader(front: &Front, call: &Call) -> Result<Response, Failure> {
+pub(crate) async fn move_leader(front: &Front, call: &HttpCall) -> Result<Response, HttpError> {
     let parameters = call.query(&["dry_run"])?;
     let shard = shard_in_path(call)?;
-    let mut broken = Broken::default();
+    let mut broken = Violations::default();
     let mut fields = call.fields(true)?;
     let to = fields.units("node", &mut broken).map(NodeId);
     fields.end(&mut broken);
-    let order = sound(Some(Order::Transfer { shard, to }), broken)?;
-    give(front, call, order, flag(&parameters, "dry_run")?).await
+    let order = validated(Some(Order::Transfer { shard, to }), broken)?;
+    submit(front, call, order, flag(&parameters, "dry_run")?).await
 }
 
 /// `POST /admin/v1/shards/{shard}/checkpoint`
-pub(crate) async fn checkpoint(front: &Front, call: &Call) -> Result<Response, Failure> {
+pub(crate) async fn checkpoint(front: &Front, call: &HttpCall) -> Result<Response, HttpError> {
     let parameters = call.query(&["dry_run"])?;
     let order = Order::Checkpoint { shard: shard_in_path(call)? };
-    give(front, call, order, flag(&parameters, "dry_run")?).await
+    submit(front, call, order, flag(&parameters, "dry_run")?).await
 }
 
 /// `POST /admin/v1/cluster/upgrade`
-pub(crate) async fn upgrade(front: &Front, call: &Call) -> Result<Response, Failure> {
+pub(crate) async fn upgrade(front: &Front, call: &HttpCall) -> Result<Response, HttpError> {
     let parameters = call.query(&["dry_run"])?;
-    give(front, call, Order::Upgrade, flag(&parameters, "dry_run")?).await
+    submit(front, call, Order::Upgrade, flag(&parameters, "dry_run")?).await
 }
 
-async fn give(
+async fn submit(
     front: &Front,
-    call: &Call,
+    call: &HttpCall,
     order: Order,
-    rehearsal: bool,
-) -> Result<Response, Failure> {
+    dry_run: bool,
+) -> Result<Response, HttpError> {
     let deadline = call.deadline()?;
-    let ordered = runtime::timeout_at(deadline, front.desk.order(order, rehearsal, deadline)).await;
+    let ordered = runtime::timeout_at(deadline, front.node.order(order, dry_run, deadline)).await;
     let ordered = ordered.map_err(|runtime::Elapsed| {
-        let words = "It may have been taken: look at /admin/v1/operations.";
-        Failure::new(ProblemKind::OutcomeUnknown, words)
+        let detail = "It may have been taken: look at /admin/v1/operations.";
+        HttpError::new(ProblemKind::OutcomeUnknown, detail)
     })?;
     let ordered = ordered.map_err(failure)?;
     Ok(match ordered {
         OrderOutcome::Planned(plan) => {
             let OrderPlan { steps, warnings } = plan;
             let plan = api::NodePlan { steps, warnings };
-            response::json(StatusCode::OK, &plan, &Stamp::default())
+            response::json(StatusCode::OK, &plan, &Origin::default())
         }
         OrderOutcome::Done(done) => {
-            response::json(StatusCode::OK, &api::NodeDone { done }, &Stamp::default())
+            response::json(StatusCode::OK, &api::NodeDone { done }, &Origin::default())
         }
         OrderOutcome::Begun(ruling) => {
             let operation = ruling.sight.roster.operations.get(&ruling.id);
@@ -239,7 +240,7 @@ async fn give(
                 warnings: ruling.plan.warnings,
                 token: ruling.token,
             };
-            let mut response = response::json(StatusCode::ACCEPTED, &change, &Stamp::default());
+            let mut response = response::json(StatusCode::ACCEPTED, &change, &Origin::default());
             let location = HeaderValue::try_from(format!("/admin/v1/operations/{}", ruling.id));
             let location = location.expect("a path of digits");
             response.headers_mut().insert(header::LOCATION, location);
@@ -249,9 +250,9 @@ async fn give(
 }
 
 /// `POST /admin/v1/join`
-pub(crate) async fn join(front: &Front, call: &Call) -> Result<Response, Failure> {
+pub(crate) async fn join(front: &Front, call: &HttpCall) -> Result<Response, HttpError> {
     call.query(&[])?;
-    let mut broken = Broken::default();
+    let mut broken = Violations::default();
     let mut fields = call.fields(false)?;
     let log_uuid = fields.hex16("log_uuid", &mut broken);
     let log_uuid = fields.require("log_uuid", log_uuid, &mut broken);
@@ -277,8 +278,8 @@ pub(crate) async fn join(front: &Front, call: &Call) -> Result<Response, Failure
             reads,
         })
     })();
-    let claim = sound(claim, broken)?;
-    let admitted = front.desk.admit(claim, call.deadline()?).await.map_err(failure)?;
+    let claim = validated(claim, broken)?;
+    let admitted = front.node.admit(claim, call.deadline()?).await.map_err(failure)?;
     let settings = admitted.settings;
     let members = admitted.admission.members.into_iter().map(|member| api::Member {
         node: member.node.0,
@@ -301,25 +302,25 @@ pub(crate) async fn join(front: &Front, call: &Call) -> Result<Response, Failure
         },
         members: members.collect(),
     };
-    Ok(response::json(StatusCode::OK, &joined, &Stamp::default()))
+    Ok(response::json(StatusCode::OK, &joined, &Origin::default()))
 }
 
-fn node_of(node: NodeId, seat: &Seat, sight: &ClusterView) -> api::NodeSeat {
-    let leader_is = |shard: &ShardId| sight.leader(*shard).is_some_and(|(lead, _)| lead == node);
+fn node_of(node: NodeId, seat: &Seat, cluster: &ClusterView) -> api::NodeSeat {
+    let leader_is = |shard: &ShardId| cluster.leader(*shard).is_some_and(|(lead, _)| lead == node);
     let votes_in = |shard: &ShardId| {
-        let leader = sight.leader(*shard).map(|(_, replica)| replica);
+        let leader = cluster.leader(*shard).map(|(_, replica)| replica);
         leader.is_some_and(|one| one.voters.iter().any(|set| set.contains(&node)))
     };
     let is_in = |shard: &ShardId| {
-        sight.leader(*shard).is_some_and(|(_, replica)| replica.members.contains(&node))
+        cluster.leader(*shard).is_some_and(|(_, replica)| replica.members.contains(&node))
     };
-    let leads: Vec<u16> = sight.all_shards().filter(leader_is).map(|shard| shard.0).collect();
-    let votes: Vec<u16> = sight.all_shards().filter(votes_in).map(|shard| shard.0).collect();
+    let leads: Vec<u16> = cluster.all_shards().filter(leader_is).map(|shard| shard.0).collect();
+    let votes: Vec<u16> = cluster.all_shards().filter(votes_in).map(|shard| shard.0).collect();
     let state = match seat.role {
         SeatRole::Invited => "invited",
-        SeatRole::Learner if !sight.all_shards().all(|shard| is_in(&shard)) => "joining",
+        SeatRole::Learner if !cluster.all_shards().all(|shard| is_in(&shard)) => "joining",
         SeatRole::Learner => "learner",
-        SeatRole::Voter if votes.len() < usize::from(sight.shards) => "promoting",
+        SeatRole::Voter if votes.len() < usize::from(cluster.shards) => "promoting",
         SeatRole::Voter if seat.drained && !leads.is_empty() => "draining",
         SeatRole::Voter if seat.drained => "drained",
         SeatRole::Voter => "voter",
@@ -332,25 +333,25 @@ fn node_of(node: NodeId, seat: &Seat, sight: &ClusterView) -> api::NodeSeat {
         http_addr: seat.http_addr.clone(),
         peer_addr: seat.peer_addr.clone(),
         region: seat.region.clone(),
-        answers: sight.is_alive(node),
-        lag: sight.all_shards().filter_map(|shard| sight.lag(shard, node)).max(),
+        answers: cluster.is_alive(node),
+        lag: cluster.all_shards().filter_map(|shard| cluster.lag(shard, node)).max(),
         leads,
         votes,
         since: response::time(seat.since),
-        reads_schema: sight.reads_of(node).map(crate::http::admin::range),
+        reads_schema: cluster.reads_of(node).map(crate::http::admin::range),
     }
 }
 
-fn operations_of(sight: &ClusterView) -> Vec<api::NodeOperation> {
-    let all = sight.roster.operations.iter();
-    all.map(|(id, operation)| operation_of(*id, operation, sight)).collect()
+fn operations_of(cluster: &ClusterView) -> Vec<api::NodeOperation> {
+    let all = cluster.roster.operations.iter();
+    all.map(|(id, operation)| operation_of(*id, operation, cluster)).collect()
 }
 
 fn kind_word(kind: OperationKind) -> &'static str {
     crate::membership::operation_name(kind)
 }
 
-fn step_word(step: OperationStep) -> &'static str {
+fn step_name(step: OperationStep) -> &'static str {
     match step {
         OperationStep::AwaitMachine => "await-machine",
         OperationStep::Learn => "learn",
@@ -364,7 +365,7 @@ fn step_word(step: OperationStep) -> &'static str {
     }
 }
 
-fn operation_of(id: u64, operation: &NodeOperation, sight: &ClusterView) -> api::NodeOperation {
+fn operation_of(id: u64, operation: &NodeOperation, cluster: &ClusterView) -> api::NodeOperation {
     let state = match operation.state {
         OperationState::Waiting => "waiting",
         OperationState::Queued => "queued",
@@ -372,9 +373,9 @@ fn operation_of(id: u64, operation: &NodeOperation, sight: &ClusterView) -> api:
         OperationState::Done => "done",
         OperationState::Cancelled => "cancelled",
     };
-    let steps = progress(operation, sight).into_iter();
+    let steps = progress(operation, cluster).into_iter();
     let steps = steps.map(|view| api::OperationStep {
-        step: step_word(view.step).to_owned(),
+        step: step_name(view.step).to_owned(),
         title: describe_step(view.step).to_owned(),
         state: match (view.done, view.step == operation.step) {
             // It is left a moment after it is done; until then it is where the operation stands.
@@ -402,10 +403,10 @@ fn operation_of(id: u64, operation: &NodeOperation, sight: &ClusterView) -> api:
     }
 }
 
-fn shard_of(shard: ShardId, sight: &ClusterView) -> api::ShardMembers {
-    let leader = sight.leader(shard);
-    let replicas = sight.told.iter().filter_map(|(node, told)| {
-        let replica = told.replica(shard)?;
+fn shard_of(shard: ShardId, cluster: &ClusterView) -> api::ShardMembers {
+    let leader = cluster.leader(shard);
+    let replicas = cluster.told.iter().filter_map(|(node, report)| {
+        let replica = report.replica(shard)?;
         Some(api::ReplicaOf {
             node: node.0,
             applied: replica.applied.0,

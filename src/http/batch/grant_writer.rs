@@ -15,19 +15,19 @@ use crate::ledger::{CommitPoint, HoldTerms, PlaceRef, Placed};
 #[derive(Debug, Default)]
 pub(crate) struct GrantWriter {
     item: (String, Vec<u8>),
-    terms: Option<Terms>,
+    terms: Option<CachedTerms>,
     commit: (Option<CommitPoint>, Vec<u8>),
 }
 
 /// What a grant says of its hold apart from who has it.
 #[derive(Debug)]
-struct Terms {
+struct CachedTerms {
     of: Arc<HoldTerms>,
     written: Vec<u8>,
 }
 
-impl Terms {
-    fn new(of: &Arc<HoldTerms>) -> Terms {
+impl CachedTerms {
+    fn new(of: &Arc<HoldTerms>) -> CachedTerms {
         let mut out = b",\"region\":".to_vec();
         text(&of.region, &mut out);
         out.extend_from_slice(b",\"placed_at\":\"");
@@ -40,10 +40,10 @@ impl Terms {
         number(u64::from(of.extends_left), &mut out);
         out.extend_from_slice(b",\"revision\":");
         number(of.revision, &mut out);
-        Terms { of: Arc::clone(of), written: out }
+        CachedTerms { of: Arc::clone(of), written: out }
     }
 
-    fn are(&self, terms: &Arc<HoldTerms>) -> bool {
+    fn matches(&self, terms: &Arc<HoldTerms>) -> bool {
         Arc::ptr_eq(&self.of, terms) || self.of == *terms
     }
 }
@@ -74,8 +74,8 @@ impl GrantWriter {
             out.extend_from_slice(b",\"buyer\":");
             text(buyer, out);
         }
-        let known = self.terms.take().filter(|terms| terms.are(&placed.terms));
-        let terms = self.terms.insert(known.unwrap_or_else(|| Terms::new(&placed.terms)));
+        let known = self.terms.take().filter(|terms| terms.matches(&placed.terms));
+        let terms = self.terms.insert(known.unwrap_or_else(|| CachedTerms::new(&placed.terms)));
         out.extend_from_slice(&terms.written);
         if let Some(reference) = place.reference {
             out.extend_from_slice(b",\"reference\":");
@@ -125,7 +125,7 @@ mod tests {
             ttl_ms: None,
             reference: None,
         };
-        let words = PlaceRef {
+        let escaped = PlaceRef {
             quantity: (1 << 53) - 1,
             buyer: Some("b\\\""),
             reference: Some("für Ännchen \u{1f3ab} \"q\""),
@@ -144,9 +144,11 @@ mod tests {
         let leader = LeaderId { term: 7, node: NodeId(3) };
         let commit = CommitPoint { shard: ShardId(2), leader, index: LogIndex(99) };
         let mut writer = GrantWriter::default();
-        for (place, placed, commit) in
-            [(plain, &placed, Some(commit)), (words, &later, None), (words, &placed, Some(commit))]
-        {
+        for (place, placed, commit) in [
+            (plain, &placed, Some(commit)),
+            (escaped, &later, None),
+            (escaped, &placed, Some(commit)),
+        ] {
             let result = OperationResult {
                 status: 201,
                 hold: Some(response::hold(placed.view(place))),

@@ -6,37 +6,37 @@
 //! compares the two.
 
 use crate::api::{self, BATCH_OPERATIONS_MAX, TTL_MS_MAX, UNITS_MAX};
-use crate::http::holds::WORDS_BYTES_MAX;
+use crate::http::holds::NOTE_BYTES_MAX;
 use crate::ledger::{NameRef, PlaceRef};
 use crate::printable::{below, equal};
 use crate::raft::Packer;
 
 /// Reads a batch; `None` when there is anything unusual about it.
 pub(crate) fn read(body: &[u8], tenant: &str) -> Option<Packer> {
-    let mut reader = Reader { text: std::str::from_utf8(body).ok()?, at: 0 };
+    let mut parser = PlainParser { text: std::str::from_utf8(body).ok()?, at: 0 };
     let mut packer = Packer::default();
-    reader.take(b'{')?;
-    (reader.string()? == "operations").then_some(())?;
-    reader.take(b':')?;
-    reader.take(b'[')?;
-    let mut form = None;
+    parser.take(b'{')?;
+    (parser.string()? == "operations").then_some(())?;
+    parser.take(b':')?;
+    parser.take(b'[')?;
+    let mut template = None;
     loop {
-        match reader.placement_like(&form) {
+        match parser.placement_like(&template) {
             Some((key, buyer)) => packer.add_like_last(key, buyer),
             None => {
-                let (place, its_form) = reader.placement(tenant)?;
-                form = its_form;
+                let (place, own_template) = parser.placement(tenant)?;
+                template = own_template;
                 packer.add(place);
             }
         }
-        match reader.next()? {
+        match parser.next()? {
             b',' => {}
             b']' => break,
             _ => return None,
         }
     }
-    reader.take(b'}')?;
-    let is_all = reader.text[reader.at..].bytes().all(is_space);
+    parser.take(b'}')?;
+    let is_all = parser.text[parser.at..].bytes().all(is_space);
     (is_all && packer.len() <= BATCH_OPERATIONS_MAX).then_some(packer)
 }
 
@@ -61,19 +61,19 @@ fn plain_length(bytes: &[u8]) -> Option<usize> {
 
 /// How a placement was written. Its neighbours mostly differ in their key and buyer only, and then
 /// all that stands around those two is the same.
-struct Form<'a> {
+struct Template<'a> {
     before: &'a str,
     between: &'a str,
-    behind: &'a str,
+    after: &'a str,
     is_key_first: bool,
 }
 
-struct Reader<'a> {
+struct PlainParser<'a> {
     text: &'a str,
     at: usize,
 }
 
-impl<'a> Reader<'a> {
+impl<'a> PlainParser<'a> {
     /// The next byte that is no white space, which is passed.
     fn next(&mut self) -> Option<u8> {
         loop {
@@ -113,26 +113,26 @@ impl<'a> Reader<'a> {
         self.string().filter(|id| api::check_id(id.as_bytes()).is_ok())
     }
 
-    fn words(&mut self) -> Option<&'a str> {
+    fn note(&mut self) -> Option<&'a str> {
         let is_right = |text: &&str| {
-            (1..=WORDS_BYTES_MAX).contains(&text.len()) && !text.contains(char::is_control)
+            (1..=NOTE_BYTES_MAX).contains(&text.len()) && !text.contains(char::is_control)
         };
         self.string().filter(is_right)
     }
 
     /// The name of a member and its colon, which mostly stand together.
-    fn member(&mut self) -> Option<Member> {
+    fn member(&mut self) -> Option<PlaceField> {
         self.next().filter(|first| *first == b'"')?;
         let rest = &self.text.as_bytes()[self.at..];
         let (name, member) = match rest.first()? {
-            b'o' if rest.starts_with(b"op\"") => ("op", Member::Op),
-            b'k' if rest.starts_with(b"key\"") => ("key", Member::Key),
-            b'i' if rest.starts_with(b"item\"") => ("item", Member::Item),
-            b'q' if rest.starts_with(b"quantity\"") => ("quantity", Member::Quantity),
-            b'b' if rest.starts_with(b"buyer\"") => ("buyer", Member::Buyer),
-            b't' if rest.starts_with(b"ttl_ms\"") => ("ttl_ms", Member::TtlMs),
-            b'r' if rest.starts_with(b"region\"") => ("region", Member::Region),
-            b'r' if rest.starts_with(b"reference\"") => ("reference", Member::Reference),
+            b'o' if rest.starts_with(b"op\"") => ("op", PlaceField::Op),
+            b'k' if rest.starts_with(b"key\"") => ("key", PlaceField::Key),
+            b'i' if rest.starts_with(b"item\"") => ("item", PlaceField::Item),
+            b'q' if rest.starts_with(b"quantity\"") => ("quantity", PlaceField::Quantity),
+            b'b' if rest.starts_with(b"buyer\"") => ("buyer", PlaceField::Buyer),
+            b't' if rest.starts_with(b"ttl_ms\"") => ("ttl_ms", PlaceField::TtlMs),
+            b'r' if rest.starts_with(b"region\"") => ("region", PlaceField::Region),
+            b'r' if rest.starts_with(b"reference\"") => ("reference", PlaceField::Reference),
             _ => return None,
         };
         self.at += name.len() + 1;
@@ -141,20 +141,20 @@ impl<'a> Reader<'a> {
     }
 
     /// The key and buyer of a placement that is written like another but for those two.
-    fn placement_like(&mut self, form: &Option<Form<'_>>) -> Option<(&'a str, &'a str)> {
-        let Form { before, between, behind, is_key_first } = form.as_ref()?;
+    fn placement_like(&mut self, template: &Option<Template<'_>>) -> Option<(&'a str, &'a str)> {
+        let Template { before, between, after, is_key_first } = template.as_ref()?;
         let id = |text: &'a str| {
             let (id, rest) = text.split_at(plain_length(text.as_bytes())?);
             api::check_id(id.as_bytes()).is_ok().then_some((id, rest))
         };
         let (first, rest) = id(self.text[self.at..].strip_prefix(before)?)?;
         let (second, rest) = id(rest.strip_prefix(between)?)?;
-        self.at = self.text.len() - rest.strip_prefix(behind)?.len();
+        self.at = self.text.len() - rest.strip_prefix(after)?.len();
         Some(if *is_key_first { (first, second) } else { (second, first) })
     }
 
     /// A placement, and how it is written when there may be others like it.
-    fn placement<'b>(&mut self, tenant: &'b str) -> Option<(PlaceRef<'b>, Option<Form<'a>>)>
+    fn placement<'b>(&mut self, tenant: &'b str) -> Option<(PlaceRef<'b>, Option<Template<'a>>)>
     where
         'a: 'b,
     {
@@ -165,22 +165,24 @@ impl<'a> Reader<'a> {
         self.take(b'{')?;
         loop {
             match self.member()? {
-                Member::Op => once(&mut is_place, self.string().filter(|verb| *verb == "place")),
-                Member::Item => once(&mut item, self.id()),
-                Member::Key => {
+                PlaceField::Op => {
+                    once(&mut is_place, self.string().filter(|action| *action == "place"))
+                }
+                PlaceField::Item => once(&mut item, self.id()),
+                PlaceField::Key => {
                     let id = self.id();
                     key_end = self.at - 1;
                     once(&mut key, id)
                 }
-                Member::Quantity => once(&mut quantity, self.integer(UNITS_MAX)),
-                Member::Buyer => {
+                PlaceField::Quantity => once(&mut quantity, self.integer(UNITS_MAX)),
+                PlaceField::Buyer => {
                     let id = self.id();
                     buyer_end = self.at - 1;
                     once(&mut buyer, id)
                 }
-                Member::Region => once(&mut region, self.id()),
-                Member::TtlMs => once(&mut ttl_ms, self.integer(TTL_MS_MAX)),
-                Member::Reference => once(&mut reference, self.words()),
+                PlaceField::Region => once(&mut region, self.id()),
+                PlaceField::TtlMs => once(&mut ttl_ms, self.integer(TTL_MS_MAX)),
+                PlaceField::Reference => once(&mut reference, self.note()),
             }?;
             match self.next()? {
                 b',' => {}
@@ -192,24 +194,24 @@ impl<'a> Reader<'a> {
         let name = NameRef { tenant, item: item? };
         let (key, quantity) = (key?, quantity?);
         let place = PlaceRef { name, region, buyer, key, quantity, ttl_ms, reference };
-        let form = buyer.map(|buyer| {
+        let template = buyer.map(|buyer| {
             let (key, buyer) = (key_end - key.len()..key_end, buyer_end - buyer.len()..buyer_end);
             let is_key_first = key.end < buyer.end;
             let (first, second) = if is_key_first { (key, buyer) } else { (buyer, key) };
-            Form {
+            Template {
                 before: &self.text[begin..first.start],
                 between: &self.text[first.end..second.start],
-                behind: &self.text[second.end..self.at],
+                after: &self.text[second.end..self.at],
                 is_key_first,
             }
         });
-        Some((place, form))
+        Some((place, template))
     }
 }
 
 /// What a placement may say.
 #[derive(Debug, Clone, Copy)]
-enum Member {
+enum PlaceField {
     Op,
     Item,
     Key,
@@ -237,13 +239,13 @@ mod tests {
     use crate::http::request::json;
 
     /// What the general reading makes of a body whose operations are all placements that it takes.
-    fn in_general(body: &[u8]) -> Option<Packer> {
+    fn parse_generally(body: &[u8]) -> Option<Packer> {
         let json::Json::Object(mut members) = json::parse(body).ok()? else { return None };
         let (name, json::Json::List(operations)) = members.pop()? else { return None };
         let is_batch = name == "operations" && members.is_empty();
         (is_batch && operations.len() <= BATCH_OPERATIONS_MAX).then_some(())?;
-        let (slots, packer) = read_all(operations, "shop");
-        (packer.len() == slots.len()).then_some(packer)
+        let (parsed, packer) = read_all(operations, "shop");
+        (packer.len() == parsed.len()).then_some(packer)
     }
 
     #[test]
@@ -254,10 +256,10 @@ mod tests {
             {"op":"place","key":"3","item":"it","quantity":20,"buyer":"b","region":"eu",
              "ttl_ms":31622400000,"reference":"a table, by the window"} ] } "#;
         // With an escape it is left to the general reading; spelled out it is not.
-        assert!(read(body, "shop").is_none() && in_general(body).is_some());
+        assert!(read(body, "shop").is_none() && parse_generally(body).is_some());
         let plain = String::from_utf8_lossy(body).replace("\\u00fc", "ü");
         let packed = read(plain.as_bytes(), "shop").expect("usual").finish();
-        let general = in_general(body).expect("right").finish();
+        let general = parse_generally(body).expect("right").finish();
         assert!(packed.asked().eq(general.asked()));
         assert_eq!(packed.asked().count(), 3);
     }
@@ -287,7 +289,7 @@ mod tests {
         let body = |operations: &[String]| format!("{{\"operations\":[{}]}}", operations.join(","));
         let whole = body(&operations);
         let packed = read(whole.as_bytes(), "shop").expect("usual").finish();
-        let general = in_general(whole.as_bytes()).expect("right").finish();
+        let general = parse_generally(whole.as_bytes()).expect("right").finish();
         assert!(packed.asked().eq(general.asked()), "{packed:?}");
         assert_eq!(packed.asked().count(), operations.len());
         for wrong in
@@ -373,10 +375,10 @@ mod tests {
                 let at = (0..=at.index(body.len())).rev().find(|at| body.is_char_boundary(*at));
                 body.insert_str(at.unwrap_or(0), PIECES[piece]);
             }
-            if let Some(usual) = read(body.as_bytes(), "shop") {
-                let general = in_general(body.as_bytes()).map(Packer::finish);
-                let usual = usual.finish();
-                let is_same = general.is_some_and(|all| all.asked().eq(usual.asked()));
+            if let Some(fast) = read(body.as_bytes(), "shop") {
+                let general = parse_generally(body.as_bytes()).map(Packer::finish);
+                let fast = fast.finish();
+                let is_same = general.is_some_and(|all| all.asked().eq(fast.asked()));
                 prop_assert!(is_same, "{}", body);
             }
         }

@@ -11,8 +11,8 @@ use axum::response::Response;
 use tokio::sync::watch;
 
 use crate::api::ProblemKind;
-use crate::http::problem::Failure;
-use crate::http::request::Call;
+use crate::http::problem::HttpError;
+use crate::http::request::HttpCall;
 use crate::http::response;
 use crate::http::route::Route;
 use crate::runtime;
@@ -55,7 +55,7 @@ impl Lifecycle {
     }
 
     /// Returns the response that the stage dictates; `None` leaves the call to its handler.
-    pub(crate) async fn intercept(&self, route: Route, call: &Call) -> Option<Response> {
+    pub(crate) async fn intercept(&self, route: Route, call: &HttpCall) -> Option<Response> {
         let stage = *self.stage.borrow();
         let not_ready = |reason: &str| {
             let text = format!("not ready\n- the node {reason}\n");
@@ -69,7 +69,7 @@ impl Lifecycle {
                     return None;
                 }
                 let detail = format!("This node {LOADING}. Ask another node, or retry.");
-                let failure = Failure::new(ProblemKind::NotServing, detail);
+                let failure = HttpError::new(ProblemKind::NotServing, detail);
                 let mut response = failure.into_response(&call.parts.uri);
                 // Clients should move on to the next node without a pause.
                 response.headers_mut().remove(header::RETRY_AFTER);

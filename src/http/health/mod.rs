@@ -9,10 +9,10 @@ use std::fmt::Write;
 use axum::http::{HeaderName, HeaderValue, StatusCode};
 use axum::response::Response;
 
-use super::admin::role_word;
+use super::admin::role_name;
 use super::front::Front;
-use super::problem::Failure;
-use super::request::Call;
+use super::problem::HttpError;
+use super::request::HttpCall;
 use super::response;
 use crate::api::{Severity, Trouble};
 use crate::planted::Fault;
@@ -21,7 +21,7 @@ use crate::shard::Role;
 
 /// Says why a node has no shards to answer for, and what to do: it has stopped, or it belongs to no
 /// cluster yet.
-pub(crate) fn no_shards(status: &NodeStatus) -> String {
+pub(crate) fn not_serving_detail(status: &NodeStatus) -> String {
     match &status.stopped {
         Some(why) => format!("This node takes no part: {why}. Ask another node of its cluster."),
         None => format!(
@@ -29,14 +29,14 @@ pub(crate) fn no_shards(status: &NodeStatus) -> String {
              start it there. For a new cluster run `holdfast cluster init` against its nodes. If \
              it was one of a cluster and its directory was wiped, it comes back under a new id \
              only: run `holdfast node replace ID` on another node, and start it with the token.",
-            itself(status),
+            node_label(status),
             status.data_dir
         ),
     }
 }
 
 /// Names a node that may have no id yet: as people call it, and where services reach it.
-pub(crate) fn itself(status: &NodeStatus) -> String {
+pub(crate) fn node_label(status: &NodeStatus) -> String {
     let at = Some(&status.http_addr).filter(|at| !at.is_empty());
     match (&status.name, at) {
         (Some(name), Some(at)) => format!("This node ({name}, at {at})"),
@@ -52,13 +52,13 @@ const HEADER_PLANTED: HeaderName = HeaderName::from_static("holdfast-planted-fau
 const BEHIND_ENTRIES_MAX: u64 = 10_000;
 
 /// `GET /livez`
-pub(crate) fn livez(call: &Call) -> Result<Response, Failure> {
+pub(crate) fn livez(call: &HttpCall) -> Result<Response, HttpError> {
     call.query(&[])?;
     Ok(response::text(StatusCode::OK, "alive\n".to_owned()))
 }
 
 /// `GET /readyz`
-pub(crate) fn readyz(front: &Front, call: &Call) -> Result<Response, Failure> {
+pub(crate) fn readyz(front: &Front, call: &HttpCall) -> Result<Response, HttpError> {
     let verbose = match call.query(&["verbose"])?.text("verbose") {
         None | Some("false") => false,
         Some("" | "true" | "1") => true,
@@ -67,7 +67,7 @@ pub(crate) fn readyz(front: &Front, call: &Call) -> Result<Response, Failure> {
             return Err(crate::http::request::explain::wrong("verbose", rule, other.as_bytes()));
         }
     };
-    let status = front.desk.status();
+    let status = front.node.status();
     let reasons = reasons(&status);
     let (code, mut text) = if reasons.is_empty() {
         (StatusCode::OK, "ready\n".to_owned())
@@ -85,8 +85,8 @@ pub(crate) fn readyz(front: &Front, call: &Call) -> Result<Response, Failure> {
             let _ = writeln!(text, "{confession}");
         }
         text.push('\n');
-        table(&status, &mut text);
-        about_the_node(&status, &mut text);
+        write_shard_table(&status, &mut text);
+        write_disk_and_clock(&status, &mut text);
         for one in troubles::troubles(&status) {
             let mark = match one.severity {
                 Severity::Broken => "x",
@@ -129,7 +129,7 @@ pub(crate) fn reasons(status: &NodeStatus) -> Vec<String> {
         reasons.push("the disk is full: new holds are shed".to_owned());
     }
     if status.stopped.is_none() && (status.cluster_id.is_none() || status.shards.is_empty()) {
-        reasons.push(no_shards(status));
+        reasons.push(not_serving_detail(status));
     }
     for shard in &status.shards {
         let name = format!("shard {}", shard.shard);
@@ -156,7 +156,7 @@ pub(crate) fn reasons(status: &NodeStatus) -> Vec<String> {
 }
 
 /// One line on the disk and one on the clock.
-fn about_the_node(status: &NodeStatus, text: &mut String) {
+fn write_disk_and_clock(status: &NodeStatus, text: &mut String) {
     let (log, clocks) = (&status.log, &status.clocks);
     let _ = write!(text, "\ndisk   ");
     if log.disk_total_bytes == 0 {
@@ -186,7 +186,7 @@ fn about_the_node(status: &NodeStatus, text: &mut String) {
     let _ = writeln!(text, "clock  {others}; allowed {} ms\n", clocks.offset_ms_max);
 }
 
-const HEADS: [&str; 9] = [
+const COLUMNS: [&str; 9] = [
     "shard",
     "role",
     "leader",
@@ -198,9 +198,9 @@ const HEADS: [&str; 9] = [
     "state",
 ];
 
-fn table(status: &NodeStatus, text: &mut String) {
+fn write_shard_table(status: &NodeStatus, text: &mut String) {
     let dash = || "-".to_owned();
-    let mut rows: Vec<[String; 9]> = vec![HEADS.map(str::to_owned)];
+    let mut rows: Vec<[String; 9]> = vec![COLUMNS.map(str::to_owned)];
     for shard in &status.shards {
         let state = match (&shard.failed, shard.paused) {
             (Some(why), _) => format!("failed: {why}"),
@@ -209,7 +209,7 @@ fn table(status: &NodeStatus, text: &mut String) {
         };
         rows.push([
             shard.shard.to_string(),
-            role_word(shard.role).to_owned(),
+            role_name(shard.role).to_owned(),
             shard.leader.map_or_else(dash, |leader| format!("node {}", leader.node)),
             shard.term.to_string(),
             shard.applied.to_string(),

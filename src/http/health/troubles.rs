@@ -11,7 +11,7 @@ use crate::shard::{Role, ShardStatus};
 /// A replica that has applied all of its log but so many entries is told of.
 const BEHIND_ENTRIES_MAX: u64 = 10_000;
 /// What a stopped node is told of first.
-const LOOK_FIRST: &str = "journalctl -u holdfast -n 50";
+const SHOW_LOG: &str = "journalctl -u holdfast -n 50";
 
 fn trouble(
     severity: Severity,
@@ -41,30 +41,30 @@ pub(crate) fn troubles(status: &NodeStatus) -> Vec<Trouble> {
             format!("node {own} takes no part: {why}"),
             "the others go on without it; another loss may pause the sale",
             format!(
-                "stop it, look with `holdfast doctor DATA_DIR`, and start it again; {LOOK_FIRST}"
+                "stop it, look with `holdfast doctor DATA_DIR`, and start it again; {SHOW_LOG}"
             ),
         ));
     } else if status.cluster_id.is_none() || status.shards.is_empty() {
         found.push(trouble(
             Severity::Broken,
-            format!("{} belongs to no cluster yet", health::itself(status)),
+            format!("{} belongs to no cluster yet", health::node_label(status)),
             format!("it holds nothing and grants nothing: {} is empty", status.data_dir),
             "holdfast cluster init --nodes URL,URL,URL; or, if it was wiped and the cluster goes \
              on without it: holdfast node replace ID on another node",
         ));
     }
-    found.extend(of_the_disk(status));
-    found.extend(of_the_clocks(status));
-    found.extend(of_the_others(status));
+    found.extend(disk_troubles(status));
+    found.extend(clock_troubles(status));
+    found.extend(peer_troubles(status));
     for shard in &status.shards {
-        found.extend(of_a_shard(status, shard));
+        found.extend(replica_troubles(status, shard));
     }
-    found.extend(of_the_grants(status));
+    found.extend(pause_troubles(status));
     found.sort_by_key(|one| std::cmp::Reverse(one.severity));
     found
 }
 
-fn of_the_disk(status: &NodeStatus) -> Vec<Trouble> {
+fn disk_troubles(status: &NodeStatus) -> Vec<Trouble> {
     let (log, own) = (&status.log, status.node);
     let mib = |bytes: u64| bytes >> 20;
     let (free, floor) = (mib(log.disk_free_bytes), mib(log.disk_floor_bytes));
@@ -115,7 +115,7 @@ fn of_the_disk(status: &NodeStatus) -> Vec<Trouble> {
     found
 }
 
-fn of_the_clocks(status: &NodeStatus) -> Vec<Trouble> {
+fn clock_troubles(status: &NodeStatus) -> Vec<Trouble> {
     let (clocks, own) = (&status.clocks, status.node);
     let bound = clocks.offset_ms_max;
     if clocks.wild {
@@ -171,23 +171,23 @@ fn silent(status: &NodeStatus) -> impl Iterator<Item = &MemberSpec> {
     status.members.iter().filter(|member| status.clocks.silent.contains(&member.node))
 }
 
-fn of_the_others(status: &NodeStatus) -> Vec<Trouble> {
-    let told = silent(status).map(|member| {
+fn peer_troubles(status: &NodeStatus) -> Vec<Trouble> {
+    let reports = silent(status).map(|member| {
         let (node, http) = (member.node, &member.http_addr);
         trouble(
             Severity::Warning,
             format!("node {node} ({http}) does not answer node {}", status.node),
             "every shard has lost one copy for as long as it is away",
             format!(
-                "on its machine: systemctl status holdfast; {LOOK_FIRST}. If the machine is gone: \
+                "on its machine: systemctl status holdfast; {SHOW_LOG}. If the machine is gone: \
                  holdfast node replace {node}"
             ),
         )
     });
-    told.collect()
+    reports.collect()
 }
 
-fn of_a_shard(status: &NodeStatus, shard: &ShardStatus) -> Vec<Trouble> {
+fn replica_troubles(status: &NodeStatus, shard: &ShardStatus) -> Vec<Trouble> {
     let (name, own) = (format!("shard {}", shard.shard), status.node);
     let mut found = Vec::new();
     if let Some(why) = &shard.failed {
@@ -195,14 +195,14 @@ fn of_a_shard(status: &NodeStatus, shard: &ShardStatus) -> Vec<Trouble> {
             Severity::Broken,
             format!("{name}: the replica on node {own} failed: {why}"),
             "this copy takes no part; the others go on",
-            format!("restart this node; if it fails again: holdfast doctor DATA_DIR; {LOOK_FIRST}"),
+            format!("restart this node; if it fails again: holdfast doctor DATA_DIR; {SHOW_LOG}"),
         ));
     } else if shard.role == Role::Stopped {
         found.push(trouble(
             Severity::Broken,
             format!("{name}: the replica on node {own} does not run"),
             "this copy takes no part; the others go on",
-            format!("restart this node; {LOOK_FIRST}"),
+            format!("restart this node; {SHOW_LOG}"),
         ));
     }
     if let Some(why) = &shard.digests.trouble {
@@ -235,7 +235,7 @@ fn of_a_shard(status: &NodeStatus, shard: &ShardStatus) -> Vec<Trouble> {
 }
 
 /// Which shards grant nothing, those of one reason together.
-fn of_the_grants(status: &NodeStatus) -> Vec<Trouble> {
+fn pause_troubles(status: &NodeStatus) -> Vec<Trouble> {
     let mut kinds: Vec<(Option<PauseReason>, Vec<String>)> = Vec::new();
     for shard in &status.shards {
         let kind = match (shard.leader, shard.paused) {
@@ -248,16 +248,16 @@ fn of_the_grants(status: &NodeStatus) -> Vec<Trouble> {
             None => kinds.push((kind, vec![shard.shard.to_string()])),
         }
     }
-    let told = kinds.into_iter().map(|(kind, shards)| {
+    let reports = kinds.into_iter().map(|(kind, shards)| {
         let which = if shards.len() == 1 { "shard" } else { "shards" };
-        of_one_reason(status, kind, &format!("{which} {}", shards.join(", ")))
+        pause_trouble(status, kind, &format!("{which} {}", shards.join(", ")))
     });
-    told.collect()
+    reports.collect()
 }
 
-fn of_one_reason(status: &NodeStatus, kind: Option<PauseReason>, name: &str) -> Trouble {
+fn pause_trouble(status: &NodeStatus, kind: Option<PauseReason>, name: &str) -> Trouble {
     let away: Vec<String> = silent(status).map(|member| member.node.to_string()).collect();
-    let bring = if away.is_empty() {
+    let restore_quorum = if away.is_empty() {
         "wait a second and look again; then look at the network between the nodes".to_owned()
     } else {
         format!("start the nodes that do not answer ({}), or mend the network", away.join(", "))
@@ -267,14 +267,14 @@ fn of_one_reason(status: &NodeStatus, kind: Option<PauseReason>, name: &str) -> 
             Severity::Broken,
             format!("{name}: no leader is known to node {}", status.node),
             "items there grant nothing: a majority of the nodes must hear each other",
-            bring,
+            restore_quorum,
         );
     };
     let (why, act) = match reason {
         PauseReason::QuorumLost => (
             "without a fresh quorum nothing is granted, so that nothing is sold twice; it resumes \
              by itself",
-            bring,
+            restore_quorum,
         ),
         PauseReason::Operator => (
             "an operator paused it",

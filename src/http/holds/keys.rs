@@ -10,8 +10,8 @@ use futures_util::future::join;
 use crate::api::{Problem, ProblemKind};
 use crate::http::front::Front;
 use crate::http::items::multi_step;
-use crate::http::problem::advice::not_taken;
-use crate::http::problem::{Failure, Stamp, said};
+use crate::http::problem::advice::unknown_as_late;
+use crate::http::problem::{HttpError, Origin, map_reply};
 use crate::http::response;
 use crate::ledger::{
     Answer, Command, Found, KeyScope, KeyUse, Ledger, NameRef, PlaceRef, Query, Receipt, Scope,
@@ -23,7 +23,7 @@ use crate::shard::{Consistency, Outcome, Question, Reply};
 
 /// The result of a receipt lookup. Of two results for one key, the greater counts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Evidence {
+pub(crate) enum KeyStatus {
     NoItem,
     Unused,
     Voided,
@@ -33,20 +33,20 @@ pub(crate) enum Evidence {
     Hold,
 }
 
-impl Evidence {
-    pub(crate) fn of(reply: &Reply) -> Evidence {
+impl KeyStatus {
+    pub(crate) fn of(reply: &Reply) -> KeyStatus {
         if let Outcome::Found(Found::Receipt(receipt)) = &reply.outcome {
             match receipt {
-                Receipt::Committed(_) => Evidence::Hold,
-                Receipt::Voided => Evidence::Voided,
-                Receipt::Unknown => Evidence::Unused,
+                Receipt::Committed(_) => KeyStatus::Hold,
+                Receipt::Voided => KeyStatus::Voided,
+                Receipt::Unknown => KeyStatus::Unused,
             }
         } else if reply.outcome == Outcome::InFlight {
-            Evidence::InFlight
+            KeyStatus::InFlight
         } else if reply.outcome == Outcome::Found(Found::NotFound) {
-            Evidence::NoItem
+            KeyStatus::NoItem
         } else {
-            Evidence::Unanswered
+            KeyStatus::Unanswered
         }
     }
 }
@@ -79,7 +79,7 @@ pub(crate) fn is_ready(front: &Front, command: &PackedCommand) -> bool {
 }
 
 fn matches_both_spellings(front: &Front, name: NameRef<'_>) -> bool {
-    let home = home_shard(name, u16::try_from(front.desk.shards().len()).unwrap_or(u16::MAX));
+    let home = home_shard(name, u16::try_from(front.node.shards().len()).unwrap_or(u16::MAX));
     front.read_local(home, Ledger::has_v4_rules) == Some(true)
 }
 
@@ -92,7 +92,7 @@ pub(crate) async fn prepare(
     front: &Front,
     command: &mut PackedCommand,
     deadline: Instant,
-) -> Result<(), Failure> {
+) -> Result<(), HttpError> {
     front.admit(&names(command.scope()), deadline).await?;
     let Some(place) = command.placing() else { return Ok(()) };
     let Some(key) = unquoted(place.key) else { return Ok(()) };
@@ -100,9 +100,9 @@ pub(crate) async fn prepare(
     let [with, without] = [place, bare]
         .map(|one| look_up(front, one.key_scope().owned(), Consistency::Leader, deadline));
     let (with, without) = join(with, without).await;
-    let order = Evidence::of(&without).cmp(&Evidence::of(&with));
+    let order = KeyStatus::of(&without).cmp(&KeyStatus::of(&with));
     let takes_bare = order.is_gt() || (order.is_eq() && front.has_wide_names());
-    said(not_taken(if takes_bare { without } else { with }))?;
+    map_reply(unknown_as_late(if takes_bare { without } else { with }))?;
     if takes_bare {
         *command = PackedCommand::Place(PackedPlace::of(bare));
     }
@@ -134,37 +134,37 @@ pub(crate) fn other_spelling(scope: &KeyScope) -> Option<KeyScope> {
 pub(crate) async fn complete_void(
     front: &Front,
     scope: &KeyScope,
-    stamp: &Stamp,
+    origin: &Origin,
     replayed: bool,
     deadline: Instant,
-) -> Result<Option<Reply>, Failure> {
+) -> Result<Option<Reply>, HttpError> {
     if let Some(other) = other_spelling(scope) {
         // From version 4 on, the void of a bare key also stops later copies in quotes.
         let is_covered = front.has_wide_names()
             && unquoted(&scope.key).is_none()
-            && Evidence::of(&look_up(front, other.clone(), Consistency::Leader, deadline).await)
-                <= Evidence::Voided;
+            && KeyStatus::of(&look_up(front, other.clone(), Consistency::Leader, deadline).await)
+                <= KeyStatus::Voided;
         if !is_covered {
             let void = Question::from(Command::Void(Void { scope: other }));
             let reply = front.forward(void, Consistency::Leader, deadline).await;
             if matches!(reply.outcome, Outcome::Answered(Answer::Hold { .. })) {
                 return Ok(Some(reply));
             }
-            said(reply).map_err(|_| multi_step::unknown())?;
+            map_reply(reply).map_err(|_| multi_step::unknown())?;
         }
     }
     // A confirm that was committed before the void must be visible in this node's replica. The
     // void's own entry is not needed, and a follower learns of its commit only later.
-    let mut before = *stamp;
+    let mut before = *origin;
     if !replayed && let Some(commit) = &mut before.commit {
         commit.index.0 = commit.index.0.saturating_sub(1);
     }
-    if front.lags(&before, deadline).await {
+    if front.still_lags(&before, deadline).await {
         return Err(multi_step::unknown());
     }
     let use_on = |shard| front.read_local(shard, |ledger| ledger.key_use(scope)).flatten();
-    match front.desk.shards().into_iter().find_map(use_on) {
-        Some(used) => Err(Failure::from(no_placing_key(used)).stamped(*stamp)),
+    match front.node.shards().into_iter().find_map(use_on) {
+        Some(used) => Err(HttpError::from(no_placing_key(used)).with_origin(*origin)),
         None => Ok(None),
     }
 }

@@ -12,9 +12,9 @@ use axum::response::Response;
 
 use self::shortage::StockRequest;
 use super::front::Front;
-use super::problem::{Failure, Said, Stamp, ended, not_found, validation};
-use super::request::fields::{Broken, Fields};
-use super::request::{Call, Parameters, explain};
+use super::problem::{HttpError, Origin, Success, not_found, require_held, validation};
+use super::request::fields::{Fields, Violations};
+use super::request::{HttpCall, Parameters, explain};
 use super::response;
 use super::response::bodies::{HoldBody, HoldPage};
 use crate::api::Problem;
@@ -26,11 +26,11 @@ use crate::raft::{PackedCommand, PackedPlace};
 use crate::shard::{Consistency, Question};
 
 /// The longest `reference` and `reason` of a hold, in bytes.
-pub(super) const WORDS_BYTES_MAX: usize = 128;
+pub(super) const NOTE_BYTES_MAX: usize = 128;
 
 /// What a command asked of a hold, to judge whether the answer is a success.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Verb {
+pub(crate) enum HoldAction {
     Place,
     Extend,
     Confirm,
@@ -41,7 +41,7 @@ pub(crate) enum Verb {
 
 /// A success.
 #[derive(Debug)]
-pub(crate) struct Done {
+pub(crate) struct HoldResult {
     pub status: StatusCode,
     /// Absent for a key that was voided before it made a hold.
     pub hold: Option<Box<HoldView>>,
@@ -49,12 +49,12 @@ pub(crate) struct Done {
 }
 
 /// Judges an answer: a replay tells the truth of now, so one whose hold has ended is a problem.
-pub(crate) fn judge(verb: Verb, answer: Answer) -> Result<Done, Box<Problem>> {
+pub(crate) fn classify(action: HoldAction, answer: Answer) -> Result<HoldResult, Box<Problem>> {
     let (hold, replayed) = match answer {
         // What is old is the hold, not this request to void its key.
-        Answer::Hold { hold, replayed } => (hold, replayed && verb != Verb::Void),
-        Answer::Voided { replayed } if verb == Verb::Void => {
-            return Ok(Done { status: StatusCode::OK, hold: None, replayed });
+        Answer::Hold { hold, replayed } => (hold, replayed && action != HoldAction::Void),
+        Answer::Voided { replayed } if action == HoldAction::Void => {
+            return Ok(HoldResult { status: StatusCode::OK, hold: None, replayed });
         }
         other @ (Answer::Placed(_)
         | Answer::Item { .. }
@@ -68,28 +68,31 @@ pub(crate) fn judge(verb: Verb, answer: Answer) -> Result<Done, Box<Problem>> {
         | Answer::Copy(_)
         | Answer::Noted
         | Answer::Moved { .. }
-        | Answer::Refused(_)) => return Err(Failure::mismatch(&other).problem),
+        | Answer::Refused(_)) => return Err(HttpError::unexpected(&other).problem),
     };
-    let hold = match (verb, hold.state) {
-        (Verb::Place | Verb::Extend, _) => ended(hold)?,
-        (Verb::Confirm, HoldState::Sold) => hold,
-        (Verb::Confirm, HoldState::Expired | HoldState::Released | HoldState::Returned) => {
-            ended(hold)?
+    let hold = match (action, hold.state) {
+        (HoldAction::Place | HoldAction::Extend, _) => require_held(hold)?,
+        (HoldAction::Confirm, HoldState::Sold) => hold,
+        (HoldAction::Confirm, HoldState::Expired | HoldState::Released | HoldState::Returned) => {
+            require_held(hold)?
         }
-        (Verb::Confirm, HoldState::Held) => return Err(Failure::mismatch(&hold).problem),
-        (Verb::Release | Verb::Return | Verb::Void, _) => hold,
+        (HoldAction::Confirm, HoldState::Held) => return Err(HttpError::unexpected(&hold).problem),
+        (HoldAction::Release | HoldAction::Return | HoldAction::Void, _) => hold,
     };
-    let status = match verb {
-        Verb::Place if !replayed => StatusCode::CREATED,
-        Verb::Place | Verb::Extend | Verb::Confirm | Verb::Release | Verb::Return | Verb::Void => {
-            StatusCode::OK
-        }
+    let status = match action {
+        HoldAction::Place if !replayed => StatusCode::CREATED,
+        HoldAction::Place
+        | HoldAction::Extend
+        | HoldAction::Confirm
+        | HoldAction::Release
+        | HoldAction::Return
+        | HoldAction::Void => StatusCode::OK,
     };
-    Ok(Done { status, hold: Some(hold), replayed })
+    Ok(HoldResult { status, hold: Some(hold), replayed })
 }
 
 /// What a body says of a placement; its texts stand in the body.
-pub(crate) struct Placing<'a> {
+pub(crate) struct PlaceFields<'a> {
     quantity: u64,
     buyer: Option<Cow<'a, str>>,
     region: Option<Cow<'a, str>>,
@@ -97,16 +100,19 @@ pub(crate) struct Placing<'a> {
     reference: Option<Cow<'a, str>>,
 }
 
-impl<'a> Placing<'a> {
+impl<'a> PlaceFields<'a> {
     /// Reads the fields of a placement; the caller ends them.
-    pub(crate) fn read(fields: &mut Fields<'a>, broken: &mut Broken) -> Option<Placing<'a>> {
+    pub(crate) fn read(
+        fields: &mut Fields<'a>,
+        broken: &mut Violations,
+    ) -> Option<PlaceFields<'a>> {
         let quantity = fields.units("quantity", broken);
         let quantity = fields.require("quantity", quantity, broken);
         let buyer = fields.id_text("buyer", broken);
         let region = fields.id_text("region", broken);
         let ttl_ms = fields.ttl("ttl_ms", broken);
-        let reference = fields.text("reference", WORDS_BYTES_MAX, broken);
-        Some(Placing { quantity: quantity?, buyer, region, ttl_ms, reference })
+        let reference = fields.text("reference", NOTE_BYTES_MAX, broken);
+        Some(PlaceFields { quantity: quantity?, buyer, region, ttl_ms, reference })
     }
 
     /// The placement of this, on an item under a key.
@@ -125,109 +131,113 @@ impl<'a> Placing<'a> {
 
 /// Reads the fields of a transition; the caller ends them.
 pub(crate) fn transition_command(
-    verb: Verb,
+    action: HoldAction,
     fields: &mut Fields<'_>,
     hold: HoldId,
     tenant: String,
     key: String,
-    broken: &mut Broken,
+    broken: &mut Violations,
 ) -> Command {
-    match verb {
-        Verb::Extend => {
+    match action {
+        HoldAction::Extend => {
             Command::Extend(Extend { hold, tenant, key, ttl_ms: fields.ttl("ttl_ms", broken) })
         }
-        Verb::Confirm => Command::Confirm(Confirm {
+        HoldAction::Confirm => Command::Confirm(Confirm {
             hold,
             tenant,
             key,
             quantity: fields.units("quantity", broken),
             reacquire: fields.flag("reacquire", broken).unwrap_or(false),
-            reference: fields.text("reference", WORDS_BYTES_MAX, broken).map(Cow::into_owned),
+            reference: fields.text("reference", NOTE_BYTES_MAX, broken).map(Cow::into_owned),
         }),
-        Verb::Release => Command::Release(Release {
+        HoldAction::Release => Command::Release(Release {
             hold,
             tenant,
             key,
-            reason: fields.text("reason", WORDS_BYTES_MAX, broken).map(Cow::into_owned),
+            reason: fields.text("reason", NOTE_BYTES_MAX, broken).map(Cow::into_owned),
         }),
-        Verb::Return => Command::Return(Return {
+        HoldAction::Return => Command::Return(Return {
             hold,
             tenant,
             key,
             quantity: fields.units("quantity", broken),
         }),
-        Verb::Place | Verb::Void => {
+        HoldAction::Place | HoldAction::Void => {
             unreachable!("placing and voiding are no transitions of a hold")
         }
     }
 }
 
 /// `POST /v1/items/{item}/holds`
-pub(crate) async fn place(front: &Front, call: &Call) -> Result<Response, Failure> {
+pub(crate) async fn place(front: &Front, call: &HttpCall) -> Result<Response, HttpError> {
     call.query(&[])?;
     let (tenant, item, key) = (call.tenant()?, call.id_in_path(2, "item")?, call.key()?);
-    let mut broken = Broken::default();
+    let mut broken = Violations::default();
     let mut fields = call.fields(false)?;
-    let placing = Placing::read(&mut fields, &mut broken);
+    let placement = PlaceFields::read(&mut fields, &mut broken);
     fields.end(&mut broken);
-    let placing = sound(placing, broken)?;
-    let place = placing.of(NameRef { tenant, item: &item }, &key);
+    let placement = validated(placement, broken)?;
+    let place = placement.of(NameRef { tenant, item: &item }, &key);
     let question = Question::Command(PackedCommand::Place(PackedPlace::of(place)));
     let decided = front.decide(call, question).await;
-    let (answer, stamp) =
+    let (answer, origin) =
         shortage::reviewed(front, call, Some(StockRequest::Place(place)), decided).await?;
-    respond(Verb::Place, answer.shown(place), &stamp)
+    respond(HoldAction::Place, answer.shown(place), &origin)
 }
 
 /// `POST /v1/holds/{id}/extend`
-pub(crate) async fn extend(front: &Front, call: &Call) -> Result<Response, Failure> {
-    transition(front, call, Verb::Extend).await
+pub(crate) async fn extend(front: &Front, call: &HttpCall) -> Result<Response, HttpError> {
+    transition(front, call, HoldAction::Extend).await
 }
 
 /// `POST /v1/holds/{id}/confirm`
-pub(crate) async fn confirm(front: &Front, call: &Call) -> Result<Response, Failure> {
-    transition(front, call, Verb::Confirm).await
+pub(crate) async fn confirm(front: &Front, call: &HttpCall) -> Result<Response, HttpError> {
+    transition(front, call, HoldAction::Confirm).await
 }
 
 /// `POST /v1/holds/{id}/release`
-pub(crate) async fn release(front: &Front, call: &Call) -> Result<Response, Failure> {
-    transition(front, call, Verb::Release).await
+pub(crate) async fn release(front: &Front, call: &HttpCall) -> Result<Response, HttpError> {
+    transition(front, call, HoldAction::Release).await
 }
 
 /// `POST /v1/holds/{id}/return`
-pub(crate) async fn bring_back(front: &Front, call: &Call) -> Result<Response, Failure> {
-    transition(front, call, Verb::Return).await
+pub(crate) async fn bring_back(front: &Front, call: &HttpCall) -> Result<Response, HttpError> {
+    transition(front, call, HoldAction::Return).await
 }
 
-async fn transition(front: &Front, call: &Call, verb: Verb) -> Result<Response, Failure> {
+async fn transition(
+    front: &Front,
+    call: &HttpCall,
+    action: HoldAction,
+) -> Result<Response, HttpError> {
     call.query(&[])?;
     let (tenant, key) = (call.tenant()?.to_owned(), call.key()?.into_owned());
-    let mut broken = Broken::default();
+    let mut broken = Violations::default();
     let mut fields = call.fields(true)?;
     let hold = call.hold()?;
-    let command = transition_command(verb, &mut fields, hold, tenant, key, &mut broken);
+    let command = transition_command(action, &mut fields, hold, tenant, key, &mut broken);
     fields.end(&mut broken);
-    let command = sound(Some(command), broken)?;
+    let command = validated(Some(command), broken)?;
     let reacquire = shortage::reacquire_of(&command);
     let request = reacquire.as_deref().map(StockRequest::Reacquire);
     let decided = front.change(call, command).await;
-    let (answer, stamp) = shortage::reviewed(front, call, request, decided).await?;
-    respond(verb, answer, &stamp)
+    let (answer, origin) = shortage::reviewed(front, call, request, decided).await?;
+    respond(action, answer, &origin)
 }
 
 /// Passes what was read when no rule was broken.
-pub(crate) fn sound<T>(read: Option<T>, broken: Broken) -> Result<T, Failure> {
+pub(crate) fn validated<T>(read: Option<T>, broken: Violations) -> Result<T, HttpError> {
     match read {
         Some(read) if broken.0.is_empty() => Ok(read),
         Some(_) | None => Err(validation(broken.0).into()),
     }
 }
 
-fn respond(verb: Verb, answer: Answer, stamp: &Stamp) -> Result<Response, Failure> {
-    let done = judge(verb, answer).map_err(|p| Failure::from(p).stamped(*stamp))?;
-    let Some(hold) = done.hold else { return Err(Failure::mismatch(&done)) };
+fn respond(action: HoldAction, answer: Answer, origin: &Origin) -> Result<Response, HttpError> {
+    let done = classify(action, answer).map_err(|p| HttpError::from(p).with_origin(*origin))?;
+    let Some(hold) = done.hold else { return Err(HttpError::unexpected(&done)) };
     let body = HoldBody::from(*hold);
-    let mut response = response::json(done.status, &body, stamp);
+    let mut response = response::json(done.status, &body, origin);
     if done.status == StatusCode::CREATED {
         let location = HeaderValue::try_from(format!("/v1/holds/{}", body.hold.id));
         let location = location.expect("hold ids are plain ASCII");
@@ -238,29 +248,29 @@ fn respond(verb: Verb, answer: Answer, stamp: &Stamp) -> Result<Response, Failur
 }
 
 /// `GET /v1/holds/{id}`
-pub(crate) async fn read(front: &Front, call: &Call) -> Result<Response, Failure> {
+pub(crate) async fn read(front: &Front, call: &HttpCall) -> Result<Response, HttpError> {
     let parameters = call.query(&["consistency"])?;
     let consistency = parameters.consistency(Consistency::Leader)?;
     let tenant = call.tenant()?.to_owned();
     let query = Query::Hold { id: call.hold()?, tenant };
     match front.find(call, query, consistency).await? {
-        (Found::Hold(hold), stamp) => {
-            Ok(response::json(StatusCode::OK, &HoldBody::from(*hold), &stamp))
+        (Found::Hold(hold), origin) => {
+            Ok(response::json(StatusCode::OK, &HoldBody::from(*hold), &origin))
         }
-        (Found::NotFound, stamp) => Err(Failure::from(not_found("hold")).stamped(stamp)),
-        (other, _) => Err(Failure::mismatch(&other)),
+        (Found::NotFound, origin) => Err(HttpError::from(not_found("hold")).with_origin(origin)),
+        (other, _) => Err(HttpError::unexpected(&other)),
     }
 }
 
 /// `GET /v1/holds?item=…`
-pub(crate) async fn list(front: &Front, call: &Call) -> Result<Response, Failure> {
+pub(crate) async fn list(front: &Front, call: &HttpCall) -> Result<Response, HttpError> {
     let known = ["item", "buyer", "state", "limit", "cursor", "consistency"];
     let parameters = call.query(&known)?;
-    let (page, stamp) = match call.literal_query(&known) {
+    let (page, origin) = match call.literal_query(&known) {
         None => page(front, call, &parameters).await?,
         Some(literal) => {
             // The two readings may name items with different leaders.
-            let call = &call.staying();
+            let call = &call.without_redirect();
             match page(front, call, &literal).await {
                 Ok(found) if !found.0.holds.is_empty() => found,
                 Err(failure) if failure.problem.status >= 500 => return Err(failure),
@@ -271,14 +281,14 @@ pub(crate) async fn list(front: &Front, call: &Call) -> Result<Response, Failure
             }
         }
     };
-    Ok(response::json(StatusCode::OK, &page, &stamp))
+    Ok(response::json(StatusCode::OK, &page, &origin))
 }
 
 async fn page(
     front: &Front,
-    call: &Call,
+    call: &HttpCall,
     parameters: &Parameters,
-) -> Result<(HoldPage, Stamp), Failure> {
+) -> Result<(HoldPage, Origin), HttpError> {
     let name =
         ItemName { tenant: call.tenant()?.to_owned(), item: parameters.required_id("item")? };
     let limit = parameters.limit()?;
@@ -294,27 +304,27 @@ async fn page(
     let query = Query::Holds { name, buyer, state, after, limit };
     let mut all: Vec<HoldView> = Vec::new();
     let mut any_more = false;
-    let mut last_stamp = Stamp::default();
-    for (_, found, stamp) in front.find_in(call, &shards, &query, consistency).await? {
-        last_stamp = stamp;
+    let mut last_stamp = Origin::default();
+    for (_, found, origin) in front.find_in(call, &shards, &query, consistency).await? {
+        last_stamp = origin;
         if let Found::Holds { holds, more } = found {
             all.extend(holds);
             any_more |= more;
         } else if found != Found::NotFound {
-            return Err(Failure::mismatch(&found));
+            return Err(HttpError::unexpected(&found));
         }
     }
     all.sort_by_key(|hold| hold.id);
-    any_more |= response::cut_page(&mut all, limit);
+    any_more |= response::truncate_page(&mut all, limit);
     let next_cursor = all.last().filter(|_| any_more).map(|hold| hold.id.to_string());
     let page = HoldPage { holds: all.into_iter().map(HoldBody::from).collect(), next_cursor };
     if shards.len() > 1 {
-        last_stamp = Stamp::default();
+        last_stamp = Origin::default();
     }
     Ok((page, last_stamp))
 }
 
-fn state_of(word: &str) -> Result<HoldState, Failure> {
+fn state_of(word: &str) -> Result<HoldState, HttpError> {
     const STATES: [HoldState; 5] = [
         HoldState::Held,
         HoldState::Sold,
@@ -330,19 +340,19 @@ fn state_of(word: &str) -> Result<HoldState, Failure> {
 /// Returns the shards on which an item has buckets, the home shard first, and its home shard.
 pub(crate) async fn layout(
     front: &Front,
-    call: &Call,
+    call: &HttpCall,
     name: &ItemName,
     consistency: Consistency,
-) -> Result<(Vec<ShardId>, ShardId), Failure> {
+) -> Result<(Vec<ShardId>, ShardId), HttpError> {
     let question = Question::query(Query::Item(name.clone()), None);
-    let (found, stamp) = match front.ask(call, question, consistency).await? {
-        (Said::Found(found), stamp) => (found, stamp),
-        (other, _) => return Err(Failure::mismatch(&other)),
+    let (found, origin) = match front.ask(call, question, consistency).await? {
+        (Success::Found(found), origin) => (found, origin),
+        (other, _) => return Err(HttpError::unexpected(&other)),
     };
     let Found::Item(item) = found else {
         return Err(match found == Found::NotFound {
-            true => Failure::from(not_found("item")).stamped(stamp),
-            false => Failure::mismatch(&found),
+            true => HttpError::from(not_found("item")).with_origin(origin),
+            false => HttpError::unexpected(&found),
         });
     };
     let mut shards = vec![item.home];

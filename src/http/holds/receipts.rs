@@ -4,13 +4,13 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use serde::Serialize;
 
-use super::keys::{self, Evidence};
-use super::{Verb, judge, sound};
+use super::keys::{self, KeyStatus};
+use super::{HoldAction, classify, validated};
 use crate::api::{self, ReceiptState};
 use crate::http::front::Front;
-use crate::http::problem::{Failure, Said, Stamp, not_found, said};
-use crate::http::request::fields::{Broken, Fields};
-use crate::http::request::{Call, Parameters};
+use crate::http::problem::{HttpError, Origin, Success, map_reply, not_found};
+use crate::http::request::fields::{Fields, Violations};
+use crate::http::request::{HttpCall, Parameters};
 use crate::http::response;
 use crate::http::response::bodies::WithHold;
 use crate::ledger::{Answer, Command, Found, ItemName, KeyScope, Query, Receipt, Void, unquoted};
@@ -19,21 +19,21 @@ use crate::shard::{Consistency, Hop, Question, Reply, Request};
 
 /// A receipt, with the limits of a void if the key is void.
 #[derive(Serialize)]
-struct Explained {
+struct ReceiptBody {
     #[serde(flatten)]
     receipt: WithHold<api::Receipt>,
     #[serde(skip_serializing_if = "Option::is_none")]
     detail: Option<&'static str>,
 }
 
-impl From<WithHold<api::Receipt>> for Explained {
-    fn from(receipt: WithHold<api::Receipt>) -> Explained {
+impl From<WithHold<api::Receipt>> for ReceiptBody {
+    fn from(receipt: WithHold<api::Receipt>) -> ReceiptBody {
         let detail = (receipt.body.state == ReceiptState::Voided).then_some(api::VOIDED_MEANS);
-        Explained { receipt, detail }
+        ReceiptBody { receipt, detail }
     }
 }
 
-fn scope_of(call: &Call, parameters: &Parameters) -> Result<KeyScope, Failure> {
+fn scope_of(call: &HttpCall, parameters: &Parameters) -> Result<KeyScope, HttpError> {
     Ok(KeyScope {
         name: ItemName { tenant: call.tenant()?.to_owned(), item: parameters.required_id("item")? },
         region: parameters.id("region")?,
@@ -46,48 +46,49 @@ fn scope_of(call: &Call, parameters: &Parameters) -> Result<KeyScope, Failure> {
 async fn look_up(front: &Front, scope: KeyScope, hop: Hop, deadline: Instant) -> Reply {
     let (other, consistency) = (keys::other_spelling(&scope), Consistency::Linearizable);
     // Before schema version 4, a void of the quoted key alone does not stop the bare one.
-    let least = if unquoted(&scope.key).is_some() { Evidence::Unused } else { Evidence::Voided };
+    let least = if unquoted(&scope.key).is_some() { KeyStatus::Unused } else { KeyStatus::Voided };
     let question = Question::query(Query::Receipt(scope), None);
-    let first = front.desk.ask(Request { question, deadline, consistency, hop }).await;
-    let found = Evidence::of(&first);
-    let Some(other) = other.filter(|_| matches!(found, Evidence::Unused | Evidence::Voided)) else {
+    let first = front.node.ask(Request { question, deadline, consistency, hop }).await;
+    let found = KeyStatus::of(&first);
+    let Some(other) = other.filter(|_| matches!(found, KeyStatus::Unused | KeyStatus::Voided))
+    else {
         return first;
     };
     let second = keys::look_up(front, other, consistency, deadline).await;
-    if Evidence::of(&second) > found.max(least) { second } else { first }
+    if KeyStatus::of(&second) > found.max(least) { second } else { first }
 }
 
 /// `GET /v1/receipts/{key}`: by a read index.
-pub(crate) async fn read(front: &Front, call: &Call) -> Result<Response, Failure> {
+pub(crate) async fn read(front: &Front, call: &HttpCall) -> Result<Response, HttpError> {
     let known = ["item", "buyer", "region"];
     let (spaced, deadline) = (scope_of(call, &call.query(&known)?), call.deadline()?);
     let reply = match call.literal_query(&known) {
         None => look_up(front, spaced?, call.hop(), deadline).await,
         Some(literal) => {
             let first = look_up(front, scope_of(call, &literal)?, Hop::Forward, deadline).await;
-            match spaced.ok().filter(|_| Evidence::of(&first) < Evidence::InFlight) {
+            match spaced.ok().filter(|_| KeyStatus::of(&first) < KeyStatus::InFlight) {
                 None => first,
                 Some(spaced) => {
                     let second = look_up(front, spaced, Hop::Forward, deadline).await;
-                    std::cmp::max_by_key(first, second, Evidence::of)
+                    std::cmp::max_by_key(first, second, KeyStatus::of)
                 }
             }
         }
     };
-    let (state, hold, stamp) = match said(reply).map_err(Failure::of_read)? {
-        (Said::InFlight, stamp) => (ReceiptState::InFlight, None, stamp),
-        (Said::Found(Found::Receipt(receipt)), stamp) => match receipt {
-            Receipt::Committed(hold) => (ReceiptState::Committed, Some(hold), stamp),
-            Receipt::Voided => (ReceiptState::Voided, None, stamp),
-            Receipt::Unknown => (ReceiptState::NotFound, None, stamp),
+    let (state, hold, origin) = match map_reply(reply).map_err(HttpError::for_read)? {
+        (Success::InFlight, origin) => (ReceiptState::InFlight, None, origin),
+        (Success::Found(Found::Receipt(receipt)), origin) => match receipt {
+            Receipt::Committed(hold) => (ReceiptState::Committed, Some(hold), origin),
+            Receipt::Voided => (ReceiptState::Voided, None, origin),
+            Receipt::Unknown => (ReceiptState::NotFound, None, origin),
         },
-        (Said::Found(Found::NotFound), stamp) => {
-            return Err(Failure::from(not_found("item")).stamped(stamp));
+        (Success::Found(Found::NotFound), origin) => {
+            return Err(HttpError::from(not_found("item")).with_origin(origin));
         }
-        (other, _) => return Err(Failure::mismatch(&other)),
+        (other, _) => return Err(HttpError::unexpected(&other)),
     };
     let receipt = WithHold::new(api::Receipt { state, hold: None }, hold);
-    Ok(response::json(StatusCode::OK, &Explained::from(receipt), &stamp))
+    Ok(response::json(StatusCode::OK, &ReceiptBody::from(receipt), &origin))
 }
 
 /// Reads the fields that name a key's scope; the caller ends them.
@@ -95,7 +96,7 @@ pub(crate) fn void_scope(
     fields: &mut Fields<'_>,
     tenant: String,
     key: String,
-    broken: &mut Broken,
+    broken: &mut Violations,
 ) -> Option<KeyScope> {
     let item = fields.id("item", broken);
     let item = fields.require("item", item, broken);
@@ -105,32 +106,33 @@ pub(crate) fn void_scope(
 }
 
 /// `POST /v1/receipts/{key}/void`
-pub(crate) async fn void(front: &Front, call: &Call) -> Result<Response, Failure> {
+pub(crate) async fn void(front: &Front, call: &HttpCall) -> Result<Response, HttpError> {
     call.query(&[])?;
     let (tenant, key) = (call.tenant()?.to_owned(), call.id_in_path(2, "key")?);
-    let mut broken = Broken::default();
+    let mut broken = Violations::default();
     let mut fields = call.fields(false)?;
     let scope = void_scope(&mut fields, tenant, key, &mut broken);
     fields.end(&mut broken);
-    let scope = sound(scope, broken)?;
+    let scope = validated(scope, broken)?;
     let command = Command::Void(Void { scope: scope.clone() });
-    let (mut answer, mut stamp) = front.change(call, command).await?;
+    let (mut answer, mut origin) = front.change(call, command).await?;
     if let Answer::Voided { replayed } = answer
         && let Some(reply) =
-            keys::complete_void(front, &scope, &stamp, replayed, call.deadline()?).await?
-        && let (Said::Answer(hold), its_stamp) = said(reply)?
+            keys::complete_void(front, &scope, &origin, replayed, call.deadline()?).await?
+        && let (Success::Answer(hold), hold_origin) = map_reply(reply)?
     {
-        (answer, stamp) = (hold, its_stamp);
+        (answer, origin) = (hold, hold_origin);
     }
     let again = matches!(answer, Answer::Voided { replayed: true });
     let mut response =
-        response::json(StatusCode::OK, &Explained::from(voided(answer, stamp)?), &stamp);
+        response::json(StatusCode::OK, &ReceiptBody::from(voided(answer, origin)?), &origin);
     response::mark_replayed(&mut response, again);
     Ok(response)
 }
 
-fn voided(answer: Answer, stamp: Stamp) -> Result<WithHold<api::Receipt>, Failure> {
-    let done = judge(Verb::Void, answer).map_err(|p| Failure::from(p).stamped(stamp))?;
+fn voided(answer: Answer, origin: Origin) -> Result<WithHold<api::Receipt>, HttpError> {
+    let done =
+        classify(HoldAction::Void, answer).map_err(|p| HttpError::from(p).with_origin(origin))?;
     let state = if done.hold.is_some() { ReceiptState::Committed } else { ReceiptState::Voided };
     Ok(WithHold::new(api::Receipt { state, hold: None }, done.hold))
 }

@@ -8,8 +8,8 @@ use std::time::Duration;
 use crate::api::Problem;
 use crate::http::front::Front;
 use crate::http::items::spread::shards_of;
-use crate::http::problem::Failure;
-use crate::http::request::Call;
+use crate::http::problem::HttpError;
+use crate::http::request::HttpCall;
 use crate::ledger::{
     Command, CommitPoint, Confirm, Found, ItemRef, NameRef, PlaceRef, Query, ShardId, home_shard,
 };
@@ -34,15 +34,15 @@ pub(crate) fn reacquire_of(command: &Command) -> Option<Box<Confirm>> {
 /// Passes on the result of a single request, after a [`review`] if it needs one.
 pub(crate) async fn reviewed<T>(
     front: &Front,
-    call: &Call,
+    call: &HttpCall,
     request: Option<StockRequest<'_>>,
-    mut result: Result<T, Failure>,
-) -> Result<T, Failure> {
+    mut result: Result<T, HttpError>,
+) -> Result<T, HttpError> {
     if let (Some(request), Err(failure)) = (request, &mut result)
         && needs_review(request, &failure.problem)
     {
         let deadline = review_deadline(call.deadline()?);
-        review(front, request, &mut failure.problem, failure.stamp.commit, deadline).await;
+        review(front, request, &mut failure.problem, failure.origin.commit, deadline).await;
     }
     result
 }
@@ -68,20 +68,20 @@ pub(crate) async fn review(
     deadline: Instant,
 ) {
     let Some(commit) = commit else { return };
-    let mut outlook = Outlook::read(front, commit.shard, request);
-    if outlook.is_none_or(Outlook::is_hopeless) {
+    let mut estimate = StockEstimate::read(front, commit.shard, request);
+    if estimate.is_none_or(StockEstimate::is_unattainable) {
         // A stale replica must not make a caller give up.
         if !front.catch_up(commit, deadline).await {
             return;
         }
-        outlook = Outlook::read(front, commit.shard, request);
+        estimate = StockEstimate::read(front, commit.shard, request);
     }
-    let Some(outlook @ Outlook { wanted, attainable }) = outlook else { return };
+    let Some(estimate @ StockEstimate { wanted, attainable }) = estimate else { return };
     if problem.available_hint.is_some_and(|available| available >= wanted) {
         problem.detail = "Enough units are free, but they are still being returned to stock. \
                           Retry with the same key."
             .into();
-    } else if outlook.is_hopeless() {
+    } else if estimate.is_unattainable() {
         let available = problem.available_hint.unwrap_or(0);
         problem.retryable = false;
         problem.detail = format!(
@@ -94,14 +94,14 @@ pub(crate) async fn review(
 
 /// The units that a request wants, and the units that it could get.
 #[derive(Debug, Clone, Copy)]
-struct Outlook {
+struct StockEstimate {
     wanted: u64,
     /// Exact when below `wanted`, otherwise a lower bound.
     attainable: u64,
 }
 
-impl Outlook {
-    fn read(front: &Front, shard: ShardId, request: StockRequest<'_>) -> Option<Outlook> {
+impl StockEstimate {
+    fn read(front: &Front, shard: ShardId, request: StockRequest<'_>) -> Option<StockEstimate> {
         let hold;
         let (name, region, wanted) = match request {
             StockRequest::Place(place) => (place.name, place.region, place.quantity),
@@ -116,10 +116,10 @@ impl Outlook {
         let (here, is_all) = front.read_local(shard, |ledger| ledger.unsold(name, region))??;
         let attainable =
             if is_all || here >= wanted { here } else { across_buckets(front, name, region)? };
-        Some(Outlook { wanted, attainable })
+        Some(StockEstimate { wanted, attainable })
     }
 
-    fn is_hopeless(self) -> bool {
+    fn is_unattainable(self) -> bool {
         self.attainable < self.wanted
     }
 }
@@ -130,7 +130,7 @@ fn find(front: &Front, shard: ShardId, query: &Query) -> Option<Found> {
 
 /// Returns the total of a spread item less its sales and the floors of other regions.
 fn across_buckets(front: &Front, name: NameRef<'_>, region: Option<&str>) -> Option<u64> {
-    let home = home_shard(name, u16::try_from(front.desk.shards().len()).ok()?);
+    let home = home_shard(name, u16::try_from(front.node.shards().len()).ok()?);
     let Found::Item(item) = find(front, home, &Query::Item(name.owned()))? else { return None };
     let query = Query::Levels(ItemRef { home, item: item.number });
     let mut buckets = Vec::new();

@@ -7,8 +7,8 @@ use axum::http::header;
 
 use super::spread;
 use crate::http::front::Front;
-use crate::http::problem::{Failure, refusal};
-use crate::http::request::{Call, digits, explain};
+use crate::http::problem::{HttpError, refusal};
+use crate::http::request::{HttpCall, digits, explain};
 use crate::ledger::Refusal;
 
 /// The condition of an `If-Match` header.
@@ -22,7 +22,7 @@ pub(crate) enum IfMatch {
 
 impl IfMatch {
     /// Reads the header, which may span several lines. A revision without quotes counts as a tag.
-    pub(crate) fn of(call: &Call) -> Result<Option<IfMatch>, Failure> {
+    pub(crate) fn of(call: &HttpCall) -> Result<Option<IfMatch>, HttpError> {
         let lines = call.parts.headers.get_all(header::IF_MATCH);
         let lines: Vec<&[u8]> = lines.iter().map(|line| line.as_bytes()).collect();
         if lines.is_empty() {
@@ -59,7 +59,7 @@ impl IfMatch {
 /// # Errors
 ///
 /// `revision-mismatch` if the condition cannot hold; the failures of reading the item.
-pub(crate) async fn revision(front: &Front, call: &Call) -> Result<Option<u64>, Failure> {
+pub(crate) async fn revision(front: &Front, call: &HttpCall) -> Result<Option<u64>, HttpError> {
     let Some(condition) = IfMatch::of(call)? else { return Ok(None) };
     if let IfMatch::OneOf(listed) = &condition
         && let [only] = listed[..]
@@ -90,7 +90,7 @@ pub(crate) async fn revision(front: &Front, call: &Call) -> Result<Option<u64>, 
 
 /// Tells whether a call with `If-Match: *` failed only because the item changed after it was read.
 /// Nothing was done, and the call can run again.
-pub(crate) fn lost_a_race(call: &Call, failure: &Failure) -> bool {
+pub(crate) fn should_retry(call: &HttpCall, failure: &HttpError) -> bool {
     failure.problem.revision.is_some_and(|revision| revision > 0)
         && matches!(IfMatch::of(call), Ok(Some(IfMatch::Any)))
         && call.deadline().is_ok_and(|deadline| crate::runtime::now() < deadline)

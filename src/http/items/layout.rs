@@ -5,15 +5,15 @@ use std::collections::BTreeMap;
 use axum::http::{StatusCode, header};
 use axum::response::Response;
 
-use super::spread::{self, Standing, choose_shards, places_of};
+use super::spread::{self, Propagation, choose_shards, shard_locations};
 use super::{multi_step, operation, region_change};
 use crate::api::{self, ProblemKind};
 use crate::collect::CollectTree;
 use crate::http::front::Front;
-use crate::http::holds::sound;
-use crate::http::problem::{Failure, Stamp, not_found, validation};
-use crate::http::request::Call;
-use crate::http::request::fields::Broken;
+use crate::http::holds::validated;
+use crate::http::problem::{HttpError, Origin, not_found, validation};
+use crate::http::request::HttpCall;
+use crate::http::request::fields::Violations;
 use crate::http::response;
 use crate::ledger::{
     AcceptStock, Adjust, Answer, BucketId, BucketRef, Change, Command, Found, ItemName, ItemRef,
@@ -23,25 +23,25 @@ use crate::ledger::{
 use crate::shard::{Consistency, Hop, Outcome, Question, Request};
 
 /// An item and the levels of all its buckets.
-struct Seen {
+struct ItemLevels {
     item: Box<ItemView>,
     levels: Vec<Levels>,
 }
 
-impl Seen {
+impl ItemLevels {
     /// Reads an item at its home, then every bucket.
     async fn read(
         front: &Front,
-        call: &Call,
+        call: &HttpCall,
         name: &ItemName,
         consistency: Consistency,
-    ) -> Result<Seen, Failure> {
+    ) -> Result<ItemLevels, HttpError> {
         let item = match front.find(call, Query::Item(name.clone()), consistency).await? {
             (Found::Item(item), _) => item,
-            (Found::NotFound, stamp) => {
-                return Err(Failure::from(not_found("item")).stamped(stamp));
+            (Found::NotFound, origin) => {
+                return Err(HttpError::from(not_found("item")).with_origin(origin));
             }
-            (other, _) => return Err(Failure::mismatch(&other)),
+            (other, _) => return Err(HttpError::unexpected(&other)),
         };
         let query = Query::Levels(ItemRef { home: item.home, item: item.number });
         let mut levels = Vec::new();
@@ -50,10 +50,10 @@ impl Seen {
             if let Found::Levels(one) = found {
                 levels.push(*one);
             } else if found != Found::NotFound {
-                return Err(Failure::mismatch(&found));
+                return Err(HttpError::unexpected(&found));
             }
         }
-        Ok(Seen { item, levels })
+        Ok(ItemLevels { item, levels })
     }
 
     fn level(&self, bucket: BucketId) -> Option<&Level> {
@@ -90,15 +90,15 @@ impl Seen {
 
     /// A quota that falls covers what is held and sold of its region; but any region can be closed.
     /// The item's home asks its own buckets once more.
-    fn quotas_cover(&self, regions: &BTreeMap<String, RegionPlan>) -> Result<(), Failure> {
+    fn quotas_cover(&self, regions: &BTreeMap<String, RegionPlan>) -> Result<(), HttpError> {
         for info in &self.item.region_list {
             let Some((was, plan)) = self.item.regions.get(&info.name).zip(regions.get(&info.name))
             else {
                 continue;
             };
-            let mine = self.levels.iter().flat_map(|one| &one.buckets);
-            let mine = mine.filter(|level| level.region == info.ordinal);
-            let (held, sold) = mine.fold((0_u64, 0_u64), |(held, sold), level| {
+            let own = self.levels.iter().flat_map(|one| &one.buckets);
+            let own = own.filter(|level| level.region == info.ordinal);
+            let (held, sold) = own.fold((0_u64, 0_u64), |(held, sold), level| {
                 (held.saturating_add(level.held), sold.saturating_add(level.sold))
             });
             let needed = held.saturating_add(sold);
@@ -185,21 +185,21 @@ impl Seen {
 }
 
 /// `GET /v1/items/{item}/layout`
-pub(crate) async fn read(front: &Front, call: &Call) -> Result<Response, Failure> {
+pub(crate) async fn read(front: &Front, call: &HttpCall) -> Result<Response, HttpError> {
     let parameters = call.query(&["consistency"])?;
     let consistency = parameters.consistency(Consistency::Leader)?;
-    let seen = Seen::read(front, call, &call.item()?, consistency).await?;
-    Ok(layout_response(StatusCode::OK, &seen))
+    let current = ItemLevels::read(front, call, &call.item()?, consistency).await?;
+    Ok(layout_response(StatusCode::OK, &current))
 }
 
-fn layout_response(status: StatusCode, seen: &Seen) -> Response {
-    let mut response = response::json(status, &seen.layout(), &Stamp::default());
-    response.headers_mut().insert(header::ETAG, response::etag(seen.item.revision));
+fn layout_response(status: StatusCode, current: &ItemLevels) -> Response {
+    let mut response = response::json(status, &current.layout(), &Origin::default());
+    response.headers_mut().insert(header::ETAG, response::etag(current.item.revision));
     response
 }
 
 /// `PUT /v1/items/{item}/layout`
-pub(crate) async fn put(front: &Front, call: &Call) -> Result<Response, Failure> {
+pub(crate) async fn put(front: &Front, call: &HttpCall) -> Result<Response, HttpError> {
     let parameters = call.query(&["dry_run"])?;
     let dry_run = match parameters.text("dry_run") {
         None | Some("false") => false,
@@ -209,52 +209,52 @@ pub(crate) async fn put(front: &Front, call: &Call) -> Result<Response, Failure>
     let name = call.item()?;
     let if_revision =
         crate::http::items::conditions::revision(front, call).await?.ok_or_else(|| {
-            Failure::new(
+            HttpError::new(
                 ProblemKind::PreconditionRequired,
                 "The layout needs If-Match with the ETag of the layout as you read it, so that a \
              change in between is not overwritten.",
             )
         })?;
-    let mut broken = Broken::default();
+    let mut broken = Violations::default();
     let mut fields = call.fields(false)?;
     if !fields.has("regions") {
         broken.add("regions", "is required");
     }
     let changes = region_change::read(&mut fields, &mut broken);
     fields.end(&mut broken);
-    let changes = sound(Some(changes), broken)?;
-    let seen = Seen::read(front, call, &name, Consistency::Leader).await?;
+    let changes = validated(Some(changes), broken)?;
+    let current = ItemLevels::read(front, call, &name, Consistency::Leader).await?;
     // What stays as it is is what the caller has read, not what has become of it since.
-    if region_change::leaves_out(&changes) && if_revision != seen.item.revision {
-        let refusal = Refusal::RevisionMismatch { revision: seen.item.revision };
+    if region_change::leaves_out(&changes) && if_revision != current.item.revision {
+        let refusal = Refusal::RevisionMismatch { revision: current.item.revision };
         return Err(crate::http::problem::refusal(refusal).into());
     }
-    let mut broken = Broken::default();
-    let regions = region_change::complete(changes, &seen.item.regions, &mut broken);
-    let regions = sound(Some(regions), broken)?;
-    let shards = new_shards(front, &seen.item, &regions)?;
-    if if_revision == seen.item.revision {
-        seen.quotas_cover(&regions)?;
+    let mut broken = Violations::default();
+    let regions = region_change::complete(changes, &current.item.regions, &mut broken);
+    let regions = validated(Some(regions), broken)?;
+    let shards = new_shards(front, &current.item, &regions)?;
+    if if_revision == current.item.revision {
+        current.quotas_cover(&regions)?;
     }
     if dry_run {
-        let plan = plan(&seen.item, if_revision, &regions, &shards)?;
-        return Ok(response::json(StatusCode::OK, &plan, &Stamp::default()));
+        let plan = plan(&current.item, if_revision, &regions, &shards)?;
+        return Ok(response::json(StatusCode::OK, &plan, &Origin::default()));
     }
-    let item = seen.item.number;
+    let item = current.item.number;
     let set = SetLayout { name, item, if_revision, regions, shards };
     let (answer, _) = front.change(call, Command::SetLayout(set)).await?;
-    let Answer::Item { item, .. } = answer else { return Err(Failure::mismatch(&answer)) };
+    let Answer::Item { item, .. } = answer else { return Err(HttpError::unexpected(&answer)) };
     let name = item.name.clone();
-    let (status, changed) = match spread::settled(front, call, item.clone()).await? {
-        Standing::Everywhere(_) => (StatusCode::OK, item),
-        Standing::UnderWay(_) => (StatusCode::ACCEPTED, item),
+    let (status, changed) = match spread::await_propagation(front, call, item.clone()).await? {
+        Propagation::Complete(_) => (StatusCode::OK, item),
+        Propagation::UnderWay(_) => (StatusCode::ACCEPTED, item),
     };
     // It is changed: that it cannot be read now is no "nothing was taken".
-    let seen = Seen::read(front, call, &name, Consistency::Leader).await;
-    let seen = seen.map_err(|_| multi_step::unknown())?;
-    let mut response = layout_response(status, &seen);
+    let current = ItemLevels::read(front, call, &name, Consistency::Leader).await;
+    let current = current.map_err(|_| multi_step::unknown())?;
+    let mut response = layout_response(status, &current);
     if status == StatusCode::ACCEPTED {
-        operation::locate(&mut response, &changed);
+        operation::set_location(&mut response, &changed);
     }
     Ok(response)
 }
@@ -264,7 +264,7 @@ fn new_shards(
     front: &Front,
     item: &ItemView,
     regions: &BTreeMap<String, RegionPlan>,
-) -> Result<BTreeMap<String, Vec<ShardId>>, Failure> {
+) -> Result<BTreeMap<String, Vec<ShardId>>, HttpError> {
     let is_new = |name: &&String| !item.regions.contains_key(*name);
     let new: BTreeMap<String, RegionPlan> = regions
         .iter()
@@ -275,7 +275,7 @@ fn new_shards(
         return Ok(BTreeMap::new());
     }
     front.all_shards()?;
-    let places = places_of(&front.desk.status());
+    let places = shard_locations(&front.node.status());
     let used: Vec<ShardId> = item.buckets.iter().map(|place| place.shard).collect();
     Ok(choose_shards(item.home, &places, &new, &used, true))
 }
@@ -286,19 +286,19 @@ fn plan(
     if_revision: u64,
     regions: &BTreeMap<String, RegionPlan>,
     shards: &BTreeMap<String, Vec<ShardId>>,
-) -> Result<api::LayoutPlan, Failure> {
+) -> Result<api::LayoutPlan, HttpError> {
     if if_revision != item.revision {
         let refusal = Refusal::RevisionMismatch { revision: item.revision };
         return Err(crate::http::problem::refusal(refusal).into());
     }
-    let mut broken = Broken::default();
+    let mut broken = Violations::default();
     let quotas = regions.values().fold(0_u64, |sum, plan| sum.saturating_add(plan.quota));
     if quotas > item.total {
-        let words = format!(
+        let message = format!(
             "the quotas must sum to at most the total: they sum to {quotas}, it is {}",
             item.total
         );
-        broken.add("regions", words);
+        broken.add("regions", message);
     }
     let mut changes = Vec::new();
     for (name, was) in &item.regions {
@@ -315,8 +315,8 @@ fn plan(
                 }
                 if plan.floor > plan.quota {
                     let (floor, quota) = (plan.floor, plan.quota);
-                    let words = format!("must be at most the quota: {floor} is above {quota}");
-                    broken.add(format!("regions.{name}.floor"), words);
+                    let message = format!("must be at most the quota: {floor} is above {quota}");
+                    broken.add(format!("regions.{name}.floor"), message);
                 }
                 if plan.quota != was.quota {
                     changes.push(format!(
@@ -350,42 +350,40 @@ fn plan(
         let bucket = |shard: &ShardId| api::NewBucket { region: name.clone(), shard: shard.0 };
         new_buckets.extend(shards.iter().map(bucket));
     }
-    sound(Some(()), broken)?;
+    validated(Some(()), broken)?;
     Ok(api::LayoutPlan { revision: item.revision, changes, new_buckets })
 }
 
 /// The most units that one bucket of an item may have under way on this node's terms.
-fn bound(front: &Front, total: u64) -> u64 {
-    let percent = front.desk.status().stock.transit_percent_max;
+fn transit_limit(front: &Front, total: u64) -> u64 {
+    let percent = front.node.status().stock.transit_percent_max;
     let share = u128::from(total).saturating_mul(u128::from(percent)).div_ceil(100);
     u64::try_from(share).unwrap_or(u64::MAX).max(1)
 }
 
 /// `GET /v1/items/{item}/transfers`
-pub(crate) async fn transfers(front: &Front, call: &Call) -> Result<Response, Failure> {
+pub(crate) async fn transfers(front: &Front, call: &HttpCall) -> Result<Response, HttpError> {
     let parameters = call.query(&["consistency"])?;
     let consistency = parameters.consistency(Consistency::Leader)?;
-    let seen = Seen::read(front, call, &call.item()?, consistency).await?;
-    let transfers = seen.pairs().into_iter().map(|((from, to), (sent, accepted))| api::Transfer {
-        from,
-        to,
-        sent,
-        accepted,
-    });
+    let current = ItemLevels::read(front, call, &call.item()?, consistency).await?;
+    let transfers = current
+        .pairs()
+        .into_iter()
+        .map(|((from, to), (sent, accepted))| api::Transfer { from, to, sent, accepted });
     let shown = api::Transfers {
-        item: seen.item.name.item.clone(),
-        bound: bound(front, seen.item.total),
+        item: current.item.name.item.clone(),
+        bound: transit_limit(front, current.item.total),
         transfers: transfers.collect(),
     };
-    Ok(response::json(StatusCode::OK, &shown, &Stamp::default()))
+    Ok(response::json(StatusCode::OK, &shown, &Origin::default()))
 }
 
 /// `POST /v1/items/{item}/transfers`
-pub(crate) async fn transfer(front: &Front, call: &Call) -> Result<Response, Failure> {
-    let call = &call.staying();
+pub(crate) async fn transfer(front: &Front, call: &HttpCall) -> Result<Response, HttpError> {
+    let call = &call.without_redirect();
     call.query(&[])?;
     let (name, key) = (call.item()?, call.key()?.into_owned());
-    let mut broken = Broken::default();
+    let mut broken = Violations::default();
     let mut fields = call.fields(false)?;
     let mut bucket = |name: &str| {
         let number = fields.integer(name, 0, u64::from(u16::MAX), &mut broken);
@@ -399,18 +397,18 @@ pub(crate) async fn transfer(front: &Front, call: &Call) -> Result<Response, Fai
     if from == to && broken.0.is_empty() {
         broken.add("to", "must be another bucket than `from`");
     }
-    let quantity = sound(quantity, broken)?;
-    let seen = Seen::read(front, call, &name, Consistency::Leader).await?;
+    let quantity = validated(quantity, broken)?;
+    let current = ItemLevels::read(front, call, &name, Consistency::Leader).await?;
     let place = |bucket: BucketId, field: &str| {
-        let found = seen.item.buckets.iter().find(|place| place.bucket == bucket).copied();
-        let rule = format!("must be one of the item's {} buckets", seen.item.buckets.len());
+        let found = current.item.buckets.iter().find(|place| place.bucket == bucket).copied();
+        let rule = format!("must be one of the item's {} buckets", current.item.buckets.len());
         let error = api::FieldError { field: field.to_owned(), rule };
-        found.ok_or_else(|| Failure::from(validation(vec![error])))
+        found.ok_or_else(|| HttpError::from(validation(vec![error])))
     };
     let (donor, receiver) = (place(from, "from")?, place(to, "to")?);
-    let of = |bucket| BucketRef { home: seen.item.home, item: seen.item.number, bucket };
+    let of = |bucket| BucketRef { home: current.item.home, item: current.item.number, bucket };
     // What the receiver has accepted is under way no more.
-    let accepted = seen.level(to).and_then(|level| {
+    let accepted = current.level(to).and_then(|level| {
         level.pairs.iter().find(|pair| pair.peer == from).map(|pair| pair.accepted)
     });
     let send = SendStock {
@@ -421,22 +419,22 @@ pub(crate) async fn transfer(front: &Front, call: &Call) -> Result<Response, Fai
         // The giving bucket's ledger knows it.
         if_sent: 0,
         same_region: donor.region == receiver.region,
-        bound: bound(front, seen.item.total),
+        bound: transit_limit(front, current.item.total),
     };
     let keyed = |change| {
         let (name, key) = (name.clone(), key.clone());
         Command::Adjust(Adjust { name, key, change, reason: String::new() })
     };
-    if donor.shard != seen.item.home {
+    if donor.shard != current.item.home {
         // Nothing has moved by that: what it stands for is all that is remembered of the key.
         let (answer, _) = front.change(call, keyed(Change::Claim(send))).await?;
         if answer != Answer::Noted {
-            return Err(Failure::mismatch(&answer));
+            return Err(HttpError::unexpected(&answer));
         }
     }
-    let (answer, stamp) = front.change(call, keyed(Change::Move(send))).await?;
+    let (answer, origin) = front.change(call, keyed(Change::Move(send))).await?;
     let Answer::Moved { sent, sent_in_all, floor_sent, replayed } = answer else {
-        return Err(Failure::mismatch(&answer));
+        return Err(HttpError::unexpected(&answer));
     };
     let mut moved = api::MovedStock { from: from.0, to: to.0, sent, accepted: 0 };
     if donor.shard == receiver.shard {
@@ -444,26 +442,30 @@ pub(crate) async fn transfer(front: &Front, call: &Call) -> Result<Response, Fai
     } else {
         let accept = AcceptStock { to: of(to), from, sent: sent_in_all, floor_sent };
         if let Some(Answer::Accepted { accepted }) =
-            quietly(front, call, Command::AcceptStock(accept)).await?
+            best_effort(front, call, Command::AcceptStock(accept)).await?
         {
             moved.accepted = accepted;
             let settle = SettleStock { from: of(from), to, accepted };
-            quietly(front, call, Command::SettleStock(settle)).await?;
+            best_effort(front, call, Command::SettleStock(settle)).await?;
         }
     }
     let there = moved.accepted >= moved.sent;
     let status = if there { StatusCode::OK } else { StatusCode::ACCEPTED };
-    let mut response = response::json(status, &moved, &stamp);
+    let mut response = response::json(status, &moved, &origin);
     response::mark_replayed(&mut response, replayed);
     Ok(response)
 }
 
 /// Does what the leaders would do by themselves a little later: how it ends does not matter.
-async fn quietly(front: &Front, call: &Call, command: Command) -> Result<Option<Answer>, Failure> {
+async fn best_effort(
+    front: &Front,
+    call: &HttpCall,
+    command: Command,
+) -> Result<Option<Answer>, HttpError> {
     let question = Question::from(command);
     let consistency = Consistency::Leader;
     let request = Request { question, deadline: call.deadline()?, consistency, hop: Hop::Forward };
-    match front.desk.ask(request).await.outcome {
+    match front.node.ask(request).await.outcome {
         Outcome::Answered(answer) => Ok(Some(answer)),
         Outcome::Found(_)
         | Outcome::InFlight

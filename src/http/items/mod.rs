@@ -16,12 +16,12 @@ use axum::http::header::{self, HeaderValue};
 use axum::response::Response;
 
 use self::conditions::IfMatch;
-use self::spread::Standing;
+use self::spread::Propagation;
 use super::front::Front;
-use super::holds::sound;
-use super::problem::{Failure, Stamp, not_found};
-use super::request::fields::{Broken, Fields};
-use super::request::{Call, Parameters, percent_encode};
+use super::holds::validated;
+use super::problem::{HttpError, Origin, not_found};
+use super::request::fields::{Fields, Violations};
+use super::request::{HttpCall, Parameters, percent_encode};
 use super::response;
 use super::response::bodies::{ItemBody, ItemPage};
 use super::route::Route;
@@ -43,18 +43,18 @@ const ITEMS_AT_ONCE: usize = 200;
 const EXTENDS_MAX: u64 = 10_000;
 
 /// `PUT /v1/items/{item}`
-pub(crate) async fn put(front: &Front, call: &Call) -> Result<Response, Failure> {
+pub(crate) async fn put(front: &Front, call: &HttpCall) -> Result<Response, HttpError> {
     call.query(&[])?;
     let name = call.item()?;
     let if_revision = conditions::revision(front, call).await?;
     if call.parts.headers.contains_key(header::IF_NONE_MATCH) {
         // Passed over, it would replace the definition that it was to protect.
-        return Err(Failure::malformed(
+        return Err(HttpError::malformed(
             "PUT takes no If-None-Match. To change only what you have read, send If-Match with its \
              ETag; to see whether the item exists, read it first.",
         ));
     }
-    let mut broken = Broken::default();
+    let mut broken = Violations::default();
     let mut fields = call.fields(true)?;
     if fields.has("units") {
         return Err(unbuilt("Distinct items (`units`) are not built in this version."));
@@ -74,35 +74,35 @@ pub(crate) async fn put(front: &Front, call: &Call) -> Result<Response, Failure>
     }
     let definition = read_definition(&mut fields, &mut broken);
     fields.end(&mut broken);
-    let definition = sound(Some(definition), broken)?;
+    let definition = validated(Some(definition), broken)?;
     if definition.buyer_required() {
         front.require_schema(call, "`buyer_required`", SchemaVersion::BUYER_REQUIRED).await?;
     }
     front.admit(&[&name.item], call.deadline()?).await?;
     let define = Define { name, total, regions, definition, if_revision };
-    let (item, created, stamp) = loop {
+    let (item, created, origin) = loop {
         // What is said of an item that is being deleted is gone with it; then this makes it anew.
         match front.change(call, spread::define(front, define.clone())?).await {
             Ok((Answer::Item { item, .. }, _)) if item.deleting => {
-                multi_step::outlast_deletion(front, call, &item).await?;
+                multi_step::await_deletion(front, call, &item).await?;
             }
-            Ok((Answer::Item { item, created, .. }, stamp)) => break (item, created, stamp),
-            Ok((other, _)) => return Err(Failure::mismatch(&other)),
+            Ok((Answer::Item { item, created, .. }, origin)) => break (item, created, origin),
+            Ok((other, _)) => return Err(HttpError::unexpected(&other)),
             Err(refused) => match spread::read(front, call, &define.name).await {
                 Ok(Some(item)) if item.deleting => {
-                    multi_step::outlast_deletion(front, call, &item).await?;
+                    multi_step::await_deletion(front, call, &item).await?;
                 }
                 Ok(_) | Err(_) => return Err(refused),
             },
         }
     };
-    let (item, status) = match spread::settled(front, call, item).await? {
-        Standing::Everywhere(item) if created => (item, StatusCode::CREATED),
-        Standing::Everywhere(item) => (item, StatusCode::OK),
-        Standing::UnderWay(item) => (item, StatusCode::ACCEPTED),
+    let (item, status) = match spread::await_propagation(front, call, item).await? {
+        Propagation::Complete(item) if created => (item, StatusCode::CREATED),
+        Propagation::Complete(item) => (item, StatusCode::OK),
+        Propagation::UnderWay(item) => (item, StatusCode::ACCEPTED),
     };
     let location = format!("/v1/items/{}", percent_encode(&item.name.item));
-    let mut response = item_response(status, *item, &stamp);
+    let mut response = item_response(status, *item, &origin);
     if created {
         let location = HeaderValue::try_from(location);
         let location = location.expect("a percent-encoded name is plain ASCII");
@@ -112,18 +112,18 @@ pub(crate) async fn put(front: &Front, call: &Call) -> Result<Response, Failure>
 }
 
 /// The quota of an item's only region.
-fn quota_of(total: Option<u64>, broken: &mut Broken) -> u64 {
+fn quota_of(total: Option<u64>, broken: &mut Violations) -> u64 {
     if total.is_none() && !broken.0.iter().any(|error| error.field == "total") {
         broken.add("total", "is required with `buckets`");
     }
     total.unwrap_or_default()
 }
 
-fn unbuilt(words: &'static str) -> Failure {
-    Failure::new(ProblemKind::NotImplemented, words)
+fn unbuilt(message: &'static str) -> HttpError {
+    HttpError::new(ProblemKind::NotImplemented, message)
 }
 
-fn read_regions(fields: &mut Fields<'_>, broken: &mut Broken) -> BTreeMap<String, RegionPlan> {
+fn read_regions(fields: &mut Fields<'_>, broken: &mut Violations) -> BTreeMap<String, RegionPlan> {
     let mut regions = BTreeMap::new();
     for (name, mut region) in fields.objects("regions", broken).unwrap_or_default() {
         let quota = region.integer("quota", 0, UNITS_MAX, broken);
@@ -137,7 +137,7 @@ fn read_regions(fields: &mut Fields<'_>, broken: &mut Broken) -> BTreeMap<String
     regions
 }
 
-fn read_definition(fields: &mut Fields<'_>, broken: &mut Broken) -> Definition {
+fn read_definition(fields: &mut Fields<'_>, broken: &mut Violations) -> Definition {
     let limit_per_buyer = fields.units("limit_per_buyer", broken);
     let buyer_required = fields.flag("buyer_required", broken).unwrap_or(false);
     let mut rules = HoldRules::default();
@@ -168,7 +168,7 @@ fn read_definition(fields: &mut Fields<'_>, broken: &mut Broken) -> Definition {
 }
 
 /// Reads the rules for holds. A default never breaks a rule that the caller did not name.
-fn read_rules(hold: &mut Fields<'_>, broken: &mut Broken) -> HoldRules {
+fn read_rules(hold: &mut Fields<'_>, broken: &mut Violations) -> HoldRules {
     let given = HoldRules::default();
     let ttl = hold.ttl("ttl_ms", broken);
     let ttl_max = hold.ttl("max_ttl_ms", broken);
@@ -198,31 +198,31 @@ fn read_rules(hold: &mut Fields<'_>, broken: &mut Broken) -> HoldRules {
     }
 }
 
-fn item_response(status: StatusCode, item: ItemView, stamp: &Stamp) -> Response {
+fn item_response(status: StatusCode, item: ItemView, origin: &Origin) -> Response {
     let etag = response::etag(item.revision);
-    let mut response = response::json(status, &ItemBody::from(item), stamp);
+    let mut response = response::json(status, &ItemBody::from(item), origin);
     response.headers_mut().insert(header::ETAG, etag);
     response
 }
 
 /// `GET /v1/items/{item}`
-pub(crate) async fn read(front: &Front, call: &Call) -> Result<Response, Failure> {
+pub(crate) async fn read(front: &Front, call: &HttpCall) -> Result<Response, HttpError> {
     let parameters = call.query(&["consistency"])?;
     let consistency = parameters.consistency(Consistency::Leader)?;
     match front.find(call, Query::Item(call.item()?), consistency).await? {
-        (Found::Item(item), stamp) => {
+        (Found::Item(item), origin) => {
             let etag = response::etag(item.revision);
-            if call.has_already(etag.as_bytes()) {
+            if call.matches_if_none_match(etag.as_bytes()) {
                 let mut response = Response::new(axum::body::Body::empty());
                 *response.status_mut() = StatusCode::NOT_MODIFIED;
                 response.headers_mut().insert(header::ETAG, etag);
-                stamp.put(&mut response);
+                origin.put(&mut response);
                 return Ok(response);
             }
-            Ok(item_response(StatusCode::OK, *item, &stamp))
+            Ok(item_response(StatusCode::OK, *item, &origin))
         }
-        (Found::NotFound, stamp) => Err(Failure::from(not_found("item")).stamped(stamp)),
-        (other, _) => Err(Failure::mismatch(&other)),
+        (Found::NotFound, origin) => Err(HttpError::from(not_found("item")).with_origin(origin)),
+        (other, _) => Err(HttpError::unexpected(&other)),
     }
 }
 
@@ -230,22 +230,22 @@ pub(crate) async fn read(front: &Front, call: &Call) -> Result<Response, Failure
 /// space sorts first, so the other reading can repeat items but never skips one.
 pub(super) async fn cursor(
     front: &Front,
-    call: &Call,
+    call: &HttpCall,
     parameters: &Parameters,
     consistency: Consistency,
-) -> Result<Option<String>, Failure> {
+) -> Result<Option<String>, HttpError> {
     let spaced = parameters.id("cursor");
     let Some(literal) = call.literal_query(&["limit", "cursor", "consistency"]) else {
         return spaced;
     };
     let Some(item) = literal.id("cursor")? else { return spaced };
     let name = ItemName { tenant: call.tenant()?.to_owned(), item: item.clone() };
-    let (found, _) = front.find(&call.staying(), Query::Item(name), consistency).await?;
+    let (found, _) = front.find(&call.without_redirect(), Query::Item(name), consistency).await?;
     if found == Found::NotFound && spaced.is_ok() { spaced } else { Ok(Some(item)) }
 }
 
 /// `GET /v1/items`: every shard is asked, and the pages are merged by name.
-pub(crate) async fn list(front: &Front, call: &Call) -> Result<Response, Failure> {
+pub(crate) async fn list(front: &Front, call: &HttpCall) -> Result<Response, HttpError> {
     let parameters = call.query(&["limit", "cursor", "consistency"])?;
     let limit = parameters.limit()?;
     let consistency = parameters.consistency(Consistency::Leader)?;
@@ -263,7 +263,7 @@ pub(crate) async fn list(front: &Front, call: &Call) -> Result<Response, Failure
             if let Found::Items(some) = found {
                 next.extend(some);
             } else if found != Found::NotFound {
-                return Err(Failure::mismatch(&found));
+                return Err(HttpError::unexpected(&found));
             }
         }
         next.sort_by(|a, b| a.name.item.cmp(&b.name.item));
@@ -272,14 +272,14 @@ pub(crate) async fn list(front: &Front, call: &Call) -> Result<Response, Failure
         after = next.last().map(|item| item.name.item.clone());
         items.append(&mut next);
     }
-    let more = response::cut_page(&mut items, limit);
+    let more = response::truncate_page(&mut items, limit);
     let next_cursor = items.last().filter(|_| more).map(|item| item.name.item.clone());
     let page = ItemPage { items: items.into_iter().map(ItemBody::from).collect(), next_cursor };
-    Ok(response::json(StatusCode::OK, &page, &Stamp::default()))
+    Ok(response::json(StatusCode::OK, &page, &Origin::default()))
 }
 
 /// `POST /v1/items/{item}/adjustments`
-pub(crate) async fn adjust(front: &Front, call: &Call) -> Result<Response, Failure> {
+pub(crate) async fn adjust(front: &Front, call: &HttpCall) -> Result<Response, HttpError> {
     call.query(&[])?;
     let name = call.item()?;
     let key = call.key()?.into_owned();
@@ -288,7 +288,7 @@ pub(crate) async fn adjust(front: &Front, call: &Call) -> Result<Response, Failu
         None | Some(IfMatch::Any) => None,
         Some(IfMatch::OneOf(_)) => conditions::revision(front, call).await?,
     };
-    let mut broken = Broken::default();
+    let mut broken = Violations::default();
     let mut fields = call.fields(false)?;
     let region = fields.id("region", &mut broken);
     let (has_delta, has_total) = (fields.has("delta"), fields.has("set_total"));
@@ -305,10 +305,10 @@ pub(crate) async fn adjust(front: &Front, call: &Call) -> Result<Response, Failu
         fields.require("reason", reason.as_ref(), &mut broken);
     }
     fields.end(&mut broken);
-    sound(Some(()), broken)?;
+    validated(Some(()), broken)?;
     let change = match (delta, set_total, if_match) {
         (Some(_), _, Some(_)) => {
-            return Err(Failure::malformed(
+            return Err(HttpError::malformed(
                 "`delta` is relative and takes no If-Match. Leave the header out, or say \
                  `set_total`.",
             ));
@@ -317,13 +317,13 @@ pub(crate) async fn adjust(front: &Front, call: &Call) -> Result<Response, Failu
         (Some(units), _, None) => Change::Lower(units.unsigned_abs()),
         (None, Some(total), Some(if_revision)) => Change::Set { total, if_revision },
         (None, Some(_), None) => {
-            return Err(Failure::new(
+            return Err(HttpError::new(
                 ProblemKind::PreconditionRequired,
                 "`set_total` needs If-Match with the ETag of the item as you read it, so that a \
                  change in between is not overwritten. `*` is not enough.",
             ));
         }
-        (None, None, _) => return Err(Failure::mismatch(&"neither delta nor set_total")),
+        (None, None, _) => return Err(HttpError::unexpected(&"neither delta nor set_total")),
     };
     let change = match region {
         Some(region) => multi_step::in_region(front, call, &name, change, &region).await?,
@@ -331,8 +331,8 @@ pub(crate) async fn adjust(front: &Front, call: &Call) -> Result<Response, Failu
     };
     front.admit(&[&name.item, &key], call.deadline()?).await?;
     let adjust = Adjust { name, key, change, reason: reason.unwrap_or_default().into_owned() };
-    let (item, replayed, stamp) = multi_step::adjust(front, call, adjust).await?;
-    let mut response = item_response(StatusCode::OK, *item, &stamp);
+    let (item, replayed, origin) = multi_step::adjust(front, call, adjust).await?;
+    let mut response = item_response(StatusCode::OK, *item, &origin);
     response::mark_replayed(&mut response, replayed);
     Ok(response)
 }
@@ -340,9 +340,9 @@ pub(crate) async fn adjust(front: &Front, call: &Call) -> Result<Response, Failu
 /// `POST /v1/items/{item}/pause`, `/resume`, `/close`
 pub(crate) async fn set_mode(
     front: &Front,
-    call: &Call,
+    call: &HttpCall,
     route: Route,
-) -> Result<Response, Failure> {
+) -> Result<Response, HttpError> {
     call.query(&[])?;
     nothing_in_the_body(call)?;
     let mode = if route == Route::PauseItem {
@@ -354,33 +354,33 @@ pub(crate) async fn set_mode(
     };
     let command = Command::SetMode(SetMode { name: call.item()?, mode });
     match front.change(call, command).await? {
-        (Answer::Item { item, .. }, stamp) => {
-            let (item, status) = match spread::settled(front, call, item).await? {
-                Standing::Everywhere(item) => (item, StatusCode::OK),
-                Standing::UnderWay(item) => (item, StatusCode::ACCEPTED),
+        (Answer::Item { item, .. }, origin) => {
+            let (item, status) = match spread::await_propagation(front, call, item).await? {
+                Propagation::Complete(item) => (item, StatusCode::OK),
+                Propagation::UnderWay(item) => (item, StatusCode::ACCEPTED),
             };
-            Ok(item_response(status, *item, &stamp))
+            Ok(item_response(status, *item, &origin))
         }
-        (other, _) => Err(Failure::mismatch(&other)),
+        (other, _) => Err(HttpError::unexpected(&other)),
     }
 }
 
 /// `DELETE /v1/items/{item}`
-pub(crate) async fn delete(front: &Front, call: &Call) -> Result<Response, Failure> {
+pub(crate) async fn delete(front: &Front, call: &HttpCall) -> Result<Response, HttpError> {
     call.query(&[])?;
     nothing_in_the_body(call)?;
     let name = call.item()?;
     let item = name.item.clone();
-    let (number, stamp) = match conditions::revision(front, call).await? {
+    let (number, origin) = match conditions::revision(front, call).await? {
         Some(revision) => multi_step::delete_at(front, call, name, revision).await?,
         None => multi_step::delete(front, call, name).await?,
     };
     let gone = api::DeletedItem { item, number: number.0 };
-    Ok(response::json(StatusCode::OK, &gone, &stamp))
+    Ok(response::json(StatusCode::OK, &gone, &origin))
 }
 
-fn nothing_in_the_body(call: &Call) -> Result<(), Failure> {
-    let mut broken = Broken::default();
+fn nothing_in_the_body(call: &HttpCall) -> Result<(), HttpError> {
+    let mut broken = Violations::default();
     call.fields(true)?.end(&mut broken);
-    sound(Some(()), broken)
+    validated(Some(()), broken)
 }

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use super::spread;
 use crate::http::front::Front;
-use crate::http::problem::{Failure, Said, Stamp, not_found, refusal};
-use crate::http::request::Call;
+use crate::http::problem::{HttpError, Origin, Success, not_found, refusal};
+use crate::http::request::HttpCall;
 use crate::ledger::{
     Adjust, Answer, Change, Command, Delete, Found, ItemName, ItemNumber, ItemRef, ItemView,
     LowerBegin, Query, Refusal, Retire, SchemaVersion, UnixMs,
@@ -22,38 +22,38 @@ const ANSWER_WITHIN: Duration = Duration::from_millis(200);
 /// Asks for a change and returns the ledger's own refusal, which decides what is done next.
 async fn ask(
     front: &Front,
-    call: &Call,
+    call: &HttpCall,
     command: Command,
-) -> Result<(Result<Answer, Refusal>, Stamp), Failure> {
+) -> Result<(Result<Answer, Refusal>, Origin), HttpError> {
     let request = Request {
         question: Question::from(command),
         deadline: call.deadline()?,
         consistency: Consistency::Leader,
         hop: call.hop(),
     };
-    let reply = front.desk.ask(request).await;
-    let stamp = Stamp::of(&reply);
+    let reply = front.node.ask(request).await;
+    let origin = Origin::of(&reply);
     if let Outcome::Answered(Answer::Refused(refused)) = reply.outcome {
-        return Ok((Err(refused), stamp));
+        return Ok((Err(refused), origin));
     }
-    match crate::http::problem::said(reply)? {
-        (Said::Answer(answer), stamp) => Ok((Ok(answer), stamp)),
-        (other @ (Said::Found(_) | Said::InFlight), _) => Err(Failure::mismatch(&other)),
+    match crate::http::problem::map_reply(reply)? {
+        (Success::Answer(answer), origin) => Ok((Ok(answer), origin)),
+        (other @ (Success::Found(_) | Success::InFlight), _) => Err(HttpError::unexpected(&other)),
     }
 }
 
-fn refused(why: Refusal, stamp: Stamp) -> Failure {
-    Failure::from(refusal(why)).stamped(stamp)
+fn refused(why: Refusal, origin: Origin) -> HttpError {
+    HttpError::from(refusal(why)).with_origin(origin)
 }
 
 /// Names the region whose quota goes with the total.
 pub(crate) async fn in_region(
     front: &Front,
-    call: &Call,
+    call: &HttpCall,
     name: &ItemName,
     change: Change,
     region: &str,
-) -> Result<Change, Failure> {
+) -> Result<Change, HttpError> {
     let Some(item) = spread::read(front, call, name).await? else {
         return Err(not_found("item").into());
     };
@@ -75,28 +75,28 @@ pub(crate) async fn in_region(
 /// Changes a total; a lower one of an item of several buckets gathers its units first.
 pub(crate) async fn adjust(
     front: &Front,
-    call: &Call,
+    call: &HttpCall,
     adjust: Adjust,
-) -> Result<(Box<ItemView>, bool, Stamp), Failure> {
+) -> Result<(Box<ItemView>, bool, Origin), HttpError> {
     match ask(front, call, Command::Adjust(adjust.clone())).await? {
-        (Ok(Answer::Item { item, replayed, .. }), stamp) if item.deleting => {
-            match outlast_deletion(front, call, &item).await? {
-                Some(item) => Ok((item, replayed, stamp)),
+        (Ok(Answer::Item { item, replayed, .. }), origin) if item.deleting => {
+            match await_deletion(front, call, &item).await? {
+                Some(item) => Ok((item, replayed, origin)),
                 None => Err(not_found("item").into()),
             }
         }
-        (Ok(Answer::Item { item, replayed, .. }), stamp) => Ok((item, replayed, stamp)),
-        (Ok(other), _) => Err(Failure::mismatch(&other)),
+        (Ok(Answer::Item { item, replayed, .. }), origin) => Ok((item, replayed, origin)),
+        (Ok(other), _) => Err(HttpError::unexpected(&other)),
         (Err(Refusal::LowerInSteps), _) => lower(front, call, adjust).await,
-        (Err(why), stamp) => Err(refused(why, stamp)),
+        (Err(why), origin) => Err(refused(why, origin)),
     }
 }
 
 async fn lower(
     front: &Front,
-    call: &Call,
+    call: &HttpCall,
     adjust: Adjust,
-) -> Result<(Box<ItemView>, bool, Stamp), Failure> {
+) -> Result<(Box<ItemView>, bool, Origin), HttpError> {
     let Some(item) = spread::read(front, call, &adjust.name).await? else {
         return Err(not_found("item").into());
     };
@@ -107,33 +107,33 @@ async fn lower(
     // The home gives up by ledger time; it is stamped when the beginning is applied, at the latest
     // with the first entry after it.
     let left_ms = u64::try_from(left.as_millis()).unwrap_or(u64::MAX);
-    let wall = front.desk.status().wall_clock;
+    let wall = front.node.status().wall_clock;
     let until = UnixMs(wall.0.saturating_add(left_ms));
     let begin = LowerBegin { name, item: item.number, key, change, reason, until };
     match ask(front, call, Command::LowerBegin(begin)).await? {
         (Ok(Answer::Item { .. }), _) => {}
-        (Ok(other), _) => return Err(Failure::mismatch(&other)),
-        (Err(why), stamp) => return Err(refused(why, stamp)),
+        (Ok(other), _) => return Err(HttpError::unexpected(&other)),
+        (Err(why), origin) => return Err(refused(why, origin)),
     }
     // It has begun and goes on by itself: that the home cannot be asked now says nothing of it, and
     // must not be told as "nothing was taken" (seed 370 of the simulator).
     loop {
-        let goes_on = match spread::read(front, call, &adjust.name).await {
+        let is_running = match spread::read(front, call, &adjust.name).await {
             Ok(None) => return Err(not_found("item").into()),
             Ok(Some(now)) => now.lowering.is_some_and(|begun| begun.key == adjust.key),
             Err(_) => true,
         };
-        if !goes_on {
+        if !is_running {
             // Done, the key answers as a replay; given up, it is as if it had never been.
-            let told = ask(front, call, Command::Adjust(adjust.clone())).await;
-            return match told.map_err(|_| unknown())? {
-                (Ok(Answer::Item { item, .. }), stamp) => Ok((item, false, stamp)),
-                (Ok(other), _) => Err(Failure::mismatch(&other)),
+            let retried = ask(front, call, Command::Adjust(adjust.clone())).await;
+            return match retried.map_err(|_| unknown())? {
+                (Ok(Answer::Item { item, .. }), origin) => Ok((item, false, origin)),
+                (Ok(other), _) => Err(HttpError::unexpected(&other)),
                 // Its beginning changed the revision, which refuses a total that was set.
-                (Err(Refusal::LowerInSteps | Refusal::RevisionMismatch { .. }), stamp) => {
-                    Err(too_much_in_use(front, call, &adjust).await?.stamped(stamp))
+                (Err(Refusal::LowerInSteps | Refusal::RevisionMismatch { .. }), origin) => {
+                    Err(stock_committed(front, call, &adjust).await?.with_origin(origin))
                 }
-                (Err(why), stamp) => Err(refused(why, stamp)),
+                (Err(why), origin) => Err(refused(why, origin)),
             };
         }
         if runtime::now() + ANSWER_WITHIN >= deadline {
@@ -145,16 +145,20 @@ async fn lower(
 }
 
 /// The answer to a change that has begun and whose end is not known.
-pub(crate) fn unknown() -> Failure {
+pub(crate) fn unknown() -> HttpError {
     let reply = crate::shard::Reply { outcome: Outcome::Unknown, commit: None, leader: None };
-    match crate::http::problem::said(reply) {
+    match crate::http::problem::map_reply(reply) {
         Err(failure) => failure,
-        Ok(said) => Failure::mismatch(&said.0),
+        Ok(said) => HttpError::unexpected(&said.0),
     }
 }
 
 /// The refusal of a lowering that was given up, with the figures of now.
-async fn too_much_in_use(front: &Front, call: &Call, adjust: &Adjust) -> Result<Failure, Failure> {
+async fn stock_committed(
+    front: &Front,
+    call: &HttpCall,
+    adjust: &Adjust,
+) -> Result<HttpError, HttpError> {
     let Some(item) = spread::read(front, call, &adjust.name).await? else {
         return Ok(not_found("item").into());
     };
@@ -176,21 +180,21 @@ async fn too_much_in_use(front: &Front, call: &Call, adjust: &Adjust) -> Result<
         Change::Raise(_) | Change::RaiseIn { .. } | Change::Claim(_) | Change::Move(_) => 0,
     };
     let refused = Refusal::StockCommitted { needed, available, held, sold };
-    Ok(Failure::from(refusal(refused)))
+    Ok(HttpError::from(refusal(refused)))
 }
 
 /// Deletes an item; one of several buckets is paused everywhere first.
 pub(crate) async fn delete(
     front: &Front,
-    call: &Call,
+    call: &HttpCall,
     name: ItemName,
-) -> Result<(ItemNumber, Stamp), Failure> {
+) -> Result<(ItemNumber, Origin), HttpError> {
     match ask(front, call, Command::Retire(Retire { name: name.clone() })).await? {
-        (Ok(Answer::Retired { item }), stamp) => return Ok((item, stamp)),
-        (Ok(other), _) => return Err(Failure::mismatch(&other)),
+        (Ok(Answer::Retired { item }), origin) => return Ok((item, origin)),
+        (Ok(other), _) => return Err(HttpError::unexpected(&other)),
         // An item of several buckets is deleted in steps.
         (Err(Refusal::Invalid { field, .. }), _) if field == "item" => {}
-        (Err(why), stamp) => return Err(refused(why, stamp)),
+        (Err(why), origin) => return Err(refused(why, origin)),
     }
     let Some(item) = spread::read(front, call, &name).await? else {
         return Err(not_found("item").into());
@@ -202,10 +206,10 @@ pub(crate) async fn delete(
 /// Deletes an item only if it has this revision.
 pub(crate) async fn delete_at(
     front: &Front,
-    call: &Call,
+    call: &HttpCall,
     name: ItemName,
     revision: u64,
-) -> Result<(ItemNumber, Stamp), Failure> {
+) -> Result<(ItemNumber, Origin), HttpError> {
     let since = SchemaVersion::DELETE_AT_REVISION;
     if front.schema_for(call, since).await? >= since {
         return run_deletion(front, call, Delete::at_revision(name, revision)).await;
@@ -221,20 +225,20 @@ pub(crate) async fn delete_at(
 /// Proposes `DeleteBegin` and waits for the end of the deletion.
 async fn run_deletion(
     front: &Front,
-    call: &Call,
+    call: &HttpCall,
     delete: Delete,
-) -> Result<(ItemNumber, Stamp), Failure> {
-    let (item, stamp) = match ask(front, call, Command::DeleteBegin(delete)).await? {
-        (Ok(Answer::Retired { item }), stamp) => return Ok((item, stamp)),
-        (Ok(Answer::Item { item, .. }), stamp) => (item, stamp),
-        (Ok(other), _) => return Err(Failure::mismatch(&other)),
-        (Err(why), stamp) => return Err(refused(why, stamp)),
+) -> Result<(ItemNumber, Origin), HttpError> {
+    let (item, origin) = match ask(front, call, Command::DeleteBegin(delete)).await? {
+        (Ok(Answer::Retired { item }), origin) => return Ok((item, origin)),
+        (Ok(Answer::Item { item, .. }), origin) => (item, origin),
+        (Ok(other), _) => return Err(HttpError::unexpected(&other)),
+        (Err(why), origin) => return Err(refused(why, origin)),
     };
-    match outlast_deletion(front, call, &item).await? {
-        None => Ok((item.number, stamp)),
+    match await_deletion(front, call, &item).await? {
+        None => Ok((item.number, origin)),
         Some(now) => {
             let held = now.copies.iter().fold(0_u64, |sum, copy| sum.saturating_add(copy.held));
-            Err(refused(Refusal::OpenHolds { held: held.max(1) }, stamp))
+            Err(refused(Refusal::OpenHolds { held: held.max(1) }, origin))
         }
     }
 }
@@ -245,11 +249,11 @@ async fn run_deletion(
 /// # Errors
 ///
 /// The outcome is unknown when the caller must be answered before.
-pub(crate) async fn outlast_deletion(
+pub(crate) async fn await_deletion(
     front: &Front,
-    call: &Call,
+    call: &HttpCall,
     item: &ItemView,
-) -> Result<Option<Box<ItemView>>, Failure> {
+) -> Result<Option<Box<ItemView>>, HttpError> {
     let deadline = call.deadline()?;
     loop {
         match spread::read(front, call, &item.name).await {
@@ -271,7 +275,7 @@ pub(crate) async fn outlast_deletion(
 
 /// Returns whether every shard has erased a deleted item. Until then a node with the old layout
 /// routes the keys of a new item of that name to the old item's receipts.
-async fn is_erased_everywhere(front: &Front, call: &Call, item: &ItemView) -> bool {
+async fn is_erased_everywhere(front: &Front, call: &HttpCall, item: &ItemView) -> bool {
     let query = Query::Levels(ItemRef { home: item.home, item: item.number });
     let found = front.find_in(call, &spread::shards_of(item), &query, Consistency::Leader).await;
     found.is_ok_and(|all| all.iter().all(|(_, found, _)| matches!(found, Found::NotFound)))

@@ -12,8 +12,8 @@ use axum::response::Response;
 use super::spread;
 use crate::api;
 use crate::http::front::Front;
-use crate::http::problem::{Failure, Stamp, not_found};
-use crate::http::request::{Call, percent_encode};
+use crate::http::problem::{HttpError, Origin, not_found};
+use crate::http::request::{HttpCall, percent_encode};
 use crate::http::response;
 use crate::ledger::ItemView;
 
@@ -29,7 +29,7 @@ fn parts_of(name: &str) -> Option<(u64, u64)> {
 }
 
 /// Says in an answer where the operation is that it began.
-pub(crate) fn locate(response: &mut Response, item: &ItemView) {
+pub(crate) fn set_location(response: &mut Response, item: &ItemView) {
     let path =
         format!("/v1/items/{}/operations/{}", percent_encode(&item.name.item), name_of(item));
     let location = HeaderValue::try_from(path).expect("a percent-encoded name is plain ASCII");
@@ -37,10 +37,10 @@ pub(crate) fn locate(response: &mut Response, item: &ItemView) {
 }
 
 /// `GET /v1/items/{item}/operations/{operation}`
-pub(crate) async fn read(front: &Front, call: &Call) -> Result<Response, Failure> {
+pub(crate) async fn read(front: &Front, call: &HttpCall) -> Result<Response, HttpError> {
     call.query(&[])?;
     let name = call.item()?;
-    let unknown = || Failure::from(not_found("operation"));
+    let unknown = || HttpError::from(not_found("operation"));
     let operation = call.id_in_path(4, "operation")?;
     let (number, version) = parts_of(&operation).ok_or_else(unknown)?;
     let item = spread::read(front, call, &name).await?.ok_or_else(unknown)?;
@@ -48,7 +48,7 @@ pub(crate) async fn read(front: &Front, call: &Call) -> Result<Response, Failure
         return Err(unknown());
     }
     let shown = progress(&item, operation, version);
-    Ok(response::json(StatusCode::OK, &shown, &Stamp::default()))
+    Ok(response::json(StatusCode::OK, &shown, &Origin::default()))
 }
 
 fn progress(item: &ItemView, id: String, version: u64) -> api::ItemOperation {

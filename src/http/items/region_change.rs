@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use crate::api::UNITS_MAX;
-use crate::http::request::fields::{Broken, Fields};
+use crate::http::request::fields::{Fields, Violations};
 use crate::ledger::RegionPlan;
 
 /// A region as a body of `PUT …/layout` names it.
@@ -16,7 +16,10 @@ pub(crate) struct RegionChange {
 }
 
 /// Reads the regions of a body by name.
-pub(crate) fn read(fields: &mut Fields<'_>, broken: &mut Broken) -> BTreeMap<String, RegionChange> {
+pub(crate) fn read(
+    fields: &mut Fields<'_>,
+    broken: &mut Violations,
+) -> BTreeMap<String, RegionChange> {
     let mut regions = BTreeMap::new();
     for (name, mut region) in fields.objects("regions", broken).unwrap_or_default() {
         let quota = region.integer("quota", 0, UNITS_MAX, broken);
@@ -34,7 +37,7 @@ pub(crate) fn read(fields: &mut Fields<'_>, broken: &mut Broken) -> BTreeMap<Str
 pub(crate) fn complete(
     changes: BTreeMap<String, RegionChange>,
     has: &BTreeMap<String, RegionPlan>,
-    broken: &mut Broken,
+    broken: &mut Violations,
 ) -> BTreeMap<String, RegionPlan> {
     let mut regions = BTreeMap::new();
     for (name, change) in changes {
@@ -75,7 +78,7 @@ mod tests {
 
     fn completed(change: RegionChange, name: &str) -> (Option<RegionPlan>, Vec<String>) {
         let has = BTreeMap::from([("eu".to_owned(), HAS)]);
-        let mut broken = Broken::default();
+        let mut broken = Violations::default();
         let plans = complete(BTreeMap::from([(name.to_owned(), change)]), &has, &mut broken);
         (plans.get(name).copied(), broken.0.into_iter().map(|error| error.field).collect())
     }

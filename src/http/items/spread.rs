@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use crate::collect::CollectTree;
 use crate::http::front::Front;
-use crate::http::problem::Failure;
-use crate::http::request::Call;
+use crate::http::problem::HttpError;
+use crate::http::request::HttpCall;
 use crate::ledger::{
     Command, Define, DefineSpread, Found, ItemName, ItemView, Query, RegionPlan, ShardId,
     home_shard,
@@ -25,19 +25,19 @@ const ASK_EVERY: Duration = Duration::from_millis(5);
 
 /// One shard, as a layout is chosen by.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct ShardPlace {
+pub(crate) struct ShardLocation {
     pub(crate) shard: ShardId,
     /// The region of the node that leads it, when that is known.
     pub(crate) region: Option<String>,
 }
 
 /// The shards of a cluster with the regions of their leaders.
-pub(crate) fn places_of(status: &NodeStatus) -> Vec<ShardPlace> {
+pub(crate) fn shard_locations(status: &NodeStatus) -> Vec<ShardLocation> {
     let region_of = |node| {
         let member = status.members.iter().find(|member| member.node == node);
         member.map(|member| member.region.clone())
     };
-    let place = |shard: &crate::shard::ShardStatus| ShardPlace {
+    let place = |shard: &crate::shard::ShardStatus| ShardLocation {
         shard: shard.shard,
         region: shard.leader.and_then(|leader| region_of(leader.node)),
     };
@@ -51,7 +51,7 @@ pub(crate) fn places_of(status: &NodeStatus) -> Vec<ShardPlace> {
 /// Gives fewer than asked for where there are too few shards; the ledger refuses that.
 pub(crate) fn choose_shards(
     home: ShardId,
-    places: &[ShardPlace],
+    places: &[ShardLocation],
     regions: &BTreeMap<String, RegionPlan>,
     used: &[ShardId],
     has_home: bool,
@@ -68,24 +68,24 @@ pub(crate) fn choose_shards(
     let first = regions.keys().filter(|name| Some(name.as_str()) == default);
     let others = regions.keys().filter(|name| Some(name.as_str()) != default);
     for name in first.chain(others) {
-        let mut mine: Vec<ShardId> = Vec::new();
+        let mut own: Vec<ShardId> = Vec::new();
         if !has_home && Some(name.as_str()) == default {
-            mine.push(home);
+            own.push(home);
         }
-        let mut rest: Vec<&ShardPlace> =
-            places.iter().filter(|place| !mine.contains(&place.shard)).collect();
+        let mut rest: Vec<&ShardLocation> =
+            places.iter().filter(|place| !own.contains(&place.shard)).collect();
         rest.sort_by_key(|place| {
             let elsewhere = place.region.as_ref() != Some(name);
             let load = load.get(&place.shard).copied().unwrap_or(0);
             (elsewhere, load, turn(place.shard))
         });
         let wanted = regions.get(name).map_or(0, |plan| usize::from(plan.buckets));
-        mine.extend(rest.iter().map(|place| place.shard));
-        mine.truncate(wanted);
-        for shard in &mine {
+        own.extend(rest.iter().map(|place| place.shard));
+        own.truncate(wanted);
+        for shard in &own {
             *load.entry(*shard).or_default() += 1;
         }
-        chosen.insert(name.clone(), mine);
+        chosen.insert(name.clone(), own);
     }
     chosen
 }
@@ -99,48 +99,48 @@ fn default_region(regions: &BTreeMap<String, RegionPlan>) -> Option<&str> {
 }
 
 /// Makes the command that creates or configures an item: one bucket in all needs no layout.
-pub(crate) fn define(front: &Front, define: Define) -> Result<Command, Failure> {
+pub(crate) fn define(front: &Front, define: Define) -> Result<Command, HttpError> {
     let buckets: usize = define.regions.values().map(|plan| usize::from(plan.buckets)).sum();
     if buckets <= 1 {
         return Ok(Command::Define(define));
     }
     let shards = front.all_shards()?;
     let home = home_shard(define.name.borrowed(), u16::try_from(shards.len()).unwrap_or(u16::MAX));
-    let places = places_of(&front.desk.status());
+    let places = shard_locations(&front.node.status());
     let shards = choose_shards(home, &places, &define.regions, &[], false);
     Ok(Command::DefineSpread(DefineSpread { define, shards }))
 }
 
 /// How a change of an item stands on its other shards.
 #[derive(Debug)]
-pub(crate) enum Standing {
+pub(crate) enum Propagation {
     /// Every shard has it.
-    Everywhere(Box<ItemView>),
+    Complete(Box<ItemView>),
     /// Some have not answered yet; it goes on by itself.
     UnderWay(Box<ItemView>),
 }
 
 /// Waits until every shard of an item has its last change, or the caller must be answered.
-pub(crate) async fn settled(
+pub(crate) async fn await_propagation(
     front: &Front,
-    call: &Call,
+    call: &HttpCall,
     item: Box<ItemView>,
-) -> Result<Standing, Failure> {
+) -> Result<Propagation, HttpError> {
     let wanted = item.config;
     let mut item = item;
     let until = call.deadline()?;
     loop {
         if item.copies.iter().all(|copy| copy.revision >= wanted) {
-            return Ok(Standing::Everywhere(item));
+            return Ok(Propagation::Complete(item));
         }
         if runtime::now() + ANSWER_WITHIN >= until {
-            return Ok(Standing::UnderWay(item));
+            return Ok(Propagation::UnderWay(item));
         }
         runtime::sleep(ASK_EVERY).await;
         match read(front, call, &item.name).await {
             // Another creation of that name has another number.
             Ok(Some(now)) if now.number == item.number => item = now,
-            Ok(Some(_) | None) => return Ok(Standing::UnderWay(item)),
+            Ok(Some(_) | None) => return Ok(Propagation::UnderWay(item)),
             // The change is made. That its home cannot be asked now must not be told as "nothing
             // was taken".
             Err(_) => {}
@@ -151,13 +151,13 @@ pub(crate) async fn settled(
 /// Reads an item at its home's leader.
 pub(crate) async fn read(
     front: &Front,
-    call: &Call,
+    call: &HttpCall,
     name: &ItemName,
-) -> Result<Option<Box<ItemView>>, Failure> {
+) -> Result<Option<Box<ItemView>>, HttpError> {
     match front.find(call, Query::Item(name.clone()), Consistency::Leader).await? {
         (Found::Item(item), _) => Ok(Some(item)),
         (Found::NotFound, _) => Ok(None),
-        (other, _) => Err(Failure::mismatch(&other)),
+        (other, _) => Err(HttpError::unexpected(&other)),
     }
 }
 
@@ -172,8 +172,8 @@ pub(crate) fn shards_of(item: &ItemView) -> Vec<ShardId> {
 mod tests {
     use super::*;
 
-    fn places(regions: &[&str]) -> Vec<ShardPlace> {
-        let place = |(shard, region): (u16, &&str)| ShardPlace {
+    fn places(regions: &[&str]) -> Vec<ShardLocation> {
+        let place = |(shard, region): (u16, &&str)| ShardLocation {
             shard: ShardId(shard),
             region: (!region.is_empty()).then(|| (*region).to_owned()),
         };

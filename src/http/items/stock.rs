@@ -9,8 +9,8 @@ use axum::response::Response;
 use crate::api::{self, ProblemKind, SaleState};
 use crate::http::front::Front;
 use crate::http::holds::layout;
-use crate::http::problem::{Failure, Stamp, not_found};
-use crate::http::request::Call;
+use crate::http::problem::{HttpError, Origin, not_found};
+use crate::http::request::HttpCall;
 use crate::http::response;
 use crate::ledger::{
     Astray, Availability, BucketId, Found, ItemName, ItemNumber, Mode, Query, ShardId, UnixMs,
@@ -18,7 +18,7 @@ use crate::ledger::{
 use crate::shard::Consistency;
 
 /// `GET /v1/items/{item}/availability`
-pub(crate) async fn availability(front: &Front, call: &Call) -> Result<Response, Failure> {
+pub(crate) async fn availability(front: &Front, call: &HttpCall) -> Result<Response, HttpError> {
     let parameters = call.query(&["consistency", "detail"])?;
     let consistency = parameters.consistency(Consistency::Local)?;
     let detail = match parameters.text("detail") {
@@ -31,25 +31,25 @@ pub(crate) async fn availability(front: &Front, call: &Call) -> Result<Response,
     let query = Query::Availability(name.clone());
     let found = front.find_in(call, &shards, &query, consistency).await?;
     let mut read = Vec::with_capacity(found.len());
-    let mut home_stamp = Stamp::default();
-    for (shard, found, stamp) in found {
+    let mut home_origin = Origin::default();
+    for (shard, found, origin) in found {
         if shard == home {
-            home_stamp = stamp;
+            home_origin = origin;
         }
         if let Found::Availability(stock) = found {
             read.push((shard, *stock));
         } else if found != Found::NotFound {
-            return Err(Failure::mismatch(&found));
+            return Err(HttpError::unexpected(&found));
         }
     }
     if shards.len() > 1 {
-        home_stamp.commit = None;
+        home_origin.commit = None;
     }
     let Some((_, at_home)) = read.iter().find(|(shard, _)| *shard == home) else {
-        return Err(Failure::from(not_found("item")).stamped(home_stamp));
+        return Err(HttpError::from(not_found("item")).with_origin(home_origin));
     };
     let answer = sum_stock(name.item, at_home.clone(), &read, detail);
-    Ok(response::json(StatusCode::OK, &answer, &home_stamp))
+    Ok(response::json(StatusCode::OK, &answer, &home_origin))
 }
 
 fn sum_stock(
@@ -128,7 +128,7 @@ fn sale_state(home: &Availability, within_reach: u64) -> (SaleState, Option<Stri
 }
 
 /// `GET /v1/items/{item}/audit`
-pub(crate) async fn audit(front: &Front, call: &Call) -> Result<Response, Failure> {
+pub(crate) async fn audit(front: &Front, call: &HttpCall) -> Result<Response, HttpError> {
     let parameters = call.query(&["consistency"])?;
     let consistency = parameters.consistency(Consistency::Leader)?;
     let name = call.item()?;
@@ -146,7 +146,7 @@ pub(crate) async fn audit(front: &Front, call: &Call) -> Result<Response, Failur
         }
         return sum_audit(name.item, home, read, &astray);
     }
-    Err(Failure::new(ProblemKind::Overloaded, "The layout changes while it is read."))
+    Err(HttpError::new(ProblemKind::Overloaded, "The layout changes while it is read."))
 }
 
 /// Reads of an audit while the layout changes under it.
@@ -156,12 +156,12 @@ const AUDITS_MAX: usize = 3;
 /// waits for it. A slot of a bucket that is astray stays so: it does not matter when it was found.
 async fn recount(
     front: &Front,
-    call: &Call,
+    call: &HttpCall,
     name: &ItemName,
     shard: ShardId,
     consistency: Consistency,
     astray: &mut Vec<(ItemNumber, Astray)>,
-) -> Result<(), Failure> {
+) -> Result<(), HttpError> {
     let mut from = None;
     loop {
         let query = Query::Recount { name: name.clone(), from };
@@ -173,7 +173,7 @@ async fn recount(
             } else if found == Found::NotFound {
                 from = None;
             } else {
-                return Err(Failure::mismatch(&found));
+                return Err(HttpError::unexpected(&found));
             }
         }
         if from.is_none() {
@@ -185,22 +185,22 @@ async fn recount(
 fn sum_audit(
     item: String,
     home: ShardId,
-    read: Vec<(ShardId, Found, Stamp)>,
+    read: Vec<(ShardId, Found, Origin)>,
     astray: &[(ItemNumber, Astray)],
-) -> Result<Response, Failure> {
+) -> Result<Response, HttpError> {
     let at_home = read.iter().find(|(shard, _, _)| *shard == home);
-    let at_home = at_home.and_then(|(_, found, stamp)| {
+    let at_home = at_home.and_then(|(_, found, origin)| {
         if let Found::Audit(audit) = found {
-            Some((audit.number, audit.total, *stamp))
+            Some((audit.number, audit.total, *origin))
         } else {
             None
         }
     });
-    let Some((number, Some(total), mut stamp)) = at_home else {
+    let Some((number, Some(total), mut origin)) = at_home else {
         return Err(not_found("item").into());
     };
     if read.len() > 1 {
-        stamp.commit = None;
+        origin.commit = None;
     }
     let mut as_of = UnixMs(u64::MAX);
     let mut sums = AuditSums::default();
@@ -221,11 +221,11 @@ fn sum_audit(
                 }
             }
         } else if found != Found::NotFound {
-            return Err(Failure::mismatch(&found));
+            return Err(HttpError::unexpected(&found));
         }
     }
-    let answer = sums.judge(item, number.0, total, as_of);
-    Ok(response::json(StatusCode::OK, &answer, &stamp))
+    let answer = sums.check(item, number.0, total, as_of);
+    Ok(response::json(StatusCode::OK, &answer, &origin))
 }
 
 /// What is gathered for an audit. S comes from the donor's read and R from the receiver's, so the
@@ -267,20 +267,20 @@ impl AuditSums {
         });
     }
 
-    fn judge(mut self, item: String, number: u64, total: u64, as_of: UnixMs) -> api::Audit {
+    fn check(mut self, item: String, number: u64, total: u64, as_of: UnixMs) -> api::Audit {
         self.buckets.sort_by_key(|bucket| bucket.id);
         let mut broken = Vec::new();
         let wide = |n: u64| i128::from(n);
         for b in &self.buckets {
             let name = format!("bucket {}", b.id);
-            let came = wide(b.received) + wide(b.accepted);
-            let went = wide(b.available)
+            let inflow = wide(b.received) + wide(b.accepted);
+            let outflow = wide(b.available)
                 + wide(b.held)
                 + wide(b.sold)
                 + wide(b.written_off)
                 + wide(b.sent);
-            if came != went {
-                broken.push(format!("{name}: {came} came in and {went} are accounted for"));
+            if inflow != outflow {
+                broken.push(format!("{name}: {inflow} came in and {outflow} are accounted for"));
             }
             if b.held != b.held_counted {
                 broken.push(format!("{name}: held {} but {} counted", b.held, b.held_counted));
@@ -336,7 +336,7 @@ impl AuditSums {
 }
 
 /// `GET /v1/sold-out`: from this node's memory.
-pub(crate) async fn sold_out(front: &Front, call: &Call) -> Result<Response, Failure> {
+pub(crate) async fn sold_out(front: &Front, call: &HttpCall) -> Result<Response, HttpError> {
     let parameters = call.query(&["limit", "cursor"])?;
     let limit = parameters.limit_to(api::SOLD_OUT_LIMIT_MAX, api::SOLD_OUT_LIMIT_MAX)?;
     let after = crate::http::items::cursor(front, call, &parameters, Consistency::Local).await?;
@@ -352,16 +352,16 @@ pub(crate) async fn sold_out(front: &Front, call: &Call) -> Result<Response, Fai
                 may_return: one.may_return,
             }));
         } else if found != Found::NotFound {
-            return Err(Failure::mismatch(&found));
+            return Err(HttpError::unexpected(&found));
         }
     }
     items.sort_by(|a, b| a.item.cmp(&b.item));
-    let more = response::cut_page(&mut items, limit);
+    let more = response::truncate_page(&mut items, limit);
     let next_cursor = items.last().filter(|_| more).map(|item| item.item.clone());
     let page = api::SoldOut { items, next_cursor };
-    let mut response = response::json(StatusCode::OK, &page, &Stamp::default());
+    let mut response = response::json(StatusCode::OK, &page, &Origin::default());
     let etag = fingerprint(&page);
-    if call.has_already(etag.as_bytes()) {
+    if call.matches_if_none_match(etag.as_bytes()) {
         *response.status_mut() = StatusCode::NOT_MODIFIED;
         *response.body_mut() = axum::body::Body::empty();
         response.headers_mut().remove(header::CONTENT_TYPE);

@@ -16,7 +16,7 @@ pub(crate) const STATUSES: [u16; 21] = [
 ];
 
 /// Upper bounds of the durations, in microseconds.
-pub(crate) const MICROS: [u64; 14] = [
+pub(crate) const DURATION_BOUNDS_MICROS: [u64; 14] = [
     50, 100, 250, 500, 1_000, 2_500, 5_000, 10_000, 25_000, 50_000, 100_000, 250_000, 1_000_000,
     5_000_000,
 ];
@@ -24,22 +24,22 @@ pub(crate) const MICROS: [u64; 14] = [
 const ROUTES: usize = Route::ALL.len();
 
 /// The counts of one node.
-pub(crate) struct Counts {
+pub(crate) struct HttpCounters {
     pub answered: [[AtomicU64; STATUSES.len()]; ROUTES],
-    pub took: [[AtomicU64; MICROS.len() + 1]; ROUTES],
-    pub took_micros: [AtomicU64; ROUTES],
+    pub durations: [[AtomicU64; DURATION_BOUNDS_MICROS.len() + 1]; ROUTES],
+    pub duration_sum_micros: [AtomicU64; ROUTES],
     pub unrouted: [AtomicU64; STATUSES.len()],
     pub in_flight: AtomicI64,
     pub connections: Connections,
 }
 
-impl Default for Counts {
-    fn default() -> Counts {
+impl Default for HttpCounters {
+    fn default() -> HttpCounters {
         let zeros = || std::array::from_fn(|_| AtomicU64::new(0));
-        Counts {
+        HttpCounters {
             answered: std::array::from_fn(|_| std::array::from_fn(|_| AtomicU64::new(0))),
-            took: std::array::from_fn(|_| std::array::from_fn(|_| AtomicU64::new(0))),
-            took_micros: std::array::from_fn(|_| AtomicU64::new(0)),
+            durations: std::array::from_fn(|_| std::array::from_fn(|_| AtomicU64::new(0))),
+            duration_sum_micros: std::array::from_fn(|_| AtomicU64::new(0)),
             unrouted: zeros(),
             in_flight: AtomicI64::new(0),
             connections: Connections::default(),
@@ -47,44 +47,47 @@ impl Default for Counts {
     }
 }
 
-fn place_of(status: u16) -> usize {
+fn status_index(status: u16) -> usize {
     STATUSES.iter().position(|known| *known == status).unwrap_or(0)
 }
 
-impl Counts {
+impl HttpCounters {
     /// Begins to count a call; dropping what it returns ends it without an answer.
-    pub(crate) fn begin(&self, route: Route, arrived: Instant) -> Counted<'_> {
+    pub(crate) fn begin(&self, route: Route, arrived: Instant) -> RequestTimer<'_> {
         self.in_flight.fetch_add(1, Ordering::Relaxed);
-        Counted { counts: self, route, arrived }
+        RequestTimer { counts: self, route, arrived }
     }
 
     /// Counts a call that no route took.
     pub(crate) fn unrouted(&self, status: u16) {
-        self.unrouted[place_of(status)].fetch_add(1, Ordering::Relaxed);
+        self.unrouted[status_index(status)].fetch_add(1, Ordering::Relaxed);
     }
 }
 
 /// A call that is being answered.
-pub(crate) struct Counted<'c> {
-    counts: &'c Counts,
+pub(crate) struct RequestTimer<'c> {
+    counts: &'c HttpCounters,
     route: Route,
     arrived: Instant,
 }
 
-impl Counted<'_> {
+impl RequestTimer<'_> {
     /// Ends it with its status.
     pub(crate) fn end(self, status: StatusCode) {
         let route = self.route as usize;
-        self.counts.answered[route][place_of(status.as_u16())].fetch_add(1, Ordering::Relaxed);
-        let took = crate::runtime::now() - self.arrived;
-        let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
-        let place = MICROS.iter().position(|bound| micros <= *bound).unwrap_or(MICROS.len());
-        self.counts.took[route][place].fetch_add(1, Ordering::Relaxed);
-        self.counts.took_micros[route].fetch_add(micros, Ordering::Relaxed);
+        self.counts.answered[route][status_index(status.as_u16())].fetch_add(1, Ordering::Relaxed);
+        let durations = crate::runtime::now() - self.arrived;
+        let micros = u64::try_from(durations.as_micros()).unwrap_or(u64::MAX);
+        let permit = DURATION_BOUNDS_MICROS
+            .iter()
+            .position(|bound| micros <= *bound)
+            .unwrap_or(DURATION_BOUNDS_MICROS.len());
+        self.counts.durations[route][permit].fetch_add(1, Ordering::Relaxed);
+        self.counts.duration_sum_micros[route].fetch_add(micros, Ordering::Relaxed);
     }
 }
 
-impl Drop for Counted<'_> {
+impl Drop for RequestTimer<'_> {
     fn drop(&mut self) {
         self.counts.in_flight.fetch_sub(1, Ordering::Relaxed);
     }
@@ -93,17 +96,17 @@ impl Drop for Counted<'_> {
 /// The connections that are open, over all HTTP threads of a node. Cheap to clone.
 #[derive(Debug, Clone, Default)]
 pub struct Connections {
-    inner: Arc<Open>,
+    inner: Arc<ConnectionCounts>,
 }
 
 #[derive(Debug, Default)]
-struct Open {
+struct ConnectionCounts {
     now: AtomicUsize,
     refused: AtomicU64,
     /// The most connections that the file descriptors allow; 0 when they set no bound.
     ceiling: AtomicUsize,
     /// Connections that are being answered 503.
-    turned_away: Arc<AtomicUsize>,
+    rejecting: Arc<AtomicUsize>,
 }
 
 impl Connections {
@@ -123,30 +126,30 @@ impl Connections {
     }
 
     /// Returns the count of connections that are being answered 503.
-    pub(crate) fn turned_away(&self) -> Arc<AtomicUsize> {
-        Arc::clone(&self.inner.turned_away)
+    pub(crate) fn rejecting(&self) -> Arc<AtomicUsize> {
+        Arc::clone(&self.inner.rejecting)
     }
 
     /// Takes a place among at most `max`; `None` when all are taken.
-    pub(crate) fn enter(&self, max: usize) -> Option<Place> {
+    pub(crate) fn try_acquire(&self, max: usize) -> Option<ConnectionPermit> {
         let taken = self.inner.now.fetch_add(1, Ordering::Relaxed);
-        let place = Place { connections: self.clone() };
+        let permit = ConnectionPermit { connections: self.clone() };
         let ceiling = self.inner.ceiling.load(Ordering::Relaxed);
         if taken >= max || (ceiling > 0 && taken >= ceiling) {
             self.inner.refused.fetch_add(1, Ordering::Relaxed);
             return None;
         }
-        Some(place)
+        Some(permit)
     }
 }
 
 /// A connection's place; dropping it gives it back.
 #[derive(Debug)]
-pub(crate) struct Place {
+pub(crate) struct ConnectionPermit {
     connections: Connections,
 }
 
-impl Drop for Place {
+impl Drop for ConnectionPermit {
     fn drop(&mut self) {
         self.connections.inner.now.fetch_sub(1, Ordering::Relaxed);
     }

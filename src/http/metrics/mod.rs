@@ -15,10 +15,10 @@ use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet, prometheus_text
 use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::Registry;
 
-use self::counters::{Counts, MICROS, STATUSES};
+use self::counters::{DURATION_BOUNDS_MICROS, HttpCounters, STATUSES};
 use super::front::Front;
-use super::problem::Failure;
-use super::request::Call;
+use super::problem::HttpError;
+use super::request::HttpCall;
 use super::route::Route;
 use super::{health, response};
 use crate::api::ProblemKind;
@@ -27,17 +27,21 @@ use crate::service::NodeStatus;
 use crate::shard::{Histogram, Role, ShardStatus};
 
 /// `GET /metrics`
-pub(crate) fn answer(front: &Front, call: &Call) -> Result<Response, Failure> {
+pub(crate) fn answer(front: &Front, call: &HttpCall) -> Result<Response, HttpError> {
     call.query(&[])?;
-    let text = text(front.desk.status(), front.desk.log_sync_seconds(), &front.counts)
-        .map_err(|_| Failure::new(ProblemKind::Internal, "The metrics could not be written."))?;
+    let text = text(front.node.status(), front.node.log_sync_seconds(), &front.counts)
+        .map_err(|_| HttpError::new(ProblemKind::Internal, "The metrics could not be written."))?;
     let mut response = response::text(StatusCode::OK, text);
     let kind = HeaderValue::from_static(prometheus_text::CONTENT_TYPE);
     response.headers_mut().insert(header::CONTENT_TYPE, kind);
     Ok(response)
 }
 
-fn text(status: NodeStatus, syncs: Option<Histogram>, counts: &Counts) -> Result<String, Error> {
+fn text(
+    status: NodeStatus,
+    syncs: Option<Histogram>,
+    counts: &HttpCounters,
+) -> Result<String, Error> {
     let mut registry = Registry::default();
     registry.register_collector(Box::new(Sample { status, syncs, http: HttpSample::of(counts) }));
     let mut text = String::new();
@@ -58,16 +62,16 @@ struct Sample {
 #[derive(Debug)]
 struct HttpSample {
     answered: Vec<(Labels, f64)>,
-    took: Vec<(Labels, Histogram)>,
+    durations: Vec<(Labels, Histogram)>,
     in_flight: f64,
     connections: f64,
     refused: f64,
 }
 
 impl HttpSample {
-    fn of(counts: &Counts) -> HttpSample {
+    fn of(counts: &HttpCounters) -> HttpSample {
         let mut answered = Vec::new();
-        let mut took = Vec::new();
+        let mut durations = Vec::new();
         let unrouted = std::iter::once(("none", &counts.unrouted));
         let routed =
             Route::ALL.iter().map(|route| (route.word(), &counts.answered[*route as usize]));
@@ -81,21 +85,21 @@ impl HttpSample {
             }
         }
         for route in Route::ALL {
-            let row = &counts.took[*route as usize];
+            let row = &counts.durations[*route as usize];
             let counts_of: Vec<u64> = row.iter().map(|n| n.load(Ordering::Relaxed)).collect();
             if counts_of.iter().any(|n| *n > 0) {
-                let sum = counts.took_micros[*route as usize].load(Ordering::Relaxed);
+                let sum = counts.duration_sum_micros[*route as usize].load(Ordering::Relaxed);
                 let histogram = Histogram {
-                    bounds: MICROS.iter().map(|us| float(*us) / 1e6).collect(),
+                    bounds: DURATION_BOUNDS_MICROS.iter().map(|us| float(*us) / 1e6).collect(),
                     counts: counts_of,
                     sum: float(sum) / 1e6,
                 };
-                took.push((vec![("route", route.word().to_owned())], histogram));
+                durations.push((vec![("route", route.word().to_owned())], histogram));
             }
         }
         HttpSample {
             answered,
-            took,
+            durations,
             in_flight: float(counts.in_flight.load(Ordering::Relaxed).max(0).unsigned_abs()),
             connections: float(u64::try_from(counts.connections.open()).unwrap_or(u64::MAX)),
             refused: float(counts.connections.refused()),
@@ -198,7 +202,7 @@ impl Sample {
         w.histograms(
             "holdfast_http_request_duration_seconds",
             "Time from a call's head to its answer",
-            self.http.took.iter().map(|(labels, histogram)| (labels.clone(), histogram)),
+            self.http.durations.iter().map(|(labels, histogram)| (labels.clone(), histogram)),
         )?;
         w.gauges(
             "holdfast_http_connections",

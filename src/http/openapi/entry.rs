@@ -5,27 +5,29 @@ use utoipa::ToSchema;
 use utoipa::openapi::schema::{ObjectBuilder, Schema, Type};
 use utoipa::openapi::{RefOr, Required};
 
-use super::Book;
-use super::parameter::{Query, consistency, cursor, id, integer, limit, text, unicode_name, words};
+use super::SchemaRegistry;
+use super::parameter::{
+    QueryParameter, consistency, cursor, description, id, integer, limit, text, unicode_name,
+};
 use crate::api::{self, ProblemKind as K};
 use crate::http::route::Route;
 
 /// A route in the words of the document.
-pub(super) struct Entry {
+pub(super) struct RouteDoc {
     pub(super) tag: &'static str,
     pub(super) summary: &'static str,
     pub(super) key: bool,
     pub(super) body: Option<(RefOr<Schema>, Required)>,
     /// A body that a reader may copy.
     pub(super) example: Option<Value>,
-    pub(super) query: Vec<Query>,
+    pub(super) query: Vec<QueryParameter>,
     pub(super) success: Vec<(u16, &'static str, Option<RefOr<Schema>>)>,
     pub(super) problems: Vec<K>,
 }
 
-impl Entry {
-    pub(super) fn new(tag: &'static str, summary: &'static str) -> Entry {
-        Entry {
+impl RouteDoc {
+    pub(super) fn new(tag: &'static str, summary: &'static str) -> RouteDoc {
+        RouteDoc {
             tag,
             summary,
             key: false,
@@ -38,48 +40,53 @@ impl Entry {
     }
 
     /// It carries an idempotency key.
-    pub(super) fn keyed(mut self) -> Entry {
+    pub(super) fn keyed(mut self) -> RouteDoc {
         self.key = true;
         self.or(&[K::KeyMissing, K::KeyReused])
     }
 
-    pub(super) fn body(mut self, schema: RefOr<Schema>, required: Required) -> Entry {
+    pub(super) fn body(mut self, schema: RefOr<Schema>, required: Required) -> RouteDoc {
         self.body = Some((schema, required));
         self.or(&[K::Validation])
     }
 
-    pub(super) fn like(mut self, example: Value) -> Entry {
+    pub(super) fn like(mut self, example: Value) -> RouteDoc {
         self.example = Some(example);
         self
     }
 
-    pub(super) fn asks(mut self, query: Vec<Query>) -> Entry {
+    pub(super) fn asks(mut self, query: Vec<QueryParameter>) -> RouteDoc {
         self.query = query;
         self
     }
 
-    pub(super) fn says(mut self, status: u16, words: &'static str, schema: RefOr<Schema>) -> Entry {
-        self.success.push((status, words, Some(schema)));
+    pub(super) fn says(
+        mut self,
+        status: u16,
+        description: &'static str,
+        schema: RefOr<Schema>,
+    ) -> RouteDoc {
+        self.success.push((status, description, Some(schema)));
         self
     }
 
-    fn says_text(mut self, status: u16, words: &'static str) -> Entry {
-        self.success.push((status, words, None));
+    fn says_text(mut self, status: u16, description: &'static str) -> RouteDoc {
+        self.success.push((status, description, None));
         self
     }
 
-    pub(super) fn or(mut self, problems: &[K]) -> Entry {
+    pub(super) fn or(mut self, problems: &[K]) -> RouteDoc {
         self.problems.extend_from_slice(problems);
         self
     }
 
     /// It has the problems of every read of a shard.
-    pub(super) fn reading(self) -> Entry {
+    pub(super) fn reading(self) -> RouteDoc {
         self.or(&[K::Internal, K::ItemPaused, K::Overloaded, K::DeadlinePassed, K::NotServing])
     }
 
     /// It has the problems of every change.
-    pub(super) fn changing(self) -> Entry {
+    pub(super) fn changing(self) -> RouteDoc {
         self.reading().or(&[K::BodyTimeout, K::TooLarge, K::OutcomeUnknown, K::ClusterRefused])
     }
 }
@@ -91,8 +98,8 @@ const ENDED: [K; 3] = [K::HoldConfirmed, K::HoldReleased, K::HoldExpired];
 const NOT_TAKEN_AGAIN: [K; 5] =
     [K::SoldOut, K::InsufficientStock, K::BuyerLimit, K::ItemClosed, K::RegionClosed];
 
-impl Book {
-    pub(super) fn entry(&mut self, route: Route) -> Entry {
+impl SchemaRegistry {
+    pub(super) fn entry(&mut self, route: Route) -> RouteDoc {
         match route {
             Route::PutItem => self.put_item(),
             Route::ListItems => self.list_items(),
@@ -137,12 +144,16 @@ impl Book {
             Route::ReadReceipt => self.read_receipt(),
             Route::VoidKey => self.void_key(),
             Route::Cluster => {
-                let (schema, words) = (self.add::<api::Cluster>(), "The cluster.");
-                Entry::new("cluster", "The cluster as this node sees it").says(200, words, schema)
+                let (schema, description) = (self.add::<api::Cluster>(), "The cluster.");
+                RouteDoc::new("cluster", "The cluster as this node sees it").says(
+                    200,
+                    description,
+                    schema,
+                )
             }
             Route::Digest => {
                 let schema = self.add::<api::Digests>();
-                Entry::new("cluster", "Digests of this node's replicas")
+                RouteDoc::new("cluster", "Digests of this node's replicas")
                     .says(200, "The digests.", schema)
                     .or(&[K::NotServing])
             }
@@ -170,31 +181,33 @@ impl Book {
             Route::ListOperations => self.list_operations(),
             Route::ReadOperation => self.read_operation(),
             Route::CancelOperation => self.cancel_operation(),
-            Route::Livez => Entry::new("node", "Whether the node answers").says_text(200, "Alive."),
+            Route::Livez => {
+                RouteDoc::new("node", "Whether the node answers").says_text(200, "Alive.")
+            }
             Route::Readyz => readyz(),
-            Route::Metrics => Entry::new("node", "Metrics").says_text(200, "Prometheus text."),
+            Route::Metrics => RouteDoc::new("node", "Metrics").says_text(200, "Prometheus text."),
             Route::Index => {
                 let schema = self.add::<api::Index>();
-                Entry::new("node", "Where to begin").says(200, "Paths to look at.", schema)
+                RouteDoc::new("node", "Where to begin").says(200, "Paths to look at.", schema)
             }
             Route::ProblemIndex => {
-                Entry::new("node", "The kinds of problems").says_text(200, "The list.")
+                RouteDoc::new("node", "The kinds of problems").says_text(200, "The list.")
             }
-            Route::ProblemPage => Entry::new("node", "The page on a kind of problem")
+            Route::ProblemPage => RouteDoc::new("node", "The page on a kind of problem")
                 .says_text(200, "The page.")
                 .or(&[K::NotFound]),
             Route::OpenApi => {
                 let schema = ObjectBuilder::new().schema_type(Type::Object).build().into();
-                Entry::new("node", "The contract").says(200, "This document.", schema)
+                RouteDoc::new("node", "The contract").says(200, "This document.", schema)
             }
         }
     }
 
-    fn put_item(&mut self) -> Entry {
+    fn put_item(&mut self) -> RouteDoc {
         let (item, body) = (self.add::<api::Item>(), self.add::<api::PutItem>());
         let summary = "Creates an item, or replaces its whole definition: a rule that is left out \
              has its default again (the total stays)";
-        Entry::new("items", summary)
+        RouteDoc::new("items", summary)
             .body(body, Required::False)
             .like(json!({"total": 100, "limit_per_buyer": 2, "buyer_required": true,
                 "hold": {"ttl_ms": 600_000}}))
@@ -206,17 +219,17 @@ impl Book {
             .or(&[K::ClusterRefused])
     }
 
-    fn list_items(&mut self) -> Entry {
+    fn list_items(&mut self) -> RouteDoc {
         let schema = self.add::<api::ItemList>();
-        Entry::new("items", "Lists items by name")
+        RouteDoc::new("items", "Lists items by name")
             .asks(vec![limit(), cursor(), consistency()])
             .says(200, "A page.", schema)
             .reading()
     }
 
-    fn read_item(&mut self) -> Entry {
+    fn read_item(&mut self) -> RouteDoc {
         let schema = self.add::<api::Item>();
-        Entry::new("items", "Reads an item")
+        RouteDoc::new("items", "Reads an item")
             .asks(vec![consistency()])
             .says(200, "The item.", schema)
             .says_text(304, "If-None-Match has its ETag.")
@@ -224,17 +237,17 @@ impl Book {
             .or(&[K::NotFound])
     }
 
-    fn delete_item(&mut self) -> Entry {
+    fn delete_item(&mut self) -> RouteDoc {
         let schema = self.add::<api::DeletedItem>();
-        Entry::new("items", "Deletes an item that has no open holds")
+        RouteDoc::new("items", "Deletes an item that has no open holds")
             .says(200, "Deleted.", schema)
             .changing()
             .or(&[K::NotFound, K::StockCommitted, K::RevisionMismatch, K::Validation])
     }
 
-    fn adjust_item(&mut self) -> Entry {
+    fn adjust_item(&mut self) -> RouteDoc {
         let (item, body) = (self.add::<api::Item>(), self.add::<api::AdjustItem>());
-        Entry::new("items", "Changes an item's total")
+        RouteDoc::new("items", "Changes an item's total")
             .keyed()
             .body(body, Required::True)
             .like(json!({"delta": 50, "reason": "second batch"}))
@@ -244,56 +257,56 @@ impl Book {
             .or(&[K::PreconditionRequired, K::NotImplemented])
     }
 
-    fn list_adjustments(&mut self) -> Entry {
+    fn list_adjustments(&mut self) -> RouteDoc {
         let schema = self.add::<api::AdjustmentList>();
-        Entry::new("items", "Lists the changes of an item's total, newest first")
+        RouteDoc::new("items", "Lists the changes of an item's total, newest first")
             .asks(vec![limit(), cursor(), consistency()])
             .says(200, "A page.", schema)
             .reading()
             .or(&[K::NotFound])
     }
 
-    fn mode(&mut self, summary: &'static str) -> Entry {
+    fn mode(&mut self, summary: &'static str) -> RouteDoc {
         let schema = self.add::<api::Item>();
-        Entry::new("items", summary)
+        RouteDoc::new("items", summary)
             .says(200, "The item as it is now.", schema.clone())
             .says(202, "Done at its home; some shards of its buckets have not answered.", schema)
             .changing()
             .or(&[K::NotFound, K::ItemClosed, K::Validation])
     }
 
-    fn availability(&mut self) -> Entry {
+    fn availability(&mut self) -> RouteDoc {
         let schema = self.add::<api::Availability>();
         let detail = "`buckets` adds the figures of each region and bucket.";
-        Entry::new("items", "Reads an item's stock, from the local replica by default")
-            .asks(vec![consistency(), ("detail", false, words(&["buckets"]), detail)])
+        RouteDoc::new("items", "Reads an item's stock, from the local replica by default")
+            .asks(vec![consistency(), ("detail", false, one_of(&["buckets"]), detail)])
             .says(200, "Its stock.", schema)
             .reading()
             .or(&[K::NotFound])
     }
 
-    fn audit(&mut self) -> Entry {
+    fn audit(&mut self) -> RouteDoc {
         let schema = self.add::<api::Audit>();
-        Entry::new("items", "Sums an item's units by cause")
+        RouteDoc::new("items", "Sums an item's units by cause")
             .asks(vec![consistency()])
             .says(200, "The sums, and whether they hold.", schema)
             .reading()
             .or(&[K::NotFound])
     }
 
-    fn sold_out(&mut self) -> Entry {
+    fn sold_out(&mut self) -> RouteDoc {
         let schema = self.add::<api::SoldOut>();
         let limit = integer(1, u64::from(api::SOLD_OUT_LIMIT_MAX));
-        Entry::new("items", "Lists what cannot be reserved now, from this node's memory")
+        RouteDoc::new("items", "Lists what cannot be reserved now, from this node's memory")
             .asks(vec![("limit", false, limit, "The most entries on a page."), cursor()])
             .says(200, "The list.", schema)
             .says_text(304, "If-None-Match has its ETag.")
             .reading()
     }
 
-    fn place_hold(&mut self) -> Entry {
+    fn place_hold(&mut self) -> RouteDoc {
         let (hold, body) = (self.add::<api::Hold>(), self.add::<api::PlaceHold>());
-        Entry::new("holds", "Places a hold")
+        RouteDoc::new("holds", "Places a hold")
             .keyed()
             .body(body, Required::True)
             .like(json!({"quantity": 2, "buyer": "ann", "reference": "cart-81"}))
@@ -305,10 +318,10 @@ impl Book {
             .or(&ENDED)
     }
 
-    fn list_holds(&mut self) -> Entry {
+    fn list_holds(&mut self) -> RouteDoc {
         let schema = self.add::<api::HoldList>();
-        let states = words(&["held", "sold", "released", "expired", "returned"]);
-        Entry::new("holds", "Lists an item's holds")
+        let states = one_of(&["held", "sold", "released", "expired", "returned"]);
+        RouteDoc::new("holds", "Lists an item's holds")
             .asks(vec![
                 ("item", true, unicode_name(), "The item."),
                 ("buyer", false, unicode_name(), "Only this buyer's."),
@@ -322,18 +335,18 @@ impl Book {
             .or(&[K::NotFound])
     }
 
-    fn read_hold(&mut self) -> Entry {
+    fn read_hold(&mut self) -> RouteDoc {
         let schema = self.add::<api::Hold>();
-        Entry::new("holds", "Reads a hold, also after its end")
+        RouteDoc::new("holds", "Reads a hold, also after its end")
             .asks(vec![consistency()])
             .says(200, "The hold.", schema)
             .reading()
             .or(&[K::NotFound])
     }
 
-    fn transition<T: ToSchema>(&mut self, summary: &'static str) -> Entry {
+    fn transition<T: ToSchema>(&mut self, summary: &'static str) -> RouteDoc {
         let (hold, body) = (self.add::<api::Hold>(), self.add::<T>());
-        Entry::new("holds", summary)
+        RouteDoc::new("holds", summary)
             .keyed()
             .body(body, Required::False)
             .says(200, "The hold as it is now.", hold)
@@ -341,21 +354,21 @@ impl Book {
             .or(&[K::NotFound])
     }
 
-    fn batch_holds(&mut self) -> Entry {
+    fn batch_holds(&mut self) -> RouteDoc {
         let (results, body) = (self.add::<api::BatchResults>(), self.add::<api::Batch>());
         let place = json!({"op": "place", "key": "order-81", "item": "ticket", "quantity": 2,
             "buyer": "ann"});
         let confirm = json!({"op": "confirm", "key": "pay-80", "hold": "hld_..."});
-        Entry::new("holds", "Up to 1,000 operations, each a decision of its own")
+        RouteDoc::new("holds", "Up to 1,000 operations, each a decision of its own")
             .body(body, Required::True)
             .like(json!({"operations": [place, confirm]}))
             .says(200, "One result for each operation, in order.", results)
             .or(&[K::BodyTimeout, K::TooLarge, K::Internal])
     }
 
-    fn read_receipt(&mut self) -> Entry {
+    fn read_receipt(&mut self) -> RouteDoc {
         let schema = self.add::<api::Receipt>();
-        Entry::new("holds", "Tells what became of a placing key")
+        RouteDoc::new("holds", "Tells what became of a placing key")
             .asks(vec![
                 ("item", true, unicode_name(), "The item."),
                 ("buyer", false, unicode_name(), "The buyer that the placement named."),
@@ -366,9 +379,9 @@ impl Book {
             .or(&[K::NotFound])
     }
 
-    fn void_key(&mut self) -> Entry {
+    fn void_key(&mut self) -> RouteDoc {
         let (receipt, body) = (self.add::<api::Receipt>(), self.add::<api::VoidKey>());
-        Entry::new("holds", "Gives up on a placing key for good")
+        RouteDoc::new("holds", "Gives up on a placing key for good")
             .body(body, Required::True)
             .like(json!({"item": "ticket", "buyer": "ann"}))
             .says(200, "Voided, or the hold that the key had made.", receipt)
@@ -376,19 +389,18 @@ impl Book {
             .or(&[K::NotFound, K::KeyReused])
     }
 
-    fn founding<B: ToSchema, S: ToSchema>(&mut self, summary: &'static str) -> Entry {
+    fn founding<B: ToSchema, S: ToSchema>(&mut self, summary: &'static str) -> RouteDoc {
         let (success, body) = (self.add::<S>(), self.add::<B>());
-        Entry::new("cluster", summary).body(body, Required::True).says(200, "Done.", success).or(&[
-            K::BodyTimeout,
-            K::TooLarge,
-            K::ClusterRefused,
-        ])
+        RouteDoc::new("cluster", summary)
+            .body(body, Required::True)
+            .says(200, "Done.", success)
+            .or(&[K::BodyTimeout, K::TooLarge, K::ClusterRefused])
     }
 }
 
-fn readyz() -> Entry {
+fn readyz() -> RouteDoc {
     let verbose = ("verbose", false, text(), "Adds a table of the shards.");
-    Entry::new("node", "Whether every shard has a leader, grants, and runs here")
+    RouteDoc::new("node", "Whether every shard has a leader, grants, and runs here")
         .asks(vec![verbose])
         .says_text(200, "Ready.")
         .says_text(503, "Not ready, with the reasons.")

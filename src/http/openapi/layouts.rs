@@ -3,28 +3,28 @@
 use serde_json::json;
 use utoipa::openapi::Required;
 
-use super::entry::Entry;
-use super::parameter::{consistency, words};
-use super::{Book, either};
+use super::entry::RouteDoc;
+use super::parameter::{consistency, description};
+use super::{SchemaRegistry, either};
 use crate::api::{self, ProblemKind as K};
 
-impl Book {
-    pub(super) fn read_layout(&mut self) -> Entry {
+impl SchemaRegistry {
+    pub(super) fn read_layout(&mut self) -> RouteDoc {
         let schema = self.add::<api::ItemLayout>();
-        Entry::new("layout", "Reads where an item's buckets lie and what is in them")
+        RouteDoc::new("layout", "Reads where an item's buckets lie and what is in them")
             .asks(vec![consistency()])
             .says(200, "The layout.", schema)
             .reading()
             .or(&[K::NotFound])
     }
 
-    pub(super) fn put_layout(&mut self) -> Entry {
+    pub(super) fn put_layout(&mut self) -> RouteDoc {
         let (layout, body) = (self.add::<api::ItemLayout>(), self.add::<api::PutLayout>());
         let plan = self.add::<api::LayoutPlan>();
-        let dry_run = words(&["true", "false"]);
+        let dry_run = one_of(&["true", "false"]);
         let dry = "`true` tells what would change (a `LayoutPlan`) and changes nothing.";
         let regions = json!({"eu": {"quota": 60, "floor": 10, "buckets": 2}, "us": {"quota": 40}});
-        Entry::new("layout", "Changes quotas and floors, opens and closes regions")
+        RouteDoc::new("layout", "Changes quotas and floors, opens and closes regions")
             .body(body, Required::True)
             .like(json!({"regions": regions}))
             .asks(vec![("dry_run", false, dry_run, dry)])
@@ -38,26 +38,26 @@ impl Book {
             .or(&[K::NotFound, K::RevisionMismatch, K::PreconditionRequired, K::StockCommitted])
     }
 
-    pub(super) fn read_item_operation(&mut self) -> Entry {
+    pub(super) fn read_item_operation(&mut self) -> RouteDoc {
         let schema = self.add::<api::ItemOperation>();
-        Entry::new("layout", "Follows a change of an item to all its shards")
+        RouteDoc::new("layout", "Follows a change of an item to all its shards")
             .says(200, "How far it has come. It goes on by itself, whoever dies.", schema)
             .reading()
             .or(&[K::NotFound])
     }
 
-    pub(super) fn list_transfers(&mut self) -> Entry {
+    pub(super) fn list_transfers(&mut self) -> RouteDoc {
         let schema = self.add::<api::Transfers>();
-        Entry::new("layout", "Lists what ever moved between an item's buckets")
+        RouteDoc::new("layout", "Lists what ever moved between an item's buckets")
             .asks(vec![consistency()])
             .says(200, "The running totals of each ordered pair.", schema)
             .reading()
             .or(&[K::NotFound])
     }
 
-    pub(super) fn move_stock(&mut self) -> Entry {
+    pub(super) fn move_stock(&mut self) -> RouteDoc {
         let (moved, body) = (self.add::<api::MovedStock>(), self.add::<api::MoveStock>());
-        Entry::new("layout", "Moves stock between two buckets, once per key")
+        RouteDoc::new("layout", "Moves stock between two buckets, once per key")
             .keyed()
             .body(body, Required::True)
             .like(json!({"from": 0, "to": 1, "quantity": 5}))

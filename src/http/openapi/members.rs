@@ -3,7 +3,7 @@
 use utoipa::openapi::RefOr;
 use utoipa::openapi::schema::{ObjectBuilder, Schema, Type};
 
-use super::Book;
+use super::SchemaRegistry;
 
 /// Schema, member, type and description.
 const MEMBERS: [(&str, &str, Type, &str); 5] = [
@@ -37,7 +37,7 @@ const MEMBERS: [(&str, &str, Type, &str); 5] = [
     ),
 ];
 
-impl Book {
+impl SchemaRegistry {
     /// Adds the members to their schemas.
     pub(super) fn add_members(&mut self) {
         for (schema, name, kind, description) in MEMBERS {

@@ -26,8 +26,8 @@ use utoipa::openapi::{
 };
 
 use self::parameter::{id, integer, key, parameter, text, unicode_name};
-use super::problem::{Failure, advice};
-use super::request::Call;
+use super::problem::{HttpError, advice};
+use super::request::HttpCall;
 use super::response;
 use super::route::Route;
 use crate::api::{self, ProblemKind as K};
@@ -39,7 +39,7 @@ fn either(one: RefOr<Schema>, other: RefOr<Schema>) -> RefOr<Schema> {
 }
 
 /// `GET /openapi.json`
-pub(crate) fn answer(call: &Call) -> Result<Answer, Failure> {
+pub(crate) fn answer(call: &HttpCall) -> Result<Answer, HttpError> {
     call.query(&[])?;
     let mut response = response::text(StatusCode::OK, document_json());
     let kind = HeaderValue::from_static("application/json");
@@ -56,25 +56,25 @@ pub fn document_json() -> String {
 
 /// Returns the OpenAPI 3.1 document of HTTP v1.
 pub fn document() -> OpenApi {
-    let mut book = Book::default();
-    book.add::<api::Problem>();
+    let mut registry = SchemaRegistry::default();
+    registry.add::<api::Problem>();
     let mut paths = PathsBuilder::new();
     let mut items: BTreeMap<&str, PathItemBuilder> = BTreeMap::new();
     for route in Route::ALL {
         let item = items.entry(route.path()).or_default();
         let described = std::mem::take(item);
-        *item = described.operation(method(*route), book.operation(*route));
+        *item = described.operation(method(*route), registry.operation(*route));
     }
     for (path, item) in items {
         paths = paths.path(path, item.build());
     }
-    book.add_members();
-    for mut body in std::mem::take(&mut book.bodies) {
-        book.allow_null(&mut body);
+    registry.add_members();
+    for mut body in std::mem::take(&mut registry.bodies) {
+        registry.allow_null(&mut body);
     }
-    book.name_operations();
+    registry.name_operations();
     let mut components = ComponentsBuilder::new();
-    for (name, schema) in book.schemas {
+    for (name, schema) in registry.schemas {
         components = components.schema(name, schema);
     }
     OpenApiBuilder::new()
@@ -121,7 +121,7 @@ fn method(route: Route) -> HttpMethod {
 }
 
 #[derive(Default)]
-struct Book {
+struct SchemaRegistry {
     schemas: BTreeMap<String, RefOr<Schema>>,
     /// The schemas of request bodies.
     bodies: Vec<RefOr<Schema>>,
@@ -129,7 +129,7 @@ struct Book {
     nullable: BTreeSet<String>,
 }
 
-impl Book {
+impl SchemaRegistry {
     fn add<T: ToSchema>(&mut self) -> RefOr<Schema> {
         let mut nested = Vec::new();
         T::schemas(&mut nested);
@@ -140,7 +140,7 @@ impl Book {
 
     fn operation(&mut self, route: Route) -> Operation {
         let entry = self.entry(route);
-        let advice = advice::verb_of(route).map(|verb| advice::advice(verb).1);
+        let advice = advice::action_of(route).map(|action| advice::advice(action).1);
         let v1 = route.path().starts_with("/v1/");
         let mut operation = OperationBuilder::new()
             .operation_id(Some(route.word()))
@@ -152,7 +152,7 @@ impl Book {
             .split('/')
             .filter_map(|part| part.strip_prefix('{').and_then(|part| part.strip_suffix('}')))
         {
-            let words = match name {
+            let description = match name {
                 "id" if !v1 => "The number of a node or an operation.",
                 "shard" => "The shard's number.",
                 "id" => "The hold's id, as the server gave it.",
@@ -167,21 +167,22 @@ impl Book {
                 "key" => key(),
                 _ => id(),
             };
-            let parameter = parameter(name, ParameterIn::Path, true, schema, words);
+            let parameter = parameter(name, ParameterIn::Path, true, schema, description);
             operation = operation.parameter(parameter);
         }
-        for (name, required, schema, words) in entry.query {
-            let parameter = parameter(name, ParameterIn::Query, required, schema, words);
+        for (name, required, schema, description) in entry.query {
+            let parameter =
+                parameter(name, ParameterIn::QueryParameter, required, schema, description);
             operation = operation.parameter(parameter);
         }
         if entry.key {
-            let words = "One for each decision of a buyer, the same on every retry of it.";
+            let description = "One for each decision of a buyer, the same on every retry of it.";
             operation = operation.parameter(parameter(
                 "Idempotency-Key",
                 ParameterIn::Header,
                 true,
                 key(),
-                words,
+                description,
             ));
         }
         if v1 {
@@ -198,8 +199,8 @@ impl Book {
                 .build();
             operation = operation.request_body(Some(body));
         }
-        for (status, words, schema) in entry.success {
-            let mut response = ResponseBuilder::new().description(words);
+        for (status, description, schema) in entry.success {
+            let mut response = ResponseBuilder::new().description(description);
             response = match schema {
                 Some(schema) => response.content("application/json", Content::new(Some(schema))),
                 None if status < 300 || status == 503 => {
@@ -236,7 +237,9 @@ fn problem_responses(kinds: &[K]) -> BTreeMap<u16, utoipa::openapi::Response> {
 }
 
 fn headers(mut operation: OperationBuilder, route: Route) -> OperationBuilder {
-    let header = |name, schema, words| parameter(name, ParameterIn::Header, false, schema, words);
+    let header = |name, schema, description| {
+        parameter(name, ParameterIn::Header, false, schema, description)
+    };
     operation = operation
         .parameter(header("Holdfast-Tenant", id(), "The tenant; `default` when absent."))
         .parameter(header(

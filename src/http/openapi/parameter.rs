@@ -12,13 +12,13 @@ pub(super) fn parameter(
     place: ParameterIn,
     required: bool,
     schema: RefOr<Schema>,
-    words: &str,
+    description: &str,
 ) -> Parameter {
     ParameterBuilder::new()
         .name(name)
         .parameter_in(place)
         .required(if required { Required::True } else { Required::False })
-        .description(Some(words))
+        .description(Some(description))
         .schema(Some(schema))
         .build()
 }
@@ -59,27 +59,27 @@ pub(super) fn integer(min: u64, max: u64) -> RefOr<Schema> {
         .into()
 }
 
-pub(super) fn words(words: &[&str]) -> RefOr<Schema> {
+pub(super) fn one_of(description: &[&str]) -> RefOr<Schema> {
     ObjectBuilder::new()
         .schema_type(SchemaType::Type(Type::String))
-        .enum_values(Some(words.iter().copied()))
+        .enum_values(Some(description.iter().copied()))
         .build()
         .into()
 }
 
 /// Name, whether it is required, schema, words.
-pub(super) type Query = (&'static str, bool, RefOr<Schema>, &'static str);
+pub(super) type QueryParameter = (&'static str, bool, RefOr<Schema>, &'static str);
 
-pub(super) fn limit() -> Query {
-    let words = "Entries on a page; 100 when absent.";
-    ("limit", false, integer(1, u64::from(api::LIST_LIMIT_MAX)), words)
+pub(super) fn limit() -> QueryParameter {
+    let description = "Entries on a page; 100 when absent.";
+    ("limit", false, integer(1, u64::from(api::LIST_LIMIT_MAX)), description)
 }
 
-pub(super) fn cursor() -> Query {
+pub(super) fn cursor() -> QueryParameter {
     ("cursor", false, text(), "The `next_cursor` of the page before.")
 }
 
-pub(super) fn consistency() -> Query {
-    let words_of = words(&["local", "leader", "linearizable"]);
-    ("consistency", false, words_of, "This node's replica, the leader's memory, or a read index.")
+pub(super) fn consistency() -> QueryParameter {
+    let values = one_of(&["local", "leader", "linearizable"]);
+    ("consistency", false, values, "This node's replica, the leader's memory, or a read index.")
 }

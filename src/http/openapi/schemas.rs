@@ -5,9 +5,9 @@ use utoipa::openapi::schema::{
 };
 use utoipa::openapi::{Ref, RefOr};
 
-use super::{Book, either};
+use super::{SchemaRegistry, either};
 
-impl Book {
+impl SchemaRegistry {
     /// Allows `null` for every optional field of a request body, at any depth.
     pub(super) fn allow_null(&mut self, schema: &mut RefOr<Schema>) {
         if let RefOr::Ref(reference) = schema {

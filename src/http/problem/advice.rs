@@ -4,7 +4,7 @@
 //! answered: a caller who "voids" a confirm and refunds has given a sold ticket away.
 
 use crate::api::{Problem, ProblemKind};
-use crate::http::holds::Verb;
+use crate::http::holds::HoldAction;
 use crate::http::route::Route;
 use crate::shard::{Outcome, Reply};
 
@@ -12,51 +12,51 @@ use crate::shard::{Outcome, Reply};
 pub(crate) const REPEAT: &str = "The change was proposed and not answered in time: it may be \
     done. Retry with the same key until it is answered.";
 
-const VERBS: [(Route, Verb); 6] = [
-    (Route::PlaceHold, Verb::Place),
-    (Route::ExtendHold, Verb::Extend),
-    (Route::ConfirmHold, Verb::Confirm),
-    (Route::ReleaseHold, Verb::Release),
-    (Route::ReturnHold, Verb::Return),
-    (Route::VoidKey, Verb::Void),
+const VERBS: [(Route, HoldAction); 6] = [
+    (Route::PlaceHold, HoldAction::Place),
+    (Route::ExtendHold, HoldAction::Extend),
+    (Route::ConfirmHold, HoldAction::Confirm),
+    (Route::ReleaseHold, HoldAction::Release),
+    (Route::ReturnHold, HoldAction::Return),
+    (Route::VoidKey, HoldAction::Void),
 ];
 
 /// Returns the operation of a route that changes one hold.
-pub(crate) fn verb_of(route: Route) -> Option<Verb> {
-    VERBS.iter().find(|(known, _)| *known == route).map(|(_, verb)| *verb)
+pub(crate) fn action_of(route: Route) -> Option<HoldAction> {
+    VERBS.iter().find(|(known, _)| *known == route).map(|(_, action)| *action)
 }
 
 /// Returns the `reason` and the `detail` of an operation whose outcome is unknown.
-pub(crate) fn advice(verb: Verb) -> (&'static str, &'static str) {
-    match verb {
-        Verb::Place => (
+pub(crate) fn advice(action: HoldAction) -> (&'static str, &'static str) {
+    match action {
+        HoldAction::Place => (
             "place-unanswered",
             "It was proposed and not answered in time: it may be done. Retry with the same key \
              until you see a hold, or void the key; a refusal of a retry does not speak for this \
              attempt.",
         ),
-        Verb::Confirm => (
+        HoldAction::Confirm => (
             "confirm-unanswered",
             "The confirm was not answered in time: the hold may be sold. Retry with the same key \
              until the answer is 200, 409 or 410, and refund nothing before that. With \
              `reacquire`, release the hold before you refund.",
         ),
-        Verb::Extend => (
+        HoldAction::Extend => (
             "extend-unanswered",
             "The extension was not answered in time: it may be done. Retry with the same key \
              until it is answered, and rely on the old deadline until then.",
         ),
-        Verb::Release => (
+        HoldAction::Release => (
             "release-unanswered",
             "The release was not answered in time: the units may be back in stock. Retry with the \
              same key until it is answered.",
         ),
-        Verb::Return => (
+        HoldAction::Return => (
             "return-unanswered",
             "The return was not answered in time: the units may still be sold. Retry with the same \
              key until it is answered, and refund only after 200.",
         ),
-        Verb::Void => (
+        HoldAction::Void => (
             "void-unanswered",
             "The void was not answered in time: the key may still have or make a hold. Retry with \
              the same request until it is answered.",
@@ -65,16 +65,16 @@ pub(crate) fn advice(verb: Verb) -> (&'static str, &'static str) {
 }
 
 /// Gives an `outcome-unknown` the advice for its operation. Other problems stay unchanged.
-pub(crate) fn advise(problem: &mut Problem, verb: Verb) {
+pub(crate) fn advise(problem: &mut Problem, action: HoldAction) {
     if problem.status == ProblemKind::OutcomeUnknown.status() {
-        let (reason, detail) = advice(verb);
+        let (reason, detail) = advice(action);
         problem.reason = Some(reason.to_owned());
         problem.detail = detail.into();
     }
 }
 
 /// Maps the reply to a read that precedes a change: if the read is lost, nothing was taken.
-pub(crate) fn not_taken(reply: Reply) -> Reply {
+pub(crate) fn unknown_as_late(reply: Reply) -> Reply {
     if reply.outcome == Outcome::Unknown {
         Reply { outcome: Outcome::Late, ..reply }
     } else {

@@ -15,7 +15,7 @@ use axum::http::{StatusCode, Uri};
 use axum::response::Response;
 
 use super::response;
-use super::response::memo::Last;
+use super::response::memo::Memo;
 use crate::api::{self, Problem, ProblemKind};
 use crate::ledger::{Answer, CommitPoint, Found, HoldState, HoldView, NodeId, Refusal, UnixMs};
 use crate::shard::{Outcome, Reply};
@@ -28,15 +28,15 @@ const PROBLEM_JSON: HeaderValue = HeaderValue::from_static("application/problem+
 
 /// Where an answer stands.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Stamp {
+pub(crate) struct Origin {
     pub commit: Option<CommitPoint>,
     pub leader: Option<NodeId>,
 }
 
-impl Stamp {
+impl Origin {
     /// Where a reply stands.
-    pub(crate) fn of(reply: &Reply) -> Stamp {
-        Stamp { commit: reply.commit.as_deref().copied(), leader: reply.leader }
+    pub(crate) fn of(reply: &Reply) -> Origin {
+        Origin { commit: reply.commit.as_deref().copied(), leader: reply.leader }
     }
 
     /// Writes the headers of every answer that comes from a shard.
@@ -52,7 +52,7 @@ impl Stamp {
 
 /// What was said, when it was not a problem.
 #[derive(Debug)]
-pub(crate) enum Said {
+pub(crate) enum Success {
     Answer(Answer),
     Found(Found),
     InFlight,
@@ -60,28 +60,28 @@ pub(crate) enum Said {
 
 /// A call that ends with a problem, or at another node.
 #[derive(Debug)]
-pub(crate) struct Failure {
+pub(crate) struct HttpError {
     pub problem: Box<Problem>,
-    pub stamp: Stamp,
+    pub origin: Origin,
     /// The address of the node that leads, for a 307.
     elsewhere: Option<String>,
     /// Whether the connection is of no more use.
     close: bool,
 }
 
-impl Failure {
-    pub(crate) fn new(kind: ProblemKind, detail: impl Into<Cow<'static, str>>) -> Failure {
-        Failure::from(Problem::new(kind, detail))
+impl HttpError {
+    pub(crate) fn new(kind: ProblemKind, detail: impl Into<Cow<'static, str>>) -> HttpError {
+        HttpError::from(Problem::new(kind, detail))
     }
 
-    pub(crate) fn malformed(detail: impl Into<Cow<'static, str>>) -> Failure {
-        Failure::new(ProblemKind::Malformed, detail)
+    pub(crate) fn malformed(detail: impl Into<Cow<'static, str>>) -> HttpError {
+        HttpError::new(ProblemKind::Malformed, detail)
     }
 
     /// The answer does not belong to the question: a fault of ours.
-    pub(crate) fn mismatch(answer: &impl std::fmt::Debug) -> Failure {
+    pub(crate) fn unexpected(answer: &impl std::fmt::Debug) -> HttpError {
         tracing::error!(?answer, "the answer does not belong to the question");
-        Failure::new(
+        HttpError::new(
             ProblemKind::Internal,
             "The node answered another question than the one asked. Nothing is known of what was \
              done: retry with the same key, and report it.",
@@ -89,13 +89,13 @@ impl Failure {
     }
 
     /// Says of a read what was said of a change: there is no key, and nothing to take.
-    pub(crate) fn of_read(mut self) -> Failure {
+    pub(crate) fn for_read(mut self) -> HttpError {
         let problem = &mut self.problem;
         if problem.slug() == ProblemKind::OutcomeUnknown.slug() {
             // A read does nothing, so nothing may have been done: its answer is only late.
             **problem = Problem::new(ProblemKind::DeadlinePassed, "");
         }
-        let words = match ProblemKind::by_slug(problem.slug()) {
+        let detail = match ProblemKind::by_slug(problem.slug()) {
             Some(ProblemKind::ItemPaused) => {
                 let reason = problem.reason.as_deref().unwrap_or_default();
                 format!("{} Read it again later.", why_paused(reason)).into()
@@ -110,13 +110,13 @@ impl Failure {
             }
             Some(_) | None => problem.detail.clone(),
         };
-        problem.detail = words;
+        problem.detail = detail;
         problem.retry_same_key = false;
         self
     }
 
     /// Says of a change without a key what was said of one with a key.
-    pub(crate) fn of_keyless(mut self) -> Failure {
+    pub(crate) fn for_keyless_change(mut self) -> HttpError {
         let problem = &mut self.problem;
         if problem.retry_same_key {
             problem.retry_same_key = false;
@@ -131,12 +131,12 @@ impl Failure {
         self
     }
 
-    pub(crate) fn stamped(mut self, stamp: Stamp) -> Failure {
-        self.stamp = stamp;
+    pub(crate) fn with_origin(mut self, origin: Origin) -> HttpError {
+        self.origin = origin;
         self
     }
 
-    pub(crate) fn closing(mut self) -> Failure {
+    pub(crate) fn closing(mut self) -> HttpError {
         self.close = true;
         self
     }
@@ -147,7 +147,7 @@ impl Failure {
             Some(address) => redirect(address, uri),
             None => problem_response(&self.problem),
         };
-        self.stamp.put(&mut response);
+        self.origin.put(&mut response);
         if self.close {
             response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
         }
@@ -155,28 +155,28 @@ impl Failure {
     }
 }
 
-impl From<Box<Problem>> for Failure {
-    fn from(problem: Box<Problem>) -> Failure {
-        Failure { problem, stamp: Stamp::default(), elsewhere: None, close: false }
+impl From<Box<Problem>> for HttpError {
+    fn from(problem: Box<Problem>) -> HttpError {
+        HttpError { problem, origin: Origin::default(), elsewhere: None, close: false }
     }
 }
 
-impl From<Problem> for Failure {
-    fn from(problem: Problem) -> Failure {
-        Failure::from(Box::new(problem))
+impl From<Problem> for HttpError {
+    fn from(problem: Problem) -> HttpError {
+        HttpError::from(Box::new(problem))
     }
 }
 
 thread_local! {
     /// An entry answers many callers, and so does the state that refuses them.
-    static LAST_COMMIT: Last<CommitPoint, HeaderValue> = const {
-        Last::new(|commit| {
+    static LAST_COMMIT: Memo<CommitPoint, HeaderValue> = const {
+        Memo::new(|commit| {
             HeaderValue::try_from(commit.to_string()).expect("digits, dots and colons")
         })
     };
     /// What is sold out is refused a million times in the same words.
-    static LAST_PROBLEM: Last<Problem, Bytes> = const {
-        Last::new(|problem| serde_json::to_vec(problem).expect("our own types serialise").into())
+    static LAST_PROBLEM: Memo<Problem, Bytes> = const {
+        Memo::new(|problem| serde_json::to_vec(problem).expect("our own types serialise").into())
     };
 }
 
@@ -244,13 +244,13 @@ fn retry_after(problem: &Problem) -> Option<u64> {
 }
 
 /// Maps a reply: what was said, or the problem.
-pub(crate) fn said(reply: Reply) -> Result<(Said, Stamp), Failure> {
-    let stamp = Stamp::of(&reply);
+pub(crate) fn map_reply(reply: Reply) -> Result<(Success, Origin), HttpError> {
+    let origin = Origin::of(&reply);
     let problem = match reply.outcome {
         Outcome::Answered(Answer::Refused(refused)) => refusal(refused),
-        Outcome::Answered(answer) => return Ok((Said::Answer(answer), stamp)),
-        Outcome::Found(found) => return Ok((Said::Found(found), stamp)),
-        Outcome::InFlight => return Ok((Said::InFlight, stamp)),
+        Outcome::Answered(answer) => return Ok((Success::Answer(answer), origin)),
+        Outcome::Found(found) => return Ok((Success::Found(found), origin)),
+        Outcome::InFlight => return Ok((Success::InFlight, origin)),
         Outcome::Paused(reason) => paused(reason.word()),
         Outcome::Overloaded => Problem::new(
             ProblemKind::Overloaded,
@@ -266,14 +266,14 @@ pub(crate) fn said(reply: Reply) -> Result<(Said, Stamp), Failure> {
         }
         Outcome::NotServing(why) => Problem::new(ProblemKind::NotServing, why),
         Outcome::Elsewhere { node, http } => {
-            let words = format!("Node {node} leads; ask it at {http}.");
-            let mut failure = Failure::new(ProblemKind::NotServing, words).stamped(stamp);
-            failure.stamp.leader = Some(node);
+            let detail = format!("Node {node} leads; ask it at {http}.");
+            let mut failure = HttpError::new(ProblemKind::NotServing, detail).with_origin(origin);
+            failure.origin.leader = Some(node);
             failure.elsewhere = Some(http);
             return Err(failure);
         }
     };
-    Err(Failure::from(problem).stamped(stamp))
+    Err(HttpError::from(problem).with_origin(origin))
 }
 
 /// Why nothing is granted, and until when.
@@ -300,7 +300,7 @@ fn paused(reason: &str) -> Problem {
 }
 
 fn not_open(opens_at: Option<UnixMs>, closes_at: Option<UnixMs>) -> Problem {
-    let words = match (opens_at, closes_at) {
+    let detail = match (opens_at, closes_at) {
         (Some(at), None) => format!("The sale opens at {}.", response::time(at)),
         (None, Some(at)) => format!("The sale closed at {}.", response::time(at)),
         (Some(from), Some(to)) => {
@@ -313,7 +313,7 @@ fn not_open(opens_at: Option<UnixMs>, closes_at: Option<UnixMs>) -> Problem {
         closes_at: closes_at.map(response::time),
         // One that only closes has closed.
         retryable: opens_at.is_some(),
-        ..Problem::new(ProblemKind::SaleNotOpen, words)
+        ..Problem::new(ProblemKind::SaleNotOpen, detail)
     }
 }
 
@@ -492,7 +492,7 @@ pub(crate) fn not_found(what: &str) -> Problem {
 }
 
 /// Whether a rule is a predicate whose subject is its field.
-fn speaks_of_its_field(rule: &str) -> bool {
+fn is_predicate(rule: &str) -> bool {
     let first = rule.split(' ').next().unwrap_or_default();
     matches!(first, "is" | "has" | "must" | "cannot" | "neither")
 }
@@ -512,7 +512,7 @@ fn times(n: u32) -> String {
 /// Fields that break rules.
 pub(crate) fn validation(errors: Vec<api::FieldError>) -> Problem {
     let detail = match errors.as_slice() {
-        [one] if speaks_of_its_field(&one.rule) => format!("`{}` {}.", one.field, one.rule),
+        [one] if is_predicate(&one.rule) => format!("`{}` {}.", one.field, one.rule),
         [one] => format!("`{}`: {}.", one.field, one.rule),
         many => format!("{} fields break a rule; see `errors`.", many.len()),
     };
@@ -547,7 +547,7 @@ pub(crate) fn hold_problem(kind: ProblemKind, hold: Box<HoldView>) -> Problem {
 }
 
 /// Passes a hold that is held; the problem tells how any other has ended.
-pub(crate) fn ended(hold: Box<HoldView>) -> Result<Box<HoldView>, Box<Problem>> {
+pub(crate) fn require_held(hold: Box<HoldView>) -> Result<Box<HoldView>, Box<Problem>> {
     let kind = match hold.state {
         HoldState::Held => return Ok(hold),
         HoldState::Sold => ProblemKind::HoldConfirmed,

@@ -6,13 +6,13 @@ use std::fmt::Write;
 use axum::http::StatusCode;
 use axum::response::Response;
 
-use super::{Failure, Stamp, not_found};
+use super::{HttpError, Origin, not_found};
 use crate::api::{self, ProblemKind};
-use crate::http::request::Call;
+use crate::http::request::HttpCall;
 use crate::http::response;
 
 /// `GET /`
-pub(crate) fn root(call: &Call) -> Result<Response, Failure> {
+pub(crate) fn root(call: &HttpCall) -> Result<Response, HttpError> {
     call.query(&[])?;
     let index = api::Index {
         name: "holdfast".to_owned(),
@@ -24,11 +24,11 @@ pub(crate) fn root(call: &Call) -> Result<Response, Failure> {
         alive: "/livez".to_owned(),
         metrics: "/metrics".to_owned(),
     };
-    Ok(response::json(StatusCode::OK, &index, &Stamp::default()))
+    Ok(response::json(StatusCode::OK, &index, &Origin::default()))
 }
 
 /// `GET /problems/`
-pub(crate) fn index(call: &Call) -> Result<Response, Failure> {
+pub(crate) fn index(call: &HttpCall) -> Result<Response, HttpError> {
     call.query(&[])?;
     let mut text = "The problems, by status; each has its page.\n\n".to_owned();
     for kind in ProblemKind::ALL {
@@ -38,7 +38,7 @@ pub(crate) fn index(call: &Call) -> Result<Response, Failure> {
 }
 
 /// `GET /problems/{slug}`
-pub(crate) fn answer(call: &Call) -> Result<Response, Failure> {
+pub(crate) fn answer(call: &HttpCall) -> Result<Response, HttpError> {
     call.query(&[])?;
     let slug = call.id_in_path(1, "slug")?;
     match ProblemKind::by_slug(&slug) {

@@ -6,7 +6,7 @@
 
 use super::json::{self, Json};
 use crate::api::{FieldError, Problem};
-use crate::http::problem::{Failure, validation};
+use crate::http::problem::{HttpError, validation};
 
 /// The most characters of a caller's value that a message repeats.
 const SHOWN_CHARS_MAX: usize = 48;
@@ -29,8 +29,8 @@ const FACTS: [(&str, &str, &str); 9] = [
 ];
 
 /// Refuses the value of a header or query parameter.
-pub(crate) fn wrong(name: &str, must_be: &str, value: &[u8]) -> Failure {
-    Failure::malformed(format!("`{name}` must be {must_be}; got {}.", quoted(value)))
+pub(crate) fn wrong(name: &str, must_be: &str, value: &[u8]) -> HttpError {
+    HttpError::malformed(format!("`{name}` must be {must_be}; got {}.", quoted(value)))
 }
 
 /// Quotes the start of a caller's text, with control characters escaped.
@@ -48,14 +48,14 @@ pub(crate) fn request(problem: &mut Problem, body: &[u8]) {
 }
 
 /// Completes the problems of a batch. Parses the body at most once.
-pub(crate) struct Operations<'a> {
+pub(crate) struct BatchExplainer<'a> {
     body: &'a [u8],
     parsed: Option<Json<'a>>,
 }
 
-impl<'a> Operations<'a> {
-    pub(crate) fn of(body: &'a [u8]) -> Operations<'a> {
-        Operations { body, parsed: None }
+impl<'a> BatchExplainer<'a> {
+    pub(crate) fn of(body: &'a [u8]) -> BatchExplainer<'a> {
+        BatchExplainer { body, parsed: None }
     }
 
     /// Completes the problem of the operation at this index, if it lists broken rules.

@@ -13,12 +13,12 @@ use crate::api::{self, FieldError, Timestamp, UNITS_MAX};
 
 /// The rules that were broken so far.
 #[derive(Debug, Default)]
-pub(crate) struct Broken(pub Vec<FieldError>);
+pub(crate) struct Violations(pub Vec<FieldError>);
 
 /// So many broken rules are told of at most, and so many bytes of a field's name.
 const TOLD_MAX: usize = 100;
 
-impl Broken {
+impl Violations {
     pub(crate) fn add(&mut self, field: impl Into<String>, rule: impl Into<String>) {
         if self.0.len() >= TOLD_MAX {
             return;
@@ -40,7 +40,7 @@ pub(crate) struct Fields<'a> {
 
 impl<'a> Fields<'a> {
     /// Begins to read an object; anything else breaks a rule.
-    pub(crate) fn of(json: Json<'a>, path: String, broken: &mut Broken) -> Option<Fields<'a>> {
+    pub(crate) fn of(json: Json<'a>, path: String, broken: &mut Violations) -> Option<Fields<'a>> {
         match json {
             Json::Object(members) => Some(Fields { members, path }),
             Json::Null | Json::Bool(_) | Json::Number(_) | Json::Text(_) | Json::List(_) => {
@@ -76,7 +76,7 @@ impl<'a> Fields<'a> {
         name: &str,
         min: u64,
         max: u64,
-        broken: &mut Broken,
+        broken: &mut Violations,
     ) -> Option<u64> {
         let json = self.take(name)?;
         let value = match &json {
@@ -93,7 +93,7 @@ impl<'a> Fields<'a> {
     }
 
     /// Reads a change of a total: an integer that is not 0, between −(2^53 − 1) and 2^53 − 1.
-    pub(crate) fn delta(&mut self, name: &str, broken: &mut Broken) -> Option<i64> {
+    pub(crate) fn delta(&mut self, name: &str, broken: &mut Violations) -> Option<i64> {
         let json = self.take(name)?;
         let value = match &json {
             Json::Number(spelling) => match spelling.strip_prefix('-') {
@@ -113,17 +113,17 @@ impl<'a> Fields<'a> {
     }
 
     /// Reads a quantity: an integer from 1 to 2^53 − 1.
-    pub(crate) fn units(&mut self, name: &str, broken: &mut Broken) -> Option<u64> {
+    pub(crate) fn units(&mut self, name: &str, broken: &mut Violations) -> Option<u64> {
         self.integer(name, 1, UNITS_MAX, broken)
     }
 
     /// Reads a lifetime in ms; the rule names the maximum.
-    pub(crate) fn ttl(&mut self, name: &str, broken: &mut Broken) -> Option<u64> {
+    pub(crate) fn ttl(&mut self, name: &str, broken: &mut Violations) -> Option<u64> {
         self.integer(name, 1, api::TTL_MS_MAX, broken)
     }
 
     /// Reads `true` or `false`.
-    pub(crate) fn flag(&mut self, name: &str, broken: &mut Broken) -> Option<bool> {
+    pub(crate) fn flag(&mut self, name: &str, broken: &mut Violations) -> Option<bool> {
         match self.take(name)? {
             Json::Bool(value) => Some(value),
             Json::Null | Json::Number(_) | Json::Text(_) | Json::List(_) | Json::Object(_) => {
@@ -134,12 +134,12 @@ impl<'a> Fields<'a> {
     }
 
     /// Reads an id by the [`NameRule`] of its field.
-    pub(crate) fn id(&mut self, name: &str, broken: &mut Broken) -> Option<String> {
+    pub(crate) fn id(&mut self, name: &str, broken: &mut Violations) -> Option<String> {
         self.id_text(name, broken).map(Cow::into_owned)
     }
 
     /// Reads an id where it stands.
-    pub(crate) fn id_text(&mut self, name: &str, broken: &mut Broken) -> Option<Cow<'a, str>> {
+    pub(crate) fn id_text(&mut self, name: &str, broken: &mut Violations) -> Option<Cow<'a, str>> {
         match self.take(name)? {
             Json::Text(text) => match NameRule::of(name).read(text) {
                 Ok(text) => Some(text),
@@ -160,7 +160,7 @@ impl<'a> Fields<'a> {
         &mut self,
         name: &str,
         bytes_max: usize,
-        broken: &mut Broken,
+        broken: &mut Violations,
     ) -> Option<Cow<'a, str>> {
         match self.take(name)? {
             Json::Text(text)
@@ -183,7 +183,7 @@ impl<'a> Fields<'a> {
     }
 
     /// Reads 16 bytes in lower-case hex.
-    pub(crate) fn hex16(&mut self, name: &str, broken: &mut Broken) -> Option<[u8; 16]> {
+    pub(crate) fn hex16(&mut self, name: &str, broken: &mut Violations) -> Option<[u8; 16]> {
         let text = match self.take(name)? {
             Json::Text(text) => text,
             Json::Null | Json::Bool(_) | Json::Number(_) | Json::List(_) | Json::Object(_) => {
@@ -201,7 +201,7 @@ impl<'a> Fields<'a> {
     }
 
     /// Reads a moment.
-    pub(crate) fn time(&mut self, name: &str, broken: &mut Broken) -> Option<Timestamp> {
+    pub(crate) fn time(&mut self, name: &str, broken: &mut Violations) -> Option<Timestamp> {
         let read = Timestamp::read(self.take(name)?.text().unwrap_or_default());
         match read {
             Ok(at) => Some(at),
@@ -213,13 +213,13 @@ impl<'a> Fields<'a> {
     }
 
     /// Begins to read a nested object.
-    pub(crate) fn object(&mut self, name: &str, broken: &mut Broken) -> Option<Fields<'a>> {
+    pub(crate) fn object(&mut self, name: &str, broken: &mut Violations) -> Option<Fields<'a>> {
         let json = self.take(name)?;
         Fields::of(json, format!("{}{name}.", self.path), broken)
     }
 
     /// Takes a list.
-    pub(crate) fn list(&mut self, name: &str, broken: &mut Broken) -> Option<Vec<Json<'a>>> {
+    pub(crate) fn list(&mut self, name: &str, broken: &mut Violations) -> Option<Vec<Json<'a>>> {
         match self.take(name)? {
             Json::List(values) => Some(values),
             Json::Null | Json::Bool(_) | Json::Number(_) | Json::Text(_) | Json::Object(_) => {
@@ -233,7 +233,7 @@ impl<'a> Fields<'a> {
     pub(crate) fn objects(
         &mut self,
         name: &str,
-        broken: &mut Broken,
+        broken: &mut Violations,
     ) -> Option<Vec<(String, Fields<'a>)>> {
         let outer = self.object(name, broken)?;
         let mut read = Vec::new();
@@ -255,7 +255,7 @@ impl<'a> Fields<'a> {
         &mut self,
         name: &str,
         bytes_max: usize,
-        broken: &mut Broken,
+        broken: &mut Violations,
     ) -> Option<BTreeMap<String, String>> {
         let outer = self.object(name, broken)?;
         let mut bytes = 0;
@@ -285,7 +285,7 @@ impl<'a> Fields<'a> {
         &mut self,
         name: &str,
         max: usize,
-        broken: &mut Broken,
+        broken: &mut Violations,
     ) -> Option<String> {
         let read = self.text(name, max, broken);
         let address = self.require(name, read, broken)?;
@@ -298,7 +298,12 @@ impl<'a> Fields<'a> {
 
     /// Unwraps a field that must be there. A field that was there and broke a rule is not said to
     /// be missing as well: `broken` has it already.
-    pub(crate) fn require<T>(&self, name: &str, read: Option<T>, broken: &mut Broken) -> Option<T> {
+    pub(crate) fn require<T>(
+        &self,
+        name: &str,
+        read: Option<T>,
+        broken: &mut Violations,
+    ) -> Option<T> {
         if read.is_some() {
             return read;
         }
@@ -310,7 +315,7 @@ impl<'a> Fields<'a> {
     }
 
     /// Ends the reading: what nobody took is unknown.
-    pub(crate) fn end(self, broken: &mut Broken) {
+    pub(crate) fn end(self, broken: &mut Violations) {
         for (name, _) in &self.members {
             broken.add(format!("{}{name}", self.path), "is not a field of this request");
         }

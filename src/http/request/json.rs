@@ -38,7 +38,7 @@ pub(crate) type Members<'a> = Vec<(Cow<'a, str>, Json<'a>)>;
 
 /// The bytes are not one JSON value as this API takes them.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct NotJson {
+pub(crate) struct JsonError {
     /// Which rule is broken, as a sentence.
     pub rule: Cow<'static, str>,
     /// The byte at which it is.
@@ -46,28 +46,28 @@ pub(crate) struct NotJson {
 }
 
 /// Reads one JSON value with nothing but white space around it.
-pub(crate) fn parse(body: &[u8]) -> Result<Json<'_>, NotJson> {
+pub(crate) fn parse(body: &[u8]) -> Result<Json<'_>, JsonError> {
     let text = std::str::from_utf8(body)
-        .map_err(|e| NotJson { rule: "the body is UTF-8".into(), at: e.valid_up_to() })?;
-    let mut reader = Reader { text, bytes: body, at: 0 };
-    reader.skip_space();
-    let value = reader.value(0)?;
-    reader.skip_space();
-    if reader.at < body.len() {
-        return reader.fail("the body is one JSON value and nothing behind it");
+        .map_err(|e| JsonError { rule: "the body is UTF-8".into(), at: e.valid_up_to() })?;
+    let mut parser = JsonParser { text, bytes: body, at: 0 };
+    parser.skip_space();
+    let value = parser.value(0)?;
+    parser.skip_space();
+    if parser.at < body.len() {
+        return parser.fail("the body is one JSON value and nothing behind it");
     }
     Ok(value)
 }
 
-struct Reader<'a> {
+struct JsonParser<'a> {
     text: &'a str,
     bytes: &'a [u8],
     at: usize,
 }
 
-impl<'a> Reader<'a> {
-    fn fail<T>(&self, rule: impl Into<Cow<'static, str>>) -> Result<T, NotJson> {
-        Err(NotJson { rule: rule.into(), at: self.at })
+impl<'a> JsonParser<'a> {
+    fn fail<T>(&self, rule: impl Into<Cow<'static, str>>) -> Result<T, JsonError> {
+        Err(JsonError { rule: rule.into(), at: self.at })
     }
 
     fn peek(&self) -> Option<u8> {
@@ -80,28 +80,28 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn value(&mut self, depth: usize) -> Result<Json<'a>, NotJson> {
+    fn value(&mut self, depth: usize) -> Result<Json<'a>, JsonError> {
         match self.peek() {
             Some(b'{') => self.object(depth),
             Some(b'[') => self.list(depth),
             Some(b'"') => Ok(Json::Text(self.string()?)),
             Some(b'-' | b'0'..=b'9') => self.number(),
-            Some(b't') => self.word("true", Json::Bool(true)),
-            Some(b'f') => self.word("false", Json::Bool(false)),
-            Some(b'n') => self.word("null", Json::Null),
+            Some(b't') => self.literal("true", Json::Bool(true)),
+            Some(b'f') => self.literal("false", Json::Bool(false)),
+            Some(b'n') => self.literal("null", Json::Null),
             Some(_) | None => self.fail("a JSON value is expected"),
         }
     }
 
-    fn word(&mut self, word: &str, value: Json<'a>) -> Result<Json<'a>, NotJson> {
-        if !self.bytes[self.at..].starts_with(word.as_bytes()) {
+    fn literal(&mut self, literal: &str, value: Json<'a>) -> Result<Json<'a>, JsonError> {
+        if !self.bytes[self.at..].starts_with(literal.as_bytes()) {
             return self.fail("a JSON value is expected");
         }
-        self.at += word.len();
+        self.at += literal.len();
         Ok(value)
     }
 
-    fn deeper(&mut self, depth: usize) -> Result<usize, NotJson> {
+    fn descend(&mut self, depth: usize) -> Result<usize, JsonError> {
         if depth >= DEPTH_MAX {
             return self.fail(format!("objects and lists nest at most {DEPTH_MAX} deep"));
         }
@@ -110,8 +110,8 @@ impl<'a> Reader<'a> {
         Ok(depth + 1)
     }
 
-    fn object(&mut self, depth: usize) -> Result<Json<'a>, NotJson> {
-        let depth = self.deeper(depth)?;
+    fn object(&mut self, depth: usize) -> Result<Json<'a>, JsonError> {
+        let depth = self.descend(depth)?;
         let mut members: Members<'a> = Vec::new();
         if self.peek() == Some(b'}') {
             self.at += 1;
@@ -157,8 +157,8 @@ impl<'a> Reader<'a> {
         Ok(Json::Object(members))
     }
 
-    fn list(&mut self, depth: usize) -> Result<Json<'a>, NotJson> {
-        let depth = self.deeper(depth)?;
+    fn list(&mut self, depth: usize) -> Result<Json<'a>, JsonError> {
+        let depth = self.descend(depth)?;
         let mut values = Vec::new();
         if self.peek() == Some(b']') {
             self.at += 1;
@@ -179,7 +179,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn number(&mut self) -> Result<Json<'a>, NotJson> {
+    fn number(&mut self) -> Result<Json<'a>, JsonError> {
         let from = self.at;
         if self.peek() == Some(b'-') {
             self.at += 1;
@@ -216,7 +216,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads a string; the cursor stands on its opening quote.
-    fn string(&mut self) -> Result<Cow<'a, str>, NotJson> {
+    fn string(&mut self) -> Result<Cow<'a, str>, JsonError> {
         self.at += 1;
         let from = self.at;
         loop {
@@ -235,7 +235,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads on in a string that has escapes; the cursor stands on the first backslash.
-    fn escaped(&mut self, from: usize) -> Result<Cow<'a, str>, NotJson> {
+    fn escaped(&mut self, from: usize) -> Result<Cow<'a, str>, JsonError> {
         let mut text = self.text[from..self.at].to_owned();
         loop {
             let plain = self.at;
@@ -258,7 +258,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn escape(&mut self) -> Result<char, NotJson> {
+    fn escape(&mut self) -> Result<char, JsonError> {
         let letter = self.peek();
         self.at += 1;
         Ok(match letter {
@@ -295,7 +295,7 @@ impl<'a> Reader<'a> {
         })
     }
 
-    fn four_hex(&mut self) -> Result<u32, NotJson> {
+    fn four_hex(&mut self) -> Result<u32, JsonError> {
         let mut value = 0;
         for _ in 0..4 {
             let Some(digit) = self.peek().and_then(|b| char::from(b).to_digit(16)) else {

@@ -16,10 +16,10 @@ use axum::body::Bytes;
 use axum::http::header::{self, HeaderName};
 use axum::http::request::Parts;
 
-use self::fields::{Broken, Fields};
+use self::fields::{Fields, Violations};
 use self::json::Json;
 use self::names::NameRule;
-use super::problem::{Failure, not_found, validation};
+use super::problem::{HttpError, not_found, validation};
 use crate::api::{self, ProblemKind};
 use crate::ledger::{HoldId, ItemName};
 use crate::runtime::Instant;
@@ -31,36 +31,36 @@ const DEADLINE: HeaderName = HeaderName::from_static(api::HEADER_DEADLINE);
 const PREFER: HeaderName = HeaderName::from_static("prefer");
 
 /// A request.
-pub(crate) struct Call {
+pub(crate) struct HttpCall {
     pub parts: Parts,
     pub body: Bytes,
     pub arrived: Instant,
 }
 
-impl Call {
+impl HttpCall {
     /// Returns the path's segment at `at` (counted from 0), decoded.
-    fn segment(&self, at: usize) -> Result<Cow<'_, [u8]>, Failure> {
+    fn segment(&self, at: usize) -> Result<Cow<'_, [u8]>, HttpError> {
         let path = self.parts.uri.path();
         let raw = path.split('/').nth(at + 1).unwrap_or_default();
         percent_decode(raw).ok_or_else(|| {
-            Failure::malformed(format!("`{raw}` in the path is not percent-encoded text."))
+            HttpError::malformed(format!("`{raw}` in the path is not percent-encoded text."))
         })
     }
 
     /// Returns an id of the caller in the path.
-    pub(crate) fn id_in_path(&self, at: usize, what: &str) -> Result<String, Failure> {
+    pub(crate) fn id_in_path(&self, at: usize, what: &str) -> Result<String, HttpError> {
         let id = self.segment(at)?;
         id_of(NameRule::of(what), &id, || format!("The {what} in the path")).map(Cow::into_owned)
     }
 
     /// Returns the item that the path names (`/v1/items/{item}…`).
-    pub(crate) fn item(&self) -> Result<ItemName, Failure> {
+    pub(crate) fn item(&self) -> Result<ItemName, HttpError> {
         Ok(ItemName { tenant: self.tenant()?.to_owned(), item: self.id_in_path(2, "item")? })
     }
 
     /// Returns the hold that the path names (`/v1/holds/{id}…`): a text that is no hold id names no
     /// hold.
-    pub(crate) fn hold(&self) -> Result<HoldId, Failure> {
+    pub(crate) fn hold(&self) -> Result<HoldId, HttpError> {
         let raw = self.segment(2)?;
         std::str::from_utf8(&raw)
             .ok()
@@ -75,18 +75,18 @@ impl Call {
     }
 
     /// Returns the only value of a header, without white space around it.
-    fn header(&self, name: &HeaderName) -> Result<Option<&[u8]>, Failure> {
+    fn header(&self, name: &HeaderName) -> Result<Option<&[u8]>, HttpError> {
         let mut values = self.values(name).map(trim);
         let Some(first) = values.next() else { return Ok(None) };
         if values.any(|other| other != first) {
-            let words = format!("`{name}` is given twice with different values. Send it once.");
-            return Err(Failure::malformed(words));
+            let detail = format!("`{name}` is given twice with different values. Send it once.");
+            return Err(HttpError::malformed(detail));
         }
         Ok(Some(first))
     }
 
     /// Returns the tenant.
-    pub(crate) fn tenant(&self) -> Result<&str, Failure> {
+    pub(crate) fn tenant(&self) -> Result<&str, HttpError> {
         match self.header(&TENANT)? {
             Some(tenant) => {
                 id_of(NameRule::Plain, tenant, || "The header Holdfast-Tenant".to_owned())?;
@@ -97,10 +97,10 @@ impl Call {
     }
 
     /// Returns the idempotency key.
-    pub(crate) fn key(&self) -> Result<Cow<'_, str>, Failure> {
+    pub(crate) fn key(&self) -> Result<Cow<'_, str>, HttpError> {
         match self.header(&KEY)? {
             Some(key) => id_of(NameRule::Key, key, || "The header Idempotency-Key".to_owned()),
-            None => Err(Failure::new(
+            None => Err(HttpError::new(
                 ProblemKind::KeyMissing,
                 "This call needs the header Idempotency-Key: a fresh one for each decision, the \
                  same one on every retry of it.",
@@ -109,7 +109,7 @@ impl Call {
     }
 
     /// Returns the moment by which the caller wants an answer.
-    pub(crate) fn deadline(&self) -> Result<Instant, Failure> {
+    pub(crate) fn deadline(&self) -> Result<Instant, HttpError> {
         let ms = match self.header(&DEADLINE)? {
             None => api::DEADLINE_MS_DEFAULT,
             Some(value) => digits(value)
@@ -135,14 +135,14 @@ impl Call {
 
     /// Returns the same call as one that is answered here, whoever leads: one that asks the leaders
     /// of several shards in turn would be redirected in circles.
-    pub(crate) fn staying(&self) -> Call {
+    pub(crate) fn without_redirect(&self) -> HttpCall {
         let mut parts = self.parts.clone();
         parts.headers.remove(&PREFER);
-        Call { parts, body: self.body.clone(), arrived: self.arrived }
+        HttpCall { parts, body: self.body.clone(), arrived: self.arrived }
     }
 
     /// Whether the caller has what carries this entity tag.
-    pub(crate) fn has_already(&self, etag: &[u8]) -> bool {
+    pub(crate) fn matches_if_none_match(&self, etag: &[u8]) -> bool {
         self.values(&header::IF_NONE_MATCH).any(|value| {
             value
                 .split(|b| *b == b',')
@@ -152,20 +152,21 @@ impl Call {
     }
 
     /// Reads the query: each parameter of `known` at most once, and no other. `+` is a space.
-    pub(crate) fn query(&self, known: &[&'static str]) -> Result<Parameters, Failure> {
+    pub(crate) fn query(&self, known: &[&'static str]) -> Result<Parameters, HttpError> {
         match self.parts.uri.query() {
             None => Ok(Parameters(Vec::new())),
-            Some(query) => Call::parameters(&query.replace('+', " "), known),
+            Some(query) => HttpCall::parameters(&query.replace('+', " "), known),
         }
     }
 
     /// Reads a query with each raw `+` as a plus; `None` if it has none. Callers who do not encode
     /// `ann+shop@example.com` rely on this reading, so it counts whenever it finds something.
     pub(crate) fn literal_query(&self, known: &[&'static str]) -> Option<Parameters> {
-        Call::parameters(self.parts.uri.query().filter(|query| query.contains('+'))?, known).ok()
+        HttpCall::parameters(self.parts.uri.query().filter(|query| query.contains('+'))?, known)
+            .ok()
     }
 
-    fn parameters(query: &str, known: &[&'static str]) -> Result<Parameters, Failure> {
+    fn parameters(query: &str, known: &[&'static str]) -> Result<Parameters, HttpError> {
         let mut read: Vec<(&'static str, String)> = Vec::new();
         for pair in query.split('&') {
             if pair.is_empty() {
@@ -175,7 +176,7 @@ impl Call {
             let text = |raw| {
                 percent_decode(raw).and_then(|b| String::from_utf8(b.into_owned()).ok()).ok_or_else(
                     || {
-                        Failure::malformed(format!(
+                        HttpError::malformed(format!(
                             "`{pair}` in the query is not percent-encoded UTF-8."
                         ))
                     },
@@ -183,14 +184,14 @@ impl Call {
             };
             let (name, value) = (text(name)?, text(value)?);
             let Some(name) = known.iter().find(|k| **k == name) else {
-                let words = match known {
+                let detail = match known {
                     [] => "This call takes no query parameters.".to_owned(),
                     known => format!("The query parameters are {}, no others.", known.join(", ")),
                 };
-                return Err(Failure::malformed(words));
+                return Err(HttpError::malformed(detail));
             };
             if read.iter().any(|(given, _)| given == name) {
-                return Err(Failure::malformed(format!("The query gives `{name}` twice.")));
+                return Err(HttpError::malformed(format!("The query gives `{name}` twice.")));
             }
             read.push((*name, value));
         }
@@ -198,40 +199,40 @@ impl Call {
     }
 
     /// Reads the body as an object; `optional` says that it may be empty, which means `{}`.
-    pub(crate) fn fields(&self, optional: bool) -> Result<Fields<'_>, Failure> {
+    pub(crate) fn fields(&self, optional: bool) -> Result<Fields<'_>, HttpError> {
         if self.body.is_empty() {
             if optional {
                 return Ok(Fields::none());
             }
-            return Err(Failure::malformed("This call needs a JSON object as its body."));
+            return Err(HttpError::malformed("This call needs a JSON object as its body."));
         }
-        let mut broken = Broken::default();
+        let mut broken = Violations::default();
         let fields = Fields::of(self.json()?, String::new(), &mut broken);
         fields.ok_or_else(|| validation(broken.0).into())
     }
 
     /// Tells whether the body is said to be JSON.
-    pub(crate) fn says_json(&self) -> Result<bool, Failure> {
+    pub(crate) fn is_json(&self) -> Result<bool, HttpError> {
         let kind = self.header(&header::CONTENT_TYPE)?.unwrap_or_default();
         let kind = trim(kind.split(|b| *b == b';').next().unwrap_or_default());
         Ok(kind.eq_ignore_ascii_case(b"application/json"))
     }
 
     /// Reads the body as JSON.
-    fn json(&self) -> Result<Json<'_>, Failure> {
-        if !self.says_json()? {
-            return Err(Failure::malformed(
+    fn json(&self) -> Result<Json<'_>, HttpError> {
+        if !self.is_json()? {
+            return Err(HttpError::malformed(
                 "The body must be JSON: send it with `Content-Type: application/json`.",
             ));
         }
         if let [0xef, 0xbb, 0xbf, ..] | [0xff, 0xfe, ..] | [0xfe, 0xff, ..] = self.body[..] {
-            return Err(Failure::malformed(
+            return Err(HttpError::malformed(
                 "The body begins with a byte order mark (BOM), which JSON must not have. Send it \
                  as UTF-8 without the mark.",
             ));
         }
         json::parse(&self.body).map_err(|e| {
-            Failure::malformed(format!(
+            HttpError::malformed(format!(
                 "The body is not JSON as this API takes it: {} (at byte {}).",
                 e.rule, e.at
             ))
@@ -248,12 +249,12 @@ impl Parameters {
     }
 
     /// Refuses the value of a parameter.
-    pub(crate) fn wrong(&self, name: &str, must_be: &str) -> Failure {
+    pub(crate) fn wrong(&self, name: &str, must_be: &str) -> HttpError {
         explain::wrong(name, must_be, self.text(name).unwrap_or_default().as_bytes())
     }
 
     /// Returns an id.
-    pub(crate) fn id(&self, name: &str) -> Result<Option<String>, Failure> {
+    pub(crate) fn id(&self, name: &str) -> Result<Option<String>, HttpError> {
         self.text(name)
             .map(|value| {
                 id_of(NameRule::of(name), value.as_bytes(), || {
@@ -265,19 +266,19 @@ impl Parameters {
     }
 
     /// Returns an id that must be there.
-    pub(crate) fn required_id(&self, name: &str) -> Result<String, Failure> {
+    pub(crate) fn required_id(&self, name: &str) -> Result<String, HttpError> {
         self.id(name)?.ok_or_else(|| {
-            Failure::malformed(format!("This call needs the query parameter `{name}`."))
+            HttpError::malformed(format!("This call needs the query parameter `{name}`."))
         })
     }
 
     /// Returns how many entries the caller wants on a page.
-    pub(crate) fn limit(&self) -> Result<u32, Failure> {
+    pub(crate) fn limit(&self) -> Result<u32, HttpError> {
         self.limit_to(api::LIST_LIMIT_MAX, api::LIST_LIMIT_DEFAULT)
     }
 
     /// Returns how many entries a page of at most `max` may have.
-    pub(crate) fn limit_to(&self, max: u32, default: u32) -> Result<u32, Failure> {
+    pub(crate) fn limit_to(&self, max: u32, default: u32) -> Result<u32, HttpError> {
         match self.text("limit") {
             None => Ok(default),
             Some(text) => digits(text.as_bytes())
@@ -288,7 +289,7 @@ impl Parameters {
     }
 
     /// Returns how fresh the answer must be.
-    pub(crate) fn consistency(&self, default: Consistency) -> Result<Consistency, Failure> {
+    pub(crate) fn consistency(&self, default: Consistency) -> Result<Consistency, HttpError> {
         match self.text("consistency") {
             None => Ok(default),
             Some("local") => Ok(Consistency::Local),
@@ -303,10 +304,10 @@ fn id_of(
     rule: NameRule,
     id: &[u8],
     what: impl FnOnce() -> String,
-) -> Result<Cow<'_, str>, Failure> {
+) -> Result<Cow<'_, str>, HttpError> {
     let text = std::str::from_utf8(id).map_err(|_| "must be UTF-8");
     text.and_then(|text| rule.read(text.into())).map_err(|rule| {
-        Failure::malformed(format!("{} {rule}; got {}.", what(), explain::quoted(id)))
+        HttpError::malformed(format!("{} {rule}; got {}.", what(), explain::quoted(id)))
     })
 }
 

@@ -10,8 +10,8 @@ use unicode_normalization::UnicodeNormalization;
 
 use crate::api::{self, ProblemKind};
 use crate::http::front::Front;
-use crate::http::problem::advice::not_taken;
-use crate::http::problem::{Failure, said};
+use crate::http::problem::advice::unknown_as_late;
+use crate::http::problem::{HttpError, map_reply};
 use crate::ledger::{Query, SchemaVersion, unquoted};
 use crate::printable::is_printable;
 use crate::runtime::Instant;
@@ -80,7 +80,7 @@ impl Front {
         if self.wide_names.load(Ordering::Relaxed) {
             return true;
         }
-        let has = self.desk.schema() >= SchemaVersion::WIDE_NAMES;
+        let has = self.node.schema() >= SchemaVersion::WIDE_NAMES;
         self.wide_names.fetch_or(has, Ordering::Relaxed);
         has
     }
@@ -93,28 +93,28 @@ impl Front {
     }
 
     /// Refuses wide names while older builds may take part: their replicas would diverge.
-    pub(crate) async fn admit(&self, names: &[&str], deadline: Instant) -> Result<(), Failure> {
+    pub(crate) async fn admit(&self, names: &[&str], deadline: Instant) -> Result<(), HttpError> {
         if self.stores(names) {
             return Ok(());
         }
         // After an upgrade or a restart this node's replica may lag, and the refusal is final.
         let roster = Question::query(Query::Roster, None);
         let reply = self.forward(roster, Consistency::Leader, deadline).await;
-        let (_, stamp) = said(not_taken(reply))?;
-        let lags = self.lags(&stamp, deadline).await;
+        let (_, origin) = map_reply(unknown_as_late(reply))?;
+        let still_lags = self.still_lags(&origin, deadline).await;
         if self.has_wide_names() {
             return Ok(());
         }
-        if lags {
-            let words = "This node is catching up; nothing was taken. Ask another node.";
-            return Err(Failure::new(ProblemKind::NotServing, words));
+        if still_lags {
+            let detail = "This node is catching up; nothing was taken. Ask another node.";
+            return Err(HttpError::new(ProblemKind::NotServing, detail));
         }
-        let words = self.desk.schema().lacks(
+        let detail = self.node.schema().lacks(
             "a name or key with `/` or with characters beyond ASCII",
             SchemaVersion::WIDE_NAMES,
             "an older node would refuse it",
         );
-        let mut failure = Failure::new(ProblemKind::ClusterRefused, words);
+        let mut failure = HttpError::new(ProblemKind::ClusterRefused, detail);
         failure.problem.reason = Some("schema-version".to_owned());
         Err(failure)
     }

@@ -7,25 +7,25 @@
 use std::cell::RefCell;
 
 /// Writes things, and the last one only once.
-pub(crate) struct Last<T, W> {
+pub(crate) struct Memo<T, W> {
     write: fn(&T) -> W,
     last: RefCell<Option<(T, W)>>,
 }
 
-impl<T: Clone + PartialEq, W: Clone> Last<T, W> {
+impl<T: Clone + PartialEq, W: Clone> Memo<T, W> {
     /// Writes like this.
-    pub(crate) const fn new(write: fn(&T) -> W) -> Last<T, W> {
-        Last { write, last: RefCell::new(None) }
+    pub(crate) const fn new(write: fn(&T) -> W) -> Memo<T, W> {
+        Memo { write, last: RefCell::new(None) }
     }
 
     /// Returns how it is written.
-    pub(crate) fn of(&self, told: &T) -> W {
+    pub(crate) fn of(&self, value: &T) -> W {
         let mut last = self.last.borrow_mut();
         match &*last {
-            Some((known, written)) if known == told => written.clone(),
+            Some((known, written)) if known == value => written.clone(),
             Some(_) | None => {
-                let written = (self.write)(told);
-                *last = Some((told.clone(), written.clone()));
+                let written = (self.write)(value);
+                *last = Some((value.clone(), written.clone()));
                 written
             }
         }
@@ -42,7 +42,7 @@ mod tests {
 
     #[test]
     fn what_is_told_again_is_not_written_again_and_anything_else_is() {
-        let last = Last::new(|number: &u32| {
+        let last = Memo::new(|number: &u32| {
             WRITTEN.fetch_add(1, Ordering::Relaxed);
             number.to_string()
         });

@@ -11,7 +11,7 @@ use axum::http::header::{self, HeaderValue};
 use axum::response::Response;
 use serde::Serialize;
 
-use super::problem::{REPLAYED, Stamp};
+use super::problem::{Origin, REPLAYED};
 use crate::api::{self, Timestamp};
 use crate::collect::CollectTree;
 use crate::ledger::{HoldState, HoldView, ItemView, Mode, UnixMs};
@@ -19,7 +19,7 @@ use crate::ledger::{HoldState, HoldView, ItemView, Mode, UnixMs};
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
 
 /// Cuts a list to one page, and tells whether more was there.
-pub(crate) fn cut_page<T>(list: &mut Vec<T>, limit: u32) -> bool {
+pub(crate) fn truncate_page<T>(list: &mut Vec<T>, limit: u32) -> bool {
     let limit = usize::try_from(limit).unwrap_or(usize::MAX);
     let more = list.len() > limit;
     list.truncate(limit);
@@ -27,17 +27,17 @@ pub(crate) fn cut_page<T>(list: &mut Vec<T>, limit: u32) -> bool {
 }
 
 /// Writes a JSON answer that came from a shard.
-pub(crate) fn json<T: Serialize>(status: StatusCode, value: &T, stamp: &Stamp) -> Response {
+pub(crate) fn json<T: Serialize>(status: StatusCode, value: &T, origin: &Origin) -> Response {
     let body = serde_json::to_vec(value).expect("our own types serialise");
-    json_bytes(status, body, stamp)
+    json_bytes(status, body, origin)
 }
 
 /// Writes JSON that is written already.
-pub(crate) fn json_bytes(status: StatusCode, body: Vec<u8>, stamp: &Stamp) -> Response {
+pub(crate) fn json_bytes(status: StatusCode, body: Vec<u8>, origin: &Origin) -> Response {
     let mut response = Response::new(Body::from(body));
     *response.status_mut() = status;
     response.headers_mut().insert(header::CONTENT_TYPE, JSON);
-    stamp.put(&mut response);
+    origin.put(&mut response);
     response
 }
 

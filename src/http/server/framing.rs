@@ -13,7 +13,7 @@ const SIZE_DIGITS_MAX: usize = 16;
 /// The position of a connection within its current request.
 #[derive(Debug, Default)]
 pub(crate) struct Framing {
-    state: State,
+    state: FramingState,
     /// The start of a line whose end has not arrived.
     partial: Vec<u8>,
     /// How many complete, unambiguous heads have arrived.
@@ -21,7 +21,7 @@ pub(crate) struct Framing {
 }
 
 #[derive(Debug, Clone, Copy, Default)]
-enum State {
+enum FramingState {
     #[default]
     RequestLine,
     Fields {
@@ -41,13 +41,13 @@ enum State {
 impl Framing {
     /// Scans the next bytes of the connection.
     pub(crate) fn read(&mut self, mut bytes: &[u8]) {
-        while !bytes.is_empty() && !matches!(self.state, State::Ambiguous) {
-            let used = if let State::Data { left, chunked } = self.state {
+        while !bytes.is_empty() && !matches!(self.state, FramingState::Ambiguous) {
+            let used = if let FramingState::Data { left, chunked } = self.state {
                 let used = bytes.len().min(usize::try_from(left).unwrap_or(usize::MAX));
                 self.state = match left - used as u64 {
-                    0 if chunked => State::ChunkSize,
-                    0 => State::RequestLine,
-                    left => State::Data { left, chunked },
+                    0 if chunked => FramingState::ChunkSize,
+                    0 => FramingState::RequestLine,
+                    left => FramingState::Data { left, chunked },
                 };
                 used
             } else {
@@ -66,7 +66,7 @@ impl Framing {
     fn read_line(&mut self, bytes: &[u8]) -> usize {
         let Some(end) = memchr::memchr(b'\n', bytes) else {
             if self.partial.len() + bytes.len() > LINE_BYTES_MAX {
-                self.state = State::Ambiguous;
+                self.state = FramingState::Ambiguous;
             } else {
                 self.partial.extend_from_slice(bytes);
             }
@@ -79,35 +79,35 @@ impl Framing {
             line.extend_from_slice(&bytes[..end]);
             self.after(&line)
         };
-        self.state = next.unwrap_or(State::Ambiguous);
+        self.state = next.unwrap_or(FramingState::Ambiguous);
         end + 1
     }
 
     /// Returns the state after a line; `None` if the message boundaries are uncertain.
-    fn after(&mut self, line: &[u8]) -> Option<State> {
+    fn after(&mut self, line: &[u8]) -> Option<FramingState> {
         // hyper accepts a bare line feed in heads only.
         let strict = line.strip_suffix(b"\r");
         let line = strict.unwrap_or(line);
         Some(match self.state {
-            State::RequestLine if line.is_empty() => State::RequestLine,
-            State::RequestLine => State::Fields { length: None, chunked: false },
-            State::Fields { length, chunked } if line.is_empty() => {
+            FramingState::RequestLine if line.is_empty() => FramingState::RequestLine,
+            FramingState::RequestLine => FramingState::Fields { length: None, chunked: false },
+            FramingState::Fields { length, chunked } if line.is_empty() => {
                 let body = match (length, chunked) {
                     (Some(_), true) => return None,
-                    (None, true) => State::ChunkSize,
-                    (length, false) => State::Data { left: length.unwrap_or(0), chunked },
+                    (None, true) => FramingState::ChunkSize,
+                    (length, false) => FramingState::Data { left: length.unwrap_or(0), chunked },
                 };
                 self.heads += 1;
                 body
             }
-            State::Fields { length, chunked } => match value_of(line, b"content-length:") {
-                Some(value) => State::Fields { length: Some(number(value, 10)?), chunked },
+            FramingState::Fields { length, chunked } => match value_of(line, b"content-length:") {
+                Some(value) => FramingState::Fields { length: Some(number(value, 10)?), chunked },
                 None => {
                     let chunked = chunked || value_of(line, b"transfer-encoding:").is_some();
-                    State::Fields { length, chunked }
+                    FramingState::Fields { length, chunked }
                 }
             },
-            State::ChunkSize
+            FramingState::ChunkSize
                 if line
                     .get(..=SIZE_DIGITS_MAX)
                     .is_some_and(|start| start.iter().all(u8::is_ascii_hexdigit)) =>
@@ -115,13 +115,15 @@ impl Framing {
                 self.heads -= 1;
                 return None;
             }
-            State::ChunkSize => match number(strict?.split(|byte| *byte == b';').next()?, 16)? {
-                0 => State::Trailers,
-                size => State::Data { left: size.checked_add(2)?, chunked: true },
-            },
-            State::Trailers if strict?.is_empty() => State::RequestLine,
-            State::Trailers => State::Trailers,
-            State::Data { .. } | State::Ambiguous => return None,
+            FramingState::ChunkSize => {
+                match number(strict?.split(|byte| *byte == b';').next()?, 16)? {
+                    0 => FramingState::Trailers,
+                    size => FramingState::Data { left: size.checked_add(2)?, chunked: true },
+                }
+            }
+            FramingState::Trailers if strict?.is_empty() => FramingState::RequestLine,
+            FramingState::Trailers => FramingState::Trailers,
+            FramingState::Data { .. } | FramingState::Ambiguous => return None,
         })
     }
 }

@@ -36,10 +36,10 @@ use tokio::sync::watch;
 use tower::Service;
 
 use self::framing::Framing;
-use self::socket::Watched;
+use self::socket::MonitoredSocket;
 use super::Limits;
-use super::metrics::counters::Place;
-use super::problem::Failure;
+use super::metrics::counters::ConnectionPermit;
+use super::problem::HttpError;
 use crate::api::{Problem, ProblemKind};
 use crate::runtime::{self, Instant};
 
@@ -48,13 +48,13 @@ pub use crate::http::metrics::counters::Connections;
 /// Connections that are told 503 at the same time; more are closed without a word.
 pub(crate) const TURNED_AWAY_MAX: usize = 64;
 /// How long a connection that is turned away may take to read why.
-const TURN_AWAY_TIMEOUT: Duration = Duration::from_secs(1);
+const REJECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Pause after an error of `accept` that is the machine's (no file descriptors left).
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// What the connections are told to do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Phase {
+enum ServerPhase {
     Serving,
     /// Answer what is in flight, then close.
     Draining,
@@ -79,8 +79,8 @@ pub async fn serve(
     listener.set_nonblocking(true)?;
     let listener = tokio::net::TcpListener::from_std(listener)?;
     let limits = Arc::new(limits);
-    let turned_away = connections.turned_away();
-    let (phase, _) = watch::channel(Phase::Serving);
+    let rejecting = connections.rejecting();
+    let (phase, _) = watch::channel(ServerPhase::Serving);
     let mut shutdown = pin!(shutdown);
     loop {
         let accepted = tokio::select! {
@@ -90,43 +90,43 @@ pub async fn serve(
         };
         let stream = match accepted {
             Ok((stream, _)) => stream,
-            Err(error) if of_one_connection(&error) => continue,
+            Err(error) if is_connection_error(&error) => continue,
             Err(error) => {
                 tracing::warn!(%error, "cannot accept connections");
                 runtime::sleep(ACCEPT_PAUSE).await;
                 continue;
             }
         };
-        match connections.enter(limits.connections_max) {
-            Some(place) => {
+        match connections.try_acquire(limits.connections_max) {
+            Some(permit) => {
                 let (router, limits) = (router.clone(), limits.clone());
-                let told = phase.subscribe();
-                drop(runtime::spawn(connection(stream, router, limits, place, told)));
+                let phase_rx = phase.subscribe();
+                drop(runtime::spawn(serve_connection(stream, router, limits, permit, phase_rx)));
             }
-            None if turned_away.fetch_add(1, Ordering::Relaxed) < TURNED_AWAY_MAX => {
-                let turned_away = turned_away.clone();
+            None if rejecting.fetch_add(1, Ordering::Relaxed) < TURNED_AWAY_MAX => {
+                let rejecting = rejecting.clone();
                 drop(runtime::spawn(async move {
-                    let _ = runtime::timeout(TURN_AWAY_TIMEOUT, turn_away(stream)).await;
-                    turned_away.fetch_sub(1, Ordering::Relaxed);
+                    let _ = runtime::timeout(REJECT_TIMEOUT, reject(stream)).await;
+                    rejecting.fetch_sub(1, Ordering::Relaxed);
                 }));
             }
             None => {
-                turned_away.fetch_sub(1, Ordering::Relaxed);
+                rejecting.fetch_sub(1, Ordering::Relaxed);
             }
         }
     }
     drop(listener);
-    phase.send_replace(Phase::Draining);
+    phase.send_replace(ServerPhase::Draining);
     if runtime::timeout(limits.drain_max, phase.closed()).await.is_err() {
         tracing::warn!("closing connections whose requests did not end in time");
-        phase.send_replace(Phase::Closing);
+        phase.send_replace(ServerPhase::Closing);
         phase.closed().await;
     }
     Ok(())
 }
 
 /// Whether an error of `accept` speaks of the connection that came, not of the machine.
-fn of_one_connection(error: &io::Error) -> bool {
+fn is_connection_error(error: &io::Error) -> bool {
     matches!(
         error.kind(),
         io::ErrorKind::ConnectionRefused
@@ -137,14 +137,15 @@ fn of_one_connection(error: &io::Error) -> bool {
 }
 
 /// Tells a client that there are too many, so that it can read it, and closes.
-async fn turn_away(mut stream: TcpStream) {
+async fn reject(mut stream: TcpStream) {
     let problem = Problem::new(
         ProblemKind::Overloaded,
         "This node has as many connections as it takes; nothing was taken. Use fewer connections, \
          or another node, and retry with the same key.",
     );
-    let _ =
-        stream.write_all(&last_words(&problem, "Service Unavailable", "retry-after: 1\r\n")).await;
+    let _ = stream
+        .write_all(&raw_response(&problem, "Service Unavailable", "retry-after: 1\r\n"))
+        .await;
     let _ = stream.shutdown().await;
     // Closing with unread bytes would reset the connection and lose the answer.
     let mut rest = [0u8; 1_024];
@@ -152,7 +153,7 @@ async fn turn_away(mut stream: TcpStream) {
 }
 
 /// A whole response that tells of a problem and closes the connection.
-pub(super) fn last_words(problem: &Problem, reason: &str, more: &str) -> Vec<u8> {
+pub(super) fn raw_response(problem: &Problem, reason: &str, more: &str) -> Vec<u8> {
     let body = serde_json::to_string(problem).unwrap_or_default();
     let (status, length) = (problem.status, body.len());
     let kind = "content-type: application/problem+json\r\n";
@@ -160,21 +161,21 @@ pub(super) fn last_words(problem: &Problem, reason: &str, more: &str) -> Vec<u8>
     format!("{head}content-length: {length}\r\n\r\n{body}").into_bytes()
 }
 
-async fn connection(
+async fn serve_connection(
     stream: TcpStream,
     router: Router,
     limits: Arc<Limits>,
-    place: Place,
-    mut told: watch::Receiver<Phase>,
+    permit: ConnectionPermit,
+    mut phase_rx: watch::Receiver<ServerPhase>,
 ) {
     let _ = stream.set_nodelay(true);
-    let pulse = Arc::new(Pulse::new());
-    let io = TokioIo::new(Watched::new(stream, pulse.clone(), limits.head_bytes_max));
+    let activity = Arc::new(Activity::new());
+    let io = TokioIo::new(MonitoredSocket::new(stream, activity.clone(), limits.head_bytes_max));
     let service = {
-        let stay = Arc::new(Stay { _place: place, told: told.clone() });
-        let pulse = pulse.clone();
+        let guard = Arc::new(ConnectionGuard { _permit: permit, phase_rx: phase_rx.clone() });
+        let activity = activity.clone();
         service_fn(move |request: hyper::Request<Incoming>| {
-            answer(router.clone(), pulse.clone(), stay.clone(), request)
+            handle_request(router.clone(), activity.clone(), guard.clone(), request)
         })
     };
     let mut builder = http1::Builder::new();
@@ -182,7 +183,7 @@ async fn connection(
     builder.half_close(true);
     builder.header_read_timeout(None).max_buf_size(limits.head_bytes_max.max(8_192));
     let mut serving = pin!(builder.serve_connection(io, service));
-    let mut check = runtime::now() + step(&limits);
+    let mut check = runtime::now() + check_interval(&limits);
     loop {
         tokio::select! {
             ended = serving.as_mut() => {
@@ -191,17 +192,17 @@ async fn connection(
                 }
                 return;
             }
-            changed = told.changed() => {
-                let phase = *told.borrow_and_update();
-                if changed.is_err() || phase == Phase::Closing {
+            changed = phase_rx.changed() => {
+                let phase = *phase_rx.borrow_and_update();
+                if changed.is_err() || phase == ServerPhase::Closing {
                     return;
                 }
                 serving.as_mut().graceful_shutdown();
-                if pulse.quiet() {
+                if activity.is_quiet() {
                     return;
                 }
             }
-            () = runtime::sleep_until(check) => match pulse.judge(&limits) {
+            () = runtime::sleep_until(check) => match activity.check_timeouts(&limits) {
                 Ok(wait) => check = runtime::now() + wait,
                 Err(why) => {
                     tracing::debug!(why, "closing a connection");
@@ -214,46 +215,46 @@ async fn connection(
 
 /// A connection's place among the others, kept as long as it, or the work that it asked for, is
 /// there: whoever sends and goes away again and again does not get more work done at a time.
-struct Stay {
-    _place: Place,
-    told: watch::Receiver<Phase>,
+struct ConnectionGuard {
+    _permit: ConnectionPermit,
+    phase_rx: watch::Receiver<ServerPhase>,
 }
 
-impl Stay {
+impl ConnectionGuard {
     /// Waits until the server closes what is left.
     async fn closing(&self) {
-        let mut told = self.told.clone();
-        let closes = told.wait_for(|phase| *phase == Phase::Closing).await.is_ok();
+        let mut phase_rx = self.phase_rx.clone();
+        let closes = phase_rx.wait_for(|phase| *phase == ServerPhase::Closing).await.is_ok();
         tracing::debug!(closes, "work of a connection was cut off");
     }
 }
 
-async fn answer(
+async fn handle_request(
     mut router: Router,
-    pulse: Arc<Pulse>,
-    stay: Arc<Stay>,
+    activity: Arc<Activity>,
+    guard: Arc<ConnectionGuard>,
     request: hyper::Request<Incoming>,
 ) -> io::Result<Response> {
     let chunked = request.headers().contains_key(header::TRANSFER_ENCODING);
-    if pulse.begin(chunked) {
-        let failure = Failure::malformed(
+    if activity.begin(chunked) {
+        let failure = HttpError::malformed(
             "The length is ambiguous: send Content-Length or Transfer-Encoding, not both.",
         );
-        pulse.end();
+        activity.end();
         return Ok(failure.closing().into_response(request.uri()));
     }
-    if let Some(words) = host_fault(&request) {
-        pulse.end();
-        return Ok(Failure::malformed(words).closing().into_response(request.uri()));
+    if let Some(message) = host_error(&request) {
+        activity.end();
+        return Ok(HttpError::malformed(message).closing().into_response(request.uri()));
     }
-    let answered = if changes(request.method()) {
+    let answered = if may_mutate(request.method()) {
         // A task of its own: the end of the connection must not end the change half-way. A body
         // that breaks off is an error to whoever reads it there, too.
         let work = runtime::spawn(async move {
             tokio::select! {
                 biased;
                 answered = router.call(request) => Some(answered),
-                () = stay.closing() => None,
+                () = guard.closing() => None,
             }
         });
         let ended = || io::Error::other("the work on a request ended without an answer");
@@ -261,19 +262,19 @@ async fn answer(
     } else {
         router.call(request).await
     };
-    pulse.end();
+    activity.end();
     Ok(answered.unwrap_or_else(|never| match never {}))
 }
 
 /// Says what is wrong with how a request names its host: one of HTTP/1.1 does so in exactly one
 /// `Host`, which holds a host and perhaps a port, and may be empty (RFC 9112 §3.2). A message that
 /// two servers would send to two hosts must not get further.
-fn host_fault(request: &hyper::Request<Incoming>) -> Option<&'static str> {
+fn host_error(request: &hyper::Request<Incoming>) -> Option<&'static str> {
     let mut named = request.headers().get_all(header::HOST).iter();
     match (named.next(), named.next()) {
         (None, _) if request.version() == Version::HTTP_11 => Some("The header Host is missing."),
         (Some(_), Some(_)) => Some("There is more than one Host: send one."),
-        (Some(host), None) if !host.as_bytes().iter().all(|byte| may_name_a_host(*byte)) => {
+        (Some(host), None) if !host.as_bytes().iter().all(|byte| is_host_byte(*byte)) => {
             Some("Host is not the name of a host, with or without a port.")
         }
         (None | Some(_), None) | (None, Some(_)) => None,
@@ -281,18 +282,18 @@ fn host_fault(request: &hyper::Request<Incoming>) -> Option<&'static str> {
 }
 
 /// Whether a byte may stand in `uri-host [":" port]` (RFC 3986 §3.2.2).
-fn may_name_a_host(byte: u8) -> bool {
+fn is_host_byte(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || b"-._~%!$&'()*+,;=:[]".contains(&byte)
 }
 
 /// Tells whether a request with this method may change something.
-fn changes(method: &Method) -> bool {
+fn may_mutate(method: &Method) -> bool {
     *method != Method::GET && *method != Method::HEAD && *method != Method::OPTIONS
 }
 
 /// What a connection last did.
-pub(super) struct Pulse {
-    born: Instant,
+pub(super) struct Activity {
+    opened_at: Instant,
     in_flight: AtomicU32,
     requests: AtomicU64,
     /// Ms since birth; 0 says that it is not so.
@@ -302,10 +303,10 @@ pub(super) struct Pulse {
     framing: parking_lot::Mutex<Framing>,
 }
 
-impl Pulse {
-    fn new() -> Pulse {
-        Pulse {
-            born: runtime::now(),
+impl Activity {
+    fn new() -> Activity {
+        Activity {
+            opened_at: runtime::now(),
             in_flight: AtomicU32::new(0),
             requests: AtomicU64::new(0),
             head_since: AtomicU64::new(0),
@@ -316,7 +317,7 @@ impl Pulse {
     }
 
     fn now(&self) -> u64 {
-        let ms = (runtime::now() - self.born).as_millis();
+        let ms = (runtime::now() - self.opened_at).as_millis();
         u64::try_from(ms).unwrap_or(u64::MAX).max(1)
     }
 
@@ -351,22 +352,22 @@ impl Pulse {
     }
 
     /// Whether nothing is being answered or waits to be read by the client.
-    fn quiet(&self) -> bool {
+    fn is_quiet(&self) -> bool {
         self.in_flight.load(Ordering::Relaxed) == 0
             && self.write_blocked_since.load(Ordering::Relaxed) == 0
     }
 
     /// How long until it must be judged again, or why the connection is to be closed.
-    fn judge(&self, limits: &Limits) -> Result<Duration, &'static str> {
+    fn check_timeouts(&self, limits: &Limits) -> Result<Duration, &'static str> {
         let now = self.now();
         let age = |since: u64| Duration::from_millis(now.saturating_sub(since));
         let blocked = self.write_blocked_since.load(Ordering::Relaxed);
         if blocked > 0 && age(blocked) >= limits.write_timeout {
             return Err("the client does not read its answer");
         }
-        let step = step(limits);
+        let check_interval = check_interval(limits);
         if self.in_flight.load(Ordering::Relaxed) > 0 {
-            return Ok(step);
+            return Ok(check_interval);
         }
         let head = self.head_since.load(Ordering::Relaxed);
         let (since, limit, why) = if head > 0 {
@@ -378,13 +379,13 @@ impl Pulse {
             (idle, limits.idle_timeout, "the connection is idle")
         };
         match limit.checked_sub(age(since)) {
-            Some(left) if !left.is_zero() => Ok(left.min(step)),
+            Some(left) if !left.is_zero() => Ok(left.min(check_interval)),
             Some(_) | None => Err(why),
         }
     }
 }
 
 /// How long a connection goes without being judged: what it may break soonest.
-fn step(limits: &Limits) -> Duration {
+fn check_interval(limits: &Limits) -> Duration {
     limits.header_timeout.min(limits.write_timeout).max(Duration::from_millis(1))
 }
