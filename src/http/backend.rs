@@ -1,20 +1,157 @@
-//! Reads from this node's own replicas. They send nothing to peers, so they work the same in a
-//! cluster of mixed builds.
+//! The handlers' access to the node: commands, queries, and reads of local replicas.
+//!
+//! Local reads send nothing to peers, so they also work in a cluster of mixed builds.
 
 use std::time::Duration;
 
 use super::front::Front;
-use super::problem::HttpError;
+use super::health;
+use super::holds::keys;
+use super::problem::{HttpError, Origin, map_answer, map_found, not_found};
 use super::request::HttpCall;
 use crate::api::ProblemKind;
-use crate::ledger::{CommitPoint, Ledger, Query, SchemaVersion, ShardId};
+use crate::ledger::{
+    Answer, Command, CommitPoint, Found, ItemName, ItemView, Ledger, Query, SchemaVersion, ShardId,
+};
 use crate::runtime::{self, Instant};
-use crate::shard::Consistency;
+use crate::shard::{Consistency, Hop, Question, Reply, Request};
 
 /// The interval at which a lagging replica is polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
+/// How long a call waits for this node's replica. After that, another node serves it sooner.
+const CATCH_UP_MAX: Duration = Duration::from_millis(500);
+
 impl Front {
+    /// Sends one question with the request's deadline and redirect preference.
+    pub(crate) async fn ask(
+        &self,
+        call: &HttpCall,
+        question: Question,
+        consistency: Consistency,
+    ) -> Result<Reply, HttpError> {
+        let (deadline, hop) = (call.deadline()?, call.hop());
+        Ok(self.node.ask(Request { question, deadline, consistency, hop }).await)
+    }
+
+    /// Asks one of several questions of a call. It is forwarded, never redirected.
+    pub(super) async fn forward(
+        &self,
+        question: Question,
+        consistency: Consistency,
+        deadline: Instant,
+    ) -> Reply {
+        self.node.ask(Request { question, deadline, consistency, hop: Hop::Forward }).await
+    }
+
+    /// Asks for a change; refuses one that the cluster does not write yet.
+    pub(crate) async fn change(
+        &self,
+        call: &HttpCall,
+        command: Command,
+    ) -> Result<(Answer, Origin), HttpError> {
+        let since = command.since();
+        // Nearly everything was there from the first version on.
+        if since > SchemaVersion::FIRST {
+            Box::pin(self.require_schema("this change", since, call.deadline()?)).await?;
+        }
+        self.decide(call, Question::from(command)).await
+    }
+
+    /// Asks for a change that is a question already.
+    pub(crate) async fn decide(
+        &self,
+        call: &HttpCall,
+        mut question: Question,
+    ) -> Result<(Answer, Origin), HttpError> {
+        if let Question::Command(command) = &mut question
+            && !keys::is_ready(self, command)
+        {
+            Box::pin(keys::prepare(self, command, call.deadline()?)).await?;
+        }
+        map_answer(self.ask(call, question, Consistency::Leader).await?)
+    }
+
+    /// Asks the shard that the query routes itself to.
+    pub(crate) async fn find(
+        &self,
+        call: &HttpCall,
+        query: Query,
+        consistency: Consistency,
+    ) -> Result<(Found, Origin), HttpError> {
+        map_found(self.ask(call, Question::query(query, None), consistency).await?)
+    }
+
+    /// Reads an item from its home shard. Fails with `not-found` if it does not exist.
+    pub(crate) async fn find_item(
+        &self,
+        call: &HttpCall,
+        name: &ItemName,
+        consistency: Consistency,
+    ) -> Result<(Box<ItemView>, Origin), HttpError> {
+        match self.find(call, Query::Item(name.clone()), consistency).await? {
+            (Found::Item(item), origin) => Ok((item, origin)),
+            (Found::NotFound, origin) => {
+                Err(HttpError::from(not_found("item")).with_origin(origin))
+            }
+            (other, _) => Err(HttpError::unexpected(&other)),
+        }
+    }
+
+    /// Asks several shards the same query; fails when one of them does. A list that spans shards
+    /// is never redirected.
+    pub(crate) async fn find_in(
+        &self,
+        call: &HttpCall,
+        shards: &[ShardId],
+        query: &Query,
+        consistency: Consistency,
+    ) -> Result<Vec<(Found, Origin)>, HttpError> {
+        let deadline = call.deadline()?;
+        let requests = shards.iter().map(|shard| {
+            let question = Question::query(query.clone(), Some(*shard));
+            Request { question, deadline, consistency, hop: Hop::Forward }
+        });
+        let replies = self.node.ask_many(requests.collect()).await;
+        if replies.len() != shards.len() {
+            return Err(HttpError::unexpected(&replies.len()));
+        }
+        replies.into_iter().map(map_found).collect()
+    }
+
+    /// As [`Front::find_in`], without the origins and without the shards that found nothing.
+    pub(crate) async fn find_all(
+        &self,
+        call: &HttpCall,
+        shards: &[ShardId],
+        query: &Query,
+        consistency: Consistency,
+    ) -> Result<Vec<Found>, HttpError> {
+        let results = self.find_in(call, shards, query, consistency).await?.into_iter();
+        Ok(results.map(|(found, _)| found).filter(|found| *found != Found::NotFound).collect())
+    }
+
+    /// Returns every shard of the cluster.
+    ///
+    /// # Errors
+    ///
+    /// `not-serving` before `cluster init`, and when the node takes no part any more.
+    pub(crate) fn all_shards(&self) -> Result<Vec<ShardId>, HttpError> {
+        let shards = self.node.shards();
+        if shards.is_empty() {
+            let detail = health::not_serving_detail(&self.node.status());
+            return Err(HttpError::new(ProblemKind::NotServing, detail));
+        }
+        Ok(shards)
+    }
+
+    /// Waits briefly for this node's replica to reach an answer. Returns whether it still lags.
+    pub(super) async fn still_lags(&self, origin: &Origin, deadline: Instant) -> bool {
+        let Some(commit) = origin.commit else { return false };
+        let until = deadline.min(runtime::now() + CATCH_UP_MAX);
+        !self.catch_up(commit, until).await && self.read_local(commit.shard, |_| ()).is_some()
+    }
+
     /// Reads the local replica of a shard. Returns `None` if the node has none.
     pub(super) fn read_local<T>(&self, shard: ShardId, read: impl Fn(&Ledger) -> T) -> Option<T> {
         let mut result = None;
@@ -34,44 +171,5 @@ impl Front {
             }
             runtime::sleep(POLL_INTERVAL).await;
         }
-    }
-
-    /// Returns the cluster's schema version. If the local value is below `wanted`, the node first
-    /// catches up with the leader, because the cluster may just have been upgraded.
-    pub(super) async fn schema_for(
-        &self,
-        call: &HttpCall,
-        wanted: SchemaVersion,
-    ) -> Result<SchemaVersion, HttpError> {
-        let known = self.node.status().schema.active;
-        if known >= wanted {
-            return Ok(known);
-        }
-        if let Ok((_, origin)) =
-            self.find(&call.without_redirect(), Query::Roster, Consistency::Leader).await
-            && let Some(commit) = origin.commit
-        {
-            self.catch_up(commit, call.deadline()?).await;
-        }
-        Ok(self.node.status().schema.active)
-    }
-
-    /// Refuses `feature` unless the cluster has reached the schema version `since`.
-    pub(super) async fn require_schema(
-        &self,
-        call: &HttpCall,
-        feature: &str,
-        since: SchemaVersion,
-    ) -> Result<(), HttpError> {
-        let active = self.schema_for(call, since).await?;
-        if active >= since {
-            return Ok(());
-        }
-        // A node outside a cluster has no schema version to report.
-        self.all_shards()?;
-        let detail = active.lacks(feature, since, "an older node could not apply it");
-        let mut failure = HttpError::new(ProblemKind::ClusterRefused, detail);
-        failure.problem.reason = Some("schema-version".to_owned());
-        Err(failure)
     }
 }

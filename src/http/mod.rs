@@ -18,6 +18,7 @@ mod problem;
 mod request;
 mod response;
 mod route;
+mod schema_gate;
 mod server;
 
 pub use front::{Front, empty_handler_router, router};
@@ -27,13 +28,11 @@ pub use openapi::{document, document_json};
 pub use problem::pages::page;
 pub use route::Route;
 pub(crate) use server::TURNED_AWAY_MAX;
+pub use server::connections::Connections;
 pub use server::listen::{bind, listen};
-pub use server::{Connections, serve};
+pub use server::serve;
 
 use std::time::Duration;
-
-#[allow(unused_imports)]
-use crate::service::NodeApi;
 
 /// The bounds of the HTTP room.
 #[derive(Debug, Clone, PartialEq, Eq)]

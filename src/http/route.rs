@@ -1,9 +1,21 @@
 //! The routes, as data: what is mounted, documented and counted is this one list.
 
 use axum::routing::MethodFilter;
+use futures_util::future::BoxFuture;
+
+use super::admin::{self, bootstrap, nodes};
+use super::front::Front;
+use super::holds::{self, HoldAction, receipts};
+use super::items::{self, adjustments, audit, layout, operation, stock, transfers};
+use super::openapi::route_doc::RouteDoc;
+use super::problem::pages;
+use super::request::HttpCall;
+use super::response::HandlerResult;
+use super::{batch, health, metrics, openapi};
+use crate::ledger::{Mode, OperationKind};
 
 macro_rules! routes {
-    ($($name:ident $method:ident $path:literal $word:literal;)*) => {
+    ($($name:ident $method:ident $path:literal $word:ident => $handler:path $(, $arg:expr)?;)*) => {
         /// A call of the API.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum Route {
@@ -30,67 +42,88 @@ macro_rules! routes {
 
             /// The word of the metrics and of the document's operation id.
             pub const fn word(self) -> &'static str {
-                match self { $(Route::$name => $word,)* }
+                match self { $(Route::$name => stringify!($word),)* }
+            }
+
+            pub(super) fn doc(self) -> RouteDoc {
+                match self { $(Route::$name => openapi::routes::$word(),)* }
+            }
+
+            /// Starts the handler. The future is boxed, so that a request does not carry the state
+            /// of the largest handler.
+            pub(super) fn handle<'a>(
+                self,
+                front: &'a Front,
+                call: &'a HttpCall,
+            ) -> BoxFuture<'a, HandlerResult> {
+                match self { $(Route::$name => Box::pin($handler(front, call $(, $arg)?)),)* }
             }
         }
     };
 }
 
 routes! {
-    PutItem PUT "/v1/items/{item}" "put_item";
-    ListItems GET "/v1/items" "list_items";
-    ReadItem GET "/v1/items/{item}" "read_item";
-    DeleteItem DELETE "/v1/items/{item}" "delete_item";
-    AdjustItem POST "/v1/items/{item}/adjustments" "adjust_item";
-    PauseItem POST "/v1/items/{item}/pause" "pause_item";
-    ResumeItem POST "/v1/items/{item}/resume" "resume_item";
-    CloseItem POST "/v1/items/{item}/close" "close_item";
-    Availability GET "/v1/items/{item}/availability" "read_availability";
-    Audit GET "/v1/items/{item}/audit" "audit_item";
-    ReadLayout GET "/v1/items/{item}/layout" "read_layout";
-    PutLayout PUT "/v1/items/{item}/layout" "put_layout";
-    ReadItemOperation GET "/v1/items/{item}/operations/{operation}" "read_item_operation";
-    ListTransfers GET "/v1/items/{item}/transfers" "list_transfers";
-    MoveStock POST "/v1/items/{item}/transfers" "move_stock";
-    SoldOut GET "/v1/sold-out" "list_sold_out";
-    PlaceHold POST "/v1/items/{item}/holds" "place_hold";
-    ListHolds GET "/v1/holds" "list_holds";
-    ReadHold GET "/v1/holds/{id}" "read_hold";
-    ExtendHold POST "/v1/holds/{id}/extend" "extend_hold";
-    ConfirmHold POST "/v1/holds/{id}/confirm" "confirm_hold";
-    ReleaseHold POST "/v1/holds/{id}/release" "release_hold";
-    ReturnHold POST "/v1/holds/{id}/return" "return_hold";
-    BatchHolds POST "/v1/holds:batch" "batch_holds";
-    ReadReceipt GET "/v1/receipts/{key}" "read_receipt";
-    VoidKey POST "/v1/receipts/{key}/void" "void_key";
-    Cluster GET "/admin/v1/cluster" "read_cluster";
-    Digest GET "/admin/v1/digest" "read_digest";
-    Adopt POST "/admin/v1/adopt" "adopt_node";
-    Begin POST "/admin/v1/begin" "begin_cluster";
-    ListNodes GET "/admin/v1/nodes" "list_nodes";
-    AddNode POST "/admin/v1/nodes" "add_node";
-    RemoveNode DELETE "/admin/v1/nodes/{id}" "remove_node";
-    PromoteNode POST "/admin/v1/nodes/{id}/promote" "promote_node";
-    DemoteNode POST "/admin/v1/nodes/{id}/demote" "demote_node";
-    DrainNode POST "/admin/v1/nodes/{id}/drain" "drain_node";
-    UndrainNode POST "/admin/v1/nodes/{id}/undrain" "undrain_node";
-    ReplaceNode POST "/admin/v1/nodes/{id}/replace" "replace_node";
-    Join POST "/admin/v1/join" "join_cluster";
-    Upgrade POST "/admin/v1/cluster/upgrade" "upgrade_cluster";
-    ListShards GET "/admin/v1/shards" "list_shards";
-    MoveLeader POST "/admin/v1/shards/{shard}/leader" "move_leader";
-    CheckpointShard POST "/admin/v1/shards/{shard}/checkpoint" "checkpoint_shard";
-    ListOperations GET "/admin/v1/operations" "list_operations";
-    ReadOperation GET "/admin/v1/operations/{id}" "read_operation";
-    CancelOperation POST "/admin/v1/operations/{id}/cancel" "cancel_operation";
-    Livez GET "/livez" "livez";
-    Readyz GET "/readyz" "readyz";
-    Metrics GET "/metrics" "metrics";
-    Index GET "/" "index";
-    ProblemIndex GET "/problems/" "list_problems";
-    ProblemPage GET "/problems/{slug}" "read_problem";
-    OpenApi GET "/openapi.json" "openapi";
-    ListAdjustments GET "/v1/items/{item}/adjustments" "list_adjustments";
+    PutItem PUT "/v1/items/{item}" put_item => items::put;
+    ListItems GET "/v1/items" list_items => items::list;
+    ReadItem GET "/v1/items/{item}" read_item => items::read;
+    DeleteItem DELETE "/v1/items/{item}" delete_item => items::delete;
+    AdjustItem POST "/v1/items/{item}/adjustments" adjust_item => adjustments::adjust;
+    PauseItem POST "/v1/items/{item}/pause" pause_item => items::set_mode, Mode::Paused;
+    ResumeItem POST "/v1/items/{item}/resume" resume_item => items::set_mode, Mode::Open;
+    CloseItem POST "/v1/items/{item}/close" close_item => items::set_mode, Mode::Closed;
+    Availability GET "/v1/items/{item}/availability" read_availability => stock::availability;
+    Audit GET "/v1/items/{item}/audit" audit_item => audit::read;
+    ReadLayout GET "/v1/items/{item}/layout" read_layout => layout::read;
+    PutLayout PUT "/v1/items/{item}/layout" put_layout => layout::put;
+    ReadItemOperation GET "/v1/items/{item}/operations/{operation}" read_item_operation
+        => operation::read;
+    ListTransfers GET "/v1/items/{item}/transfers" list_transfers => transfers::list;
+    MoveStock POST "/v1/items/{item}/transfers" move_stock => transfers::create;
+    SoldOut GET "/v1/sold-out" list_sold_out => stock::sold_out;
+    PlaceHold POST "/v1/items/{item}/holds" place_hold => holds::place;
+    ListHolds GET "/v1/holds" list_holds => holds::list;
+    ReadHold GET "/v1/holds/{id}" read_hold => holds::read;
+    ExtendHold POST "/v1/holds/{id}/extend" extend_hold => holds::transition, HoldAction::Extend;
+    ConfirmHold POST "/v1/holds/{id}/confirm" confirm_hold
+        => holds::transition, HoldAction::Confirm;
+    ReleaseHold POST "/v1/holds/{id}/release" release_hold
+        => holds::transition, HoldAction::Release;
+    ReturnHold POST "/v1/holds/{id}/return" return_hold => holds::transition, HoldAction::Return;
+    BatchHolds POST "/v1/holds:batch" batch_holds => batch::run;
+    ReadReceipt GET "/v1/receipts/{key}" read_receipt => receipts::read;
+    VoidKey POST "/v1/receipts/{key}/void" void_key => receipts::void;
+    Cluster GET "/admin/v1/cluster" read_cluster => admin::cluster;
+    Digest GET "/admin/v1/digest" read_digest => admin::digest;
+    Adopt POST "/admin/v1/adopt" adopt_node => bootstrap::adopt;
+    Begin POST "/admin/v1/begin" begin_cluster => bootstrap::begin;
+    ListNodes GET "/admin/v1/nodes" list_nodes => nodes::list;
+    AddNode POST "/admin/v1/nodes" add_node => nodes::add;
+    RemoveNode DELETE "/admin/v1/nodes/{id}" remove_node => nodes::change, OperationKind::Remove;
+    PromoteNode POST "/admin/v1/nodes/{id}/promote" promote_node
+        => nodes::change, OperationKind::Promote;
+    DemoteNode POST "/admin/v1/nodes/{id}/demote" demote_node
+        => nodes::change, OperationKind::Demote;
+    DrainNode POST "/admin/v1/nodes/{id}/drain" drain_node => nodes::change, OperationKind::Drain;
+    UndrainNode POST "/admin/v1/nodes/{id}/undrain" undrain_node
+        => nodes::change, OperationKind::Undrain;
+    ReplaceNode POST "/admin/v1/nodes/{id}/replace" replace_node => nodes::replace;
+    Join POST "/admin/v1/join" join_cluster => bootstrap::join;
+    Upgrade POST "/admin/v1/cluster/upgrade" upgrade_cluster => nodes::upgrade;
+    ListShards GET "/admin/v1/shards" list_shards => nodes::shards;
+    MoveLeader POST "/admin/v1/shards/{shard}/leader" move_leader => nodes::move_leader;
+    CheckpointShard POST "/admin/v1/shards/{shard}/checkpoint" checkpoint_shard
+        => nodes::checkpoint;
+    ListOperations GET "/admin/v1/operations" list_operations => nodes::operations;
+    ReadOperation GET "/admin/v1/operations/{id}" read_operation => nodes::operation;
+    CancelOperation POST "/admin/v1/operations/{id}/cancel" cancel_operation => nodes::cancel;
+    Livez GET "/livez" livez => health::livez;
+    Readyz GET "/readyz" readyz => health::readyz;
+    Metrics GET "/metrics" metrics => metrics::read;
+    Index GET "/" index => pages::root;
+    ProblemIndex GET "/problems/" list_problems => pages::index;
+    ProblemPage GET "/problems/{slug}" read_problem => pages::read;
+    OpenApi GET "/openapi.json" openapi => openapi::read;
+    ListAdjustments GET "/v1/items/{item}/adjustments" list_adjustments => adjustments::list;
 }
 
 impl Route {

@@ -1,35 +1,24 @@
 //! The operators' calls: the cluster, the digests, and the two steps of `cluster init`.
 
+pub(super) mod bootstrap;
 pub(super) mod nodes;
-
-use std::borrow::Cow;
-
-use axum::http::StatusCode;
-use axum::response::Response;
 
 use super::front::Front;
 use super::health::{self, troubles};
-use super::holds::validated;
-use super::problem::{HttpError, Origin};
+use super::problem::HttpError;
 use super::request::HttpCall;
-use super::request::fields::{Fields, Violations};
-use super::response;
+use super::response::{self, HandlerResult};
 use crate::api::{self, ProblemKind};
-use crate::ledger::{NodeId, SchemaRange, Settings};
+use crate::ledger::{NodeId, SchemaRange};
 use crate::routing::MemberSpec;
-use crate::service::{Adopt, LogStatus, NodeStatus};
+use crate::service::{LogStatus, NodeStatus};
 use crate::shard::{Role, ShardStatus};
 
-/// The most members that `begin` takes.
-const MEMBERS_MAX: usize = 64;
-/// The longest address or region of a member, in bytes.
-const ADDRESS_BYTES_MAX: usize = 255;
-
 /// `GET /admin/v1/cluster`
-pub(crate) fn cluster(front: &Front, call: &HttpCall) -> Result<Response, HttpError> {
+pub(crate) async fn cluster(front: &Front, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
     let status = front.node.status();
-    Ok(response::json(StatusCode::OK, &view(&status), &Origin::default()))
+    response::ok(&view(&status))
 }
 
 fn view(status: &NodeStatus) -> api::Cluster {
@@ -150,132 +139,17 @@ fn shard(shard: &ShardStatus) -> api::Shard {
 }
 
 /// `GET /admin/v1/digest`
-pub(crate) fn digest(front: &Front, call: &HttpCall) -> Result<Response, HttpError> {
+pub(crate) async fn digest(front: &Front, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
     let status = front.node.status();
     if status.shards.is_empty() {
         return Err(HttpError::new(ProblemKind::NotServing, health::not_serving_detail(&status)));
     }
-    let digests = api::Digests {
-        node: status.node.0,
-        shards: status
-            .shards
-            .into_iter()
-            .map(|shard| api::Digest {
-                shard: shard.shard.0,
-                applied: shard.applied.0,
-                digest: shard.digest,
-                ledger_now: response::time(shard.ledger_now),
-            })
-            .collect(),
-    };
-    Ok(response::json(StatusCode::OK, &digests, &Origin::default()))
-}
-
-/// `POST /admin/v1/adopt`
-pub(crate) async fn adopt(front: &Front, call: &HttpCall) -> Result<Response, HttpError> {
-    call.query(&[])?;
-    let mut broken = Violations::default();
-    let mut fields = call.fields(false)?;
-    let cluster_id = fields.hex16("cluster_id", &mut broken);
-    let cluster_id = fields.require("cluster_id", cluster_id, &mut broken);
-    let node = fields.units("node", &mut broken);
-    let node = fields.require("node", node, &mut broken);
-    let settings = fields.object("settings", &mut broken);
-    let settings = fields.require("settings", settings, &mut broken);
-    let settings = settings.and_then(|settings| read_settings(settings, &mut broken));
-    fields.end(&mut broken);
-    let offer = cluster_id.zip(node).zip(settings).map(|((cluster, node), settings)| Adopt {
-        cluster_id: hex(&cluster),
-        node: NodeId(node),
-        settings,
+    let shards = status.shards.into_iter().map(|shard| api::Digest {
+        shard: shard.shard.0,
+        applied: shard.applied.0,
+        digest: shard.digest,
+        ledger_now: response::time(shard.ledger_now),
     });
-    let adopted = front.node.adopt(validated(offer, broken)?).await.map_err(refused)?;
-    let adopted = api::Adopted {
-        log_uuid: adopted.log_uuid,
-        peer_addr: adopted.peer_addr,
-        http_addr: adopted.http_addr,
-        region: adopted.region,
-    };
-    Ok(response::json(StatusCode::OK, &adopted, &Origin::default()))
-}
-
-fn refused(why: String) -> HttpError {
-    HttpError::new(ProblemKind::ClusterRefused, why)
-}
-
-fn hex(bytes: &[u8; 16]) -> String {
-    format!("{:032x}", u128::from_be_bytes(*bytes))
-}
-
-fn read_settings(mut fields: Fields<'_>, broken: &mut Violations) -> Option<Settings> {
-    let shards = fields.integer("shards", 1, 256, broken);
-    let shards = fields.require("shards", shards, broken);
-    let tag_key = fields.hex16("tag_key", broken);
-    let tag_key = fields.require("tag_key", tag_key, broken);
-    let slots = fields.integer("slots", 1, 4_096, broken);
-    let slots = fields.require("slots", slots, broken);
-    let sweep_max = fields.integer("sweep_max", 1, 100_000, broken);
-    let sweep_max = fields.require("sweep_max", sweep_max, broken);
-    let receipts = fields.units("receipt_retention_ms", broken);
-    let receipts = fields.require("receipt_retention_ms", receipts, broken);
-    let sold = fields.units("sold_retention_ms", broken);
-    let sold = fields.require("sold_retention_ms", sold, broken);
-    fields.end(broken);
-    Some(Settings {
-        shards: u16::try_from(shards?).ok()?,
-        tag_key: tag_key?,
-        slots: u16::try_from(slots?).ok()?,
-        sweep_max: u32::try_from(sweep_max?).ok()?,
-        receipt_retention_ms: receipts?,
-        sold_retention_ms: sold?,
-    })
-}
-
-/// `POST /admin/v1/begin`
-pub(crate) async fn begin(front: &Front, call: &HttpCall) -> Result<Response, HttpError> {
-    call.query(&[])?;
-    let mut broken = Violations::default();
-    let mut fields = call.fields(false)?;
-    let listed = fields.list("members", &mut broken);
-    let listed = fields.require("members", listed, &mut broken).unwrap_or_default();
-    fields.end(&mut broken);
-    if listed.len() > MEMBERS_MAX || (listed.is_empty() && broken.0.is_empty()) {
-        broken.add("members", format!("must be a list of 1 to {MEMBERS_MAX} entries"));
-    }
-    let mut members: Vec<MemberSpec> = Vec::new();
-    for (at, member) in listed.into_iter().take(MEMBERS_MAX).enumerate() {
-        let Some(fields) = Fields::of(member, format!("members.{at}."), &mut broken) else {
-            continue;
-        };
-        if let Some(member) = read_member(fields, &mut broken) {
-            if members.iter().any(|known| known.node == member.node) {
-                broken.add(format!("members.{at}.node"), "must be unique among the members");
-            }
-            members.push(member);
-        }
-    }
-    let members = validated(Some(members), broken)?;
-    let told = u64::try_from(members.len()).unwrap_or(u64::MAX);
-    front.node.begin(members).await.map_err(refused)?;
-    Ok(response::json(StatusCode::OK, &api::Begun { members: told }, &Origin::default()))
-}
-
-fn read_member(mut fields: Fields<'_>, broken: &mut Violations) -> Option<MemberSpec> {
-    let node = fields.units("node", broken);
-    let node = fields.require("node", node, broken);
-    let log_uuid = fields.hex16("log_uuid", broken);
-    let log_uuid = fields.require("log_uuid", log_uuid, broken);
-    let mut address = |name: &str| fields.address(name, ADDRESS_BYTES_MAX, broken);
-    let (peer_addr, http_addr) = (address("peer_addr"), address("http_addr"));
-    let region = fields.text("region", ADDRESS_BYTES_MAX, broken);
-    let region = fields.require("region", region, broken).map(Cow::into_owned);
-    fields.end(broken);
-    Some(MemberSpec {
-        node: NodeId(node?),
-        log_uuid: hex(&log_uuid?),
-        peer_addr: peer_addr?,
-        http_addr: http_addr?,
-        region: region?,
-    })
+    response::ok(&api::Digests { node: status.node.0, shards: shards.collect() })
 }

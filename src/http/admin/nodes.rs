@@ -2,116 +2,84 @@
 //! and the shards' leaderships and checkpoints. What may be done is judged below; here it is read
 //! and shown.
 
-use std::borrow::Cow;
 use std::time::Duration;
 
 use axum::http::StatusCode;
-use axum::http::header::{self, HeaderValue};
-use axum::response::Response;
 
-use crate::api::{self, ProblemKind};
+use crate::api::{self, ProblemKind as K};
+use crate::http::admin;
 use crate::http::front::Front;
-use crate::http::holds::validated;
 use crate::http::problem::{HttpError, Origin, not_found};
-use crate::http::request::fields::Violations;
-use crate::http::request::{HttpCall, Parameters};
-use crate::http::response;
+use crate::http::request::HttpCall;
+use crate::http::request::fields::Fields;
+use crate::http::response::{self, HandlerResult};
 use crate::ledger::{
-    NodeId, NodeOperation, OperationKind, OperationState, OperationStep, SchemaRange,
-    SchemaVersion, Seat, SeatRole, ShardId,
+    NodeId, NodeOperation, OperationKind, OperationState, OperationStep, Seat, SeatRole, ShardId,
 };
 use crate::membership::{
-    ClusterView, JoinClaim, Order, OrderError, OrderOutcome, OrderPlan, describe_step, progress,
+    ClusterView, Order, OrderError, OrderOutcome, OrderPlan, describe_step, progress,
 };
-use crate::routing::uuid_hex;
 use crate::runtime;
 
-/// How long a token lets somebody in when nobody says.
-const VALID_MS: u64 = 3_600_000;
-/// The shortest and the longest life of a token, in ms.
-const VALID_MS_BOUNDS: (u64, u64) = (1_000, 604_800_000);
-/// The longest address, region or token, in bytes.
-const TEXT_BYTES_MAX: usize = 255;
-
-fn failure(rejected: OrderError) -> HttpError {
-    match rejected {
-        OrderError::Rule(rule) => {
-            let known = ["node-is-known", "operation-is-known", "shard-is-known"];
-            let kind = if known.contains(&rule.name) {
-                ProblemKind::NotFound
-            } else {
-                ProblemKind::ClusterRefused
-            };
-            let mut failure = HttpError::new(kind, rule.words);
-            failure.problem.reason = Some(rule.name.to_owned());
-            failure
-        }
-        OrderError::Unavailable(detail) => HttpError::new(ProblemKind::NotServing, detail),
-        OrderError::Unknown(detail) => HttpError::new(ProblemKind::OutcomeUnknown, detail),
-    }
-}
-
-fn number(call: &HttpCall, at: usize, what: &str) -> Result<u64, HttpError> {
-    let text = call.id_in_path(at, what)?;
-    text.parse().map_err(|_| HttpError::from(not_found(what)))
-}
-
-fn node_in_path(call: &HttpCall) -> Result<NodeId, HttpError> {
-    number(call, 3, "node").map(NodeId)
-}
-
-fn shard_in_path(call: &HttpCall) -> Result<ShardId, HttpError> {
-    let number = number(call, 3, "shard")?;
-    u16::try_from(number).map(ShardId).map_err(|_| HttpError::from(not_found("shard")))
-}
-
-fn flag(parameters: &Parameters, name: &str) -> Result<bool, HttpError> {
-    match parameters.text(name) {
-        None | Some("false") => Ok(false),
-        Some("true") => Ok(true),
-        Some(other) => {
-            Err(crate::http::request::explain::wrong(name, "true or false", other.as_bytes()))
+impl From<OrderError> for HttpError {
+    fn from(rejected: OrderError) -> HttpError {
+        const NOT_FOUND: [&str; 3] = ["node-is-known", "operation-is-known", "shard-is-known"];
+        match rejected {
+            OrderError::Rule(rule) => {
+                let kind =
+                    if NOT_FOUND.contains(&rule.name) { K::NotFound } else { K::ClusterRefused };
+                HttpError::new(kind, rule.words).with_reason(rule.name)
+            }
+            OrderError::Unavailable(detail) => HttpError::new(K::NotServing, detail),
+            OrderError::Unknown(detail) => HttpError::new(K::OutcomeUnknown, detail),
         }
     }
+}
+
+/// Returns the number in `/admin/v1/<collection>/{number}`. Anything else there is a 404.
+fn number<T: std::str::FromStr>(call: &HttpCall, noun: &str) -> Result<T, HttpError> {
+    call.id_in_path(3, noun)?.parse().map_err(|_| not_found(noun).into())
+}
+
+/// Reads the lifetime of a join token: one second to one week, and one hour by default.
+fn token_lifetime(fields: &mut Fields<'_>) -> Duration {
+    Duration::from_millis(fields.integer("valid_ms", 1_000, 604_800_000).unwrap_or(3_600_000))
 }
 
 /// `GET /admin/v1/nodes`
-pub(crate) async fn list(front: &Front, call: &HttpCall) -> Result<Response, HttpError> {
+pub(crate) async fn list(front: &Front, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
-    let cluster = front.node.sight(call.deadline()?).await.map_err(failure)?;
+    let cluster = front.node.sight(call.deadline()?).await?;
     let nodes = cluster.roster.nodes.iter().map(|(node, seat)| node_of(*node, seat, &cluster));
     let list = api::NodeList {
         schema_version: cluster.schema.0,
         nodes: nodes.collect(),
         operations: operations_of(&cluster),
     };
-    Ok(response::json(StatusCode::OK, &list, &Origin::default()))
+    response::ok(&list)
 }
 
 /// `GET /admin/v1/operations`
-pub(crate) async fn operations(front: &Front, call: &HttpCall) -> Result<Response, HttpError> {
+pub(crate) async fn operations(front: &Front, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
-    let cluster = front.node.sight(call.deadline()?).await.map_err(failure)?;
+    let cluster = front.node.sight(call.deadline()?).await?;
     let list = api::OperationList { operations: operations_of(&cluster) };
-    Ok(response::json(StatusCode::OK, &list, &Origin::default()))
+    response::ok(&list)
 }
 
 /// `GET /admin/v1/operations/{id}`
-pub(crate) async fn operation(front: &Front, call: &HttpCall) -> Result<Response, HttpError> {
+pub(crate) async fn operation(front: &Front, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
-    let id = number(call, 3, "operation")?;
-    let cluster = front.node.sight(call.deadline()?).await.map_err(failure)?;
-    let Some(operation) = cluster.roster.operations.get(&id) else {
-        return Err(not_found("operation").into());
-    };
-    let shown = operation_of(id, operation, &cluster);
-    Ok(response::json(StatusCode::OK, &shown, &Origin::default()))
+    let id: u64 = number(call, "operation")?;
+    let cluster = front.node.sight(call.deadline()?).await?;
+    let operation = cluster.roster.operations.get(&id).ok_or_else(|| not_found("operation"))?;
+    response::ok(&operation_of(id, operation, &cluster))
 }
 
 /// `GET /admin/v1/shards`
-pub(crate) async fn shards(front: &Front, call: &HttpCall) -> Result<Response, HttpError> {
+pub(crate) async fn shards(front: &Front, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
-    let cluster = front.node.sight(call.deadline()?).await.map_err(failure)?;
+    let cluster = front.node.sight(call.deadline()?).await?;
     let known = front.node.status().shards;
     let preferred = |shard: ShardId| {
         let known = known.iter().find(|known| known.shard == shard)?;
@@ -122,49 +90,37 @@ pub(crate) async fn shards(front: &Front, call: &HttpCall) -> Result<Response, H
         ..shard_of(shard, &cluster)
     });
     let shards = shards.collect();
-    Ok(response::json(StatusCode::OK, &api::ShardList { shards }, &Origin::default()))
+    response::ok(&api::ShardList { shards })
 }
 
 /// `POST /admin/v1/nodes`
-pub(crate) async fn add(front: &Front, call: &HttpCall) -> Result<Response, HttpError> {
+pub(crate) async fn add(front: &Front, call: &HttpCall) -> HandlerResult {
     let parameters = call.query(&["dry_run"])?;
-    let mut broken = Violations::default();
-    let mut fields = call.fields(true)?;
-    let learner = fields.flag("learner", &mut broken).unwrap_or(false);
-    let (min, max) = VALID_MS_BOUNDS;
-    let valid_ms = fields.integer("valid_ms", min, max, &mut broken).unwrap_or(VALID_MS);
-    let region = fields.id_text("region", &mut broken).map(Cow::into_owned);
-    fields.end(&mut broken);
-    let valid = Duration::from_millis(valid_ms);
-    let order = validated(Some(Order::Add { learner, valid, region }), broken)?;
-    submit(front, call, order, flag(&parameters, "dry_run")?).await
+    let mut fields = call.optional_fields()?;
+    let learner = fields.flag("learner");
+    let valid = token_lifetime(&mut fields);
+    let region = fields.id("region");
+    let order = fields.finish_with(Some(Order::Add { learner, valid, region }))?;
+    submit(front, call, order, parameters.flag("dry_run")?).await
 }
 
 /// `POST /admin/v1/nodes/{id}/replace`
-pub(crate) async fn replace(front: &Front, call: &HttpCall) -> Result<Response, HttpError> {
+pub(crate) async fn replace(front: &Front, call: &HttpCall) -> HandlerResult {
     let parameters = call.query(&["dry_run"])?;
-    let node = node_in_path(call)?;
-    let mut broken = Violations::default();
-    let mut fields = call.fields(true)?;
-    let (min, max) = VALID_MS_BOUNDS;
-    let valid_ms = fields.integer("valid_ms", min, max, &mut broken).unwrap_or(VALID_MS);
-    fields.end(&mut broken);
-    let valid = Duration::from_millis(valid_ms);
-    let order = validated(Some(Order::Replace { node, valid }), broken)?;
-    submit(front, call, order, flag(&parameters, "dry_run")?).await
+    let node = NodeId(number(call, "node")?);
+    let mut fields = call.optional_fields()?;
+    let valid = token_lifetime(&mut fields);
+    let order = fields.finish_with(Some(Order::Replace { node, valid }))?;
+    submit(front, call, order, parameters.flag("dry_run")?).await
 }
 
 /// `POST /admin/v1/nodes/{id}/promote`, `/demote`, `/drain`, `/undrain`, `DELETE …/{id}`
-pub(crate) async fn change(
-    front: &Front,
-    call: &HttpCall,
-    kind: OperationKind,
-) -> Result<Response, HttpError> {
-    let node = node_in_path(call)?;
+pub(crate) async fn change(front: &Front, call: &HttpCall, kind: OperationKind) -> HandlerResult {
+    let node = NodeId(number(call, "node")?);
     let shrinks = matches!(kind, OperationKind::Demote | OperationKind::Remove);
     let known: &[&'static str] = if shrinks { &["dry_run", "allow_fewer"] } else { &["dry_run"] };
     let parameters = call.query(known)?;
-    let fewer = flag(&parameters, "allow_fewer")?;
+    let fewer = parameters.flag("allow_fewer")?;
     let order = match kind {
         OperationKind::Promote => Order::Promote { node },
         OperationKind::Demote => Order::Demote { node, fewer },
@@ -175,63 +131,51 @@ pub(crate) async fn change(
         | OperationKind::Replace
         | OperationKind::Remove => Order::Remove { node, fewer },
     };
-    submit(front, call, order, flag(&parameters, "dry_run")?).await
+    submit(front, call, order, parameters.flag("dry_run")?).await
 }
 
 /// `POST /admin/v1/operations/{id}/cancel`
-pub(crate) async fn cancel(front: &Front, call: &HttpCall) -> Result<Response, HttpError> {
+pub(crate) async fn cancel(front: &Front, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
-    let operation = number(call, 3, "operation")?;
+    let operation = number(call, "operation")?;
     submit(front, call, Order::Cancel { operation }, false).await
 }
 
 /// `POST /admin/v1/shards/{shard}/leader`
-pub(crate) async fn move_leader(front: &Front, call: &HttpCall) -> Result<Response, HttpError> {
+pub(crate) async fn move_leader(front: &Front, call: &HttpCall) -> HandlerResult {
     let parameters = call.query(&["dry_run"])?;
-    let shard = shard_in_path(call)?;
-    let mut broken = Violations::default();
-    let mut fields = call.fields(true)?;
-    let to = fields.units("node", &mut broken).map(NodeId);
-    fields.end(&mut broken);
-    let order = validated(Some(Order::Transfer { shard, to }), broken)?;
-    submit(front, call, order, flag(&parameters, "dry_run")?).await
+    let shard = ShardId(number(call, "shard")?);
+    let mut fields = call.optional_fields()?;
+    let to = fields.units("node").map(NodeId);
+    let order = fields.finish_with(Some(Order::Transfer { shard, to }))?;
+    submit(front, call, order, parameters.flag("dry_run")?).await
 }
 
 /// `POST /admin/v1/shards/{shard}/checkpoint`
-pub(crate) async fn checkpoint(front: &Front, call: &HttpCall) -> Result<Response, HttpError> {
+pub(crate) async fn checkpoint(front: &Front, call: &HttpCall) -> HandlerResult {
     let parameters = call.query(&["dry_run"])?;
-    let order = Order::Checkpoint { shard: shard_in_path(call)? };
-    submit(front, call, order, flag(&parameters, "dry_run")?).await
+    let order = Order::Checkpoint { shard: ShardId(number(call, "shard")?) };
+    submit(front, call, order, parameters.flag("dry_run")?).await
 }
 
 /// `POST /admin/v1/cluster/upgrade`
-pub(crate) async fn upgrade(front: &Front, call: &HttpCall) -> Result<Response, HttpError> {
+pub(crate) async fn upgrade(front: &Front, call: &HttpCall) -> HandlerResult {
     let parameters = call.query(&["dry_run"])?;
-    submit(front, call, Order::Upgrade, flag(&parameters, "dry_run")?).await
+    submit(front, call, Order::Upgrade, parameters.flag("dry_run")?).await
 }
 
-async fn submit(
-    front: &Front,
-    call: &HttpCall,
-    order: Order,
-    dry_run: bool,
-) -> Result<Response, HttpError> {
+async fn submit(front: &Front, call: &HttpCall, order: Order, dry_run: bool) -> HandlerResult {
     let deadline = call.deadline()?;
     let ordered = runtime::timeout_at(deadline, front.node.order(order, dry_run, deadline)).await;
     let ordered = ordered.map_err(|runtime::Elapsed| {
         let detail = "It may have been taken: look at /admin/v1/operations.";
-        HttpError::new(ProblemKind::OutcomeUnknown, detail)
+        HttpError::new(K::OutcomeUnknown, detail)
     })?;
-    let ordered = ordered.map_err(failure)?;
-    Ok(match ordered {
-        OrderOutcome::Planned(plan) => {
-            let OrderPlan { steps, warnings } = plan;
-            let plan = api::NodePlan { steps, warnings };
-            response::json(StatusCode::OK, &plan, &Origin::default())
+    match ordered? {
+        OrderOutcome::Planned(OrderPlan { steps, warnings }) => {
+            response::ok(&api::NodePlan { steps, warnings })
         }
-        OrderOutcome::Done(done) => {
-            response::json(StatusCode::OK, &api::NodeDone { done }, &Origin::default())
-        }
+        OrderOutcome::Done(done) => response::ok(&api::NodeDone { done }),
         OrderOutcome::Begun(ruling) => {
             let operation = ruling.sight.roster.operations.get(&ruling.id);
             let operation = operation.map(|one| operation_of(ruling.id, one, &ruling.sight));
@@ -241,68 +185,10 @@ async fn submit(
                 token: ruling.token,
             };
             let mut response = response::json(StatusCode::ACCEPTED, &change, &Origin::default());
-            let location = HeaderValue::try_from(format!("/admin/v1/operations/{}", ruling.id));
-            let location = location.expect("a path of digits");
-            response.headers_mut().insert(header::LOCATION, location);
-            response
+            response::set_location(&mut response, format!("/admin/v1/operations/{}", ruling.id));
+            Ok(response)
         }
-    })
-}
-
-/// `POST /admin/v1/join`
-pub(crate) async fn join(front: &Front, call: &HttpCall) -> Result<Response, HttpError> {
-    call.query(&[])?;
-    let mut broken = Violations::default();
-    let mut fields = call.fields(false)?;
-    let log_uuid = fields.hex16("log_uuid", &mut broken);
-    let log_uuid = fields.require("log_uuid", log_uuid, &mut broken);
-    let mut text = |name: &str| {
-        let read = fields.text(name, TEXT_BYTES_MAX, &mut broken);
-        fields.require(name, read, &mut broken).map(Cow::into_owned)
-    };
-    let (token, region) = (text("token"), text("region"));
-    let mut address = |name: &str| fields.address(name, TEXT_BYTES_MAX, &mut broken);
-    let (peer_addr, http_addr) = (address("peer_addr"), address("http_addr"));
-    let newest = fields.integer("schema_newest", 1, u64::from(u16::MAX), &mut broken);
-    // A build from before there were several does not say.
-    let newest = newest.and_then(|newest| u16::try_from(newest).ok()).map(SchemaVersion);
-    let reads = SchemaRange::up_to(newest.unwrap_or_default());
-    fields.end(&mut broken);
-    let claim = (|| {
-        Some(JoinClaim {
-            token: token?,
-            log_uuid: log_uuid?,
-            peer_addr: peer_addr?,
-            http_addr: http_addr?,
-            region: region?,
-            reads,
-        })
-    })();
-    let claim = validated(claim, broken)?;
-    let admitted = front.node.admit(claim, call.deadline()?).await.map_err(failure)?;
-    let settings = admitted.settings;
-    let members = admitted.admission.members.into_iter().map(|member| api::Member {
-        node: member.node.0,
-        log_uuid: member.log_uuid,
-        peer_addr: member.peer_addr,
-        http_addr: member.http_addr,
-        region: member.region,
-    });
-    let joined = api::Joined {
-        cluster_id: uuid_hex(&admitted.cluster_id),
-        node: admitted.admission.node.0,
-        operation: admitted.admission.operation,
-        settings: api::ClusterSettings {
-            shards: settings.shards,
-            tag_key: uuid_hex(&settings.tag_key),
-            slots: settings.slots,
-            sweep_max: settings.sweep_max,
-            receipt_retention_ms: settings.receipt_retention_ms,
-            sold_retention_ms: settings.sold_retention_ms,
-        },
-        members: members.collect(),
-    };
-    Ok(response::json(StatusCode::OK, &joined, &Origin::default()))
+    }
 }
 
 fn node_of(node: NodeId, seat: &Seat, cluster: &ClusterView) -> api::NodeSeat {
@@ -338,17 +224,13 @@ fn node_of(node: NodeId, seat: &Seat, cluster: &ClusterView) -> api::NodeSeat {
         leads,
         votes,
         since: response::time(seat.since),
-        reads_schema: cluster.reads_of(node).map(crate::http::admin::range),
+        reads_schema: cluster.reads_of(node).map(admin::range),
     }
 }
 
 fn operations_of(cluster: &ClusterView) -> Vec<api::NodeOperation> {
     let all = cluster.roster.operations.iter();
     all.map(|(id, operation)| operation_of(*id, operation, cluster)).collect()
-}
-
-fn kind_word(kind: OperationKind) -> &'static str {
-    crate::membership::operation_name(kind)
 }
 
 fn step_name(step: OperationStep) -> &'static str {
@@ -388,7 +270,7 @@ fn operation_of(id: u64, operation: &NodeOperation, cluster: &ClusterView) -> ap
     });
     api::NodeOperation {
         id,
-        kind: kind_word(operation.kind).to_owned(),
+        kind: crate::membership::operation_name(operation.kind).to_owned(),
         node: operation.node.0,
         replaces: operation.replaces.map(|node| node.0),
         state: state.to_owned(),

@@ -3,26 +3,27 @@
 //! A batch as a whole fails only when its body is not a list of operations, or too long. An
 //! operation that breaks a rule is answered 400 or 422 in its place, and the others go on.
 
-pub(super) mod grant_writer;
-pub(super) mod plain_parser;
+mod grant_writer;
+mod plain_parser;
 
 use std::collections::BTreeMap;
 
 use axum::http::StatusCode;
-use axum::response::Response;
 use futures_util::future::join_all;
 
 use self::grant_writer::GrantWriter;
 use super::front::Front;
 use super::holds::shortage::{self, StockRequest};
-use super::holds::{HoldAction, PlaceFields, classify, keys, receipts, transition_command};
-use super::problem::{HttpError, Origin, Success, advice, map_reply, not_found, validation};
-use super::request::fields::{Fields, Violations};
+use super::holds::{
+    HoldAction, HoldResult, PlaceFields, classify, keys, receipts, transition_command,
+};
+use super::problem::{HttpError, Origin, advice, map_answer, not_found};
+use super::request::fields::Fields;
 use super::request::json::Json;
 use super::request::{HttpCall, explain};
-use super::response;
 use super::response::bodies::WithHold;
-use crate::api::{BATCH_OPERATIONS_MAX, OperationResult, Problem, ProblemKind};
+use super::response::{self, HandlerResult};
+use crate::api::{BATCH_OPERATIONS_MAX, OperationResult, ProblemKind};
 use crate::collect::CollectTree;
 use crate::ledger::{Answer, Command, Confirm, KeyScope, NameRef, Void};
 use crate::raft::{PackedCommand, PackedPlaces, Packer, packed};
@@ -30,7 +31,7 @@ use crate::runtime::Instant;
 use crate::shard::{Consistency, Hop, Outcome, Question, Reply, Request};
 
 /// `POST /v1/holds:batch`
-pub(crate) async fn run(front: &Front, call: &HttpCall) -> Result<Response, HttpError> {
+pub(crate) async fn run(front: &Front, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
     let tenant = call.tenant()?;
     let deadline = call.deadline()?;
@@ -38,54 +39,51 @@ pub(crate) async fn run(front: &Front, call: &HttpCall) -> Result<Response, Http
         && let Some(packer) = plain_parser::read(&call.body, tenant)
     {
         let parsed = std::iter::repeat_with(|| ParsedOperation::Place).take(packer.len()).collect();
-        return answer(front, call, parsed, packer, true, deadline).await;
+        return execute(front, call, parsed, packer, true, deadline).await;
     }
-    let mut broken = Violations::default();
     if call.body.trim_ascii_start().first() == Some(&b'[') {
-        broken.add("body", "must be an object, as in {\"operations\": [...]}");
-        return Err(validation(broken.0).into());
+        return Err(HttpError::invalid("body", "must be an object, as in {\"operations\": [...]}"));
     }
-    let mut fields = call.fields(false)?;
-    let operations = fields.list("operations", &mut broken);
-    let operations = fields.require("operations", operations, &mut broken);
-    fields.end(&mut broken);
-    let operations = crate::http::holds::validated(operations, broken)?;
+    let mut fields = call.fields()?;
+    let operations = fields.required().list("operations");
+    let operations = fields.finish_with(operations)?;
     if operations.len() > BATCH_OPERATIONS_MAX {
-        let words = format!(
+        let detail = format!(
             "The batch has {} operations, at most {BATCH_OPERATIONS_MAX} are taken. Send several.",
             operations.len()
         );
-        return Err(HttpError::new(ProblemKind::TooLarge, words));
+        return Err(HttpError::new(ProblemKind::TooLarge, detail));
     }
     let (parsed, packer) = read_all(operations, tenant);
-    answer(front, call, parsed, packer, false, deadline).await
+    execute(front, call, parsed, packer, false, deadline).await
 }
 
 /// Reads operations one by one: what each is, and the placements among them.
 pub(super) fn read_all(operations: Vec<Json<'_>>, tenant: &str) -> (Vec<ParsedOperation>, Packer) {
     let mut packer = Packer::default();
     let parsed = operations.into_iter().map(|operation| {
-        read(operation, tenant, &mut packer).unwrap_or_else(ParsedOperation::Broken)
+        read(operation, tenant, &mut packer)
+            .unwrap_or_else(|failure| ParsedOperation::Invalid(Box::new(failure)))
     });
     (parsed.collect(), packer)
 }
 
 /// Asks what was read, and writes the results. A plain batch has plain names and no quoted keys.
-async fn answer(
+async fn execute(
     front: &Front,
     call: &HttpCall,
     parsed: Vec<ParsedOperation>,
     packer: Packer,
     is_plain: bool,
     deadline: Instant,
-) -> Result<Response, HttpError> {
+) -> HandlerResult {
     let places = packer.finish();
     let mut next = places.iter();
     let (mut requests, mut pending) =
         (Vec::with_capacity(parsed.len()), Vec::with_capacity(parsed.len()));
     let mut voids = Vec::new();
-    for slot in parsed {
-        let (command, what) = match slot {
+    for operation in parsed {
+        let (command, result) = match operation {
             ParsedOperation::Place => {
                 let place = next.next().expect("one was packed for each place");
                 (PackedCommand::Place(place), PendingResult::Place)
@@ -97,15 +95,15 @@ async fn answer(
                 let pending = PendingResult::Other(action, shortage::reacquire_of(&command));
                 (packed(*command), pending)
             }
-            ParsedOperation::Broken(problem) => {
-                pending.push(PendingResult::Broken(problem));
+            ParsedOperation::Invalid(failure) => {
+                pending.push(PendingResult::Invalid(failure));
                 continue;
             }
         };
         let question = Question::Command(command);
         let consistency = Consistency::Leader;
         requests.push(Request { question, deadline, consistency, hop: Hop::Forward });
-        pending.push(what);
+        pending.push(result);
     }
     let mut failed = if is_plain { Failed::new() } else { prepare(front, &mut requests).await };
     let count = requests.len();
@@ -120,7 +118,7 @@ async fn answer(
     }
     complete_voids(front, voids, &mut replies, &mut failed, deadline).await;
     if !failed.is_empty() {
-        let sent = pending.iter_mut().filter(|one| !matches!(one, PendingResult::Broken(_)));
+        let sent = pending.iter_mut().filter(|one| !matches!(one, PendingResult::Invalid(_)));
         for (at, one) in sent.enumerate() {
             if let Some(failure) = failed.remove(&at) {
                 let action = if let PendingResult::Other(action, _) = one {
@@ -132,9 +130,8 @@ async fn answer(
             }
         }
     }
-    let body =
-        results(front, pending, &places, replies, &call.body, shortage::review_deadline(deadline))
-            .await;
+    let deadline = shortage::review_deadline(deadline);
+    let body = results(front, pending, &places, replies, &call.body, deadline).await;
     Ok(response::json_bytes(StatusCode::OK, body, &Origin::default()))
 }
 
@@ -191,7 +188,7 @@ pub(super) enum ParsedOperation {
     /// A placement, which was packed.
     Place,
     Other(HoldAction, Box<Command>),
-    Broken(Box<Problem>),
+    Invalid(Box<HttpError>),
 }
 
 /// What is answered in an operation's place.
@@ -201,7 +198,7 @@ enum PendingResult {
     Other(HoldAction, Option<Box<Confirm>>),
     /// The failure replaces the reply.
     Failed(HoldAction, Box<HttpError>),
-    Broken(Box<Problem>),
+    Invalid(Box<HttpError>),
 }
 
 /// Writes [`crate::api::BatchResults`].
@@ -233,14 +230,8 @@ async fn results(
                     grants.write(place, placed, reply.commit.as_deref(), &mut out);
                     continue;
                 }
-                reviewed_result(
-                    front,
-                    HoldAction::Place,
-                    Some(StockRequest::Place(place)),
-                    reply,
-                    deadline,
-                )
-                .await
+                let request = Some(StockRequest::Place(place));
+                reviewed_result(front, HoldAction::Place, request, reply, deadline).await
             }
             PendingResult::Other(action, reacquire) => {
                 let request = reacquire.as_deref().map(StockRequest::Reacquire);
@@ -253,7 +244,7 @@ async fn results(
                 }
                 failed(action, *failure)
             }
-            PendingResult::Broken(problem) => refused(problem, None),
+            PendingResult::Invalid(failure) => refused(*failure),
         };
         if let Some(problem) = &mut result.body.problem {
             sent.complete(problem, at);
@@ -265,18 +256,9 @@ async fn results(
 }
 
 /// Reads one operation; a placement is packed at once, where it stands.
-fn read(
-    operation: Json<'_>,
-    tenant: &str,
-    packer: &mut Packer,
-) -> Result<ParsedOperation, Box<Problem>> {
-    let mut broken = Violations::default();
-    let Some(mut fields) = Fields::of(operation, String::new(), &mut broken) else {
-        broken.0.clear();
-        broken.add("operation", "must be an object");
-        return Err(Box::new(validation(broken.0)));
-    };
-    let action = match fields.text("op", 16, &mut broken).as_deref() {
+fn read(json: Json<'_>, tenant: &str, packer: &mut Packer) -> Result<ParsedOperation, HttpError> {
+    let mut fields = Fields::of(json, "operation")?;
+    let action = match fields.text("op", 16).as_deref() {
         Some("place") => HoldAction::Place,
         Some("extend") => HoldAction::Extend,
         Some("confirm") => HoldAction::Confirm,
@@ -284,72 +266,47 @@ fn read(
         Some("return") => HoldAction::Return,
         Some("void") => HoldAction::Void,
         Some(_) | None => {
-            broken.0.clear();
-            broken.add("op", "must be place, extend, confirm, release, return or void");
-            return Err(Box::new(validation(broken.0)));
+            let rule = "must be place, extend, confirm, release, return or void";
+            return Err(HttpError::invalid("op", rule));
         }
     };
-    let keyless = !fields.has("key");
-    let key = fields.id_text("key", &mut broken).unwrap_or_default();
+    let has_key = fields.has("key");
+    let key = fields.id_text("key").unwrap_or_default();
     if action == HoldAction::Place {
-        let item = fields.id_text("item", &mut broken);
-        let item = fields.require("item", item, &mut broken).unwrap_or_default();
-        let placement = PlaceFields::read(&mut fields, &mut broken);
-        fields.end(&mut broken);
-        let placement = whole(placement, keyless, broken)?;
+        let item = fields.required().id_text("item").unwrap_or_default();
+        let placement = PlaceFields::read(&mut fields);
+        let placement = finish(fields, has_key, placement)?;
         packer.add(placement.of(NameRef { tenant, item: &item }, &key));
         return Ok(ParsedOperation::Place);
     }
     let (tenant, key) = (tenant.to_owned(), key.into_owned());
-    let command = match action {
-        HoldAction::Void => receipts::void_scope(&mut fields, tenant, key, &mut broken)
-            .map(|scope| Command::Void(Void { scope })),
-        HoldAction::Place
-        | HoldAction::Extend
-        | HoldAction::Confirm
-        | HoldAction::Release
-        | HoldAction::Return => {
-            // A text that is no hold id names no hold, as in the path of the single call.
-            let text = fields.text("hold", 256, &mut broken);
-            let text = fields.require("hold", text, &mut broken);
-            match text.map(|text| text.parse()) {
-                Some(Ok(hold)) => {
-                    Some(transition_command(action, &mut fields, hold, tenant, key, &mut broken))
-                }
-                Some(Err(_)) if broken.0.is_empty() && !keyless => {
-                    return Err(Box::new(not_found("hold")));
-                }
-                Some(Err(_)) | None => None,
-            }
-        }
+    let command = if action == HoldAction::Void {
+        receipts::void_scope(&mut fields, tenant, key).map(|scope| Command::Void(Void { scope }))
+    } else if let Some(Ok(hold)) = fields.required().text("hold", 256).map(|text| text.parse()) {
+        Some(transition_command(action, &mut fields, hold, tenant, key))
+    } else if fields.is_valid() && has_key {
+        // A malformed hold id is a 404, as it is in the path of a single request.
+        return Err(not_found("hold").into());
+    } else {
+        // The transition's own fields were not read, and may well be valid.
+        fields.ignore_unread();
+        None
     };
-    // A transition without its hold was not read to its end: what is left is not known to be wrong.
-    if command.is_some() || action == HoldAction::Void {
-        fields.end(&mut broken);
-    }
-    Ok(ParsedOperation::Other(action, Box::new(whole(command, keyless, broken)?)))
+    Ok(ParsedOperation::Other(action, Box::new(finish(fields, has_key, command)?)))
 }
 
-/// Passes what was read of an operation when it has its key and no rule was broken.
-fn whole<T>(read: Option<T>, keyless: bool, mut broken: Violations) -> Result<T, Box<Problem>> {
-    if keyless && broken.0.is_empty() {
-        return Err(Box::new(keyless_operation()));
+/// Ends the reading of an operation. If only the key is missing, that has its own problem type.
+fn finish<T>(mut fields: Fields<'_>, has_key: bool, value: Option<T>) -> Result<T, HttpError> {
+    if !has_key {
+        fields.reject_unread();
+        if fields.is_valid() {
+            let detail = "The operation needs `key`: a fresh one for each decision, and the same \
+                          one on every retry.";
+            return Err(HttpError::new(ProblemKind::KeyMissing, detail));
+        }
+        fields.reject("key", "is required");
     }
-    if keyless {
-        broken.add("key", "is required");
-    }
-    match read {
-        Some(read) if broken.0.is_empty() => Ok(read),
-        Some(_) | None => Err(Box::new(validation(broken.0))),
-    }
-}
-
-fn keyless_operation() -> Problem {
-    Problem::new(
-        ProblemKind::KeyMissing,
-        "The operation needs `key`: a fresh one for each decision, the same one on every retry of \
-         it.",
-    )
+    fields.finish_with(value)
 }
 
 /// As [`result_of`], and checks whether a request that lacked stock can ever succeed.
@@ -372,39 +329,22 @@ async fn reviewed_result(
 
 fn result_of(action: HoldAction, reply: Reply) -> WithHold<OperationResult> {
     let origin = Origin::of(&reply);
-    match map_reply(reply) {
-        Ok((Success::Answer(answer), _)) => match classify(action, answer) {
-            Ok(done) => {
-                let result = OperationResult {
-                    status: done.status.as_u16(),
-                    hold: None,
-                    problem: None,
-                    commit: origin.commit.map(|commit| commit.to_string()),
-                    replayed: done.replayed,
-                };
-                WithHold::new(result, done.hold)
-            }
-            Err(problem) => refused(problem, Some(origin)),
-        },
-        Ok((other @ (Success::Found(_) | Success::InFlight), _)) => {
-            refused(HttpError::unexpected(&other).problem, Some(origin))
+    match map_answer(reply).and_then(|(answer, _)| classify(action, answer)) {
+        Ok(HoldResult { status, hold, replayed }) => {
+            let (status, commit) = (status.as_u16(), origin.commit.map(|at| at.to_string()));
+            WithHold::new(OperationResult { status, commit, replayed, ..Default::default() }, hold)
         }
-        Err(failure) => failed(action, failure),
+        Err(failure) => failed(action, failure.with_origin(origin)),
     }
 }
 
 fn failed(action: HoldAction, mut failure: HttpError) -> WithHold<OperationResult> {
     advice::advise(&mut failure.problem, action);
-    refused(failure.problem, Some(failure.origin))
+    refused(failure)
 }
 
-fn refused(problem: Box<Problem>, origin: Option<Origin>) -> WithHold<OperationResult> {
-    let result = OperationResult {
-        status: problem.status,
-        hold: None,
-        problem: Some(problem),
-        commit: origin.and_then(|s| s.commit).map(|commit| commit.to_string()),
-        replayed: false,
-    };
-    WithHold::new(result, None)
+fn refused(failure: HttpError) -> WithHold<OperationResult> {
+    let commit = failure.origin.commit.map(|at| at.to_string());
+    let (status, problem) = (failure.problem.status, Some(failure.problem));
+    WithHold::new(OperationResult { status, problem, commit, ..Default::default() }, None)
 }

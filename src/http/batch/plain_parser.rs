@@ -7,6 +7,7 @@
 
 use crate::api::{self, BATCH_OPERATIONS_MAX, TTL_MS_MAX, UNITS_MAX};
 use crate::http::holds::NOTE_BYTES_MAX;
+use crate::http::request::fields::is_text;
 use crate::ledger::{NameRef, PlaceRef};
 use crate::printable::{below, equal};
 use crate::raft::Packer;
@@ -114,10 +115,7 @@ impl<'a> PlainParser<'a> {
     }
 
     fn note(&mut self) -> Option<&'a str> {
-        let is_right = |text: &&str| {
-            (1..=NOTE_BYTES_MAX).contains(&text.len()) && !text.contains(char::is_control)
-        };
-        self.string().filter(is_right)
+        self.string().filter(|text| is_text(text, NOTE_BYTES_MAX))
     }
 
     /// The name of a member and its colon, which mostly stand together.
@@ -232,7 +230,7 @@ fn once<T>(place: &mut Option<T>, value: Option<T>) -> Option<()> {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
-    use proptest::sample::Index as Place;
+    use proptest::sample::Index;
 
     use super::*;
     use crate::http::batch::read_all;
@@ -362,7 +360,7 @@ mod tests {
         #[test]
         fn whatever_is_taken_is_taken_as_in_general(
             operations in prop::collection::vec(prop::collection::vec(7_usize..31, 0..7), 1..4),
-            noise in prop::option::weighted(0.2, (0_usize..PIECES.len(), any::<Place>())),
+            noise in prop::option::weighted(0.2, (0_usize..PIECES.len(), any::<Index>())),
         ) {
             let written = operations.iter().map(|members| {
                 let members: Vec<&str> = members.iter().map(|piece| PIECES[*piece]).collect();

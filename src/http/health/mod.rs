@@ -7,13 +7,11 @@ pub(super) mod troubles;
 use std::fmt::Write;
 
 use axum::http::{HeaderName, HeaderValue, StatusCode};
-use axum::response::Response;
 
 use super::admin::role_name;
 use super::front::Front;
-use super::problem::HttpError;
-use super::request::HttpCall;
-use super::response;
+use super::request::{HttpCall, explain};
+use super::response::{self, HandlerResult};
 use crate::api::{Severity, Trouble};
 use crate::planted::Fault;
 use crate::service::NodeStatus;
@@ -49,22 +47,22 @@ pub(crate) fn node_label(status: &NodeStatus) -> String {
 const HEADER_PLANTED: HeaderName = HeaderName::from_static("holdfast-planted-fault");
 
 /// A replica that has applied all of its log but so many entries is ready.
-const BEHIND_ENTRIES_MAX: u64 = 10_000;
+pub(super) const BEHIND_ENTRIES_MAX: u64 = 10_000;
 
 /// `GET /livez`
-pub(crate) fn livez(call: &HttpCall) -> Result<Response, HttpError> {
+pub(crate) async fn livez(_: &Front, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
     Ok(response::text(StatusCode::OK, "alive\n".to_owned()))
 }
 
 /// `GET /readyz`
-pub(crate) fn readyz(front: &Front, call: &HttpCall) -> Result<Response, HttpError> {
+pub(crate) async fn readyz(front: &Front, call: &HttpCall) -> HandlerResult {
     let verbose = match call.query(&["verbose"])?.text("verbose") {
         None | Some("false") => false,
         Some("" | "true" | "1") => true,
         Some(other) => {
             let rule = "true, false, or without a value";
-            return Err(crate::http::request::explain::wrong("verbose", rule, other.as_bytes()));
+            return Err(explain::wrong("verbose", rule, other.as_bytes()));
         }
     };
     let status = front.node.status();
@@ -75,9 +73,7 @@ pub(crate) fn readyz(front: &Front, call: &HttpCall) -> Result<Response, HttpErr
         (StatusCode::SERVICE_UNAVAILABLE, "not ready\n".to_owned())
     };
     for reason in &reasons {
-        text.push_str("- ");
-        text.push_str(reason);
-        text.push('\n');
+        let _ = writeln!(text, "- {reason}");
     }
     let confession = crate::planted::confession();
     if verbose {
@@ -162,13 +158,9 @@ fn write_disk_and_clock(status: &NodeStatus, text: &mut String) {
     if log.disk_total_bytes == 0 {
         let _ = write!(text, "its room is not known");
     } else {
-        let _ = write!(
-            text,
-            "{} MiB free of {}, places are shed below {}",
-            log.disk_free_bytes >> 20,
-            log.disk_total_bytes >> 20,
-            log.disk_floor_bytes >> 20,
-        );
+        let [free, total, floor] =
+            [log.disk_free_bytes, log.disk_total_bytes, log.disk_floor_bytes].map(|n| n >> 20);
+        let _ = write!(text, "{free} MiB free of {total}, placements are shed below {floor}");
     }
     // Who has no log syncs nothing.
     if log.syncs > 0 {

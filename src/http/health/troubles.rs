@@ -1,6 +1,7 @@
 //! What is wrong, as far as one node sees, in three lines each: what, why it matters, what to do.
 //! `/readyz?verbose`, `/admin/v1/cluster` and `holdfast status` say the same, since they ask here.
 
+use super::BEHIND_ENTRIES_MAX;
 use crate::api::{Severity, Trouble};
 use crate::http::health;
 use crate::ledger::PauseReason;
@@ -8,18 +9,15 @@ use crate::routing::MemberSpec;
 use crate::service::NodeStatus;
 use crate::shard::{Role, ShardStatus};
 
-/// A replica that has applied all of its log but so many entries is told of.
-const BEHIND_ENTRIES_MAX: u64 = 10_000;
 /// What a stopped node is told of first.
 const SHOW_LOG: &str = "journalctl -u holdfast -n 50";
 
-fn trouble(
-    severity: Severity,
-    what: impl Into<String>,
-    why: impl Into<String>,
-    act: impl Into<String>,
-) -> Trouble {
-    Trouble { severity, what: what.into(), why: why.into(), act: act.into() }
+fn broken(what: String, why: impl Into<String>, act: impl Into<String>) -> Trouble {
+    Trouble { severity: Severity::Broken, what, why: why.into(), act: act.into() }
+}
+
+fn warning(what: String, why: impl Into<String>, act: impl Into<String>) -> Trouble {
+    Trouble { severity: Severity::Warning, ..broken(what, why, act) }
 }
 
 /// Returns everything that is wrong, the worst first; empty when all is well.
@@ -27,8 +25,7 @@ pub(crate) fn troubles(status: &NodeStatus) -> Vec<Trouble> {
     let mut found = Vec::new();
     let own = status.node;
     if let Some(why) = status.stopped.as_ref().filter(|_| status.ended_for_good) {
-        found.push(trouble(
-            Severity::Broken,
+        found.push(broken(
             format!("node {own} takes no part, for good: {why}"),
             "it serves nothing; its cluster goes on without it: ask another node",
             "to bring this machine back: run `holdfast node add` on another node, empty this data \
@@ -36,8 +33,7 @@ pub(crate) fn troubles(status: &NodeStatus) -> Vec<Trouble> {
              systemctl disable --now holdfast",
         ));
     } else if let Some(why) = &status.stopped {
-        found.push(trouble(
-            Severity::Broken,
+        found.push(broken(
             format!("node {own} takes no part: {why}"),
             "the others go on without it; another loss may pause the sale",
             format!(
@@ -45,8 +41,7 @@ pub(crate) fn troubles(status: &NodeStatus) -> Vec<Trouble> {
             ),
         ));
     } else if status.cluster_id.is_none() || status.shards.is_empty() {
-        found.push(trouble(
-            Severity::Broken,
+        found.push(broken(
             format!("{} belongs to no cluster yet", health::node_label(status)),
             format!("it holds nothing and grants nothing: {} is empty", status.data_dir),
             "holdfast cluster init --nodes URL,URL,URL; or, if it was wiped and the cluster goes \
@@ -70,15 +65,13 @@ fn disk_troubles(status: &NodeStatus) -> Vec<Trouble> {
     let (free, floor) = (mib(log.disk_free_bytes), mib(log.disk_floor_bytes));
     let mut found = Vec::new();
     if let Some(why) = &log.failed {
-        found.push(trouble(
-            Severity::Broken,
+        found.push(broken(
             format!("node {own}: the log takes nothing any more: {why}"),
             "a write or a sync failed, and is never tried again as if nothing had happened",
             "mend the disk (dmesg tells), free space on it, and restart this node",
         ));
     } else if log.waits_for_room_ms.is_some() {
-        found.push(trouble(
-            Severity::Broken,
+        found.push(broken(
             format!("node {own}: the disk is full: the log waits for room ({free} MiB free)"),
             "it leads nothing and follows nothing; what it acknowledged is safe",
             format!(
@@ -87,15 +80,13 @@ fn disk_troubles(status: &NodeStatus) -> Vec<Trouble> {
             ),
         ));
     } else if log.disk_full {
-        found.push(trouble(
-            Severity::Broken,
+        found.push(broken(
             format!("node {own}: the disk is nearly full ({free} MiB free): new holds are shed"),
             "confirm, release and extend still work; its leaderships go to whoever has room",
             format!("free space until more than {floor} MiB are free; it returns by itself"),
         ));
     } else if log.ballast_released {
-        found.push(trouble(
-            Severity::Warning,
+        found.push(warning(
             format!("node {own}: the ballast is not there"),
             "a full disk would have no room for a checkpoint",
             format!("free space until more than {floor} MiB are free; it is made again by itself"),
@@ -105,8 +96,7 @@ fn disk_troubles(status: &NodeStatus) -> Vec<Trouble> {
         && log.waits_for_room_ms.is_none()
         && let Some(why) = &log.housekeeping
     {
-        found.push(trouble(
-            Severity::Warning,
+        found.push(warning(
             format!("node {own}: the next segment of the log could not be made ready: {why}"),
             "the log waits when it needs that segment",
             "free space on its disk, or mend it",
@@ -119,8 +109,7 @@ fn clock_troubles(status: &NodeStatus) -> Vec<Trouble> {
     let (clocks, own) = (&status.clocks, status.node);
     let bound = clocks.offset_ms_max;
     if clocks.wild {
-        return vec![trouble(
-            Severity::Broken,
+        return vec![broken(
             format!("node {own}: its clock is more than {bound} ms from a majority's"),
             "it does not lead, so that no clock expires everybody's holds or freezes expiry",
             "on its machine: chronyc tracking; set the clock right; it leads again by itself",
@@ -128,36 +117,28 @@ fn clock_troubles(status: &NodeStatus) -> Vec<Trouble> {
     }
     let far = clocks.offset_ms.iter().filter(|(_, ms)| ms.unsigned_abs() > bound);
     let far = far.filter(|_| clocks.agrees).map(|(node, ms)| {
-        trouble(
-            Severity::Warning,
+        warning(
             format!("node {node}: its clock is {ms} ms from node {own}'s"),
             format!("more than {bound} ms from a majority, and it does not lead"),
             "on its machine: chronyc tracking; set the clock right; it leads again by itself",
         )
     });
     let mut found: Vec<Trouble> = far.collect();
-    if status.abstains.as_ref().is_some_and(|why| why.starts_with("it is drained")) {
-        found.push(trouble(
-            Severity::Warning,
+    let Some(why) = &status.abstains else { return found };
+    if why.starts_with("it is drained") {
+        found.push(warning(
             format!("node {own} is drained"),
             "it follows and leads nothing, as an operator wanted",
             format!("when the work on its machine is done: holdfast node undrain {own}"),
         ));
-        return found;
-    }
-    if let Some(why) = status.abstains.as_ref().filter(|why| why.starts_with("it is being ")) {
-        found.push(trouble(
-            Severity::Warning,
+    } else if why.starts_with("it is being ") {
+        found.push(warning(
             format!("node {own} does not lead: {why}"),
             "an operation of the cluster goes on, as an operator wanted",
             "nothing; how far it has come: holdfast node list",
         ));
-        return found;
-    }
-    let other = status.abstains.as_ref().filter(|_| status.log.waits_for_room_ms.is_none());
-    if let Some(why) = other {
-        found.push(trouble(
-            Severity::Warning,
+    } else if status.log.waits_for_room_ms.is_none() {
+        found.push(warning(
             format!("node {own} does not lead: {why}"),
             "leadership was handed over as far as somebody could take it",
             "look at its disk: dmesg, iostat -x 1; it stands again by itself when that is well",
@@ -174,8 +155,7 @@ fn silent(status: &NodeStatus) -> impl Iterator<Item = &MemberSpec> {
 fn peer_troubles(status: &NodeStatus) -> Vec<Trouble> {
     let reports = silent(status).map(|member| {
         let (node, http) = (member.node, &member.http_addr);
-        trouble(
-            Severity::Warning,
+        warning(
             format!("node {node} ({http}) does not answer node {}", status.node),
             "every shard has lost one copy for as long as it is away",
             format!(
@@ -191,23 +171,20 @@ fn replica_troubles(status: &NodeStatus, shard: &ShardStatus) -> Vec<Trouble> {
     let (name, own) = (format!("shard {}", shard.shard), status.node);
     let mut found = Vec::new();
     if let Some(why) = &shard.failed {
-        found.push(trouble(
-            Severity::Broken,
+        found.push(broken(
             format!("{name}: the replica on node {own} failed: {why}"),
             "this copy takes no part; the others go on",
             format!("restart this node; if it fails again: holdfast doctor DATA_DIR; {SHOW_LOG}"),
         ));
     } else if shard.role == Role::Stopped {
-        found.push(trouble(
-            Severity::Broken,
+        found.push(broken(
             format!("{name}: the replica on node {own} does not run"),
             "this copy takes no part; the others go on",
             format!("restart this node; {SHOW_LOG}"),
         ));
     }
     if let Some(why) = &shard.digests.trouble {
-        found.push(trouble(
-            Severity::Broken,
+        found.push(broken(
             format!("{name}: {why}"),
             "replicas that differ would answer differently: this one answers nothing now",
             "call a human: keep all data directories, and compare GET /admin/v1/digest of all \
@@ -215,8 +192,7 @@ fn replica_troubles(status: &NodeStatus, shard: &ShardStatus) -> Vec<Trouble> {
         ));
     }
     if let Some(why) = &shard.checkpoint_trouble {
-        found.push(trouble(
-            Severity::Warning,
+        found.push(warning(
             format!("{name}: node {own} cannot make a checkpoint: {why}"),
             "its log grows until one can be made",
             "free space on its disk, or mend it; nothing else is needed",
@@ -224,8 +200,7 @@ fn replica_troubles(status: &NodeStatus, shard: &ShardStatus) -> Vec<Trouble> {
     }
     let behind = shard.last_log.0.saturating_sub(shard.applied.0);
     if behind > BEHIND_ENTRIES_MAX {
-        found.push(trouble(
-            Severity::Warning,
+        found.push(warning(
             format!("{name}: node {own} has {behind} entries of its log to apply yet"),
             "it answers what it has applied so far",
             "nothing, if the number falls (look again); else it is too slow for this load",
@@ -263,36 +238,27 @@ fn pause_trouble(status: &NodeStatus, kind: Option<PauseReason>, name: &str) -> 
         format!("start the nodes that do not answer ({}), or mend the network", away.join(", "))
     };
     let Some(reason) = kind else {
-        return trouble(
-            Severity::Broken,
+        return broken(
             format!("{name}: no leader is known to node {}", status.node),
             "items there grant nothing: a majority of the nodes must hear each other",
             restore_quorum,
         );
     };
+    let wait = "wait a second and check again";
     let (why, act) = match reason {
         PauseReason::QuorumLost => (
-            "without a fresh quorum nothing is granted, so that nothing is sold twice; it resumes \
-             by itself",
-            restore_quorum,
+            "granting without a quorum could oversell; the shard resumes automatically",
+            restore_quorum.as_str(),
         ),
-        PauseReason::Operator => (
-            "an operator paused it",
-            "holdfast item resume ITEM, when it may sell again".to_owned(),
-        ),
-        PauseReason::Moving => (
-            "leadership is moving, or the node is ending",
-            "wait a second and look again".to_owned(),
-        ),
+        PauseReason::Operator => {
+            ("an operator paused it", "to sell again: holdfast item resume ITEM")
+        }
+        PauseReason::Moving => ("leadership is moving, or the node is stopping", wait),
         PauseReason::Invariant => (
-            "a law was found broken, or replicas differ: nobody may be sold anything until a human \
-             has looked",
-            "call a human: holdfast audit, and keep all data directories".to_owned(),
+            "an invariant is violated or replicas differ: sales stop until an operator has checked",
+            "keep all data directories, and run: holdfast audit",
         ),
-        PauseReason::Restoring => (
-            "the new leader has not applied everything yet",
-            "wait a second and look again".to_owned(),
-        ),
+        PauseReason::Restoring => ("the new leader has not applied its whole log yet", wait),
     };
-    trouble(Severity::Broken, format!("{name}: paused ({})", reason.word()), why, act)
+    broken(format!("{name}: paused ({})", reason.word()), why, act)
 }

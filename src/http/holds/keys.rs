@@ -9,7 +9,6 @@ use futures_util::future::join;
 
 use crate::api::{Problem, ProblemKind};
 use crate::http::front::Front;
-use crate::http::items::multi_step;
 use crate::http::problem::advice::unknown_as_late;
 use crate::http::problem::{HttpError, Origin, map_reply};
 use crate::http::response;
@@ -65,17 +64,14 @@ fn names(scope: Scope<'_>) -> [&str; 3] {
 /// Tells whether a command needs no [`prepare`]. True for nearly all of them.
 pub(crate) fn is_ready(front: &Front, command: &PackedCommand) -> bool {
     let scope = command.scope();
-    let has_spelling = match scope {
-        Scope::Placing(scope) if scope.key.starts_with('"') && command.is_place() => {
-            scope.buyer.is_some() && matches_both_spellings(front, scope.name)
-        }
-        Scope::Placing(_)
-        | Scope::Hold { .. }
-        | Scope::Adjustment { .. }
-        | Scope::Item(_)
-        | Scope::State => true,
-    };
-    has_spelling && front.stores(&names(scope))
+    if let Scope::Placing(scope) = scope
+        && scope.key.starts_with('"')
+        && command.is_place()
+        && !(scope.buyer.is_some() && matches_both_spellings(front, scope.name))
+    {
+        return false;
+    }
+    front.stores(&names(scope))
 }
 
 fn matches_both_spellings(front: &Front, name: NameRef<'_>) -> bool {
@@ -93,7 +89,7 @@ pub(crate) async fn prepare(
     command: &mut PackedCommand,
     deadline: Instant,
 ) -> Result<(), HttpError> {
-    front.admit(&names(command.scope()), deadline).await?;
+    front.require_storable(&names(command.scope()), deadline).await?;
     let Some(place) = command.placing() else { return Ok(()) };
     let Some(key) = unquoted(place.key) else { return Ok(()) };
     let bare = PlaceRef { key, ..place };
@@ -150,7 +146,7 @@ pub(crate) async fn complete_void(
             if matches!(reply.outcome, Outcome::Answered(Answer::Hold { .. })) {
                 return Ok(Some(reply));
             }
-            map_reply(reply).map_err(|_| multi_step::unknown())?;
+            map_reply(reply).map_err(|_| HttpError::unknown())?;
         }
     }
     // A confirm that was committed before the void must be visible in this node's replica. The
@@ -160,7 +156,7 @@ pub(crate) async fn complete_void(
         commit.index.0 = commit.index.0.saturating_sub(1);
     }
     if front.still_lags(&before, deadline).await {
-        return Err(multi_step::unknown());
+        return Err(HttpError::unknown());
     }
     let use_on = |shard| front.read_local(shard, |ledger| ledger.key_use(scope)).flatten();
     match front.node.shards().into_iter().find_map(use_on) {

@@ -7,20 +7,19 @@ pub(super) mod shortage;
 use std::borrow::Cow;
 
 use axum::http::StatusCode;
-use axum::http::header::{self, HeaderValue};
-use axum::response::Response;
 
 use self::shortage::StockRequest;
 use super::front::Front;
-use super::problem::{HttpError, Origin, Success, not_found, require_held, validation};
-use super::request::fields::{Fields, Violations};
+use super::items::spread;
+use super::problem::refusals::require_held;
+use super::problem::{HttpError, Origin, not_found};
+use super::request::fields::Fields;
 use super::request::{HttpCall, Parameters, explain};
-use super::response;
 use super::response::bodies::{HoldBody, HoldPage};
-use crate::api::Problem;
+use super::response::{self, HandlerResult};
 use crate::ledger::{
     Answer, Command, Confirm, Extend, Found, HoldId, HoldState, HoldView, ItemName, NameRef,
-    PlaceRef, Query, Release, Return, ShardId,
+    PlaceRef, Query, Release, Return,
 };
 use crate::raft::{PackedCommand, PackedPlace};
 use crate::shard::{Consistency, Question};
@@ -49,45 +48,23 @@ pub(crate) struct HoldResult {
 }
 
 /// Judges an answer: a replay tells the truth of now, so one whose hold has ended is a problem.
-pub(crate) fn classify(action: HoldAction, answer: Answer) -> Result<HoldResult, Box<Problem>> {
-    let (hold, replayed) = match answer {
-        // What is old is the hold, not this request to void its key.
-        Answer::Hold { hold, replayed } => (hold, replayed && action != HoldAction::Void),
-        Answer::Voided { replayed } if action == HoldAction::Void => {
-            return Ok(HoldResult { status: StatusCode::OK, hold: None, replayed });
-        }
-        other @ (Answer::Placed(_)
-        | Answer::Item { .. }
-        | Answer::Retired { .. }
-        | Answer::Voided { .. }
-        | Answer::Advanced { .. }
-        | Answer::BucketOpen
-        | Answer::Sent { .. }
-        | Answer::Accepted { .. }
-        | Answer::Settled
-        | Answer::Copy(_)
-        | Answer::Noted
-        | Answer::Moved { .. }
-        | Answer::Refused(_)) => return Err(HttpError::unexpected(&other).problem),
+pub(crate) fn classify(action: HoldAction, answer: Answer) -> Result<HoldResult, HttpError> {
+    if let (HoldAction::Void, &Answer::Voided { replayed }) = (action, &answer) {
+        return Ok(HoldResult { status: StatusCode::OK, hold: None, replayed });
+    }
+    let Answer::Hold { hold, replayed } = answer else {
+        return Err(HttpError::unexpected(&answer));
     };
+    // A void that finds an existing hold is not a replay of an earlier void.
+    let replayed = replayed && action != HoldAction::Void;
     let hold = match (action, hold.state) {
-        (HoldAction::Place | HoldAction::Extend, _) => require_held(hold)?,
         (HoldAction::Confirm, HoldState::Sold) => hold,
-        (HoldAction::Confirm, HoldState::Expired | HoldState::Released | HoldState::Returned) => {
-            require_held(hold)?
-        }
-        (HoldAction::Confirm, HoldState::Held) => return Err(HttpError::unexpected(&hold).problem),
+        (HoldAction::Confirm, HoldState::Held) => return Err(HttpError::unexpected(&hold)),
+        (HoldAction::Place | HoldAction::Extend | HoldAction::Confirm, _) => require_held(hold)?,
         (HoldAction::Release | HoldAction::Return | HoldAction::Void, _) => hold,
     };
-    let status = match action {
-        HoldAction::Place if !replayed => StatusCode::CREATED,
-        HoldAction::Place
-        | HoldAction::Extend
-        | HoldAction::Confirm
-        | HoldAction::Release
-        | HoldAction::Return
-        | HoldAction::Void => StatusCode::OK,
-    };
+    let is_new = action == HoldAction::Place && !replayed;
+    let status = if is_new { StatusCode::CREATED } else { StatusCode::OK };
     Ok(HoldResult { status, hold: Some(hold), replayed })
 }
 
@@ -102,16 +79,12 @@ pub(crate) struct PlaceFields<'a> {
 
 impl<'a> PlaceFields<'a> {
     /// Reads the fields of a placement; the caller ends them.
-    pub(crate) fn read(
-        fields: &mut Fields<'a>,
-        broken: &mut Violations,
-    ) -> Option<PlaceFields<'a>> {
-        let quantity = fields.units("quantity", broken);
-        let quantity = fields.require("quantity", quantity, broken);
-        let buyer = fields.id_text("buyer", broken);
-        let region = fields.id_text("region", broken);
-        let ttl_ms = fields.ttl("ttl_ms", broken);
-        let reference = fields.text("reference", NOTE_BYTES_MAX, broken);
+    pub(crate) fn read(fields: &mut Fields<'a>) -> Option<PlaceFields<'a>> {
+        let quantity = fields.required().units("quantity");
+        let buyer = fields.id_text("buyer");
+        let region = fields.id_text("region");
+        let ttl_ms = fields.ttl("ttl_ms");
+        let reference = fields.text("reference", NOTE_BYTES_MAX);
         Some(PlaceFields { quantity: quantity?, buyer, region, ttl_ms, reference })
     }
 
@@ -136,32 +109,28 @@ pub(crate) fn transition_command(
     hold: HoldId,
     tenant: String,
     key: String,
-    broken: &mut Violations,
 ) -> Command {
     match action {
         HoldAction::Extend => {
-            Command::Extend(Extend { hold, tenant, key, ttl_ms: fields.ttl("ttl_ms", broken) })
+            Command::Extend(Extend { hold, tenant, key, ttl_ms: fields.ttl("ttl_ms") })
         }
         HoldAction::Confirm => Command::Confirm(Confirm {
             hold,
             tenant,
             key,
-            quantity: fields.units("quantity", broken),
-            reacquire: fields.flag("reacquire", broken).unwrap_or(false),
-            reference: fields.text("reference", NOTE_BYTES_MAX, broken).map(Cow::into_owned),
+            quantity: fields.units("quantity"),
+            reacquire: fields.flag("reacquire"),
+            reference: fields.text("reference", NOTE_BYTES_MAX).map(Cow::into_owned),
         }),
         HoldAction::Release => Command::Release(Release {
             hold,
             tenant,
             key,
-            reason: fields.text("reason", NOTE_BYTES_MAX, broken).map(Cow::into_owned),
+            reason: fields.text("reason", NOTE_BYTES_MAX).map(Cow::into_owned),
         }),
-        HoldAction::Return => Command::Return(Return {
-            hold,
-            tenant,
-            key,
-            quantity: fields.units("quantity", broken),
-        }),
+        HoldAction::Return => {
+            Command::Return(Return { hold, tenant, key, quantity: fields.units("quantity") })
+        }
         HoldAction::Place | HoldAction::Void => {
             unreachable!("placing and voiding are no transitions of a hold")
         }
@@ -169,14 +138,12 @@ pub(crate) fn transition_command(
 }
 
 /// `POST /v1/items/{item}/holds`
-pub(crate) async fn place(front: &Front, call: &HttpCall) -> Result<Response, HttpError> {
+pub(crate) async fn place(front: &Front, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
     let (tenant, item, key) = (call.tenant()?, call.id_in_path(2, "item")?, call.key()?);
-    let mut broken = Violations::default();
-    let mut fields = call.fields(false)?;
-    let placement = PlaceFields::read(&mut fields, &mut broken);
-    fields.end(&mut broken);
-    let placement = validated(placement, broken)?;
+    let mut fields = call.fields()?;
+    let placement = PlaceFields::read(&mut fields);
+    let placement = fields.finish_with(placement)?;
     let place = placement.of(NameRef { tenant, item: &item }, &key);
     let question = Question::Command(PackedCommand::Place(PackedPlace::of(place)));
     let decided = front.decide(call, question).await;
@@ -185,39 +152,18 @@ pub(crate) async fn place(front: &Front, call: &HttpCall) -> Result<Response, Ht
     respond(HoldAction::Place, answer.shown(place), &origin)
 }
 
-/// `POST /v1/holds/{id}/extend`
-pub(crate) async fn extend(front: &Front, call: &HttpCall) -> Result<Response, HttpError> {
-    transition(front, call, HoldAction::Extend).await
-}
-
-/// `POST /v1/holds/{id}/confirm`
-pub(crate) async fn confirm(front: &Front, call: &HttpCall) -> Result<Response, HttpError> {
-    transition(front, call, HoldAction::Confirm).await
-}
-
-/// `POST /v1/holds/{id}/release`
-pub(crate) async fn release(front: &Front, call: &HttpCall) -> Result<Response, HttpError> {
-    transition(front, call, HoldAction::Release).await
-}
-
-/// `POST /v1/holds/{id}/return`
-pub(crate) async fn bring_back(front: &Front, call: &HttpCall) -> Result<Response, HttpError> {
-    transition(front, call, HoldAction::Return).await
-}
-
-async fn transition(
+/// `POST /v1/holds/{id}/extend`, `/confirm`, `/release`, `/return`
+pub(crate) async fn transition(
     front: &Front,
     call: &HttpCall,
     action: HoldAction,
-) -> Result<Response, HttpError> {
+) -> HandlerResult {
     call.query(&[])?;
     let (tenant, key) = (call.tenant()?.to_owned(), call.key()?.into_owned());
-    let mut broken = Violations::default();
-    let mut fields = call.fields(true)?;
+    let mut fields = call.optional_fields()?;
     let hold = call.hold()?;
-    let command = transition_command(action, &mut fields, hold, tenant, key, &mut broken);
-    fields.end(&mut broken);
-    let command = validated(Some(command), broken)?;
+    let command = transition_command(action, &mut fields, hold, tenant, key);
+    fields.finish()?;
     let reacquire = shortage::reacquire_of(&command);
     let request = reacquire.as_deref().map(StockRequest::Reacquire);
     let decided = front.change(call, command).await;
@@ -225,32 +171,21 @@ async fn transition(
     respond(action, answer, &origin)
 }
 
-/// Passes what was read when no rule was broken.
-pub(crate) fn validated<T>(read: Option<T>, broken: Violations) -> Result<T, HttpError> {
-    match read {
-        Some(read) if broken.0.is_empty() => Ok(read),
-        Some(_) | None => Err(validation(broken.0).into()),
-    }
-}
-
-fn respond(action: HoldAction, answer: Answer, origin: &Origin) -> Result<Response, HttpError> {
-    let done = classify(action, answer).map_err(|p| HttpError::from(p).with_origin(*origin))?;
+fn respond(action: HoldAction, answer: Answer, origin: &Origin) -> HandlerResult {
+    let done = classify(action, answer).map_err(|failure| failure.with_origin(*origin))?;
     let Some(hold) = done.hold else { return Err(HttpError::unexpected(&done)) };
     let body = HoldBody::from(*hold);
     let mut response = response::json(done.status, &body, origin);
     if done.status == StatusCode::CREATED {
-        let location = HeaderValue::try_from(format!("/v1/holds/{}", body.hold.id));
-        let location = location.expect("hold ids are plain ASCII");
-        response.headers_mut().insert(header::LOCATION, location);
+        response::set_location(&mut response, format!("/v1/holds/{}", body.hold.id));
     }
     response::mark_replayed(&mut response, done.replayed);
     Ok(response)
 }
 
 /// `GET /v1/holds/{id}`
-pub(crate) async fn read(front: &Front, call: &HttpCall) -> Result<Response, HttpError> {
-    let parameters = call.query(&["consistency"])?;
-    let consistency = parameters.consistency(Consistency::Leader)?;
+pub(crate) async fn read(front: &Front, call: &HttpCall) -> HandlerResult {
+    let consistency = call.consistency()?;
     let tenant = call.tenant()?.to_owned();
     let query = Query::Hold { id: call.hold()?, tenant };
     match front.find(call, query, consistency).await? {
@@ -263,7 +198,7 @@ pub(crate) async fn read(front: &Front, call: &HttpCall) -> Result<Response, Htt
 }
 
 /// `GET /v1/holds?item=…`
-pub(crate) async fn list(front: &Front, call: &HttpCall) -> Result<Response, HttpError> {
+pub(crate) async fn list(front: &Front, call: &HttpCall) -> HandlerResult {
     let known = ["item", "buyer", "state", "limit", "cursor", "consistency"];
     let parameters = call.query(&known)?;
     let (page, origin) = match call.literal_query(&known) {
@@ -293,20 +228,17 @@ async fn page(
         ItemName { tenant: call.tenant()?.to_owned(), item: parameters.required_id("item")? };
     let limit = parameters.limit()?;
     let state = parameters.text("state").map(state_of).transpose()?;
-    let after: Option<HoldId> = parameters
-        .text("cursor")
-        .map(|text| text.parse())
-        .transpose()
-        .map_err(|_| parameters.wrong("cursor", "the `next_cursor` of the page before"))?;
+    let bad_cursor = |_| parameters.wrong("cursor", "the `next_cursor` of the previous page");
+    let after = parameters.text("cursor").map(str::parse).transpose().map_err(bad_cursor)?;
     let consistency = parameters.consistency(Consistency::Leader)?;
     let buyer = parameters.id("buyer")?;
-    let (shards, _) = layout(front, call, &name, consistency).await?;
+    let shards = spread::find_shards(front, call, &name, consistency).await?;
     let query = Query::Holds { name, buyer, state, after, limit };
     let mut all: Vec<HoldView> = Vec::new();
     let mut any_more = false;
-    let mut last_stamp = Origin::default();
-    for (_, found, origin) in front.find_in(call, &shards, &query, consistency).await? {
-        last_stamp = origin;
+    let mut last_origin = Origin::default();
+    for (found, origin) in front.find_in(call, &shards, &query, consistency).await? {
+        last_origin = origin;
         if let Found::Holds { holds, more } = found {
             all.extend(holds);
             any_more |= more;
@@ -315,51 +247,19 @@ async fn page(
         }
     }
     all.sort_by_key(|hold| hold.id);
-    any_more |= response::truncate_page(&mut all, limit);
+    any_more |= response::truncate_page(&mut all, limit).is_some();
     let next_cursor = all.last().filter(|_| any_more).map(|hold| hold.id.to_string());
     let page = HoldPage { holds: all.into_iter().map(HoldBody::from).collect(), next_cursor };
     if shards.len() > 1 {
-        last_stamp = Origin::default();
+        last_origin = Origin::default();
     }
-    Ok((page, last_stamp))
+    Ok((page, last_origin))
 }
 
 fn state_of(word: &str) -> Result<HoldState, HttpError> {
-    const STATES: [HoldState; 5] = [
-        HoldState::Held,
-        HoldState::Sold,
-        HoldState::Released,
-        HoldState::Expired,
-        HoldState::Returned,
-    ];
-    STATES.into_iter().find(|state| state.word() == word).ok_or_else(|| {
+    use HoldState::{Expired, Held, Released, Returned, Sold};
+    let states = [Held, Sold, Released, Expired, Returned];
+    states.into_iter().find(|state| state.word() == word).ok_or_else(|| {
         explain::wrong("state", "held, sold, released, expired or returned", word.as_bytes())
     })
-}
-
-/// Returns the shards on which an item has buckets, the home shard first, and its home shard.
-pub(crate) async fn layout(
-    front: &Front,
-    call: &HttpCall,
-    name: &ItemName,
-    consistency: Consistency,
-) -> Result<(Vec<ShardId>, ShardId), HttpError> {
-    let question = Question::query(Query::Item(name.clone()), None);
-    let (found, origin) = match front.ask(call, question, consistency).await? {
-        (Success::Found(found), origin) => (found, origin),
-        (other, _) => return Err(HttpError::unexpected(&other)),
-    };
-    let Found::Item(item) = found else {
-        return Err(match found == Found::NotFound {
-            true => HttpError::from(not_found("item")).with_origin(origin),
-            false => HttpError::unexpected(&found),
-        });
-    };
-    let mut shards = vec![item.home];
-    for place in &item.buckets {
-        if !shards.contains(&place.shard) {
-            shards.push(place.shard);
-        }
-    }
-    Ok((shards, item.home))
 }

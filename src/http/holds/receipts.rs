@@ -5,15 +5,17 @@ use axum::response::Response;
 use serde::Serialize;
 
 use super::keys::{self, KeyStatus};
-use super::{HoldAction, classify, validated};
+use super::{HoldAction, classify};
 use crate::api::{self, ReceiptState};
 use crate::http::front::Front;
-use crate::http::problem::{HttpError, Origin, Success, map_reply, not_found};
-use crate::http::request::fields::{Fields, Violations};
+use crate::http::problem::{HttpError, Origin, Success, map_answer, map_reply, not_found};
+use crate::http::request::fields::Fields;
 use crate::http::request::{HttpCall, Parameters};
-use crate::http::response;
 use crate::http::response::bodies::WithHold;
-use crate::ledger::{Answer, Command, Found, ItemName, KeyScope, Query, Receipt, Void, unquoted};
+use crate::http::response::{self, HandlerResult};
+use crate::ledger::{
+    Answer, Command, Found, HoldView, ItemName, KeyScope, Query, Receipt, Void, unquoted,
+};
 use crate::runtime::Instant;
 use crate::shard::{Consistency, Hop, Question, Reply, Request};
 
@@ -26,11 +28,10 @@ struct ReceiptBody {
     detail: Option<&'static str>,
 }
 
-impl From<WithHold<api::Receipt>> for ReceiptBody {
-    fn from(receipt: WithHold<api::Receipt>) -> ReceiptBody {
-        let detail = (receipt.body.state == ReceiptState::Voided).then_some(api::VOIDED_MEANS);
-        ReceiptBody { receipt, detail }
-    }
+fn respond(state: ReceiptState, hold: Option<Box<HoldView>>, origin: &Origin) -> Response {
+    let detail = (state == ReceiptState::Voided).then_some(api::VOIDED_MEANS);
+    let receipt = WithHold::new(api::Receipt { state, hold: None }, hold);
+    response::json(StatusCode::OK, &ReceiptBody { receipt, detail }, origin)
 }
 
 fn scope_of(call: &HttpCall, parameters: &Parameters) -> Result<KeyScope, HttpError> {
@@ -59,7 +60,7 @@ async fn look_up(front: &Front, scope: KeyScope, hop: Hop, deadline: Instant) ->
 }
 
 /// `GET /v1/receipts/{key}`: by a read index.
-pub(crate) async fn read(front: &Front, call: &HttpCall) -> Result<Response, HttpError> {
+pub(crate) async fn read(front: &Front, call: &HttpCall) -> HandlerResult {
     let known = ["item", "buyer", "region"];
     let (spaced, deadline) = (scope_of(call, &call.query(&known)?), call.deadline()?);
     let reply = match call.literal_query(&known) {
@@ -75,64 +76,48 @@ pub(crate) async fn read(front: &Front, call: &HttpCall) -> Result<Response, Htt
             }
         }
     };
-    let (state, hold, origin) = match map_reply(reply).map_err(HttpError::for_read)? {
-        (Success::InFlight, origin) => (ReceiptState::InFlight, None, origin),
-        (Success::Found(Found::Receipt(receipt)), origin) => match receipt {
-            Receipt::Committed(hold) => (ReceiptState::Committed, Some(hold), origin),
-            Receipt::Voided => (ReceiptState::Voided, None, origin),
-            Receipt::Unknown => (ReceiptState::NotFound, None, origin),
+    let (success, origin) = map_reply(reply).map_err(HttpError::for_read)?;
+    let (state, hold) = match success {
+        Success::InFlight => (ReceiptState::InFlight, None),
+        Success::Found(Found::Receipt(receipt)) => match receipt {
+            Receipt::Committed(hold) => (ReceiptState::Committed, Some(hold)),
+            Receipt::Voided => (ReceiptState::Voided, None),
+            Receipt::Unknown => (ReceiptState::NotFound, None),
         },
-        (Success::Found(Found::NotFound), origin) => {
+        Success::Found(Found::NotFound) => {
             return Err(HttpError::from(not_found("item")).with_origin(origin));
         }
-        (other, _) => return Err(HttpError::unexpected(&other)),
+        Success::Found(_) | Success::Answer(_) => return Err(HttpError::unexpected(&success)),
     };
-    let receipt = WithHold::new(api::Receipt { state, hold: None }, hold);
-    Ok(response::json(StatusCode::OK, &ReceiptBody::from(receipt), &origin))
+    Ok(respond(state, hold, &origin))
 }
 
 /// Reads the fields that name a key's scope; the caller ends them.
-pub(crate) fn void_scope(
-    fields: &mut Fields<'_>,
-    tenant: String,
-    key: String,
-    broken: &mut Violations,
-) -> Option<KeyScope> {
-    let item = fields.id("item", broken);
-    let item = fields.require("item", item, broken);
-    let buyer = fields.id("buyer", broken);
-    let region = fields.id("region", broken);
+pub(crate) fn void_scope(fields: &mut Fields<'_>, tenant: String, key: String) -> Option<KeyScope> {
+    let item = fields.required().id("item");
+    let buyer = fields.id("buyer");
+    let region = fields.id("region");
     Some(KeyScope { name: ItemName { tenant, item: item? }, region, buyer, key })
 }
 
 /// `POST /v1/receipts/{key}/void`
-pub(crate) async fn void(front: &Front, call: &HttpCall) -> Result<Response, HttpError> {
+pub(crate) async fn void(front: &Front, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
     let (tenant, key) = (call.tenant()?.to_owned(), call.id_in_path(2, "key")?);
-    let mut broken = Violations::default();
-    let mut fields = call.fields(false)?;
-    let scope = void_scope(&mut fields, tenant, key, &mut broken);
-    fields.end(&mut broken);
-    let scope = validated(scope, broken)?;
+    let mut fields = call.fields()?;
+    let scope = void_scope(&mut fields, tenant, key);
+    let scope = fields.finish_with(scope)?;
     let command = Command::Void(Void { scope: scope.clone() });
     let (mut answer, mut origin) = front.change(call, command).await?;
     if let Answer::Voided { replayed } = answer
         && let Some(reply) =
             keys::complete_void(front, &scope, &origin, replayed, call.deadline()?).await?
-        && let (Success::Answer(hold), hold_origin) = map_reply(reply)?
     {
-        (answer, origin) = (hold, hold_origin);
+        (answer, origin) = map_answer(reply)?;
     }
-    let again = matches!(answer, Answer::Voided { replayed: true });
-    let mut response =
-        response::json(StatusCode::OK, &ReceiptBody::from(voided(answer, origin)?), &origin);
-    response::mark_replayed(&mut response, again);
-    Ok(response)
-}
-
-fn voided(answer: Answer, origin: Origin) -> Result<WithHold<api::Receipt>, HttpError> {
-    let done =
-        classify(HoldAction::Void, answer).map_err(|p| HttpError::from(p).with_origin(origin))?;
+    let done = classify(HoldAction::Void, answer).map_err(|failure| failure.with_origin(origin))?;
     let state = if done.hold.is_some() { ReceiptState::Committed } else { ReceiptState::Voided };
-    Ok(WithHold::new(api::Receipt { state, hold: None }, done.hold))
+    let mut response = respond(state, done.hold, &origin);
+    response::mark_replayed(&mut response, done.replayed);
+    Ok(response)
 }

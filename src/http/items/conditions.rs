@@ -7,7 +7,8 @@ use axum::http::header;
 
 use super::spread;
 use crate::http::front::Front;
-use crate::http::problem::{HttpError, refusal};
+use crate::http::problem::HttpError;
+use crate::http::problem::refusals::refusal;
 use crate::http::request::{HttpCall, digits, explain};
 use crate::ledger::Refusal;
 

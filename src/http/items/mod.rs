@@ -1,49 +1,42 @@
 //! Items: definition, total, mode, end, and their list.
 
 pub(super) mod adjustments;
+pub(super) mod audit;
 pub(super) mod conditions;
 pub(super) mod layout;
-pub(super) mod multi_step;
+mod multi_step;
 pub(super) mod operation;
-pub(super) mod region_change;
+mod region_change;
 pub(super) mod spread;
 pub(super) mod stock;
+pub(super) mod transfers;
 
-use std::collections::BTreeMap;
-
-use axum::http::StatusCode;
-use axum::http::header::{self, HeaderValue};
+use axum::http::{StatusCode, header};
 use axum::response::Response;
 
-use self::conditions::IfMatch;
-use self::spread::Propagation;
 use super::front::Front;
-use super::holds::validated;
-use super::problem::{HttpError, Origin, not_found};
-use super::request::fields::{Fields, Violations};
+use super::problem::{HttpError, Origin};
+use super::request::fields::Fields;
 use super::request::{HttpCall, Parameters, percent_encode};
-use super::response;
 use super::response::bodies::{ItemBody, ItemPage};
-use super::route::Route;
+use super::response::{self, HandlerResult};
 use crate::api::{self, ProblemKind, TTL_MS_MAX, UNITS_MAX};
 use crate::ledger::{
-    Adjust, Answer, Change, Command, Define, Definition, Found, HoldRules, ItemName, ItemView,
-    Mode, Query, RegionPlan, SchemaVersion, SetMode, UnixMs,
+    Answer, Command, Define, Definition, Found, HoldRules, ItemName, ItemView, Mode, Query,
+    RegionPlan, SchemaVersion, SetMode,
 };
 use crate::shard::Consistency;
 
 /// The caller's own words about an item, in bytes, names included.
 const METADATA_BYTES_MAX: usize = 4_096;
-/// The longest reason of an adjustment, in bytes.
-const REASON_BYTES_MAX: usize = 256;
 /// Items that each shard is asked for at once: with the longest metadata and the widest layouts
 /// they fit into one message between nodes.
 const ITEMS_AT_ONCE: usize = 200;
 /// How many extensions a definition may allow.
-const EXTENDS_MAX: u64 = 10_000;
+const EXTENDS_MAX: u32 = 10_000;
 
 /// `PUT /v1/items/{item}`
-pub(crate) async fn put(front: &Front, call: &HttpCall) -> Result<Response, HttpError> {
+pub(crate) async fn put(front: &Front, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
     let name = call.item()?;
     let if_revision = conditions::revision(front, call).await?;
@@ -54,31 +47,34 @@ pub(crate) async fn put(front: &Front, call: &HttpCall) -> Result<Response, Http
              ETag; to see whether the item exists, read it first.",
         ));
     }
-    let mut broken = Violations::default();
-    let mut fields = call.fields(true)?;
+    let mut fields = call.optional_fields()?;
     if fields.has("units") {
-        return Err(unbuilt("Distinct items (`units`) are not built in this version."));
+        let detail = "This version does not support distinct items (`units`).";
+        return Err(HttpError::new(ProblemKind::NotImplemented, detail));
     }
-    let total = fields.integer("total", 0, UNITS_MAX, &mut broken);
-    let buckets = fields.integer("buckets", 1, u64::from(u16::MAX), &mut broken);
-    let mut regions = read_regions(&mut fields, &mut broken);
+    let has_total = fields.has("total");
+    let total = fields.integer("total", 0, UNITS_MAX);
+    let buckets = fields.integer("buckets", 1, u16::MAX);
+    let mut regions = fields.objects("regions", read_region);
     if buckets.is_some() && !regions.is_empty() {
-        broken.add("buckets", "must be given for each region when there are `regions`");
+        fields.reject("buckets", "must be given for each region when there are `regions`");
     }
-    if let Some(buckets) = buckets.and_then(|n| u16::try_from(n).ok()).filter(|n| *n > 1)
+    if let Some(buckets) = buckets.filter(|n| *n > 1)
         && regions.is_empty()
     {
-        let quota = quota_of(total, &mut broken);
-        let plan = RegionPlan { quota, floor: 0, buckets };
+        if !has_total {
+            fields.reject("total", "is required with `buckets`");
+        }
+        let plan = RegionPlan { quota: total.unwrap_or(0), floor: 0, buckets };
         regions.insert(spread::DEFAULT_REGION.to_owned(), plan);
     }
-    let definition = read_definition(&mut fields, &mut broken);
-    fields.end(&mut broken);
-    let definition = validated(Some(definition), broken)?;
+    let definition = read_definition(&mut fields);
+    fields.finish()?;
     if definition.buyer_required() {
-        front.require_schema(call, "`buyer_required`", SchemaVersion::BUYER_REQUIRED).await?;
+        let since = SchemaVersion::BUYER_REQUIRED;
+        front.require_schema("`buyer_required`", since, call.deadline()?).await?;
     }
-    front.admit(&[&name.item], call.deadline()?).await?;
+    front.require_storable(&[&name.item], call.deadline()?).await?;
     let define = Define { name, total, regions, definition, if_revision };
     let (item, created, origin) = loop {
         // What is said of an item that is being deleted is gone with it; then this makes it anew.
@@ -96,109 +92,60 @@ pub(crate) async fn put(front: &Front, call: &HttpCall) -> Result<Response, Http
             },
         }
     };
-    let (item, status) = match spread::await_propagation(front, call, item).await? {
-        Propagation::Complete(item) if created => (item, StatusCode::CREATED),
-        Propagation::Complete(item) => (item, StatusCode::OK),
-        Propagation::UnderWay(item) => (item, StatusCode::ACCEPTED),
-    };
+    let (item, status) = spread::await_propagation(front, call, item).await?;
+    let status = if created && status == StatusCode::OK { StatusCode::CREATED } else { status };
     let location = format!("/v1/items/{}", percent_encode(&item.name.item));
     let mut response = item_response(status, *item, &origin);
     if created {
-        let location = HeaderValue::try_from(location);
-        let location = location.expect("a percent-encoded name is plain ASCII");
-        response.headers_mut().insert(header::LOCATION, location);
+        response::set_location(&mut response, location);
     }
     Ok(response)
 }
 
-/// The quota of an item's only region.
-fn quota_of(total: Option<u64>, broken: &mut Violations) -> u64 {
-    if total.is_none() && !broken.0.iter().any(|error| error.field == "total") {
-        broken.add("total", "is required with `buckets`");
+fn read_region(region: &mut Fields<'_>) -> RegionPlan {
+    RegionPlan {
+        quota: region.required().integer("quota", 0, UNITS_MAX).unwrap_or(0),
+        floor: region.integer("floor", 0, UNITS_MAX).unwrap_or(0),
+        buckets: region.integer("buckets", 1, u16::MAX).unwrap_or(1),
     }
-    total.unwrap_or_default()
 }
 
-fn unbuilt(message: &'static str) -> HttpError {
-    HttpError::new(ProblemKind::NotImplemented, message)
-}
-
-fn read_regions(fields: &mut Fields<'_>, broken: &mut Violations) -> BTreeMap<String, RegionPlan> {
-    let mut regions = BTreeMap::new();
-    for (name, mut region) in fields.objects("regions", broken).unwrap_or_default() {
-        let quota = region.integer("quota", 0, UNITS_MAX, broken);
-        let quota = region.require("quota", quota, broken).unwrap_or_default();
-        let floor = region.integer("floor", 0, UNITS_MAX, broken).unwrap_or(0);
-        let buckets = region.integer("buckets", 1, u64::from(u16::MAX), broken).unwrap_or(1);
-        region.end(broken);
-        let buckets = u16::try_from(buckets).expect("the rule bounds it to 16 bits");
-        regions.insert(name, RegionPlan { quota, floor, buckets });
+fn read_definition(fields: &mut Fields<'_>) -> Definition {
+    let limit_per_buyer = fields.units("limit_per_buyer");
+    let buyer_required = fields.flag("buyer_required");
+    let rules = fields.object("hold", read_rules).unwrap_or_default();
+    let window = fields.object("sale", |sale| (sale.time("opens_at"), sale.time("closes_at")));
+    let (opens_at, closes_at) = window.unwrap_or_default();
+    if opens_at.zip(closes_at).is_some_and(|(from, to)| from >= to) {
+        fields.reject("sale.closes_at", "must be after `opens_at`");
     }
-    regions
-}
-
-fn read_definition(fields: &mut Fields<'_>, broken: &mut Violations) -> Definition {
-    let limit_per_buyer = fields.units("limit_per_buyer", broken);
-    let buyer_required = fields.flag("buyer_required", broken).unwrap_or(false);
-    let mut rules = HoldRules::default();
-    if let Some(mut hold) = fields.object("hold", broken) {
-        rules = read_rules(&mut hold, broken);
-        hold.end(broken);
-    }
-    let (mut opens_at, mut closes_at) = (None, None);
-    if let Some(mut sale) = fields.object("sale", broken) {
-        opens_at = sale.time("opens_at", broken);
-        closes_at = sale.time("closes_at", broken);
-        sale.end(broken);
-        if let (Some(from), Some(to)) = (opens_at, closes_at)
-            && from >= to
-        {
-            broken.add("sale.closes_at", "must be after `opens_at`");
-        }
-    }
-    let metadata = fields.texts("metadata", METADATA_BYTES_MAX, broken).unwrap_or_default();
-    let definition = Definition {
-        rules,
-        limit_per_buyer,
-        opens_at: opens_at.map(|at| UnixMs(at.0)),
-        closes_at: closes_at.map(|at| UnixMs(at.0)),
-        metadata,
-    };
+    let metadata = fields.texts("metadata", METADATA_BYTES_MAX);
+    let definition = Definition { rules, limit_per_buyer, opens_at, closes_at, metadata };
     if buyer_required { definition.requiring_buyer() } else { definition }
 }
 
 /// Reads the rules for holds. A default never breaks a rule that the caller did not name.
-fn read_rules(hold: &mut Fields<'_>, broken: &mut Violations) -> HoldRules {
-    let given = HoldRules::default();
-    let ttl = hold.ttl("ttl_ms", broken);
-    let ttl_max = hold.ttl("max_ttl_ms", broken);
-    let lifetime = hold.ttl("max_lifetime_ms", broken);
-    let extends = hold.integer("max_extends", 0, EXTENDS_MAX, broken);
-    let ttl_ms_max = ttl_max.unwrap_or(
-        given
-            .ttl_ms_max
-            .max(ttl.unwrap_or(0))
-            .min(lifetime.map_or(TTL_MS_MAX, |lifetime| lifetime.max(ttl.unwrap_or(0)))),
-    );
-    let ttl_ms = ttl.unwrap_or(given.ttl_ms.min(ttl_ms_max));
-    let lifetime_ms_max = lifetime.unwrap_or(given.lifetime_ms_max.max(ttl_ms_max));
+fn read_rules(hold: &mut Fields<'_>) -> HoldRules {
+    let defaults = HoldRules::default();
+    let ttl = hold.ttl("ttl_ms");
+    let ttl_max = hold.ttl("max_ttl_ms");
+    let lifetime = hold.ttl("max_lifetime_ms");
+    let extends_max = hold.integer("max_extends", 0, EXTENDS_MAX).unwrap_or(defaults.extends_max);
+    let default_max = defaults.ttl_ms_max.min(lifetime.unwrap_or(TTL_MS_MAX)).max(ttl.unwrap_or(0));
+    let ttl_ms_max = ttl_max.unwrap_or(default_max);
+    let ttl_ms = ttl.unwrap_or(defaults.ttl_ms.min(ttl_ms_max));
+    let lifetime_ms_max = lifetime.unwrap_or(defaults.lifetime_ms_max.max(ttl_ms_max));
     if ttl_ms > ttl_ms_max {
-        broken.add("hold.ttl_ms", format!("must be at most `max_ttl_ms` ({ttl_ms_max})"));
+        hold.reject("ttl_ms", format!("must be at most `max_ttl_ms` ({ttl_ms_max})"));
     }
     if ttl_ms_max > lifetime_ms_max {
         let bound = if ttl_max.is_some() { "max_ttl_ms" } else { "ttl_ms" };
-        broken.add("hold.max_lifetime_ms", format!("must be at least `{bound}` ({ttl_ms_max})"));
+        hold.reject("max_lifetime_ms", format!("must be at least `{bound}` ({ttl_ms_max})"));
     }
-    let extends = extends.and_then(|n| u32::try_from(n).ok());
-    HoldRules {
-        ttl_ms,
-        ttl_ms_max,
-        extends_max: extends.unwrap_or(given.extends_max),
-        lifetime_ms_max,
-    }
+    HoldRules { ttl_ms, ttl_ms_max, extends_max, lifetime_ms_max }
 }
 
-fn item_response(status: StatusCode, item: ItemView, origin: &Origin) -> Response {
+pub(super) fn item_response(status: StatusCode, item: ItemView, origin: &Origin) -> Response {
     let etag = response::etag(item.revision);
     let mut response = response::json(status, &ItemBody::from(item), origin);
     response.headers_mut().insert(header::ETAG, etag);
@@ -206,24 +153,17 @@ fn item_response(status: StatusCode, item: ItemView, origin: &Origin) -> Respons
 }
 
 /// `GET /v1/items/{item}`
-pub(crate) async fn read(front: &Front, call: &HttpCall) -> Result<Response, HttpError> {
-    let parameters = call.query(&["consistency"])?;
-    let consistency = parameters.consistency(Consistency::Leader)?;
-    match front.find(call, Query::Item(call.item()?), consistency).await? {
-        (Found::Item(item), origin) => {
-            let etag = response::etag(item.revision);
-            if call.matches_if_none_match(etag.as_bytes()) {
-                let mut response = Response::new(axum::body::Body::empty());
-                *response.status_mut() = StatusCode::NOT_MODIFIED;
-                response.headers_mut().insert(header::ETAG, etag);
-                origin.put(&mut response);
-                return Ok(response);
-            }
-            Ok(item_response(StatusCode::OK, *item, &origin))
-        }
-        (Found::NotFound, origin) => Err(HttpError::from(not_found("item")).with_origin(origin)),
-        (other, _) => Err(HttpError::unexpected(&other)),
+pub(crate) async fn read(front: &Front, call: &HttpCall) -> HandlerResult {
+    let consistency = call.consistency()?;
+    let (item, origin) = front.find_item(call, &call.item()?, consistency).await?;
+    let etag = response::etag(item.revision);
+    if !call.matches_if_none_match(etag.as_bytes()) {
+        return Ok(item_response(StatusCode::OK, *item, &origin));
     }
+    let mut response = response::empty(StatusCode::NOT_MODIFIED);
+    response.headers_mut().insert(header::ETAG, etag);
+    origin.put(&mut response);
+    Ok(response)
 }
 
 /// Reads a cursor that is an item's name. A raw `+` in it is a plus if such an item exists. A
@@ -245,7 +185,7 @@ pub(super) async fn cursor(
 }
 
 /// `GET /v1/items`: every shard is asked, and the pages are merged by name.
-pub(crate) async fn list(front: &Front, call: &HttpCall) -> Result<Response, HttpError> {
+pub(crate) async fn list(front: &Front, call: &HttpCall) -> HandlerResult {
     let parameters = call.query(&["limit", "cursor", "consistency"])?;
     let limit = parameters.limit()?;
     let consistency = parameters.consistency(Consistency::Leader)?;
@@ -259,12 +199,9 @@ pub(crate) async fn list(front: &Front, call: &HttpCall) -> Result<Response, Htt
         let (tenant, limit) = (call.tenant()?.to_owned(), u32::try_from(step).unwrap_or(u32::MAX));
         let query = Query::Items { tenant, after, limit };
         let mut next: Vec<ItemView> = Vec::new();
-        for (_, found, _) in front.find_in(call, &shards, &query, consistency).await? {
-            if let Found::Items(some) = found {
-                next.extend(some);
-            } else if found != Found::NotFound {
-                return Err(HttpError::unexpected(&found));
-            }
+        for found in front.find_all(call, &shards, &query, consistency).await? {
+            let Found::Items(page) = found else { return Err(HttpError::unexpected(&found)) };
+            next.extend(page);
         }
         next.sort_by(|a, b| a.name.item.cmp(&b.name.item));
         is_last = next.len() < step;
@@ -272,103 +209,26 @@ pub(crate) async fn list(front: &Front, call: &HttpCall) -> Result<Response, Htt
         after = next.last().map(|item| item.name.item.clone());
         items.append(&mut next);
     }
-    let more = response::truncate_page(&mut items, limit);
-    let next_cursor = items.last().filter(|_| more).map(|item| item.name.item.clone());
+    let next_cursor = response::truncate_page(&mut items, limit).map(|item| item.name.item.clone());
     let page = ItemPage { items: items.into_iter().map(ItemBody::from).collect(), next_cursor };
-    Ok(response::json(StatusCode::OK, &page, &Origin::default()))
-}
-
-/// `POST /v1/items/{item}/adjustments`
-pub(crate) async fn adjust(front: &Front, call: &HttpCall) -> Result<Response, HttpError> {
-    call.query(&[])?;
-    let name = call.item()?;
-    let key = call.key()?.into_owned();
-    // `*` adds nothing to `delta`, and does not protect `set_total` from a change in between.
-    let if_match = match IfMatch::of(call)? {
-        None | Some(IfMatch::Any) => None,
-        Some(IfMatch::OneOf(_)) => conditions::revision(front, call).await?,
-    };
-    let mut broken = Violations::default();
-    let mut fields = call.fields(false)?;
-    let region = fields.id("region", &mut broken);
-    let (has_delta, has_total) = (fields.has("delta"), fields.has("set_total"));
-    if has_delta == has_total {
-        broken.add("delta", "must be given, or else `set_total`, but not both");
-    }
-    let delta = fields.delta("delta", &mut broken);
-    let set_total = fields.integer("set_total", 0, UNITS_MAX, &mut broken);
-    let reason = fields.text("reason", REASON_BYTES_MAX, &mut broken);
-    if region.is_some() && has_total && !has_delta {
-        broken.add("region", "must be left out with `set_total`: it goes with `delta`");
-    }
-    if delta.is_some() {
-        fields.require("reason", reason.as_ref(), &mut broken);
-    }
-    fields.end(&mut broken);
-    validated(Some(()), broken)?;
-    let change = match (delta, set_total, if_match) {
-        (Some(_), _, Some(_)) => {
-            return Err(HttpError::malformed(
-                "`delta` is relative and takes no If-Match. Leave the header out, or say \
-                 `set_total`.",
-            ));
-        }
-        (Some(units), _, None) if units > 0 => Change::Raise(units.unsigned_abs()),
-        (Some(units), _, None) => Change::Lower(units.unsigned_abs()),
-        (None, Some(total), Some(if_revision)) => Change::Set { total, if_revision },
-        (None, Some(_), None) => {
-            return Err(HttpError::new(
-                ProblemKind::PreconditionRequired,
-                "`set_total` needs If-Match with the ETag of the item as you read it, so that a \
-                 change in between is not overwritten. `*` is not enough.",
-            ));
-        }
-        (None, None, _) => return Err(HttpError::unexpected(&"neither delta nor set_total")),
-    };
-    let change = match region {
-        Some(region) => multi_step::in_region(front, call, &name, change, &region).await?,
-        None => change,
-    };
-    front.admit(&[&name.item, &key], call.deadline()?).await?;
-    let adjust = Adjust { name, key, change, reason: reason.unwrap_or_default().into_owned() };
-    let (item, replayed, origin) = multi_step::adjust(front, call, adjust).await?;
-    let mut response = item_response(StatusCode::OK, *item, &origin);
-    response::mark_replayed(&mut response, replayed);
-    Ok(response)
+    response::ok(&page)
 }
 
 /// `POST /v1/items/{item}/pause`, `/resume`, `/close`
-pub(crate) async fn set_mode(
-    front: &Front,
-    call: &HttpCall,
-    route: Route,
-) -> Result<Response, HttpError> {
+pub(crate) async fn set_mode(front: &Front, call: &HttpCall, mode: Mode) -> HandlerResult {
     call.query(&[])?;
-    nothing_in_the_body(call)?;
-    let mode = if route == Route::PauseItem {
-        Mode::Paused
-    } else if route == Route::CloseItem {
-        Mode::Closed
-    } else {
-        Mode::Open
-    };
+    call.optional_fields()?.finish()?;
     let command = Command::SetMode(SetMode { name: call.item()?, mode });
-    match front.change(call, command).await? {
-        (Answer::Item { item, .. }, origin) => {
-            let (item, status) = match spread::await_propagation(front, call, item).await? {
-                Propagation::Complete(item) => (item, StatusCode::OK),
-                Propagation::UnderWay(item) => (item, StatusCode::ACCEPTED),
-            };
-            Ok(item_response(status, *item, &origin))
-        }
-        (other, _) => Err(HttpError::unexpected(&other)),
-    }
+    let (answer, origin) = front.change(call, command).await?;
+    let Answer::Item { item, .. } = answer else { return Err(HttpError::unexpected(&answer)) };
+    let (item, status) = spread::await_propagation(front, call, item).await?;
+    Ok(item_response(status, *item, &origin))
 }
 
 /// `DELETE /v1/items/{item}`
-pub(crate) async fn delete(front: &Front, call: &HttpCall) -> Result<Response, HttpError> {
+pub(crate) async fn delete(front: &Front, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
-    nothing_in_the_body(call)?;
+    call.optional_fields()?.finish()?;
     let name = call.item()?;
     let item = name.item.clone();
     let (number, origin) = match conditions::revision(front, call).await? {
@@ -377,10 +237,4 @@ pub(crate) async fn delete(front: &Front, call: &HttpCall) -> Result<Response, H
     };
     let gone = api::DeletedItem { item, number: number.0 };
     Ok(response::json(StatusCode::OK, &gone, &origin))
-}
-
-fn nothing_in_the_body(call: &HttpCall) -> Result<(), HttpError> {
-    let mut broken = Violations::default();
-    call.fields(true)?.end(&mut broken);
-    validated(Some(()), broken)
 }

@@ -3,21 +3,16 @@
 
 use std::time::Duration;
 
-use super::spread;
+use super::spread::{self, POLL_INTERVAL, RESPONSE_MARGIN};
 use crate::http::front::Front;
-use crate::http::problem::{HttpError, Origin, Success, not_found, refusal};
+use crate::http::problem::{HttpError, Origin, map_answer, not_found};
 use crate::http::request::HttpCall;
 use crate::ledger::{
     Adjust, Answer, Change, Command, Delete, Found, ItemName, ItemNumber, ItemRef, ItemView,
     LowerBegin, Query, Refusal, Retire, SchemaVersion, UnixMs,
 };
 use crate::runtime;
-use crate::shard::{Consistency, Outcome, Question, Request};
-
-/// How often it is looked whether a step has ended.
-const LOOK_EVERY: Duration = Duration::from_millis(5);
-/// What is under way is told so long before the caller's deadline.
-const ANSWER_WITHIN: Duration = Duration::from_millis(200);
+use crate::shard::{Consistency, Outcome, Question};
 
 /// Asks for a change and returns the ledger's own refusal, which decides what is done next.
 async fn ask(
@@ -25,51 +20,16 @@ async fn ask(
     call: &HttpCall,
     command: Command,
 ) -> Result<(Result<Answer, Refusal>, Origin), HttpError> {
-    let request = Request {
-        question: Question::from(command),
-        deadline: call.deadline()?,
-        consistency: Consistency::Leader,
-        hop: call.hop(),
-    };
-    let reply = front.node.ask(request).await;
+    let reply = front.ask(call, Question::from(command), Consistency::Leader).await?;
     let origin = Origin::of(&reply);
     if let Outcome::Answered(Answer::Refused(refused)) = reply.outcome {
         return Ok((Err(refused), origin));
     }
-    match crate::http::problem::map_reply(reply)? {
-        (Success::Answer(answer), origin) => Ok((Ok(answer), origin)),
-        (other @ (Success::Found(_) | Success::InFlight), _) => Err(HttpError::unexpected(&other)),
-    }
+    Ok((Ok(map_answer(reply)?.0), origin))
 }
 
 fn refused(why: Refusal, origin: Origin) -> HttpError {
-    HttpError::from(refusal(why)).with_origin(origin)
-}
-
-/// Names the region whose quota goes with the total.
-pub(crate) async fn in_region(
-    front: &Front,
-    call: &HttpCall,
-    name: &ItemName,
-    change: Change,
-    region: &str,
-) -> Result<Change, HttpError> {
-    let Some(item) = spread::read(front, call, name).await? else {
-        return Err(not_found("item").into());
-    };
-    let Some(info) = item.region_list.iter().find(|info| info.name == region) else {
-        return Err(not_found("region").into());
-    };
-    let region = info.ordinal;
-    Ok(match change {
-        Change::Raise(units) => Change::RaiseIn { units, region },
-        Change::Lower(units) => Change::LowerIn { units, region },
-        other @ (Change::Set { .. }
-        | Change::RaiseIn { .. }
-        | Change::LowerIn { .. }
-        | Change::Claim(_)
-        | Change::Move(_)) => other,
-    })
+    HttpError::from(why).with_origin(origin)
 }
 
 /// Changes a total; a lower one of an item of several buckets gathers its units first.
@@ -80,10 +40,8 @@ pub(crate) async fn adjust(
 ) -> Result<(Box<ItemView>, bool, Origin), HttpError> {
     match ask(front, call, Command::Adjust(adjust.clone())).await? {
         (Ok(Answer::Item { item, replayed, .. }), origin) if item.deleting => {
-            match await_deletion(front, call, &item).await? {
-                Some(item) => Ok((item, replayed, origin)),
-                None => Err(not_found("item").into()),
-            }
+            let item = await_deletion(front, call, &item).await?;
+            Ok((item.ok_or_else(|| not_found("item"))?, replayed, origin))
         }
         (Ok(Answer::Item { item, replayed, .. }), origin) => Ok((item, replayed, origin)),
         (Ok(other), _) => Err(HttpError::unexpected(&other)),
@@ -97,9 +55,7 @@ async fn lower(
     call: &HttpCall,
     adjust: Adjust,
 ) -> Result<(Box<ItemView>, bool, Origin), HttpError> {
-    let Some(item) = spread::read(front, call, &adjust.name).await? else {
-        return Err(not_found("item").into());
-    };
+    let item = spread::read(front, call, &adjust.name).await?.ok_or_else(|| not_found("item"))?;
     let Adjust { name, key, change, reason } = adjust.clone();
     let deadline = call.deadline()?;
     let now = runtime::now();
@@ -126,7 +82,7 @@ async fn lower(
         if !is_running {
             // Done, the key answers as a replay; given up, it is as if it had never been.
             let retried = ask(front, call, Command::Adjust(adjust.clone())).await;
-            return match retried.map_err(|_| unknown())? {
+            return match retried.map_err(|_| HttpError::unknown())? {
                 (Ok(Answer::Item { item, .. }), origin) => Ok((item, false, origin)),
                 (Ok(other), _) => Err(HttpError::unexpected(&other)),
                 // Its beginning changed the revision, which refuses a total that was set.
@@ -136,20 +92,11 @@ async fn lower(
                 (Err(why), origin) => Err(refused(why, origin)),
             };
         }
-        if runtime::now() + ANSWER_WITHIN >= deadline {
+        if runtime::now() + RESPONSE_MARGIN >= deadline {
             // It may still be done: the same key tells.
-            return Err(unknown());
+            return Err(HttpError::unknown());
         }
-        runtime::sleep(LOOK_EVERY).await;
-    }
-}
-
-/// The answer to a change that has begun and whose end is not known.
-pub(crate) fn unknown() -> HttpError {
-    let reply = crate::shard::Reply { outcome: Outcome::Unknown, commit: None, leader: None };
-    match crate::http::problem::map_reply(reply) {
-        Err(failure) => failure,
-        Ok(said) => HttpError::unexpected(&said.0),
+        runtime::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -165,7 +112,7 @@ async fn stock_committed(
     let query = Query::Availability(adjust.name.clone());
     let shards = spread::shards_of(&item);
     let (mut available, mut held, mut sold) = (0_u64, 0_u64, 0_u64);
-    for (_, found, _) in front.find_in(call, &shards, &query, Consistency::Leader).await? {
+    for found in front.find_all(call, &shards, &query, Consistency::Leader).await? {
         if let Found::Availability(stock) = found {
             for bucket in stock.buckets {
                 available = available.saturating_add(bucket.available);
@@ -179,8 +126,7 @@ async fn stock_committed(
         Change::Set { total, .. } => item.total.saturating_sub(total),
         Change::Raise(_) | Change::RaiseIn { .. } | Change::Claim(_) | Change::Move(_) => 0,
     };
-    let refused = Refusal::StockCommitted { needed, available, held, sold };
-    Ok(HttpError::from(refusal(refused)))
+    Ok(Refusal::StockCommitted { needed, available, held, sold }.into())
 }
 
 /// Deletes an item; one of several buckets is paused everywhere first.
@@ -196,9 +142,7 @@ pub(crate) async fn delete(
         (Err(Refusal::Invalid { field, .. }), _) if field == "item" => {}
         (Err(why), origin) => return Err(refused(why, origin)),
     }
-    let Some(item) = spread::read(front, call, &name).await? else {
-        return Err(not_found("item").into());
-    };
+    let item = spread::read(front, call, &name).await?.ok_or_else(|| not_found("item"))?;
     let delete = Delete { name: name.clone(), item: item.number };
     run_deletion(front, call, delete).await
 }
@@ -210,15 +154,14 @@ pub(crate) async fn delete_at(
     name: ItemName,
     revision: u64,
 ) -> Result<(ItemNumber, Origin), HttpError> {
-    let since = SchemaVersion::DELETE_AT_REVISION;
-    if front.schema_for(call, since).await? >= since {
+    if front.has_schema(SchemaVersion::DELETE_AT_REVISION, call.deadline()?).await? {
         return run_deletion(front, call, Delete::at_revision(name, revision)).await;
     }
     // An older schema cannot carry the condition in the entry, so it is checked just before.
     match spread::read(front, call, &name).await? {
         None => Err(not_found("item").into()),
         Some(item) if item.revision == revision => delete(front, call, name).await,
-        Some(item) => Err(refusal(Refusal::RevisionMismatch { revision: item.revision }).into()),
+        Some(item) => Err(Refusal::RevisionMismatch { revision: item.revision }.into()),
     }
 }
 
@@ -266,10 +209,10 @@ pub(crate) async fn await_deletion(
             // It has begun: an error of the read is none of the deletion.
             Ok(_) | Err(_) => {}
         }
-        if runtime::now() + ANSWER_WITHIN >= deadline {
-            return Err(unknown());
+        if runtime::now() + RESPONSE_MARGIN >= deadline {
+            return Err(HttpError::unknown());
         }
-        runtime::sleep(LOOK_EVERY).await;
+        runtime::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -277,6 +220,6 @@ pub(crate) async fn await_deletion(
 /// routes the keys of a new item of that name to the old item's receipts.
 async fn is_erased_everywhere(front: &Front, call: &HttpCall, item: &ItemView) -> bool {
     let query = Query::Levels(ItemRef { home: item.home, item: item.number });
-    let found = front.find_in(call, &spread::shards_of(item), &query, Consistency::Leader).await;
-    found.is_ok_and(|all| all.iter().all(|(_, found, _)| matches!(found, Found::NotFound)))
+    let found = front.find_all(call, &spread::shards_of(item), &query, Consistency::Leader).await;
+    found.is_ok_and(|all| all.is_empty())
 }

@@ -5,22 +5,13 @@
 //! followed, through any node after any death. The home's leader repeats it until every shard has
 //! answered.
 
-use axum::http::StatusCode;
-use axum::http::header::{self, HeaderValue};
-use axum::response::Response;
-
 use super::spread;
 use crate::api;
 use crate::http::front::Front;
-use crate::http::problem::{HttpError, Origin, not_found};
+use crate::http::problem::{HttpError, not_found};
 use crate::http::request::{HttpCall, percent_encode};
-use crate::http::response;
+use crate::http::response::{self, HandlerResult};
 use crate::ledger::ItemView;
-
-/// Names the operation that brings an item's present version to its shards.
-fn name_of(item: &ItemView) -> String {
-    format!("{}-{}", item.number.0, item.config)
-}
 
 /// The number and the version in an operation's name.
 fn parts_of(name: &str) -> Option<(u64, u64)> {
@@ -28,16 +19,14 @@ fn parts_of(name: &str) -> Option<(u64, u64)> {
     Some((number.parse().ok()?, version.parse().ok()?))
 }
 
-/// Says in an answer where the operation is that it began.
-pub(crate) fn set_location(response: &mut Response, item: &ItemView) {
-    let path =
-        format!("/v1/items/{}/operations/{}", percent_encode(&item.name.item), name_of(item));
-    let location = HeaderValue::try_from(path).expect("a percent-encoded name is plain ASCII");
-    response.headers_mut().insert(header::LOCATION, location);
+/// Returns the path of the operation that propagates an item's current layout version.
+pub(crate) fn path(item: &ItemView) -> String {
+    let name = percent_encode(&item.name.item);
+    format!("/v1/items/{name}/operations/{}-{}", item.number.0, item.config)
 }
 
 /// `GET /v1/items/{item}/operations/{operation}`
-pub(crate) async fn read(front: &Front, call: &HttpCall) -> Result<Response, HttpError> {
+pub(crate) async fn read(front: &Front, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
     let name = call.item()?;
     let unknown = || HttpError::from(not_found("operation"));
@@ -48,7 +37,7 @@ pub(crate) async fn read(front: &Front, call: &HttpCall) -> Result<Response, Htt
         return Err(unknown());
     }
     let shown = progress(&item, operation, version);
-    Ok(response::json(StatusCode::OK, &shown, &Origin::default()))
+    response::ok(&shown)
 }
 
 fn progress(item: &ItemView, id: String, version: u64) -> api::ItemOperation {

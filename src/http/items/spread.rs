@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use axum::http::StatusCode;
+
 use crate::collect::CollectTree;
 use crate::http::front::Front;
 use crate::http::problem::HttpError;
@@ -19,9 +21,9 @@ use crate::shard::Consistency;
 pub(crate) const DEFAULT_REGION: &str = "default";
 /// A change of a spread item is waited for until so long before the caller's deadline, and is told
 /// to be under way then.
-const ANSWER_WITHIN: Duration = Duration::from_millis(200);
+pub(super) const RESPONSE_MARGIN: Duration = Duration::from_millis(200);
 /// How often the home is asked whether all shards have it.
-const ASK_EVERY: Duration = Duration::from_millis(5);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// One shard, as a layout is chosen by.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -111,36 +113,26 @@ pub(crate) fn define(front: &Front, define: Define) -> Result<Command, HttpError
     Ok(Command::DefineSpread(DefineSpread { define, shards }))
 }
 
-/// How a change of an item stands on its other shards.
-#[derive(Debug)]
-pub(crate) enum Propagation {
-    /// Every shard has it.
-    Complete(Box<ItemView>),
-    /// Some have not answered yet; it goes on by itself.
-    UnderWay(Box<ItemView>),
-}
-
 /// Waits until every shard of an item has its last change, or the caller must be answered.
 pub(crate) async fn await_propagation(
     front: &Front,
     call: &HttpCall,
-    item: Box<ItemView>,
-) -> Result<Propagation, HttpError> {
+    mut item: Box<ItemView>,
+) -> Result<(Box<ItemView>, StatusCode), HttpError> {
     let wanted = item.config;
-    let mut item = item;
     let until = call.deadline()?;
     loop {
         if item.copies.iter().all(|copy| copy.revision >= wanted) {
-            return Ok(Propagation::Complete(item));
+            return Ok((item, StatusCode::OK));
         }
-        if runtime::now() + ANSWER_WITHIN >= until {
-            return Ok(Propagation::UnderWay(item));
+        if runtime::now() + RESPONSE_MARGIN >= until {
+            return Ok((item, StatusCode::ACCEPTED));
         }
-        runtime::sleep(ASK_EVERY).await;
+        runtime::sleep(POLL_INTERVAL).await;
         match read(front, call, &item.name).await {
             // Another creation of that name has another number.
             Ok(Some(now)) if now.number == item.number => item = now,
-            Ok(Some(_) | None) => return Ok(Propagation::UnderWay(item)),
+            Ok(Some(_) | None) => return Ok((item, StatusCode::ACCEPTED)),
             // The change is made. That its home cannot be asked now must not be told as "nothing
             // was taken".
             Err(_) => {}
@@ -166,6 +158,23 @@ pub(crate) fn shards_of(item: &ItemView) -> Vec<ShardId> {
     let others: BTreeSet<ShardId> = item.buckets.iter().map(|place| place.shard).collect_tree();
     let others = others.into_iter().filter(|shard| *shard != item.home);
     std::iter::once(item.home).chain(others).collect()
+}
+
+/// Reads an item and returns its shards in the order of its buckets, the home shard first.
+pub(crate) async fn find_shards(
+    front: &Front,
+    call: &HttpCall,
+    name: &ItemName,
+    consistency: Consistency,
+) -> Result<Vec<ShardId>, HttpError> {
+    let (item, _) = front.find_item(call, name, consistency).await?;
+    let mut shards = vec![item.home];
+    for place in &item.buckets {
+        if !shards.contains(&place.shard) {
+            shards.push(place.shard);
+        }
+    }
+    Ok(shards)
 }
 
 #[cfg(test)]

@@ -4,42 +4,39 @@
 //! and one that is not mounted cannot be described. `docs/openapi.json` is a copy that a test holds
 //! equal.
 
-mod entry;
-mod layouts;
 mod members;
-mod nodes;
 mod parameter;
+pub(super) mod route_doc;
+pub(super) mod routes;
 mod schemas;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use axum::http::StatusCode;
 use axum::http::header::{self, HeaderValue};
-use axum::response::Response as Answer;
-use utoipa::ToSchema;
-use utoipa::openapi::path::{Operation, OperationBuilder, ParameterIn, PathItemBuilder};
+use utoipa::openapi::path::{Operation, OperationBuilder, Parameter, ParameterIn};
 use utoipa::openapi::request_body::RequestBodyBuilder;
 use utoipa::openapi::schema::{AnyOfBuilder, Schema};
 use utoipa::openapi::{
     ComponentsBuilder, Content, ContentBuilder, HttpMethod, InfoBuilder, LicenseBuilder, OpenApi,
-    OpenApiBuilder, PathsBuilder, Ref, RefOr, ResponseBuilder,
+    OpenApiBuilder, Ref, RefOr, ResponseBuilder,
 };
 
 use self::parameter::{id, integer, key, parameter, text, unicode_name};
-use super::problem::{HttpError, advice};
+use super::front::Front;
+use super::problem::advice;
 use super::request::HttpCall;
-use super::response;
+use super::response::{self, HandlerResult};
 use super::route::Route;
-use crate::api::{self, ProblemKind as K};
-use crate::collect::CollectTree;
+use crate::api;
 
 /// One answer or another, as the caller asked for: what is done, or the plan of a dry run.
-fn either(one: RefOr<Schema>, other: RefOr<Schema>) -> RefOr<Schema> {
+pub(super) fn either(one: RefOr<Schema>, other: RefOr<Schema>) -> RefOr<Schema> {
     Schema::AnyOf(AnyOfBuilder::new().item(one).item(other).build()).into()
 }
 
 /// `GET /openapi.json`
-pub(crate) fn answer(call: &HttpCall) -> Result<Answer, HttpError> {
+pub(crate) async fn read(_: &Front, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
     let mut response = response::text(StatusCode::OK, document_json());
     let kind = HeaderValue::from_static("application/json");
@@ -57,38 +54,20 @@ pub fn document_json() -> String {
 /// Returns the OpenAPI 3.1 document of HTTP v1.
 pub fn document() -> OpenApi {
     let mut registry = SchemaRegistry::default();
-    registry.add::<api::Problem>();
-    let mut paths = PathsBuilder::new();
-    let mut items: BTreeMap<&str, PathItemBuilder> = BTreeMap::new();
-    for route in Route::ALL {
-        let item = items.entry(route.path()).or_default();
-        let described = std::mem::take(item);
-        *item = described.operation(method(*route), registry.operation(*route));
-    }
-    for (path, item) in items {
-        paths = paths.path(path, item.build());
+    let mut paths = utoipa::openapi::Paths::new();
+    for &route in Route::ALL {
+        paths.add_path_operation(route.path(), vec![method(route)], registry.operation(route));
     }
     registry.add_members();
     for mut body in std::mem::take(&mut registry.bodies) {
         registry.allow_null(&mut body);
     }
     registry.name_operations();
-    let mut components = ComponentsBuilder::new();
-    for (name, schema) in registry.schemas {
-        components = components.schema(name, schema);
-    }
-    OpenApiBuilder::new()
-        .info(
-            InfoBuilder::new()
-                .title("Holdfast")
-                .version("1")
-                .description(Some(CONVENTIONS))
-                .license(Some(LicenseBuilder::new().name("Apache-2.0 OR MIT").build()))
-                .build(),
-        )
-        .paths(paths)
-        .components(Some(components.build()))
-        .build()
+    let components = ComponentsBuilder::new().schemas_from_iter(registry.schemas).build();
+    let license = LicenseBuilder::new().name("Apache-2.0 OR MIT").build();
+    let info = InfoBuilder::new().title("Holdfast").version("1").description(Some(CONVENTIONS));
+    let info = info.license(Some(license));
+    OpenApiBuilder::new().info(info).paths(paths).components(Some(components)).build()
 }
 
 const CONVENTIONS: &str = "Sells the last unit exactly once.\n\n\
@@ -121,7 +100,7 @@ fn method(route: Route) -> HttpMethod {
 }
 
 #[derive(Default)]
-struct SchemaRegistry {
+pub(super) struct SchemaRegistry {
     schemas: BTreeMap<String, RefOr<Schema>>,
     /// The schemas of request bodies.
     bodies: Vec<RefOr<Schema>>,
@@ -130,76 +109,39 @@ struct SchemaRegistry {
 }
 
 impl SchemaRegistry {
-    fn add<T: ToSchema>(&mut self) -> RefOr<Schema> {
-        let mut nested = Vec::new();
-        T::schemas(&mut nested);
-        self.schemas.extend(nested);
-        self.schemas.insert(T::name().into_owned(), T::schema());
-        Ref::from_schema_name(T::name()).into()
-    }
-
     fn operation(&mut self, route: Route) -> Operation {
-        let entry = self.entry(route);
+        let doc = route.doc();
+        self.schemas.extend(doc.schemas);
         let advice = advice::action_of(route).map(|action| advice::advice(action).1);
         let v1 = route.path().starts_with("/v1/");
         let mut operation = OperationBuilder::new()
             .operation_id(Some(route.word()))
-            .summary(Some(entry.summary))
+            .summary(Some(doc.summary))
             .description(advice.map(|advice| format!("After `504 outcome-unknown`: {advice}")))
-            .tag(entry.tag);
-        for name in route
-            .path()
-            .split('/')
-            .filter_map(|part| part.strip_prefix('{').and_then(|part| part.strip_suffix('}')))
-        {
-            let description = match name {
-                "id" if !v1 => "The number of a node or an operation.",
-                "shard" => "The shard's number.",
-                "id" => "The hold's id, as the server gave it.",
-                "key" => "The idempotency key of a placement.",
-                "slug" => "The last part of a problem's type.",
-                "operation" => "The operation, as the `Location` of a 202 named it.",
-                _ => "The item's name.",
-            };
-            let schema = match name {
-                "slug" | "id" => text(),
-                "item" => unicode_name(),
-                "key" => key(),
-                _ => id(),
-            };
-            let parameter = parameter(name, ParameterIn::Path, true, schema, description);
-            operation = operation.parameter(parameter);
+            .tag(doc.tag);
+        for name in route.path().split('/').filter_map(|s| s.strip_prefix('{')?.strip_suffix('}')) {
+            operation = operation.parameter(path_parameter(name, v1));
         }
-        for (name, required, schema, description) in entry.query {
-            let parameter =
-                parameter(name, ParameterIn::QueryParameter, required, schema, description);
-            operation = operation.parameter(parameter);
-        }
-        if entry.key {
-            let description = "One for each decision of a buyer, the same on every retry of it.";
-            operation = operation.parameter(parameter(
-                "Idempotency-Key",
-                ParameterIn::Header,
-                true,
-                key(),
-                description,
-            ));
-        }
+        let mut parameters = doc.parameters;
+        let header = |name, schema, text| parameter(name, ParameterIn::Header, false, schema, text);
         if v1 {
-            operation = headers(operation, route);
+            parameters.push(header("Holdfast-Tenant", id(), "The tenant; `default` when absent."));
+            let about = "The caller's timeout in ms; 2,000 by default. Nothing is proposed later.";
+            let range = integer(1, api::DEADLINE_MS_MAX);
+            parameters.push(header("Holdfast-Deadline-Ms", range, about));
         }
-        if let Some((schema, required)) = entry.body {
+        if doc.takes_if_match {
+            let about = "The ETag that the caller read, a list of ETags, or `*` for any revision.";
+            parameters.push(header("If-Match", text(), about));
+        }
+        operation = parameters.into_iter().fold(operation, OperationBuilder::parameter);
+        if let Some((schema, required)) = doc.body {
             self.bodies.push(schema.clone());
-            let body = RequestBodyBuilder::new()
-                .content(
-                    "application/json",
-                    ContentBuilder::new().schema(Some(schema)).example(entry.example).build(),
-                )
-                .required(Some(required))
-                .build();
-            operation = operation.request_body(Some(body));
+            let content = ContentBuilder::new().schema(Some(schema)).example(doc.example).build();
+            let body = RequestBodyBuilder::new().content("application/json", content);
+            operation = operation.request_body(Some(body.required(Some(required)).build()));
         }
-        for (status, description, schema) in entry.success {
+        for (status, description, schema) in doc.successes {
             let mut response = ResponseBuilder::new().description(description);
             response = match schema {
                 Some(schema) => response.content("application/json", Content::new(Some(schema))),
@@ -210,46 +152,30 @@ impl SchemaRegistry {
             };
             operation = operation.response(status.to_string(), response.build());
         }
-        for (status, response) in problem_responses(&entry.problems) {
+        let mut slugs: BTreeMap<u16, BTreeSet<&str>> = BTreeMap::new();
+        for kind in doc.problems {
+            slugs.entry(kind.status).or_default().insert(kind.slug());
+        }
+        for (status, slugs) in slugs {
+            let content = Content::new(Some(Ref::from_schema_name("Problem")));
+            let response = ResponseBuilder::new().description(Vec::from_iter(slugs).join(", "));
+            let response = response.content("application/problem+json", content).build();
             operation = operation.response(status.to_string(), response);
         }
         operation.build()
     }
 }
 
-fn problem_responses(kinds: &[K]) -> BTreeMap<u16, utoipa::openapi::Response> {
-    let mut slugs: BTreeMap<u16, BTreeSet<&str>> = BTreeMap::new();
-    for kind in kinds {
-        slugs.entry(kind.status()).or_default().insert(kind.slug());
-    }
-    slugs
-        .into_iter()
-        .map(|(status, slugs)| {
-            let slugs: Vec<&str> = slugs.into_iter().collect();
-            let schema = Ref::from_schema_name(api::Problem::name());
-            let response = ResponseBuilder::new()
-                .description(slugs.join(", "))
-                .content("application/problem+json", Content::new(Some(schema)))
-                .build();
-            (status, response)
-        })
-        .collect_tree()
-}
-
-fn headers(mut operation: OperationBuilder, route: Route) -> OperationBuilder {
-    let header = |name, schema, description| {
-        parameter(name, ParameterIn::Header, false, schema, description)
+fn path_parameter(name: &str, is_v1: bool) -> Parameter {
+    let (schema, description) = match name {
+        "id" if is_v1 => (text(), "The hold's id, as returned by the server."),
+        "id" => (text(), "The number of a node or an operation."),
+        "item" => (unicode_name(), "The item's name."),
+        "key" => (key(), "The idempotency key of a placement."),
+        "slug" => (text(), "The last segment of a problem's `type`."),
+        "shard" => (id(), "The shard's number."),
+        "operation" => (id(), "The operation's id, from the `Location` of a 202."),
+        _ => (id(), "The resource's name."),
     };
-    operation = operation
-        .parameter(header("Holdfast-Tenant", id(), "The tenant; `default` when absent."))
-        .parameter(header(
-            "Holdfast-Deadline-Ms",
-            integer(1, api::DEADLINE_MS_MAX),
-            "Time the caller still has, in ms; 2,000 when absent. Past it nothing is proposed.",
-        ));
-    let if_match = "The ETag that the caller has read, a list of ETags, or `*` for any revision.";
-    if matches!(route, Route::PutItem | Route::DeleteItem | Route::AdjustItem | Route::PutLayout) {
-        operation = operation.parameter(header("If-Match", text(), if_match));
-    }
-    operation
+    parameter(name, ParameterIn::Path, true, schema, description)
 }

@@ -2,7 +2,7 @@
 
 use utoipa::PartialSchema;
 use utoipa::openapi::path::{Parameter, ParameterBuilder, ParameterIn};
-use utoipa::openapi::schema::{ObjectBuilder, Schema, SchemaType, Type};
+use utoipa::openapi::schema::{ObjectBuilder, Schema, Type};
 use utoipa::openapi::{RefOr, Required};
 
 use crate::api;
@@ -41,7 +41,7 @@ pub(super) fn unicode_name() -> RefOr<Schema> {
 
 fn name(pattern: &str) -> RefOr<Schema> {
     ObjectBuilder::new()
-        .schema_type(SchemaType::Type(Type::String))
+        .schema_type(Type::String)
         .min_length(Some(1))
         .max_length(Some(api::ID_BYTES_MAX))
         .pattern(Some(pattern))
@@ -50,36 +50,36 @@ fn name(pattern: &str) -> RefOr<Schema> {
 }
 
 pub(super) fn integer(min: u64, max: u64) -> RefOr<Schema> {
-    let bound = |n: u64| i64::try_from(n).unwrap_or(i64::MAX);
-    ObjectBuilder::new()
-        .schema_type(SchemaType::Type(Type::Integer))
-        .minimum(Some(bound(min)))
-        .maximum(Some(bound(max)))
-        .build()
-        .into()
+    let bound = |n: u64| Some(i64::try_from(n).unwrap_or(i64::MAX));
+    ObjectBuilder::new().schema_type(Type::Integer).minimum(bound(min)).maximum(bound(max)).into()
 }
 
-pub(super) fn one_of(description: &[&str]) -> RefOr<Schema> {
-    ObjectBuilder::new()
-        .schema_type(SchemaType::Type(Type::String))
-        .enum_values(Some(description.iter().copied()))
-        .build()
-        .into()
+pub(super) fn one_of(values: &[&str]) -> RefOr<Schema> {
+    ObjectBuilder::new().schema_type(Type::String).enum_values(Some(values.iter().copied())).into()
 }
 
-/// Name, whether it is required, schema, words.
-pub(super) type QueryParameter = (&'static str, bool, RefOr<Schema>, &'static str);
-
-pub(super) fn limit() -> QueryParameter {
-    let description = "Entries on a page; 100 when absent.";
-    ("limit", false, integer(1, u64::from(api::LIST_LIMIT_MAX)), description)
+/// An optional query parameter.
+pub(super) fn query(name: &str, schema: RefOr<Schema>, description: &str) -> Parameter {
+    parameter(name, ParameterIn::Query, false, schema, description)
 }
 
-pub(super) fn cursor() -> QueryParameter {
-    ("cursor", false, text(), "The `next_cursor` of the page before.")
+pub(super) fn item_in_query() -> Parameter {
+    parameter("item", ParameterIn::Query, true, unicode_name(), "The item.")
 }
 
-pub(super) fn consistency() -> QueryParameter {
-    let values = one_of(&["local", "leader", "linearizable"]);
-    ("consistency", false, values, "This node's replica, the leader's memory, or a read index.")
+pub(super) fn limit() -> Parameter {
+    query("limit", integer(1, api::LIST_LIMIT_MAX.into()), "The page size; 100 by default.")
+}
+
+pub(super) fn cursor() -> Parameter {
+    query("cursor", text(), "The `next_cursor` of the previous page.")
+}
+
+pub(super) fn consistency() -> Parameter {
+    let description = "Reads from this node's replica, from the leader, or through a read index.";
+    query("consistency", one_of(&["local", "leader", "linearizable"]), description)
+}
+
+pub(super) fn dry_run() -> Parameter {
+    query("dry_run", one_of(&["true", "false"]), "Returns the plan and changes nothing.")
 }

@@ -5,7 +5,9 @@
 //! to do next.
 
 pub(super) mod advice;
+pub(super) mod catalog;
 pub(super) mod pages;
+pub(super) mod refusals;
 
 use std::borrow::Cow;
 
@@ -14,10 +16,12 @@ use axum::http::header::{self, HeaderName, HeaderValue};
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
 
+use self::catalog::ProblemType;
+use self::refusals::{paused, refusal, why_paused};
 use super::response;
 use super::response::memo::Memo;
 use crate::api::{self, Problem, ProblemKind};
-use crate::ledger::{Answer, CommitPoint, Found, HoldState, HoldView, NodeId, Refusal, UnixMs};
+use crate::ledger::{Answer, CommitPoint, Found, NodeId, Refusal};
 use crate::shard::{Outcome, Reply};
 
 pub(crate) const COMMIT: HeaderName = HeaderName::from_static(api::HEADER_COMMIT);
@@ -64,14 +68,24 @@ pub(crate) struct HttpError {
     pub problem: Box<Problem>,
     pub origin: Origin,
     /// The address of the node that leads, for a 307.
-    elsewhere: Option<String>,
+    redirect_to: Option<String>,
     /// Whether the connection is of no more use.
     close: bool,
 }
 
 impl HttpError {
-    pub(crate) fn new(kind: ProblemKind, detail: impl Into<Cow<'static, str>>) -> HttpError {
-        HttpError::from(Problem::new(kind, detail))
+    pub(crate) fn new(kind: impl Into<ProblemType>, detail: impl Into<Cow<'static, str>>) -> Self {
+        HttpError::from(kind.into().problem(detail.into()))
+    }
+
+    /// A `validation` problem for a single field.
+    pub(crate) fn invalid(field: &str, rule: impl Into<String>) -> HttpError {
+        validation(vec![api::FieldError { field: field.to_owned(), rule: rule.into() }]).into()
+    }
+
+    /// The failure for a change that has started and whose result is unknown.
+    pub(crate) fn unknown() -> HttpError {
+        HttpError::new(ProblemKind::OutcomeUnknown, advice::REPEAT)
     }
 
     pub(crate) fn malformed(detail: impl Into<Cow<'static, str>>) -> HttpError {
@@ -136,6 +150,11 @@ impl HttpError {
         self
     }
 
+    pub(crate) fn with_reason(mut self, reason: &str) -> HttpError {
+        self.problem.reason = Some(reason.to_owned());
+        self
+    }
+
     pub(crate) fn closing(mut self) -> HttpError {
         self.close = true;
         self
@@ -143,7 +162,7 @@ impl HttpError {
 
     /// Writes the response; `uri` is what was asked for, for a redirect.
     pub(crate) fn into_response(self, uri: &Uri) -> Response {
-        let mut response = match &self.elsewhere {
+        let mut response = match &self.redirect_to {
             Some(address) => redirect(address, uri),
             None => problem_response(&self.problem),
         };
@@ -155,15 +174,16 @@ impl HttpError {
     }
 }
 
-impl From<Box<Problem>> for HttpError {
-    fn from(problem: Box<Problem>) -> HttpError {
-        HttpError { problem, origin: Origin::default(), elsewhere: None, close: false }
+impl From<Refusal> for HttpError {
+    fn from(refused: Refusal) -> HttpError {
+        refusal(refused).into()
     }
 }
 
 impl From<Problem> for HttpError {
     fn from(problem: Problem) -> HttpError {
-        HttpError::from(Box::new(problem))
+        let problem = Box::new(problem);
+        HttpError { problem, origin: Origin::default(), redirect_to: None, close: false }
     }
 }
 
@@ -196,8 +216,7 @@ pub(crate) fn problem_response(problem: &Problem) -> Response {
 
 fn redirect(address: &str, uri: &Uri) -> Response {
     let target = uri.path_and_query().map_or("/", |path| path.as_str());
-    let mut response = Response::new(Body::empty());
-    *response.status_mut() = StatusCode::TEMPORARY_REDIRECT;
+    let mut response = response::empty(StatusCode::TEMPORARY_REDIRECT);
     let headers = response.headers_mut();
     if let Ok(location) = HeaderValue::try_from(format!("http://{address}{target}")) {
         headers.insert(header::LOCATION, location);
@@ -208,38 +227,27 @@ fn redirect(address: &str, uri: &Uri) -> Response {
 
 /// Seconds after which a retry makes sense, where waiting helps.
 fn retry_after(problem: &Problem) -> Option<u64> {
-    match ProblemKind::by_slug(problem.slug())? {
-        ProblemKind::InsufficientStock => problem.retryable.then_some(1),
-        ProblemKind::ItemPaused | ProblemKind::Overloaded | ProblemKind::OutcomeUnknown => Some(1),
-        ProblemKind::NotServing => Some(5),
-        ProblemKind::Malformed
-        | ProblemKind::KeyMissing
-        | ProblemKind::NotFound
-        | ProblemKind::MethodNotAllowed
-        | ProblemKind::BodyTimeout
-        | ProblemKind::SoldOut
-        | ProblemKind::KeyVoided
-        | ProblemKind::UseAdjustments
-        | ProblemKind::BuyerLimit
-        | ProblemKind::ItemClosed
-        | ProblemKind::RegionClosed
-        | ProblemKind::SaleNotOpen
-        | ProblemKind::HoldConfirmed
-        | ProblemKind::HoldReleased
-        | ProblemKind::HoldNotSold
-        | ProblemKind::StockCommitted
-        | ProblemKind::ClusterRefused
-        | ProblemKind::HoldExpired
-        | ProblemKind::RevisionMismatch
-        | ProblemKind::TooLarge
-        | ProblemKind::Validation
-        | ProblemKind::KeyReused
-        | ProblemKind::ExtendBudgetSpent
-        | ProblemKind::PreconditionRequired
-        | ProblemKind::HeadTooLarge
-        | ProblemKind::Internal
-        | ProblemKind::NotImplemented
-        | ProblemKind::DeadlinePassed => None,
+    match problem.slug() {
+        "insufficient-stock" => problem.retryable.then_some(1),
+        "item-paused" | "overloaded" | "outcome-unknown" => Some(1),
+        "not-serving" => Some(5),
+        _ => None,
+    }
+}
+
+/// Maps the reply to a command.
+pub(crate) fn map_answer(reply: Reply) -> Result<(Answer, Origin), HttpError> {
+    match map_reply(reply)? {
+        (Success::Answer(answer), origin) => Ok((answer, origin)),
+        (other, _) => Err(HttpError::unexpected(&other)),
+    }
+}
+
+/// Maps the reply to a query.
+pub(crate) fn map_found(reply: Reply) -> Result<(Found, Origin), HttpError> {
+    match map_reply(reply).map_err(HttpError::for_read)? {
+        (Success::Found(found), origin) => Ok((found, origin)),
+        (other, _) => Err(HttpError::unexpected(&other)),
     }
 }
 
@@ -261,226 +269,17 @@ pub(crate) fn map_reply(reply: Reply) -> Result<(Success, Origin), HttpError> {
             "The deadline came before anything was proposed; nothing was taken. Retry with the \
              same key, with a longer Holdfast-Deadline-Ms if this happens often.",
         ),
-        Outcome::Unknown => {
-            Problem::new(ProblemKind::OutcomeUnknown, crate::http::problem::advice::REPEAT)
-        }
+        Outcome::Unknown => Problem::new(ProblemKind::OutcomeUnknown, advice::REPEAT),
         Outcome::NotServing(why) => Problem::new(ProblemKind::NotServing, why),
         Outcome::Elsewhere { node, http } => {
             let detail = format!("Node {node} leads; ask it at {http}.");
             let mut failure = HttpError::new(ProblemKind::NotServing, detail).with_origin(origin);
             failure.origin.leader = Some(node);
-            failure.elsewhere = Some(http);
+            failure.redirect_to = Some(http);
             return Err(failure);
         }
     };
     Err(HttpError::from(problem).with_origin(origin))
-}
-
-/// Why nothing is granted, and until when.
-fn why_paused(reason: &str) -> &'static str {
-    match reason {
-        "operator" => "An operator paused the item; it grants again after `resume`.",
-        "invariant" => {
-            "A law was found broken; the item stays paused until an operator resumes it."
-        }
-        "quorum-lost" => "The shard has no fresh quorum; it grants again by itself when it has.",
-        _ => "The shard is moving or restoring; it grants again by itself.",
-    }
-}
-
-fn paused(reason: &str) -> Problem {
-    let why = why_paused(reason);
-    Problem {
-        reason: Some(reason.to_owned()),
-        ..Problem::new(
-            ProblemKind::ItemPaused,
-            format!("{why} Nothing was taken: retry with the same key."),
-        )
-    }
-}
-
-fn not_open(opens_at: Option<UnixMs>, closes_at: Option<UnixMs>) -> Problem {
-    let detail = match (opens_at, closes_at) {
-        (Some(at), None) => format!("The sale opens at {}.", response::time(at)),
-        (None, Some(at)) => format!("The sale closed at {}.", response::time(at)),
-        (Some(from), Some(to)) => {
-            format!("The sale runs from {} to {}.", response::time(from), response::time(to))
-        }
-        (None, None) => "The sale is not open.".to_owned(),
-    };
-    Problem {
-        opens_at: opens_at.map(response::time),
-        closes_at: closes_at.map(response::time),
-        // One that only closes has closed.
-        retryable: opens_at.is_some(),
-        ..Problem::new(ProblemKind::SaleNotOpen, detail)
-    }
-}
-
-/// Maps a refusal of the ledger, or of the gate.
-pub(crate) fn refusal(refused: Refusal) -> Problem {
-    use ProblemKind as K;
-    match refused {
-        Refusal::SoldOut { may_return } => Problem {
-            may_return: Some(may_return),
-            retryable: may_return,
-            ..Problem::new(
-                K::SoldOut,
-                if may_return {
-                    "Nothing is left now; units are held that may come back. The key is not \
-                     consumed: a later retry may take it."
-                } else {
-                    "Nothing is left, and nothing is held that could come back."
-                },
-            )
-        },
-        Refusal::InsufficientStock { available } => Problem {
-            available_hint: Some(available),
-            ..Problem::new(
-                K::InsufficientStock,
-                units_are(available)
-                    + " available now, fewer than asked for, or stock is on its way. Ask for \
-                       fewer, or retry with the same key.",
-            )
-        },
-        Refusal::BuyerLimit { limit, held, sold } => Problem {
-            limit: Some(limit),
-            held: Some(held),
-            sold: Some(sold),
-            ..Problem::new(
-                K::BuyerLimit,
-                format!(
-                    "The buyer holds {held} and has bought {sold} of at most {limit}: {} more can \
-                     be had.",
-                    limit.saturating_sub(held.saturating_add(sold))
-                ),
-            )
-        },
-        Refusal::ItemPaused { reason } => paused(reason.word()),
-        Refusal::ItemClosed => Problem::new(
-            K::ItemClosed,
-            "The item is closed, which is final: no more holds. Holds that exist run their course.",
-        ),
-        Refusal::RegionClosed => Problem::new(
-            K::RegionClosed,
-            "The item sells in other regions, and in this one again when it gets a quota above 0.",
-        ),
-        Refusal::SaleNotOpen { opens_at, closes_at } => not_open(opens_at, closes_at),
-        Refusal::KeyVoided => Problem::new(
-            K::KeyVoided,
-            "The key was given up for good and made no hold. Take a fresh key for a new attempt.",
-        ),
-        Refusal::KeyReused { field } => Problem {
-            detail: format!(
-                "The key was used before with another `{field}`. Send the first request again as \
-                 it was, or take a fresh key for this one."
-            )
-            .into(),
-            field: Some(field),
-            ..Problem::new(K::KeyReused, "")
-        },
-        Refusal::HoldExpired { hold } => hold_problem(K::HoldExpired, hold),
-        Refusal::HoldConfirmed { hold } => hold_problem(K::HoldConfirmed, hold),
-        Refusal::HoldReleased { hold } => hold_problem(K::HoldReleased, hold),
-        Refusal::NotSold { hold } => hold_problem(K::HoldNotSold, hold),
-        Refusal::ExtendBudgetSpent { extends_used, latest } => Problem {
-            extends_used: Some(extends_used),
-            latest: Some(response::time(latest)),
-            ..Problem::new(
-                K::ExtendBudgetSpent,
-                format!(
-                    "The hold was extended {} and can last until {} at most. Confirm or release \
-                     it.",
-                    times(extends_used),
-                    response::time(latest)
-                ),
-            )
-        },
-        Refusal::Invalid { field, rule } => validation(vec![api::FieldError { field, rule }]),
-        Refusal::ItemNotFound
-        | Refusal::RegionNotFound
-        | Refusal::HoldNotFound
-        | Refusal::StockCommitted { .. }
-        | Refusal::OpenHolds { .. }
-        | Refusal::UseAdjustments { .. }
-        | Refusal::RevisionMismatch { .. }
-        | Refusal::NotOwner
-        | Refusal::TransferRefused { .. }
-        | Refusal::UnderWay { .. }
-        | Refusal::NotUnderWay
-        | Refusal::NotAnswered { .. }
-        | Refusal::LowerInSteps => administrative(refused),
-    }
-}
-
-/// The refusals that speak of items rather than of holds.
-fn administrative(refused: Refusal) -> Problem {
-    use ProblemKind as K;
-    match refused {
-        Refusal::ItemNotFound => not_found("item"),
-        Refusal::RegionNotFound => not_found("region"),
-        Refusal::HoldNotFound => not_found("hold"),
-        Refusal::StockCommitted { needed, available, held, sold } => Problem {
-            needed: Some(needed),
-            available: Some(available),
-            held: Some(held),
-            sold: Some(sold),
-            ..Problem::new(
-                K::StockCommitted,
-                format!(
-                    "Units that would have to be available: {needed}. Available: {available}, \
-                     held: {held}, sold: {sold}. Lower it by less, or wait for holds to end."
-                ),
-            )
-        },
-        Refusal::OpenHolds { held } => Problem {
-            held: Some(held),
-            ..Problem::new(
-                K::StockCommitted,
-                format!(
-                    "{} held. Close the item, and delete it when nothing is held any more.",
-                    units_are(held)
-                ),
-            )
-        },
-        Refusal::UseAdjustments { total } => Problem {
-            total: Some(total),
-            ..Problem::new(
-                K::UseAdjustments,
-                format!("The total is {total}. Leave `total` out, or POST to …/adjustments."),
-            )
-        },
-        Refusal::RevisionMismatch { revision } => Problem {
-            revision: Some(revision),
-            ..Problem::new(
-                K::RevisionMismatch,
-                format!("The revision is {revision} now. Read the item again and decide anew."),
-            )
-        },
-        Refusal::NotOwner => paused("moving"),
-        Refusal::TransferRefused { rule } => {
-            Problem::new(K::StockCommitted, format!("Nothing was moved: {rule}."))
-        }
-        Refusal::UnderWay { .. } | Refusal::NotAnswered { .. } => paused("moving"),
-        Refusal::NotUnderWay | Refusal::LowerInSteps => {
-            Problem::new(K::Internal, "A step of a long operation came out of its order.")
-        }
-        Refusal::SoldOut { .. }
-        | Refusal::InsufficientStock { .. }
-        | Refusal::BuyerLimit { .. }
-        | Refusal::ItemPaused { .. }
-        | Refusal::ItemClosed
-        | Refusal::RegionClosed
-        | Refusal::SaleNotOpen { .. }
-        | Refusal::KeyVoided
-        | Refusal::KeyReused { .. }
-        | Refusal::HoldExpired { .. }
-        | Refusal::HoldConfirmed { .. }
-        | Refusal::HoldReleased { .. }
-        | Refusal::NotSold { .. }
-        | Refusal::ExtendBudgetSpent { .. }
-        | Refusal::Invalid { .. } => refusal(refused),
-    }
 }
 
 /// There is no such item, region, hold or page.
@@ -497,18 +296,6 @@ fn is_predicate(rule: &str) -> bool {
     matches!(first, "is" | "has" | "must" | "cannot" | "neither")
 }
 
-fn units_are(units: u64) -> String {
-    if units == 1 { "1 unit is".to_owned() } else { format!("{units} units are") }
-}
-
-fn times(n: u32) -> String {
-    match n {
-        0 => "never".to_owned(),
-        1 => "once".to_owned(),
-        n => format!("{n} times"),
-    }
-}
-
 /// Fields that break rules.
 pub(crate) fn validation(errors: Vec<api::FieldError>) -> Problem {
     let detail = match errors.as_slice() {
@@ -517,42 +304,4 @@ pub(crate) fn validation(errors: Vec<api::FieldError>) -> Problem {
         many => format!("{} fields break a rule; see `errors`.", many.len()),
     };
     Problem { errors, ..Problem::new(ProblemKind::Validation, detail) }
-}
-
-/// The problem of a hold that has ended, or has not, when the call needs it otherwise.
-pub(crate) fn hold_problem(kind: ProblemKind, hold: Box<HoldView>) -> Problem {
-    let expired_at = response::time(hold.expires_at);
-    let detail = match hold.state {
-        HoldState::Expired => format!(
-            "The hold expired at {expired_at}. Void the payment, or confirm with \
-             `\"reacquire\": true` while units are left. A new hold needs a fresh key."
-        ),
-        HoldState::Sold => {
-            "The hold is sold. To bring its units back to stock, POST to …/return.".to_owned()
-        }
-        HoldState::Released | HoldState::Returned => {
-            "The hold's units were given back. Place a new hold with a fresh key.".to_owned()
-        }
-        HoldState::Held => {
-            "The hold is held, not sold: there is nothing to return. POST to …/release.".to_owned()
-        }
-    };
-    let hold = response::hold(*hold);
-    Problem {
-        state: Some(hold.state),
-        expired_at: (kind == ProblemKind::HoldExpired).then_some(expired_at),
-        hold: Some(Box::new(hold)),
-        ..Problem::new(kind, detail)
-    }
-}
-
-/// Passes a hold that is held; the problem tells how any other has ended.
-pub(crate) fn require_held(hold: Box<HoldView>) -> Result<Box<HoldView>, Box<Problem>> {
-    let kind = match hold.state {
-        HoldState::Held => return Ok(hold),
-        HoldState::Sold => ProblemKind::HoldConfirmed,
-        HoldState::Expired => ProblemKind::HoldExpired,
-        HoldState::Released | HoldState::Returned => ProblemKind::HoldReleased,
-    };
-    Err(Box::new(hold_problem(kind, hold)))
 }

@@ -10,17 +10,20 @@ use std::collections::BTreeMap;
 use super::json::{Json, Members};
 use super::names::NameRule;
 use crate::api::{self, FieldError, Timestamp, UNITS_MAX};
+use crate::http::problem::{HttpError, validation};
+use crate::ledger::UnixMs;
 
-/// The rules that were broken so far.
+/// The most violations that one response lists.
+const VIOLATIONS_MAX: usize = 100;
+
+/// The validation rules that a request has broken so far.
 #[derive(Debug, Default)]
 pub(crate) struct Violations(pub Vec<FieldError>);
 
-/// So many broken rules are told of at most, and so many bytes of a field's name.
-const TOLD_MAX: usize = 100;
-
 impl Violations {
+    /// Records a violation. An overlong field name is shortened.
     pub(crate) fn add(&mut self, field: impl Into<String>, rule: impl Into<String>) {
-        if self.0.len() >= TOLD_MAX {
+        if self.0.len() >= VIOLATIONS_MAX {
             return;
         }
         let mut field = field.into();
@@ -29,297 +32,253 @@ impl Violations {
         }
         self.0.push(FieldError { field, rule: rule.into() });
     }
+
+    /// Returns `value` if no rule was broken, and a `validation` problem otherwise.
+    pub(crate) fn check<T>(self, value: Option<T>) -> Result<T, HttpError> {
+        value.filter(|_| self.0.is_empty()).ok_or_else(|| validation(self.0).into())
+    }
 }
 
-/// An object whose members are taken one by one.
+/// A JSON object that is being read. Each reader returns `None` for an absent or invalid field.
+#[derive(Default)]
 pub(crate) struct Fields<'a> {
-    members: Members<'a>,
-    /// Where the object stands, with a dot behind it; empty for the body itself.
+    unread: Members<'a>,
+    /// The object's path with a trailing dot; empty for the body itself.
     path: String,
+    next_is_required: bool,
+    violations: Violations,
 }
 
 impl<'a> Fields<'a> {
-    /// Begins to read an object; anything else breaks a rule.
-    pub(crate) fn of(json: Json<'a>, path: String, broken: &mut Violations) -> Option<Fields<'a>> {
-        match json {
-            Json::Object(members) => Some(Fields { members, path }),
-            Json::Null | Json::Bool(_) | Json::Number(_) | Json::Text(_) | Json::List(_) => {
-                let name = if path.is_empty() { "body" } else { path.trim_end_matches('.') };
-                broken.add(name, "must be an object");
-                None
-            }
-        }
+    /// Starts to read a top-level value. The failure for a non-object calls the value `name`.
+    pub(crate) fn of(json: Json<'a>, name: &str) -> Result<Fields<'a>, HttpError> {
+        let Json::Object(unread) = json else {
+            return Err(HttpError::invalid(name, "must be an object"));
+        };
+        Ok(Fields { unread, ..Fields::default() })
     }
 
-    /// An object without members.
-    pub(crate) fn none() -> Fields<'a> {
-        Fields { members: Vec::new(), path: String::new() }
-    }
-
-    /// Whether a member of that name is present, not `null`, and not taken.
+    /// Returns whether a field is present, not `null`, and not yet read.
     pub(crate) fn has(&self, name: &str) -> bool {
-        self.members.iter().any(|(known, value)| known == name && !matches!(value, Json::Null))
+        self.unread.iter().any(|(known, value)| known == name && !matches!(value, Json::Null))
+    }
+
+    /// Returns whether no rule has been broken so far.
+    pub(crate) fn is_valid(&self) -> bool {
+        self.violations.0.is_empty()
+    }
+
+    /// Records that a field of this object breaks a rule.
+    pub(crate) fn reject(&mut self, name: &str, rule: impl Into<String>) {
+        self.violations.add(format!("{}{name}", self.path), rule);
+    }
+
+    /// Makes the next field mandatory: `fields.required().units("quantity")`.
+    pub(crate) fn required(&mut self) -> &mut Self {
+        self.next_is_required = true;
+        self
     }
 
     fn take(&mut self, name: &str) -> Option<Json<'a>> {
-        let at = self.members.iter().position(|(known, _)| known == name)?;
-        Some(self.members.swap_remove(at).1).filter(|value| !matches!(value, Json::Null))
+        let at = self.unread.iter().position(|(known, _)| known == name);
+        let value = at.map(|at| self.unread.swap_remove(at).1);
+        let value = value.filter(|value| !matches!(value, Json::Null));
+        if std::mem::take(&mut self.next_is_required) && value.is_none() {
+            self.reject(name, "is required");
+        }
+        value
     }
 
-    fn name(&self, name: &str) -> String {
-        format!("{}{name}", self.path)
-    }
-
-    /// Reads an integer between `min` and `max`.
-    pub(crate) fn integer(
+    /// Reads a field with `convert`, whose error is the broken rule.
+    fn read<T, E: Into<String>>(
         &mut self,
         name: &str,
-        min: u64,
-        max: u64,
-        broken: &mut Violations,
-    ) -> Option<u64> {
-        let json = self.take(name)?;
-        let value = match &json {
-            Json::Number(spelling) => whole_number(spelling),
-            Json::Null | Json::Bool(_) | Json::Text(_) | Json::List(_) | Json::Object(_) => None,
-        };
-        match value {
-            Some(value) if (min..=max).contains(&value) => Some(value),
-            Some(_) | None => {
-                broken.add(self.name(name), format!("must be an integer from {min} to {max}"));
-                None
-            }
-        }
+        convert: impl FnOnce(Json<'a>) -> Result<T, E>,
+    ) -> Option<T> {
+        convert(self.take(name)?).map_err(|rule| self.reject(name, rule)).ok()
     }
 
-    /// Reads a change of a total: an integer that is not 0, between −(2^53 − 1) and 2^53 − 1.
-    pub(crate) fn delta(&mut self, name: &str, broken: &mut Violations) -> Option<i64> {
-        let json = self.take(name)?;
-        let value = match &json {
-            Json::Number(spelling) => match spelling.strip_prefix('-') {
-                Some(digits) => whole_number(digits).and_then(|n| 0_i64.checked_sub_unsigned(n)),
-                None => whole_number(spelling).and_then(|n| i64::try_from(n).ok()),
-            },
-            Json::Null | Json::Bool(_) | Json::Text(_) | Json::List(_) | Json::Object(_) => None,
-        };
-        match value {
-            Some(value) if value != 0 && value.unsigned_abs() <= UNITS_MAX => Some(value),
-            Some(_) | None => {
-                let rule = format!("must be an integer from -{UNITS_MAX} to {UNITS_MAX} and not 0");
-                broken.add(self.name(name), rule);
-                None
-            }
-        }
+    /// Reads an integer from `min` to `max`.
+    pub(crate) fn integer<T>(&mut self, name: &str, min: T, max: T) -> Option<T>
+    where
+        T: TryFrom<u64> + PartialOrd + std::fmt::Display,
+    {
+        self.read(name, |json| {
+            let value = json.number().and_then(whole_number).and_then(|n| T::try_from(n).ok());
+            let value = value.filter(|value| min <= *value && *value <= max);
+            value.ok_or_else(|| format!("must be an integer from {min} to {max}"))
+        })
+    }
+
+    /// Reads a non-zero integer from −(2^53 − 1) to 2^53 − 1.
+    pub(crate) fn delta(&mut self, name: &str) -> Option<i64> {
+        self.read(name, |json| {
+            let value = json.number().and_then(|spelling| match spelling.strip_prefix('-') {
+                Some(digits) => 0_i64.checked_sub_unsigned(whole_number(digits)?),
+                None => i64::try_from(whole_number(spelling)?).ok(),
+            });
+            let rule = || format!("must be an integer from -{UNITS_MAX} to {UNITS_MAX} and not 0");
+            value.filter(|value| (1..=UNITS_MAX).contains(&value.unsigned_abs())).ok_or_else(rule)
+        })
     }
 
     /// Reads a quantity: an integer from 1 to 2^53 − 1.
-    pub(crate) fn units(&mut self, name: &str, broken: &mut Violations) -> Option<u64> {
-        self.integer(name, 1, UNITS_MAX, broken)
+    pub(crate) fn units(&mut self, name: &str) -> Option<u64> {
+        self.integer(name, 1, UNITS_MAX)
     }
 
-    /// Reads a lifetime in ms; the rule names the maximum.
-    pub(crate) fn ttl(&mut self, name: &str, broken: &mut Violations) -> Option<u64> {
-        self.integer(name, 1, api::TTL_MS_MAX, broken)
+    /// Reads a lifetime in ms.
+    pub(crate) fn ttl(&mut self, name: &str) -> Option<u64> {
+        self.integer(name, 1, api::TTL_MS_MAX)
     }
 
-    /// Reads `true` or `false`.
-    pub(crate) fn flag(&mut self, name: &str, broken: &mut Violations) -> Option<bool> {
-        match self.take(name)? {
-            Json::Bool(value) => Some(value),
-            Json::Null | Json::Number(_) | Json::Text(_) | Json::List(_) | Json::Object(_) => {
-                broken.add(self.name(name), "must be true or false");
-                None
-            }
-        }
+    /// Reads a boolean that defaults to `false`.
+    pub(crate) fn flag(&mut self, name: &str) -> bool {
+        let value = self.read(name, |json| {
+            if let Json::Bool(value) = json { Ok(value) } else { Err("must be true or false") }
+        });
+        value.unwrap_or(false)
     }
 
-    /// Reads an id by the [`NameRule`] of its field.
-    pub(crate) fn id(&mut self, name: &str, broken: &mut Violations) -> Option<String> {
-        self.id_text(name, broken).map(Cow::into_owned)
+    /// Reads an id under the [`NameRule`] of its field.
+    pub(crate) fn id(&mut self, name: &str) -> Option<String> {
+        self.id_text(name).map(Cow::into_owned)
     }
 
-    /// Reads an id where it stands.
-    pub(crate) fn id_text(&mut self, name: &str, broken: &mut Violations) -> Option<Cow<'a, str>> {
-        match self.take(name)? {
-            Json::Text(text) => match NameRule::of(name).read(text) {
-                Ok(text) => Some(text),
-                Err(rule) => {
-                    broken.add(self.name(name), rule);
-                    None
-                }
-            },
-            Json::Null | Json::Bool(_) | Json::Number(_) | Json::List(_) | Json::Object(_) => {
-                broken.add(self.name(name), "must be a string");
-                None
-            }
-        }
+    /// As [`Fields::id`], but borrows from the body where possible.
+    pub(crate) fn id_text(&mut self, name: &str) -> Option<Cow<'a, str>> {
+        self.read(name, |json| NameRule::of(name).read(json.into_text().ok_or("must be a string")?))
     }
 
-    /// Reads a text of 1 to `bytes_max` bytes without control characters.
-    pub(crate) fn text(
-        &mut self,
-        name: &str,
-        bytes_max: usize,
-        broken: &mut Violations,
-    ) -> Option<Cow<'a, str>> {
-        match self.take(name)? {
-            Json::Text(text)
-                if (1..=bytes_max).contains(&text.len()) && !text.contains(char::is_control) =>
-            {
-                Some(text)
-            }
-            Json::Null
-            | Json::Bool(_)
-            | Json::Number(_)
-            | Json::Text(_)
-            | Json::List(_)
-            | Json::Object(_) => {
-                let rule =
-                    format!("must be a string of 1 to {bytes_max} bytes, no control characters");
-                broken.add(self.name(name), rule);
-                None
-            }
-        }
+    /// Reads a string of 1 to `max` bytes without control characters.
+    pub(crate) fn text(&mut self, name: &str, max: usize) -> Option<Cow<'a, str>> {
+        let rule = || format!("must be a string of 1 to {max} bytes, no control characters");
+        self.read(name, |json| json.into_text().filter(|text| is_text(text, max)).ok_or_else(rule))
     }
 
     /// Reads 16 bytes in lower-case hex.
-    pub(crate) fn hex16(&mut self, name: &str, broken: &mut Violations) -> Option<[u8; 16]> {
-        let text = match self.take(name)? {
-            Json::Text(text) => text,
-            Json::Null | Json::Bool(_) | Json::Number(_) | Json::List(_) | Json::Object(_) => {
-                "".into()
-            }
-        };
-        let value = (text.len() == 32
-            && text.bytes().all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'f')))
-        .then(|| u128::from_str_radix(&text, 16).ok())
-        .flatten();
-        if value.is_none() {
-            broken.add(self.name(name), "must be 32 lower-case hexadecimal digits");
-        }
-        value.map(u128::to_be_bytes)
+    pub(crate) fn hex16(&mut self, name: &str) -> Option<[u8; 16]> {
+        self.read(name, |json| {
+            let text = json.into_text().unwrap_or_default();
+            let value = u128::from_str_radix(&text, 16).ok();
+            let value = value.filter(|value| format!("{value:032x}") == text);
+            value.map(u128::to_be_bytes).ok_or("must be 32 lower-case hexadecimal digits")
+        })
     }
 
-    /// Reads a moment.
-    pub(crate) fn time(&mut self, name: &str, broken: &mut Violations) -> Option<Timestamp> {
-        let read = Timestamp::read(self.take(name)?.text().unwrap_or_default());
-        match read {
-            Ok(at) => Some(at),
-            Err(rule) => {
-                broken.add(self.name(name), rule);
-                None
-            }
-        }
+    /// Reads an RFC 3339 time.
+    pub(crate) fn time(&mut self, name: &str) -> Option<UnixMs> {
+        let at = self.read(name, |json| Timestamp::read(&json.into_text().unwrap_or_default()))?;
+        Some(UnixMs(at.0))
     }
 
-    /// Begins to read a nested object.
-    pub(crate) fn object(&mut self, name: &str, broken: &mut Violations) -> Option<Fields<'a>> {
-        let json = self.take(name)?;
-        Fields::of(json, format!("{}{name}.", self.path), broken)
-    }
-
-    /// Takes a list.
-    pub(crate) fn list(&mut self, name: &str, broken: &mut Violations) -> Option<Vec<Json<'a>>> {
-        match self.take(name)? {
-            Json::List(values) => Some(values),
-            Json::Null | Json::Bool(_) | Json::Number(_) | Json::Text(_) | Json::Object(_) => {
-                broken.add(self.name(name), "must be a list");
-                None
-            }
-        }
-    }
-
-    /// Reads a map of nested objects by id.
-    pub(crate) fn objects(
-        &mut self,
-        name: &str,
-        broken: &mut Violations,
-    ) -> Option<Vec<(String, Fields<'a>)>> {
-        let outer = self.object(name, broken)?;
-        let mut read = Vec::new();
-        for (key, value) in outer.members {
-            if let Err(rule) = NameRule::Plain.read(Cow::Borrowed(&key)) {
-                broken.add(format!("{}{key}", outer.path), format!("its name {rule}"));
-                continue;
-            }
-            let path = format!("{}{key}.", outer.path);
-            if let Some(fields) = Fields::of(value, path, broken) {
-                read.push((key.into_owned(), fields));
-            }
-        }
-        Some(read)
-    }
-
-    /// Reads a map of texts that is at most `bytes_max` bytes in all, names included.
-    pub(crate) fn texts(
-        &mut self,
-        name: &str,
-        bytes_max: usize,
-        broken: &mut Violations,
-    ) -> Option<BTreeMap<String, String>> {
-        let outer = self.object(name, broken)?;
-        let mut bytes = 0;
-        let mut read = BTreeMap::new();
-        for (key, value) in outer.members {
-            match value {
-                Json::Text(text) => {
-                    bytes += key.len() + text.len();
-                    read.insert(key.into_owned(), text.into_owned());
-                }
-                Json::Null | Json::Bool(_) | Json::Number(_) | Json::List(_) | Json::Object(_) => {
-                    broken.add(format!("{}{key}", outer.path), "must be a string");
-                }
-            }
-        }
-        if bytes > bytes_max {
-            broken.add(
-                self.name(name),
-                format!("must be at most {bytes_max} bytes in all; got {bytes}"),
-            );
-        }
-        Some(read)
-    }
-
-    /// Reads the address of a node, which must be there: `host:port`.
-    pub(crate) fn address(
-        &mut self,
-        name: &str,
-        max: usize,
-        broken: &mut Violations,
-    ) -> Option<String> {
-        let read = self.text(name, max, broken);
-        let address = self.require(name, read, broken)?;
+    /// Reads a `host:port` of at most `max` bytes.
+    pub(crate) fn address(&mut self, name: &str, max: usize) -> Option<String> {
+        let address = self.text(name, max)?;
         if !crate::config::is_authority(&address) {
-            broken.add(self.name(name), "must be host:port, as others reach it");
+            self.reject(name, "must be host:port, reachable from other machines");
             return None;
         }
         Some(address.into_owned())
     }
 
-    /// Unwraps a field that must be there. A field that was there and broke a rule is not said to
-    /// be missing as well: `broken` has it already.
-    pub(crate) fn require<T>(
-        &self,
-        name: &str,
-        read: Option<T>,
-        broken: &mut Violations,
-    ) -> Option<T> {
-        if read.is_some() {
-            return read;
-        }
-        let name = self.name(name);
-        if !broken.0.iter().any(|error| error.field == name) {
-            broken.add(name, "is required");
-        }
-        read
+    /// Reads a list of any values.
+    pub(crate) fn list(&mut self, name: &str) -> Option<Vec<Json<'a>>> {
+        self.read(name, |json| {
+            if let Json::List(values) = json { Ok(values) } else { Err("must be a list") }
+        })
     }
 
-    /// Ends the reading: what nobody took is unknown.
-    pub(crate) fn end(self, broken: &mut Violations) {
-        for (name, _) in &self.members {
-            broken.add(format!("{}{name}", self.path), "is not a field of this request");
+    /// Reads a nested object with `read`, and rejects the members that remain.
+    pub(crate) fn object<T>(&mut self, name: &str, read: impl FnOnce(&mut Self) -> T) -> Option<T> {
+        let json = self.take(name)?;
+        self.nested(name, json, read)
+    }
+
+    /// As [`Fields::object`], for a value that was taken from a list or a map.
+    pub(crate) fn nested<T>(
+        &mut self,
+        name: &str,
+        json: Json<'a>,
+        read: impl FnOnce(&mut Self) -> T,
+    ) -> Option<T> {
+        let Json::Object(unread) = json else {
+            self.reject(name, "must be an object");
+            return None;
+        };
+        let path = format!("{}{name}.", self.path);
+        let violations = std::mem::take(&mut self.violations);
+        let mut inner = Fields { unread, path, violations, next_is_required: false };
+        let value = read(&mut inner);
+        inner.reject_unread();
+        self.violations = inner.violations;
+        Some(value)
+    }
+
+    /// Reads a map from plain names to objects. An absent map is empty.
+    pub(crate) fn objects<T>(
+        &mut self,
+        name: &str,
+        read: fn(&mut Self) -> T,
+    ) -> BTreeMap<String, T> {
+        let mut values = BTreeMap::new();
+        self.object(name, |map| {
+            for (key, json) in std::mem::take(&mut map.unread) {
+                if let Err(rule) = NameRule::Plain.read(Cow::Borrowed(&key)) {
+                    map.reject(&key, format!("its name {rule}"));
+                } else if let Some(value) = map.nested(&key, json, read) {
+                    values.insert(key.into_owned(), value);
+                }
+            }
+        });
+        values
+    }
+
+    /// Reads a map of strings of at most `max` bytes, keys included. An absent map is empty.
+    pub(crate) fn texts(&mut self, name: &str, max: usize) -> BTreeMap<String, String> {
+        let mut texts = BTreeMap::new();
+        self.object(name, |map| {
+            for (key, json) in std::mem::take(&mut map.unread) {
+                match json.into_text() {
+                    Some(text) => drop(texts.insert(key.into_owned(), text.into_owned())),
+                    None => map.reject(&key, "must be a string"),
+                }
+            }
+        });
+        let bytes: usize = texts.iter().map(|(key, text)| key.len() + text.len()).sum();
+        if bytes > max {
+            self.reject(name, format!("must be at most {max} bytes in all; got {bytes}"));
+        }
+        texts
+    }
+
+    /// Rejects every unread member as unknown.
+    pub(crate) fn reject_unread(&mut self) {
+        for (name, _) in std::mem::take(&mut self.unread) {
+            self.reject(&name, "is not a field of this request");
         }
     }
+
+    /// Drops the unread members without validating them.
+    pub(crate) fn ignore_unread(&mut self) {
+        self.unread.clear();
+    }
+
+    /// Ends the reading. Fails with `validation` if a rule was broken or a member is unknown.
+    pub(crate) fn finish(self) -> Result<(), HttpError> {
+        self.finish_with(Some(()))
+    }
+
+    /// As [`Fields::finish`], and unwraps a value that was built from required fields.
+    pub(crate) fn finish_with<T>(mut self, value: Option<T>) -> Result<T, HttpError> {
+        self.reject_unread();
+        self.violations.check(value)
+    }
+}
+
+/// Returns whether a string has 1 to `bytes_max` bytes and no control characters.
+pub(crate) fn is_text(text: &str, bytes_max: usize) -> bool {
+    (1..=bytes_max).contains(&text.len()) && !text.contains(char::is_control)
 }
 
 /// Returns the exact value of a JSON number if it is a `u64`. Floats would round `1.0…01` to 1.

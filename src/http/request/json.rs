@@ -11,8 +11,9 @@ use std::borrow::Cow;
 /// How deep objects and lists may nest. The deepest body of the contract needs 4.
 pub(crate) const DEPTH_MAX: usize = 16;
 
-/// Up to so many members are compared pair by pair; more are sorted.
+/// Up to this many members are checked for duplicates pairwise; more are sorted.
 const PAIRWISE_MAX: usize = 16;
+const DUPLICATE: &str = "an object has each member once, however it is spelled";
 
 /// A JSON value.
 #[derive(Debug, PartialEq, Eq)]
@@ -26,10 +27,15 @@ pub(crate) enum Json<'a> {
     Object(Members<'a>),
 }
 
-impl Json<'_> {
-    /// Returns the text of a string.
-    pub(crate) fn text(&self) -> Option<&str> {
+impl<'a> Json<'a> {
+    /// Returns the content of a string.
+    pub(crate) fn into_text(self) -> Option<Cow<'a, str>> {
         if let Json::Text(text) = self { Some(text) } else { None }
+    }
+
+    /// Returns the spelling of a number.
+    pub(crate) fn number(&self) -> Option<&'a str> {
+        if let Json::Number(spelling) = self { Some(spelling) } else { None }
     }
 }
 
@@ -80,10 +86,20 @@ impl<'a> JsonParser<'a> {
         }
     }
 
+    /// Consumes the next byte if it equals `byte`.
+    fn eat(&mut self, byte: u8) -> bool {
+        let is_match = self.peek() == Some(byte);
+        self.at += usize::from(is_match);
+        is_match
+    }
+
     fn value(&mut self, depth: usize) -> Result<Json<'a>, JsonError> {
         match self.peek() {
-            Some(b'{') => self.object(depth),
-            Some(b'[') => self.list(depth),
+            Some(b'{' | b'[') if depth >= DEPTH_MAX => {
+                self.fail(format!("objects and lists nest at most {DEPTH_MAX} deep"))
+            }
+            Some(b'{') => self.object(depth + 1),
+            Some(b'[') => self.list(depth + 1),
             Some(b'"') => Ok(Json::Text(self.string()?)),
             Some(b'-' | b'0'..=b'9') => self.number(),
             Some(b't') => self.literal("true", Json::Bool(true)),
@@ -101,210 +117,105 @@ impl<'a> JsonParser<'a> {
         Ok(value)
     }
 
-    fn descend(&mut self, depth: usize) -> Result<usize, JsonError> {
-        if depth >= DEPTH_MAX {
-            return self.fail(format!("objects and lists nest at most {DEPTH_MAX} deep"));
-        }
-        self.at += 1;
+    /// Advances to the next element of an object or list. Returns `false` after the closing byte.
+    fn next_element(&mut self, is_first: bool, close: u8) -> Result<bool, JsonError> {
         self.skip_space();
-        Ok(depth + 1)
+        if self.eat(close) {
+            return Ok(false);
+        }
+        if !is_first && !self.eat(b',') {
+            return self.fail(format!("`,` or `{}` is expected", char::from(close)));
+        }
+        self.skip_space();
+        Ok(true)
     }
 
     fn object(&mut self, depth: usize) -> Result<Json<'a>, JsonError> {
-        let depth = self.descend(depth)?;
+        self.at += 1;
         let mut members: Members<'a> = Vec::new();
-        if self.peek() == Some(b'}') {
-            self.at += 1;
-            return Ok(Json::Object(members));
-        }
-        members.reserve(6);
-        loop {
+        while self.next_element(members.is_empty(), b'}')? {
             if self.peek() != Some(b'"') {
                 return self.fail("a member's name in double quotes is expected");
             }
-            let name_at = self.at;
+            let at = self.at;
             let name = self.string()?;
-            if members.len() < PAIRWISE_MAX && members.iter().any(|(known, _)| *known == name) {
-                self.at = name_at;
-                return self.fail("an object has each member once, however it is spelled");
+            if members.is_empty() {
+                members.reserve(6);
+            } else if members.len() < PAIRWISE_MAX && members.iter().any(|known| known.0 == name) {
+                return Err(JsonError { rule: DUPLICATE.into(), at });
             }
             self.skip_space();
-            if self.peek() != Some(b':') {
+            if !self.eat(b':') {
                 return self.fail("`:` is expected");
             }
-            self.at += 1;
             self.skip_space();
-            let value = self.value(depth)?;
-            members.push((name, value));
-            self.skip_space();
-            match self.peek() {
-                Some(b',') => self.at += 1,
-                Some(b'}') => {
-                    self.at += 1;
-                    break;
-                }
-                Some(_) | None => return self.fail("`,` or `}` is expected"),
-            }
-            self.skip_space();
+            members.push((name, self.value(depth)?));
         }
         if members.len() > PAIRWISE_MAX {
             let mut names: Vec<&str> = members.iter().map(|(name, _)| name.as_ref()).collect();
             names.sort_unstable();
             if names.windows(2).any(|pair| pair[0] == pair[1]) {
-                return self.fail("an object has each member once, however it is spelled");
+                return self.fail(DUPLICATE);
             }
         }
         Ok(Json::Object(members))
     }
 
     fn list(&mut self, depth: usize) -> Result<Json<'a>, JsonError> {
-        let depth = self.descend(depth)?;
+        self.at += 1;
         let mut values = Vec::new();
-        if self.peek() == Some(b']') {
-            self.at += 1;
-            return Ok(Json::List(values));
-        }
-        loop {
+        while self.next_element(values.is_empty(), b']')? {
             values.push(self.value(depth)?);
-            self.skip_space();
-            match self.peek() {
-                Some(b',') => self.at += 1,
-                Some(b']') => {
-                    self.at += 1;
-                    return Ok(Json::List(values));
-                }
-                Some(_) | None => return self.fail("`,` or `]` is expected"),
-            }
-            self.skip_space();
         }
+        Ok(Json::List(values))
     }
 
     fn number(&mut self) -> Result<Json<'a>, JsonError> {
         let from = self.at;
-        if self.peek() == Some(b'-') {
-            self.at += 1;
+        self.eat(b'-');
+        if !self.eat(b'0') {
+            self.digits("a number needs digits")?;
         }
-        if self.peek() == Some(b'0') {
-            self.at += 1;
-        } else if self.digits() == 0 {
-            return self.fail("a number has digits");
+        if self.eat(b'.') {
+            self.digits("a fraction needs digits")?;
         }
-        if self.peek() == Some(b'.') {
-            self.at += 1;
-            if self.digits() == 0 {
-                return self.fail("a fraction has digits");
-            }
-        }
-        if matches!(self.peek(), Some(b'e' | b'E')) {
-            self.at += 1;
-            if matches!(self.peek(), Some(b'+' | b'-')) {
-                self.at += 1;
-            }
-            if self.digits() == 0 {
-                return self.fail("an exponent has digits");
-            }
+        if self.eat(b'e') || self.eat(b'E') {
+            self.at += usize::from(matches!(self.peek(), Some(b'+' | b'-')));
+            self.digits("an exponent needs digits")?;
         }
         Ok(Json::Number(&self.text[from..self.at]))
     }
 
-    fn digits(&mut self) -> usize {
-        let from = self.at;
-        while matches!(self.peek(), Some(b'0'..=b'9')) {
-            self.at += 1;
-        }
-        self.at - from
+    fn digits(&mut self, rule: &'static str) -> Result<(), JsonError> {
+        let count = self.bytes[self.at..].iter().take_while(|byte| byte.is_ascii_digit()).count();
+        self.at += count;
+        if count == 0 { self.fail(rule) } else { Ok(()) }
     }
 
-    /// Reads a string; the cursor stands on its opening quote.
+    /// Parses a string, starting at its opening quote. `serde_json` decodes any escapes.
     fn string(&mut self) -> Result<Cow<'a, str>, JsonError> {
+        let (from, mut has_escapes) = (self.at, false);
         self.at += 1;
-        let from = self.at;
         loop {
             match self.peek() {
-                Some(b'"') => {
-                    let text = &self.text[from..self.at];
-                    self.at += 1;
-                    return Ok(Cow::Borrowed(text));
-                }
-                Some(b'\\') => return self.escaped(from),
-                Some(0..=0x1f) => return self.fail("a string has no bare control characters"),
-                Some(_) => self.at += 1,
-                None => return self.fail("a string ends with a double quote"),
-            }
-        }
-    }
-
-    /// Reads on in a string that has escapes; the cursor stands on the first backslash.
-    fn escaped(&mut self, from: usize) -> Result<Cow<'a, str>, JsonError> {
-        let mut text = self.text[from..self.at].to_owned();
-        loop {
-            let plain = self.at;
-            while !matches!(self.peek(), Some(b'"' | b'\\' | 0..=0x1f) | None) {
-                self.at += 1;
-            }
-            text.push_str(&self.text[plain..self.at]);
-            match self.peek() {
-                Some(b'"') => {
-                    self.at += 1;
-                    return Ok(Cow::Owned(text));
-                }
+                Some(b'"') => break,
                 Some(b'\\') => {
-                    self.at += 1;
-                    text.push(self.escape()?);
+                    has_escapes = true;
+                    self.at += 2;
                 }
-                Some(_) => return self.fail("a string has no bare control characters"),
-                None => return self.fail("a string ends with a double quote"),
+                Some(0..=0x1f) => return self.fail("control characters must be escaped"),
+                Some(_) => self.at += 1,
+                None => return self.fail("a string must end with a double quote"),
             }
         }
-    }
-
-    fn escape(&mut self) -> Result<char, JsonError> {
-        let letter = self.peek();
         self.at += 1;
-        Ok(match letter {
-            Some(b'"') => '"',
-            Some(b'\\') => '\\',
-            Some(b'/') => '/',
-            Some(b'b') => '\u{8}',
-            Some(b'f') => '\u{c}',
-            Some(b'n') => '\n',
-            Some(b'r') => '\r',
-            Some(b't') => '\t',
-            Some(b'u') => {
-                let unit = self.four_hex()?;
-                let code = match unit {
-                    0xd800..=0xdbff => {
-                        if !self.bytes[self.at.min(self.bytes.len())..].starts_with(b"\\u") {
-                            return self.fail("a surrogate comes in a pair");
-                        }
-                        self.at += 2;
-                        let low = self.four_hex()?;
-                        if !(0xdc00..=0xdfff).contains(&low) {
-                            return self.fail("a surrogate comes in a pair");
-                        }
-                        0x10000 + ((unit - 0xd800) << 10) + (low - 0xdc00)
-                    }
-                    other => other,
-                };
-                match char::from_u32(code) {
-                    Some(c) => c,
-                    None => return self.fail("a surrogate comes in a pair"),
-                }
-            }
-            Some(_) | None => return self.fail("an escape is one of JSON's"),
-        })
-    }
-
-    fn four_hex(&mut self) -> Result<u32, JsonError> {
-        let mut value = 0;
-        for _ in 0..4 {
-            let Some(digit) = self.peek().and_then(|b| char::from(b).to_digit(16)) else {
-                return self.fail("`\\u` is followed by four hexadecimal digits");
-            };
-            value = value * 16 + digit;
-            self.at += 1;
+        if !has_escapes {
+            return Ok(Cow::Borrowed(&self.text[from + 1..self.at - 1]));
         }
-        Ok(value)
+        serde_json::from_str(&self.text[from..self.at]).map(Cow::Owned).map_err(|error| {
+            let rule = "an escape is invalid, or a surrogate lacks its pair";
+            JsonError { rule: rule.into(), at: from + error.column() }
+        })
     }
 }
 

@@ -4,10 +4,11 @@
 //! within the name, `%252F` is the name `%2F`. A query parameter that is unknown or given
 //! twice is refused, and so are two different values of a header that may be there once.
 
+pub(super) mod body;
 pub(super) mod explain;
 pub(super) mod fields;
 pub(super) mod json;
-pub(super) mod names;
+mod names;
 
 use std::borrow::Cow;
 use std::time::Duration;
@@ -16,10 +17,10 @@ use axum::body::Bytes;
 use axum::http::header::{self, HeaderName};
 use axum::http::request::Parts;
 
-use self::fields::{Fields, Violations};
-use self::json::Json;
+use self::fields::Fields;
+use self::json::{Json, JsonError};
 use self::names::NameRule;
-use super::problem::{HttpError, not_found, validation};
+use super::problem::{HttpError, not_found};
 use crate::api::{self, ProblemKind};
 use crate::ledger::{HoldId, ItemName};
 use crate::runtime::Instant;
@@ -76,7 +77,7 @@ impl HttpCall {
 
     /// Returns the only value of a header, without white space around it.
     fn header(&self, name: &HeaderName) -> Result<Option<&[u8]>, HttpError> {
-        let mut values = self.values(name).map(trim);
+        let mut values = self.values(name).map(<[u8]>::trim_ascii);
         let Some(first) = values.next() else { return Ok(None) };
         if values.any(|other| other != first) {
             let detail = format!("`{name}` is given twice with different values. Send it once.");
@@ -124,13 +125,13 @@ impl HttpCall {
 
     /// Returns what to do when another node leads.
     pub(crate) fn hop(&self) -> Hop {
-        let redirect = self.values(&PREFER).any(|value| {
-            value.split(|b| *b == b',').any(|one| {
-                trim(one.split(|b| *b == b';').next().unwrap_or_default())
-                    .eq_ignore_ascii_case(b"redirect")
-            })
-        });
-        if redirect { Hop::Redirect } else { Hop::Forward }
+        let is_redirect = |value| without_parameters(value).eq_ignore_ascii_case(b"redirect");
+        if self.list(&PREFER).any(is_redirect) { Hop::Redirect } else { Hop::Forward }
+    }
+
+    /// Returns the elements of a comma-separated header.
+    fn list(&self, name: &HeaderName) -> impl Iterator<Item = &[u8]> {
+        self.values(name).flat_map(|value| value.split(|b| *b == b',')).map(<[u8]>::trim_ascii)
     }
 
     /// Returns the same call as one that is answered here, whoever leads: one that asks the leaders
@@ -143,12 +144,8 @@ impl HttpCall {
 
     /// Whether the caller has what carries this entity tag.
     pub(crate) fn matches_if_none_match(&self, etag: &[u8]) -> bool {
-        self.values(&header::IF_NONE_MATCH).any(|value| {
-            value
-                .split(|b| *b == b',')
-                .map(trim)
-                .any(|tag| tag == b"*" || tag.strip_prefix(b"W/").unwrap_or(tag) == etag)
-        })
+        self.list(&header::IF_NONE_MATCH)
+            .any(|tag| tag == b"*" || tag.strip_prefix(b"W/").unwrap_or(tag) == etag)
     }
 
     /// Reads the query: each parameter of `known` at most once, and no other. `+` is a space.
@@ -168,21 +165,12 @@ impl HttpCall {
 
     fn parameters(query: &str, known: &[&'static str]) -> Result<Parameters, HttpError> {
         let mut read: Vec<(&'static str, String)> = Vec::new();
-        for pair in query.split('&') {
-            if pair.is_empty() {
-                continue;
-            }
+        for pair in query.split('&').filter(|pair| !pair.is_empty()) {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-            let text = |raw| {
-                percent_decode(raw).and_then(|b| String::from_utf8(b.into_owned()).ok()).ok_or_else(
-                    || {
-                        HttpError::malformed(format!(
-                            "`{pair}` in the query is not percent-encoded UTF-8."
-                        ))
-                    },
-                )
-            };
-            let (name, value) = (text(name)?, text(value)?);
+            let decode = |raw| String::from_utf8(percent_decode(raw)?.into_owned()).ok();
+            let (name, value) = decode(name).zip(decode(value)).ok_or_else(|| {
+                HttpError::malformed(format!("`{pair}` in the query is not percent-encoded UTF-8."))
+            })?;
             let Some(name) = known.iter().find(|k| **k == name) else {
                 let detail = match known {
                     [] => "This call takes no query parameters.".to_owned(),
@@ -198,24 +186,28 @@ impl HttpCall {
         Ok(Parameters(read))
     }
 
-    /// Reads the body as an object; `optional` says that it may be empty, which means `{}`.
-    pub(crate) fn fields(&self, optional: bool) -> Result<Fields<'_>, HttpError> {
+    /// Reads a query whose only parameter is `consistency`, which defaults to `leader`.
+    pub(crate) fn consistency(&self) -> Result<Consistency, HttpError> {
+        self.query(&["consistency"])?.consistency(Consistency::Leader)
+    }
+
+    /// Parses the body as a JSON object.
+    pub(crate) fn fields(&self) -> Result<Fields<'_>, HttpError> {
         if self.body.is_empty() {
-            if optional {
-                return Ok(Fields::none());
-            }
             return Err(HttpError::malformed("This call needs a JSON object as its body."));
         }
-        let mut broken = Violations::default();
-        let fields = Fields::of(self.json()?, String::new(), &mut broken);
-        fields.ok_or_else(|| validation(broken.0).into())
+        Fields::of(self.json()?, "body")
+    }
+
+    /// As [`HttpCall::fields`], but an empty body means `{}`.
+    pub(crate) fn optional_fields(&self) -> Result<Fields<'_>, HttpError> {
+        if self.body.is_empty() { Ok(Fields::default()) } else { self.fields() }
     }
 
     /// Tells whether the body is said to be JSON.
     pub(crate) fn is_json(&self) -> Result<bool, HttpError> {
         let kind = self.header(&header::CONTENT_TYPE)?.unwrap_or_default();
-        let kind = trim(kind.split(|b| *b == b';').next().unwrap_or_default());
-        Ok(kind.eq_ignore_ascii_case(b"application/json"))
+        Ok(without_parameters(kind).eq_ignore_ascii_case(b"application/json"))
     }
 
     /// Reads the body as JSON.
@@ -231,11 +223,8 @@ impl HttpCall {
                  as UTF-8 without the mark.",
             ));
         }
-        json::parse(&self.body).map_err(|e| {
-            HttpError::malformed(format!(
-                "The body is not JSON as this API takes it: {} (at byte {}).",
-                e.rule, e.at
-            ))
+        json::parse(&self.body).map_err(|JsonError { rule, at }| {
+            HttpError::malformed(format!("The body is not valid JSON: {rule} (at byte {at})."))
         })
     }
 }
@@ -255,14 +244,14 @@ impl Parameters {
 
     /// Returns an id.
     pub(crate) fn id(&self, name: &str) -> Result<Option<String>, HttpError> {
-        self.text(name)
-            .map(|value| {
-                id_of(NameRule::of(name), value.as_bytes(), || {
-                    format!("The query parameter `{name}`")
-                })
-            })
-            .transpose()
-            .map(|id| id.map(Cow::into_owned))
+        let Some(value) = self.text(name) else { return Ok(None) };
+        let subject = || format!("The query parameter `{name}`");
+        Ok(Some(id_of(NameRule::of(name), value.as_bytes(), subject)?.into_owned()))
+    }
+
+    /// Returns a boolean that defaults to `false`.
+    pub(crate) fn flag(&self, name: &str) -> Result<bool, HttpError> {
+        self.text(name).map_or(Ok(false), str::parse).map_err(|_| self.wrong(name, "true or false"))
     }
 
     /// Returns an id that must be there.
@@ -318,31 +307,15 @@ pub(super) fn digits(text: &[u8]) -> Option<u64> {
     std::str::from_utf8(text).ok()?.parse().ok()
 }
 
-fn trim(value: &[u8]) -> &[u8] {
-    let blank = |b: &u8| matches!(b, b' ' | b'\t');
-    let from = value.iter().position(|b| !blank(b)).unwrap_or(value.len());
-    let to = value.iter().rposition(|b| !blank(b)).map_or(from, |at| at + 1);
-    &value[from..to]
-}
-
 /// Decodes `%XX` exactly once; `None` when a `%` is not followed by two hexadecimal digits.
 fn percent_decode(raw: &str) -> Option<Cow<'_, [u8]>> {
-    let bytes = raw.as_bytes();
-    if !bytes.contains(&b'%') {
-        return Some(Cow::Borrowed(bytes));
-    }
-    let mut decoded = Vec::with_capacity(bytes.len());
-    let mut rest = bytes;
-    while let [first, tail @ ..] = rest {
-        if *first != b'%' {
-            decoded.push(*first);
-            rest = tail;
-            continue;
-        }
-        let [high, low, tail @ ..] = tail else { return None };
+    let Some((plain, escapes)) = raw.split_once('%') else { return Some(raw.as_bytes().into()) };
+    let mut decoded = plain.as_bytes().to_vec();
+    for part in escapes.split('%') {
+        let [high, low, rest @ ..] = part.as_bytes() else { return None };
         let digit = |b: u8| char::from(b).to_digit(16).and_then(|d| u8::try_from(d).ok());
         decoded.push(digit(*high)? << 4 | digit(*low)?);
-        rest = tail;
+        decoded.extend_from_slice(rest);
     }
     Some(Cow::Owned(decoded))
 }
@@ -362,4 +335,9 @@ pub(crate) fn percent_encode(id: &str) -> String {
         }
     }
     text
+}
+
+/// Returns a header value up to its first `;`.
+fn without_parameters(value: &[u8]) -> &[u8] {
+    value.split(|b| *b == b';').next().unwrap_or_default().trim_ascii()
 }

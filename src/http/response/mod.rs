@@ -3,27 +3,45 @@
 pub(super) mod bodies;
 pub(super) mod memo;
 
-use std::collections::BTreeMap;
-
 use axum::body::Body;
 use axum::http::StatusCode;
 use axum::http::header::{self, HeaderValue};
 use axum::response::Response;
 use serde::Serialize;
 
-use super::problem::{Origin, REPLAYED};
+use super::problem::{HttpError, Origin, REPLAYED};
 use crate::api::{self, Timestamp};
 use crate::collect::CollectTree;
-use crate::ledger::{HoldState, HoldView, ItemView, Mode, UnixMs};
+use crate::ledger::{HoldState, HoldView, ItemView, Mode, RegionPlan, UnixMs};
 
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
 
-/// Cuts a list to one page, and tells whether more was there.
-pub(crate) fn truncate_page<T>(list: &mut Vec<T>, limit: u32) -> bool {
-    let limit = usize::try_from(limit).unwrap_or(usize::MAX);
-    let more = list.len() > limit;
-    list.truncate(limit);
-    more
+/// The result of every route handler.
+pub(crate) type HandlerResult = Result<Response, HttpError>;
+
+/// Truncates a list to one page. Returns the page's last entry if another page follows.
+pub(crate) fn truncate_page<T>(list: &mut Vec<T>, limit: u32) -> Option<&T> {
+    let has_more = list.len() > limit as usize;
+    list.truncate(limit as usize);
+    list.last().filter(|_| has_more)
+}
+
+/// Responds with 200 and a JSON body that no single shard produced.
+pub(crate) fn ok<T: Serialize>(value: &T) -> HandlerResult {
+    Ok(json(StatusCode::OK, value, &Origin::default()))
+}
+
+/// Builds a response without a body.
+pub(crate) fn empty(status: StatusCode) -> Response {
+    let mut response = Response::new(Body::empty());
+    *response.status_mut() = status;
+    response
+}
+
+/// Sets `Location` to a path whose names are already percent-encoded.
+pub(crate) fn set_location(response: &mut Response, path: String) {
+    let location = HeaderValue::try_from(path).expect("an encoded path is plain ASCII");
+    response.headers_mut().insert(header::LOCATION, location);
 }
 
 /// Writes a JSON answer that came from a shard.
@@ -112,9 +130,7 @@ pub(crate) fn hold(view: HoldView) -> api::Hold {
 /// An item.
 pub(crate) fn item(view: ItemView) -> api::Item {
     let (state, paused_reason) = match (view.invariant_broken, view.mode) {
-        (true, Mode::Open | Mode::Paused | Mode::Closed) => {
-            (api::ItemState::Paused, Some("invariant".to_owned()))
-        }
+        (true, _) => (api::ItemState::Paused, Some("invariant".to_owned())),
         (false, Mode::Open) => (api::ItemState::Open, None),
         (false, Mode::Paused) => {
             let reason = if view.deleting { "deletion" } else { "operator" };
@@ -123,21 +139,16 @@ pub(crate) fn item(view: ItemView) -> api::Item {
         (false, Mode::Closed) => (api::ItemState::Closed, None),
     };
     let definition = view.definition;
-    let regions: BTreeMap<String, api::RegionSpec> = view
-        .regions
-        .into_iter()
-        .map(|(name, plan)| {
-            let spec =
-                api::RegionSpec { quota: plan.quota, floor: plan.floor, buckets: plan.buckets };
-            (name, spec)
-        })
-        .collect_tree();
-    let sale = (definition.opens_at.is_some() || definition.closes_at.is_some()).then(|| {
-        api::SaleWindow {
-            opens_at: definition.opens_at.map(time),
-            closes_at: definition.closes_at.map(time),
-        }
+    let regions = view.regions.into_iter().map(|(name, RegionPlan { quota, floor, buckets })| {
+        (name, api::RegionSpec { quota, floor, buckets })
     });
+    let buckets = view.buckets.iter().map(|place| api::BucketPlace {
+        id: place.bucket.0,
+        shard: place.shard.0,
+        region_ordinal: place.region.0,
+    });
+    let (opens_at, closes_at) = (definition.opens_at.map(time), definition.closes_at.map(time));
+    let sale = opens_at.or(closes_at).map(|_| api::SaleWindow { opens_at, closes_at });
     api::Item {
         item: view.name.item,
         number: view.number.0,
@@ -146,7 +157,7 @@ pub(crate) fn item(view: ItemView) -> api::Item {
         total: view.total,
         revision: view.revision,
         default_region: view.default_region,
-        regions,
+        regions: regions.collect_tree(),
         hold: api::HoldRules {
             ttl_ms: Some(definition.rules.ttl_ms),
             max_ttl_ms: Some(definition.rules.ttl_ms_max),
@@ -156,18 +167,7 @@ pub(crate) fn item(view: ItemView) -> api::Item {
         limit_per_buyer: definition.buyer_limit(),
         sale,
         metadata: definition.metadata,
-        layout: api::Layout {
-            home_shard: view.home.0,
-            buckets: view
-                .buckets
-                .iter()
-                .map(|place| api::BucketPlace {
-                    id: place.bucket.0,
-                    shard: place.shard.0,
-                    region_ordinal: place.region.0,
-                })
-                .collect(),
-        },
+        layout: api::Layout { home_shard: view.home.0, buckets: buckets.collect() },
         created_at: time(view.created_at),
     }
 }

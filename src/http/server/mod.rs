@@ -11,16 +11,18 @@
 //! used: it re-arms a timer for every request and knows no difference between a slow head and an
 //! idle connection.
 
-pub(super) mod framing;
+mod activity;
+pub(super) mod connections;
+mod framing;
 pub(super) mod listen;
-pub(super) mod socket;
+mod socket;
 
 use std::future::Future;
 use std::io;
 use std::net::TcpListener;
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use axum::Router;
@@ -35,15 +37,13 @@ use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tower::Service;
 
-use self::framing::Framing;
+use self::activity::{Activity, check_interval};
+use self::connections::{ConnectionPermit, Connections};
 use self::socket::MonitoredSocket;
 use super::Limits;
-use super::metrics::counters::ConnectionPermit;
 use super::problem::HttpError;
 use crate::api::{Problem, ProblemKind};
-use crate::runtime::{self, Instant};
-
-pub use crate::http::metrics::counters::Connections;
+use crate::runtime;
 
 /// Connections that are told 503 at the same time; more are closed without a word.
 pub(crate) const TURNED_AWAY_MAX: usize = 64;
@@ -236,14 +236,8 @@ async fn handle_request(
     request: hyper::Request<Incoming>,
 ) -> io::Result<Response> {
     let chunked = request.headers().contains_key(header::TRANSFER_ENCODING);
-    if activity.begin(chunked) {
-        let failure = HttpError::malformed(
-            "The length is ambiguous: send Content-Length or Transfer-Encoding, not both.",
-        );
-        activity.end();
-        return Ok(failure.closing().into_response(request.uri()));
-    }
-    if let Some(message) = host_error(&request) {
+    let ambiguous = "The length is ambiguous: send Content-Length or Transfer-Encoding, not both.";
+    if let Some(message) = activity.begin(chunked).then_some(ambiguous).or(host_error(&request)) {
         activity.end();
         return Ok(HttpError::malformed(message).closing().into_response(request.uri()));
     }
@@ -289,103 +283,4 @@ fn is_host_byte(byte: u8) -> bool {
 /// Tells whether a request with this method may change something.
 fn may_mutate(method: &Method) -> bool {
     *method != Method::GET && *method != Method::HEAD && *method != Method::OPTIONS
-}
-
-/// What a connection last did.
-pub(super) struct Activity {
-    opened_at: Instant,
-    in_flight: AtomicU32,
-    requests: AtomicU64,
-    /// Ms since birth; 0 says that it is not so.
-    head_since: AtomicU64,
-    idle_since: AtomicU64,
-    write_blocked_since: AtomicU64,
-    framing: parking_lot::Mutex<Framing>,
-}
-
-impl Activity {
-    fn new() -> Activity {
-        Activity {
-            opened_at: runtime::now(),
-            in_flight: AtomicU32::new(0),
-            requests: AtomicU64::new(0),
-            head_since: AtomicU64::new(0),
-            idle_since: AtomicU64::new(0),
-            write_blocked_since: AtomicU64::new(0),
-            framing: parking_lot::Mutex::default(),
-        }
-    }
-
-    fn now(&self) -> u64 {
-        let ms = (runtime::now() - self.opened_at).as_millis();
-        u64::try_from(ms).unwrap_or(u64::MAX).max(1)
-    }
-
-    pub(super) fn read(&self, bytes: &[u8]) {
-        if self.in_flight.load(Ordering::Relaxed) == 0
-            && self.head_since.load(Ordering::Relaxed) == 0
-        {
-            self.head_since.store(self.now(), Ordering::Relaxed);
-        }
-        self.framing.lock().read(bytes);
-    }
-
-    /// A request begins; tells whether its length is ambiguous.
-    fn begin(&self, chunked: bool) -> bool {
-        self.in_flight.store(1, Ordering::Relaxed);
-        self.head_since.store(0, Ordering::Relaxed);
-        let request = self.requests.fetch_add(1, Ordering::Relaxed);
-        chunked && self.framing.lock().is_ambiguous(request)
-    }
-
-    fn end(&self) {
-        self.in_flight.store(0, Ordering::Relaxed);
-        self.idle_since.store(self.now(), Ordering::Relaxed);
-    }
-
-    pub(super) fn wrote(&self, blocked: bool) {
-        if !blocked {
-            self.write_blocked_since.store(0, Ordering::Relaxed);
-        } else if self.write_blocked_since.load(Ordering::Relaxed) == 0 {
-            self.write_blocked_since.store(self.now(), Ordering::Relaxed);
-        }
-    }
-
-    /// Whether nothing is being answered or waits to be read by the client.
-    fn is_quiet(&self) -> bool {
-        self.in_flight.load(Ordering::Relaxed) == 0
-            && self.write_blocked_since.load(Ordering::Relaxed) == 0
-    }
-
-    /// How long until it must be judged again, or why the connection is to be closed.
-    fn check_timeouts(&self, limits: &Limits) -> Result<Duration, &'static str> {
-        let now = self.now();
-        let age = |since: u64| Duration::from_millis(now.saturating_sub(since));
-        let blocked = self.write_blocked_since.load(Ordering::Relaxed);
-        if blocked > 0 && age(blocked) >= limits.write_timeout {
-            return Err("the client does not read its answer");
-        }
-        let check_interval = check_interval(limits);
-        if self.in_flight.load(Ordering::Relaxed) > 0 {
-            return Ok(check_interval);
-        }
-        let head = self.head_since.load(Ordering::Relaxed);
-        let (since, limit, why) = if head > 0 {
-            (head, limits.header_timeout, "the head came too slowly")
-        } else if self.requests.load(Ordering::Relaxed) == 0 {
-            (0, limits.header_timeout, "the client is silent")
-        } else {
-            let idle = self.idle_since.load(Ordering::Relaxed);
-            (idle, limits.idle_timeout, "the connection is idle")
-        };
-        match limit.checked_sub(age(since)) {
-            Some(left) if !left.is_zero() => Ok(left.min(check_interval)),
-            Some(_) | None => Err(why),
-        }
-    }
-}
-
-/// How long a connection goes without being judged: what it may break soonest.
-fn check_interval(limits: &Limits) -> Duration {
-    limits.header_timeout.min(limits.write_timeout).max(Duration::from_millis(1))
 }

@@ -14,7 +14,8 @@ use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
-use super::{Activity, raw_response};
+use super::activity::Activity;
+use super::raw_response;
 use crate::api::{Problem, ProblemKind};
 
 /// How much of what a client goes on sending is read after it was told that it cannot be read.

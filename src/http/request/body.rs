@@ -1,0 +1,78 @@
+//! Reads a request body within the limits of size and time.
+
+use axum::body::{Body, Bytes};
+use axum::http::header;
+use axum::http::request::Parts;
+use futures_util::future::Either;
+use http_body_util::BodyExt;
+
+use crate::api::ProblemKind;
+use crate::http::Limits;
+use crate::http::problem::HttpError;
+use crate::runtime;
+
+/// A body above its limit is read on up to so many times the limit, and thrown away.
+const DRAIN_FACTOR: usize = 4;
+
+/// Reads a body within its bounds of size and time.
+pub(crate) async fn read_body(
+    limits: &Limits,
+    parts: &Parts,
+    body: Body,
+) -> Result<Bytes, HttpError> {
+    if let Some(encoding) = parts.headers.get(header::CONTENT_ENCODING)
+        && !encoding.as_bytes().eq_ignore_ascii_case(b"identity")
+    {
+        let detail = "Bodies are not compressed: send it without Content-Encoding.";
+        return Err(HttpError::malformed(detail).closing());
+    }
+    let reading = std::pin::pin!(collect(body, limits.body_bytes_max));
+    // Nearly always the body came together with its head: no timer then.
+    let reading = match futures_util::future::select(reading, std::future::ready(())).await {
+        Either::Left((read, _)) => return read,
+        Either::Right(((), reading)) => reading,
+    };
+    runtime::timeout(limits.body_timeout, reading).await.unwrap_or_else(|_| {
+        let detail = "The body did not come in time; nothing was taken. Retry with the same key.";
+        Err(HttpError::new(ProblemKind::BodyTimeout, detail).closing())
+    })
+}
+
+/// Reads a body up to `max` bytes; a modest excess is read and thrown away, so that a plain client
+/// has sent everything and reads the 413.
+async fn collect(mut body: Body, max: usize) -> Result<Bytes, HttpError> {
+    let too_large = || {
+        let detail = format!("The body is larger than {max} bytes. Send less, or several batches.");
+        HttpError::new(ProblemKind::TooLarge, detail).closing()
+    };
+    let drain_max = max.saturating_mul(DRAIN_FACTOR);
+    let announced = axum::body::HttpBody::size_hint(&body).lower();
+    if announced > u64::try_from(drain_max).unwrap_or(u64::MAX) {
+        return Err(too_large());
+    }
+    let mut first = Bytes::new();
+    let mut more: Vec<u8> = Vec::new();
+    let mut seen = 0usize;
+    while let Some(frame) = body.frame().await {
+        let broken = |_| HttpError::malformed("The body is truncated or wrongly framed.").closing();
+        let Ok(data) = frame.map_err(broken)?.into_data() else { continue };
+        seen = seen.saturating_add(data.len());
+        if seen > drain_max {
+            return Err(too_large());
+        }
+        if seen > max {
+            more = Vec::new();
+        } else if first.is_empty() {
+            first = data;
+        } else {
+            if more.is_empty() {
+                more.extend_from_slice(&first);
+            }
+            more.extend_from_slice(&data);
+        }
+    }
+    if seen > max {
+        return Err(too_large());
+    }
+    Ok(if more.is_empty() { first } else { Bytes::from(more) })
+}

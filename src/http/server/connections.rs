@@ -1,0 +1,66 @@
+//! Counts a node's open connections and enforces their limit.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+
+/// The connections that are open, over all HTTP threads of a node. Cheap to clone.
+#[derive(Debug, Clone, Default)]
+pub struct Connections {
+    inner: Arc<ConnectionCounts>,
+}
+
+#[derive(Debug, Default)]
+struct ConnectionCounts {
+    now: AtomicUsize,
+    refused: AtomicU64,
+    /// The most connections that the file descriptors allow; 0 when they set no bound.
+    ceiling: AtomicUsize,
+    /// Connections that are being answered 503.
+    rejecting: Arc<AtomicUsize>,
+}
+
+impl Connections {
+    /// Returns how many are open.
+    pub fn open(&self) -> usize {
+        self.inner.now.load(Ordering::Relaxed)
+    }
+
+    /// Returns how many were turned away since the start.
+    pub fn refused(&self) -> u64 {
+        self.inner.refused.load(Ordering::Relaxed)
+    }
+
+    /// Admits at most so many connections from now on. Open connections stay.
+    pub(crate) fn set_ceiling(&self, ceiling: usize) {
+        self.inner.ceiling.store(ceiling, Ordering::Relaxed);
+    }
+
+    /// Returns the count of connections that are being answered 503.
+    pub(crate) fn rejecting(&self) -> Arc<AtomicUsize> {
+        Arc::clone(&self.inner.rejecting)
+    }
+
+    /// Takes a place among at most `max`; `None` when all are taken.
+    pub(crate) fn try_acquire(&self, max: usize) -> Option<ConnectionPermit> {
+        let taken = self.inner.now.fetch_add(1, Ordering::Relaxed);
+        let permit = ConnectionPermit { connections: self.clone() };
+        let ceiling = self.inner.ceiling.load(Ordering::Relaxed);
+        if taken >= max || (ceiling > 0 && taken >= ceiling) {
+            self.inner.refused.fetch_add(1, Ordering::Relaxed);
+            return None;
+        }
+        Some(permit)
+    }
+}
+
+/// A connection's place; dropping it gives it back.
+#[derive(Debug)]
+pub(crate) struct ConnectionPermit {
+    connections: Connections,
+}
+
+impl Drop for ConnectionPermit {
+    fn drop(&mut self) {
+        self.connections.inner.now.fetch_sub(1, Ordering::Relaxed);
+    }
+}
