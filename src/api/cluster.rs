@@ -12,21 +12,21 @@ pub struct Cluster {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub cluster_id: Option<String>,
-    /// The node that answers; 0 when it has no id.
+    /// The id of the answering node; 0 if it has none.
     pub node: u64,
-    /// What people call it.
+    /// The node's configured name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub name: Option<String>,
-    /// Where services reach it.
+    /// The node's HTTP address.
     #[serde(default)]
     pub http_addr: String,
-    /// The directory of its data.
+    /// The node's data directory.
     #[serde(default)]
     pub data_dir: String,
-    /// The members that it knows.
+    /// The members known to the node.
     pub nodes: Vec<Node>,
-    /// Its shards.
+    /// The node's shards.
     pub shards: Vec<Shard>,
     /// How many more nodes may fail before some shard has no quorum, as far as this node sees.
     pub failures_tolerated: u64,
@@ -39,20 +39,20 @@ pub struct Cluster {
     /// The answering node's log and the disk under it.
     #[serde(default)]
     pub disk: NodeDisk,
-    /// The answering node's clock beside those of the others.
+    /// The node's clock compared with the other members' clocks.
     #[serde(default)]
     pub clock: NodeClock,
-    /// How long the answering node waits for the others; the same on every node.
+    /// The node's Raft timers, which are the same on every node.
     #[serde(default)]
     pub timers: NodeTimers,
-    /// What is wrong, as far as the answering node sees; the worst first.
+    /// The faults that the node sees, the most severe first.
     #[serde(default)]
     pub troubles: Vec<Trouble>,
     /// The answering node's wall clock.
     pub wall_clock: Timestamp,
-    /// Ms since it started.
+    /// The time since the node started, in ms.
     pub uptime_ms: u64,
-    /// Why it takes no part any more.
+    /// The reason why the node has stopped serving.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub stopped: Option<String>,
@@ -70,32 +70,32 @@ pub struct Schema {
 /// Schema versions that a node reads.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SchemaRange {
-    /// The oldest.
+    /// The oldest supported version.
     pub oldest: u16,
-    /// The newest.
+    /// The newest supported version.
     pub newest: u16,
 }
 
-/// How bad something is.
+/// The severity of the fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum Severity {
-    /// All serve; somebody should act.
+    /// Service continues, but an operator should act.
     Warning,
-    /// Something does not serve.
+    /// Part of the service is unavailable.
     Broken,
 }
 
-/// One thing that is wrong.
+/// A fault report.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Trouble {
-    /// How bad it is.
+    /// The severity of the fault.
     pub severity: Severity,
-    /// What was seen.
+    /// The symptom.
     pub what: String,
-    /// Why it matters.
+    /// The impact.
     pub why: String,
-    /// What to do: a command where there is one.
+    /// The remedy, with a command where possible.
     pub act: String,
 }
 
@@ -106,17 +106,17 @@ pub struct NodeDisk {
     pub free_bytes: u64,
     /// The size of the disk; 0 when it is not known.
     pub total_bytes: u64,
-    /// Below so many free bytes new holds are shed.
+    /// The free space below which new holds are shed, in bytes.
     pub floor_bytes: u64,
-    /// Whether new holds are shed for want of room.
+    /// Whether new holds are shed for lack of space.
     pub full: bool,
-    /// Whether the ballast file was given up.
+    /// Whether the ballast file was released.
     pub ballast_released: bool,
     /// How long the log has been waiting for room, in ms.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub waits_for_room_ms: Option<u64>,
-    /// Why the log takes nothing any more.
+    /// The error that stopped the log.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub log_failed: Option<String>,
@@ -130,18 +130,18 @@ pub struct NodeDisk {
     pub sync_p99_us: u64,
 }
 
-/// A node's clock beside those of the others.
+/// The node's clock compared with the other members' clocks.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NodeClock {
-    /// Whether a majority of all members, the node included, agrees with it.
+    /// Whether a majority of all members, the node included, agrees with this clock.
     pub agrees: bool,
-    /// Whether it is further than the bound from a majority: then the node does not lead.
+    /// Whether the offset from a majority exceeds the limit. Such a node does not lead.
     pub wild: bool,
-    /// The bound, in ms.
+    /// The largest allowed offset, in ms.
     pub offset_ms_max: u64,
 }
 
-/// How long a node waits for the others, in ms: its configuration's keys `raft.…_ms`.
+/// A node's Raft timers, in ms.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NodeTimers {
     /// `raft.heartbeat_ms`
@@ -157,25 +157,24 @@ pub struct NodeTimers {
 /// A member of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Node {
-    /// Its id.
+    /// The unique id.
     pub id: u64,
-    /// Where services reach it, `host:port`.
+    /// The node's HTTP address, as `host:port`.
     pub http_addr: String,
-    /// Where its peers reach it.
+    /// The node's peer address.
     pub peer_addr: String,
-    /// Its region.
+    /// The region's name.
     pub region: String,
-    /// Whether it has answered the answering node within the last seconds; true of that node
-    /// itself.
+    /// Whether the member has responded in the last few seconds. True for the answering node.
     #[serde(default)]
     pub answers: bool,
-    /// Its clock minus the answering node's, in ms, when it has answered lately.
+    /// The member's clock minus the answering node's, in ms, if measured recently.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub clock_offset_ms: Option<i64>,
-    /// The shards that it leads, as far as the answering node knows.
+    /// The shards that the member leads, as far as the answering node knows.
     pub leads: Vec<u16>,
-    /// Its worst lag in log entries over the shards that the answering node leads.
+    /// The member's largest lag in log entries over the shards that the answering node leads.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub lag: Option<u64>,
@@ -186,21 +185,21 @@ pub struct Node {
 pub struct Shard {
     /// The shard.
     pub shard: u16,
-    /// This replica's part: leader, follower, candidate, learner or stopped.
+    /// This replica's role: leader, follower, candidate, learner or stopped.
     pub role: String,
     /// The node that leads.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub leader: Option<u64>,
-    /// The node that is meant to lead: leadership goes back to it when it lacks nothing.
+    /// The preferred leader. Leadership returns to this node once it has caught up.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub preferred: Option<u64>,
     /// The Raft term.
     pub term: u64,
-    /// Who votes.
+    /// The voting members.
     pub voters: Vec<u64>,
-    /// Who follows without a vote.
+    /// The non-voting members.
     pub learners: Vec<u64>,
     /// The last index in this replica's log.
     pub last_log: u64,
@@ -215,11 +214,11 @@ pub struct Shard {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub checkpoint_age_ms: Option<u64>,
-    /// Why it grants nothing now.
+    /// The reason why the shard is paused.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub paused: Option<String>,
-    /// Why this replica failed.
+    /// The error that stopped this replica.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub failed: Option<String>,
@@ -230,7 +229,7 @@ pub struct Shard {
 pub struct Digests {
     /// The node.
     pub node: u64,
-    /// Its shards.
+    /// The node's shards.
     pub shards: Vec<Digest>,
 }
 
@@ -252,17 +251,17 @@ pub struct Digest {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Adopt {
-    /// The cluster, 16 random bytes in hex.
+    /// The cluster id: 16 random bytes in hex.
     #[schema(min_length = 32, max_length = 32)]
     pub cluster_id: String,
     /// The node's id from now on.
     #[schema(minimum = 1)]
     pub node: u64,
-    /// What every replica agrees on.
+    /// The cluster's fixed settings.
     pub settings: ClusterSettings,
 }
 
-/// What every replica of every shard agrees on for the life of the cluster.
+/// The settings that all replicas share for the life of the cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ClusterSettings {
@@ -272,7 +271,7 @@ pub struct ClusterSettings {
     /// The key of the hold ids' tags, 16 random bytes in hex.
     #[schema(min_length = 32, max_length = 32)]
     pub tag_key: String,
-    /// Slots a bucket.
+    /// The number of slots per bucket.
     #[schema(minimum = 1, maximum = 4_096)]
     pub slots: u16,
     /// The most due holds that one entry sweeps, beyond what its own commands need.
@@ -286,16 +285,16 @@ pub struct ClusterSettings {
     pub sold_retention_ms: u64,
 }
 
-/// What an empty node answers.
+/// The response to `POST /admin/v1/adopt`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Adopted {
-    /// Its new log, 16 random bytes in hex.
+    /// The id of the node's log: 16 random bytes in hex.
     pub log_uuid: String,
-    /// Where its peers reach it.
+    /// The node's peer address.
     pub peer_addr: String,
-    /// Where services reach it.
+    /// The node's HTTP address.
     pub http_addr: String,
-    /// Its region.
+    /// The region's name.
     pub region: String,
 }
 
@@ -312,23 +311,23 @@ pub struct Begin {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Member {
-    /// Its id.
+    /// The unique id.
     #[schema(minimum = 1)]
     pub node: u64,
-    /// Its log, 16 bytes in hex.
+    /// The id of the node's log: 16 random bytes in hex.
     #[schema(min_length = 32, max_length = 32)]
     pub log_uuid: String,
-    /// Where its peers reach it.
+    /// The node's peer address.
     pub peer_addr: String,
-    /// Where services reach it.
+    /// The node's HTTP address.
     pub http_addr: String,
-    /// Its region.
+    /// The region's name.
     pub region: String,
 }
 
-/// What `begin` answers.
+/// The response to `POST /admin/v1/begin`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Begun {
-    /// How many members the node was told.
+    /// The number of members in the request.
     pub members: u64,
 }

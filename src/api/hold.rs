@@ -6,14 +6,15 @@ use utoipa::ToSchema;
 use super::problem::Problem;
 use super::time::Timestamp;
 
-/// Asks for units (`POST /v1/items/{item}/holds`).
+/// Reserves units (`POST /v1/items/{item}/holds`).
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PlaceHold {
-    /// Units.
+    /// The number of units.
     #[schema(minimum = 1, maximum = 9_007_199_254_740_991_i64)]
     pub quantity: u64,
-    /// Who buys; counted against the item's limit. Required if the item has `buyer_required`.
+    /// The buyer, whose units count against the item's limit. Required if the item has
+    /// `buyer_required`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, min_length = 1, max_length = 128)]
     pub buyer: Option<String>,
@@ -31,10 +32,9 @@ pub struct PlaceHold {
     pub reference: Option<String>,
 }
 
-/// Moves a hold's deadline (`POST /v1/holds/{id}/extend`), never to an earlier moment. An
-/// extension that ends no later than the hold does already is granted without changing it, and
-/// uses nothing of the budget up, also when that is spent: `expires_at` in the answer is the
-/// deadline that counts.
+/// Extends a hold (`POST /v1/holds/{id}/extend`). The deadline never moves earlier. An extension
+/// that would not move it succeeds without using the budget, even if the budget is spent.
+/// `expires_at` in the response is the effective deadline.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ExtendHold {
@@ -44,11 +44,11 @@ pub struct ExtendHold {
     pub ttl_ms: Option<u64>,
 }
 
-/// Sells what a hold holds (`POST /v1/holds/{id}/confirm`).
+/// Sells a hold's units (`POST /v1/holds/{id}/confirm`).
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ConfirmHold {
-    /// Fewer units than held: the rest is released. All when absent.
+    /// The units to sell; all by default. The rest is released.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, minimum = 1, maximum = 9_007_199_254_740_991_i64)]
     pub quantity: Option<u64>,
@@ -67,7 +67,7 @@ pub struct ConfirmHold {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ReleaseHold {
-    /// Why, at most 128 bytes.
+    /// The reason, at most 128 bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, min_length = 1, max_length = 128)]
     pub reason: Option<String>,
@@ -77,13 +77,13 @@ pub struct ReleaseHold {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ReturnHold {
-    /// Units; all that are still sold when absent.
+    /// The units to return; by default all that are still sold.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, minimum = 1, maximum = 9_007_199_254_740_991_i64)]
     pub quantity: Option<u64>,
 }
 
-/// Where a hold stands.
+/// The state of a hold.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum HoldState {
@@ -102,13 +102,13 @@ pub enum HoldState {
 /// A hold.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Hold {
-    /// Its id: opaque, routes itself.
+    /// The hold's opaque id.
     pub id: String,
     /// The item.
     pub item: String,
-    /// Where it stands: `expired` from its deadline on.
+    /// The state, which is `expired` from the deadline on.
     pub state: HoldState,
-    /// Units it was placed for.
+    /// The units originally reserved.
     pub quantity: u64,
     /// Units sold now: confirmed and not returned.
     pub sold: u64,
@@ -118,15 +118,15 @@ pub struct Hold {
     pub buyer: Option<String>,
     /// The region.
     pub region: String,
-    /// When it was placed.
+    /// The time of the placement.
     pub placed_at: Timestamp,
-    /// Its deadline.
+    /// The hold's deadline.
     pub expires_at: Timestamp,
-    /// Ms until the deadline, by the clock that decides it; 0 when it is not held.
+    /// The ledger time left until the deadline, in ms; 0 unless the state is `held`.
     pub expires_in_ms: u64,
     /// How many extensions are left.
     pub extends_left: u32,
-    /// The log index of its last change.
+    /// The log index of the hold's last change.
     pub revision: u64,
     /// The `reference` of the placement or, if that had none, of the confirm.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -139,13 +139,13 @@ pub struct Hold {
 pub struct HoldList {
     /// The holds, in the order of their ids.
     pub holds: Vec<Hold>,
-    /// Where the next page begins; absent on the last.
+    /// The cursor of the next page; absent on the last.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub next_cursor: Option<String>,
 }
 
-/// Up to 1,000 operations, each a decision of its own (`POST /v1/holds:batch`).
+/// Up to 1,000 independent operations (`POST /v1/holds:batch`).
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Batch {
@@ -165,9 +165,9 @@ pub enum Operation {
         key: String,
         /// The item.
         item: String,
-        /// Units.
+        /// The number of units.
         quantity: u64,
-        /// Who buys.
+        /// The buyer.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         #[schema(nullable = false)]
         buyer: Option<String>,
@@ -195,13 +195,13 @@ pub enum Operation {
         #[schema(nullable = false)]
         ttl_ms: Option<u64>,
     },
-    /// Sells what a hold holds.
+    /// Sells a hold's units.
     Confirm {
         /// The idempotency key.
         key: String,
         /// The hold's id.
         hold: String,
-        /// Fewer units than held.
+        /// The units to sell; all by default. The rest is released.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         #[schema(nullable = false)]
         quantity: Option<u64>,
@@ -220,7 +220,7 @@ pub enum Operation {
         key: String,
         /// The hold's id.
         hold: String,
-        /// Why.
+        /// The reason, at most 128 bytes.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         #[schema(nullable = false)]
         reason: Option<String>,
@@ -231,14 +231,14 @@ pub enum Operation {
         key: String,
         /// The hold's id.
         hold: String,
-        /// Units.
+        /// The number of units.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         #[schema(nullable = false)]
         quantity: Option<u64>,
     },
-    /// Gives up on a placing key for good.
+    /// Voids a placing key permanently.
     Void {
-        /// The key that is given up.
+        /// The key to void.
         key: String,
         /// The item.
         item: String,
@@ -260,7 +260,7 @@ pub struct BatchResults {
     pub results: Vec<OperationResult>,
 }
 
-/// What came of one operation: a hold, or a problem (neither for a key that was voided).
+/// The result of one operation: a hold or a problem. A voided key has neither.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct OperationResult {
     /// The status that the single call would have had.
@@ -273,11 +273,11 @@ pub struct OperationResult {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub problem: Option<Box<Problem>>,
-    /// Where the answer stands in a shard's log: `shard:term.node:index`.
+    /// The log position of the response: `shard:term.node:index`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub commit: Option<String>,
-    /// Whether this operation had been answered before and changed nothing now.
+    /// Whether this is a replay, which changed nothing.
     #[serde(default, skip_serializing_if = "is_false")]
     pub replayed: bool,
 }
@@ -290,34 +290,34 @@ fn is_false(flag: &bool) -> bool {
 pub(crate) const VOIDED_MEANS: &str = "No placement with this key has made or will make a hold. A \
     void concerns placing keys only: it neither stops nor undoes a confirm.";
 
-/// What became of a placing key.
+/// The outcome of a placing key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum ReceiptState {
-    /// It made a hold.
+    /// The key made a hold.
     Committed,
-    /// It was proposed and is not decided yet: ask again.
+    /// The placement is proposed but undecided. Ask again.
     InFlight,
-    /// It was voided: no copy of it will ever make a hold.
+    /// The key was voided and will never make a hold.
     Voided,
-    /// No attempt with it has been decided here. One may still be on its way: void it to be sure.
+    /// No attempt with this key is known. One may still arrive; void the key to be sure.
     NotFound,
 }
 
 /// The receipt of a placing key (`GET /v1/receipts/{key}`).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Receipt {
-    /// What became of the key.
+    /// The outcome of a placing key.
     pub state: ReceiptState,
-    /// The hold that it made.
+    /// The hold that the key made.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub hold: Option<Hold>,
 }
 
-/// Gives up on a placing key for good (`POST /v1/receipts/{key}/void`). A void neither stops nor
-/// undoes any other operation. The key of one that was done answers `422 idempotency-key-reused`
-/// with `reason: not-a-placing-key`.
+/// Voids a placing key permanently (`POST /v1/receipts/{key}/void`). A void neither stops nor
+/// undoes any other operation. The key of another completed operation answers
+/// `422 idempotency-key-reused` with `reason: not-a-placing-key`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct VoidKey {

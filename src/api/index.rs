@@ -1,25 +1,25 @@
-//! Where to begin, on the wire.
+//! The index of the API.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// What answers here, and paths to look at next (`GET /`).
+/// The server's name and its entry points (`GET /`).
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Index {
     /// `holdfast`.
     pub name: String,
     /// The version of the node.
     pub version: String,
-    /// Every call of the API.
+    /// The path of the OpenAPI document.
     pub api: String,
-    /// The kinds of problems, each with its page.
+    /// The path of the list of problem types.
     pub problems: String,
-    /// The cluster as this node sees it.
+    /// The path of the cluster status.
     pub cluster: String,
-    /// Whether this node serves, and why not.
+    /// The path of the readiness check.
     pub ready: String,
-    /// Whether this node answers.
+    /// The path of the liveness check.
     pub alive: String,
-    /// Prometheus metrics.
+    /// The path of the Prometheus metrics.
     pub metrics: String,
 }

@@ -7,18 +7,17 @@ use utoipa::ToSchema;
 
 use super::time::Timestamp;
 
-/// Creates or configures an item (`PUT /v1/items/{item}`). It says the whole definition: what is
-/// absent gets its default.
+/// Creates or configures an item (`PUT /v1/items/{item}`). The body replaces the whole definition:
+/// omitted fields get their defaults.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PutItem {
-    /// Units that exist. Needed to create; afterwards equal to the total, or absent.
+    /// The total stock. Required on creation; afterwards it must be unchanged or absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, minimum = 0, maximum = 9_007_199_254_740_991_i64)]
     pub total: Option<u64>,
-    /// Over how many buckets, on as many shards, the item is spread, each selling a share of it; 1
-    /// when absent. Fixed at creation, at most the cluster's shards. Given for each region when
-    /// there are `regions`.
+    /// The number of buckets, each on its own shard; 1 by default. Fixed at creation, and at most
+    /// the number of shards. With `regions`, set it for each region instead.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, minimum = 1)]
     pub buckets: Option<u16>,
@@ -31,18 +30,18 @@ pub struct PutItem {
     #[schema(nullable = false)]
     pub hold: Option<HoldRules>,
     /// How many units a buyer may have held and sold at once within a region. A sale counts for as
-    /// long as its record is kept: 90 days, unless the cluster was made otherwise.
+    /// long as its record is kept: 90 days by default.
     ///
     /// Warning: placements without `buyer` are not counted together, so they bypass the limit. Set
     /// `buyer_required` to refuse them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, minimum = 1, maximum = 9_007_199_254_740_991_i64)]
     pub limit_per_buyer: Option<u64>,
-    /// When holds are placed.
+    /// The period in which holds can be placed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub sale: Option<SaleWindow>,
-    /// The caller's own words, at most 4 KiB in all, kept as they are.
+    /// Caller-defined metadata, at most 4 KiB in total, stored unchanged.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub metadata: Option<BTreeMap<String, String>>,
@@ -59,7 +58,7 @@ pub struct RegionSpec {
     #[serde(default)]
     #[schema(minimum = 0, maximum = 9_007_199_254_740_991_i64)]
     pub floor: u64,
-    /// Over how many buckets it is spread; 1 when absent.
+    /// The number of buckets; 1 by default.
     #[serde(default = "one")]
     #[schema(minimum = 1)]
     pub buckets: u16,
@@ -73,27 +72,27 @@ fn one() -> u16 {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct HoldRules {
-    /// Lifetime of a hold that names none, in ms; 600,000 or the maximum, whichever is less.
+    /// The default lifetime of a hold, in ms. Defaults to 600,000, capped at `max_ttl_ms`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, minimum = 1, maximum = 31_622_400_000_i64)]
     pub ttl_ms: Option<u64>,
-    /// The longest lifetime that a placement or an extension may ask for, in ms; 3,600,000, or what
-    /// `ttl_ms` and `max_lifetime_ms` ask for.
+    /// The longest lifetime that a placement or an extension may ask for, in ms. Defaults to
+    /// 3,600,000, adjusted to lie between `ttl_ms` and `max_lifetime_ms`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, minimum = 1, maximum = 31_622_400_000_i64)]
     pub max_ttl_ms: Option<u64>,
-    /// How many times a hold may be extended; 1.
+    /// How many times a hold may be extended; 1 by default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, minimum = 0, maximum = 10_000)]
     pub max_extends: Option<u32>,
-    /// The longest time from placement to the last deadline, in ms; 7,200,000 or `max_ttl_ms`,
-    /// whichever is more.
+    /// The longest time from placement to the last deadline, in ms. Defaults to 7,200,000 or
+    /// `max_ttl_ms`, whichever is more.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, minimum = 1, maximum = 31_622_400_000_i64)]
     pub max_lifetime_ms: Option<u64>,
 }
 
-/// When holds are placed.
+/// The period in which holds can be placed.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SaleWindow {
@@ -112,11 +111,11 @@ pub struct SaleWindow {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AdjustItem {
-    /// Units that came in (positive) or are gone (negative); not 0.
+    /// The units to add (positive) or remove (negative); not 0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub delta: Option<i64>,
-    /// The total itself, by a caller who has read the revision named in `If-Match`.
+    /// The new total. Requires `If-Match`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, minimum = 0, maximum = 9_007_199_254_740_991_i64)]
     pub set_total: Option<u64>,
@@ -124,13 +123,13 @@ pub struct AdjustItem {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, min_length = 1, max_length = 128)]
     pub region: Option<String>,
-    /// Why, at most 256 bytes; required with `delta`.
+    /// The reason, at most 256 bytes; required with `delta`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, min_length = 1, max_length = 256)]
     pub reason: Option<String>,
 }
 
-/// What an item lets its buyers do.
+/// The item's operating state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum ItemState {
@@ -138,52 +137,52 @@ pub enum ItemState {
     Open,
     /// Nothing is granted.
     Paused,
-    /// No more holds; those that exist run their course.
+    /// New holds are refused; existing holds remain valid.
     Closed,
 }
 
 /// An item.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Item {
-    /// Its name.
+    /// The name.
     pub item: String,
-    /// Its number, never reused: an item deleted and created again has another.
+    /// The item's number. An item that is deleted and created again gets a new one.
     pub number: u64,
-    /// What its buyers may do.
+    /// The item's operating state.
     pub state: ItemState,
-    /// Why it is paused: `operator`, `invariant`, or `deletion` while it is being deleted.
+    /// The cause of the pause: `operator`, `invariant` or `deletion`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub paused_reason: Option<String>,
-    /// Units that exist.
+    /// The total stock.
     pub total: u64,
     /// Changes with every definition, total or state; also its `ETag`. From schema version 4 on, an
     /// item that is created again starts above the revisions of its predecessors.
     pub revision: u64,
-    /// The region of a hold that names none.
+    /// The region for placements that name none.
     pub default_region: String,
-    /// Its regions by name.
+    /// The regions by name.
     pub regions: BTreeMap<String, RegionSpec>,
     /// The rules for holds placed from now on.
     pub hold: HoldRules,
     /// How many units a buyer may have held and sold at once within a region. A sale counts for as
-    /// long as its record is kept: 90 days, unless the cluster was made otherwise.
+    /// long as its record is kept: 90 days by default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub limit_per_buyer: Option<u64>,
-    /// When holds are placed.
+    /// The period in which holds can be placed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub sale: Option<SaleWindow>,
-    /// The caller's own words.
+    /// Caller-defined metadata, at most 4 KiB in total, stored unchanged.
     pub metadata: BTreeMap<String, String>,
-    /// Where its buckets live.
+    /// The locations of the item's buckets.
     pub layout: Layout,
-    /// When it was created.
+    /// The time of creation.
     pub created_at: Timestamp,
 }
 
-/// Where an item's buckets live.
+/// The locations of the item's buckets.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Layout {
     /// The shard that owns the definition and bucket 0.
@@ -192,14 +191,14 @@ pub struct Layout {
     pub buckets: Vec<BucketPlace>,
 }
 
-/// Where a bucket lives.
+/// The location of a bucket.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BucketPlace {
     /// The bucket.
     pub id: u16,
-    /// Its shard.
+    /// The bucket's shard.
     pub shard: u16,
-    /// The place of its region in the item's list, counted from 0.
+    /// The zero-based index of the bucket's region in the item's region list.
     pub region_ordinal: u16,
 }
 
@@ -208,7 +207,7 @@ pub struct BucketPlace {
 pub struct ItemList {
     /// The items, in the order of their names.
     pub items: Vec<Item>,
-    /// Where the next page begins; absent on the last.
+    /// The cursor of the next page; absent on the last.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub next_cursor: Option<String>,
@@ -218,7 +217,7 @@ pub struct ItemList {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum SaleState {
-    /// It can.
+    /// Units can be reserved.
     OnSale,
     /// Nothing is left.
     SoldOut,
@@ -226,9 +225,9 @@ pub enum SaleState {
     Scheduled,
     /// The sale is over.
     Over,
-    /// It grants nothing now.
+    /// The item is paused.
     Paused,
-    /// It takes no more holds.
+    /// The item is closed to new holds.
     Closed,
 }
 
@@ -237,9 +236,9 @@ pub enum SaleState {
 pub struct Availability {
     /// The item.
     pub item: String,
-    /// Whether it can be reserved.
+    /// Whether the item can be reserved.
     pub state: SaleState,
-    /// Why it is paused.
+    /// The cause of the pause.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub paused_reason: Option<String>,
@@ -249,14 +248,14 @@ pub struct Availability {
     pub held: u64,
     /// Units sold.
     pub sold: u64,
-    /// Units between buckets.
+    /// Units in transit between buckets.
     pub in_transit: u64,
     /// Units set aside for a lower total, which no placement could take.
     pub earmarked: u64,
-    /// Units that exist.
+    /// The total stock.
     pub total: u64,
-    /// The ledger's time in this answer: that of the last entry of the item's shards. Old on a
-    /// shard where nothing happens, though the figures are not.
+    /// The ledger time of the last entry on the item's shards. On an idle shard this time is old,
+    /// although the figures are current.
     pub as_of: Timestamp,
     /// Each region's stock, with `?detail=buckets`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -284,9 +283,9 @@ pub struct Stock {
 pub struct BucketStock {
     /// The bucket.
     pub id: u16,
-    /// Its shard.
+    /// The bucket's shard.
     pub shard: u16,
-    /// Its region.
+    /// The region's name.
     pub region: String,
     /// Units that a placement could take.
     pub available: u64,
@@ -305,30 +304,30 @@ pub struct BucketStock {
 pub struct Audit {
     /// The item.
     pub item: String,
-    /// Its number.
+    /// The item's number.
     pub number: u64,
-    /// Whether every law holds.
+    /// Whether all conservation checks pass.
     pub conserved: bool,
-    /// The laws that do not hold, in words.
+    /// A description of each failed check.
     pub broken: Vec<String>,
-    /// Units that exist.
+    /// The total stock.
     pub total: u64,
-    /// Σ available over the buckets; due units count as held here.
+    /// Available units in all buckets. Expired units that are not yet swept count as held.
     pub available: u64,
-    /// Σ held.
+    /// Held units in all buckets.
     pub held: u64,
-    /// Σ sold.
+    /// Sold units in all buckets.
     pub sold: u64,
-    /// Σ written off.
+    /// Written-off units in all buckets.
     pub written_off: u64,
-    /// Σ sent − accepted over the ordered pairs.
+    /// Units sent minus units accepted, over all pairs of buckets.
     pub in_transit: i64,
     /// Each bucket's equation.
     pub buckets: Vec<BucketAudit>,
-    /// Each ordered pair of buckets that ever traded.
+    /// The totals of each ordered pair of buckets that has transferred stock.
     pub transfers: Vec<PairAudit>,
-    /// The ledger's time in this answer: that of the last entry of the item's shards. Old on a
-    /// shard where nothing happens, though the sums are not.
+    /// The ledger time of the last entry on the item's shards. On an idle shard this time is old,
+    /// although the figures are current.
     pub as_of: Timestamp,
 }
 
@@ -337,11 +336,11 @@ pub struct Audit {
 pub struct BucketAudit {
     /// The bucket.
     pub id: u16,
-    /// Its shard.
+    /// The bucket's shard.
     pub shard: u16,
-    /// The log index that it was read at.
+    /// The log index at which the bucket was read.
     pub applied: u64,
-    /// Its region.
+    /// The region's name.
     pub region: String,
     /// Units that came in from outside.
     pub received: u64,
@@ -359,33 +358,33 @@ pub struct BucketAudit {
     pub written_off: u64,
     /// Units sent to other buckets.
     pub sent: u64,
-    /// Σ over its live holds, counted anew.
+    /// The recounted units of live holds.
     pub held_counted: u64,
-    /// Σ over its sold holds, counted anew, with those that were forgotten.
+    /// The recounted units of sold holds, including those past their retention.
     pub sold_counted: u64,
-    /// Whether its equations hold.
+    /// Whether the bucket's equations hold.
     pub holds: bool,
 }
 
-/// What one bucket sent to another.
+/// The running totals of transfers from one bucket to another.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PairAudit {
     /// The donor.
     pub from: u16,
     /// The receiver.
     pub to: u16,
-    /// Units ever sent, by the donor's ledger.
+    /// The total units sent, according to the donor.
     pub sent: u64,
-    /// Units ever accepted, by the receiver's.
+    /// The total units accepted, according to the receiver.
     pub accepted: u64,
 }
 
-/// What cannot be reserved now (`GET /v1/sold-out`).
+/// The items that cannot be reserved now (`GET /v1/sold-out`).
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SoldOut {
     /// The items, in the order of their names.
     pub items: Vec<SoldOutItem>,
-    /// Where the next page begins; absent on the last.
+    /// The cursor of the next page; absent on the last.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub next_cursor: Option<String>,
@@ -396,7 +395,7 @@ pub struct SoldOut {
 pub struct SoldOutItem {
     /// The item.
     pub item: String,
-    /// Why it is paused; absent when nothing is left.
+    /// The cause of the pause; absent if the item is sold out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub paused_reason: Option<String>,

@@ -7,9 +7,9 @@ use utoipa::ToSchema;
 
 use super::time::Timestamp;
 
-/// Changes an item's regions (`PUT /v1/items/{item}/layout`): all regions from now on. A region
-/// that exists keeps its buckets; quota 0 closes it, a quota above 0 reopens it; one that is left
-/// out must be closed already. What is absent of a region that exists stays as it is.
+/// Changes an item's regions (`PUT /v1/items/{item}/layout`). The body must list every open region.
+/// Quota 0 closes a region, and a higher quota reopens it. An existing region keeps its buckets and
+/// the values of omitted fields.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PutLayout {
@@ -17,22 +17,20 @@ pub struct PutLayout {
     pub regions: BTreeMap<String, RegionChange>,
 }
 
-/// A region from now on. What is absent of one that exists stays as the caller read it.
+/// The new settings of a region. An existing region keeps the values of omitted fields.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RegionChange {
-    /// Units of the total that are meant to lie there; when absent, as it has. Required for a new
-    /// region.
+    /// The region's share of the total. Required for a new region.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, minimum = 0, maximum = 9_007_199_254_740_991_i64)]
     pub quota: Option<u64>,
-    /// Units that other regions may not take; when absent, as it has but at most the new quota, 0
-    /// for a new one.
+    /// Units that other regions may not take. Defaults to the current floor, capped at the new
+    /// quota, or to 0 for a new region.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, minimum = 0, maximum = 9_007_199_254_740_991_i64)]
     pub floor: Option<u64>,
-    /// Over how many buckets it is spread. A region that exists keeps them: absent, or as it has;
-    /// 1 for a new one when absent.
+    /// The number of buckets. Defaults to 1 for a new region, and cannot be changed later.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, minimum = 1)]
     pub buckets: Option<u16>,
@@ -42,11 +40,11 @@ pub struct RegionChange {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct MoveStock {
-    /// The bucket that gives.
+    /// The donor bucket.
     pub from: u16,
-    /// The bucket that gets.
+    /// The receiving bucket.
     pub to: u16,
-    /// Units, in one step: more than may be under way at once are refused.
+    /// The units to move. A quantity above the transit limit is refused.
     #[schema(minimum = 1, maximum = 9_007_199_254_740_991_i64)]
     pub quantity: u64,
 }
@@ -54,62 +52,62 @@ pub struct MoveStock {
 /// Stock that was moved.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct MovedStock {
-    /// The bucket that gave.
+    /// The donor bucket.
     pub from: u16,
-    /// The bucket that gets.
+    /// The receiving bucket.
     pub to: u16,
-    /// Units that the one had ever sent to the other right after this move.
+    /// The total units sent from the donor to the receiver, including this move.
     pub sent: u64,
-    /// Units ever accepted; while it is less than `sent` some are on their way, and arrive by
-    /// themselves.
+    /// The total units accepted. Any difference from `sent` is in transit and arrives
+    /// automatically.
     pub accepted: u64,
 }
 
-/// Where an item's stock lies (`GET /v1/items/{item}/layout`).
+/// The distribution of an item's stock (`GET /v1/items/{item}/layout`).
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ItemLayout {
     /// The item.
     pub item: String,
-    /// Its number.
+    /// The item's number.
     pub number: u64,
     /// Changes with every definition, mode, region or bucket.
     pub version: u64,
     /// The item's revision, for `If-Match`; also the `ETag`.
     pub revision: u64,
-    /// The region of a hold that names none.
+    /// The region for placements that name none.
     pub default_region: String,
-    /// Units that exist.
+    /// The total stock.
     pub total: u64,
-    /// Units between buckets.
+    /// Units in transit between buckets.
     pub in_transit: u64,
-    /// Its regions by name.
+    /// The regions by name.
     pub regions: BTreeMap<String, RegionStock>,
-    /// Its buckets.
+    /// The item's buckets.
     pub buckets: Vec<BucketLevel>,
-    /// Shards that have not answered the last version yet.
+    /// Shards that have not yet acknowledged the current version.
     pub behind: Vec<u16>,
-    /// What is under way: `lowering` or `deletion`.
+    /// The operation in progress: `lowering` or `deletion`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub operation: Option<String>,
-    /// The ledger's time in this answer.
+    /// The ledger time of the figures.
     pub as_of: Timestamp,
 }
 
 /// A region and its stock.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RegionStock {
-    /// Units that are meant to lie there.
+    /// The region's share of the total.
     pub quota: u64,
     /// Units that other regions may not take.
     pub floor: u64,
-    /// Over how many buckets it is spread.
+    /// The number of buckets.
     pub buckets: u16,
-    /// Which of them serves a buyer, so that a caller can go straight to its leader: the one at
-    /// place XXH3-64(bytes of the buyer, or of the key when none is named; this seed, in hex)
-    /// modulo `buckets` among the region's buckets as listed. Never changes.
+    /// The hash seed, in hex, that lets a caller find a buyer's bucket and contact its leader. The
+    /// index among the region's listed buckets is XXH3-64(buyer, seed) modulo `buckets`. Without a
+    /// buyer, the key is hashed. The seed never changes.
     pub buyers_seed: String,
-    /// Whether it takes no more holds.
+    /// Whether the region is closed to new holds.
     pub closed: bool,
     /// Units that a placement could take.
     pub available: u64,
@@ -124,11 +122,11 @@ pub struct RegionStock {
 pub struct BucketLevel {
     /// The bucket.
     pub id: u16,
-    /// Its shard.
+    /// The bucket's shard.
     pub shard: u16,
-    /// Its region.
+    /// The region's name.
     pub region: String,
-    /// The part of its region's buyers that it serves.
+    /// The fraction of the region's buyers that the bucket serves.
     pub share_of_buyers: f64,
     /// Units that a placement could take.
     pub available: u64,
@@ -138,69 +136,68 @@ pub struct BucketLevel {
     pub sold: u64,
     /// Units sent and not known to be accepted.
     pub in_transit: u64,
-    /// Its share of its region's floor.
+    /// The bucket's share of the region's floor.
     pub floor: u64,
     /// Units set aside for a lower total.
     pub earmarked: u64,
 }
 
-/// A change of an item on its way to all its shards
-/// (`GET /v1/items/{item}/operations/{operation}`).
+/// The propagation of a change to an item's shards (`GET /v1/items/{item}/operations/{operation}`).
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ItemOperation {
-    /// Its name.
+    /// The name.
     pub id: String,
     /// The item.
     pub item: String,
-    /// The version of the layout that it brings.
+    /// The layout version that is being propagated.
     pub version: u64,
-    /// `running` or `done`. It goes on by itself.
+    /// `running` or `done`. The operation completes automatically.
     pub state: String,
     /// Every shard with buckets of the item, the home first.
     pub steps: Vec<ItemStep>,
 }
 
-/// How a change of an item stands on one shard.
+/// The progress of a change on one shard.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ItemStep {
     /// The shard.
     pub shard: u16,
-    /// The version that it has answered.
+    /// The version that the shard has acknowledged.
     pub version: u64,
-    /// Whether that is the change, or a later one.
+    /// Whether that version includes the change.
     pub done: bool,
 }
 
-/// What ever moved between the buckets of an item (`GET /v1/items/{item}/transfers`).
+/// The transfer totals between an item's buckets (`GET /v1/items/{item}/transfers`).
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Transfers {
     /// The item.
     pub item: String,
-    /// The most units that one bucket may have under way.
+    /// The most units that one bucket may have in transit.
     pub bound: u64,
-    /// Each ordered pair of buckets that ever traded.
+    /// The totals of each ordered pair of buckets that has transferred stock.
     pub transfers: Vec<Transfer>,
 }
 
-/// What one bucket sent to another.
+/// The running totals of transfers from one bucket to another.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Transfer {
-    /// The bucket that gives.
+    /// The donor bucket.
     pub from: u16,
-    /// The bucket that gets.
+    /// The receiving bucket.
     pub to: u16,
-    /// Units ever sent.
+    /// The total units sent, according to the donor.
     pub sent: u64,
-    /// Units ever accepted, by the receiver's own word.
+    /// The total units accepted, according to the receiver.
     pub accepted: u64,
 }
 
-/// What a change of the layout would do (`PUT …/layout?dry_run=true`).
+/// The planned effects of a layout change (`PUT …/layout?dry_run=true`).
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LayoutPlan {
-    /// The revision that it is planned from.
+    /// The revision that the plan is based on.
     pub revision: u64,
-    /// What would change, one sentence each; empty when nothing would.
+    /// One sentence for each change; empty if nothing would change.
     pub changes: Vec<String>,
     /// The buckets that would be opened.
     pub new_buckets: Vec<NewBucket>,
@@ -209,8 +206,8 @@ pub struct LayoutPlan {
 /// A bucket that would be opened.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NewBucket {
-    /// Its region.
+    /// The region's name.
     pub region: String,
-    /// Its shard.
+    /// The bucket's shard.
     pub shard: u16,
 }

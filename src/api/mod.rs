@@ -1,8 +1,7 @@
-//! The wire types of HTTP v1, shared by the server and the client.
+//! The request and response types of the HTTP API, shared by the server and the client.
 //!
-//! What a body may carry, as serde structs with the names that travel. The server reads requests
-//! with its own strict reader (`http/`), which a test holds to these structs; the client writes and
-//! reads them with serde_json. The types never know the ledger: the conversions live in `http/`.
+//! The client serialises these types with serde_json. The server has its own strict parser, which a
+//! test keeps consistent with them. The conversions from ledger types are in `http/`.
 
 mod adjustment;
 mod cluster;
@@ -30,18 +29,18 @@ use crate::printable::is_printable;
 pub const HEADER_TENANT: &str = "holdfast-tenant";
 /// The caller's idempotency key.
 pub const HEADER_KEY: &str = "idempotency-key";
-/// How many ms the caller still has, 1 … [`DEADLINE_MS_MAX`].
+/// The caller's timeout in ms, from 1 to [`DEADLINE_MS_MAX`].
 pub const HEADER_DEADLINE: &str = "holdfast-deadline-ms";
-/// Where an answer stands in a shard's log: `shard:term.node:index`.
+/// The log position of the response: `shard:term.node:index`.
 pub const HEADER_COMMIT: &str = "holdfast-commit";
 /// The node that leads the shard, as far as the answering node knows.
 pub const HEADER_LEADER: &str = "holdfast-leader";
-/// `true` on an answer that had been given before.
+/// `true` on a replayed response.
 pub const HEADER_REPLAYED: &str = "idempotent-replayed";
 
-/// Time a caller has who names none, in ms.
+/// The default request timeout, in ms.
 pub const DEADLINE_MS_DEFAULT: u64 = 2_000;
-/// The longest time a caller may ask for, in ms.
+/// The longest request timeout, in ms.
 pub const DEADLINE_MS_MAX: u64 = 30_000;
 /// The largest quantity or total: 2^53 − 1, the largest integer that every JSON reader keeps exact.
 pub const UNITS_MAX: u64 = (1 << 53) - 1;
@@ -53,7 +52,7 @@ pub const ID_BYTES_MAX: usize = 128;
 pub const BATCH_OPERATIONS_MAX: usize = 1_000;
 /// The most entries on one page of a list.
 pub const LIST_LIMIT_MAX: u32 = 1_000;
-/// The most entries on a page of what is sold out, and as many as there are without `limit`.
+/// The default and maximum page size of the sold-out list.
 pub const SOLD_OUT_LIMIT_MAX: u32 = 10_000;
 /// Entries on a page when the caller names no limit.
 pub const LIST_LIMIT_DEFAULT: u32 = 100;

@@ -14,70 +14,70 @@ pub struct NodeList {
     pub schema_version: u16,
     /// The nodes, the removed ones included.
     pub nodes: Vec<NodeSeat>,
-    /// Operations that have not ended, and the last that have.
+    /// Unfinished operations, and the most recently finished ones.
     pub operations: Vec<NodeOperation>,
 }
 
 /// A node in the roster.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NodeSeat {
-    /// Its id, never given to another.
+    /// The node's id, which is never reused.
     pub id: u64,
-    /// `invited`, `joining` (taken in by some shards), `learner`, `promoting`, `voter`,
-    /// `draining`, `drained`, `leaving` or `removed`.
+    /// `invited`, `joining` (a member of some shards), `learner`, `promoting`, `voter`, `draining`,
+    /// `drained`, `leaving` or `removed`.
     pub state: String,
-    /// Where services reach it.
+    /// The node's HTTP address.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub http_addr: String,
-    /// Where its peers reach it.
+    /// The node's peer address.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub peer_addr: String,
-    /// Its region.
+    /// The region's name.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub region: String,
-    /// Whether it answered just now.
+    /// Whether the node responded to this poll.
     pub answers: bool,
-    /// The shards that it leads.
+    /// The shards that the node leads.
     pub leads: Vec<u16>,
-    /// The shards in which it votes.
+    /// The shards in which the node votes.
     pub votes: Vec<u16>,
-    /// The most entries that one of its replicas lacks of what is committed.
+    /// The largest lag of the node's replicas behind the commit index, in entries.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub lag: Option<u64>,
-    /// Since when it is what it is.
+    /// The time at which the node entered its current role.
     pub since: Timestamp,
-    /// The schema versions that it reads, when it answered just now.
+    /// The schema versions that the node reads, if it responded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub reads_schema: Option<SchemaRange>,
 }
 
-/// An operation on the nodes.
+/// A membership operation.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NodeOperation {
-    /// Its id.
+    /// The unique id.
     pub id: u64,
     /// `add`, `add-learner`, `promote`, `demote`, `drain`, `undrain`, `remove` or `replace`.
     pub kind: String,
-    /// The node that it is about; of a replacement the new one.
+    /// The affected node; for a replacement, the new node.
     pub node: u64,
-    /// The node that a replacement takes out.
+    /// The node that is being replaced.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub replaces: Option<u64>,
     /// `waiting` (for its machine), `queued`, `running`, `done` or `cancelled`.
     pub state: String,
-    /// Its steps, in order.
+    /// The steps, in order.
     pub steps: Vec<OperationStep>,
-    /// How it ended, or what was said last.
+    /// The result, or the latest status message.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub note: String,
-    /// When it began.
+    /// The start time of the operation.
     pub begun_at: Timestamp,
-    /// When its last step began.
+    /// The start time of the latest step.
     pub changed_at: Timestamp,
-    /// From when on its token lets nobody in.
+    /// The expiry time of the join token.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub token_expires_at: Option<Timestamp>,
@@ -88,11 +88,11 @@ pub struct NodeOperation {
 pub struct OperationStep {
     /// `await-machine`, `learn`, `catch-up`, `promote`, `hand-over`, `demote`, `forget` or `tell`.
     pub step: String,
-    /// What it does.
+    /// A description of the step.
     pub title: String,
     /// `done`, `running` or `to-come`.
     pub state: String,
-    /// How far it has come, or what holds it up.
+    /// The step's progress, or the reason why it is blocked.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub detail: String,
 }
@@ -100,114 +100,114 @@ pub struct OperationStep {
 /// Operations (`GET /admin/v1/operations`).
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct OperationList {
-    /// Those that have not ended, and the last that have.
+    /// Unfinished operations, and the most recently finished ones.
     pub operations: Vec<NodeOperation>,
 }
 
-/// A change of the nodes that was taken.
+/// An accepted membership change.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NodeChange {
     /// The operation.
     pub operation: NodeOperation,
-    /// What the operator should know.
+    /// Warnings for the operator.
     pub warnings: Vec<String>,
-    /// The token of the machine that is awaited. It is shown once, and lets one machine in, once.
+    /// The single-use join token for the new machine. It is shown only once.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub token: Option<String>,
 }
 
-/// What a change would do (`?dry_run=true`).
+/// The plan of a membership change (`?dry_run=true`).
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NodePlan {
-    /// Its steps.
+    /// The steps, in order.
     pub steps: Vec<String>,
-    /// What the operator should know.
+    /// Warnings for the operator.
     pub warnings: Vec<String>,
 }
 
-/// Something that is done already.
+/// A change that completed immediately.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NodeDone {
-    /// What was done.
+    /// A description of the change.
     pub done: String,
 }
 
-/// A token for a new machine (`POST /admin/v1/nodes`).
+/// Requests a join token for a new machine (`POST /admin/v1/nodes`).
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AddNode {
-    /// Whether it is to follow only, without a vote.
+    /// Whether the node stays a non-voting learner.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub learner: Option<bool>,
-    /// How long the token lets somebody in, in ms; an hour when absent.
+    /// The token's lifetime in ms; one hour by default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, minimum = 1_000, maximum = 604_800_000)]
     pub valid_ms: Option<u64>,
-    /// The one region that it lets a machine of in; any when absent. Needs schema version 2.
+    /// Restricts the token to machines of this region. Needs schema version 2.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, min_length = 1, max_length = 255)]
     pub region: Option<String>,
 }
 
-/// A token for a machine that takes a node's place (`POST /admin/v1/nodes/{id}/replace`).
+/// Requests a join token for a machine that replaces a node (`POST /admin/v1/nodes/{id}/replace`).
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ReplaceNode {
-    /// How long the token lets somebody in, in ms; an hour when absent.
+    /// The token's lifetime in ms; one hour by default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, minimum = 1_000, maximum = 604_800_000)]
     pub valid_ms: Option<u64>,
 }
 
-/// Where a leadership is to go (`POST /admin/v1/shards/{shard}/leader`).
+/// Transfers a shard's leadership (`POST /admin/v1/shards/{shard}/leader`).
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct MoveLeader {
-    /// The node; whoever can win when absent.
+    /// The new leader; by default any voter that can win the election.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, minimum = 1)]
     pub node: Option<u64>,
 }
 
-/// What a new machine says (`POST /admin/v1/join`).
+/// A new machine's request to join (`POST /admin/v1/join`).
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Join {
     /// The token of `holdfast node add`.
     pub token: String,
-    /// The log that it has drawn, 16 bytes in hex.
+    /// The id of the node's log: 16 random bytes in hex.
     #[schema(min_length = 32, max_length = 32)]
     pub log_uuid: String,
-    /// Where its peers reach it.
+    /// The node's peer address.
     pub peer_addr: String,
-    /// Where services reach it.
+    /// The node's HTTP address.
     pub http_addr: String,
-    /// Its region.
+    /// The region's name.
     pub region: String,
-    /// The newest schema version that it reads; 1 when absent.
+    /// The newest schema version that the node reads; 1 when absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, minimum = 1)]
     pub schema_newest: Option<u16>,
 }
 
-/// What a new machine is told.
+/// The response to a successful join.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Joined {
-    /// The cluster.
+    /// The cluster id.
     pub cluster_id: String,
-    /// Its id.
+    /// The unique id.
     pub node: u64,
-    /// The operation that brings it in.
+    /// The operation that adds the node.
     pub operation: u64,
-    /// What every replica agrees on.
+    /// The cluster's fixed settings.
     pub settings: ClusterSettings,
-    /// The members, itself included.
+    /// The members, including the new node.
     pub members: Vec<Member>,
 }
 
-/// The shards by the words of their leaders (`GET /admin/v1/shards`).
+/// The shards as reported by their leaders (`GET /admin/v1/shards`).
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ShardList {
     /// The shards.
@@ -219,17 +219,17 @@ pub struct ShardList {
 pub struct ShardMembers {
     /// The shard.
     pub shard: u16,
-    /// The node that leads it with a fresh quorum.
+    /// The leader, if it has a fresh quorum.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub leader: Option<u64>,
-    /// The node that leads it when all is well.
+    /// The preferred leader. Leadership returns to this node once it has caught up.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub preferred: Option<u64>,
-    /// Who votes.
+    /// The voting members.
     pub voters: Vec<u64>,
-    /// Who follows without a vote.
+    /// The non-voting members.
     pub learners: Vec<u64>,
     /// Whether a change of the voters is under way.
     pub changing: bool,
@@ -246,6 +246,6 @@ pub struct ReplicaOf {
     pub node: u64,
     /// The last index applied.
     pub applied: u64,
-    /// The index of its newest checkpoint.
+    /// The index of the replica's newest checkpoint.
     pub checkpoint: u64,
 }

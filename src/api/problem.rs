@@ -1,6 +1,5 @@
-//! Problems on the wire (RFC 9457) and the list of their kinds: slug, status, title, and whether a
-//! retry makes sense. The list is the contract; `http/` says which answer is which kind, and serves
-//! each kind's page at `/problems/{slug}`.
+//! Problem responses (RFC 9457) and their kinds. The server explains each kind at
+//! `/problems/{slug}`.
 
 use std::borrow::Cow;
 
@@ -20,17 +19,17 @@ pub struct Problem {
     pub title: Cow<'static, str>,
     /// The HTTP status.
     pub status: u16,
-    /// What happened here and what to do next.
+    /// The cause of this occurrence, and the caller's next step.
     pub detail: Cow<'static, str>,
     /// Whether the same request may succeed soon, without anything else being done.
     pub retryable: bool,
-    /// Whether a retry, soon or after what is in its way has gone, may take the same idempotency
-    /// key: this attempt has not used it up. False where there is no key.
+    /// Whether a retry, now or later, may use the same idempotency key. False for requests without
+    /// a key.
     pub retry_same_key: bool,
     /// The fields that break a rule.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub errors: Vec<FieldError>,
-    /// The field that differs, of a key that was used before.
+    /// For a reused key, the field that differs from the first request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub field: Option<String>,
@@ -43,11 +42,11 @@ pub struct Problem {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub may_return: Option<bool>,
-    /// What was available when it was refused.
+    /// The units available at the time of the refusal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub available_hint: Option<u64>,
-    /// A limit that would be passed.
+    /// The limit that would be exceeded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub limit: Option<u64>,
@@ -67,15 +66,15 @@ pub struct Problem {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub needed: Option<u64>,
-    /// The total now.
+    /// The current total.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub total: Option<u64>,
-    /// The revision now.
+    /// The current revision.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub revision: Option<u64>,
-    /// Where the hold stands.
+    /// The hold's state.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub state: Option<HoldState>,
@@ -118,7 +117,8 @@ macro_rules! kinds {
     ($(
         $name:ident $slug:literal $status:literal $title:literal $retry:literal $same:literal;
     )*) => {
-        /// The kinds of problems.
+        /// The common kinds of problems. A server may return others, so handle unknown slugs by
+        /// status.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum ProblemKind {
             $(#[doc = $title] $name,)*
@@ -128,22 +128,22 @@ macro_rules! kinds {
             /// Every kind, by status.
             pub const ALL: &'static [ProblemKind] = &[$(ProblemKind::$name,)*];
 
-            /// The last part of its type: `/problems/<slug>`.
+            /// Returns the slug: the part of the type after `/problems/`.
             pub const fn slug(self) -> &'static str {
                 match self { $(ProblemKind::$name => $slug,)* }
             }
 
-            /// Its type, a relative URI.
+            /// Returns the type, a relative URI.
             pub const fn uri(self) -> &'static str {
                 match self { $(ProblemKind::$name => concat!("/problems/", $slug),)* }
             }
 
-            /// Its HTTP status.
+            /// Returns the HTTP status.
             pub const fn status(self) -> u16 {
                 match self { $(ProblemKind::$name => $status,)* }
             }
 
-            /// A few words.
+            /// Returns a short summary.
             pub const fn title(self) -> &'static str {
                 match self { $(ProblemKind::$name => $title,)* }
             }
@@ -169,14 +169,14 @@ macro_rules! kinds {
 kinds! {
     Malformed "malformed" 400 "The request is malformed." false false;
     KeyMissing "idempotency-key-missing" 400 "The idempotency key is missing." false false;
-    NotFound "not-found" 404 "There is no such thing here." false false;
-    MethodNotAllowed "method-not-allowed" 405 "The path does not take this method." false false;
-    BodyTimeout "body-timeout" 408 "The body came too slowly." true true;
+    NotFound "not-found" 404 "The resource was not found." false false;
+    MethodNotAllowed "method-not-allowed" 405 "The method is not allowed." false false;
+    BodyTimeout "body-timeout" 408 "The request body timed out." true true;
     SoldOut "sold-out" 409 "Nothing is left." false true;
-    KeyVoided "key-voided" 409 "The key was given up." false false;
+    KeyVoided "key-voided" 409 "The key was voided." false false;
     UseAdjustments "use-adjustments" 409 "The total is changed by adjustments." false false;
     InsufficientStock "insufficient-stock" 409 "Fewer units are left than asked for." true true;
-    BuyerLimit "buyer-limit" 409 "The buyer's limit would be passed." false true;
+    BuyerLimit "buyer-limit" 409 "The buyer's limit would be exceeded." false true;
     ItemClosed "item-closed" 409 "The item takes no more holds." false false;
     RegionClosed "region-closed" 409 "The region takes no more holds." false true;
     SaleNotOpen "sale-not-open" 409 "The sale is not open." true true;
@@ -184,26 +184,26 @@ kinds! {
     HoldReleased "hold-released" 409 "The hold was given back." false false;
     HoldNotSold "hold-not-sold" 409 "The hold is not sold." false false;
     StockCommitted "stock-committed" 409 "The units are held or sold." false true;
-    ClusterRefused "cluster-refused" 409 "The node does not take this step." false false;
+    ClusterRefused "cluster-refused" 409 "The cluster refused the operation." false false;
     HoldExpired "hold-expired" 410 "The hold has expired." false false;
-    RevisionMismatch "revision-mismatch" 412 "The revision is another one now." false false;
+    RevisionMismatch "revision-mismatch" 412 "The revision has changed." false false;
     TooLarge "too-large" 413 "The body or the batch is above its limit." false false;
     Validation "validation" 422 "A field breaks a rule." false false;
     KeyReused "idempotency-key-reused" 422 "The key was used for another request." false false;
     ExtendBudgetSpent "extend-budget-spent" 422 "The hold cannot be extended further." false false;
     PreconditionRequired "precondition-required" 428 "The call needs If-Match." false false;
     HeadTooLarge "head-too-large" 431 "The head of the request is above its limit." false false;
-    Internal "internal" 500 "Holdfast is at fault." true true;
-    NotImplemented "not-implemented" 501 "This version does not do that." false false;
+    Internal "internal" 500 "An internal error occurred." true true;
+    NotImplemented "not-implemented" 501 "The feature is not implemented." false false;
     ItemPaused "item-paused" 503 "Nothing is granted now; nothing was taken." true true;
-    Overloaded "overloaded" 503 "Too much is queued; nothing was taken." true true;
-    DeadlinePassed "deadline-passed" 503 "The deadline came first; nothing was taken." true true;
-    NotServing "not-serving" 503 "This node serves no cluster now." true true;
-    OutcomeUnknown "outcome-unknown" 504 "It may have been done." true true;
+    Overloaded "overloaded" 503 "The node is overloaded; nothing was taken." true true;
+    DeadlinePassed "deadline-passed" 503 "The deadline passed; nothing was taken." true true;
+    NotServing "not-serving" 503 "The node is not serving." true true;
+    OutcomeUnknown "outcome-unknown" 504 "The outcome is unknown." true true;
 }
 
 impl Problem {
-    /// Makes a problem of a kind; `detail` says what happened and what to do next.
+    /// Creates a problem. `detail` gives the cause and the caller's next step.
     pub fn new(kind: ProblemKind, detail: impl Into<Cow<'static, str>>) -> Problem {
         Problem {
             kind: kind.uri().into(),
@@ -216,7 +216,7 @@ impl Problem {
         }
     }
 
-    /// Returns its slug: the part of its type after `/problems/`.
+    /// Returns the slug: the part of the type after `/problems/`.
     pub fn slug(&self) -> &str {
         self.kind.strip_prefix("/problems/").unwrap_or(&self.kind)
     }
@@ -226,13 +226,13 @@ impl Problem {
 mod tests {
     use super::*;
 
-    /// A 500 said "retry with the same key" beside `retryable: false`.
+    /// A 5xx must not advise a retry with the same key while `retryable` is false.
     #[test]
-    fn what_decides_nothing_is_retried_with_its_key_or_not_at_all() {
+    fn retryable_server_errors_keep_the_key() {
         for kind in ProblemKind::ALL.iter().filter(|kind| kind.status() >= 500) {
             assert_eq!(kind.retryable(), kind.retry_same_key(), "{}", kind.slug());
         }
-        // A refusal that leaves the key free for a later attempt, and says so on its page.
+        // These refusals leave the key usable for a later attempt.
         let later = ProblemKind::ALL.iter().filter(|one| one.retry_same_key() && !one.retryable());
         let later: Vec<_> = later.map(|kind| kind.slug()).collect();
         assert_eq!(later, ["sold-out", "buyer-limit", "region-closed", "stock-committed"]);

@@ -1,4 +1,4 @@
-//! Moments on the wire: read as any RFC 3339 time, written in UTC with milliseconds.
+//! Timestamps: parsed from any RFC 3339 time, written in UTC with milliseconds.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -85,7 +85,7 @@ fn cut_fraction(text: &str) -> Cow<'_, str> {
     }
 }
 
-/// The day that lies `days` after 1970-01-01, as year, month, day.
+/// Converts days since 1970-01-01 to year, month and day.
 fn civil(days: u64) -> (u64, u64, u64) {
     let z = days + 719_468;
     let (era, of_era) = (z / 146_097, z % 146_097);

@@ -19,7 +19,7 @@ use crate::shard::{Consistency, Hop, Question, Reply, Request};
 /// The interval at which a lagging replica is polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
-/// How long a call waits for this node's replica. After that, another node serves it sooner.
+/// The longest wait for the local replica. Beyond it, another node would respond sooner.
 const CATCH_UP_MAX: Duration = Duration::from_millis(500);
 
 impl Front {
@@ -34,7 +34,7 @@ impl Front {
         Ok(self.node.ask(Request { question, deadline, consistency, hop }).await)
     }
 
-    /// Asks one of several questions of a call. It is forwarded, never redirected.
+    /// Sends one of a request's several questions. It is forwarded, never redirected.
     pub(super) async fn forward(
         &self,
         question: Question,
@@ -44,21 +44,21 @@ impl Front {
         self.node.ask(Request { question, deadline, consistency, hop: Hop::Forward }).await
     }
 
-    /// Asks for a change; refuses one that the cluster does not write yet.
+    /// Proposes a command, unless the cluster's schema version is too old for it.
     pub(crate) async fn change(
         &self,
         call: &HttpCall,
         command: Command,
     ) -> Result<(Answer, Origin), HttpError> {
         let since = command.since();
-        // Nearly everything was there from the first version on.
+        // Most commands exist in every schema version.
         if since > SchemaVersion::FIRST {
             Box::pin(self.require_schema("this change", since, call.deadline()?)).await?;
         }
         self.decide(call, Question::from(command)).await
     }
 
-    /// Asks for a change that is a question already.
+    /// Proposes a packed command, after checking its names and key.
     pub(crate) async fn decide(
         &self,
         call: &HttpCall,
@@ -72,7 +72,7 @@ impl Front {
         map_answer(self.ask(call, question, Consistency::Leader).await?)
     }
 
-    /// Asks the shard that the query routes itself to.
+    /// Runs a query on the shard that owns its subject.
     pub(crate) async fn find(
         &self,
         call: &HttpCall,
@@ -98,8 +98,8 @@ impl Front {
         }
     }
 
-    /// Asks several shards the same query; fails when one of them does. A list that spans shards
-    /// is never redirected.
+    /// Runs a query on several shards and returns the results in their order. Fails if any shard
+    /// fails. Never redirects.
     pub(crate) async fn find_in(
         &self,
         call: &HttpCall,
@@ -135,7 +135,7 @@ impl Front {
     ///
     /// # Errors
     ///
-    /// `not-serving` before `cluster init`, and when the node takes no part any more.
+    /// `not-serving` before `cluster init`, and after the node has stopped.
     pub(crate) fn all_shards(&self) -> Result<Vec<ShardId>, HttpError> {
         let shards = self.node.shards();
         if shards.is_empty() {
@@ -145,7 +145,7 @@ impl Front {
         Ok(shards)
     }
 
-    /// Waits briefly for this node's replica to reach an answer. Returns whether it still lags.
+    /// Waits briefly for the local replica to reach `origin`. Returns whether it still lags.
     pub(super) async fn still_lags(&self, origin: &Origin, deadline: Instant) -> bool {
         let Some(commit) = origin.commit else { return false };
         let until = deadline.min(runtime::now() + CATCH_UP_MAX);

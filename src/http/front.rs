@@ -1,5 +1,5 @@
-//! The router, and what every call goes through: its body is read within bounds, it is dispatched,
-//! a failure becomes a problem, and it is counted.
+//! The router and the steps of every request: read the body, call the handler, turn a failure into
+//! a problem, and record metrics.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -22,7 +22,7 @@ use crate::api::{self, ProblemKind};
 use crate::runtime;
 use crate::service::NodeApi;
 
-/// What the calls of one node share.
+/// The state that all requests to one node share.
 pub struct Front {
     pub(crate) node: Arc<dyn NodeApi>,
     pub(crate) limits: Limits,
@@ -38,9 +38,9 @@ impl std::fmt::Debug for Front {
     }
 }
 
-/// Returns the router of the product: every [`Route`], and problems for everything else.
+/// Returns the router for every [`Route`]. Other requests get a 404 or 405 problem.
 ///
-/// Clone it for each HTTP thread; the counts are shared.
+/// Clone the router for each HTTP thread; the counters are shared.
 pub fn router(front: &Arc<Front>) -> Router {
     let mut router = Router::new();
     for route in Route::ALL {
@@ -50,7 +50,7 @@ pub fn router(front: &Arc<Front>) -> Router {
             async move { front.run(*route, request).await }
         });
         if *route == Route::BatchHolds {
-            // Some clients encode the colon; to a server the two spellings are one path.
+            // Some clients percent-encode the colon.
             router = router.route("/v1/holds%3Abatch", handler.clone());
             router = router.route("/v1/holds%3abatch", handler.clone());
         }
@@ -76,8 +76,7 @@ pub fn router(front: &Arc<Front>) -> Router {
         .method_not_allowed_fallback(move |request: Request| {
             no_method.counts.unrouted(405);
             let detail = format!(
-                "`{}` does not take {}. The header Allow lists what it takes; all calls are \
-                 in /openapi.json.",
+                "`{}` does not support {}. See the Allow header and /openapi.json.",
                 request.uri().path(),
                 request.method()
             );
@@ -86,8 +85,8 @@ pub fn router(front: &Arc<Front>) -> Router {
         })
 }
 
-/// Returns a router whose every POST reads a JSON body and answers a constant one: what `bench`
-/// compares refusals with. It is no part of the product's router.
+/// Returns a router that parses a JSON body and returns a constant for every POST. The benchmark
+/// uses it as the baseline for refusals.
 pub fn empty_handler_router() -> Router {
     async fn empty(Json(_): Json<api::PlaceHold>) -> Json<api::ReleaseHold> {
         Json(api::ReleaseHold { reason: Some("empty".to_owned()) })
@@ -96,7 +95,7 @@ pub fn empty_handler_router() -> Router {
 }
 
 impl Front {
-    /// Makes the front of a node.
+    /// Creates the HTTP front end of a node.
     pub fn new(node: Arc<dyn NodeApi>, limits: Limits) -> Arc<Front> {
         Arc::new(Front {
             node,
@@ -112,7 +111,7 @@ impl Front {
         self.counts.connections.clone()
     }
 
-    /// Answers one call.
+    /// Handles one request.
     async fn run(&self, route: Route, request: Request) -> Response {
         let arrived = runtime::now();
         let timer = self.counts.begin(route, arrived);

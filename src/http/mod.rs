@@ -1,9 +1,14 @@
-//! HTTP v1: the router, the calls, the mapping to problems, metrics and the server.
+//! The HTTP API: routes, handlers, metrics and the server.
 //!
-//! The room turns requests into [`crate::shard::Request`]s for a [`NodeApi`], and replies into
-//! answers. It checks everything that comes from outside and decides nothing about stock. Handlers
-//! use no timers or sockets but [`crate::runtime`]'s, so the [`router`] also runs in the simulator
-//! through `Router::oneshot`; only `serve` knows tokio's.
+//! Handlers validate all input, pass it to the node, and turn the replies into responses. They make
+//! no decisions about stock.
+//!
+//! A request passes through `server` (sockets), `front` (common steps), `route` (the table of
+//! routes), a handler in `holds`, `batch`, `items` or `admin`, and `backend` (calls to the node).
+//! `request` parses input; `response` and `problem` write output.
+//!
+//! Only `server` uses tokio's sockets. Everything else uses [`crate::runtime`], so the [`router`]
+//! also runs in the simulator.
 
 mod admin;
 mod backend;
@@ -34,10 +39,10 @@ pub use server::serve;
 
 use std::time::Duration;
 
-/// The bounds of the HTTP room.
+/// The size limits and timeouts of the HTTP server.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Limits {
-    /// The largest body, in bytes. Up to four times as much is read and thrown away, so that the
+    /// The largest body, in bytes. Up to four times as much is read and discarded, so that the
     /// caller can read the 413.
     pub body_bytes_max: usize,
     /// How long a body may take from the head of its request to its last byte.
@@ -48,12 +53,12 @@ pub struct Limits {
     pub idle_timeout: Duration,
     /// How long a response may wait for a client that does not read it.
     pub write_timeout: Duration,
-    /// The most connections at once, over all threads; one more is told 503 and closed.
+    /// The most open connections across all threads. Further ones get a 503 and are closed.
     pub connections_max: usize,
-    /// The largest head of a request, in bytes; a larger one is answered 431. At least 8,192. (More
-    /// than 100 header lines are answered 431 as well: hyper's own bound.)
+    /// The largest request head in bytes, at least 8,192. A larger head gets a 431, as does one
+    /// with more than 100 header lines (hyper's limit).
     pub head_bytes_max: usize,
-    /// How long a stop waits for requests that are under way.
+    /// How long a shutdown waits for requests in progress.
     pub drain_max: Duration,
 }
 

@@ -1,4 +1,7 @@
-//! The routes, as data: what is mounted, documented and counted is this one list.
+//! The route table, which drives routing, dispatch, metrics and the OpenAPI document.
+//!
+//! To add a route, append a line to the table, write its handler, and describe it in
+//! `openapi/routes.rs` under its operation id.
 
 use axum::routing::MethodFilter;
 use futures_util::future::BoxFuture;
@@ -16,7 +19,7 @@ use crate::ledger::{Mode, OperationKind};
 
 macro_rules! routes {
     ($($name:ident $method:ident $path:literal $word:ident => $handler:path $(, $arg:expr)?;)*) => {
-        /// A call of the API.
+        /// A route of the API.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum Route {
             $(#[doc = concat!("`", stringify!($method), " ", $path, "`")] $name,)*
@@ -40,7 +43,7 @@ macro_rules! routes {
                 match self { $(Route::$name => MethodFilter::$method,)* }
             }
 
-            /// The word of the metrics and of the document's operation id.
+            /// The OpenAPI operation id, which is also the `route` label of the metrics.
             pub const fn word(self) -> &'static str {
                 match self { $(Route::$name => stringify!($word),)* }
             }
@@ -127,7 +130,7 @@ routes! {
 }
 
 impl Route {
-    /// Whether what it does has an idempotency key: its own, or that of each operation in it.
+    /// Returns whether the request, or each operation in it, has an idempotency key.
     pub(crate) const fn has_keys(self) -> bool {
         matches!(
             self,

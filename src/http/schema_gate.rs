@@ -12,7 +12,7 @@ use crate::runtime::Instant;
 use crate::shard::{Consistency, Question};
 
 impl Front {
-    /// Tells whether this node knows that the cluster stores wide names. Versions never go back.
+    /// Returns whether this node knows that the cluster stores wide names. Versions never go back.
     pub(crate) fn has_wide_names(&self) -> bool {
         if self.wide_names.load(Ordering::Relaxed) {
             return true;
@@ -22,7 +22,7 @@ impl Front {
         has
     }
 
-    /// Tells whether these names can be stored without a look at the cluster's version.
+    /// Returns whether these names are known to be storable, without asking the leader.
     pub(crate) fn stores(&self, names: &[&str]) -> bool {
         self.wide_names.load(Ordering::Relaxed)
             || names.iter().all(|name| is_printable(name.as_bytes()))

@@ -1,4 +1,4 @@
-//! The operators' calls: the cluster, the digests, and the two steps of `cluster init`.
+//! The operator routes under `/admin/v1`. This file reports the cluster and its digests.
 
 pub(super) mod bootstrap;
 pub(super) mod nodes;
@@ -60,7 +60,7 @@ fn view(status: &NodeStatus) -> api::Cluster {
     }
 }
 
-/// Shows the schema versions that a node reads.
+/// Converts a range of schema versions to its API type.
 pub(crate) fn range(reads: SchemaRange) -> api::SchemaRange {
     api::SchemaRange { oldest: reads.oldest.0, newest: reads.newest.0 }
 }
@@ -80,7 +80,7 @@ fn disk(log: &LogStatus) -> api::NodeDisk {
     }
 }
 
-/// Whether a node has answered this one within the last seconds; true of this one itself.
+/// Returns whether a node has responded in the last few seconds. True for the local node.
 fn answers(status: &NodeStatus, node: NodeId) -> bool {
     node == status.node || status.clocks.offset_ms.iter().any(|(other, _)| *other == node)
 }
@@ -109,7 +109,7 @@ fn node(member: &MemberSpec, status: &NodeStatus) -> api::Node {
     }
 }
 
-/// Returns the word of a role.
+/// Returns the API name of a role.
 pub(crate) fn role_name(role: Role) -> &'static str {
     match role {
         Role::Leader => "leader",

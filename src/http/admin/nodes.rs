@@ -1,6 +1,6 @@
-//! The operators' calls that change the nodes: list, add, promote, demote, drain, remove, replace,
-//! and the shards' leaderships and checkpoints. What may be done is judged below; here it is read
-//! and shown.
+//! Membership routes: nodes, operations, leadership transfers and checkpoints.
+//!
+//! The handlers only parse requests and format results. The node runs the preflight checks.
 
 use std::time::Duration;
 
@@ -168,7 +168,7 @@ async fn submit(front: &Front, call: &HttpCall, order: Order, dry_run: bool) -> 
     let deadline = call.deadline()?;
     let ordered = runtime::timeout_at(deadline, front.node.order(order, dry_run, deadline)).await;
     let ordered = ordered.map_err(|runtime::Elapsed| {
-        let detail = "It may have been taken: look at /admin/v1/operations.";
+        let detail = "The change may have been accepted. Check /admin/v1/operations.";
         HttpError::new(K::OutcomeUnknown, detail)
     })?;
     match ordered? {
@@ -260,7 +260,7 @@ fn operation_of(id: u64, operation: &NodeOperation, cluster: &ClusterView) -> ap
         step: step_name(view.step).to_owned(),
         title: describe_step(view.step).to_owned(),
         state: match (view.done, view.step == operation.step) {
-            // It is left a moment after it is done; until then it is where the operation stands.
+            // The current step counts as running until the operation moves on.
             (true | false, true) if !operation.state.has_ended() => "running",
             (true, true | false) => "done",
             (false, true | false) => "to-come",

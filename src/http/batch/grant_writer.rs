@@ -1,17 +1,14 @@
-//! Writes the grants of a batch straight into the answer's bytes.
+//! Serialises the grants of a batch directly into the response body.
 //!
-//! A batch may hold a thousand of them, and nearly all that they say stands in the placements that
-//! they answer. What is written here is to the byte what [`api::OperationResult`] would serialise
-//! to; a test compares the two.
-//!
-//! [`api::OperationResult`]: crate::api::OperationResult
+//! A batch holds up to a thousand grants that share most of their fields. A test checks that the
+//! output equals the serialisation of [`crate::api::OperationResult`] byte for byte.
 
 use std::sync::Arc;
 
 use crate::api::Timestamp;
 use crate::ledger::{CommitPoint, HoldTerms, PlaceRef, Placed};
 
-/// Writes grants one after the other, and remembers what neighbours share.
+/// Serialises grants and caches the fragments that consecutive grants share.
 #[derive(Debug, Default)]
 pub(crate) struct GrantWriter {
     item: (String, Vec<u8>),
@@ -19,7 +16,7 @@ pub(crate) struct GrantWriter {
     commit: (Option<CommitPoint>, Vec<u8>),
 }
 
-/// What a grant says of its hold apart from who has it.
+/// The serialised terms of the previous hold.
 #[derive(Debug)]
 struct CachedTerms {
     of: Arc<HoldTerms>,
@@ -98,7 +95,7 @@ fn number(value: u64, out: &mut Vec<u8>) {
 
 fn text(value: &str, out: &mut Vec<u8>) {
     if value.bytes().any(|byte| byte < 0x20 || byte == b'"' || byte == b'\\') {
-        serde_json::to_writer(out, value).expect("a Vec takes every text");
+        serde_json::to_writer(out, value).expect("writing to a Vec cannot fail");
         return;
     }
     out.push(b'"');

@@ -1,7 +1,7 @@
-//! `holds:batch`: up to 1,000 operations, each a decision of its own, answered densely in order.
+//! `holds:batch`: up to 1,000 independent operations, with one result each, in order.
 //!
-//! A batch as a whole fails only when its body is not a list of operations, or too long. An
-//! operation that breaks a rule is answered 400 or 422 in its place, and the others go on.
+//! The whole batch fails only if its body is not a list of operations or is too long. An invalid
+//! operation gets its own 400 or 422 and does not affect the others.
 
 mod grant_writer;
 mod plain_parser;
@@ -49,7 +49,7 @@ pub(crate) async fn run(front: &Front, call: &HttpCall) -> HandlerResult {
     let operations = fields.finish_with(operations)?;
     if operations.len() > BATCH_OPERATIONS_MAX {
         let detail = format!(
-            "The batch has {} operations, at most {BATCH_OPERATIONS_MAX} are taken. Send several.",
+            "The batch has {} operations; the limit is {BATCH_OPERATIONS_MAX}. Split it.",
             operations.len()
         );
         return Err(HttpError::new(ProblemKind::TooLarge, detail));
@@ -58,7 +58,7 @@ pub(crate) async fn run(front: &Front, call: &HttpCall) -> HandlerResult {
     execute(front, call, parsed, packer, false, deadline).await
 }
 
-/// Reads operations one by one: what each is, and the placements among them.
+/// Parses every operation and packs the placements.
 pub(super) fn read_all(operations: Vec<Json<'_>>, tenant: &str) -> (Vec<ParsedOperation>, Packer) {
     let mut packer = Packer::default();
     let parsed = operations.into_iter().map(|operation| {
@@ -68,7 +68,8 @@ pub(super) fn read_all(operations: Vec<Json<'_>>, tenant: &str) -> (Vec<ParsedOp
     (parsed.collect(), packer)
 }
 
-/// Asks what was read, and writes the results. A plain batch has plain names and no quoted keys.
+/// Submits the operations and writes the results. A plain batch has only plain names and no quoted
+/// keys.
 async fn execute(
     front: &Front,
     call: &HttpCall,
@@ -183,15 +184,15 @@ async fn complete_voids(
     }
 }
 
-/// What an operation was read as.
+/// The result of parsing one operation.
 pub(super) enum ParsedOperation {
-    /// A placement, which was packed.
+    /// A placement; its data is in the packer.
     Place,
     Other(HoldAction, Box<Command>),
     Invalid(Box<HttpError>),
 }
 
-/// What is answered in an operation's place.
+/// The state that is needed to write an operation's result.
 enum PendingResult {
     Place,
     /// Carries the command if it may take stock again.
@@ -210,7 +211,7 @@ async fn results(
     body: &[u8],
     deadline: Instant,
 ) -> Vec<u8> {
-    /// About what a grant takes.
+    /// The approximate size of a serialised grant.
     const GRANT_BYTES: usize = 384;
     let mut out = Vec::with_capacity(pending.len().saturating_mul(GRANT_BYTES).saturating_add(32));
     let (mut grants, mut replies) = (GrantWriter::default(), replies.into_iter());
@@ -255,7 +256,7 @@ async fn results(
     out
 }
 
-/// Reads one operation; a placement is packed at once, where it stands.
+/// Parses one operation. A placement goes straight into the packer.
 fn read(json: Json<'_>, tenant: &str, packer: &mut Packer) -> Result<ParsedOperation, HttpError> {
     let mut fields = Fields::of(json, "operation")?;
     let action = match fields.text("op", 16).as_deref() {

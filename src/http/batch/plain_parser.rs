@@ -1,9 +1,7 @@
-//! The usual batch, read in one pass: placements and nothing else, plainly written.
+//! The fast path for batches that contain only valid placements without escapes.
 //!
-//! A sale's batches hold up to a thousand placements without an escape or a broken rule. What reads
-//! like that is packed where it stands. At anything else this gives up and the body is read like
-//! any other, so it never refuses, and what it takes is what the general reading takes: a test
-//! compares the two.
+//! This parser packs placements in one pass and builds no tree. It never refuses a request: any
+//! other body goes to the general parser. A test checks that both give the same placements.
 
 use crate::api::{self, BATCH_OPERATIONS_MAX, TTL_MS_MAX, UNITS_MAX};
 use crate::http::holds::NOTE_BYTES_MAX;
@@ -12,7 +10,7 @@ use crate::ledger::{NameRef, PlaceRef};
 use crate::printable::{below, equal};
 use crate::raft::Packer;
 
-/// Reads a batch; `None` when there is anything unusual about it.
+/// Parses a batch. Returns `None` if it needs the general parser.
 pub(crate) fn read(body: &[u8], tenant: &str) -> Option<Packer> {
     let mut parser = PlainParser { text: std::str::from_utf8(body).ok()?, at: 0 };
     let mut packer = Packer::default();
@@ -45,8 +43,7 @@ fn is_space(byte: u8) -> bool {
     matches!(byte, b' ' | b'\t' | b'\n' | b'\r')
 }
 
-/// How many bytes stand before the first quotation mark, backslash or control character, if there
-/// is one: eight are looked at at once.
+/// Finds the first quotation mark, backslash or control character, eight bytes at a time.
 fn plain_length(bytes: &[u8]) -> Option<usize> {
     let (eights, rest) = bytes.as_chunks::<8>();
     for (at, eight) in eights.iter().enumerate() {
@@ -60,8 +57,7 @@ fn plain_length(bytes: &[u8]) -> Option<usize> {
     rest.iter().position(ends).map(|at| eights.len() * 8 + at)
 }
 
-/// How a placement was written. Its neighbours mostly differ in their key and buyer only, and then
-/// all that stands around those two is the same.
+/// The text around a placement's key and buyer. Consecutive placements usually share it.
 struct Template<'a> {
     before: &'a str,
     between: &'a str,
@@ -75,7 +71,7 @@ struct PlainParser<'a> {
 }
 
 impl<'a> PlainParser<'a> {
-    /// The next byte that is no white space, which is passed.
+    /// Consumes and returns the next byte that is not white space.
     fn next(&mut self) -> Option<u8> {
         loop {
             let byte = *self.text.as_bytes().get(self.at)?;
@@ -90,7 +86,7 @@ impl<'a> PlainParser<'a> {
         (self.next()? == expected).then_some(())
     }
 
-    /// A string without escapes.
+    /// Parses a string without escapes.
     fn string(&mut self) -> Option<&'a str> {
         self.take(b'"')?;
         let rest = &self.text[self.at..];
@@ -99,7 +95,7 @@ impl<'a> PlainParser<'a> {
         (rest.as_bytes()[length] == b'"').then(|| &rest[..length])
     }
 
-    /// An integer from 1 to `max`.
+    /// Parses an integer from 1 to `max`.
     fn integer(&mut self, max: u64) -> Option<u64> {
         let first = self.next().filter(|byte| matches!(byte, b'1'..=b'9'))?;
         let mut value = u64::from(first - b'0');
@@ -118,7 +114,7 @@ impl<'a> PlainParser<'a> {
         self.string().filter(|text| is_text(text, NOTE_BYTES_MAX))
     }
 
-    /// The name of a member and its colon, which mostly stand together.
+    /// Parses a member name and its colon.
     fn member(&mut self) -> Option<PlaceField> {
         self.next().filter(|first| *first == b'"')?;
         let rest = &self.text.as_bytes()[self.at..];
@@ -138,7 +134,7 @@ impl<'a> PlainParser<'a> {
         Some(member)
     }
 
-    /// The key and buyer of a placement that is written like another but for those two.
+    /// Returns the key and buyer of the next placement if it matches the template.
     fn placement_like(&mut self, template: &Option<Template<'_>>) -> Option<(&'a str, &'a str)> {
         let Template { before, between, after, is_key_first } = template.as_ref()?;
         let id = |text: &'a str| {
@@ -151,7 +147,7 @@ impl<'a> PlainParser<'a> {
         Some(if *is_key_first { (first, second) } else { (second, first) })
     }
 
-    /// A placement, and how it is written when there may be others like it.
+    /// Parses a placement, and derives a template from it if it has a buyer.
     fn placement<'b>(&mut self, tenant: &'b str) -> Option<(PlaceRef<'b>, Option<Template<'a>>)>
     where
         'a: 'b,
@@ -207,7 +203,7 @@ impl<'a> PlainParser<'a> {
     }
 }
 
-/// What a placement may say.
+/// The fields of a placement.
 #[derive(Debug, Clone, Copy)]
 enum PlaceField {
     Op,
@@ -220,7 +216,7 @@ enum PlaceField {
     Reference,
 }
 
-/// Fills what is empty; `None` when it is not, or there is nothing to fill it with.
+/// Sets a field. Returns `None` if the field is a duplicate or the value is invalid.
 fn once<T>(place: &mut Option<T>, value: Option<T>) -> Option<()> {
     let is_first = place.is_none();
     *place = Some(value?);
@@ -236,7 +232,7 @@ mod tests {
     use crate::http::batch::read_all;
     use crate::http::request::json;
 
-    /// What the general reading makes of a body whose operations are all placements that it takes.
+    /// Runs the general parser. Returns `None` unless every operation is a valid placement.
     fn parse_generally(body: &[u8]) -> Option<Packer> {
         let json::Json::Object(mut members) = json::parse(body).ok()? else { return None };
         let (name, json::Json::List(operations)) = members.pop()? else { return None };
@@ -253,7 +249,7 @@ mod tests {
             {"quantity":9007199254740991,"reference":"f\u00fcr","item":"x","key":"2","op":"place"},
             {"op":"place","key":"3","item":"it","quantity":20,"buyer":"b","region":"eu",
              "ttl_ms":31622400000,"reference":"a table, by the window"} ] } "#;
-        // With an escape it is left to the general reading; spelled out it is not.
+        // Only the escape keeps this body off the fast path.
         assert!(read(body, "shop").is_none() && parse_generally(body).is_some());
         let plain = String::from_utf8_lossy(body).replace("\\u00fc", "ü");
         let packed = read(plain.as_bytes(), "shop").expect("usual").finish();
@@ -262,7 +258,7 @@ mod tests {
         assert_eq!(packed.asked().count(), 3);
     }
 
-    /// Neighbours that are written alike are read by what differs; the first that is not ends that.
+    /// A template applies until the first placement that does not match it.
     #[test]
     fn placements_that_are_written_alike_are_read_as_any_others() {
         let one = |key: &str, buyer: &str, rest: &str| {
@@ -356,9 +352,9 @@ mod tests {
     ];
 
     proptest! {
-        /// Members in any order, some of them broken, missing or there twice.
+        /// Members come in any order; some are invalid, missing or duplicated.
         #[test]
-        fn whatever_is_taken_is_taken_as_in_general(
+        fn fast_path_agrees_with_the_general_parser(
             operations in prop::collection::vec(prop::collection::vec(7_usize..31, 0..7), 1..4),
             noise in prop::option::weighted(0.2, (0_usize..PIECES.len(), any::<Index>())),
         ) {

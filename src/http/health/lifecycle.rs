@@ -17,7 +17,7 @@ use crate::http::response;
 use crate::http::route::Route;
 use crate::runtime;
 
-/// The phrase by which the command line tells a loading node from an empty one.
+/// The phrase by which the command line distinguishes a loading node from an empty one.
 pub(crate) const LOADING: &str = "is loading its data";
 /// How long a request about this very node waits for the data: no other node can answer it.
 const LOAD_WAIT_MAX: Duration = Duration::from_secs(5);

@@ -1,5 +1,5 @@
-//! Liveness and readiness. A node is alive while it answers; it is ready when every shard has a
-//! leader that it knows, grants, and has a running replica here.
+//! Liveness and readiness. A node is alive if it responds. It is ready if every shard has a known
+//! leader, is not paused, and has a running local replica.
 
 pub(super) mod lifecycle;
 pub(super) mod troubles;
@@ -17,23 +17,22 @@ use crate::planted::Fault;
 use crate::service::NodeStatus;
 use crate::shard::Role;
 
-/// Says why a node has no shards to answer for, and what to do: it has stopped, or it belongs to no
-/// cluster yet.
+/// Explains why a node serves no shards: it has stopped, or it has not joined a cluster.
 pub(crate) fn not_serving_detail(status: &NodeStatus) -> String {
     match &status.stopped {
         Some(why) => format!("This node takes no part: {why}. Ask another node of its cluster."),
         None => format!(
-            "{} belongs to no cluster yet: there is nothing in {}. If its data is elsewhere, \
-             start it there. For a new cluster run `holdfast cluster init` against its nodes. If \
-             it was one of a cluster and its directory was wiped, it comes back under a new id \
-             only: run `holdfast node replace ID` on another node, and start it with the token.",
+            "{} belongs to no cluster yet: {} is empty. If its data is elsewhere, restart it with \
+             that directory. To create a cluster, run `holdfast cluster init`. If the node was a \
+             member and its directory was wiped, it needs a new id: run `holdfast node replace ID` \
+             on another node, and start this one with the token.",
             node_label(status),
             status.data_dir
         ),
     }
 }
 
-/// Names a node that may have no id yet: as people call it, and where services reach it.
+/// Identifies a node by name and address, because it may have no id yet.
 pub(crate) fn node_label(status: &NodeStatus) -> String {
     let at = Some(&status.http_addr).filter(|at| !at.is_empty());
     match (&status.name, at) {
@@ -43,10 +42,10 @@ pub(crate) fn node_label(status: &NodeStatus) -> String {
     }
 }
 
-/// What `/readyz` carries in a build that breaks a law on purpose, and in no other.
+/// The header by which `/readyz` reveals a build with planted faults.
 const HEADER_PLANTED: HeaderName = HeaderName::from_static("holdfast-planted-fault");
 
-/// A replica that has applied all of its log but so many entries is ready.
+/// The most unapplied log entries that a ready replica may have.
 pub(super) const BEHIND_ENTRIES_MAX: u64 = 10_000;
 
 /// `GET /livez`
@@ -100,7 +99,7 @@ pub(crate) async fn readyz(front: &Front, call: &HttpCall) -> HandlerResult {
     Ok(response)
 }
 
-/// Why a node is not ready; empty when it is.
+/// Returns the reasons why a node is not ready; empty if it is ready.
 pub(crate) fn reasons(status: &NodeStatus) -> Vec<String> {
     let mut reasons = Vec::new();
     if let Some(why) = &status.stopped {
@@ -108,8 +107,8 @@ pub(crate) fn reasons(status: &NodeStatus) -> Vec<String> {
     }
     if let Some(why) = &status.log.failed {
         reasons.push(format!(
-            "the log takes nothing any more: {why}; free space, or mend the disk, and restart this \
-             node"
+            "the log takes nothing any more: {why}; free space or repair the disk, and restart \
+             this node"
         ));
     }
     if let Some(why) = &status.abstains {
@@ -117,8 +116,7 @@ pub(crate) fn reasons(status: &NodeStatus) -> Vec<String> {
     }
     if status.log.waits_for_room_ms.is_some() {
         reasons.push(
-            "the disk is full: the log waits for room, and the node takes part again by itself \
-             when there is some"
+            "the disk is full: the log waits for room; the node resumes when space is free"
                 .to_owned(),
         );
     } else if status.log.disk_full {
@@ -151,24 +149,24 @@ pub(crate) fn reasons(status: &NodeStatus) -> Vec<String> {
     reasons
 }
 
-/// One line on the disk and one on the clock.
+/// Appends one line about the disk and one about the clock.
 fn write_disk_and_clock(status: &NodeStatus, text: &mut String) {
     let (log, clocks) = (&status.log, &status.clocks);
     let _ = write!(text, "\ndisk   ");
     if log.disk_total_bytes == 0 {
-        let _ = write!(text, "its room is not known");
+        let _ = write!(text, "free space unknown");
     } else {
         let [free, total, floor] =
             [log.disk_free_bytes, log.disk_total_bytes, log.disk_floor_bytes].map(|n| n >> 20);
         let _ = write!(text, "{free} MiB free of {total}, placements are shed below {floor}");
     }
-    // Who has no log syncs nothing.
+    // A node without a log has no sync times.
     if log.syncs > 0 {
         let _ = write!(text, "; sync {} us, p99 {} us", log.sync_p50_us, log.sync_p99_us);
     }
     text.push('\n');
     if clocks.offset_ms_max == 0 {
-        // It compares its clock with nobody's.
+        // The node is not comparing clocks.
         text.push('\n');
         return;
     }

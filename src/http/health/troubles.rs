@@ -1,5 +1,6 @@
-//! What is wrong, as far as one node sees, in three lines each: what, why it matters, what to do.
-//! `/readyz?verbose`, `/admin/v1/cluster` and `holdfast status` say the same, since they ask here.
+//! Trouble reports: the symptom, the impact and the remedy of each fault that a node sees.
+//!
+//! `/readyz?verbose`, `/admin/v1/cluster` and `holdfast status` all show these reports.
 
 use super::BEHIND_ENTRIES_MAX;
 use crate::api::{Severity, Trouble};
@@ -9,7 +10,7 @@ use crate::routing::MemberSpec;
 use crate::service::NodeStatus;
 use crate::shard::{Role, ShardStatus};
 
-/// What a stopped node is told of first.
+/// The command that shows a node's recent log output.
 const SHOW_LOG: &str = "journalctl -u holdfast -n 50";
 
 fn broken(what: String, why: impl Into<String>, act: impl Into<String>) -> Trouble {
@@ -20,32 +21,30 @@ fn warning(what: String, why: impl Into<String>, act: impl Into<String>) -> Trou
     Trouble { severity: Severity::Warning, ..broken(what, why, act) }
 }
 
-/// Returns everything that is wrong, the worst first; empty when all is well.
+/// Returns all current troubles, the most severe first.
 pub(crate) fn troubles(status: &NodeStatus) -> Vec<Trouble> {
     let mut found = Vec::new();
     let own = status.node;
     if let Some(why) = status.stopped.as_ref().filter(|_| status.ended_for_good) {
         found.push(broken(
             format!("node {own} takes no part, for good: {why}"),
-            "it serves nothing; its cluster goes on without it: ask another node",
+            "the node serves no requests; the cluster continues without it, so use another node",
             "to bring this machine back: run `holdfast node add` on another node, empty this data \
-             directory, and start it with `holdfast serve --join URL --token TOKEN`; else stop it: \
+             directory, and start it with `holdfast serve --join URL --token TOKEN`; to retire it: \
              systemctl disable --now holdfast",
         ));
     } else if let Some(why) = &status.stopped {
         found.push(broken(
             format!("node {own} takes no part: {why}"),
-            "the others go on without it; another loss may pause the sale",
-            format!(
-                "stop it, look with `holdfast doctor DATA_DIR`, and start it again; {SHOW_LOG}"
-            ),
+            "the other nodes continue; another failure may pause the sale",
+            format!("stop the node, run `holdfast doctor DATA_DIR`, and restart it; {SHOW_LOG}"),
         ));
     } else if status.cluster_id.is_none() || status.shards.is_empty() {
         found.push(broken(
             format!("{} belongs to no cluster yet", health::node_label(status)),
-            format!("it holds nothing and grants nothing: {} is empty", status.data_dir),
-            "holdfast cluster init --nodes URL,URL,URL; or, if it was wiped and the cluster goes \
-             on without it: holdfast node replace ID on another node",
+            format!("the node has no data and cannot serve requests: {} is empty", status.data_dir),
+            "holdfast cluster init --nodes URL,URL,URL; or, if the node is a wiped member: \
+             holdfast node replace ID on another node",
         ));
     }
     found.extend(disk_troubles(status));
@@ -67,29 +66,26 @@ fn disk_troubles(status: &NodeStatus) -> Vec<Trouble> {
     if let Some(why) = &log.failed {
         found.push(broken(
             format!("node {own}: the log takes nothing any more: {why}"),
-            "a write or a sync failed, and is never tried again as if nothing had happened",
-            "mend the disk (dmesg tells), free space on it, and restart this node",
+            "a write or sync failed, and retrying it could hide lost data",
+            "check dmesg, repair the disk or free space on it, and restart this node",
         ));
     } else if log.waits_for_room_ms.is_some() {
         found.push(broken(
             format!("node {own}: the disk is full: the log waits for room ({free} MiB free)"),
-            "it leads nothing and follows nothing; what it acknowledged is safe",
-            format!(
-                "free {floor} MiB on the disk of its data directory; it returns by itself, \
-                 without a restart"
-            ),
+            "the node neither leads nor replicates; acknowledged writes are safe",
+            format!("free {floor} MiB on the data disk; the node resumes without a restart"),
         ));
     } else if log.disk_full {
         found.push(broken(
             format!("node {own}: the disk is nearly full ({free} MiB free): new holds are shed"),
-            "confirm, release and extend still work; its leaderships go to whoever has room",
-            format!("free space until more than {floor} MiB are free; it returns by itself"),
+            "confirm, release and extend still work; leadership moves to nodes with free space",
+            format!("free space until more than {floor} MiB are free; the node then resumes"),
         ));
     } else if log.ballast_released {
         found.push(warning(
-            format!("node {own}: the ballast is not there"),
+            format!("node {own}: the ballast file is missing"),
             "a full disk would have no room for a checkpoint",
-            format!("free space until more than {floor} MiB are free; it is made again by itself"),
+            format!("free space until more than {floor} MiB are free; the file is then recreated"),
         ));
     }
     if log.failed.is_none()
@@ -97,9 +93,9 @@ fn disk_troubles(status: &NodeStatus) -> Vec<Trouble> {
         && let Some(why) = &log.housekeeping
     {
         found.push(warning(
-            format!("node {own}: the next segment of the log could not be made ready: {why}"),
-            "the log waits when it needs that segment",
-            "free space on its disk, or mend it",
+            format!("node {own}: cannot prepare the next log segment: {why}"),
+            "writes will stall when the log needs that segment",
+            "free space on the disk, or repair it",
         ));
     }
     found
@@ -111,16 +107,16 @@ fn clock_troubles(status: &NodeStatus) -> Vec<Trouble> {
     if clocks.wild {
         return vec![broken(
             format!("node {own}: its clock is more than {bound} ms from a majority's"),
-            "it does not lead, so that no clock expires everybody's holds or freezes expiry",
-            "on its machine: chronyc tracking; set the clock right; it leads again by itself",
+            "the node does not lead, because a wrong clock could expire holds early or never",
+            "on that machine: chronyc tracking; set the clock right, and the node can lead again",
         )];
     }
     let far = clocks.offset_ms.iter().filter(|(_, ms)| ms.unsigned_abs() > bound);
     let far = far.filter(|_| clocks.agrees).map(|(node, ms)| {
         warning(
             format!("node {node}: its clock is {ms} ms from node {own}'s"),
-            format!("more than {bound} ms from a majority, and it does not lead"),
-            "on its machine: chronyc tracking; set the clock right; it leads again by itself",
+            format!("a node that is more than {bound} ms from a majority does not lead"),
+            "on that machine: chronyc tracking; set the clock right, and the node can lead again",
         )
     });
     let mut found: Vec<Trouble> = far.collect();
@@ -128,20 +124,20 @@ fn clock_troubles(status: &NodeStatus) -> Vec<Trouble> {
     if why.starts_with("it is drained") {
         found.push(warning(
             format!("node {own} is drained"),
-            "it follows and leads nothing, as an operator wanted",
-            format!("when the work on its machine is done: holdfast node undrain {own}"),
+            "the node replicates but does not lead, as an operator requested",
+            format!("after the maintenance: holdfast node undrain {own}"),
         ));
     } else if why.starts_with("it is being ") {
         found.push(warning(
             format!("node {own} does not lead: {why}"),
-            "an operation of the cluster goes on, as an operator wanted",
-            "nothing; how far it has come: holdfast node list",
+            "a membership operation is in progress",
+            "no action is needed; to see the progress: holdfast node list",
         ));
     } else if status.log.waits_for_room_ms.is_none() {
         found.push(warning(
             format!("node {own} does not lead: {why}"),
-            "leadership was handed over as far as somebody could take it",
-            "look at its disk: dmesg, iostat -x 1; it stands again by itself when that is well",
+            "leadership was handed over wherever another node could take it",
+            "check the disk: dmesg, iostat -x 1; the node can lead again once the disk recovers",
         ));
     }
     found
@@ -157,7 +153,7 @@ fn peer_troubles(status: &NodeStatus) -> Vec<Trouble> {
         let (node, http) = (member.node, &member.http_addr);
         warning(
             format!("node {node} ({http}) does not answer node {}", status.node),
-            "every shard has lost one copy for as long as it is away",
+            "every shard has one replica fewer until the node returns",
             format!(
                 "on its machine: systemctl status holdfast; {SHOW_LOG}. If the machine is gone: \
                  holdfast node replace {node}"
@@ -173,43 +169,42 @@ fn replica_troubles(status: &NodeStatus, shard: &ShardStatus) -> Vec<Trouble> {
     if let Some(why) = &shard.failed {
         found.push(broken(
             format!("{name}: the replica on node {own} failed: {why}"),
-            "this copy takes no part; the others go on",
+            "this replica is out of service; the others continue",
             format!("restart this node; if it fails again: holdfast doctor DATA_DIR; {SHOW_LOG}"),
         ));
     } else if shard.role == Role::Stopped {
         found.push(broken(
             format!("{name}: the replica on node {own} does not run"),
-            "this copy takes no part; the others go on",
+            "this replica is out of service; the others continue",
             format!("restart this node; {SHOW_LOG}"),
         ));
     }
     if let Some(why) = &shard.digests.trouble {
         found.push(broken(
             format!("{name}: {why}"),
-            "replicas that differ would answer differently: this one answers nothing now",
-            "call a human: keep all data directories, and compare GET /admin/v1/digest of all \
-             nodes",
+            "diverged replicas would give different answers, so this one has stopped serving",
+            "keep all data directories, and compare GET /admin/v1/digest across all nodes",
         ));
     }
     if let Some(why) = &shard.checkpoint_trouble {
         found.push(warning(
             format!("{name}: node {own} cannot make a checkpoint: {why}"),
-            "its log grows until one can be made",
-            "free space on its disk, or mend it; nothing else is needed",
+            "the log grows until a checkpoint succeeds",
+            "free space on the disk, or repair it; no restart is needed",
         ));
     }
     let behind = shard.last_log.0.saturating_sub(shard.applied.0);
     if behind > BEHIND_ENTRIES_MAX {
         found.push(warning(
-            format!("{name}: node {own} has {behind} entries of its log to apply yet"),
-            "it answers what it has applied so far",
-            "nothing, if the number falls (look again); else it is too slow for this load",
+            format!("{name}: node {own} has {behind} unapplied log entries"),
+            "local reads on this node are stale",
+            "check that the number falls; otherwise the node is too slow for this load",
         ));
     }
     found
 }
 
-/// Which shards grant nothing, those of one reason together.
+/// Reports paused and leaderless shards, grouped by cause.
 fn pause_troubles(status: &NodeStatus) -> Vec<Trouble> {
     let mut kinds: Vec<(Option<PauseReason>, Vec<String>)> = Vec::new();
     for shard in &status.shards {
@@ -233,14 +228,14 @@ fn pause_troubles(status: &NodeStatus) -> Vec<Trouble> {
 fn pause_trouble(status: &NodeStatus, kind: Option<PauseReason>, name: &str) -> Trouble {
     let away: Vec<String> = silent(status).map(|member| member.node.to_string()).collect();
     let restore_quorum = if away.is_empty() {
-        "wait a second and look again; then look at the network between the nodes".to_owned()
+        "wait a second and check again; then check the network between the nodes".to_owned()
     } else {
-        format!("start the nodes that do not answer ({}), or mend the network", away.join(", "))
+        format!("start the nodes that do not answer ({}), or fix the network", away.join(", "))
     };
     let Some(reason) = kind else {
         return broken(
             format!("{name}: no leader is known to node {}", status.node),
-            "items there grant nothing: a majority of the nodes must hear each other",
+            "the affected items cannot be sold until a majority of the nodes is connected",
             restore_quorum,
         );
     };

@@ -61,7 +61,7 @@ fn names(scope: Scope<'_>) -> [&str; 3] {
     }
 }
 
-/// Tells whether a command needs no [`prepare`]. True for nearly all of them.
+/// Returns whether a command needs no [`prepare`]. True for nearly all of them.
 pub(crate) fn is_ready(front: &Front, command: &PackedCommand) -> bool {
     let scope = command.scope();
     if let Scope::Placing(scope) = scope
@@ -171,8 +171,8 @@ fn no_placing_key(used: KeyUse) -> Problem {
         None => "this item".to_owned(),
     };
     let detail = format!(
-        "This is no placing key: it belongs to the {} of {owner}. A void stops placements only and \
-         has undone nothing. Do not refund a payment because of it.",
+        "This is not a placing key: it belongs to the {} of {owner}. A void stops placements only \
+         and has undone nothing. Do not refund a payment because of it.",
         used.operation
     );
     let hold = used.hold.map(|hold| Box::new(response::hold(*hold)));

@@ -1,4 +1,4 @@
-//! Holds: placing, reading, the four transitions, the list.
+//! Hold routes: place, read, list, extend, confirm, release and return.
 
 pub(super) mod keys;
 pub(super) mod receipts;
@@ -27,7 +27,7 @@ use crate::shard::{Consistency, Question};
 /// The longest `reference` and `reason` of a hold, in bytes.
 pub(super) const NOTE_BYTES_MAX: usize = 128;
 
-/// What a command asked of a hold, to judge whether the answer is a success.
+/// The operation that a request performs on a hold.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum HoldAction {
     Place,
@@ -38,7 +38,7 @@ pub(crate) enum HoldAction {
     Void,
 }
 
-/// A success.
+/// The result of a successful operation.
 #[derive(Debug)]
 pub(crate) struct HoldResult {
     pub status: StatusCode,
@@ -47,7 +47,8 @@ pub(crate) struct HoldResult {
     pub replayed: bool,
 }
 
-/// Judges an answer: a replay tells the truth of now, so one whose hold has ended is a problem.
+/// Classifies an answer as success or failure. A replay shows the hold's current state, so it can
+/// fail if the hold has ended since.
 pub(crate) fn classify(action: HoldAction, answer: Answer) -> Result<HoldResult, HttpError> {
     if let (HoldAction::Void, &Answer::Voided { replayed }) = (action, &answer) {
         return Ok(HoldResult { status: StatusCode::OK, hold: None, replayed });
@@ -68,7 +69,7 @@ pub(crate) fn classify(action: HoldAction, answer: Answer) -> Result<HoldResult,
     Ok(HoldResult { status, hold: Some(hold), replayed })
 }
 
-/// What a body says of a placement; its texts stand in the body.
+/// The fields of a placement, borrowed from the request body.
 pub(crate) struct PlaceFields<'a> {
     quantity: u64,
     buyer: Option<Cow<'a, str>>,
@@ -78,7 +79,7 @@ pub(crate) struct PlaceFields<'a> {
 }
 
 impl<'a> PlaceFields<'a> {
-    /// Reads the fields of a placement; the caller ends them.
+    /// Reads the fields of a placement. The caller finishes `fields`.
     pub(crate) fn read(fields: &mut Fields<'a>) -> Option<PlaceFields<'a>> {
         let quantity = fields.required().units("quantity");
         let buyer = fields.id_text("buyer");
@@ -88,7 +89,7 @@ impl<'a> PlaceFields<'a> {
         Some(PlaceFields { quantity: quantity?, buyer, region, ttl_ms, reference })
     }
 
-    /// The placement of this, on an item under a key.
+    /// Combines the fields with an item and a key.
     pub(crate) fn of<'b>(&'b self, name: NameRef<'b>, key: &'b str) -> PlaceRef<'b> {
         PlaceRef {
             name,
@@ -102,7 +103,7 @@ impl<'a> PlaceFields<'a> {
     }
 }
 
-/// Reads the fields of a transition; the caller ends them.
+/// Reads the fields of a transition. The caller finishes `fields`.
 pub(crate) fn transition_command(
     action: HoldAction,
     fields: &mut Fields<'_>,
@@ -132,7 +133,7 @@ pub(crate) fn transition_command(
             Command::Return(Return { hold, tenant, key, quantity: fields.units("quantity") })
         }
         HoldAction::Place | HoldAction::Void => {
-            unreachable!("placing and voiding are no transitions of a hold")
+            unreachable!("place and void are not transitions")
         }
     }
 }

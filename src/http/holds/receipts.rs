@@ -1,4 +1,4 @@
-//! Receipts by key: what became of an attempt, and giving up on one for good.
+//! Receipt routes: look up the outcome of a placement by its key, or void the key.
 
 use axum::http::StatusCode;
 use axum::response::Response;
@@ -19,7 +19,7 @@ use crate::ledger::{
 use crate::runtime::Instant;
 use crate::shard::{Consistency, Hop, Question, Reply, Request};
 
-/// A receipt, with the limits of a void if the key is void.
+/// A receipt. For a voided key, `detail` explains the limits of a void.
 #[derive(Serialize)]
 struct ReceiptBody {
     #[serde(flatten)]
@@ -59,7 +59,7 @@ async fn look_up(front: &Front, scope: KeyScope, hop: Hop, deadline: Instant) ->
     if KeyStatus::of(&second) > found.max(least) { second } else { first }
 }
 
-/// `GET /v1/receipts/{key}`: by a read index.
+/// `GET /v1/receipts/{key}`: always linearizable.
 pub(crate) async fn read(front: &Front, call: &HttpCall) -> HandlerResult {
     let known = ["item", "buyer", "region"];
     let (spaced, deadline) = (scope_of(call, &call.query(&known)?), call.deadline()?);
@@ -92,7 +92,7 @@ pub(crate) async fn read(front: &Front, call: &HttpCall) -> HandlerResult {
     Ok(respond(state, hold, &origin))
 }
 
-/// Reads the fields that name a key's scope; the caller ends them.
+/// Reads the fields that identify a key's scope. The caller finishes `fields`.
 pub(crate) fn void_scope(fields: &mut Fields<'_>, tenant: String, key: String) -> Option<KeyScope> {
     let item = fields.required().id("item");
     let buyer = fields.id("buyer");

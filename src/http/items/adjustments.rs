@@ -1,4 +1,4 @@
-//! The list of an item's adjustments.
+//! Adjustment routes: change an item's total, and list past changes.
 
 use axum::http::StatusCode;
 
@@ -79,8 +79,7 @@ pub(crate) async fn adjust(front: &Front, call: &HttpCall) -> HandlerResult {
     let change = match (delta, set_total, if_match) {
         (Some(_), _, Some(_)) => {
             return Err(HttpError::malformed(
-                "`delta` is relative and takes no If-Match. Leave the header out, or say \
-                 `set_total`.",
+                "`delta` is relative and takes no If-Match. Omit the header, or use `set_total`.",
             ));
         }
         (Some(delta), _, None) => relative_change(front, call, &name, delta, region).await?,
@@ -88,8 +87,8 @@ pub(crate) async fn adjust(front: &Front, call: &HttpCall) -> HandlerResult {
         (None, Some(_), None) => {
             return Err(HttpError::new(
                 ProblemKind::PreconditionRequired,
-                "`set_total` needs If-Match with the ETag of the item as you read it, so that a \
-                 change in between is not overwritten. `*` is not enough.",
+                "`set_total` needs If-Match with the item's ETag, so that it cannot overwrite a \
+                 concurrent change. `*` is not enough.",
             ));
         }
         (None, None, _) => return Err(HttpError::unexpected(&"neither delta nor set_total")),

@@ -13,7 +13,7 @@ use crate::http::response::{self, HandlerResult};
 use crate::ledger::{Astray, BucketId, Found, ItemName, ItemNumber, Query, ShardId, UnixMs};
 use crate::shard::Consistency;
 
-/// Reads of an audit while the layout changes under it.
+/// The most attempts at an audit while the layout keeps changing.
 const AUDITS_MAX: usize = 3;
 
 /// `GET /v1/items/{item}/audit`
@@ -28,17 +28,17 @@ pub(crate) async fn read(front: &Front, call: &HttpCall) -> HandlerResult {
             recount(front, call, &name, *shard, consistency, &mut astray).await?;
         }
         let read = front.find_in(call, &shards, &query, consistency).await?;
-        // A shard that came meanwhile may have taken units that no other has any more.
+        // A shard that was added meanwhile may hold units that these reads missed.
         if shards.len() > 1 && find_shards(front, call, &name, consistency).await? != shards {
             continue;
         }
         return sum_audit(name.item, &shards, read, &astray);
     }
-    Err(HttpError::new(ProblemKind::Overloaded, "The layout changes while it is read."))
+    Err(HttpError::new(ProblemKind::Overloaded, "The layout kept changing during the audit."))
 }
 
-/// Counts an item's holds on one shard anew, some thousands at a time, so that nobody who buys
-/// waits for it. A slot of a bucket that is astray stays so: it does not matter when it was found.
+/// Recounts an item's holds on one shard, a few thousand at a time so that sales do not stall. A
+/// discrepancy is permanent, so the steps need no common snapshot.
 async fn recount(
     front: &Front,
     call: &HttpCall,
@@ -79,7 +79,7 @@ fn sum_audit(
     let mut sums = AuditSums::default();
     for (&shard, (found, _)) in shards.iter().zip(read) {
         if let Found::Audit(audit) = found {
-            // Another creation of that name has nothing to do with it.
+            // Skip a different item that was created under the same name.
             if audit.number == number {
                 as_of = as_of.min(audit.as_of);
                 for mut bucket in audit.buckets {
@@ -101,8 +101,8 @@ fn sum_audit(
     Ok(response::json(StatusCode::OK, &answer, &origin))
 }
 
-/// What is gathered for an audit. S comes from the donor's read and R from the receiver's, so the
-/// sum is exact whenever each was read.
+/// The running sums of an audit. Sent units come from the donor and accepted units from the
+/// receiver, so the total is exact even if the shards were read at different times.
 #[derive(Default)]
 struct AuditSums {
     buckets: Vec<api::BucketAudit>,
@@ -159,7 +159,7 @@ impl AuditSums {
                 broken.push(format!("{name}: sold {} but {} counted", b.sold, b.sold_counted));
             }
             if !b.holds && broken.is_empty() {
-                broken.push(format!("{name}: the ledger says that an equation does not hold"));
+                broken.push(format!("{name}: the ledger reports a violated equation"));
             }
         }
         let sum = |of: fn(&api::BucketAudit) -> u64| {
@@ -173,8 +173,8 @@ impl AuditSums {
             broken
                 .push(format!("the item: units accounted for are {in_all}, the total is {total}"));
         }
-        // A unit that travelled between two reads may have been seen twice: then R was seen before
-        // its S.
+        // A unit that moved between two reads may be counted twice. `in_transit` is then negative
+        // by the same amount.
         if wide(held) + wide(sold) > wide(total) - in_transit.min(0) {
             broken.push(format!("the item: {held} held and {sold} sold of {total}"));
         }

@@ -89,8 +89,8 @@ pub(crate) async fn revision(front: &Front, call: &HttpCall) -> Result<Option<u6
     })
 }
 
-/// Tells whether a call with `If-Match: *` failed only because the item changed after it was read.
-/// Nothing was done, and the call can run again.
+/// Returns whether a call with `If-Match: *` failed only because the item changed after it was
+/// read. Nothing was done, and the call can run again.
 pub(crate) fn should_retry(call: &HttpCall, failure: &HttpError) -> bool {
     failure.problem.revision.is_some_and(|revision| revision > 0)
         && matches!(IfMatch::of(call), Ok(Some(IfMatch::Any)))

@@ -1,4 +1,4 @@
-//! Layouts: where an item's buckets lie and what is in them, its regions, and moves by hand.
+//! Layout routes: read an item's buckets, and change its regions.
 
 use std::collections::BTreeMap;
 
@@ -27,7 +27,7 @@ pub(super) struct ItemLevels {
 }
 
 impl ItemLevels {
-    /// Reads an item at its home, then every bucket.
+    /// Reads an item from its home shard, then the levels of all its buckets.
     pub(super) async fn read(
         front: &Front,
         call: &HttpCall,
@@ -54,7 +54,7 @@ impl ItemLevels {
         found.map(|info| info.name.clone()).unwrap_or_default()
     }
 
-    /// Σ over the pairs, S from the donor's read and R from the receiver's.
+    /// Returns the units that donors have sent and receivers have not accepted.
     fn in_transit(&self) -> u64 {
         let pairs = self.pairs().into_values();
         let units = pairs.map(|(sent, accepted)| sent.saturating_sub(accepted));
@@ -77,8 +77,8 @@ impl ItemLevels {
         pairs
     }
 
-    /// A quota that falls covers what is held and sold of its region; but any region can be closed.
-    /// The item's home asks its own buckets once more.
+    /// Checks that each lowered quota covers its region's held and sold units. Closing a region is
+    /// always allowed. The home shard checks its own buckets again.
     fn quotas_cover(&self, regions: &BTreeMap<String, RegionPlan>) -> Result<(), HttpError> {
         for info in &self.item.region_list {
             let Some((was, plan)) = self.item.regions.get(&info.name).zip(regions.get(&info.name))
@@ -97,8 +97,8 @@ impl ItemLevels {
                     refusal(Refusal::StockCommitted { needed, available, held, sold });
                 problem.detail = format!(
                     "The region {} holds {held} and has sold {sold}, {needed} together: more than \
-                     the quota of {available} that it is to have. Lower it by less, wait for holds \
-                     to end, or close the region with quota 0.",
+                     the new quota of {available}. Lower it by less, wait for holds to end, or \
+                     close the region with quota 0.",
                     info.name
                 )
                 .into();
@@ -191,15 +191,16 @@ pub(crate) async fn put(front: &Front, call: &HttpCall) -> HandlerResult {
     let if_revision = conditions::revision(front, call).await?.ok_or_else(|| {
         HttpError::new(
             ProblemKind::PreconditionRequired,
-            "The layout needs If-Match with the ETag of the layout as you read it, so that a \
-             change in between is not overwritten.",
+            "A layout change needs If-Match with the layout's ETag, so that it cannot overwrite a \
+             concurrent change.",
         )
     })?;
     let mut fields = call.fields()?;
     let changes = fields.required().objects("regions", region_change::read);
     fields.finish()?;
     let current = ItemLevels::read(front, call, &name, Consistency::Leader).await?;
-    // What stays as it is is what the caller has read, not what has become of it since.
+    // Omitted fields must keep the values that the caller read. A dry run never reaches the
+    // ledger's own check.
     let revision = current.item.revision;
     if (dry_run || region_change::is_partial(&changes)) && if_revision != revision {
         return Err(Refusal::RevisionMismatch { revision }.into());
@@ -220,7 +221,7 @@ pub(crate) async fn put(front: &Front, call: &HttpCall) -> HandlerResult {
     let Answer::Item { item, .. } = answer else { return Err(HttpError::unexpected(&answer)) };
     let (name, location) = (item.name.clone(), operation::path(&item));
     let (_, status) = spread::await_propagation(front, call, item).await?;
-    // It is changed: that it cannot be read now is no "nothing was taken".
+    // The change is committed, so a failed read must not be reported as a refusal.
     let current = ItemLevels::read(front, call, &name, Consistency::Leader).await;
     let current = current.map_err(|_| HttpError::unknown())?;
     let mut response = layout_response(status, &current);
@@ -247,7 +248,7 @@ fn new_shards(
     Ok(choose_shards(item.home, &places, &new, &used, true))
 }
 
-/// Tells what a change of the layout would do. The ledger judges again when it is carried out.
+/// Describes the effects of a layout change. The ledger validates the real change again.
 fn plan(
     item: &ItemView,
     regions: &BTreeMap<String, RegionPlan>,
@@ -287,7 +288,7 @@ fn plan(
             changes.push(format!("{name}: the floor goes from {} to {}", was.floor, plan.floor));
         }
         if plan.quota == 0 && was.quota > 0 {
-            changes.push(format!("{name} closes: its keys and holds go on answering"));
+            changes.push(format!("{name} closes: its existing keys and holds remain valid"));
         }
         if plan.quota > 0 && closed {
             changes.push(format!("{name} opens again"));

@@ -1,4 +1,4 @@
-//! Items: definition, total, mode, end, and their list.
+//! Item routes: create, read, list, pause, resume, close and delete.
 
 pub(super) mod adjustments;
 pub(super) mod audit;
@@ -27,10 +27,10 @@ use crate::ledger::{
 };
 use crate::shard::Consistency;
 
-/// The caller's own words about an item, in bytes, names included.
+/// The size limit of an item's metadata, keys included.
 const METADATA_BYTES_MAX: usize = 4_096;
-/// Items that each shard is asked for at once: with the longest metadata and the widest layouts
-/// they fit into one message between nodes.
+/// The most items requested from a shard at once. This many fit into one peer message, even with
+/// the largest metadata and layouts.
 const ITEMS_AT_ONCE: usize = 200;
 /// How many extensions a definition may allow.
 const EXTENDS_MAX: u32 = 10_000;
@@ -41,7 +41,7 @@ pub(crate) async fn put(front: &Front, call: &HttpCall) -> HandlerResult {
     let name = call.item()?;
     let if_revision = conditions::revision(front, call).await?;
     if call.parts.headers.contains_key(header::IF_NONE_MATCH) {
-        // Passed over, it would replace the definition that it was to protect.
+        // Ignoring the header would overwrite the definition that it is meant to protect.
         return Err(HttpError::malformed(
             "PUT takes no If-None-Match. To change only what you have read, send If-Match with its \
              ETag; to see whether the item exists, read it first.",
@@ -77,7 +77,7 @@ pub(crate) async fn put(front: &Front, call: &HttpCall) -> HandlerResult {
     front.require_storable(&[&name.item], call.deadline()?).await?;
     let define = Define { name, total, regions, definition, if_revision };
     let (item, created, origin) = loop {
-        // What is said of an item that is being deleted is gone with it; then this makes it anew.
+        // A definition applied during a deletion would vanish. Wait, then create the item again.
         match front.change(call, spread::define(front, define.clone())?).await {
             Ok((Answer::Item { item, .. }, _)) if item.deleting => {
                 multi_step::await_deletion(front, call, &item).await?;
@@ -124,7 +124,7 @@ fn read_definition(fields: &mut Fields<'_>) -> Definition {
     if buyer_required { definition.requiring_buyer() } else { definition }
 }
 
-/// Reads the rules for holds. A default never breaks a rule that the caller did not name.
+/// Reads the rules for holds. Defaults adapt so that they never conflict with given values.
 fn read_rules(hold: &mut Fields<'_>) -> HoldRules {
     let defaults = HoldRules::default();
     let ttl = hold.ttl("ttl_ms");
@@ -193,7 +193,7 @@ pub(crate) async fn list(front: &Front, call: &HttpCall) -> HandlerResult {
     let shards = front.all_shards()?;
     let mut items: Vec<ItemView> = Vec::new();
     let (mut after, mut is_last) = (after, false);
-    // One more than asked for tells whether there is a next page.
+    // One extra entry shows whether there is a next page.
     while !is_last && items.len() <= limit as usize {
         let step = (limit as usize + 1 - items.len()).min(ITEMS_AT_ONCE);
         let (tenant, limit) = (call.tenant()?.to_owned(), u32::try_from(step).unwrap_or(u32::MAX));

@@ -1,5 +1,6 @@
-//! Changes of an item that take several steps when it lies on several buckets: a lower total, and
-//! its deletion. The item's home carries them on by itself; here they are begun and waited for.
+//! Changes that take several steps on a spread item: lowering the total, and deletion.
+//!
+//! The home shard drives these changes. The handlers only start them and wait for the result.
 
 use std::time::Duration;
 
@@ -14,7 +15,7 @@ use crate::ledger::{
 use crate::runtime;
 use crate::shard::{Consistency, Outcome, Question};
 
-/// Asks for a change and returns the ledger's own refusal, which decides what is done next.
+/// Proposes a command. Returns a refusal unmapped, because it determines the next step.
 async fn ask(
     front: &Front,
     call: &HttpCall,
@@ -32,7 +33,7 @@ fn refused(why: Refusal, origin: Origin) -> HttpError {
     HttpError::from(why).with_origin(origin)
 }
 
-/// Changes a total; a lower one of an item of several buckets gathers its units first.
+/// Changes a total. Lowering the total of a spread item gathers the units first.
 pub(crate) async fn adjust(
     front: &Front,
     call: &HttpCall,
@@ -60,8 +61,7 @@ async fn lower(
     let deadline = call.deadline()?;
     let now = runtime::now();
     let left = if deadline > now { deadline - now } else { Duration::ZERO };
-    // The home gives up by ledger time; it is stamped when the beginning is applied, at the latest
-    // with the first entry after it.
+    // The home shard aborts the lowering when ledger time reaches this deadline.
     let left_ms = u64::try_from(left.as_millis()).unwrap_or(u64::MAX);
     let wall = front.node.status().wall_clock;
     let until = UnixMs(wall.0.saturating_add(left_ms));
@@ -71,8 +71,7 @@ async fn lower(
         (Ok(other), _) => return Err(HttpError::unexpected(&other)),
         (Err(why), origin) => return Err(refused(why, origin)),
     }
-    // It has begun and goes on by itself: that the home cannot be asked now says nothing of it, and
-    // must not be told as "nothing was taken" (seed 370 of the simulator).
+    // The lowering continues on its own, so a failed read must not be reported as a refusal.
     loop {
         let is_running = match spread::read(front, call, &adjust.name).await {
             Ok(None) => return Err(not_found("item").into()),
@@ -80,12 +79,12 @@ async fn lower(
             Err(_) => true,
         };
         if !is_running {
-            // Done, the key answers as a replay; given up, it is as if it had never been.
+            // A completed lowering replays under its key. An aborted one leaves no receipt.
             let retried = ask(front, call, Command::Adjust(adjust.clone())).await;
             return match retried.map_err(|_| HttpError::unknown())? {
                 (Ok(Answer::Item { item, .. }), origin) => Ok((item, false, origin)),
                 (Ok(other), _) => Err(HttpError::unexpected(&other)),
-                // Its beginning changed the revision, which refuses a total that was set.
+                // Starting the lowering changed the revision, so a `set_total` no longer matches.
                 (Err(Refusal::LowerInSteps | Refusal::RevisionMismatch { .. }), origin) => {
                     Err(stock_committed(front, call, &adjust).await?.with_origin(origin))
                 }
@@ -93,14 +92,14 @@ async fn lower(
             };
         }
         if runtime::now() + RESPONSE_MARGIN >= deadline {
-            // It may still be done: the same key tells.
+            // The lowering may still complete. A retry with the same key finds out.
             return Err(HttpError::unknown());
         }
         runtime::sleep(POLL_INTERVAL).await;
     }
 }
 
-/// The refusal of a lowering that was given up, with the figures of now.
+/// Builds the refusal for an aborted lowering from the current stock.
 async fn stock_committed(
     front: &Front,
     call: &HttpCall,
@@ -129,7 +128,7 @@ async fn stock_committed(
     Ok(Refusal::StockCommitted { needed, available, held, sold }.into())
 }
 
-/// Deletes an item; one of several buckets is paused everywhere first.
+/// Deletes an item. A spread item is first paused on all its shards.
 pub(crate) async fn delete(
     front: &Front,
     call: &HttpCall,
@@ -186,12 +185,11 @@ async fn run_deletion(
     }
 }
 
-/// Waits for the end of an item's deletion. Returns the item when it was given up. What is told of
-/// an item before that end may be gone a moment later.
+/// Waits for a deletion to end. Returns the item if the deletion was aborted.
 ///
 /// # Errors
 ///
-/// The outcome is unknown when the caller must be answered before.
+/// `outcome-unknown` if the deadline comes first.
 pub(crate) async fn await_deletion(
     front: &Front,
     call: &HttpCall,
@@ -206,7 +204,7 @@ pub(crate) async fn await_deletion(
                 }
             }
             Ok(_) if is_erased_everywhere(front, call, item).await => return Ok(None),
-            // It has begun: an error of the read is none of the deletion.
+            // A failed read does not mean that the deletion failed.
             Ok(_) | Err(_) => {}
         }
         if runtime::now() + RESPONSE_MARGIN >= deadline {

@@ -1,9 +1,8 @@
-//! Operations on items: a change that every shard of an item must have, followed to its end.
+//! Item operations: the progress of a change that must reach every shard of an item.
 //!
-//! An operation is named by what it brings, the item's number and the version of its layout, and
-//! is read from the item's home: nothing of it lives in a node's memory, so it goes on, and can be
-//! followed, through any node after any death. The home's leader repeats it until every shard has
-//! answered.
+//! An operation's id is the item number and the layout version. All its state is on the home shard,
+//! so it survives node failures and any node can report it. The home shard's leader resends the
+//! change until every shard has acknowledged it.
 
 use super::spread;
 use crate::api;
@@ -13,7 +12,7 @@ use crate::http::request::{HttpCall, percent_encode};
 use crate::http::response::{self, HandlerResult};
 use crate::ledger::ItemView;
 
-/// The number and the version in an operation's name.
+/// Splits an operation id into item number and layout version.
 fn parts_of(name: &str) -> Option<(u64, u64)> {
     let (number, version) = name.split_once('-')?;
     Some((number.parse().ok()?, version.parse().ok()?))

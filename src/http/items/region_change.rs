@@ -1,5 +1,4 @@
-//! What a body says of an item's regions when it changes the layout: what it leaves out stays as it
-//! is.
+//! Partial region updates in `PUT …/layout`. Omitted fields keep their values.
 
 use std::collections::BTreeMap;
 
@@ -16,8 +15,8 @@ pub(crate) fn read(region: &mut Fields<'_>) -> RegionChange {
     }
 }
 
-/// Completes the regions by those that the item has: what is left out of one that exists stays as
-/// it is, a floor at most at the new quota. A new one has a quota, no floor and one bucket.
+/// Fills omitted fields from the existing regions, capping an inherited floor at the new quota. A
+/// new region needs a quota, and defaults to no floor and one bucket.
 pub(crate) fn complete(
     changes: BTreeMap<String, RegionChange>,
     existing: &BTreeMap<String, RegionPlan>,
@@ -38,7 +37,7 @@ pub(crate) fn complete(
     regions
 }
 
-/// Whether some of them says less than all of its region.
+/// Returns whether any region omits a field.
 pub(crate) fn is_partial(changes: &BTreeMap<String, RegionChange>) -> bool {
     let whole = |change: &RegionChange| {
         change.quota.is_some() && change.floor.is_some() && change.buckets.is_some()
@@ -61,14 +60,14 @@ mod tests {
     }
 
     #[test]
-    fn what_a_change_leaves_out_of_a_region_that_exists_stays_as_it_is() {
+    fn omitted_fields_keep_their_values() {
         let nothing = RegionChange::default();
         for (change, plan) in [
             (nothing.clone(), EXISTING),
             (RegionChange { quota: Some(70), ..nothing }, RegionPlan { quota: 70, ..EXISTING }),
             (RegionChange { floor: Some(0), ..nothing }, RegionPlan { floor: 0, ..EXISTING }),
             (RegionChange { buckets: Some(3), ..nothing }, RegionPlan { buckets: 3, ..EXISTING }),
-            // Closed by its quota alone, or made smaller than its floor.
+            // An inherited floor is capped at the quota.
             (
                 RegionChange { quota: Some(0), ..nothing },
                 RegionPlan { quota: 0, floor: 0, ..EXISTING },
@@ -77,7 +76,7 @@ mod tests {
                 RegionChange { quota: Some(4), ..nothing },
                 RegionPlan { quota: 4, floor: 4, ..EXISTING },
             ),
-            // But a floor that is said is not made to fit.
+            // An explicit floor is not capped.
             (
                 RegionChange { quota: Some(4), floor: Some(5), ..nothing },
                 RegionPlan { quota: 4, floor: 5, ..EXISTING },

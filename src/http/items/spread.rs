@@ -1,4 +1,4 @@
-//! Items over several buckets: which shards they get, and waiting until all of them have a change.
+//! Items with several buckets: choosing their shards, and waiting for changes to propagate.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -17,19 +17,18 @@ use crate::runtime;
 use crate::service::NodeStatus;
 use crate::shard::Consistency;
 
-/// The region of an item that names none.
+/// The region of an item that was created without regions.
 pub(crate) const DEFAULT_REGION: &str = "default";
-/// A change of a spread item is waited for until so long before the caller's deadline, and is told
-/// to be under way then.
+/// Polling stops this long before the caller's deadline, to leave time for the response.
 pub(super) const RESPONSE_MARGIN: Duration = Duration::from_millis(200);
-/// How often the home is asked whether all shards have it.
+/// The interval at which the home shard is polled.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// One shard, as a layout is chosen by.
+/// A candidate shard for a new bucket.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ShardLocation {
     pub(crate) shard: ShardId,
-    /// The region of the node that leads it, when that is known.
+    /// The region of the shard's leader, if known.
     pub(crate) region: Option<String>,
 }
 
@@ -46,11 +45,11 @@ pub(crate) fn shard_locations(status: &NodeStatus) -> Vec<ShardLocation> {
     status.shards.iter().map(place).collect()
 }
 
-/// Chooses the shards of each region's buckets: different ones within a region, those led by a node
-/// of the region before others, then those that have the fewest of the item's buckets, then in turn
-/// from the home on. The default region begins at home.
+/// Chooses distinct shards for each region's buckets. Prefers shards led from that region, then
+/// shards with the fewest of the item's buckets, then round-robin order from the home shard. The
+/// default region starts on the home shard.
 ///
-/// Gives fewer than asked for where there are too few shards; the ledger refuses that.
+/// Returns fewer shards than requested if the cluster has too few; the ledger refuses that.
 pub(crate) fn choose_shards(
     home: ShardId,
     places: &[ShardLocation],
@@ -92,7 +91,7 @@ pub(crate) fn choose_shards(
     chosen
 }
 
-/// The name of the region that requests without one belong to.
+/// Returns the region for requests that name none.
 fn default_region(regions: &BTreeMap<String, RegionPlan>) -> Option<&str> {
     match regions.contains_key(DEFAULT_REGION) {
         true => Some(DEFAULT_REGION),
@@ -100,7 +99,7 @@ fn default_region(regions: &BTreeMap<String, RegionPlan>) -> Option<&str> {
     }
 }
 
-/// Makes the command that creates or configures an item: one bucket in all needs no layout.
+/// Builds the command that creates or configures an item. A single bucket needs no layout.
 pub(crate) fn define(front: &Front, define: Define) -> Result<Command, HttpError> {
     let buckets: usize = define.regions.values().map(|plan| usize::from(plan.buckets)).sum();
     if buckets <= 1 {
@@ -113,7 +112,8 @@ pub(crate) fn define(front: &Front, define: Define) -> Result<Command, HttpError
     Ok(Command::DefineSpread(DefineSpread { define, shards }))
 }
 
-/// Waits until every shard of an item has its last change, or the caller must be answered.
+/// Waits for an item's last change to reach all its shards. Returns the item with 200, or with 202
+/// if the change is still propagating at the deadline.
 pub(crate) async fn await_propagation(
     front: &Front,
     call: &HttpCall,
@@ -130,17 +130,16 @@ pub(crate) async fn await_propagation(
         }
         runtime::sleep(POLL_INTERVAL).await;
         match read(front, call, &item.name).await {
-            // Another creation of that name has another number.
+            // An item recreated under the same name has a different number.
             Ok(Some(now)) if now.number == item.number => item = now,
             Ok(Some(_) | None) => return Ok((item, StatusCode::ACCEPTED)),
-            // The change is made. That its home cannot be asked now must not be told as "nothing
-            // was taken".
+            // The change is committed, so a failed read must not be reported as a refusal.
             Err(_) => {}
         }
     }
 }
 
-/// Reads an item at its home's leader.
+/// Reads an item from the leader of its home shard.
 pub(crate) async fn read(
     front: &Front,
     call: &HttpCall,
@@ -153,7 +152,7 @@ pub(crate) async fn read(
     }
 }
 
-/// The shards on which an item has buckets, the home first.
+/// Returns an item's shards: the home shard, then the others in ascending order.
 pub(crate) fn shards_of(item: &ItemView) -> Vec<ShardId> {
     let others: BTreeSet<ShardId> = item.buckets.iter().map(|place| place.shard).collect_tree();
     let others = others.into_iter().filter(|shard| *shard != item.home);

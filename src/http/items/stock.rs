@@ -1,4 +1,4 @@
-//! Stock: availability, the audit's sums, and what is sold out.
+//! Stock routes: an item's availability, and the list of sold-out items.
 
 use std::collections::BTreeMap;
 
@@ -80,8 +80,8 @@ fn sum_stock(
     let in_buckets = [sum.available, sum.held, sum.sold, earmarked];
     let in_buckets = in_buckets.into_iter().fold(0, u64::saturating_add);
     let total = home.total.unwrap_or(in_buckets);
-    // What no bucket has is between two of them. Donors' own counters would count a unit twice
-    // whose arrival they have not learned of.
+    // Units in no bucket are in transit. The donors' counters would count a unit twice until its
+    // arrival is acknowledged.
     let in_transit = total.saturating_sub(in_buckets);
     let (state, paused_reason) = sale_state(&home, sum.available.saturating_add(in_transit));
     api::Availability {
@@ -100,7 +100,7 @@ fn sum_stock(
     }
 }
 
-/// An item's state, with so many units that can be had now or in a moment.
+/// Returns an item's sale state. `within_reach` counts available units and units in transit.
 fn sale_state(home: &Availability, within_reach: u64) -> (SaleState, Option<String>) {
     if home.invariant_broken {
         return (SaleState::Paused, Some("invariant".to_owned()));
@@ -122,13 +122,13 @@ fn sale_state(home: &Availability, within_reach: u64) -> (SaleState, Option<Stri
     (state, None)
 }
 
-/// `GET /v1/sold-out`: from this node's memory.
+/// `GET /v1/sold-out`: served from the local replicas.
 pub(crate) async fn sold_out(front: &Front, call: &HttpCall) -> HandlerResult {
     let parameters = call.query(&["limit", "cursor"])?;
     let limit = parameters.limit_to(api::SOLD_OUT_LIMIT_MAX, api::SOLD_OUT_LIMIT_MAX)?;
     let after = items::cursor(front, call, &parameters, Consistency::Local).await?;
     let shards = front.all_shards()?;
-    // One more than asked for tells whether there is a next page.
+    // One extra entry shows whether there is a next page.
     let query = Query::SoldOut { tenant: call.tenant()?.to_owned(), after, limit: limit + 1 };
     let mut items = Vec::new();
     for found in front.find_all(call, &shards, &query, Consistency::Local).await? {
@@ -154,7 +154,7 @@ pub(crate) async fn sold_out(front: &Front, call: &HttpCall) -> HandlerResult {
     let headers = response.headers_mut();
     headers.insert(header::ETAG, etag);
     headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("public, max-age=1"));
-    // The list is a tenant's, and the tenant comes by header.
+    // The list depends on the tenant, which comes from a header.
     headers.insert(header::VARY, HeaderValue::from_static("Holdfast-Tenant, Authorization"));
     Ok(response)
 }

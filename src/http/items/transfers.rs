@@ -48,7 +48,7 @@ pub(crate) async fn create(front: &Front, call: &HttpCall) -> HandlerResult {
     };
     let (donor, receiver) = (place(from, "from")?, place(to, "to")?);
     let of = |bucket| BucketRef { home: current.item.home, item: current.item.number, bucket };
-    // What the receiver has accepted is under way no more.
+    // Accepted units no longer count against the transit limit.
     let accepted = current.level(to).and_then(|level| {
         level.pairs.iter().find(|pair| pair.peer == from).map(|pair| pair.accepted)
     });
@@ -57,7 +57,7 @@ pub(crate) async fn create(front: &Front, call: &HttpCall) -> HandlerResult {
         to,
         quantity,
         acked: accepted.unwrap_or_default(),
-        // The giving bucket's ledger knows it.
+        // The donor's ledger fills this in.
         if_sent: 0,
         same_region: donor.region == receiver.region,
         bound: transit_limit(front, current.item.total),
@@ -67,7 +67,7 @@ pub(crate) async fn create(front: &Front, call: &HttpCall) -> HandlerResult {
         Command::Adjust(Adjust { name, key, change, reason: String::new() })
     };
     if donor.shard != current.item.home {
-        // Nothing has moved by that: what it stands for is all that is remembered of the key.
+        // Claiming the key on the home shard records the request and moves no stock.
         let (answer, _) = front.change(call, keyed(Change::Claim(send))).await?;
         if answer != Answer::Noted {
             return Err(HttpError::unexpected(&answer));
@@ -100,7 +100,7 @@ pub(crate) async fn create(front: &Front, call: &HttpCall) -> HandlerResult {
     Ok(response)
 }
 
-/// The most units that one bucket of an item may have under way on this node's terms.
+/// Returns the most units that a bucket may have in transit, by this node's configuration.
 fn transit_limit(front: &Front, total: u64) -> u64 {
     let percent = front.node.status().stock.transit_percent_max;
     let share = u128::from(total).saturating_mul(u128::from(percent)).div_ceil(100);

@@ -1,5 +1,5 @@
-//! Counts of the calls: by route and status, in flight, and how long they took. Plain atomics in
-//! fixed tables: counting costs no lock and no memory, and the labels are bounded by construction.
+//! Request counters and durations. They are atomics in fixed tables, so recording takes no lock,
+//! allocates nothing, and cannot create new labels.
 
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
@@ -9,7 +9,7 @@ use crate::http::route::Route;
 use crate::http::server::connections::Connections;
 use crate::runtime::Instant;
 
-/// The statuses that are told apart; any other counts as 0.
+/// The statuses that have their own counter. Any other is counted as 0.
 pub(crate) const STATUSES: [u16; 23] = [
     0, 200, 201, 202, 304, 307, 400, 401, 403, 404, 405, 408, 409, 410, 412, 413, 422, 428, 429,
     500, 501, 503, 504,
@@ -49,19 +49,19 @@ impl HttpCounters {
         HttpCounters { routes, ..HttpCounters::default() }
     }
 
-    /// Begins to count a call; dropping what it returns ends it without an answer.
+    /// Starts timing a request. Dropping the timer records no response.
     pub(crate) fn begin(&self, route: Route, arrived: Instant) -> RequestTimer<'_> {
         self.in_flight.fetch_add(1, Ordering::Relaxed);
         RequestTimer { counts: self, route, arrived }
     }
 
-    /// Counts a call that no route took.
+    /// Counts a request that matched no route.
     pub(crate) fn unrouted(&self, status: u16) {
         self.unrouted[status_index(status)].fetch_add(1, Ordering::Relaxed);
     }
 }
 
-/// A call that is being answered.
+/// The timer of a request in progress.
 pub(crate) struct RequestTimer<'c> {
     counts: &'c HttpCounters,
     route: Route,
@@ -69,7 +69,7 @@ pub(crate) struct RequestTimer<'c> {
 }
 
 impl RequestTimer<'_> {
-    /// Ends it with its status.
+    /// Records the response's status and the duration.
     pub(crate) fn end(self, status: StatusCode) {
         let route = &self.counts.routes[self.route as usize];
         let elapsed = crate::runtime::now() - self.arrived;

@@ -1,8 +1,7 @@
-//! `/openapi.json`: the contract, written from the list of routes and the wire types.
+//! `/openapi.json`, generated from the route table and the API types.
 //!
-//! Every [`Route`] is described by one match, so a route without a description does not compile,
-//! and one that is not mounted cannot be described. `docs/openapi.json` is a copy that a test holds
-//! equal.
+//! A [`Route`] without a description in `routes.rs` does not compile. A test keeps
+//! `docs/openapi.json` equal to the generated document.
 
 mod members;
 mod parameter;
@@ -30,7 +29,7 @@ use super::response::{self, HandlerResult};
 use super::route::Route;
 use crate::api;
 
-/// One answer or another, as the caller asked for: what is done, or the plan of a dry run.
+/// Returns a schema that accepts either of two schemas.
 pub(super) fn either(one: RefOr<Schema>, other: RefOr<Schema>) -> RefOr<Schema> {
     Schema::AnyOf(AnyOfBuilder::new().item(one).item(other).build()).into()
 }

@@ -31,9 +31,9 @@ pub(crate) fn advice(action: HoldAction) -> (&'static str, &'static str) {
     match action {
         HoldAction::Place => (
             "place-unanswered",
-            "It was proposed and not answered in time: it may be done. Retry with the same key \
-             until you see a hold, or void the key; a refusal of a retry does not speak for this \
-             attempt.",
+            "The placement was not answered in time: the hold may exist. Retry with the same key \
+             until you get a hold, or void the key. A refused retry does not prove that this \
+             attempt failed.",
         ),
         HoldAction::Confirm => (
             "confirm-unanswered",

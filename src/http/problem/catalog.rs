@@ -58,83 +58,80 @@ impl From<ProblemKind> for ProblemType {
     }
 }
 
-/// What each kind means, what was done, and what to do next; [`page`] breaks the lines.
+/// The page text of each published kind.
 const EXPLANATIONS: [(ProblemKind, &str); 33] = [
     (
         ProblemKind::Malformed,
-        "The request cannot be read: a header, the path, the query or the body breaks a rule \
+        "The request cannot be parsed: a header, the path, the query or the body breaks a rule \
          that `detail` names. Nothing was done. Names and keys are 1 to 128 bytes, with no control \
          characters and no space at either end. Items and buyers are UTF-8, keys ASCII, tenants \
-         and regions ASCII without `/`. Bodies are JSON in UTF-8 (`Content-Type: \
-         application/json`, not compressed), with each member once and nesting of at most 16; \
-         query parameters are given once.",
+         and regions ASCII without `/`. Bodies are JSON in UTF-8 \
+         (`Content-Type: application/json`, not compressed), with each member once and nesting of \
+         at most 16; query parameters are given once.",
     ),
     (
         ProblemKind::KeyMissing,
-        "A call that changes holds or stock carries the header `Idempotency-Key` (in a batch, \
-         the member `key`; of a void, the path). What its own words make safe to repeat takes \
-         none and does not read one: PUT and DELETE, and pause, resume and close. Take a fresh \
-         key for each decision and send the same one on every retry of it: then a retry never \
-         takes a second unit. Nothing was done.",
+        "A request that changes holds or stock needs the `Idempotency-Key` header. A batch \
+         operation uses the member `key`, and a void has the key in its path. PUT, DELETE, pause, \
+         resume and close are safe to repeat and ignore the header. Use a fresh key for each \
+         decision and the same key on every retry, so that a retry never takes a second unit. \
+         Nothing was done.",
     ),
     (
         ProblemKind::NotFound,
-        "There is no such path, item, region, hold or page, or it belongs to another tenant. A \
-         hold is found for the retention time after its end.",
+        "There is no such path, item, region, hold or page, or it belongs to another tenant. An \
+         ended hold remains readable for the retention period.",
     ),
     (
         ProblemKind::MethodNotAllowed,
-        "The path exists and does not take this method. The header `Allow` lists those it \
-         takes.",
+        "The path does not support this method. The `Allow` header lists the methods it supports.",
     ),
     (
         ProblemKind::BodyTimeout,
-        "The body did not come in time. Nothing was done, and the connection is closed.",
+        "The body did not arrive in time. Nothing was done, and the connection is closed.",
     ),
     (
         ProblemKind::SoldOut,
-        "Nothing was left when this attempt was judged. It says nothing about an earlier \
-         attempt that was not answered: resolve that one by retrying or voiding its key. The \
-         key of this attempt is not consumed. `may_return` tells whether units are held that \
-         may come back.",
+        "No stock was left for this attempt. An earlier, unanswered attempt may still succeed: \
+         resolve it by retrying or voiding its key. This attempt did not consume its key. \
+         `may_return` is true if held units may come back.",
     ),
     (
         ProblemKind::KeyVoided,
-        "The key was given up with `POST /v1/receipts/{key}/void` before it made a hold. No \
-         copy of it will ever make one.",
+        "The key was voided with `POST /v1/receipts/{key}/void` before it made a hold. No request \
+         with this key will ever make one.",
     ),
     (
         ProblemKind::UseAdjustments,
-        "A PUT that repeats a definition with another total would overwrite what moved \
-         meanwhile. Leave `total` out, or change it with `POST /v1/items/{item}/adjustments`.",
+        "PUT cannot change the total, because it could overwrite a concurrent change. Omit \
+         `total`, or use `POST /v1/items/{item}/adjustments`.",
     ),
     (
         ProblemKind::InsufficientStock,
-        "Fewer units are left than were asked for (`available_hint`), or stock is on its way. \
+        "Fewer units are left than were requested (`available_hint`), or stock is in transit. \
          Nothing was taken. `retryable` is false if the request would not fit even after every \
          hold has ended.",
     ),
     (
         ProblemKind::BuyerLimit,
-        "The buyer would hold and have bought more than the item allows (`limit`, `held`, \
-         `sold`; counted within a region). Nothing was taken and the key is not used up: a retry \
-         now meets the same limit (`retryable` is false), and one after a hold of the buyer has \
-         ended may take the same key (`retry_same_key` is true).",
+        "The buyer's held and sold units in this region would exceed the item's limit (`limit`, \
+         `held`, `sold`). Nothing was taken. An immediate retry fails again (`retryable` is \
+         false), but the same key can be used after one of the buyer's holds has ended \
+         (`retry_same_key` is true).",
     ),
     (
         ProblemKind::ItemClosed,
-        "The item takes no more holds, for good: closing is final. Holds that exist can be \
+        "The item is closed permanently and takes no new holds. Existing holds can still be \
          confirmed, extended and released.",
     ),
     (
         ProblemKind::RegionClosed,
-        "An operator closed this region of the item: its quota is 0. Nothing was taken. The item \
-         sells on in its other regions, and here again when the region gets a quota above 0. Holds \
-         that exist run their course.",
+        "An operator closed this region by setting its quota to 0; a higher quota reopens it. \
+         Nothing was taken. Existing holds and other regions are not affected.",
     ),
     (
         ProblemKind::SaleNotOpen,
-        "Holds are placed from `opens_at` until `closes_at`. Nothing was taken.",
+        "Holds can be placed only from `opens_at` until `closes_at`. Nothing was taken.",
     ),
     (
         ProblemKind::HoldConfirmed,
@@ -143,29 +140,29 @@ const EXPLANATIONS: [(ProblemKind, &str); 33] = [
     ),
     (
         ProblemKind::HoldReleased,
-        "The hold's units were given back, which is final. `hold` has its state.",
+        "The hold was released or returned, which is final. `hold` shows its state.",
     ),
     (
         ProblemKind::HoldNotSold,
-        "Only sold units can be returned. A live hold is given back with `release`.",
+        "Only sold units can be returned. Use `release` for a hold that is still held.",
     ),
     (
         ProblemKind::StockCommitted,
-        "The change would go below what is held or sold, or delete an item with open holds. The \
-         figures are attached where they are known; nothing was changed and no key is used up: a \
-         retry now meets the same figures, and one after holds have ended may take the same key.",
+        "The change would remove held or sold units, or delete an item with open holds. The \
+         problem includes the figures where they are known. Nothing was changed. An immediate \
+         retry fails again, but the same key can be used after holds have ended.",
     ),
     (
         ProblemKind::ClusterRefused,
-        "The cluster, or the node, does not take this step in its present state; `detail` says \
-         why, and `reason` names the rule. A node that belongs to a cluster never joins another; \
-         what needs a newer schema version waits for `holdfast cluster upgrade`.",
+        "The cluster or node cannot perform this operation in its current state. `detail` explains \
+         why, and `reason` names the rule. For example, a member of one cluster never joins \
+         another, and features of a newer schema version need `holdfast cluster upgrade`.",
     ),
     (
         ProblemKind::HoldExpired,
-        "The hold's deadline has passed (`expired_at`). This is the trigger to void the \
-         payment; or confirm with `\"reacquire\": true`, which takes stock again in the same \
-         step, when there is some, and the hold was not released.",
+        "The hold's deadline has passed (`expired_at`). Void the payment, or confirm with \
+         `\"reacquire\": true`. That takes the stock again atomically, provided that units are \
+         left and the hold was not released.",
     ),
     (
         ProblemKind::RevisionMismatch,
@@ -174,15 +171,14 @@ const EXPLANATIONS: [(ProblemKind, &str); 33] = [
     ),
     (
         ProblemKind::TooLarge,
-        "The body, or the list of operations of a batch (at most 1,000), is above its limit. \
-         Nothing was done.",
+        "The body is too large, or the batch has more than 1,000 operations. Nothing was done.",
     ),
     (
         ProblemKind::Validation,
-        "Fields break rules; `errors` names each field, what it must be, and what came. Unknown \
-         fields are refused. `null` for an optional field means absent. Integers are JSON numbers \
-         with a whole value up to 2^53 - 1: `2.0` is 2, but `2.5` and `\"2\"` are refused. Times \
-         are RFC 3339 with a zone. Nothing was done.",
+        "Some fields are invalid. `errors` lists each field, its rule and the value received. \
+         Unknown fields are refused. `null` for an optional field means absent. Integers are JSON \
+         numbers with a whole value up to 2^53 - 1: `2.0` is 2, but `2.5` and `\"2\"` are refused. \
+         Times are RFC 3339 with a zone. Nothing was done.",
     ),
     (
         ProblemKind::KeyReused,
@@ -193,7 +189,7 @@ const EXPLANATIONS: [(ProblemKind, &str); 33] = [
     ),
     (
         ProblemKind::ExtendBudgetSpent,
-        "The hold was extended as often, or lasts as long, as its rules allow.",
+        "The hold has reached its maximum number of extensions or its maximum lifetime.",
     ),
     (
         ProblemKind::PreconditionRequired,
@@ -201,34 +197,33 @@ const EXPLANATIONS: [(ProblemKind, &str); 33] = [
     ),
     (
         ProblemKind::HeadTooLarge,
-        "The request line and its headers have room for 32 KiB together, in at most 100 lines. \
-         Nothing was done, and the connection is closed.",
+        "The request line and its headers are limited to 32 KiB and 100 lines. Nothing was done, \
+         and the connection is closed.",
     ),
     (
         ProblemKind::Internal,
-        "Holdfast broke a rule of its own. What was done is not known: retry with the same key. \
-         Please report it with the node's log.",
+        "Holdfast encountered an internal error, and the outcome is unknown. Retry with the same \
+         key, and please report the error with the node's log.",
     ),
     (
         ProblemKind::NotImplemented,
-        "The contract names it and this version does not do it. Nothing was done.",
+        "This version does not support the requested feature. Nothing was done.",
     ),
     (
         ProblemKind::ItemPaused,
-        "The item, or every item of its shard, grants nothing now. Nothing was taken: retry a \
-         change with the same key. `reason` is quorum-lost (the shard has no fresh quorum and \
-         resumes by itself), operator (until `resume`), moving (leadership is on its way), \
-         invariant (a law was found broken; until an operator resumes it) or restoring (state is \
-         being rebuilt).",
+        "The item or its whole shard is paused. Nothing was taken: retry a change with the same \
+         key. `reason` is quorum-lost (resumes when the shard regains a quorum), operator (until \
+         `resume`), moving (leadership is being transferred), invariant (a consistency check \
+         failed; until an operator resumes the item) or restoring (state is being rebuilt).",
     ),
     (
         ProblemKind::Overloaded,
-        "Too much is queued on the shard or too many connections are open. Nothing was taken: \
-         retry with the same key after `Retry-After`.",
+        "The shard's queue is full, or too many connections are open. Nothing was taken: retry \
+         with the same key after `Retry-After`.",
     ),
     (
         ProblemKind::DeadlinePassed,
-        "The caller's deadline (`Holdfast-Deadline-Ms`, default 2,000) came before anything was \
+        "The caller's deadline (`Holdfast-Deadline-Ms`, default 2,000) passed before anything was \
          proposed. Nothing was taken: retry with the same key.",
     ),
     (
@@ -238,11 +233,11 @@ const EXPLANATIONS: [(ProblemKind, &str); 33] = [
     ),
     (
         ProblemKind::OutcomeUnknown,
-        "The change was proposed and its outcome did not come in time: it may be committed. \
-         Repeat a placement with the same key until a hold answers, or void its key: a refusal of \
-         a retry does not speak for the first attempt. Repeat a confirm with the same key until \
-         the answer is 200, 409 or 410, and refund nothing before that. Repeat every other keyed \
-         change until it is answered. A void concerns placing keys only.",
+        "The change was proposed and its outcome did not arrive in time: it may be committed. \
+         Repeat a placement with the same key until you get a hold, or void its key: a refused \
+         retry does not prove that the first attempt failed. Repeat a confirm with the same key \
+         until the answer is 200, 409 or 410, and refund nothing before that. Repeat every other \
+         keyed change until it is answered. A void concerns placing keys only.",
     ),
 ];
 

@@ -1,8 +1,7 @@
-//! From a reply to HTTP: the one place that says which answer has which status.
+//! Maps the node's replies to HTTP problems.
 //!
-//! [`said`] maps what the desk replied and [`refusal`] what the ledger refused. Neither ever turns
-//! an unknown outcome into a no, nor a no into silence: every problem says what happened and what
-//! to do next.
+//! [`map_reply`] maps outcomes, and [`refusal`] maps the ledger's refusals. An unknown outcome is
+//! never reported as a refusal. Every problem states the cause and the caller's next step.
 
 pub(super) mod advice;
 pub(super) mod catalog;
@@ -30,7 +29,7 @@ pub(crate) const REPLAYED: HeaderName = HeaderName::from_static(api::HEADER_REPL
 const PREFERENCE_APPLIED: HeaderName = HeaderName::from_static("preference-applied");
 const PROBLEM_JSON: HeaderValue = HeaderValue::from_static("application/problem+json");
 
-/// Where an answer stands.
+/// The log position and the leader that a reply came from.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Origin {
     pub commit: Option<CommitPoint>,
@@ -38,12 +37,12 @@ pub(crate) struct Origin {
 }
 
 impl Origin {
-    /// Where a reply stands.
+    /// Returns the origin of a reply.
     pub(crate) fn of(reply: &Reply) -> Origin {
         Origin { commit: reply.commit.as_deref().copied(), leader: reply.leader }
     }
 
-    /// Writes the headers of every answer that comes from a shard.
+    /// Sets the `Holdfast-Commit` and `Holdfast-Leader` headers.
     pub(crate) fn put(&self, response: &mut Response) {
         if let Some(commit) = self.commit {
             response.headers_mut().insert(COMMIT, LAST_COMMIT.with(|last| last.of(&commit)));
@@ -54,7 +53,7 @@ impl Origin {
     }
 }
 
-/// What was said, when it was not a problem.
+/// The content of a successful reply.
 #[derive(Debug)]
 pub(crate) enum Success {
     Answer(Answer),
@@ -62,14 +61,14 @@ pub(crate) enum Success {
     InFlight,
 }
 
-/// A call that ends with a problem, or at another node.
+/// A problem or a redirect that ends a request.
 #[derive(Debug)]
 pub(crate) struct HttpError {
     pub problem: Box<Problem>,
     pub origin: Origin,
     /// The address of the node that leads, for a 307.
     redirect_to: Option<String>,
-    /// Whether the connection is of no more use.
+    /// Whether to close the connection after the response.
     close: bool,
 }
 
@@ -92,21 +91,21 @@ impl HttpError {
         HttpError::new(ProblemKind::Malformed, detail)
     }
 
-    /// The answer does not belong to the question: a fault of ours.
+    /// Logs a reply that does not match its request, which is a bug, and returns a 500.
     pub(crate) fn unexpected(answer: &impl std::fmt::Debug) -> HttpError {
-        tracing::error!(?answer, "the answer does not belong to the question");
+        tracing::error!(?answer, "the reply does not match the request");
         HttpError::new(
             ProblemKind::Internal,
-            "The node answered another question than the one asked. Nothing is known of what was \
-             done: retry with the same key, and report it.",
+            "The node produced an unexpected reply, and the outcome is unknown. Retry with the \
+             same key, and report this error.",
         )
     }
 
-    /// Says of a read what was said of a change: there is no key, and nothing to take.
+    /// Rewords the problem for a read, which has no key and takes no stock.
     pub(crate) fn for_read(mut self) -> HttpError {
         let problem = &mut self.problem;
         if problem.slug() == ProblemKind::OutcomeUnknown.slug() {
-            // A read does nothing, so nothing may have been done: its answer is only late.
+            // A read has no effect, so its outcome cannot be unknown.
             **problem = Problem::new(ProblemKind::DeadlinePassed, "");
         }
         let detail = match ProblemKind::by_slug(problem.slug()) {
@@ -115,10 +114,10 @@ impl HttpError {
                 format!("{} Read it again later.", why_paused(reason)).into()
             }
             Some(ProblemKind::Overloaded) => {
-                "Too much is queued here. Read it again after a pause.".into()
+                "The node is overloaded. Read it again after a pause.".into()
             }
             Some(ProblemKind::DeadlinePassed) => {
-                "The deadline came before there was an answer. Read it again, with a longer \
+                "The deadline passed before the read completed. Read it again, with a longer \
                  Holdfast-Deadline-Ms if this happens often."
                     .into()
             }
@@ -129,14 +128,14 @@ impl HttpError {
         self
     }
 
-    /// Says of a change without a key what was said of one with a key.
+    /// Rewords the problem for a change that has no idempotency key.
     pub(crate) fn for_keyless_change(mut self) -> HttpError {
         let problem = &mut self.problem;
         if problem.retry_same_key {
             problem.retry_same_key = false;
             if problem.slug() == ProblemKind::OutcomeUnknown.slug() {
-                problem.detail = "It may have been done, and it may still be: look at what it was \
-                                  to change before you send it again."
+                problem.detail = "The change may have been applied, or may still be. Check the \
+                                  current state before you send it again."
                     .into();
             } else {
                 problem.detail = problem.detail.replace(" with the same key", "").into();
@@ -160,7 +159,7 @@ impl HttpError {
         self
     }
 
-    /// Writes the response; `uri` is what was asked for, for a redirect.
+    /// Builds the response. A redirect reuses the path and query of `uri`.
     pub(crate) fn into_response(self, uri: &Uri) -> Response {
         let mut response = match &self.redirect_to {
             Some(address) => redirect(address, uri),
@@ -188,13 +187,13 @@ impl From<Problem> for HttpError {
 }
 
 thread_local! {
-    /// An entry answers many callers, and so does the state that refuses them.
+    /// Many consecutive responses share one log position.
     static LAST_COMMIT: Memo<CommitPoint, HeaderValue> = const {
         Memo::new(|commit| {
             HeaderValue::try_from(commit.to_string()).expect("digits, dots and colons")
         })
     };
-    /// What is sold out is refused a million times in the same words.
+    /// A sold-out item produces the same problem for every request.
     static LAST_PROBLEM: Memo<Problem, Bytes> = const {
         Memo::new(|problem| serde_json::to_vec(problem).expect("our own types serialise").into())
     };
@@ -225,7 +224,7 @@ fn redirect(address: &str, uri: &Uri) -> Response {
     response
 }
 
-/// Seconds after which a retry makes sense, where waiting helps.
+/// Returns the `Retry-After` in seconds, for problems where waiting helps.
 fn retry_after(problem: &Problem) -> Option<u64> {
     match problem.slug() {
         "insufficient-stock" => problem.retryable.then_some(1),
@@ -251,7 +250,7 @@ pub(crate) fn map_found(reply: Reply) -> Result<(Found, Origin), HttpError> {
     }
 }
 
-/// Maps a reply: what was said, or the problem.
+/// Splits a reply into success or failure.
 pub(crate) fn map_reply(reply: Reply) -> Result<(Success, Origin), HttpError> {
     let origin = Origin::of(&reply);
     let problem = match reply.outcome {
@@ -262,11 +261,11 @@ pub(crate) fn map_reply(reply: Reply) -> Result<(Success, Origin), HttpError> {
         Outcome::Paused(reason) => paused(reason.word()),
         Outcome::Overloaded => Problem::new(
             ProblemKind::Overloaded,
-            "Too much is queued here; nothing was taken. Retry with the same key after a pause.",
+            "The node is overloaded; nothing was taken. Retry with the same key after a pause.",
         ),
         Outcome::Late => Problem::new(
             ProblemKind::DeadlinePassed,
-            "The deadline came before anything was proposed; nothing was taken. Retry with the \
+            "The deadline passed before anything was proposed; nothing was taken. Retry with the \
              same key, with a longer Holdfast-Deadline-Ms if this happens often.",
         ),
         Outcome::Unknown => Problem::new(ProblemKind::OutcomeUnknown, advice::REPEAT),
@@ -282,7 +281,7 @@ pub(crate) fn map_reply(reply: Reply) -> Result<(Success, Origin), HttpError> {
     Err(HttpError::from(problem).with_origin(origin))
 }
 
-/// There is no such item, region, hold or page.
+/// Returns the problem for a missing resource.
 pub(crate) fn not_found(what: &str) -> Problem {
     Problem::new(
         ProblemKind::NotFound,
@@ -296,7 +295,7 @@ fn is_predicate(rule: &str) -> bool {
     matches!(first, "is" | "has" | "must" | "cannot" | "neither")
 }
 
-/// Fields that break rules.
+/// Returns the problem for invalid fields.
 pub(crate) fn validation(errors: Vec<api::FieldError>) -> Problem {
     let detail = match errors.as_slice() {
         [one] if is_predicate(&one.rule) => format!("`{}` {}.", one.field, one.rule),

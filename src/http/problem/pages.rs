@@ -1,5 +1,4 @@
-//! `/problems/{slug}`: a page on each kind of problem: what it means, what was done, what to do.
-//! `/problems/` lists them, and `/` says where to begin.
+//! Documentation routes: the index at `/`, and the problem pages under `/problems/`.
 
 use std::fmt::Write;
 
@@ -31,7 +30,7 @@ pub(crate) async fn root(_: &Front, call: &HttpCall) -> HandlerResult {
 /// `GET /problems/`
 pub(crate) async fn index(_: &Front, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
-    let mut text = "The problems, by status; each has its page.\n\n".to_owned();
+    let mut text = "Problem types by status. Each path serves an explanation.\n\n".to_owned();
     for kind in ProblemType::all() {
         let _ = writeln!(text, "{} {:34} {}", kind.status, kind.uri, kind.title);
     }
@@ -46,7 +45,7 @@ pub(crate) async fn read(_: &Front, call: &HttpCall) -> HandlerResult {
     Ok(response::text(StatusCode::OK, render(kind.ok_or_else(|| not_found("problem"))?)))
 }
 
-/// Returns the page on a kind of problem, as text.
+/// Returns the plain-text page that explains a problem kind.
 pub fn page(kind: ProblemKind) -> String {
     render(kind.into())
 }
@@ -55,7 +54,7 @@ fn render(kind: ProblemType) -> String {
     let retry = match (kind.retryable, kind.retry_same_key) {
         (true, true) => "yes, with the same idempotency key",
         (true, false) => "yes, with a fresh idempotency key",
-        (false, true) => "not now; a later attempt may take the same idempotency key",
+        (false, true) => "not now; a later attempt may use the same idempotency key",
         (false, false) => "no",
     };
     let (slug, title, status) = (kind.slug(), kind.title, kind.status);

@@ -106,15 +106,13 @@ fn buyer_limit(limit: u64, held: u64, sold: u64) -> Problem {
     Problem { limit: Some(limit), held: Some(held), sold: Some(sold), ..problem }
 }
 
-/// Why nothing is granted, and until when.
+/// Explains the cause and the duration of a pause.
 pub(super) fn why_paused(reason: &str) -> &'static str {
     match reason {
-        "operator" => "An operator paused the item; it grants again after `resume`.",
-        "invariant" => {
-            "A law was found broken; the item stays paused until an operator resumes it."
-        }
-        "quorum-lost" => "The shard has no fresh quorum; it grants again by itself when it has.",
-        _ => "The shard is moving or restoring; it grants again by itself.",
+        "operator" => "An operator paused the item; sales continue after `resume`.",
+        "invariant" => "An invariant is violated; the item is paused until an operator resumes it.",
+        "quorum-lost" => "The shard has no fresh quorum; it resumes automatically once it has one.",
+        _ => "The shard is moving or restoring; it resumes automatically.",
     }
 }
 
@@ -136,7 +134,7 @@ fn not_open(opens_at: Option<UnixMs>, closes_at: Option<UnixMs>) -> Problem {
     Problem { opens_at, closes_at, retryable, ..Problem::new(K::SaleNotOpen, detail) }
 }
 
-/// The problem of a hold that has ended, or has not, when the call needs it otherwise.
+/// Returns the problem for a hold that is in the wrong state for a request.
 pub(crate) fn hold_problem(kind: K, hold: Box<HoldView>) -> Problem {
     let expired_at = response::time(hold.expires_at);
     let detail = match hold.state {
@@ -163,7 +161,7 @@ pub(crate) fn hold_problem(kind: K, hold: Box<HoldView>) -> Problem {
     }
 }
 
-/// Passes a hold that is held; the problem tells how any other has ended.
+/// Returns the hold if it is still held, and otherwise the problem for its state.
 pub(crate) fn require_held(hold: Box<HoldView>) -> Result<Box<HoldView>, HttpError> {
     let kind = match hold.state {
         HoldState::Held => return Ok(hold),

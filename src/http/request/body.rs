@@ -11,10 +11,10 @@ use crate::http::Limits;
 use crate::http::problem::HttpError;
 use crate::runtime;
 
-/// A body above its limit is read on up to so many times the limit, and thrown away.
+/// An oversized body is read and discarded up to this multiple of the limit.
 const DRAIN_FACTOR: usize = 4;
 
-/// Reads a body within its bounds of size and time.
+/// Reads a whole body. Any failure closes the connection.
 pub(crate) async fn read_body(
     limits: &Limits,
     parts: &Parts,
@@ -23,23 +23,23 @@ pub(crate) async fn read_body(
     if let Some(encoding) = parts.headers.get(header::CONTENT_ENCODING)
         && !encoding.as_bytes().eq_ignore_ascii_case(b"identity")
     {
-        let detail = "Bodies are not compressed: send it without Content-Encoding.";
+        let detail = "Compressed bodies are not supported. Omit Content-Encoding.";
         return Err(HttpError::malformed(detail).closing());
     }
     let reading = std::pin::pin!(collect(body, limits.body_bytes_max));
-    // Nearly always the body came together with its head: no timer then.
+    // The body usually arrives with the head, and then needs no timer.
     let reading = match futures_util::future::select(reading, std::future::ready(())).await {
         Either::Left((read, _)) => return read,
         Either::Right(((), reading)) => reading,
     };
     runtime::timeout(limits.body_timeout, reading).await.unwrap_or_else(|_| {
-        let detail = "The body did not come in time; nothing was taken. Retry with the same key.";
+        let detail = "The body timed out; nothing was taken. Retry with the same key.";
         Err(HttpError::new(ProblemKind::BodyTimeout, detail).closing())
     })
 }
 
-/// Reads a body up to `max` bytes; a modest excess is read and thrown away, so that a plain client
-/// has sent everything and reads the 413.
+/// Reads up to `max` bytes. A moderate excess is discarded, so that a simple client can finish
+/// sending and read the 413.
 async fn collect(mut body: Body, max: usize) -> Result<Bytes, HttpError> {
     let too_large = || {
         let detail = format!("The body is larger than {max} bytes. Send less, or several batches.");

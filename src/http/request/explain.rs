@@ -1,6 +1,6 @@
 //! Completes validation problems: each names a field of the request, its rule, and the value sent.
 //!
-//! The ledger judges commands, whose fields differ from those of requests, and the answers to
+//! The ledger validates commands, whose fields differ from those of requests, and the answers to
 //! logged entries never change. Its field names and rules are therefore translated here. The body
 //! is parsed a second time, for refused requests only.
 

@@ -1,8 +1,8 @@
-//! Reads the members of an object field by field, and gathers every rule that is broken.
+//! Reads the members of an object field by field, and collects all violations.
 //!
 //! An integer may have any spelling of its exact value (`2`, `2.0`, `2e0`); strings, fractions and
 //! values out of range are refused with the field's name. `null` means absent. An unknown member is
-//! refused. Rules say what a field must be; `explain.rs` adds the value that came.
+//! refused. Rules say what a field must be; `explain.rs` adds the value received.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;

@@ -1,10 +1,11 @@
-//! One strict pass over a JSON body, into a small tree that borrows from it.
+//! A strict one-pass JSON parser whose tree borrows from the body.
 //!
-//! It promises: RFC 8259 to the letter, UTF-8 only, no byte-order mark, no member twice in one
-//! object however it is spelled (`"quantity"` and `"\u0071uantity"` are one name), nesting of at
-//! most [`DEPTH_MAX`], a cost that is linear (objects with many members: n log n). Numbers keep
-//! their spelling, so that the reader of a field can refuse `1.5` and 2^64 by name. It never
-//! recurses deeper than [`DEPTH_MAX`] and never copies a string without escapes.
+//! It accepts RFC 8259 in UTF-8 without a byte order mark. It rejects duplicate members, even if
+//! they are escaped differently, and nesting beyond [`DEPTH_MAX`]. The cost is linear, or n log n
+//! for large objects. Strings without escapes are not copied.
+//!
+//! Numbers keep their spelling, so validation can accept `2.0` and refuse `1.00000000000000001` or
+//! `1e999` by field name. `serde_json` would round the second and fail the whole body on the third.
 
 use std::borrow::Cow;
 
@@ -20,7 +21,7 @@ const DUPLICATE: &str = "an object has each member once, however it is spelled";
 pub(crate) enum Json<'a> {
     Null,
     Bool(bool),
-    /// As it was spelled.
+    /// The number's source text.
     Number(&'a str),
     Text(Cow<'a, str>),
     List(Vec<Json<'a>>),
@@ -42,12 +43,12 @@ impl<'a> Json<'a> {
 /// The members of an object, in their order, each name once.
 pub(crate) type Members<'a> = Vec<(Cow<'a, str>, Json<'a>)>;
 
-/// The bytes are not one JSON value as this API takes them.
+/// A syntax error in a body.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct JsonError {
-    /// Which rule is broken, as a sentence.
+    /// The cause, as a sentence.
     pub rule: Cow<'static, str>,
-    /// The byte at which it is.
+    /// The byte offset of the error.
     pub at: usize,
 }
 
@@ -60,7 +61,7 @@ pub(crate) fn parse(body: &[u8]) -> Result<Json<'_>, JsonError> {
     let value = parser.value(0)?;
     parser.skip_space();
     if parser.at < body.len() {
-        return parser.fail("the body is one JSON value and nothing behind it");
+        return parser.fail("nothing may follow the JSON value");
     }
     Ok(value)
 }
@@ -324,8 +325,7 @@ mod tests {
     }
 
     proptest! {
-        /// An independent judge: what this reader takes, serde_json takes; what serde_json takes
-        /// is refused here only for a rule of ours.
+        /// Both parsers accept the same input, except for duplicates, depth and huge numbers.
         #[test]
         fn it_agrees_with_serde_json(body in r#"[ \[\]{}:,"\\ua0-9eE+.tfnrlsx-]{0,24}"#) {
             let ours = parse(body.as_bytes());

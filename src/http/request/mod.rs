@@ -1,8 +1,8 @@
-//! One request as it was read: its names, headers, query and body, each checked once.
+//! Parses and validates a request's path, headers, query and body.
 //!
-//! Names in the path are percent-decoded exactly once, from the raw path: `%2F` is a slash
-//! within the name, `%252F` is the name `%2F`. A query parameter that is unknown or given
-//! twice is refused, and so are two different values of a header that may be there once.
+//! Path segments are percent-decoded exactly once: `%2F` is a slash within a name, and `%252F` is
+//! the name `%2F`. Unknown or repeated query parameters are refused, as are conflicting values of a
+//! single-valued header.
 
 pub(super) mod body;
 pub(super) mod explain;
@@ -31,7 +31,7 @@ const KEY: HeaderName = HeaderName::from_static(api::HEADER_KEY);
 const DEADLINE: HeaderName = HeaderName::from_static(api::HEADER_DEADLINE);
 const PREFER: HeaderName = HeaderName::from_static("prefer");
 
-/// A request.
+/// A request with its complete body.
 pub(crate) struct HttpCall {
     pub parts: Parts,
     pub body: Bytes,
@@ -48,7 +48,7 @@ impl HttpCall {
         })
     }
 
-    /// Returns an id of the caller in the path.
+    /// Returns a path segment, validated as an id.
     pub(crate) fn id_in_path(&self, at: usize, what: &str) -> Result<String, HttpError> {
         let id = self.segment(at)?;
         id_of(NameRule::of(what), &id, || format!("The {what} in the path")).map(Cow::into_owned)
@@ -59,8 +59,7 @@ impl HttpCall {
         Ok(ItemName { tenant: self.tenant()?.to_owned(), item: self.id_in_path(2, "item")? })
     }
 
-    /// Returns the hold that the path names (`/v1/holds/{id}…`): a text that is no hold id names no
-    /// hold.
+    /// Returns the hold id in `/v1/holds/{id}…`. A malformed id is a 404.
     pub(crate) fn hold(&self) -> Result<HoldId, HttpError> {
         let raw = self.segment(2)?;
         std::str::from_utf8(&raw)
@@ -69,7 +68,7 @@ impl HttpCall {
             .ok_or_else(|| not_found("hold").into())
     }
 
-    /// Returns the values of a header. A call has few, which are looked through sooner than hashed.
+    /// Returns the values of a header. Requests have few headers, so a scan beats hashing.
     fn values(&self, name: &HeaderName) -> impl Iterator<Item = &[u8]> {
         let headers = self.parts.headers.iter().filter(move |(known, _)| *known == name);
         headers.map(|(_, value)| value.as_bytes())
@@ -103,13 +102,13 @@ impl HttpCall {
             Some(key) => id_of(NameRule::Key, key, || "The header Idempotency-Key".to_owned()),
             None => Err(HttpError::new(
                 ProblemKind::KeyMissing,
-                "This call needs the header Idempotency-Key: a fresh one for each decision, the \
-                 same one on every retry of it.",
+                "This call needs the header Idempotency-Key: a fresh one for each decision, and \
+                 the same one on every retry.",
             )),
         }
     }
 
-    /// Returns the moment by which the caller wants an answer.
+    /// Returns the request's deadline.
     pub(crate) fn deadline(&self) -> Result<Instant, HttpError> {
         let ms = match self.header(&DEADLINE)? {
             None => api::DEADLINE_MS_DEFAULT,
@@ -123,7 +122,7 @@ impl HttpCall {
         Ok(self.arrived + Duration::from_millis(ms))
     }
 
-    /// Returns what to do when another node leads.
+    /// Returns whether to forward or redirect if another node leads.
     pub(crate) fn hop(&self) -> Hop {
         let is_redirect = |value| without_parameters(value).eq_ignore_ascii_case(b"redirect");
         if self.list(&PREFER).any(is_redirect) { Hop::Redirect } else { Hop::Forward }
@@ -134,15 +133,15 @@ impl HttpCall {
         self.values(name).flat_map(|value| value.split(|b| *b == b',')).map(<[u8]>::trim_ascii)
     }
 
-    /// Returns the same call as one that is answered here, whoever leads: one that asks the leaders
-    /// of several shards in turn would be redirected in circles.
+    /// Returns a copy without `Prefer: redirect`. A request that needs several leaders in turn
+    /// would otherwise be redirected in a loop.
     pub(crate) fn without_redirect(&self) -> HttpCall {
         let mut parts = self.parts.clone();
         parts.headers.remove(&PREFER);
         HttpCall { parts, body: self.body.clone(), arrived: self.arrived }
     }
 
-    /// Whether the caller has what carries this entity tag.
+    /// Returns whether `If-None-Match` matches an entity tag.
     pub(crate) fn matches_if_none_match(&self, etag: &[u8]) -> bool {
         self.list(&header::IF_NONE_MATCH)
             .any(|tag| tag == b"*" || tag.strip_prefix(b"W/").unwrap_or(tag) == etag)
@@ -174,7 +173,7 @@ impl HttpCall {
             let Some(name) = known.iter().find(|k| **k == name) else {
                 let detail = match known {
                     [] => "This call takes no query parameters.".to_owned(),
-                    known => format!("The query parameters are {}, no others.", known.join(", ")),
+                    known => format!("The only query parameters are {}.", known.join(", ")),
                 };
                 return Err(HttpError::malformed(detail));
             };
@@ -204,7 +203,7 @@ impl HttpCall {
         if self.body.is_empty() { Ok(Fields::default()) } else { self.fields() }
     }
 
-    /// Tells whether the body is said to be JSON.
+    /// Returns whether the content type is JSON.
     pub(crate) fn is_json(&self) -> Result<bool, HttpError> {
         let kind = self.header(&header::CONTENT_TYPE)?.unwrap_or_default();
         Ok(without_parameters(kind).eq_ignore_ascii_case(b"application/json"))
@@ -254,19 +253,19 @@ impl Parameters {
         self.text(name).map_or(Ok(false), str::parse).map_err(|_| self.wrong(name, "true or false"))
     }
 
-    /// Returns an id that must be there.
+    /// Returns a mandatory id.
     pub(crate) fn required_id(&self, name: &str) -> Result<String, HttpError> {
         self.id(name)?.ok_or_else(|| {
             HttpError::malformed(format!("This call needs the query parameter `{name}`."))
         })
     }
 
-    /// Returns how many entries the caller wants on a page.
+    /// Returns the requested page size.
     pub(crate) fn limit(&self) -> Result<u32, HttpError> {
         self.limit_to(api::LIST_LIMIT_MAX, api::LIST_LIMIT_DEFAULT)
     }
 
-    /// Returns how many entries a page of at most `max` may have.
+    /// Returns the requested page size, for a list with its own maximum and default.
     pub(crate) fn limit_to(&self, max: u32, default: u32) -> Result<u32, HttpError> {
         match self.text("limit") {
             None => Ok(default),
@@ -277,7 +276,7 @@ impl Parameters {
         }
     }
 
-    /// Returns how fresh the answer must be.
+    /// Returns the requested read consistency.
     pub(crate) fn consistency(&self, default: Consistency) -> Result<Consistency, HttpError> {
         match self.text("consistency") {
             None => Ok(default),
@@ -323,7 +322,7 @@ fn percent_decode(raw: &str) -> Option<Cow<'_, [u8]>> {
 /// Writes an id as one segment of a path.
 pub(crate) fn percent_encode(id: &str) -> String {
     if matches!(id, "." | "..") {
-        // Plain, they name another path.
+        // Clients would resolve these as relative paths.
         return id.replace('.', "%2E");
     }
     let mut text = String::with_capacity(id.len());

@@ -1,24 +1,22 @@
-//! What was written last, kept for whoever is told the same.
+//! Caches the last serialised value.
 //!
-//! The callers of a sale come by the thousand and mostly hear what the one before them heard: the
-//! entry that granted them, or that nothing is left. Promises: what is returned is what `write`
-//! makes of what it is asked for, whatever was asked before.
+//! During a sale, consecutive responses usually share their log position or their problem.
 
 use std::cell::RefCell;
 
-/// Writes things, and the last one only once.
+/// A one-entry cache for a pure function.
 pub(crate) struct Memo<T, W> {
     write: fn(&T) -> W,
     last: RefCell<Option<(T, W)>>,
 }
 
 impl<T: Clone + PartialEq, W: Clone> Memo<T, W> {
-    /// Writes like this.
+    /// Creates an empty cache for `write`.
     pub(crate) const fn new(write: fn(&T) -> W) -> Memo<T, W> {
         Memo { write, last: RefCell::new(None) }
     }
 
-    /// Returns how it is written.
+    /// Returns `write(value)`, from the cache if the value is unchanged.
     pub(crate) fn of(&self, value: &T) -> W {
         let mut last = self.last.borrow_mut();
         match &*last {
@@ -41,7 +39,7 @@ mod tests {
     static WRITTEN: AtomicU32 = AtomicU32::new(0);
 
     #[test]
-    fn what_is_told_again_is_not_written_again_and_anything_else_is() {
+    fn only_a_repeated_value_comes_from_the_cache() {
         let last = Memo::new(|number: &u32| {
             WRITTEN.fetch_add(1, Ordering::Relaxed);
             number.to_string()

@@ -1,4 +1,4 @@
-//! From the ledger's words to the wire's.
+//! Builds responses, and converts ledger types to API types.
 
 pub(super) mod bodies;
 pub(super) mod memo;
@@ -44,13 +44,13 @@ pub(crate) fn set_location(response: &mut Response, path: String) {
     response.headers_mut().insert(header::LOCATION, location);
 }
 
-/// Writes a JSON answer that came from a shard.
+/// Builds a JSON response with the headers of its origin.
 pub(crate) fn json<T: Serialize>(status: StatusCode, value: &T, origin: &Origin) -> Response {
     let body = serde_json::to_vec(value).expect("our own types serialise");
     json_bytes(status, body, origin)
 }
 
-/// Writes JSON that is written already.
+/// As [`json`], for a body that is already serialised.
 pub(crate) fn json_bytes(status: StatusCode, body: Vec<u8>, origin: &Origin) -> Response {
     let mut response = Response::new(Body::from(body));
     *response.status_mut() = status;
@@ -59,7 +59,7 @@ pub(crate) fn json_bytes(status: StatusCode, body: Vec<u8>, origin: &Origin) -> 
     response
 }
 
-/// Writes plain text.
+/// Builds a plain-text response that must not be cached.
 pub(crate) fn text(status: StatusCode, text: String) -> Response {
     let mut response = Response::new(Body::from(text));
     *response.status_mut() = status;
@@ -69,7 +69,7 @@ pub(crate) fn text(status: StatusCode, text: String) -> Response {
     response
 }
 
-/// Marks an answer that had been given before.
+/// Sets `Idempotent-Replayed` if the response is a replay.
 pub(crate) fn mark_replayed(response: &mut Response, replayed: bool) {
     if replayed {
         response.headers_mut().insert(REPLAYED, HeaderValue::from_static("true"));
@@ -81,12 +81,12 @@ pub(crate) fn etag(revision: u64) -> HeaderValue {
     HeaderValue::try_from(format!("\"{revision}\"")).expect("digits in quotes")
 }
 
-/// A moment of ledger time.
+/// Converts ledger time to its API type.
 pub(crate) fn time(at: UnixMs) -> Timestamp {
     Timestamp(at.0)
 }
 
-/// Where a hold stands.
+/// The state of a hold.
 pub(crate) fn hold_state(state: HoldState) -> api::HoldState {
     match state {
         HoldState::Held => api::HoldState::Held,

@@ -7,12 +7,12 @@ use super::framing::Framing;
 use crate::http::Limits;
 use crate::runtime::{self, Instant};
 
-/// What a connection last did.
+/// The recent activity of a connection.
 pub(super) struct Activity {
     opened_at: Instant,
     in_flight: AtomicU32,
     requests: AtomicU64,
-    /// Ms since birth; 0 says that it is not so.
+    /// This time and the next two are in ms since `opened_at`; 0 means unset.
     head_since: AtomicU64,
     idle_since: AtomicU64,
     write_blocked_since: AtomicU64,
@@ -46,7 +46,7 @@ impl Activity {
         self.framing.lock().read(bytes);
     }
 
-    /// A request begins; tells whether its length is ambiguous.
+    /// Records the start of a request. Returns whether its length is ambiguous.
     pub(super) fn begin(&self, chunked: bool) -> bool {
         self.in_flight.store(1, Ordering::Relaxed);
         self.head_since.store(0, Ordering::Relaxed);
@@ -67,19 +67,19 @@ impl Activity {
         }
     }
 
-    /// Whether nothing is being answered or waits to be read by the client.
+    /// Returns whether no request is in progress and no write is blocked.
     pub(super) fn is_quiet(&self) -> bool {
         self.in_flight.load(Ordering::Relaxed) == 0
             && self.write_blocked_since.load(Ordering::Relaxed) == 0
     }
 
-    /// How long until it must be judged again, or why the connection is to be closed.
+    /// Returns the time until the next check, or the reason to close the connection.
     pub(super) fn check_timeouts(&self, limits: &Limits) -> Result<Duration, &'static str> {
         let now = self.now();
         let age = |since: u64| Duration::from_millis(now.saturating_sub(since));
         let blocked = self.write_blocked_since.load(Ordering::Relaxed);
         if blocked > 0 && age(blocked) >= limits.write_timeout {
-            return Err("the client does not read its answer");
+            return Err("the response write timed out");
         }
         let check_interval = check_interval(limits);
         if self.in_flight.load(Ordering::Relaxed) > 0 {
@@ -87,7 +87,7 @@ impl Activity {
         }
         let head = self.head_since.load(Ordering::Relaxed);
         let (since, limit, why) = if head > 0 {
-            (head, limits.header_timeout, "the head came too slowly")
+            (head, limits.header_timeout, "the request head timed out")
         } else if self.requests.load(Ordering::Relaxed) == 0 {
             (0, limits.header_timeout, "the client is silent")
         } else {
@@ -101,7 +101,7 @@ impl Activity {
     }
 }
 
-/// How long a connection goes without being judged: what it may break soonest.
+/// Returns the longest time between two timeout checks.
 pub(super) fn check_interval(limits: &Limits) -> Duration {
     limits.header_timeout.min(limits.write_timeout).max(Duration::from_millis(1))
 }

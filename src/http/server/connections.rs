@@ -20,17 +20,17 @@ struct ConnectionCounts {
 }
 
 impl Connections {
-    /// Returns how many are open.
+    /// Returns the number of open connections.
     pub fn open(&self) -> usize {
         self.inner.now.load(Ordering::Relaxed)
     }
 
-    /// Returns how many were turned away since the start.
+    /// Returns the number of connections rejected since startup.
     pub fn refused(&self) -> u64 {
         self.inner.refused.load(Ordering::Relaxed)
     }
 
-    /// Admits at most so many connections from now on. Open connections stay.
+    /// Admits at most `ceiling` connections from now on. Open connections stay.
     pub(crate) fn set_ceiling(&self, ceiling: usize) {
         self.inner.ceiling.store(ceiling, Ordering::Relaxed);
     }
@@ -40,7 +40,7 @@ impl Connections {
         Arc::clone(&self.inner.rejecting)
     }
 
-    /// Takes a place among at most `max`; `None` when all are taken.
+    /// Admits a connection, unless `max` or the ceiling is reached.
     pub(crate) fn try_acquire(&self, max: usize) -> Option<ConnectionPermit> {
         let taken = self.inner.now.fetch_add(1, Ordering::Relaxed);
         let permit = ConnectionPermit { connections: self.clone() };
@@ -53,7 +53,7 @@ impl Connections {
     }
 }
 
-/// A connection's place; dropping it gives it back.
+/// Counts as one open connection until it is dropped.
 #[derive(Debug)]
 pub(crate) struct ConnectionPermit {
     connections: Connections,

@@ -57,7 +57,7 @@ impl Framing {
         }
     }
 
-    /// Tells whether a request, counted from 0, may have two lengths. Its head has been read.
+    /// Returns whether a request, counted from 0, may have two lengths. Its head has been read.
     pub(crate) fn is_ambiguous(&self, request: u64) -> bool {
         request >= self.heads
     }

@@ -1,19 +1,18 @@
-//! The socket of a node's HTTP.
+//! The listening socket of the HTTP server.
 
 use std::io;
 use std::net::{SocketAddr, TcpListener};
 
 use socket2::{Domain, Protocol, Socket, Type};
 
-/// How many connections the kernel keeps for us until they are accepted.
+/// The length of the kernel's accept queue.
 const BACKLOG: i32 = 4_096;
 
-/// Takes an address for the HTTP threads, and does not listen there yet. A restart need not wait
-/// for connections of the process before it (SO_REUSEADDR).
+/// Binds an address without listening yet. SO_REUSEADDR lets a restarted node bind at once.
 ///
 /// # Errors
 ///
-/// The socket's: the address is not ours, or somebody listens there already.
+/// Fails if the address is not local or is in use.
 pub fn bind(address: SocketAddr) -> io::Result<Socket> {
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
     socket.set_reuse_address(true)?;
@@ -22,11 +21,11 @@ pub fn bind(address: SocketAddr) -> io::Result<Socket> {
     Ok(socket)
 }
 
-/// Listens: each HTTP thread accepts on a clone of the socket.
+/// Starts listening. Each HTTP thread accepts on a clone of the socket.
 ///
 /// # Errors
 ///
-/// The socket's: somebody listens there by now.
+/// Fails if another process has started to listen on the address.
 pub fn listen(socket: Socket) -> io::Result<TcpListener> {
     socket.listen(BACKLOG)?;
     Ok(socket.into())

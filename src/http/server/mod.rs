@@ -1,15 +1,16 @@
-//! Serves one HTTP thread: accepts, bounds and watches connections, and stops in bounded time.
+//! The server loop of one HTTP thread: accepts, limits and times out connections.
 //!
-//! It promises: a client that is silent, dribbles a head, or does not read its answer is closed
-//! within twice the limit that it broke; an idle connection within its own limit; a message whose
-//! length is ambiguous, or that does not name its host as RFC 9112 demands, is answered 400 and
-//! closed; what cannot be read as a request is answered with a problem too (`watched.rs`); a
-//! request that may change something runs to its end once it was sent whole, whether or not its
-//! client still listens; a client that has only ended its own sending reads its answer; a stop
-//! answers what is in flight, and is over after [`Limits::drain_max`]. (A dribbled body is the
-//! business of the calls, which also run without this file.) hyper's own header timeout is not
-//! used: it re-arms a timer for every request and knows no difference between a slow head and an
-//! idle connection.
+//! A client that is silent, sends its head slowly or does not read its response is disconnected
+//! within twice the relevant timeout, and an idle one within the idle timeout. Body timeouts are in
+//! `request/body.rs`. hyper's header timeout is not used: it re-arms a timer for every request and
+//! cannot distinguish a slow head from an idle connection.
+//!
+//! A request with an ambiguous length or an invalid `Host` (RFC 9112) gets a 400 and is closed.
+//! Unparsable requests also get a problem body (`socket.rs`).
+//!
+//! A fully received change runs to completion even if the client disconnects, and a half-closed
+//! connection still gets its response. Shutdown waits for requests in progress for at most
+//! [`Limits::drain_max`].
 
 mod activity;
 pub(super) mod connections;
@@ -45,30 +46,29 @@ use super::problem::HttpError;
 use crate::api::{Problem, ProblemKind};
 use crate::runtime;
 
-/// Connections that are told 503 at the same time; more are closed without a word.
+/// The most connections that are sent a 503 at once. Further ones are closed silently.
 pub(crate) const TURNED_AWAY_MAX: usize = 64;
-/// How long a connection that is turned away may take to read why.
+/// How long a rejected client has to read its 503.
 const REJECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// Pause after an error of `accept` that is the machine's (no file descriptors left).
+/// The pause after a system-wide `accept` error, such as running out of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
-/// What the connections are told to do.
+/// The shutdown phase, broadcast to all connections.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum ServerPhase {
     Serving,
-    /// Answer what is in flight, then close.
+    /// Finish the requests in progress, then close.
     Draining,
     /// Close now.
     Closing,
 }
 
-/// Serves `router` on `listener` until `shutdown` is done and what was in flight is answered, on
-/// the single-threaded tokio runtime that calls it. `connections` is shared by the threads of a
-/// node: `front.connections()`.
+/// Serves `router` on the calling single-threaded tokio runtime until `shutdown` completes and the
+/// connections have drained. All threads of a node share `connections`.
 ///
 /// # Errors
 ///
-/// The listener's, when the runtime cannot take it.
+/// Fails if the listener cannot be registered with the runtime.
 pub async fn serve(
     listener: TcpListener,
     router: Router,
@@ -125,7 +125,7 @@ pub async fn serve(
     Ok(())
 }
 
-/// Whether an error of `accept` speaks of the connection that came, not of the machine.
+/// Returns whether an `accept` error affects only one connection.
 fn is_connection_error(error: &io::Error) -> bool {
     matches!(
         error.kind(),
@@ -136,12 +136,12 @@ fn is_connection_error(error: &io::Error) -> bool {
     )
 }
 
-/// Tells a client that there are too many, so that it can read it, and closes.
+/// Sends a 503 to a connection above the limit, and closes it.
 async fn reject(mut stream: TcpStream) {
     let problem = Problem::new(
         ProblemKind::Overloaded,
-        "This node has as many connections as it takes; nothing was taken. Use fewer connections, \
-         or another node, and retry with the same key.",
+        "This node is at its connection limit; nothing was taken. Use fewer connections, or \
+         another node, and retry with the same key.",
     );
     let _ = stream
         .write_all(&raw_response(&problem, "Service Unavailable", "retry-after: 1\r\n"))
@@ -152,7 +152,7 @@ async fn reject(mut stream: TcpStream) {
     while matches!(stream.read(&mut rest).await, Ok(n) if n > 0) {}
 }
 
-/// A whole response that tells of a problem and closes the connection.
+/// Serialises a complete problem response with `Connection: close`.
 pub(super) fn raw_response(problem: &Problem, reason: &str, more: &str) -> Vec<u8> {
     let body = serde_json::to_string(problem).unwrap_or_default();
     let (status, length) = (problem.status, body.len());
@@ -179,7 +179,7 @@ async fn serve_connection(
         })
     };
     let mut builder = http1::Builder::new();
-    // A client may end its sending and still read: that alone says nothing against its request.
+    // A client may shut down its sending side and still read the response.
     builder.half_close(true);
     builder.header_read_timeout(None).max_buf_size(limits.head_bytes_max.max(8_192));
     let mut serving = pin!(builder.serve_connection(io, service));
@@ -213,19 +213,19 @@ async fn serve_connection(
     }
 }
 
-/// A connection's place among the others, kept as long as it, or the work that it asked for, is
-/// there: whoever sends and goes away again and again does not get more work done at a time.
+/// Keeps a permit until the connection and its requests have ended. A client therefore cannot
+/// exceed the limit by sending and disconnecting repeatedly.
 struct ConnectionGuard {
     _permit: ConnectionPermit,
     phase_rx: watch::Receiver<ServerPhase>,
 }
 
 impl ConnectionGuard {
-    /// Waits until the server closes what is left.
+    /// Waits until the server closes all remaining connections.
     async fn closing(&self) {
         let mut phase_rx = self.phase_rx.clone();
         let closes = phase_rx.wait_for(|phase| *phase == ServerPhase::Closing).await.is_ok();
-        tracing::debug!(closes, "work of a connection was cut off");
+        tracing::debug!(closes, "cancelled a request at shutdown");
     }
 }
 
@@ -242,8 +242,8 @@ async fn handle_request(
         return Ok(HttpError::malformed(message).closing().into_response(request.uri()));
     }
     let answered = if may_mutate(request.method()) {
-        // A task of its own: the end of the connection must not end the change half-way. A body
-        // that breaks off is an error to whoever reads it there, too.
+        // The change runs in its own task, so that a disconnect cannot cancel it halfway. A
+        // truncated body still fails there.
         let work = runtime::spawn(async move {
             tokio::select! {
                 biased;
@@ -251,7 +251,7 @@ async fn handle_request(
                 () = guard.closing() => None,
             }
         });
-        let ended = || io::Error::other("the work on a request ended without an answer");
+        let ended = || io::Error::other("the request task ended without a response");
         work.await.ok().flatten().ok_or_else(ended)?
     } else {
         router.call(request).await
@@ -260,27 +260,26 @@ async fn handle_request(
     Ok(answered.unwrap_or_else(|never| match never {}))
 }
 
-/// Says what is wrong with how a request names its host: one of HTTP/1.1 does so in exactly one
-/// `Host`, which holds a host and perhaps a port, and may be empty (RFC 9112 §3.2). A message that
-/// two servers would send to two hosts must not get further.
+/// Validates `Host`. HTTP/1.1 requires exactly one, which may be empty (RFC 9112 §3.2). This stops
+/// requests that two servers would route differently.
 fn host_error(request: &hyper::Request<Incoming>) -> Option<&'static str> {
     let mut named = request.headers().get_all(header::HOST).iter();
     match (named.next(), named.next()) {
         (None, _) if request.version() == Version::HTTP_11 => Some("The header Host is missing."),
         (Some(_), Some(_)) => Some("There is more than one Host: send one."),
         (Some(host), None) if !host.as_bytes().iter().all(|byte| is_host_byte(*byte)) => {
-            Some("Host is not the name of a host, with or without a port.")
+            Some("Host must be a host name with an optional port.")
         }
         (None | Some(_), None) | (None, Some(_)) => None,
     }
 }
 
-/// Whether a byte may stand in `uri-host [":" port]` (RFC 3986 §3.2.2).
+/// Returns whether a byte is allowed in `uri-host [":" port]` (RFC 3986 §3.2.2).
 fn is_host_byte(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || b"-._~%!$&'()*+,;=:[]".contains(&byte)
 }
 
-/// Tells whether a request with this method may change something.
+/// Returns whether a request with this method may change something.
 fn may_mutate(method: &Method) -> bool {
     *method != Method::GET && *method != Method::HEAD && *method != Method::OPTIONS
 }

@@ -1,10 +1,9 @@
-//! The socket under a connection: it tells its pulse, and puts a problem in the place of the bare
-//! answers that hyper gives by itself.
+//! A socket wrapper that records activity and gives hyper's own error responses a problem body.
 //!
-//! What hyper cannot read as a request never reaches a handler: hyper answers 400, 414 or 431 with
-//! an empty body and closes. Ours always say their content type, so such an answer is known by its
-//! head. Afterwards what the client still sends is read and thrown away, up to a bound, so that it
-//! can read the answer: to close over unread bytes would reset the connection.
+//! hyper answers an unparsable request with a bare 400, 414 or 431 and closes. Handlers always set
+//! a content type, so its absence identifies such a response. The wrapper then discards a bounded
+//! amount of input, because closing with unread bytes would reset the connection before the client
+//! reads the response.
 
 use std::io;
 use std::pin::Pin;
@@ -18,17 +17,17 @@ use super::activity::Activity;
 use super::raw_response;
 use crate::api::{Problem, ProblemKind};
 
-/// How much of what a client goes on sending is read after it was told that it cannot be read.
+/// The most bytes that are discarded after an unparsable request.
 const DRAIN_MAX: usize = 1 << 20;
 
-/// A socket that tells its pulse.
+/// A socket that records its reads and writes in an [`Activity`].
 pub(crate) struct MonitoredSocket {
     stream: TcpStream,
     activity: Arc<Activity>,
     head_bytes_max: usize,
-    /// What goes out in the place of a bare answer, and how much of it has.
+    /// The replacement for a bare response, and the number of its bytes already sent.
     replacement: Option<(Vec<u8>, usize)>,
-    /// How much is still read and thrown away before it closes; none before a bare answer.
+    /// The bytes still to discard before closing; 0 until a bare response is replaced.
     drain: usize,
     has_ended: bool,
 }
@@ -49,7 +48,7 @@ impl MonitoredSocket {
         }
     }
 
-    /// Sends what stands in the place of a bare answer.
+    /// Sends the replacement for a bare response.
     fn poll_replacement(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         while let Some((message, sent)) = &mut self.replacement {
             let rest = message.get(*sent..).unwrap_or_default();
@@ -68,7 +67,7 @@ impl MonitoredSocket {
     }
 }
 
-/// The problem that a bare answer of hyper's stands for.
+/// Returns the replacement if `bytes` is one of hyper's bare error responses.
 fn replace_bare_response(bytes: &[u8], head_bytes_max: usize) -> Option<Vec<u8>> {
     let status = bytes.strip_prefix(b"HTTP/1.1 ")?.get(..4)?;
     if ![&b"400 "[..], b"414 ", b"431 "].contains(&status) {
@@ -80,8 +79,7 @@ fn replace_bare_response(bytes: &[u8], head_bytes_max: usize) -> Option<Vec<u8>>
         return None;
     }
     let (problem, reason) = if status == b"400 " {
-        let message = "This cannot be read as an HTTP request: its first line or one of its \
-                     headers is broken. Nothing was done.";
+        let message = "The request line or a header is not valid HTTP. Nothing was done.";
         (Problem::new(ProblemKind::Malformed, message), "Bad Request")
     } else {
         let message = format!(
@@ -135,7 +133,7 @@ impl AsyncWrite for MonitoredSocket {
         cx: &mut Context<'_>,
         parts: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        // A bare answer is one part: it has no body.
+        // A bare response has no body, so it is a single slice.
         if let [only] = parts {
             return self.poll_write(cx, only);
         }
