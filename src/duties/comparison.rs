@@ -343,7 +343,7 @@ mod tests {
         use crate::ledger::UnixMs;
         use crate::raft::fixtures::{Three, run, until};
         const LONG: Duration = Duration::from_secs(3_600);
-        let limits = ShardLimits::trial();
+        let limits = ShardLimits::for_tests();
         run(async {
             let three = Three::start().await;
             let open = |seat: &crate::raft::fixtures::Seat| {

@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn machine_that_cannot_read_what_the_cluster_writes_is_told_both_figures() {
+    fn schema_mismatch_at_admission_names_both_versions() {
         let before = roster();
         let seen = (&before, SchemaVersion(2));
         let told = admit(seen, &claim(4, "d"), (2, PRINT), UnixMs(10)).expect_err("too old");

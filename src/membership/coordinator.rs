@@ -138,8 +138,8 @@ impl Coordinator {
         // An upgrade also increments the roster's revision.
         while self.with_roster(|here| here.revision < roster.revision) {
             if runtime::now() >= deadline {
-                let words = "this node has not caught up with its leader: try again";
-                return Err(OrderError::Unavailable(words.to_owned()));
+                let message = "this node has not caught up with its leader: try again";
+                return Err(OrderError::Unavailable(message.to_owned()));
             }
             runtime::sleep(POLL_INTERVAL).await;
         }
@@ -159,7 +159,7 @@ pub(crate) fn describe(outcome: &Outcome) -> String {
         Outcome::Overloaded => "the queue is full".to_owned(),
         Outcome::Late => "the deadline passed".to_owned(),
         Outcome::Unknown => "no answer came in time".to_owned(),
-        Outcome::NotServing(words) => words.clone(),
+        Outcome::NotServing(message) => message.clone(),
         Outcome::Elsewhere { node, .. } => format!("node {node} is the leader now"),
         Outcome::InFlight => "the request is in flight".to_owned(),
         Outcome::Answered(_) | Outcome::Found(_) => "unexpected answer".to_owned(),

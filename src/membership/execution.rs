@@ -55,12 +55,8 @@ impl Coordinator {
             };
             let ((runs, plan), view, now) = self.check(deadline, check).await?;
             if let Some(id) = runs {
-                return Ok(OrderOutcome::Begun(Box::new(StartedOperation {
-                    id,
-                    plan,
-                    token: None,
-                    sight: view,
-                })));
+                let running = StartedOperation { id, plan, token: None, sight: view };
+                return Ok(OrderOutcome::Begun(Box::new(running)));
             }
             let mut roster = view.roster.clone();
             let begun = if let Order::Cancel { operation } = &order {
@@ -98,16 +94,14 @@ impl Coordinator {
     ) -> Result<OrderOutcome, OrderError> {
         let leader = self.leading(shard)?;
         if to == Some(leader.node) {
-            return Ok(OrderOutcome::Done(format!(
-                "node {} leads shard {shard} already",
-                leader.node
-            )));
+            let message = format!("node {} leads shard {shard} already", leader.node);
+            return Ok(OrderOutcome::Done(message));
         }
         // Leadership may move even while shard 0 has no leader.
-        let look_until = deadline.min(runtime::now() + VIEW_TIMEOUT);
+        let view_deadline = deadline.min(runtime::now() + VIEW_TIMEOUT);
         if let Some(to) = to
             && let Err(refused @ OrderError::Rule(_)) =
-                self.check(look_until, |view| may_lead(to, view)).await
+                self.check(view_deadline, |view| may_lead(to, view)).await
         {
             return Err(refused);
         }
@@ -133,11 +127,11 @@ impl Coordinator {
                 return handover_outcome(shard, to, leader, self.router.preferred(shard));
             }
             if runtime::now() >= deadline {
-                let words = format!(
+                let message = format!(
                     "shard {shard} was handed over, but has no leader with a fresh quorum yet: \
                      check `holdfast shard list`"
                 );
-                return Err(OrderError::Unknown(words));
+                return Err(OrderError::Unknown(message));
             }
             runtime::sleep(POLL_INTERVAL).await;
         }
@@ -168,9 +162,8 @@ impl Coordinator {
         let (this, to) = (Arc::clone(self), to.clone());
         let work = runtime::spawn(async move { this.send_request(&to, request, deadline).await });
         let Ok(Ok(response)) = runtime::timeout_at(deadline, work).await else {
-            return Err(OrderError::Unknown(
-                "the action started but did not finish in time".to_owned(),
-            ));
+            let message = "the action started but did not finish in time".to_owned();
+            return Err(OrderError::Unknown(message));
         };
         let MemberResponse::Done(result) = response.map_err(OrderError::Unavailable)? else {
             return Err(OrderError::Unknown("the node sent an unexpected response".to_owned()));
@@ -181,9 +174,9 @@ impl Coordinator {
     /// Returns the member that leads a shard, as far as this node knows.
     fn leading(&self, shard: ShardId) -> Result<MemberSpec, OrderError> {
         let Some(handle) = self.router.shard(shard) else {
-            let words =
+            let message =
                 format!("there is no shard {shard}: 0 to {}", self.router.shard_count() - 1);
-            return Err(OrderError::rule("shard-is-known", words));
+            return Err(OrderError::rule("shard-is-known", message));
         };
         // A leader that is silent or has lost its quorum may already be deposed.
         let is_fresh = !handle.fence.is_stale();
@@ -201,11 +194,11 @@ fn handover_outcome(
     preferred: Option<NodeId>,
 ) -> Result<OrderOutcome, OrderError> {
     if let Some(to) = to.filter(|to| *to != leader) {
-        let words = format!(
+        let message = format!(
             "node {leader} leads shard {shard} now, and not node {to}: an election intervened. Try \
              again"
         );
-        return Err(OrderError::rule("leader-is-the-one-named", words));
+        return Err(OrderError::rule("leader-is-the-one-named", message));
     }
     let back = match preferred.filter(|preferred| *preferred != leader) {
         Some(home) => format!(
@@ -227,11 +220,11 @@ mod tests {
         let took = |to: Option<u64>, leader, home| {
             handover_outcome(ShardId(1), to.map(NodeId), NodeId(leader), Some(NodeId(home)))
         };
-        let done = |words: &str| Ok(OrderOutcome::Done(words.to_owned()));
+        let done = |message: &str| Ok(OrderOutcome::Done(message.to_owned()));
         assert_eq!(took(Some(3), 3, 3), done("node 3 leads shard 1 now"));
         assert_eq!(took(None, 2, 2), done("node 2 leads shard 1 now"));
-        let Ok(OrderOutcome::Done(words)) = took(Some(3), 3, 2) else { panic!("it leads") };
-        assert!(words.contains("meant for node 2"), "{words}");
+        let Ok(OrderOutcome::Done(message)) = took(Some(3), 3, 2) else { panic!("it leads") };
+        assert!(message.contains("meant for node 2"), "{message}");
         let Err(OrderError::Rule(rule)) = took(Some(3), 1, 2) else { panic!("another leads") };
         assert!(rule.words.contains("node 1 leads shard 1 now, and not node 3"), "{rule:?}");
     }

@@ -97,7 +97,7 @@ impl Coordinator {
     }
 
     /// Reports the state of this node's replicas.
-    pub fn report(&self) -> NodeReport {
+    pub(crate) fn report(&self) -> NodeReport {
         let shards = self.router.shards();
         let stands = shards.iter().all(|shard| shard.group.is_electable());
         NodeReport { stands, shards: shards.iter().map(replica_report).collect() }

@@ -103,9 +103,9 @@ impl Order {
             | Order::Demote { node, .. }
             | Order::Drain { node }
             | Order::Undrain { node }
-            | Order::Remove { node, .. } => Some(*node),
+            | Order::Remove { node, .. }
+            | Order::Replace { node, .. } => Some(*node),
             Order::Add { .. }
-            | Order::Replace { .. }
             | Order::Cancel { .. }
             | Order::Transfer { .. }
             | Order::Checkpoint { .. }
@@ -115,7 +115,10 @@ impl Order {
 
     /// Returns whether this order repeats a running operation.
     pub(super) fn repeats(&self, running: &NodeOperation) -> bool {
-        self.kind() == Some(running.kind) && self.subject() == Some(running.node)
+        // Every replacement issues its own token, so none is a repeat.
+        running.kind != OperationKind::Replace
+            && self.kind() == Some(running.kind)
+            && self.subject() == Some(running.node)
     }
 }
 

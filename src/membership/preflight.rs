@@ -16,6 +16,8 @@ use crate::ledger::{
 /// The smallest number of voters that survives one failure.
 const VOTERS_MIN: usize = 3;
 
+type Checked = Result<(), RuleViolation>;
+
 /// Checks an order and returns its plan.
 ///
 /// # Errors
@@ -29,16 +31,11 @@ pub fn plan(order: &Order, view: &ClusterView) -> Result<OrderPlan, RuleViolatio
     let side_effect = collateral_removal(view, after.as_ref());
     let view = after.as_ref().unwrap_or(view);
     let mut warnings = Vec::new();
-    let names = match order {
-        Order::Add { region, .. } => {
-            add(region.as_deref(), view, &mut warnings)?;
-            "the new node".to_owned()
-        }
+    match order {
+        Order::Add { region, .. } => add(region.as_deref(), view, &mut warnings)?,
         Order::Promote { node } => promote(*node, view, &mut warnings)?,
         Order::Demote { node, fewer } => {
-            let seat = voter(*node, view)?;
-            shrink("demoting", *node, *fewer, view, &mut warnings)?;
-            seat
+            warnings.push(check_vote_loss("demoting", *node, *fewer, view)?)
         }
         Order::Drain { node } => drain(*node, view)?,
         Order::Undrain { node } => undrain(*node, view)?,
@@ -48,36 +45,31 @@ pub fn plan(order: &Order, view: &ClusterView) -> Result<OrderPlan, RuleViolatio
         Order::Cancel { .. }
         | Order::Transfer { .. }
         | Order::Checkpoint { .. }
-        | Order::Upgrade => String::new(),
-    };
+        | Order::Upgrade => {}
+    }
+    let name = order.subject().map_or("the new node".to_owned(), |node| format!("node {node}"));
     warnings.extend(side_effect);
-    let steps = steps_of(kind).iter().map(|step| format!("{names}: {}", describe_step(*step)));
+    let steps = steps_of(kind).iter().map(|step| format!("{name}: {}", describe_step(*step)));
     Ok(OrderPlan { steps: steps.collect(), warnings })
 }
 
 /// Requires a leader with a fresh quorum on every shard, so a minority can change nothing.
-pub(crate) fn every_shard_is_led(view: &ClusterView) -> Result<(), RuleViolation> {
-    let lacks = view.all_shards().find(|shard| view.leader(*shard).is_none());
-    match lacks {
-        None => Ok(()),
-        Some(shard) => violation(
-            "every-shard-has-a-leader",
-            format!(
-                "shard {shard} has no leader with a fresh quorum, which a membership change needs. \
-                 Check `holdfast status`"
-            ),
-        ),
-    }
+pub(crate) fn every_shard_is_led(view: &ClusterView) -> Checked {
+    let mut leaderless = view.all_shards().filter(|shard| view.leader(*shard).is_none());
+    let Some(shard) = leaderless.next() else { return Ok(()) };
+    let message = format!(
+        "shard {shard} has no leader with a fresh quorum, which a membership change needs. Check \
+         `holdfast status`"
+    );
+    violation("every-shard-has-a-leader", message)
 }
 
 /// Allows one operation at a time, unless the order preempts the running one.
-fn no_other_operation(order: &Order, view: &ClusterView) -> Result<(), RuleViolation> {
+fn no_other_operation(order: &Order, view: &ClusterView) -> Checked {
     let Some((id, running)) = view.roster.running() else { return Ok(()) };
-    if order.supersedes(running, view) {
-        return Ok(());
-    }
     // Invitations are queued.
-    if let Order::Add { .. } | Order::Replace { .. } = order {
+    let is_invitation = matches!(order, Order::Add { .. } | Order::Replace { .. });
+    if is_invitation || order.supersedes(running, view) {
         return Ok(());
     }
     violation(
@@ -115,9 +107,9 @@ fn role_of(node: NodeId, view: &ClusterView) -> Result<SeatRole, RuleViolation> 
     }
 }
 
-fn voter(node: NodeId, view: &ClusterView) -> Result<String, RuleViolation> {
+fn require_voter(node: NodeId, view: &ClusterView) -> Checked {
     match role_of(node, view)? {
-        SeatRole::Voter => Ok(format!("node {node}")),
+        SeatRole::Voter => Ok(()),
         SeatRole::Learner => violation("node-votes", format!("node {node} does not vote")),
         SeatRole::Invited => violation("node-votes", format!("node {node} has not joined yet")),
         SeatRole::Leaving => violation("node-votes", format!("node {node} is being removed")),
@@ -125,11 +117,7 @@ fn voter(node: NodeId, view: &ClusterView) -> Result<String, RuleViolation> {
     }
 }
 
-fn add(
-    region: Option<&str>,
-    view: &ClusterView,
-    warnings: &mut Vec<String>,
-) -> Result<(), RuleViolation> {
+fn add(region: Option<&str>, view: &ClusterView, warnings: &mut Vec<String>) -> Checked {
     let needs = SchemaVersion::REGION_INVITED;
     if let Some(region) = region.filter(|_| view.schema < needs) {
         let what = format!("an invitation for region {region}");
@@ -154,11 +142,7 @@ fn add(
     Ok(())
 }
 
-fn promote(
-    node: NodeId,
-    view: &ClusterView,
-    warnings: &mut Vec<String>,
-) -> Result<String, RuleViolation> {
+fn promote(node: NodeId, view: &ClusterView, warnings: &mut Vec<String>) -> Checked {
     match role_of(node, view)? {
         SeatRole::Learner => {}
         SeatRole::Voter => return violation("node-learns", format!("node {node} votes already")),
@@ -180,14 +164,11 @@ fn promote(
     if after.is_multiple_of(2) {
         warnings.push(format!("{after} voters survive no more failures than {}", after - 1));
     }
-    Ok(format!("node {node}"))
+    Ok(())
 }
 
 /// Checks a queued operation again just before it starts.
-pub(crate) fn check_queued(
-    operation: &NodeOperation,
-    view: &ClusterView,
-) -> Result<(), RuleViolation> {
+pub(crate) fn check_queued(operation: &NodeOperation, view: &ClusterView) -> Checked {
     every_shard_is_led(view)?;
     if !matches!(operation.kind, OperationKind::Add | OperationKind::Replace) {
         return Ok(());
@@ -200,11 +181,11 @@ pub(crate) fn check_queued(
     has_live_quorum(&after, view)
 }
 
-fn has_live_quorum(voters: &BTreeSet<NodeId>, view: &ClusterView) -> Result<(), RuleViolation> {
+fn has_live_quorum(voters: &BTreeSet<NodeId>, view: &ClusterView) -> Checked {
     let (all, alive, needs) = (voters.len(), alive_of(voters, view), quorum(voters.len()));
     if alive < needs {
-        let words = format!("would leave {alive} of {all} voters alive: needs {needs}");
-        return violation("quorum", words);
+        let message = format!("would leave {alive} of {all} voters alive: needs {needs}");
+        return violation("quorum", message);
     }
     Ok(())
 }
@@ -213,14 +194,14 @@ fn alive_of(voters: &BTreeSet<NodeId>, view: &ClusterView) -> usize {
     voters.iter().filter(|voter| view.is_alive(**voter)).count()
 }
 
-/// Checks the voters that remain when `node` loses its vote.
-fn shrink(
+/// Checks the voters that remain when `node` loses its vote, and returns a warning.
+fn check_vote_loss(
     doing: &str,
     node: NodeId,
     fewer: bool,
     view: &ClusterView,
-    warnings: &mut Vec<String>,
-) -> Result<(), RuleViolation> {
+) -> Result<String, RuleViolation> {
+    require_voter(node, view)?;
     let mut left = view.voters();
     left.remove(&node);
     let (after, alive, needs) = (left.len(), alive_of(&left, view), quorum(left.len()));
@@ -252,35 +233,35 @@ fn shrink(
         return violation("somebody-may-lead", message);
     }
     let spare = alive - needs;
-    warnings.push(format!(
+    Ok(format!(
         "{after} voters are left, {alive} of them alive: {spare} more may fail before the quorum \
          is lost"
-    ));
-    Ok(())
+    ))
 }
 
 /// Checks whether a node can take over a shard's leadership.
-pub(crate) fn may_lead(node: NodeId, view: &ClusterView) -> Result<(), RuleViolation> {
-    let named = voter(node, view)?;
+pub(crate) fn may_lead(node: NodeId, view: &ClusterView) -> Checked {
+    require_voter(node, view)?;
     if view.is_drained(node) {
         let message =
-            format!("{named} is drained: `holdfast node undrain {node}` lets it lead again");
+            format!("node {node} is drained: `holdfast node undrain {node}` lets it lead again");
         return violation("node-leads", message);
     }
     match view.told.get(&node) {
-        None => {
-            violation("node-answers", format!("{named} does not answer, so it cannot be elected"))
-        }
+        None => violation(
+            "node-answers",
+            format!("node {node} does not answer, so it cannot be elected"),
+        ),
         Some(report) if !report.stands => violation(
             "node-stands",
-            format!("{named} does not stand for election now: `holdfast status` says why"),
+            format!("node {node} does not stand for election now: `holdfast status` says why"),
         ),
         Some(_) => Ok(()),
     }
 }
 
-fn drain(node: NodeId, view: &ClusterView) -> Result<String, RuleViolation> {
-    let named = voter(node, view)?;
+fn drain(node: NodeId, view: &ClusterView) -> Checked {
+    require_voter(node, view)?;
     if view.is_drained(node) {
         return violation("node-leads", format!("node {node} is already drained"));
     }
@@ -298,25 +279,20 @@ fn drain(node: NodeId, view: &ClusterView) -> Result<String, RuleViolation> {
             format!("would leave {eligible} of {all} voters that may lead: needs {needs}");
         return violation("somebody-may-lead", message);
     }
-    Ok(named)
+    Ok(())
 }
 
-fn undrain(node: NodeId, view: &ClusterView) -> Result<String, RuleViolation> {
-    let named = voter(node, view)?;
+fn undrain(node: NodeId, view: &ClusterView) -> Checked {
+    require_voter(node, view)?;
     if !view.is_drained(node) {
         return violation("node-is-drained", format!("node {node} is not drained: it may lead"));
     }
-    Ok(named)
+    Ok(())
 }
 
-fn remove(
-    node: NodeId,
-    fewer: bool,
-    view: &ClusterView,
-    warnings: &mut Vec<String>,
-) -> Result<String, RuleViolation> {
+fn remove(node: NodeId, fewer: bool, view: &ClusterView, warnings: &mut Vec<String>) -> Checked {
     match role_of(node, view)? {
-        SeatRole::Voter => shrink("removing", node, fewer, view, warnings)?,
+        SeatRole::Voter => warnings.push(check_vote_loss("removing", node, fewer, view)?),
         SeatRole::Invited | SeatRole::Learner => {}
         SeatRole::Leaving => {
             return violation("node-is-there", format!("node {node} is already being removed"));
@@ -331,16 +307,12 @@ fn remove(
              nothing"
         ));
     }
-    Ok(format!("node {node}"))
+    Ok(())
 }
 
-fn replace(
-    node: NodeId,
-    view: &ClusterView,
-    warnings: &mut Vec<String>,
-) -> Result<String, RuleViolation> {
+fn replace(node: NodeId, view: &ClusterView, warnings: &mut Vec<String>) -> Checked {
     may_be_replaced(node, view)?;
-    let named = voter(node, view)?;
+    require_voter(node, view)?;
     let other = |one: &NodeOperation| one.replaces == Some(node) && !one.state.has_ended();
     if let Some((id, _)) = view.roster.operations.iter().find(|(_, one)| other(one)) {
         let message = format!("operation {id} already replaces node {node}: cancel it first");
@@ -362,7 +334,7 @@ fn replace(
             "node {node} still answers: it keeps serving until the new node has replaced it"
         ));
     }
-    Ok(named)
+    Ok(())
 }
 
 #[cfg(test)]
@@ -496,9 +468,9 @@ mod tests {
         for (named, order, view, expected) in cases {
             match (plan(&order, &view), expected) {
                 (Ok(plan), Ok(steps)) => assert_eq!(plan.steps.len(), steps, "{named}: {plan:?}"),
-                (Err(rule), Err((name, words))) => {
+                (Err(rule), Err((name, message))) => {
                     assert_eq!(rule.name, name, "{named}: {rule:?}");
-                    assert!(rule.words.contains(words), "{named}: {rule:?}");
+                    assert!(rule.words.contains(message), "{named}: {rule:?}");
                 }
                 (judged, expected) => panic!("{named}: {judged:?} instead of {expected:?}"),
             }
@@ -511,16 +483,16 @@ mod tests {
         let mut seats = VOTERS[..3].to_vec();
         seats.push((4, SeatRole::Learner));
         let mut seen = view(&seats, &[1, 2]);
-        let words =
+        let message =
             |node, seen: &ClusterView| may_lead(NodeId(node), seen).expect_err("refused").words;
         assert!(may_lead(NodeId(2), &seen).is_ok());
-        assert!(words(3, &seen).contains("does not answer"));
-        assert!(words(4, &seen).contains("does not vote"));
-        assert!(words(9, &seen).contains("there is no node 9"));
+        assert!(message(3, &seen).contains("does not answer"));
+        assert!(message(4, &seen).contains("does not vote"));
+        assert!(message(9, &seen).contains("there is no node 9"));
         seen.told.get_mut(&NodeId(2)).expect("it answers").stands = false;
-        assert!(words(2, &seen).contains("does not stand"));
+        assert!(message(2, &seen).contains("does not stand"));
         seen.roster.nodes.get_mut(&NodeId(2)).expect("it has a seat").drained = true;
-        assert!(words(2, &seen).contains("is drained: `holdfast node undrain 2`"));
+        assert!(message(2, &seen).contains("is drained: `holdfast node undrain 2`"));
         let undrain = |node| plan(&Order::Undrain { node: NodeId(node) }, &seen);
         assert!(undrain(2).is_ok());
         let twice = undrain(1).expect_err("nobody drained it");

@@ -72,7 +72,7 @@ pub fn next_step(kind: OperationKind, step: OperationStep) -> OperationStep {
 }
 
 /// Returns the node that an operation removes.
-fn leaver(operation: &NodeOperation) -> NodeId {
+pub(super) fn leaver(operation: &NodeOperation) -> NodeId {
     operation.replaces.unwrap_or(operation.node)
 }
 
@@ -202,8 +202,8 @@ fn on_all_shards(view: &ClusterView, passes: impl Fn(&ReplicaReport) -> bool) ->
 
 fn caught_up(node: NodeId, view: &ClusterView) -> (bool, String) {
     if !view.is_alive(node) {
-        let words = format!("node {node} does not answer: start it, or remove it");
-        return (false, words);
+        let message = format!("node {node} does not answer: start it, or remove it");
+        return (false, message);
     }
     let (mut done, mut behind, mut unknown) = (0_u16, 0_u64, 0_u16);
     for shard in view.all_shards() {

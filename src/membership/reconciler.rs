@@ -19,7 +19,7 @@ use super::admission::{drop_stale_replacement, expire_invitations};
 use super::coordinator::Coordinator;
 use super::member_rpc::member_spec;
 use super::preflight::check_queued;
-use super::progress::{enter_step, next_step, step_status};
+use super::progress::{enter_step, leaver, next_step, step_status};
 use super::report::{ClusterView, quorum};
 use crate::collect::CollectTree;
 use crate::ledger::{
@@ -185,10 +185,10 @@ impl Reconciler {
         }
     }
 
-    fn log_once(&mut self, words: String) {
-        if self.last_logged != words {
-            tracing::info!(shard = %self.shard.shard(), "{words}");
-            self.last_logged = words;
+    fn log_once(&mut self, message: String) {
+        if self.last_logged != message {
+            tracing::info!(shard = %self.shard.shard(), "{message}");
+            self.last_logged = message;
         }
     }
 
@@ -241,11 +241,11 @@ impl Reconciler {
             return self.log_once(format!("the voters are not changed yet: {why}"));
         }
         if hands_over_first(self.coordinator.router.own(), &change, &membership) {
-            let words = match self.leave(&change, &membership).await {
+            let message = match self.leave(&change, &membership).await {
                 Ok(next) => format!("node {next} leads now, and changes the members"),
                 Err(why) => format!("the members are not changed yet: {why}"),
             };
-            return self.log_once(words);
+            return self.log_once(message);
         }
         self.change(change, leader, &membership).await;
     }
@@ -317,9 +317,9 @@ impl Reconciler {
         only.nodes.retain(|known, _| *known == node);
         loop {
             let view = self.coordinator.poll_nodes(only.clone()).await;
-            let told = view.told.get(&node);
-            let told = told.ok_or_else(|| format!("node {node} does not answer"))?;
-            let applied = told.replica(self.shard.shard()).map(|one| one.applied);
+            let report = view.told.get(&node);
+            let report = report.ok_or_else(|| format!("node {node} does not answer"))?;
+            let applied = report.replica(self.shard.shard()).map(|one| one.applied);
             let applied = applied.unwrap_or_default();
             if applied >= committed {
                 return Ok(());
@@ -402,8 +402,7 @@ impl Reconciler {
     /// Notifies the removed node and ends the operation. An unreachable node finds out on its
     /// return.
     async fn finish_removal(&mut self, mut roster: Roster, id: u64, now: UnixMs) -> Roster {
-        let leaver = roster.operations.get(&id);
-        let leaver = leaver.map(|one| one.replaces.unwrap_or(one.node)).unwrap_or_default();
+        let leaver = roster.operations.get(&id).map(leaver).unwrap_or_default();
         let note = match roster.nodes.get(&leaver).map(|seat| member_spec(leaver, seat)) {
             Some(member) => match self.coordinator.notify_removed(&member).await {
                 Ok(()) => format!("node {leaver} was told that it is removed"),

@@ -62,9 +62,9 @@ impl Coordinator {
             let (next, view, _) = self.check(deadline, next_version).await?;
             let active = view.schema;
             let Some(to) = next else {
-                let words =
+                let message =
                     format!("the schema version is {active}, the newest that any node reads");
-                return Ok(OrderOutcome::Done(words));
+                return Ok(OrderOutcome::Done(message));
             };
             if dry_run {
                 let steps = vec![format!("the schema version goes from {active} to {to}")];
@@ -83,8 +83,8 @@ impl Coordinator {
             let members = SetRoster { if_revision: roster.revision, before: None, roster };
             let set = Command::SetSchema(Box::new(SetSchema { to, members }));
             if self.set(set, deadline).await? {
-                let words = format!("the schema version is {to} now, and was {active}{further}");
-                return Ok(OrderOutcome::Done(words));
+                let message = format!("the schema version is {to} now, and was {active}{further}");
+                return Ok(OrderOutcome::Done(message));
             }
         }
         Err(OrderError::contended())

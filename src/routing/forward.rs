@@ -78,7 +78,7 @@ mod tests {
 
     /// A retry could be refused although the first attempt commits, so the forwarder must stop.
     #[test]
-    fn attempt_that_may_have_arrived_is_unknown_and_never_told_as_not_taken() {
+    fn attempt_that_may_have_arrived_is_unknown() {
         let lost = || "the connection broke".to_owned();
         for error in [PeerError::Unknown(lost()), PeerError::Deadline { sent: true }] {
             assert_eq!(failure_outcome(&error), Outcome::Unknown, "{error}");

@@ -29,12 +29,8 @@ impl LeaderPreference {
         let (count, shard) = (voters.len(), usize::from(shard.0));
         let home = shard.checked_rem(count)?;
         // The fallbacks form a ring. Each further shard of the same voter starts one step later.
-        let others = count.saturating_sub(1);
-        let begin = shard.checked_div(count)?;
-        let ring = (0..others).map(|step| {
-            let step = begin.saturating_add(step).checked_rem(others).unwrap_or_default();
-            home.saturating_add(1).saturating_add(step).checked_rem(count).unwrap_or_default()
-        });
+        let (others, begin) = (count - 1, shard / count);
+        let ring = (0..others).map(|step| (home + 1 + (begin + step) % others) % count);
         let order = std::iter::once(home).chain(ring).filter_map(|at| voters.get(at));
         order.copied().find(|node| !self.drained.contains(node))
     }
@@ -77,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_drained_node_leaves_is_shared_out_evenly() {
+    fn shards_of_a_drained_node_are_shared_evenly() {
         for count in 2..=6 {
             for drained in nodes(count) {
                 let turns = LeaderPreference {

@@ -47,7 +47,7 @@ impl Cluster {
         for (seat, forward) in three.seats.iter().zip(&three.forwards) {
             let shard = open_shard(
                 seat.group.clone(),
-                ShardLimits::trial(),
+                ShardLimits::for_tests(),
                 Arc::new(|| None),
                 Default::default(),
             );
@@ -59,7 +59,7 @@ impl Cluster {
                 handles,
                 members.clone(),
                 network,
-                TransferLimits::trial(),
+                TransferLimits::for_tests(),
                 policy,
             );
             let answering = Arc::downgrade(&service);
@@ -290,7 +290,7 @@ fn lost_quorum_refuses_new_calls_and_leaves_proposals_unknown() {
 /// After `not-owner`, a node asks the home shard for the layout. If that shard has no leader, the
 /// receipt may still exist, and a 404 would mislead the caller.
 #[test]
-fn who_cannot_learn_where_a_receipt_lives_does_not_say_that_there_is_none() {
+fn failed_layout_lookup_does_not_report_a_missing_receipt() {
     run(async {
         let mut cluster = Cluster::open(1).await;
         let leader = cluster.leader().await;
@@ -343,7 +343,7 @@ fn retry_of_a_key_in_flight_without_quorum_is_unknown_too() {
 }
 
 #[test]
-fn a_router_that_goes_takes_the_homes_of_all_threads_with_it() {
+fn dropping_the_service_drops_the_pending_calls() {
     run(async {
         let mut cluster = Cluster::open(1).await;
         let leader = cluster.leader().await;
@@ -360,7 +360,7 @@ fn a_router_that_goes_takes_the_homes_of_all_threads_with_it() {
 }
 
 #[test]
-fn a_thread_whose_runtime_ended_gets_a_home_that_is_heard() {
+fn thread_with_a_new_runtime_gets_new_pending_calls() {
     let alone = run(async {
         let cluster = Cluster::open(1).await;
         let service = Arc::clone(&cluster.services[0]);

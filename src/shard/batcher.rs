@@ -155,10 +155,8 @@ impl Batcher {
 
     /// Rejects all queued questions if this node may not propose.
     fn reject_if_paused(&mut self) {
-        if self.queued() == 0 && self.gate.parked.is_empty() {
-            return;
-        }
-        if let Err(reason) = self.gate.fence.may_propose() {
+        let has_waiters = self.queued() > 0 || !self.gate.parked.is_empty();
+        if has_waiters && let Err(reason) = self.gate.fence.may_propose() {
             self.gate.reject_queued(reason);
         }
     }
@@ -179,12 +177,7 @@ impl Batcher {
         let PreparedEntry { ticket, leader, payload } = self.gather()?;
         runtime::work(self.proposed.back().map_or(0, |entry| entry.commands.len())).await;
         let proposal = self.group.propose(payload, leader).await;
-        Some(Box::pin(async move {
-            match proposal {
-                Ok(proposal) => (ticket, proposal.await),
-                Err(error) => (ticket, Err(error)),
-            }
-        }))
+        Some(Box::pin(async move { proposal?.await }.map(move |result| (ticket, result))))
     }
 
     /// Builds one entry from the queues. Its commands count as proposed from now on.

@@ -28,7 +28,7 @@ pub struct ShardLimits {
 #[cfg(all(test, not(feature = "sim")))]
 impl ShardLimits {
     /// Returns limits for tests.
-    pub(crate) fn trial() -> ShardLimits {
+    pub(crate) fn for_tests() -> ShardLimits {
         ShardLimits {
             pause_after: Duration::from_millis(300),
             entry_bytes_max: 64 << 10,

@@ -188,30 +188,16 @@ impl Meter {
         if from_memory {
             self.from_memory.fetch_add(1, Ordering::Relaxed);
         }
-        match answer {
-            Answer::Refused(refusal) => {
-                self.refused.0[refusal_kind(refusal)].fetch_add(1, Ordering::Relaxed);
-            }
-            Answer::Hold { replayed: true, .. }
-            | Answer::Item { replayed: true, .. }
-            | Answer::Voided { replayed: true } => {
-                self.replayed.fetch_add(1, Ordering::Relaxed);
-            }
-            Answer::Placed(_) => {
-                self.granted.fetch_add(1, Ordering::Relaxed);
-            }
-            Answer::Hold { .. }
-            | Answer::Item { .. }
-            | Answer::Retired { .. }
-            | Answer::Voided { .. }
-            | Answer::Advanced { .. }
-            | Answer::BucketOpen
-            | Answer::Sent { .. }
-            | Answer::Accepted { .. }
-            | Answer::Settled
-            | Answer::Copy(_)
-            | Answer::Noted
-            | Answer::Moved { .. } => {}
+        if let Answer::Placed(_) = answer {
+            self.granted.fetch_add(1, Ordering::Relaxed);
+        } else if let Answer::Refused(refusal) = answer {
+            self.refused.0[refusal_kind(refusal)].fetch_add(1, Ordering::Relaxed);
+        } else if let Answer::Hold { replayed, .. }
+        | Answer::Item { replayed, .. }
+        | Answer::Voided { replayed } = answer
+            && *replayed
+        {
+            self.replayed.fetch_add(1, Ordering::Relaxed);
         }
     }
 

@@ -261,13 +261,11 @@ impl CallSlots {
         if self.outstanding >= OUTSTANDING_MAX {
             return None;
         }
-        let at = match self.free.pop() {
-            Some(at) => at,
-            None => {
-                self.slots.push(CallSlot { generation: 0, waiting: None });
-                u32::try_from(self.slots.len() - 1).ok()?
-            }
-        };
+        if self.free.is_empty() {
+            self.free.push(u32::try_from(self.slots.len()).ok()?);
+            self.slots.push(CallSlot { generation: 0, waiting: None });
+        }
+        let at = self.free.pop()?;
         Some((at, self.slots[at as usize].generation))
     }
 

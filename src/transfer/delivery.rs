@@ -132,17 +132,14 @@ impl Delivery {
             self.shard.replica().read().ledger.duties_from(self.at, DUTIES_PER_POLL);
         self.at = next;
         let now = runtime::now();
-        let due: Vec<(DutyKey, Duty)> = duties
-            .into_iter()
-            .filter_map(|duty| {
-                let (name, version) = key_of(&duty);
-                self.attempts.is_due(name, version, now).then_some((name, duty))
-            })
-            .collect();
-        let attempts = due.into_iter().map(|(name, duty)| {
-            let (exchange, shard) = (&*self.exchange, self.shard.shard());
-            async move { (name, Box::pin(perform(exchange, shard, duty)).await) }
-        });
+        let mut attempts = Vec::new();
+        for duty in duties {
+            let (name, version) = key_of(&duty);
+            if self.attempts.is_due(name, version, now) {
+                let attempt = Box::pin(perform(&self.exchange, self.shard.shard(), duty));
+                attempts.push(async move { (name, attempt.await) });
+            }
+        }
         for (name, progressed) in join_all(attempts).await {
             if progressed {
                 self.attempts.0.remove(&name);
@@ -262,7 +259,7 @@ mod tests {
 
     /// If the retry state were dropped between polls, the initial delay would restart for ever.
     #[test]
-    fn duty_is_remembered_until_all_others_were_looked_at_without_meeting_it() {
+    fn retry_state_lasts_until_a_full_pass_omits_the_duty() {
         let to = BucketRef { home: ShardId(0), item: ItemNumber(1), bucket: BucketId(1) };
         let name = DutyKey::Deliver((to, BucketId(0)));
         let mut attempts = Attempts::default();

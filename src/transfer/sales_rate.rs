@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_asked_ahead_of_need_evens_out_and_goes_no_further() {
+    fn refill_only_evens_out_the_stock() {
         assert_eq!(SalesRatePolicy.gives(&donor(100), &asked(500, 0)), 50);
         let swapped = TransferRequest { free: 50, ..asked(500, 0) };
         assert_eq!(SalesRatePolicy.gives(&donor(50), &swapped), 0, "no ping-pong between equals");

@@ -264,10 +264,8 @@ fn floor_at(layout: &SpreadLayout, bucket: BucketId) -> u64 {
     let Some(region) = layout.region_of(bucket) else { return 0 };
     let first = layout.buckets().iter().find(|place| place.region == region);
     let info = layout.view().region_list.iter().find(|info| info.ordinal == region);
-    match (first, info) {
-        (Some(first), Some(info)) if first.bucket == bucket => info.floor,
-        (Some(_) | None, Some(_) | None) => 0,
-    }
+    let is_first = first.is_some_and(|first| first.bucket == bucket);
+    info.filter(|_| is_first).map_or(0, |info| info.floor)
 }
 
 /// Returns a bucket's share of its region's quota.

@@ -35,7 +35,7 @@ pub struct TransferLimits {
 #[cfg(test)]
 impl TransferLimits {
     /// Returns limits for tests.
-    pub(crate) fn trial() -> TransferLimits {
+    pub(crate) fn for_tests() -> TransferLimits {
         let ms = Duration::from_millis;
         TransferLimits {
             wait_max: ms(250),
@@ -311,7 +311,7 @@ mod tests {
         BucketRef { home: ShardId(0), item: ItemNumber(1), bucket: BucketId(2) };
 
     fn waiters(waiters_max: usize) -> Arc<StockWaiters> {
-        StockWaiters::new(TransferLimits { waiters_max, ..TransferLimits::trial() })
+        StockWaiters::new(TransferLimits { waiters_max, ..TransferLimits::for_tests() })
     }
 
     fn wait(waiters: &Arc<StockWaiters>, quantity: u64, since: u64) -> Wait {
@@ -377,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn only_who_asks_for_more_than_is_left_is_told_so() {
+    fn only_waiters_that_need_too_much_are_refused() {
         crate::raft::fixtures::run(async {
             let waiters = waiters(9);
             let (mut large, mut small) = (wait(&waiters, 5, 10), wait(&waiters, 2, 11));

@@ -142,7 +142,7 @@ fn unappended_entry_takes_nothing_and_joiners_are_judged_again() {
 }
 
 #[test]
-fn an_entry_whose_fate_went_astray_is_answered_by_its_receipt() {
+fn lost_result_is_recovered_from_the_receipt() {
     run(async {
         let mut harness = Harness::open(limits(), 1).await;
         let first = harness.take(place("k", 1)).await;
@@ -196,7 +196,7 @@ fn key_taken_under_another_leader_refuses_a_different_body() {
 }
 
 #[test]
-fn what_leaves_no_receipt_is_unknown_when_its_fate_went_astray() {
+fn lost_result_without_a_receipt_is_unknown() {
     run(async {
         let mut harness = Harness::open(limits(), 5).await;
         let pause = SetMode { name: item(1), mode: crate::ledger::Mode::Paused };
@@ -210,7 +210,7 @@ fn what_leaves_no_receipt_is_unknown_when_its_fate_went_astray() {
 }
 
 #[test]
-fn a_receipt_that_is_asked_for_while_its_key_is_in_flight_says_so() {
+fn receipt_query_reports_a_key_in_flight() {
     run(async {
         let mut harness = Harness::open(limits(), 5).await;
         let placed = harness.take(place("k", 1)).await;

@@ -132,7 +132,7 @@ fn parked_places_never_keep_others_from_parking() {
 }
 
 #[test]
-fn what_waited_too_long_is_shed_with_nothing_taken() {
+fn old_questions_are_shed_without_effect() {
     run(async {
         let old = ShardLimits { queue_age_max: Duration::ZERO, ..limits() };
         let mut harness = Harness::open(old, 1).await;
@@ -149,7 +149,7 @@ fn what_waited_too_long_is_shed_with_nothing_taken() {
 }
 
 #[test]
-fn what_one_turn_produced_goes_over_as_one_message() {
+fn one_event_loop_turn_sends_one_message() {
     run(async {
         let mut harness = Harness::open(limits(), 100).await;
         let answers: Vec<Answers> = (0..10)

@@ -102,7 +102,7 @@ fn watchdog_answers_callers_of_a_stuck_shard_without_quorum() {
         let harness = Harness::open(none, 1).await;
         let shards = [harness.handle.clone()];
         let network = network(NodeId(1));
-        let (limits, policy) = (TransferLimits::trial(), Arc::new(NoTransfers));
+        let (limits, policy) = (TransferLimits::for_tests(), Arc::new(NoTransfers));
         let service = Service::open(NodeId(1), &shards, Vec::new(), network, limits, policy);
         let deadline = runtime::now() + LONG;
         let (question, consistency) = (Question::from(place("k", 1)), Consistency::Leader);
