@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::source::{Source, names_under};
+use super::source::{Source, names_under, words};
 use super::{is_compat, room, sources};
 
 /// Rooms whose files may not import each other in a cycle.
@@ -103,5 +103,25 @@ fn cycle_between_files_is_noticed() {
             Source::new(&format!("src/shard/{path}"), text),
         ];
         assert_eq!(find_cycle(imports_within("shard", &files)).as_deref(), expected, "{text}");
+    }
+}
+
+/// Returns the names that a file imports through `shard/compat.rs`. They belong to higher rooms,
+/// so such an import would escape the floor and cycle rules.
+fn hidden_imports(file: &Source, compat: &Source) -> Vec<String> {
+    let reexports = compat.shipped.split(';').filter(|item| !item.contains("crate::shard::"));
+    let moved = reexports.collect::<Vec<_>>().join(";");
+    let names = names_under(&file.shipped, "crate::shard").into_iter().map(|(_, name)| name);
+    names.filter(|name| words(&moved, name).next().is_some()).collect()
+}
+
+#[test]
+fn no_import_hides_behind_a_deprecated_path() {
+    let compat = &sources(&["src/shard/compat.rs"])[0];
+    let sample = Source::new("src/routing/a.rs", "use crate::shard::{Router, ShardHandle};");
+    assert_eq!(hidden_imports(&sample, compat), ["Router"]);
+    for file in LAYERED_ROOMS.iter().flat_map(|room| sources(&[&format!("src/{room}/")])) {
+        let hidden = hidden_imports(&file, compat);
+        assert!(hidden.is_empty(), "{}: import {hidden:?} by the current path", file.path);
     }
 }
