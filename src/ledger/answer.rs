@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::command::{BatchOf, CommandOf, CopyState, Definition, LowerBegin, Mode, RegionPlan};
-use super::hold::HoldId;
-use super::ids::{BucketId, ItemName, ItemNumber, RegionOrdinal, ShardId, UnixMs};
-use super::receipts::place_of;
-use super::scope::{PlaceRef, Placement};
+use super::key::hashes::{place_of, seed_of};
+use super::{
+    BatchOf, BucketId, CommandOf, CopyState, Definition, HoldId, ItemName, ItemNumber, LowerBegin,
+    Mode, PlaceRef, Placement, RegionOrdinal, RegionPlan, ShardId, UnixMs,
+};
 
 /// The answer to one command.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -447,7 +447,7 @@ impl ItemView {
     /// Returns the seed with which a region's buyers are hashed: a buyer (or key) belongs to the
     /// region's bucket at XXH3-64 of its bytes, modulo the number of its buckets.
     pub fn buyers_seed(&self, region: RegionOrdinal) -> u64 {
-        super::receipts::seed_of(self.number, region)
+        seed_of(self.number, region)
     }
 
     /// Returns the shards whose copies have not answered [`ItemView::config`].

@@ -1,21 +1,18 @@
 //! What every change of a ledger goes through: ledger time, the digest, the dirty pages, and the
 //! orders in which deadlines and receipts fall due.
 //!
-//! Promises: an entry's changes are settled once, at its end (`settle.rs`), for what it touched.
+//! Promises: an entry's changes are settled once, at its end (`entry/finish.rs`), for what it touched.
 
 use std::collections::BTreeSet;
 
-use super::cut::Pages;
-use super::digest::{self, Digest};
-use super::due::SWEPT_FOR_COMMANDS_MAX;
-use super::entry_rules::EntryBudget;
-use super::ids::{LogIndex, ShardId, UnixMs};
+use super::bucket::expiry::SWEPT_FOR_COMMANDS_MAX;
+use super::entry::slot_order::Row;
 use super::item::ItemKey;
-use super::lookahead::Seen;
+use super::key::hashes::Tracer;
+use super::page::digest::Digest;
+use super::page::dirty::Pages;
 use super::page::{NAME_BYTES, PageId};
-use super::receipts::Tracer;
-use super::row::Row;
-use super::{BucketRef, Settings};
+use super::{BucketRef, EntryBudget, LogIndex, Seen, Settings, ShardId, UnixMs};
 
 /// The ledger's bookkeeping.
 #[derive(Debug)]
@@ -104,7 +101,7 @@ impl Books {
         self.scratch.clear();
         self.scratch.extend_from_slice(&name.bytes());
         encode(&mut self.scratch);
-        digest::hash(&self.scratch)
+        super::page::digest::hash(&self.scratch)
     }
 
     /// What `encode` appended for the hash that was asked for last.

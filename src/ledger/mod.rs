@@ -4,101 +4,61 @@
 
 #![cfg_attr(not(test), deny(clippy::arithmetic_side_effects, clippy::float_arithmetic))]
 
-mod adjustments;
 mod answer;
 mod books;
-mod bounds;
 mod bucket;
-mod bucket_page;
-mod buyers;
-mod by_hand;
-mod chunk;
 mod command;
-mod copies;
-mod cut;
-mod deadline;
-mod defaults;
-mod definition;
-mod digest;
-mod due;
-mod encoding;
-mod entry_rules;
-mod escrow;
-mod extensions;
-mod find;
-mod gist;
+mod entry;
 mod hold;
 mod ids;
 mod item;
-mod key_use;
-mod lapse;
-mod layout;
-mod level;
-mod load;
-mod lookahead;
-mod lowering;
+mod key;
 mod page;
-mod place;
 mod query;
-mod quoted_keys;
-mod receipts;
 mod record;
-mod record_bytes;
-mod recoveries;
-mod revisions;
-mod roll;
 mod roster;
-mod row;
-mod sale;
 mod schema;
-mod scope;
-mod segment;
-mod settle;
 mod slot;
-mod spread_command;
-mod spread_items;
-mod sweep;
-mod table;
 #[cfg(test)]
 mod tests;
-mod till;
-mod transitions;
-mod walk;
+mod v4_fields;
+mod validate;
 
-pub(crate) use adjustments::AdjustmentView;
 pub use answer::*;
+pub use command::scope::*;
 pub use command::*;
-pub use entry_rules::EntryBudget;
-pub use hold::{HoldId, HoldIdText, NotAHoldId};
+pub use entry::prefetch::{KeyNames, LOOKED_AT_MAX, Seen};
+pub use entry::rules::EntryBudget;
+pub use hold::id::{HoldId, HoldIdText, NotAHoldId};
 pub use ids::*;
-pub(crate) use key_use::KeyUse;
-pub use level::DutyCursor;
-pub use lookahead::{KeyNames, LOOKED_AT_MAX, Seen};
+pub(crate) use item::adjustments::AdjustmentView;
+pub use item::cursor::ItemCursor;
+pub use item::listing::RollEntry;
+pub(crate) use key::quotes::{respelled, unquoted};
+pub(crate) use key::usage::KeyUse;
+pub use query::duties::DutyCursor;
 pub use query::*;
-pub(crate) use quoted_keys::{respelled, unquoted};
-pub use roll::RollEntry;
 pub use roster::*;
 pub use schema::{SchemaRange, SchemaVersion, SetSchema};
-pub use scope::*;
-pub use spread_items::ItemCursor;
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use books::Books;
-use bounds::Decided;
-use bucket::Bucket;
-use cut::Walked;
-use item::{Item, ItemKey};
-use page::{Kind, PAGE_VERSION, PageId};
-use record::{Record, Standing};
-use recoveries::Recoveries;
-use revisions::DeletedRevisions;
-use roster::RosterPage;
-use schema::SchemaPage;
-use till::Answers;
-
+use self::books::Books;
+use self::bucket::Bucket;
+use self::entry::batch_placement::Answers;
+use self::hold::recoveries::Recoveries;
+use self::item::revisions::DeletedRevisions;
+use self::item::{Item, ItemKey};
+use self::key::hashes::home_of;
+use self::page::dirty::Walked;
+use self::page::{Kind, PAGE_VERSION, PageId, value};
+use self::record::{Record, Standing};
+use self::roster::RosterPage;
+use self::schema::SchemaPage;
+use self::v4_fields::join_texts;
+use self::validate::Decided;
 use crate::planted::{Fault, planted};
 
 /// What every replica of every shard agrees on for the life of the cluster; part of its identity.
@@ -419,7 +379,7 @@ impl Ledger {
         settings: Settings,
         pages: impl Iterator<Item = (PageKey, Vec<u8>)>,
     ) -> Result<Ledger, LoadError> {
-        load::load(shard, settings, pages)
+        page::load::load(shard, settings, pages)
     }
 
     /// Returns counts for metrics, at a cost that does not grow with the number of holds.
@@ -472,7 +432,7 @@ impl Ledger {
         let bucket = || self.buckets.get(&page.bucket_ref());
         match page.kind {
             Kind::Meta => Some(encode_meta(&self.meta())),
-            Kind::Item => self.items.get(&(page.home, page.item)).map(settle::encode_item),
+            Kind::Item => self.items.get(&(page.home, page.item)).map(entry::finish::encode_item),
             Kind::Adjustments => {
                 self.items.get(&(page.home, page.item))?.encode_adjustments(page.number)
             }
@@ -518,7 +478,7 @@ impl Ledger {
             now: self.books.now,
             extends_left: record.rules.extends_max().saturating_sub(extends_used),
             revision: record.revision,
-            reference: extensions::join_texts(record.reference(), record.note),
+            reference: join_texts(record.reference(), record.note),
         })
     }
 
@@ -544,7 +504,7 @@ impl Ledger {
 
 fn encode_meta(meta: &Meta) -> Vec<u8> {
     let mut page = vec![PAGE_VERSION];
-    item::encode(meta, &mut page);
+    value::encode(meta, &mut page);
     page
 }
 
@@ -594,5 +554,5 @@ pub struct Figures {
 
 /// Returns the home shard of an item.
 pub fn home_shard(name: NameRef<'_>, shards: u16) -> ShardId {
-    receipts::home_of(name, shards)
+    home_of(name, shards)
 }

@@ -14,12 +14,10 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::answer::{Answer, Refusal};
-use super::bounds::{Decided, invalid, refuse};
-use super::ids::{NodeId, ShardId, UnixMs};
-use super::item;
-use super::page::{PAGE_VERSION, PageId};
-use super::{Books, Ledger};
+use super::books::Books;
+use super::page::{PAGE_VERSION, PageId, value};
+use super::validate::{Decided, invalid, refuse};
+use super::{Answer, Ledger, NodeId, Refusal, ShardId, UnixMs};
 
 /// The shard whose ledger has the roster.
 pub const ROSTER_SHARD: ShardId = ShardId(0);
@@ -210,7 +208,7 @@ pub(super) struct RosterPage {
 impl RosterPage {
     /// Takes a roster that was read from its page.
     pub(super) fn load(roster: Roster, books: &mut Books) -> RosterPage {
-        let hashed = books.hash(PageId::ROSTER, |out| item::encode(&roster, out));
+        let hashed = books.hash(PageId::ROSTER, |out| value::encode(&roster, out));
         books.digest.exchange(0, hashed);
         RosterPage { roster, hashed }
     }
@@ -219,7 +217,7 @@ impl RosterPage {
     pub(super) fn encode(&self) -> Option<Vec<u8>> {
         (self.roster.revision > 0).then(|| {
             let mut page = vec![PAGE_VERSION];
-            item::encode(&self.roster, &mut page);
+            value::encode(&self.roster, &mut page);
             page
         })
     }
@@ -296,7 +294,7 @@ impl Roster {
             return Some(("nodes", "must not be more than 32"));
         }
         let mut bytes = Vec::new();
-        item::encode(next, &mut bytes);
+        value::encode(next, &mut bytes);
         if bytes.is_empty() || bytes.len() > ROSTER_BYTES_MAX {
             return Some(("roster", "must fit its page"));
         }
@@ -335,7 +333,7 @@ impl Ledger {
         self.books.pages.touch(PageId::ROSTER, || page.encode());
         page.roster = set.roster.clone();
         page.roster.revision = set.if_revision.saturating_add(1);
-        let hash = self.books.hash(PageId::ROSTER, |out| item::encode(&page.roster, out));
+        let hash = self.books.hash(PageId::ROSTER, |out| value::encode(&page.roster, out));
         self.books.digest.exchange(std::mem::replace(&mut page.hashed, hash), hash);
         Answer::Noted
     }

@@ -14,19 +14,16 @@
 //! | 1 | everything before this table |
 //! | 2 | this entry and its page; invitations that are for one region; moves of stock by hand |
 //! | 3 | entries in which placements stand in rows |
-//! | 4 | budgets in entries (`entry_rules.rs`); `buyer_required`; deletion at a revision |
+//! | 4 | budgets in entries (`entry/rules.rs`); `buyer_required`; deletion at a revision |
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::answer::{Answer, Refusal};
-use super::bounds::{Decided, invalid, refuse};
-use super::command::{Change, CommandOf, DefineSpread};
-use super::item;
-use super::page::{PAGE_VERSION, PageId};
-use super::roster::{ROSTER_SHARD, SetRoster};
-use super::{Books, Ledger};
+use super::books::Books;
+use super::page::{PAGE_VERSION, PageId, value};
+use super::validate::{Decided, invalid, refuse};
+use super::{Answer, Change, CommandOf, DefineSpread, Ledger, ROSTER_SHARD, Refusal, SetRoster};
 
 /// A version of what is written to the log and to the pages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -196,7 +193,7 @@ impl SchemaPage {
 
     fn set(&mut self, version: SchemaVersion, books: &mut Books) {
         self.version = version;
-        let hash = books.hash(PageId::SCHEMA, |out| item::encode(&version, out));
+        let hash = books.hash(PageId::SCHEMA, |out| value::encode(&version, out));
         books.digest.exchange(std::mem::replace(&mut self.hashed, hash), hash);
     }
 
@@ -209,7 +206,7 @@ impl SchemaPage {
     pub(super) fn encode(&self) -> Option<Vec<u8>> {
         self.is_written().then(|| {
             let mut page = vec![PAGE_VERSION];
-            item::encode(&self.version, &mut page);
+            value::encode(&self.version, &mut page);
             page
         })
     }

@@ -4,6 +4,8 @@
 #![allow(clippy::wildcard_enum_match_arm)]
 
 #[cfg(test)]
+mod batch_placement;
+#[cfg(test)]
 mod cut;
 #[cfg(test)]
 mod deadline;
@@ -19,8 +21,6 @@ mod retention;
 mod roster;
 #[cfg(test)]
 mod stock;
-#[cfg(test)]
-mod till;
 
 use std::collections::BTreeMap;
 

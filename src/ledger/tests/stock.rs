@@ -127,11 +127,11 @@ fn a_shard_takes_no_more_items_than_it_has_room_for() {
             if_revision: None,
         })
     };
-    for first in (0..definition::ITEMS_MAX).step_by(4_096) {
+    for first in (0..item::definition::ITEMS_MAX).step_by(4_096) {
         let answers = shard.apply(1_000, (first..first + 4_096).map(named).collect());
         assert!(answers.iter().all(|answer| matches!(answer, Answer::Item { created: true, .. })));
     }
-    let refused = shard.one(1_001, named(definition::ITEMS_MAX));
+    let refused = shard.one(1_001, named(item::definition::ITEMS_MAX));
     let Answer::Refused(Refusal::Invalid { field, rule }) = refused else { panic!("{refused:?}") };
     assert_eq!(field, "item");
     assert!(rule.contains("65536 items"), "{rule}");

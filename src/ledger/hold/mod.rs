@@ -1,0 +1,6 @@
+//! Holds: their ids, the rules that grant them, and the transitions that end them.
+
+pub(super) mod grant;
+pub(super) mod id;
+pub(super) mod recoveries;
+pub(super) mod transitions;

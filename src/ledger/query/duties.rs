@@ -1,0 +1,169 @@
+//! What the leaders of an item's shards tell each other, and what each has to repeat.
+//!
+//! Promises: all of one answer is of one applied index. What is to be repeated is found without
+//! walking the items that owe nothing. Never changes anything.
+
+use std::collections::BTreeSet;
+use std::ops::Bound;
+
+use crate::ledger::bucket::Bucket;
+use crate::ledger::bucket::escrow::in_transit;
+use crate::ledger::item::layout::bucket_ref;
+use crate::ledger::item::{Item, ItemKey};
+use crate::ledger::{
+    AcceptStock, BucketId, BucketRef, CopyView, Duty, EraseCopy, Found, ItemRef, Ledger, Level,
+    Levels, PairLevel,
+};
+
+/// The most buckets and items of one answer about duties.
+const DUTIES_MAX: usize = 1_000;
+
+/// Where the next look at duties goes on: behind a bucket that owes, and behind an item. Each list
+/// begins again by itself once it was looked at to its end.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct DutyCursor {
+    bucket: Option<BucketRef>,
+    item: Option<ItemKey>,
+}
+
+impl DutyCursor {
+    /// Tells whether all buckets that owe were looked at since their list began.
+    pub fn has_passed_buckets(&self) -> bool {
+        self.bucket.is_none()
+    }
+
+    /// Tells whether all items that owe were looked at since their list began.
+    pub fn has_passed_items(&self) -> bool {
+        self.item.is_none()
+    }
+}
+
+impl Ledger {
+    pub(in crate::ledger) fn find_levels(&self, item: ItemRef) -> Found {
+        let key: ItemKey = (item.home, item.item);
+        let Some(found) = self.items.get(&key).filter(|found| !found.record.retired) else {
+            return Found::NotFound;
+        };
+        let home = found.record.home.as_ref();
+        Found::Levels(Box::new(Levels {
+            item,
+            revision: found.record.revision,
+            layout_version: home.map(|home| home.config),
+            total: home.map(|home| home.total),
+            mode: found.record.mode,
+            invariant_broken: found.record.invariant_broken,
+            buckets: self.buckets_of(key).map(|bucket| self.level(found, bucket)).collect(),
+            as_of: self.books.now,
+            applied: self.books.index.0,
+        }))
+    }
+
+    fn level(&self, item: &Item, bucket: &Bucket) -> Level {
+        let (now, stock) = (self.books.now.0, &bucket.stock);
+        let pairs = bucket.pairs.iter().map(|(peer, pair)| PairLevel {
+            peer: BucketId(*peer),
+            sent: pair.sent,
+            floor_sent: pair.floor_sent,
+            acked: pair.acked,
+            accepted: pair.accepted,
+            floor_accepted: pair.floor_accepted,
+        });
+        let (free, earmarked) = (bucket.sellable(now), bucket.earmarked(now));
+        let above = bucket.units().saturating_sub(earmarked).saturating_sub(stock.floor);
+        Level {
+            bucket: bucket.key.bucket,
+            region: stock.region,
+            free,
+            lendable: free.min(above),
+            earmarked,
+            held: bucket.live(now),
+            sold: stock.sold,
+            floor: stock.floor,
+            floor_owed: item.floor_owed(bucket.key.bucket, stock.region),
+            received: stock.received,
+            written_off: stock.written_off,
+            credits: stock.credits,
+            in_transit: in_transit(bucket),
+            pairs: pairs.collect(),
+        }
+    }
+
+    /// What this shard's leader has to repeat, of buckets and items after `after`.
+    pub(in crate::ledger) fn find_duties(&self, after: Option<BucketRef>, limit: u32) -> Found {
+        let limit = usize::try_from(limit).unwrap_or(DUTIES_MAX).min(DUTIES_MAX);
+        let item = after.map(|after| (after.home, after.item));
+        Found::Duties(self.duties_from(DutyCursor { bucket: after, item }, limit).0)
+    }
+
+    /// Returns what this shard's leader has to repeat, of up to `limit` buckets and as many items
+    /// from a place on, and where the next look goes on: so that duties which cannot be done now
+    /// keep no look from those behind them.
+    pub fn duties_from(&self, from: DutyCursor, limit: usize) -> (Vec<Duty>, DutyCursor) {
+        let mut duties = Vec::new();
+        let owing = next_of(&self.books.owing, from.bucket, limit);
+        for key in &owing {
+            let Some(bucket) = self.buckets.get(key) else { continue };
+            let item = self.items.get(&(key.home, key.item));
+            duties.extend(deliveries(bucket, item));
+        }
+        let driven = next_of(&self.books.driven, from.item, limit);
+        for key in &driven {
+            self.duties_of(*key, &mut duties);
+        }
+        // Fewer than were asked for are the last ones.
+        let bucket = owing.last().copied().filter(|_| owing.len() >= limit);
+        let item = driven.last().copied().filter(|_| driven.len() >= limit);
+        (duties, DutyCursor { bucket, item })
+    }
+
+    fn duties_of(&self, key: ItemKey, duties: &mut Vec<Duty>) {
+        let Some(found) = self.items.get(&key) else { return };
+        let Some(home) = &found.record.home else { return };
+        let item = ItemRef { home: key.0, item: key.1 };
+        if found.record.retired {
+            let erase =
+                |copy: &CopyView| Duty::Erase { shard: copy.shard, erase: EraseCopy { item } };
+            return duties.extend(home.copies.iter().map(erase));
+        }
+        // While a deletion waits for holds to end, copies are asked again although they answered.
+        let waits = |copy: &&CopyView| {
+            copy.revision < home.config || (home.deleting.is_some() && copy.held > 0)
+        };
+        duties.extend(home.copies.iter().filter(waits).filter_map(|copy| {
+            let configure = Box::new(self.image(item, copy.shard)?);
+            Some(Duty::Configure { shard: copy.shard, configure })
+        }));
+        if let Some(lowering) = &home.lowering
+            && let Some(bucket) = self.buckets.get(&bucket_ref(key, BucketId(0)))
+        {
+            let (earmarked, needed) = (bucket.earmarked(self.books.now.0), lowering.units);
+            duties.push(Duty::Lower { item, begun: lowering.begin.clone(), earmarked, needed });
+        }
+        if home.deleting.is_some() {
+            let (name, held) = (found.record.name.clone(), self.held_known(key));
+            duties.push(Duty::Delete { item, name, held });
+        }
+    }
+}
+
+/// Up to `limit` of a list, behind one of it.
+fn next_of<T: Ord + Copy>(all: &BTreeSet<T>, after: Option<T>, limit: usize) -> Vec<T> {
+    let from = after.map_or(Bound::Unbounded, Bound::Excluded);
+    all.range((from, Bound::Unbounded)).take(limit).copied().collect()
+}
+
+/// The newest {S, F} of every pair that is not settled.
+fn deliveries<'a>(bucket: &'a Bucket, item: Option<&'a Item>) -> impl Iterator<Item = Duty> + 'a {
+    let unsettled = bucket.pairs.iter().filter(|(_, pair)| pair.sent > pair.acked);
+    unsettled.map(move |(peer, pair)| {
+        let to = BucketRef { bucket: BucketId(*peer), ..bucket.key };
+        let shard = item.and_then(|item| item.placement(to.bucket)).map(|place| place.shard);
+        let accept = AcceptStock {
+            to,
+            from: bucket.key.bucket,
+            sent: pair.sent,
+            floor_sent: pair.floor_sent,
+        };
+        Duty::Deliver { accept, shard }
+    })
+}
