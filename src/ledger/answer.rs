@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::key::hashes::{place_of, seed_of};
+use super::key::hashes::{owner_position, seed_of};
 use super::{
     BatchOf, BucketId, CommandOf, CopyState, Definition, HoldId, ItemName, ItemNumber, LowerBegin,
     Mode, PlaceRef, Placement, RegionOrdinal, RegionPlan, ShardId, UnixMs,
@@ -440,7 +440,7 @@ impl ItemView {
         })?;
         let of_region = || self.buckets.iter().filter(|bucket| bucket.region == info.ordinal);
         let places = u16::try_from(of_region().count()).unwrap_or(u16::MAX);
-        let place = place_of(self.number, info.ordinal, buyer.unwrap_or(key), places);
+        let place = owner_position(self.number, info.ordinal, buyer.unwrap_or(key), places);
         of_region().nth(usize::from(place)).copied()
     }
 

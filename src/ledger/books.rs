@@ -6,41 +6,41 @@
 use std::collections::BTreeSet;
 
 use super::bucket::expiry::SWEPT_FOR_COMMANDS_MAX;
-use super::entry::slot_order::Row;
+use super::entry::slot_order::SlotOrder;
 use super::item::ItemKey;
-use super::key::hashes::Tracer;
-use super::page::digest::Digest;
-use super::page::dirty::Pages;
+use super::key::hashes::SlotHasher;
+use super::page::digest::DigestSum;
+use super::page::dirty::DirtyPages;
 use super::page::{NAME_BYTES, PageId};
-use super::{BucketRef, EntryBudget, LogIndex, Seen, Settings, ShardId, UnixMs};
+use super::{BucketRef, EntryBudget, LogIndex, Prefetched, Settings, ShardId, UnixMs};
 
 /// The ledger's bookkeeping.
 #[derive(Debug)]
-pub(super) struct Books {
+pub(super) struct Bookkeeping {
     /// Whose ledger it is.
     pub(super) shard: ShardId,
     /// What all replicas agree on.
     pub(super) settings: Settings,
     /// Hashes of buyers and keys.
-    pub(super) tracer: Tracer,
+    pub(super) hasher: SlotHasher,
     /// Ledger time.
     pub(super) now: UnixMs,
     /// The index of the entry applied last, or being applied.
     pub(super) index: LogIndex,
     /// Dirty pages.
-    pub(super) pages: Pages,
+    pub(super) pages: DirtyPages,
     /// The digest.
-    pub(super) digest: Digest,
+    pub(super) digest: DigestSum,
     /// Buckets by the earliest deadline of a live hold.
     pub(super) due: BTreeSet<(u64, BucketRef)>,
     /// Buckets by the moment at which something may be forgotten.
     pub(super) forget: BTreeSet<(u64, BucketRef)>,
     /// Buckets that have sent what is not known to be accepted.
-    pub(super) owing: BTreeSet<BucketRef>,
+    pub(super) unsettled: BTreeSet<BucketRef>,
     /// Items at home whose copies are behind, or that are being lowered or deleted.
-    pub(super) driven: BTreeSet<ItemKey>,
+    pub(super) items_with_duties: BTreeSet<ItemKey>,
     /// Items by the moment at which their sale opens or closes next.
-    pub(super) turns: BTreeSet<(u64, ItemKey)>,
+    pub(super) window_events: BTreeSet<(u64, ItemKey)>,
     /// Buckets that this entry has changed.
     pub(super) touched_buckets: Vec<BucketRef>,
     /// Items that this entry has changed.
@@ -56,31 +56,31 @@ pub(super) struct Books {
     /// Nobody reads the answers of the entry being applied.
     pub(super) unanswered: bool,
     /// What was looked at of the entry being applied, a part for each command.
-    pub(super) seen: Vec<Seen>,
+    pub(super) prefetched: Vec<Prefetched>,
     /// Room for the placements that make a row.
-    pub(super) row: Row,
+    pub(super) slot_order: SlotOrder,
     /// Placements are judged one by one, also those that would make a row.
     #[cfg(test)]
     pub(super) one_by_one: bool,
     scratch: Vec<u8>,
 }
 
-impl Books {
+impl Bookkeeping {
     /// The books of an empty ledger.
-    pub(super) fn new(shard: ShardId, settings: Settings) -> Books {
-        Books {
+    pub(super) fn new(shard: ShardId, settings: Settings) -> Bookkeeping {
+        Bookkeeping {
             shard,
-            tracer: Tracer::new(&settings),
+            hasher: SlotHasher::new(&settings),
             settings,
             now: UnixMs(0),
             index: LogIndex(0),
-            pages: Pages::new(),
-            digest: Digest::default(),
+            pages: DirtyPages::new(),
+            digest: DigestSum::default(),
             due: BTreeSet::new(),
             forget: BTreeSet::new(),
-            owing: BTreeSet::new(),
-            driven: BTreeSet::new(),
-            turns: BTreeSet::new(),
+            unsettled: BTreeSet::new(),
+            items_with_duties: BTreeSet::new(),
+            window_events: BTreeSet::new(),
             touched_buckets: Vec::new(),
             touched_items: Vec::new(),
             budget: EntryBudget::implied(0),
@@ -88,8 +88,8 @@ impl Books {
             swept: 0,
             expired: 0,
             unanswered: false,
-            seen: Vec::new(),
-            row: Row::default(),
+            prefetched: Vec::new(),
+            slot_order: SlotOrder::default(),
             #[cfg(test)]
             one_by_one: false,
             scratch: Vec::new(),
@@ -105,7 +105,7 @@ impl Books {
     }
 
     /// What `encode` appended for the hash that was asked for last.
-    pub(super) fn hashed(&self) -> &[u8] {
+    pub(super) fn last_encoded(&self) -> &[u8] {
         self.scratch.get(NAME_BYTES..).unwrap_or_default()
     }
 }

@@ -129,43 +129,43 @@ impl NameRef<'_> {
 }
 
 /// A name in either form, so that a map of owned names can be asked by a borrowed one.
-pub(super) trait Named {
+pub(super) trait AsNameRef {
     fn name(&self) -> NameRef<'_>;
 }
 
-impl Named for ItemName {
+impl AsNameRef for ItemName {
     fn name(&self) -> NameRef<'_> {
         self.borrowed()
     }
 }
 
-impl Named for NameRef<'_> {
+impl AsNameRef for NameRef<'_> {
     fn name(&self) -> NameRef<'_> {
         *self
     }
 }
 
-impl<'a> Borrow<dyn Named + 'a> for ItemName {
-    fn borrow(&self) -> &(dyn Named + 'a) {
+impl<'a> Borrow<dyn AsNameRef + 'a> for ItemName {
+    fn borrow(&self) -> &(dyn AsNameRef + 'a) {
         self
     }
 }
 
-impl PartialEq for dyn Named + '_ {
+impl PartialEq for dyn AsNameRef + '_ {
     fn eq(&self, other: &Self) -> bool {
         self.name() == other.name()
     }
 }
 
-impl Eq for dyn Named + '_ {}
+impl Eq for dyn AsNameRef + '_ {}
 
-impl PartialOrd for dyn Named + '_ {
+impl PartialOrd for dyn AsNameRef + '_ {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl Ord for dyn Named + '_ {
+impl Ord for dyn AsNameRef + '_ {
     // The order of the owned names: tenant, then item.
     fn cmp(&self, other: &Self) -> Ordering {
         self.name().cmp(&other.name())

@@ -8,6 +8,7 @@ mod answer;
 mod books;
 mod bucket;
 mod command;
+mod compat;
 mod entry;
 mod hold;
 mod ids;
@@ -27,13 +28,15 @@ mod validate;
 pub use answer::*;
 pub use command::scope::*;
 pub use command::*;
-pub use entry::prefetch::{KeyNames, LOOKED_AT_MAX, Seen};
+pub use compat::*;
+pub use entry::prefetch::{KeyHasher, PREFETCH_MAX, Prefetched};
 pub use entry::rules::EntryBudget;
 pub use hold::id::{HoldId, HoldIdText, NotAHoldId};
 pub use ids::*;
 pub(crate) use item::adjustments::AdjustmentView;
 pub use item::cursor::ItemCursor;
-pub use item::listing::RollEntry;
+pub use item::listing::ItemSummary;
+pub use key::hashes::home_shard;
 pub(crate) use key::quotes::{respelled, unquoted};
 pub(crate) use key::usage::KeyUse;
 pub use query::duties::DutyCursor;
@@ -45,20 +48,19 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use self::books::Books;
+use self::books::Bookkeeping;
 use self::bucket::Bucket;
-use self::entry::batch_placement::Answers;
+use self::entry::batch_placement::AnswerSink;
 use self::hold::recoveries::Recoveries;
 use self::item::revisions::DeletedRevisions;
-use self::item::{Item, ItemKey};
-use self::key::hashes::home_of;
-use self::page::dirty::Walked;
-use self::page::{Kind, PAGE_VERSION, PageId, value};
-use self::record::{Record, Standing};
+use self::item::{ItemKey, StoredItem};
+use self::page::dirty::ScanStep;
+use self::page::{PAGE_VERSION, PageId, PageKind, value};
+use self::record::{HoldRecord, RecordStatus};
 use self::roster::RosterPage;
 use self::schema::SchemaPage;
 use self::v4_fields::join_texts;
-use self::validate::Decided;
+use self::validate::Checked;
 use crate::planted::{Fault, planted};
 
 /// What every replica of every shard agrees on for the life of the cluster; part of its identity.
@@ -84,13 +86,13 @@ pub struct Settings {
 /// whatever is derived (indices, sums, deadlines, digest) says what the records say.
 #[derive(Debug)]
 pub struct Ledger {
-    items: BTreeMap<ItemKey, Item>,
+    items: BTreeMap<ItemKey, StoredItem>,
     names: BTreeMap<ItemName, ItemKey>,
     buckets: BTreeMap<BucketRef, Bucket>,
     /// The number of the next item that is created here; never given twice.
     next_item: u64,
-    books: Books,
-    meta_hashed: u128,
+    books: Bookkeeping,
+    meta_digest_share: u128,
     roster: RosterPage,
     schema: SchemaPage,
     recoveries: Recoveries,
@@ -100,7 +102,7 @@ pub struct Ledger {
 
 /// What is written of the ledger itself.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-struct Meta {
+pub(crate) struct LedgerMeta {
     shard: ShardId,
     shards: u16,
     slots: u16,
@@ -111,18 +113,18 @@ struct Meta {
 
 /// What the gate learns from applied state before anything is proposed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Foreseen {
+pub enum Precheck {
     /// Applied state alone decides: a replay or a refusal. Nothing needs to be proposed.
     Answer(Answer),
     /// The ledger would grant it now if nothing else were in flight.
     Admit(Demand),
 }
 
-impl From<Decided<Demand>> for Foreseen {
-    fn from(decided: Decided<Demand>) -> Foreseen {
+impl From<Checked<Demand>> for Precheck {
+    fn from(decided: Checked<Demand>) -> Precheck {
         match decided {
-            Ok(demand) => Foreseen::Admit(demand),
-            Err(answer) => Foreseen::Answer(*answer),
+            Ok(demand) => Precheck::Admit(demand),
+            Err(answer) => Precheck::Answer(*answer),
         }
     }
 }
@@ -167,21 +169,21 @@ impl Ledger {
             names: BTreeMap::new(),
             buckets: BTreeMap::new(),
             next_item: 1,
-            books: Books::new(shard, settings),
-            meta_hashed: 0,
+            books: Bookkeeping::new(shard, settings),
+            meta_digest_share: 0,
             roster: RosterPage::default(),
             schema: SchemaPage::default(),
             recoveries: Recoveries::default(),
             revisions: None,
         };
         ledger.books.pages.touch(PageId::META, || None);
-        ledger.settle();
+        ledger.finish_entry();
         ledger
     }
 
     /// Applies one entry and answers its commands one for one, in order.
     pub fn apply(&mut self, index: LogIndex, batch: &impl Commands) -> Vec<Answer> {
-        let mut answers = Answers::kept(batch.count());
+        let mut answers = AnswerSink::kept(batch.count());
         self.entry(index, batch, &mut answers);
         answers.take()
     }
@@ -190,11 +192,11 @@ impl Ledger {
     /// [`Ledger::apply`], without the cost of showing each hold in an answer.
     pub fn apply_unanswered(&mut self, index: LogIndex, batch: &impl Commands) {
         self.books.unanswered = true;
-        self.entry(index, batch, &mut Answers::dropped());
+        self.entry(index, batch, &mut AnswerSink::dropped());
         self.books.unanswered = false;
     }
 
-    fn entry(&mut self, index: LogIndex, batch: &impl Commands, answers: &mut Answers) {
+    fn entry(&mut self, index: LogIndex, batch: &impl Commands, answers: &mut AnswerSink) {
         let meta = self.meta();
         self.books.pages.touch(PageId::META, || Some(encode_meta(&meta)));
         self.books.index = index;
@@ -207,8 +209,8 @@ impl Ledger {
         self.begin_entry(batch.budget(), batch.count());
         self.sweep_due();
         self.forget_old();
-        self.take_all(batch, answers);
-        self.settle();
+        self.apply_commands(batch, answers);
+        self.finish_entry();
     }
 
     fn command<P: Placement>(&mut self, command: &CommandOf<P>) -> Answer {
@@ -220,16 +222,16 @@ impl Ledger {
             Command::Retire(retire) => self.retire(retire),
             Command::Place(place) => {
                 let place = place.asked();
-                self.place(place, self.trace(place.buyer, place.key))
+                self.place(place, self.hashes(place.buyer, place.key))
             }
-            Command::Extend(extend) => self.change(self.judge_extend(extend), None),
+            Command::Extend(extend) => self.change(self.check_extend(extend), None),
             Command::Confirm(confirm) => {
-                self.change(self.judge_confirm(confirm), confirm.reference.as_deref())
+                self.change(self.check_confirm(confirm), confirm.reference.as_deref())
             }
             Command::Release(release) => {
-                self.change(self.judge_release(release), release.reason.as_deref())
+                self.change(self.check_release(release), release.reason.as_deref())
             }
-            Command::Return(returned) => self.change(self.judge_return(returned), None),
+            Command::Return(returned) => self.change(self.check_return(returned), None),
             Command::Void(void) => self.void(void),
             Command::Advance => Answer::Advanced { swept: self.books.swept },
             Command::OpenBucket(open) => self.open_bucket(open),
@@ -255,49 +257,51 @@ impl Ledger {
 
     /// Tells what applied state says of a command, without changing anything. Receipts come before
     /// stock, always.
-    pub fn foresee<P: Placement>(&self, command: &CommandOf<P>) -> Foreseen {
+    pub fn foresee<P: Placement>(&self, command: &CommandOf<P>) -> Precheck {
         use CommandOf as Command;
         fn nothing<T>(_: T) -> Demand {
             Demand::default()
         }
-        let decided: Decided<Demand> = match command {
-            Command::Define(define) => self.judge_define(define).map(nothing),
+        let decided: Checked<Demand> = match command {
+            Command::Define(define) => self.check_define(define).map(nothing),
             Command::Adjust(adjust) => self.foresee_adjust(adjust),
-            Command::SetMode(set) => self.judge_mode(set).map(nothing),
-            Command::Retire(retire) => self.judge_retire(retire).map(nothing),
-            Command::Place(place) => return self.foresee_place(place.asked(), Seen::default()),
-            Command::Extend(extend) => self.judge_extend(extend).map(|change| change.demand()),
-            Command::Confirm(confirm) => self.judge_confirm(confirm).map(|change| change.demand()),
-            Command::Release(release) => self.judge_release(release).map(|change| change.demand()),
-            Command::Return(returned) => self.judge_return(returned).map(|change| change.demand()),
-            Command::Void(void) => self.judge_void(void).map(nothing),
+            Command::SetMode(set) => self.check_mode(set).map(nothing),
+            Command::Retire(retire) => self.check_retire(retire).map(nothing),
+            Command::Place(place) => {
+                return self.foresee_place(place.asked(), Prefetched::default());
+            }
+            Command::Extend(extend) => self.check_extend(extend).map(|change| change.demand()),
+            Command::Confirm(confirm) => self.check_confirm(confirm).map(|change| change.demand()),
+            Command::Release(release) => self.check_release(release).map(|change| change.demand()),
+            Command::Return(returned) => self.check_return(returned).map(|change| change.demand()),
+            Command::Void(void) => self.check_void(void).map(nothing),
             Command::Advance => Ok(Demand::default()),
-            Command::OpenBucket(open) => self.judge_open(open).map(nothing),
-            Command::SendStock(send) => self.judge_send(send).map(|plan| plan.demand),
-            Command::AcceptStock(accept) => self.judge_accept(accept).map(nothing),
-            Command::SettleStock(settle) => self.judge_settle(settle).map(nothing),
-            Command::DefineSpread(spread) => self.judge_define_spread(spread).map(nothing),
-            Command::SetLayout(set) => self.judge_layout(set).map(nothing),
-            Command::Configure(configure) => self.judge_configure(configure).map(nothing),
-            Command::CopyAnswered(answered) => self.judge_answered(answered).map(nothing),
-            Command::EraseCopy(erase) => self.judge_erase(erase).map(nothing),
-            Command::LowerBegin(begin) => self.judge_lower_begin(begin).map(|plan| plan.demand),
-            Command::LowerCommit(end) => self.judge_lower_commit(end).map(|plan| plan.demand),
-            Command::LowerAbort(end) => self.judge_lower_abort(end).map(nothing),
-            Command::DeleteBegin(delete) => self.judge_deletion(delete).map(nothing),
-            Command::DeleteAbort(delete) => self.judge_delete_abort(delete).map(nothing),
-            Command::DeleteCommit(delete) => self.judge_delete_commit(delete).map(nothing),
-            Command::MoveStock(send) => self.judge_move(send).map(|plan| plan.demand),
-            Command::SetRoster(set) => self.judge_roster(set).map(nothing),
-            Command::SetSchema(set) => self.judge_schema(set).map(nothing),
+            Command::OpenBucket(open) => self.check_open(open).map(nothing),
+            Command::SendStock(send) => self.check_send(send).map(|plan| plan.demand),
+            Command::AcceptStock(accept) => self.check_accept(accept).map(nothing),
+            Command::SettleStock(settle) => self.check_settle(settle).map(nothing),
+            Command::DefineSpread(spread) => self.check_define_spread(spread).map(nothing),
+            Command::SetLayout(set) => self.check_layout(set).map(nothing),
+            Command::Configure(configure) => self.check_configure(configure).map(nothing),
+            Command::CopyAnswered(answered) => self.check_answered(answered).map(nothing),
+            Command::EraseCopy(erase) => self.check_erase(erase).map(nothing),
+            Command::LowerBegin(begin) => self.check_lower_begin(begin).map(|plan| plan.demand),
+            Command::LowerCommit(end) => self.check_lower_commit(end).map(|plan| plan.demand),
+            Command::LowerAbort(end) => self.check_lower_abort(end).map(nothing),
+            Command::DeleteBegin(delete) => self.check_deletion(delete).map(nothing),
+            Command::DeleteAbort(delete) => self.check_delete_abort(delete).map(nothing),
+            Command::DeleteCommit(delete) => self.check_delete_commit(delete).map(nothing),
+            Command::MoveStock(send) => self.check_move(send).map(|plan| plan.demand),
+            Command::SetRoster(set) => self.check_roster(set).map(nothing),
+            Command::SetSchema(set) => self.check_schema(set).map(nothing),
         };
         decided.into()
     }
 
     /// As [`Ledger::foresee`], of a placement that [`Ledger::look_at`] may have looked at.
-    pub fn foresee_place(&self, place: PlaceRef<'_>, seen: Seen) -> Foreseen {
-        let trace = seen.0.unwrap_or_else(|| self.trace(place.buyer, place.key));
-        self.judge_place(place, trace).map(|grant| grant.demand).into()
+    pub fn foresee_place(&self, place: PlaceRef<'_>, prefetched: Prefetched) -> Precheck {
+        let hashes = prefetched.0.unwrap_or_else(|| self.hashes(place.buyer, place.key));
+        self.check_place(place, hashes).map(|grant| grant.demand).into()
     }
 
     /// Answers a question from applied state, at applied ledger time.
@@ -353,9 +357,9 @@ impl Ledger {
         while let Some(after) = self.books.pages.walking() {
             let next = self.page_after(after);
             match self.books.pages.walk_to(next) {
-                Walked::Page(page) => return Some(page),
-                Walked::Encoded => {}
-                Walked::All => break,
+                ScanStep::Page(page) => return Some(page),
+                ScanStep::Encoded => {}
+                ScanStep::All => break,
             }
         }
         self.books.pages.next_pending().or_else(|| self.next_page_of_records())
@@ -415,8 +419,8 @@ impl Ledger {
         bucket.stock.available = bucket.stock.available.saturating_add(units);
     }
 
-    fn meta(&self) -> Meta {
-        Meta {
+    fn meta(&self) -> LedgerMeta {
+        LedgerMeta {
             shard: self.books.shard,
             shards: self.books.settings.shards,
             slots: self.books.settings.slots,
@@ -431,32 +435,34 @@ impl Ledger {
         let number = u16::try_from(page.number).ok();
         let bucket = || self.buckets.get(&page.bucket_ref());
         match page.kind {
-            Kind::Meta => Some(encode_meta(&self.meta())),
-            Kind::Item => self.items.get(&(page.home, page.item)).map(entry::finish::encode_item),
-            Kind::Adjustments => {
+            PageKind::Meta => Some(encode_meta(&self.meta())),
+            PageKind::Item => {
+                self.items.get(&(page.home, page.item)).map(entry::finish::encode_item)
+            }
+            PageKind::Adjustments => {
                 self.items.get(&(page.home, page.item))?.encode_adjustments(page.number)
             }
-            Kind::Bucket => bucket().map(Bucket::encode_page),
-            Kind::Pairs => bucket()?.encode_pairs(number?),
-            Kind::Floors => bucket()?.encode_floors(number?),
-            Kind::Records => bucket()?.encode_records(page.slot, page.number),
-            Kind::Roster => self.roster.encode(),
-            Kind::Schema => self.schema.encode(),
-            Kind::Recoveries => self.recoveries.encode(),
-            Kind::Revisions => self.revisions.as_ref().map(DeletedRevisions::encode),
+            PageKind::Bucket => bucket().map(Bucket::encode_page),
+            PageKind::Pairs => bucket()?.encode_pairs(number?),
+            PageKind::Floors => bucket()?.encode_floors(number?),
+            PageKind::Records => bucket()?.encode_records(page.slot, page.number),
+            PageKind::Roster => self.roster.encode(),
+            PageKind::Schema => self.schema.encode(),
+            PageKind::Recoveries => self.recoveries.encode(),
+            PageKind::Revisions => self.revisions.as_ref().map(DeletedRevisions::encode),
         }
     }
 
     fn view(
         &self,
-        item: &Item,
+        item: &StoredItem,
         bucket: &Bucket,
         slot: u16,
         sequence: u64,
-        record: &Record<'_>,
+        record: &HoldRecord<'_>,
     ) -> Box<HoldView> {
         if self.books.unanswered {
-            return Box::new(unseen());
+            return Box::new(placeholder_view());
         }
         let extends_used = u32::from(record.extends_used);
         Box::new(HoldView {
@@ -464,12 +470,12 @@ impl Ledger {
             name: item.record.name.clone(),
             region: (*item.region_name(bucket.stock.region)).to_owned(),
             buyer: record.buyer().map(str::to_owned),
-            state: match record.standing_at(self.books.now.0) {
-                Standing::Held => HoldState::Held,
-                Standing::Sold => HoldState::Sold,
-                Standing::Released | Standing::Voided => HoldState::Released,
-                Standing::Expired => HoldState::Expired,
-                Standing::Returned => HoldState::Returned,
+            state: match record.status_at(self.books.now.0) {
+                RecordStatus::Held => HoldState::Held,
+                RecordStatus::Sold => HoldState::Sold,
+                RecordStatus::Released | RecordStatus::Voided => HoldState::Released,
+                RecordStatus::Expired => HoldState::Expired,
+                RecordStatus::Returned => HoldState::Returned,
             },
             quantity: record.quantity,
             sold: record.sold,
@@ -502,14 +508,14 @@ impl Ledger {
     }
 }
 
-fn encode_meta(meta: &Meta) -> Vec<u8> {
+fn encode_meta(meta: &LedgerMeta) -> Vec<u8> {
     let mut page = vec![PAGE_VERSION];
     value::encode(meta, &mut page);
     page
 }
 
 /// What stands for a hold in an answer that nobody reads.
-fn unseen() -> HoldView {
+fn placeholder_view() -> HoldView {
     HoldView {
         id: HoldId::default(),
         name: ItemName { tenant: String::new(), item: String::new() },
@@ -550,9 +556,4 @@ pub struct Figures {
     pub pages_dirty: u64,
     /// Items paused by a broken law.
     pub invariant_broken: u64,
-}
-
-/// Returns the home shard of an item.
-pub fn home_shard(name: NameRef<'_>, shards: u16) -> ShardId {
-    home_of(name, shards)
 }

@@ -14,9 +14,9 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::books::Books;
+use super::books::Bookkeeping;
 use super::page::{PAGE_VERSION, PageId, value};
-use super::validate::{Decided, invalid, refuse};
+use super::validate::{Checked, invalid, refuse};
 use super::{Answer, Ledger, NodeId, Refusal, ShardId, UnixMs};
 
 /// The shard whose ledger has the roster.
@@ -24,7 +24,7 @@ pub const ROSTER_SHARD: ShardId = ShardId(0);
 /// The most bytes of a roster's record; a page has 16 KiB.
 const ROSTER_BYTES_MAX: usize = 15 << 10;
 /// The most nodes that are not removed.
-pub const SEATS_MAX: usize = 32;
+pub const ROSTER_NODES_MAX: usize = 32;
 /// Operations that have ended and are still remembered.
 pub const ENDED_OPERATIONS_MAX: usize = 16;
 
@@ -39,16 +39,16 @@ pub struct Roster {
     /// The id of the next operation; never given twice.
     pub next_operation: u64,
     /// The nodes, the removed ones included.
-    pub nodes: BTreeMap<NodeId, Seat>,
+    pub nodes: BTreeMap<NodeId, RosterNode>,
     /// Operations by their ids: all that have not ended, and the last that have.
     pub operations: BTreeMap<u64, NodeOperation>,
 }
 
 /// One node in the roster.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Seat {
+pub struct RosterNode {
     /// What the node is to be.
-    pub role: SeatRole,
+    pub role: RosterRole,
     /// It is to lead nothing.
     pub drained: bool,
     /// Its log; zeros before its machine has come.
@@ -65,7 +65,7 @@ pub struct Seat {
 
 /// What a node is to be.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum SeatRole {
+pub enum RosterRole {
     /// Its id is given, and its machine has not come yet.
     #[default]
     Invited,
@@ -79,10 +79,10 @@ pub enum SeatRole {
     Removed,
 }
 
-impl SeatRole {
+impl RosterRole {
     /// Tells whether the node is there: it has come, and was not removed.
     pub fn is_present(self) -> bool {
-        matches!(self, SeatRole::Learner | SeatRole::Voter | SeatRole::Leaving)
+        matches!(self, RosterRole::Learner | RosterRole::Voter | RosterRole::Leaving)
     }
 }
 
@@ -202,15 +202,15 @@ pub struct SetRoster {
 #[derive(Debug, Default)]
 pub(super) struct RosterPage {
     pub(super) roster: Roster,
-    hashed: u128,
+    digest_share: u128,
 }
 
 impl RosterPage {
     /// Takes a roster that was read from its page.
-    pub(super) fn load(roster: Roster, books: &mut Books) -> RosterPage {
-        let hashed = books.hash(PageId::ROSTER, |out| value::encode(&roster, out));
-        books.digest.exchange(0, hashed);
-        RosterPage { roster, hashed }
+    pub(super) fn load(roster: Roster, books: &mut Bookkeeping) -> RosterPage {
+        let digest_share = books.hash(PageId::ROSTER, |out| value::encode(&roster, out));
+        books.digest.replace(0, digest_share);
+        RosterPage { roster, digest_share }
     }
 
     /// Its page; `None` before the first change.
@@ -232,15 +232,15 @@ impl Roster {
     }
 
     /// Returns the nodes that are to be that, in the order of their ids.
-    pub fn seated(&self, role: SeatRole) -> impl Iterator<Item = NodeId> + '_ {
-        self.nodes.iter().filter(move |(_, seat)| seat.role == role).map(|(id, _)| *id)
+    pub fn seated(&self, role: RosterRole) -> impl Iterator<Item = NodeId> + '_ {
+        self.nodes.iter().filter(move |(_, member)| member.role == role).map(|(id, _)| *id)
     }
 
     /// Returns the nodes that are there, in the order of their ids: not those that have not come
     /// yet, nor those that were removed.
-    pub fn present(&self) -> impl Iterator<Item = (NodeId, &Seat)> + '_ {
-        let there = self.nodes.iter().filter(|(_, seat)| seat.role.is_present());
-        there.map(|(id, seat)| (*id, seat))
+    pub fn present(&self) -> impl Iterator<Item = (NodeId, &RosterNode)> + '_ {
+        let there = self.nodes.iter().filter(|(_, member)| member.role.is_present());
+        there.map(|(id, member)| (*id, member))
     }
 
     /// Forgets the oldest of the operations that have ended, beyond those that are remembered.
@@ -254,7 +254,7 @@ impl Roster {
     }
 
     /// Tells which law a change from `self` to `next` would break.
-    fn broken_by(&self, next: &Roster) -> Option<(&'static str, &'static str)> {
+    fn violated_rule(&self, next: &Roster) -> Option<(&'static str, &'static str)> {
         if next.next_node < self.next_node || next.next_operation < self.next_operation {
             return Some(("next_node", "must not go back: ids are never given twice"));
         }
@@ -265,18 +265,18 @@ impl Roster {
         if !next.operations.keys().all(|id| given(*id, next.next_operation)) {
             return Some(("operations", "must have ids that were given"));
         }
-        for (node, seat) in &self.nodes {
+        for (node, member) in &self.nodes {
             let Some(after) = next.nodes.get(node) else {
                 // One that never came leaves nothing that could come back.
-                if seat.log_uuid == [0; 16] {
+                if member.log_uuid == [0; 16] {
                     continue;
                 }
                 return Some(("nodes", "must keep every node that ever had a log"));
             };
-            if seat.log_uuid != [0; 16] && after.log_uuid != seat.log_uuid {
+            if member.log_uuid != [0; 16] && after.log_uuid != member.log_uuid {
                 return Some(("log_uuid", "must never change"));
             }
-            if seat.role == SeatRole::Removed && after.role != SeatRole::Removed {
+            if member.role == RosterRole::Removed && after.role != RosterRole::Removed {
                 return Some(("role", "must stay removed"));
             }
         }
@@ -289,8 +289,8 @@ impl Roster {
         if running.count() > 1 {
             return Some(("operations", "must not run two at once"));
         }
-        let here = next.nodes.values().filter(|seat| seat.role != SeatRole::Removed);
-        if here.count() > SEATS_MAX {
+        let here = next.nodes.values().filter(|member| member.role != RosterRole::Removed);
+        if here.count() > ROSTER_NODES_MAX {
             return Some(("nodes", "must not be more than 32"));
         }
         let mut bytes = Vec::new();
@@ -308,7 +308,7 @@ impl Ledger {
         &self.roster.roster
     }
 
-    pub(super) fn judge_roster(&self, set: &SetRoster) -> Decided<()> {
+    pub(super) fn check_roster(&self, set: &SetRoster) -> Checked<()> {
         if self.books.shard != ROSTER_SHARD {
             return refuse(Refusal::NotOwner);
         }
@@ -319,14 +319,14 @@ impl Ledger {
         if set.before.is_some_and(|before| self.books.now >= before) {
             return invalid("before", "has passed");
         }
-        match known.broken_by(&set.roster) {
+        match known.violated_rule(&set.roster) {
             Some((field, rule)) => invalid(field, rule),
             None => Ok(()),
         }
     }
 
     pub(super) fn set_roster(&mut self, set: &SetRoster) -> Answer {
-        if let Err(answer) = self.judge_roster(set) {
+        if let Err(answer) = self.check_roster(set) {
             return *answer;
         }
         let page = &mut self.roster;
@@ -334,7 +334,7 @@ impl Ledger {
         page.roster = set.roster.clone();
         page.roster.revision = set.if_revision.saturating_add(1);
         let hash = self.books.hash(PageId::ROSTER, |out| value::encode(&page.roster, out));
-        self.books.digest.exchange(std::mem::replace(&mut page.hashed, hash), hash);
+        self.books.digest.replace(std::mem::replace(&mut page.digest_share, hash), hash);
         Answer::Noted
     }
 }

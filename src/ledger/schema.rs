@@ -20,9 +20,9 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::books::Books;
+use super::books::Bookkeeping;
 use super::page::{PAGE_VERSION, PageId, value};
-use super::validate::{Decided, invalid, refuse};
+use super::validate::{Checked, invalid, refuse};
 use super::{Answer, Change, CommandOf, DefineSpread, Ledger, ROSTER_SHARD, Refusal, SetRoster};
 
 /// A version of what is written to the log and to the pages.
@@ -180,21 +180,21 @@ impl<P> CommandOf<P> {
 #[derive(Debug, Default)]
 pub(super) struct SchemaPage {
     version: SchemaVersion,
-    hashed: u128,
+    digest_share: u128,
 }
 
 impl SchemaPage {
     /// Takes a version that was read from its page.
-    pub(super) fn load(version: SchemaVersion, books: &mut Books) -> SchemaPage {
+    pub(super) fn load(version: SchemaVersion, books: &mut Bookkeeping) -> SchemaPage {
         let mut page = SchemaPage::default();
         page.set(version, books);
         page
     }
 
-    fn set(&mut self, version: SchemaVersion, books: &mut Books) {
+    fn set(&mut self, version: SchemaVersion, books: &mut Bookkeeping) {
         self.version = version;
         let hash = books.hash(PageId::SCHEMA, |out| value::encode(&version, out));
-        books.digest.exchange(std::mem::replace(&mut self.hashed, hash), hash);
+        books.digest.replace(std::mem::replace(&mut self.digest_share, hash), hash);
     }
 
     /// Tells whether it has a page.
@@ -218,18 +218,18 @@ impl Ledger {
         self.schema.version
     }
 
-    pub(super) fn judge_schema(&self, set: &SetSchema) -> Decided<()> {
+    pub(super) fn check_schema(&self, set: &SetSchema) -> Checked<()> {
         if self.books.shard != ROSTER_SHARD {
             return refuse(Refusal::NotOwner);
         }
         if set.to != self.schema().next() {
             return invalid("to", "must be the version after the active one");
         }
-        self.judge_roster(&set.members)
+        self.check_roster(&set.members)
     }
 
     pub(super) fn set_schema(&mut self, set: &SetSchema) -> Answer {
-        if let Err(answer) = self.judge_schema(set) {
+        if let Err(answer) = self.check_schema(set) {
             return *answer;
         }
         let page = &mut self.schema;

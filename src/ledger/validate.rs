@@ -6,7 +6,7 @@ use super::{Answer, Definition, KeyScope, NameRef, QUANTITY_MAX, Refusal};
 use crate::printable::is_printable;
 
 /// Either what to do, or the answer that is given at once.
-pub(super) type Decided<T> = Result<T, Box<Answer>>;
+pub(super) type Checked<T> = Result<T, Box<Answer>>;
 
 /// Longest name of a tenant, item, region, buyer or key, in bytes.
 const NAME_BYTES_MAX: usize = 128;
@@ -20,17 +20,17 @@ const METADATA_BYTES_MAX: usize = 4096;
 pub(super) const LIFETIME_MS_LIMIT: u64 = 366 * 86_400_000;
 
 /// A refusal as a decision.
-pub(super) fn refuse<T>(refusal: Refusal) -> Decided<T> {
+pub(super) fn refuse<T>(refusal: Refusal) -> Checked<T> {
     Err(Box::new(Answer::Refused(refusal)))
 }
 
 /// The refusal of a value that breaks a rule.
-pub(super) fn invalid<T>(field: &str, rule: &str) -> Decided<T> {
+pub(super) fn invalid<T>(field: &str, rule: &str) -> Checked<T> {
     refuse(Refusal::Invalid { field: field.to_owned(), rule: rule.to_owned() })
 }
 
 /// 1–128 bytes of printable ASCII without `/`.
-pub(super) fn name(field: &str, text: &str) -> Decided<()> {
+pub(super) fn name(field: &str, text: &str) -> Checked<()> {
     if is_name(text) {
         return Ok(());
     }
@@ -48,7 +48,7 @@ fn is_name(text: &str) -> bool {
 /// Before [`super::SchemaVersion::WIDE_NAMES`] every build refuses a name beyond [`name`] at the
 /// HTTP edge, so older logs have none and replay as before. The edge also normalises: Unicode
 /// tables differ between builds and must not decide an entry.
-fn wide_name(field: &str, text: &str) -> Decided<()> {
+fn wide_name(field: &str, text: &str) -> Checked<()> {
     if is_wide_name(text) {
         return Ok(());
     }
@@ -63,7 +63,7 @@ pub(super) fn is_wide_name(text: &str) -> bool {
 }
 
 /// An idempotency key: 1–128 bytes of printable ASCII.
-pub(super) fn key(text: &str) -> Decided<()> {
+pub(super) fn key(text: &str) -> Checked<()> {
     if is_key(text) {
         return Ok(());
     }
@@ -77,19 +77,19 @@ pub(super) fn is_key(text: &str) -> bool {
 }
 
 /// An item's two names.
-pub(super) fn item_name(item: NameRef<'_>) -> Decided<()> {
+pub(super) fn item_name(item: NameRef<'_>) -> Checked<()> {
     name("tenant", item.tenant)?;
     wide_name("item", item.item)
 }
 
 /// A key and all that it is scoped by.
-pub(super) fn scope(scope: &KeyScope) -> Decided<()> {
+pub(super) fn scope(scope: &KeyScope) -> Checked<()> {
     item_name(scope.name.borrowed())?;
     placing(scope.region.as_deref(), scope.buyer.as_deref(), &scope.key)
 }
 
 /// The names of a placement but the item's.
-pub(super) fn placing(region: Option<&str>, buyer: Option<&str>, key: &str) -> Decided<()> {
+pub(super) fn placing(region: Option<&str>, buyer: Option<&str>, key: &str) -> Checked<()> {
     if let Some(region) = region {
         name("region", region)?;
     }
@@ -100,7 +100,7 @@ pub(super) fn placing(region: Option<&str>, buyer: Option<&str>, key: &str) -> D
 }
 
 /// A caller's own words about a hold.
-pub(super) fn reference(field: &str, text: Option<&str>) -> Decided<()> {
+pub(super) fn reference(field: &str, text: Option<&str>) -> Checked<()> {
     match text {
         Some(text) if text.len() > REFERENCE_BYTES_MAX => {
             invalid(field, "must be at most 128 bytes")
@@ -110,7 +110,7 @@ pub(super) fn reference(field: &str, text: Option<&str>) -> Decided<()> {
 }
 
 /// A caller's reason for an adjustment.
-pub(super) fn reason(text: &str) -> Decided<()> {
+pub(super) fn reason(text: &str) -> Checked<()> {
     if text.len() > REASON_BYTES_MAX {
         return invalid("reason", "must be at most 256 bytes");
     }
@@ -118,7 +118,7 @@ pub(super) fn reason(text: &str) -> Decided<()> {
 }
 
 /// A number of units that moves: 1 … 2^53 − 1.
-pub(super) fn quantity(field: &str, units: u64) -> Decided<()> {
+pub(super) fn quantity(field: &str, units: u64) -> Checked<()> {
     if (1..=QUANTITY_MAX).contains(&units) {
         Ok(())
     } else {
@@ -127,12 +127,12 @@ pub(super) fn quantity(field: &str, units: u64) -> Decided<()> {
 }
 
 /// A number of units that exists: 0 … 2^53 − 1.
-pub(super) fn stock(field: &str, units: u64) -> Decided<()> {
+pub(super) fn stock(field: &str, units: u64) -> Checked<()> {
     if units <= QUANTITY_MAX { Ok(()) } else { invalid(field, "must be at most 9007199254740991") }
 }
 
 /// A definition by itself.
-pub(super) fn definition(definition: &Definition) -> Decided<()> {
+pub(super) fn definition(definition: &Definition) -> Checked<()> {
     let rules = &definition.rules;
     if rules.lifetime_ms_max > LIFETIME_MS_LIMIT {
         return invalid("hold.max_lifetime_ms", "must be at most 31622400000, which is 366 days");

@@ -13,13 +13,13 @@ const CELL_MS: u64 = 256;
 /// Sums of a bucket's live holds by deadline.
 #[derive(Debug, Default)]
 pub(crate) struct Deadlines {
-    cells: BTreeMap<u64, Cell>,
+    cells: BTreeMap<u64, DeadlineCell>,
     counted_to: u64,
     due: u64,
 }
 
 #[derive(Debug, Default)]
-struct Cell {
+struct DeadlineCell {
     units: u64,
     /// (offset within the cell, units), sorted.
     moments: Vec<(u8, u64)>,

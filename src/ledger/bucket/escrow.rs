@@ -5,14 +5,13 @@
 //! the receiver accepts only what a donor's applied entry has sent. Never decides how much to send.
 
 use super::pages::PAIRS_PER_PAGE;
-use super::{Bucket, Counters, Pair, shift};
-use crate::ledger::item::{Item, ItemKey, ItemRecord, Region};
-use crate::ledger::key::hashes::home_of;
-use crate::ledger::page::{Kind, PageId};
-use crate::ledger::validate::{Decided, invalid, refuse};
+use super::{Bucket, StockCounters, TransferCounters, shift};
+use crate::ledger::item::{ItemKey, ItemRecord, RegionRecord, StoredItem};
+use crate::ledger::page::{PageId, PageKind};
+use crate::ledger::validate::{Checked, invalid, refuse};
 use crate::ledger::{
     AcceptStock, Answer, BucketId, BucketRef, Demand, Ledger, Mode, OpenBucket, QUANTITY_MAX,
-    Refusal, RegionInfo, SendStock, SettleStock, UnixMs, validate,
+    Refusal, RegionInfo, SendStock, SettleStock, UnixMs, home_shard, validate,
 };
 use crate::planted::{Fault, planted};
 
@@ -25,12 +24,12 @@ pub(crate) struct SendPlan {
     pub(crate) demand: Demand,
 }
 
-fn refused<T>(rule: &str) -> Decided<T> {
+fn refused<T>(rule: &str) -> Checked<T> {
     refuse(Refusal::TransferRefused { rule: rule.to_owned() })
 }
 
 impl Ledger {
-    pub(in crate::ledger) fn judge_open(&self, open: &OpenBucket) -> Decided<()> {
+    pub(in crate::ledger) fn check_open(&self, open: &OpenBucket) -> Checked<()> {
         validate::item_name(open.name.borrowed())?;
         validate::name("region_name", &open.region_name)?;
         validate::definition(&open.definition)?;
@@ -39,7 +38,7 @@ impl Ledger {
         if place >= places || places > self.books.settings.shards.max(1) {
             return invalid("place", "must be a place among at most as many buckets as shards");
         }
-        if home_of(open.name.borrowed(), self.books.settings.shards) != open.bucket.home {
+        if home_shard(open.name.borrowed(), self.books.settings.shards) != open.bucket.home {
             return refuse(Refusal::NotOwner);
         }
         let item: ItemKey = (open.bucket.home, open.bucket.item);
@@ -75,13 +74,13 @@ impl Ledger {
     }
 
     pub(in crate::ledger) fn open_bucket(&mut self, open: &OpenBucket) -> Answer {
-        if let Err(answer) = self.judge_open(open) {
+        if let Err(answer) = self.check_open(open) {
             return *answer;
         }
         let item: ItemKey = (open.bucket.home, open.bucket.item);
         // Its floor is granted to the first bucket, wherever that is.
         let floor = if open.place.0 == 0 { open.floor } else { 0 };
-        let region = Region::new(&RegionInfo {
+        let region = RegionRecord::new(&RegionInfo {
             ordinal: open.region,
             name: open.region_name.as_str().into(),
             default: open.default_region,
@@ -107,31 +106,31 @@ impl Ledger {
             };
             self.add_item(item, record);
         }
-        let mut is_news = false;
+        let mut is_newer = false;
         if let Some(known) = self.items.get_mut(&item) {
             if known.region(Some(&region.name)).is_none() {
                 known.record.regions.push(region);
             }
-            is_news = known.record.home.is_none() && open.revision > known.record.revision;
-            if is_news {
+            is_newer = known.record.home.is_none() && open.revision > known.record.revision;
+            if is_newer {
                 known.record.revision = open.revision;
             }
         }
-        if is_news {
+        if is_newer {
             self.redefine(item, &open.definition);
         }
-        let stock = Counters {
+        let stock = StockCounters {
             region: open.region,
             place: open.place,
             floor: open.floor,
-            ..Counters::default()
+            ..StockCounters::default()
         };
         self.add_bucket(open.bucket, stock);
         Answer::BucketOpen
     }
 
     /// A bucket that may trade.
-    fn trading(&self, key: BucketRef) -> Decided<&Bucket> {
+    fn live_bucket(&self, key: BucketRef) -> Checked<&Bucket> {
         let Some(bucket) = self.buckets.get(&key) else { return refuse(Refusal::NotOwner) };
         match self.items.get(&(key.home, key.item)) {
             Some(item) if !item.record.retired => Ok(bucket),
@@ -140,17 +139,17 @@ impl Ledger {
         }
     }
 
-    pub(in crate::ledger) fn judge_send(&self, send: &SendStock) -> Decided<SendPlan> {
+    pub(in crate::ledger) fn check_send(&self, send: &SendStock) -> Checked<SendPlan> {
         validate::quantity("quantity", send.quantity)?;
-        let bucket = self.trading(send.from)?;
-        let broken = |item: &Item| item.record.invariant_broken;
+        let bucket = self.live_bucket(send.from)?;
+        let broken = |item: &StoredItem| item.record.invariant_broken;
         if self.items.get(&(send.from.home, send.from.item)).is_none_or(broken) {
             return refused("a bucket whose law is broken sends nothing");
         }
         if send.to == send.from.bucket {
             return refused("a bucket does not send to itself");
         }
-        self.knows_receiver(bucket, send)?;
+        self.check_receiver(bucket, send)?;
         let pair = bucket.pairs.get(&send.to.0).copied().unwrap_or_default();
         let acked = pair.acked.max(send.acked);
         if acked > pair.sent {
@@ -172,7 +171,7 @@ impl Ledger {
             return refused("too much is in transit");
         }
         let (now, sweeps) = (self.books.now.0, self.books.sweeps_left);
-        let free = bucket.within_reach(now, send.quantity, sweeps);
+        let free = bucket.reachable(now, send.quantity, sweeps);
         if free < send.quantity {
             return refused("fewer units are available");
         }
@@ -194,7 +193,7 @@ impl Ledger {
 
     /// An item that is known to have several buckets trades between those only, and knows their
     /// regions. (A layout of one bucket says nothing of others that were opened by hand.)
-    fn knows_receiver(&self, bucket: &Bucket, send: &SendStock) -> Decided<()> {
+    fn check_receiver(&self, bucket: &Bucket, send: &SendStock) -> Checked<()> {
         let item = self.items.get(&(send.from.home, send.from.item));
         let Some(item) = item.filter(|item| item.record.layout.len() > 1) else { return Ok(()) };
         match item.placement(send.to) {
@@ -207,14 +206,14 @@ impl Ledger {
     }
 
     pub(in crate::ledger) fn send_stock(&mut self, send: &SendStock) -> Answer {
-        let plan = match self.judge_send(send) {
+        let plan = match self.check_send(send) {
             Ok(plan) => plan,
             Err(answer) => return *answer,
         };
         let Some(bucket) = self.buckets.get_mut(&send.from) else {
             return Answer::Refused(Refusal::NotOwner);
         };
-        bucket.make_room(send.quantity, &mut self.books);
+        bucket.reclaim(send.quantity, &mut self.books);
         bucket.touch(&mut self.books);
         let Bucket { stock, fault, .. } = bucket;
         shift(&mut stock.available, 0, send.quantity, fault);
@@ -228,8 +227,8 @@ impl Ledger {
         Answer::Sent { sent: pair.sent, floor_sent: pair.floor_sent }
     }
 
-    pub(in crate::ledger) fn judge_accept(&self, accept: &AcceptStock) -> Decided<(u64, u64)> {
-        let bucket = self.trading(accept.to)?;
+    pub(in crate::ledger) fn check_accept(&self, accept: &AcceptStock) -> Checked<(u64, u64)> {
+        let bucket = self.live_bucket(accept.to)?;
         if accept.from == accept.to.bucket {
             return refused("a bucket does not accept from itself");
         }
@@ -251,7 +250,7 @@ impl Ledger {
     }
 
     pub(in crate::ledger) fn accept_stock(&mut self, accept: &AcceptStock) -> Answer {
-        let (units, floor) = match self.judge_accept(accept) {
+        let (units, floor) = match self.check_accept(accept) {
             Ok(plan) => plan,
             Err(answer) => return *answer,
         };
@@ -293,11 +292,11 @@ impl Ledger {
         paid
     }
 
-    pub(in crate::ledger) fn judge_move(&self, send: &SendStock) -> Decided<SendPlan> {
-        let plan = self.judge_send(send)?;
+    pub(in crate::ledger) fn check_move(&self, send: &SendStock) -> Checked<SendPlan> {
+        let plan = self.check_send(send)?;
         let to = BucketRef { bucket: send.to, ..send.from };
         let pair = self.pair(send.from, send.to);
-        self.judge_accept(&AcceptStock {
+        self.check_accept(&AcceptStock {
             to,
             from: send.from.bucket,
             sent: pair.sent.saturating_add(send.quantity),
@@ -308,7 +307,7 @@ impl Ledger {
 
     /// All three steps in one entry.
     pub(in crate::ledger) fn move_stock(&mut self, send: &SendStock) -> Answer {
-        if let Err(answer) = self.judge_move(send) {
+        if let Err(answer) = self.check_move(send) {
             return *answer;
         }
         let answer = self.send_stock(send);
@@ -320,13 +319,13 @@ impl Ledger {
         answer
     }
 
-    fn pair(&self, bucket: BucketRef, peer: BucketId) -> Pair {
+    fn pair(&self, bucket: BucketRef, peer: BucketId) -> TransferCounters {
         let bucket = self.buckets.get(&bucket);
         bucket.and_then(|bucket| bucket.pairs.get(&peer.0).copied()).unwrap_or_default()
     }
 
-    pub(in crate::ledger) fn judge_settle(&self, settle: &SettleStock) -> Decided<()> {
-        let bucket = self.trading(settle.from)?;
+    pub(in crate::ledger) fn check_settle(&self, settle: &SettleStock) -> Checked<()> {
+        let bucket = self.live_bucket(settle.from)?;
         let pair = bucket.pairs.get(&settle.to.0).copied().unwrap_or_default();
         if settle.accepted > pair.sent {
             return refused("more was accepted than was sent");
@@ -338,7 +337,7 @@ impl Ledger {
     }
 
     pub(in crate::ledger) fn settle_stock(&mut self, settle: &SettleStock) -> Answer {
-        if let Err(answer) = self.judge_settle(settle) {
+        if let Err(answer) = self.check_settle(settle) {
             return *answer;
         }
         self.set_pair(settle.from, settle.to, |pair| pair.acked = settle.accepted);
@@ -346,25 +345,30 @@ impl Ledger {
     }
 
     /// Changes the counters with a peer, and their record.
-    fn set_pair(&mut self, key: BucketRef, peer: BucketId, change: impl FnOnce(&mut Pair)) -> Pair {
+    fn set_pair(
+        &mut self,
+        key: BucketRef,
+        peer: BucketId,
+        change: impl FnOnce(&mut TransferCounters),
+    ) -> TransferCounters {
         let Ledger { buckets, books, .. } = self;
-        let Some(bucket) = buckets.get_mut(&key) else { return Pair::default() };
+        let Some(bucket) = buckets.get_mut(&key) else { return TransferCounters::default() };
         bucket.touch(books);
         let page = peer.0 / PAIRS_PER_PAGE;
-        let name = PageId::of_bucket(Kind::Pairs, key, 0, u64::from(page));
+        let name = PageId::of_bucket(PageKind::Pairs, key, 0, u64::from(page));
         books.pages.touch(name, || bucket.encode_pairs(page));
-        let name = PageId::of_bucket(Kind::Pairs, key, 0, u64::from(peer.0));
+        let name = PageId::of_bucket(PageKind::Pairs, key, 0, u64::from(peer.0));
         let known = bucket.pairs.get(&peer.0).copied();
         let old = known.map_or(0, |pair| books.hash(name, |out| pair.encode(out)));
         let mut pair = known.unwrap_or_default();
         change(&mut pair);
         let new = books.hash(name, |out| pair.encode(out));
-        books.digest.exchange(old, new);
+        books.digest.replace(old, new);
         bucket.pairs.insert(peer.0, pair);
         if in_transit(bucket) > 0 {
-            books.owing.insert(key);
+            books.unsettled.insert(key);
         } else {
-            books.owing.remove(&key);
+            books.unsettled.remove(&key);
         }
         pair
     }

@@ -7,10 +7,10 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 
 use super::Bucket;
-use crate::ledger::books::Books;
-use crate::ledger::key::hashes::Tracer;
-use crate::ledger::record::Standing;
-use crate::ledger::slot::Slot;
+use crate::ledger::books::Bookkeeping;
+use crate::ledger::key::hashes::SlotHasher;
+use crate::ledger::record::RecordStatus;
+use crate::ledger::slot::HoldSlot;
 
 /// The most holds that the commands of an entry without a budget sweep to get their units. A
 /// command that needs more is refused and finds more at its retry. Part of the log format.
@@ -60,12 +60,12 @@ impl Bucket {
 
     /// Units that it could give now to a command that wants `units`, if the command may sweep so
     /// many holds: [`Bucket::sellable`], unless that would not be enough of them.
-    pub(crate) fn within_reach(&self, now: u64, units: u64, sweeps: u32) -> u64 {
+    pub(crate) fn reachable(&self, now: u64, units: u64, sweeps: u32) -> u64 {
         self.within(self.sellable(now), now, units, sweeps)
     }
 
     /// The same with what is kept for a lowering of the total.
-    pub(crate) fn within_all(&self, now: u64, units: u64, sweeps: u32) -> u64 {
+    pub(crate) fn reachable_with_earmark(&self, now: u64, units: u64, sweeps: u32) -> u64 {
         self.within(self.free(now), now, units, sweeps)
     }
 
@@ -83,15 +83,15 @@ impl Bucket {
     fn first_due(&self, now: u64, units: u64, holds: u32) -> u64 {
         // Slots join the merge as their earliest deadline comes up.
         let mut slots = self.due_order.range(..=(now, u16::MAX)).peekable();
-        let mut strolls = BTreeMap::new();
+        let mut cursors = BTreeMap::new();
         let mut heads = BinaryHeap::new();
         let mut sum = 0_u64;
         for _ in 0..holds {
             let next = heads.peek().map(|Reverse((at, slot, _))| (*at, *slot));
             while let Some(first) = slots.next_if(|first| next.is_none_or(|next| **first <= next)) {
                 if let Some(slot) = self.slot(first.1) {
-                    let stroll = strolls.entry(first.1).or_insert_with(|| slot.stroll());
-                    let due = slot.step(stroll);
+                    let cursor = cursors.entry(first.1).or_insert_with(|| slot.cursor());
+                    let due = slot.step(cursor);
                     heads.extend(due.map(|(at, sequence)| Reverse((at, first.1, sequence))));
                 }
                 if next.is_none() {
@@ -100,11 +100,11 @@ impl Bucket {
             }
             let Some(Reverse((_, number, sequence))) = heads.pop() else { break };
             let Some(slot) = self.slot(number) else { continue };
-            sum = sum.saturating_add(slot.gist(sequence).map_or(0, |gist| gist.open()));
+            sum = sum.saturating_add(slot.summary(sequence).map_or(0, |summary| summary.open()));
             if sum >= units {
                 break;
             }
-            let next = strolls.get_mut(&number).and_then(|stroll| slot.step(stroll));
+            let next = cursors.get_mut(&number).and_then(|cursor| slot.step(cursor));
             let next = next.filter(|next| next.0 <= now);
             heads.extend(next.map(|(at, sequence)| Reverse((at, number, sequence))));
         }
@@ -112,35 +112,41 @@ impl Bucket {
     }
 
     /// Sweeps the hold whose deadline came first. False when none is due.
-    pub(crate) fn sweep_first(&mut self, books: &mut Books) -> bool {
+    pub(crate) fn sweep_first(&mut self, books: &mut Bookkeeping) -> bool {
         let now = books.now.0;
         let Some((_, slot)) = self.due_order.first().filter(|first| first.0 <= now) else {
             return false;
         };
         let slot = *slot;
-        let first = self.slot(slot).and_then(Slot::first_due);
+        let first = self.slot(slot).and_then(HoldSlot::first_due);
         let Some((_, sequence)) = first else { return false };
         self.sweep(slot, sequence, books);
         true
     }
 
     /// Sweeps one due hold.
-    pub(crate) fn sweep(&mut self, slot: u16, sequence: u64, books: &mut Books) {
-        self.restate(slot, sequence, books, |record| record.standing = Standing::Expired);
+    pub(crate) fn sweep(&mut self, slot: u16, sequence: u64, books: &mut Bookkeeping) {
+        self.update(slot, sequence, books, |record| record.status = RecordStatus::Expired);
         books.swept = books.swept.saturating_add(1);
         books.expired = books.expired.saturating_add(1);
     }
 
-    /// Sweeps for a command until `units` are available; see [`Bucket::within_reach`].
-    pub(crate) fn make_room(&mut self, units: u64, books: &mut Books) {
+    /// Sweeps for a command until `units` are available; see [`Bucket::reachable`].
+    pub(crate) fn reclaim(&mut self, units: u64, books: &mut Bookkeeping) {
         while self.stock.available < units && books.sweeps_left > 0 && self.sweep_first(books) {
             books.sweeps_left = books.sweeps_left.saturating_sub(1);
         }
     }
 
     /// A buyer's units at `now`: (held by holds that are not due, sold).
-    pub(crate) fn usage(&self, slot: u16, buyer: &str, now: u64, tracer: &Tracer) -> (u64, u64) {
+    pub(crate) fn usage(
+        &self,
+        slot: u16,
+        buyer: &str,
+        now: u64,
+        hasher: &SlotHasher,
+    ) -> (u64, u64) {
         let Some(place) = self.slot(slot) else { return (0, 0) };
-        place.usage(tracer.buyer(buyer), buyer, now)
+        place.usage(hasher.buyer(buyer), buyer, now)
     }
 }

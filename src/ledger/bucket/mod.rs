@@ -16,15 +16,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use self::deadlines::Deadlines;
 use self::pages::{FLOORS_PER_PAGE, chunk_page, floor_hash};
-use super::books::Books;
-use super::key::hashes::Trace;
+use super::books::Bookkeeping;
+use super::key::hashes::KeyHashes;
 use super::key::usage::OperationKeys;
-use super::page::{Kind, PageId};
-use super::record::{Record, Standing};
-use super::slot::buyer_counts::Share;
+use super::page::{PageId, PageKind};
+use super::record::{HoldRecord, RecordStatus};
+use super::slot::buyer_counts::BuyerShare;
 use super::slot::chunk::chunk_of;
 use super::slot::segment::segment_of;
-use super::slot::{Slot, chunk};
+use super::slot::{HoldSlot, chunk};
 use super::{BucketRef, RegionOrdinal};
 use crate::planted::{Fault, planted};
 
@@ -33,7 +33,7 @@ pub(super) const HOUR_MS: u64 = 3_600_000;
 
 /// What is written of a bucket.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(super) struct Counters {
+pub(super) struct StockCounters {
     /// Its region.
     pub(super) region: RegionOrdinal,
     /// Its place among its region's buckets, and how many they are.
@@ -58,7 +58,7 @@ pub(super) struct Counters {
 
 /// Cumulative counters with one other bucket.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(super) struct Pair {
+pub(super) struct TransferCounters {
     /// S: units ever sent to it.
     pub(super) sent: u64,
     /// F: floor ever sent to it.
@@ -73,7 +73,7 @@ pub(super) struct Pair {
 
 /// Records by where they stand.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Counts {
+pub(super) struct HoldCounts {
     pub(super) held: u64,
     pub(super) sold: u64,
     pub(super) ended: u64,
@@ -85,9 +85,9 @@ pub(super) struct Bucket {
     /// Which it is.
     pub(super) key: BucketRef,
     /// What is written of it.
-    pub(super) stock: Counters,
+    pub(super) stock: StockCounters,
     /// Counters by peer.
-    pub(super) pairs: BTreeMap<u16, Pair>,
+    pub(super) pairs: BTreeMap<u16, TransferCounters>,
     /// Σ R.
     pub(super) accepted: u64,
     /// Σ S.
@@ -98,13 +98,13 @@ pub(super) struct Bucket {
     /// says so.
     pub(super) earmark: u64,
     /// Slots that were ever used since the load, or hold something.
-    pub(super) slots: Vec<Option<Box<Slot>>>,
+    pub(super) slots: Vec<Option<Box<HoldSlot>>>,
     /// Units by deadline.
     pub(super) deadlines: Deadlines,
     /// Slots by their earliest deadline.
     pub(super) due_order: BTreeSet<(u64, u16)>,
     /// Records.
-    pub(super) counts: Counts,
+    pub(super) counts: HoldCounts,
     /// Records whose receipts are kept, by hour of placement.
     pub(super) generations: BTreeMap<u64, u64>,
     /// Records that are kept for their sale only, by hour of placement.
@@ -114,53 +114,53 @@ pub(super) struct Bucket {
     /// When something may be forgotten next, as `books.forget` has it.
     pub(super) forget_at: Option<u64>,
     /// Hash of the counters as the digest has them.
-    pub(super) hashed: u128,
+    pub(super) digest_share: u128,
     /// Whether this entry has changed it.
     pub(super) touched: bool,
     /// Whether a record may have a key in quotes. Only saves lookups.
     pub(super) has_quoted_keys: bool,
     /// The cut for which the books know that its records may be marked. Only saves steps.
-    looked_into: u32,
+    tracked_epoch: u32,
 }
 
 /// What a record means for the sums.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(super) struct Weight {
+pub(super) struct Contribution {
     held: u64,
     sold: u64,
     deadline: Option<u64>,
     counts: (u8, u8, u8),
 }
 
-impl Weight {
+impl Contribution {
     /// A new hold's.
-    pub(super) fn of_hold(units: u64, expires_at: u64) -> Weight {
-        Weight { held: units, sold: 0, deadline: Some(expires_at), counts: (1, 0, 0) }
+    pub(super) fn of_hold(units: u64, expires_at: u64) -> Contribution {
+        Contribution { held: units, sold: 0, deadline: Some(expires_at), counts: (1, 0, 0) }
     }
 
-    fn of(record: &Record<'_>) -> Weight {
-        let counts = match record.standing {
-            Standing::Held => (1, 0, 0),
-            Standing::Sold => (0, 1, 0),
-            Standing::Released | Standing::Expired | Standing::Returned => (0, 0, 1),
-            Standing::Voided => (0, 0, 0),
+    fn of(record: &HoldRecord<'_>) -> Contribution {
+        let counts = match record.status {
+            RecordStatus::Held => (1, 0, 0),
+            RecordStatus::Sold => (0, 1, 0),
+            RecordStatus::Released | RecordStatus::Expired | RecordStatus::Returned => (0, 0, 1),
+            RecordStatus::Voided => (0, 0, 0),
         };
-        let deadline = (record.standing == Standing::Held).then_some(record.expires_at);
-        Weight { held: record.open(), sold: record.sold, deadline, counts }
+        let deadline = (record.status == RecordStatus::Held).then_some(record.expires_at);
+        Contribution { held: record.open(), sold: record.sold, deadline, counts }
     }
 
     fn units(&self) -> u64 {
         self.held.saturating_add(self.sold)
     }
 
-    fn share(&self) -> Share {
-        Share { held: self.held, sold: self.sold, live: self.deadline.is_some() }
+    fn share(&self) -> BuyerShare {
+        BuyerShare { held: self.held, sold: self.sold, live: self.deadline.is_some() }
     }
 }
 
 impl Bucket {
     /// An empty bucket.
-    pub(super) fn new(key: BucketRef, stock: Counters, slots: u16) -> Bucket {
+    pub(super) fn new(key: BucketRef, stock: StockCounters, slots: u16) -> Bucket {
         Bucket {
             key,
             stock,
@@ -172,60 +172,65 @@ impl Bucket {
             slots: (0..slots).map(|_| None).collect(),
             deadlines: Deadlines::default(),
             due_order: BTreeSet::new(),
-            counts: Counts::default(),
+            counts: HoldCounts::default(),
             generations: BTreeMap::new(),
             sales: BTreeMap::new(),
             forget_slot: [0; 2],
             forget_at: None,
-            hashed: 0,
+            digest_share: 0,
             touched: false,
             has_quoted_keys: false,
-            looked_into: 0,
+            tracked_epoch: 0,
         }
     }
 
     /// The slot of that number, when it was ever used.
-    pub(super) fn slot(&self, number: u16) -> Option<&Slot> {
+    pub(super) fn slot(&self, number: u16) -> Option<&HoldSlot> {
         self.slots.get(usize::from(number))?.as_deref()
     }
 
     /// A record.
-    pub(super) fn record(&self, slot: u16, sequence: u64) -> Option<Record<'_>> {
+    pub(super) fn record(&self, slot: u16, sequence: u64) -> Option<HoldRecord<'_>> {
         self.slot(slot)?.record(sequence)
     }
 
     /// Says that the counters are about to change.
-    pub(super) fn touch(&mut self, books: &mut Books) {
+    pub(super) fn touch(&mut self, books: &mut Bookkeeping) {
         if !self.touched {
             self.touch_first(books);
         }
     }
 
     #[cold]
-    fn touch_first(&mut self, books: &mut Books) {
+    fn touch_first(&mut self, books: &mut Bookkeeping) {
         self.touched = true;
-        let name = PageId::of_bucket(Kind::Bucket, self.key, 0, 0);
+        let name = PageId::of_bucket(PageKind::Bucket, self.key, 0, 0);
         books.pages.touch(name, || Some(self.encode_page()));
         books.touched_buckets.push(self.key);
         self.deadlines.advance(books.now.0);
     }
 
     /// Writes a new record and returns its sequence.
-    pub(super) fn insert(&mut self, trace: Trace, record: Record<'_>, books: &mut Books) -> u64 {
-        let slot = trace.slot;
-        let Some(place) = self.slots.get_mut(usize::from(slot)) else { return 0 };
-        let sequence = place.get_or_insert_default().next;
+    pub(super) fn insert(
+        &mut self,
+        hashes: KeyHashes,
+        record: HoldRecord<'_>,
+        books: &mut Bookkeeping,
+    ) -> u64 {
+        let slot = hashes.slot;
+        let Some(records) = self.slots.get_mut(usize::from(slot)) else { return 0 };
+        let sequence = records.get_or_insert_default().next;
         self.touch(books);
         self.mark(slot, sequence, books);
-        let name = PageId::of_bucket(Kind::Records, self.key, slot, sequence);
+        let name = PageId::of_bucket(PageKind::Records, self.key, slot, sequence);
         let hash = books.hash(name, |out| record.encode(out));
-        books.digest.exchange(0, hash);
-        if let Some(place) = self.slots.get_mut(usize::from(slot)).and_then(Option::as_mut) {
-            place.append(sequence, books.hashed());
+        books.digest.replace(0, hash);
+        if let Some(records) = self.slots.get_mut(usize::from(slot)).and_then(Option::as_mut) {
+            records.append(sequence, books.last_encoded());
         }
-        let weight = Weight::of(&record);
-        self.account(Weight::default(), weight);
-        self.adopt(trace, sequence, &record, weight, books);
+        let contribution = Contribution::of(&record);
+        self.account(Contribution::default(), contribution);
+        self.index_record(hashes, sequence, &record, contribution, books);
         sequence
     }
 
@@ -236,139 +241,140 @@ impl Bucket {
         slot: u16,
         number: u64,
         body: &[u8],
-        books: &mut Books,
+        books: &mut Bookkeeping,
     ) -> Option<()> {
-        let place = self.slots.get_mut(usize::from(slot))?.get_or_insert_default();
-        if body.is_empty() || place.chunk(number).is_some() {
+        let records = self.slots.get_mut(usize::from(slot))?.get_or_insert_default();
+        if body.is_empty() || records.chunk(number).is_some() {
             return None;
         }
         let first = number.checked_mul(chunk::CHUNK_RECORDS)?;
-        place.take_chunk(number, body, books.pages.plan());
+        records.take_chunk(number, body, books.pages.plan());
         let mut entries = chunk::entries(body);
         let mut least = 0;
-        for (place, bytes) in entries.by_ref() {
-            let sequence = first.checked_add(place)?;
-            let record = Record::decode(bytes)?;
-            let empty = record.standing == Standing::Held && record.quantity == 0;
-            if empty || place < least || sequence == 0 || sequence == u64::MAX {
+        for (position, bytes) in entries.by_ref() {
+            let sequence = first.checked_add(position)?;
+            let record = HoldRecord::decode(bytes)?;
+            let empty = record.status == RecordStatus::Held && record.quantity == 0;
+            if empty || position < least || sequence == 0 || sequence == u64::MAX {
                 return None;
             }
-            least = place.saturating_add(1);
-            let name = PageId::of_bucket(Kind::Records, self.key, slot, sequence);
+            least = position.saturating_add(1);
+            let name = PageId::of_bucket(PageKind::Records, self.key, slot, sequence);
             let hash = books.hash(name, |out| out.extend_from_slice(bytes));
-            books.digest.exchange(0, hash);
-            let weight = Weight::of(&record);
-            self.count(Weight::default(), weight);
-            let trace = books.tracer.trace(record.buyer(), record.key());
-            self.adopt(Trace { slot, ..trace }, sequence, &record, weight, books);
+            books.digest.replace(0, hash);
+            let contribution = Contribution::of(&record);
+            self.count(Contribution::default(), contribution);
+            let hashes = books.hasher.hashes(record.buyer(), record.key());
+            self.index_record(KeyHashes { slot, ..hashes }, sequence, &record, contribution, books);
             if planted(Fault::ReceiptsLostAtLoad)
-                && weight.units() == 0
-                && let Some(place) = self.slots.get_mut(usize::from(slot)).and_then(Option::as_mut)
+                && contribution.units() == 0
+                && let Some(records) =
+                    self.slots.get_mut(usize::from(slot)).and_then(Option::as_mut)
             {
-                place.index.remove(trace.fragment, sequence);
+                records.index.remove(hashes.fragment, sequence);
             }
         }
         entries.is_done().then_some(())
     }
 
     /// Takes a record that is written already into every index.
-    fn adopt(
+    fn index_record(
         &mut self,
-        trace: Trace,
+        hashes: KeyHashes,
         sequence: u64,
-        record: &Record<'_>,
-        weight: Weight,
-        books: &mut Books,
+        record: &HoldRecord<'_>,
+        contribution: Contribution,
+        books: &mut Bookkeeping,
     ) {
-        let Trace { slot, fragment, buyer, .. } = trace;
+        let KeyHashes { slot, fragment, buyer, .. } = hashes;
         let generations = if record.compacted { &mut self.sales } else { &mut self.generations };
         let records = generations.entry(record.placed_at / HOUR_MS).or_default();
         *records = records.saturating_add(1);
-        let Some(place) = self.slots.get_mut(usize::from(slot)).and_then(Option::as_mut) else {
+        let Some(records) = self.slots.get_mut(usize::from(slot)).and_then(Option::as_mut) else {
             return;
         };
-        place.next = place.next.max(sequence.saturating_add(1));
-        place.index.insert(fragment, sequence);
-        OperationKeys::default().replace(&OperationKeys::of(record), sequence, place);
+        records.next = records.next.max(sequence.saturating_add(1));
+        records.index.insert(fragment, sequence);
+        OperationKeys::default().replace(&OperationKeys::of(record), sequence, records);
         self.has_quoted_keys |= record.key().starts_with('"');
-        self.follow(slot, sequence, buyer, Weight::default(), weight, books);
+        self.update_slot(slot, sequence, buyer, Contribution::default(), contribution, books);
     }
 
     /// Changes a record, and everything that follows from it. Nothing when there is no such record.
-    pub(super) fn restate(
+    pub(super) fn update(
         &mut self,
         slot: u16,
         sequence: u64,
-        books: &mut Books,
-        change: impl FnOnce(&mut Record<'_>),
+        books: &mut Bookkeeping,
+        change: impl FnOnce(&mut HoldRecord<'_>),
     ) {
-        self.restate_with_note(slot, sequence, None, books, change);
+        self.update_with_note(slot, sequence, None, books, change);
     }
 
-    /// As [`Bucket::restate`], and stores `note` with the record if one is given.
-    pub(super) fn restate_with_note(
+    /// As [`Bucket::update`], and stores `note` with the record if one is given.
+    pub(super) fn update_with_note(
         &mut self,
         slot: u16,
         sequence: u64,
         note: Option<&str>,
-        books: &mut Books,
-        change: impl FnOnce(&mut Record<'_>),
+        books: &mut Bookkeeping,
+        change: impl FnOnce(&mut HoldRecord<'_>),
     ) {
-        if self.slot(slot).is_none_or(|place| place.bytes(sequence).is_none()) {
+        if self.slot(slot).is_none_or(|records| records.bytes(sequence).is_none()) {
             return;
         }
         self.touch(books);
         self.mark(slot, sequence, books);
-        let name = PageId::of_bucket(Kind::Records, self.key, slot, sequence);
-        let Some(place) = self.slots.get_mut(usize::from(slot)).and_then(Option::as_mut) else {
+        let name = PageId::of_bucket(PageKind::Records, self.key, slot, sequence);
+        let Some(records) = self.slots.get_mut(usize::from(slot)).and_then(Option::as_mut) else {
             return;
         };
-        let Some(bytes) = place.bytes(sequence) else { return };
-        let Some(mut record) = Record::decode(bytes) else { return };
-        let before = Weight::of(&record);
+        let Some(bytes) = records.bytes(sequence) else { return };
+        let Some(mut record) = HoldRecord::decode(bytes) else { return };
+        let before = Contribution::of(&record);
         let old = books.hash(name, |out| out.extend_from_slice(bytes));
         let keys = OperationKeys::of(&record);
         change(&mut record);
         record.note = note.or(record.note);
-        let after = Weight::of(&record);
+        let after = Contribution::of(&record);
         let new = books.hash(name, |out| record.encode(out));
-        books.digest.exchange(old, new);
-        let Trace { buyer, .. } = books.tracer.trace(record.buyer(), record.key());
-        keys.replace(&OperationKeys::of(&record), sequence, place);
-        place.rewrite(sequence, books.hashed());
+        books.digest.replace(old, new);
+        let KeyHashes { buyer, .. } = books.hasher.hashes(record.buyer(), record.key());
+        keys.replace(&OperationKeys::of(&record), sequence, records);
+        records.rewrite(sequence, books.last_encoded());
         self.account(before, after);
-        self.follow(slot, sequence, buyer, before, after, books);
+        self.update_slot(slot, sequence, buyer, before, after, books);
     }
 
     /// Forgets a record, whatever it was: a live hold must be swept first. What it sold stays sold.
-    pub(super) fn forget(&mut self, slot: u16, sequence: u64, books: &mut Books) {
-        if self.slot(slot).is_none_or(|place| place.bytes(sequence).is_none()) {
+    pub(super) fn forget(&mut self, slot: u16, sequence: u64, books: &mut Bookkeeping) {
+        if self.slot(slot).is_none_or(|records| records.bytes(sequence).is_none()) {
             return;
         }
         self.touch(books);
         self.mark(slot, sequence, books);
-        let name = PageId::of_bucket(Kind::Records, self.key, slot, sequence);
-        let Some(place) = self.slots.get_mut(usize::from(slot)).and_then(Option::as_mut) else {
+        let name = PageId::of_bucket(PageKind::Records, self.key, slot, sequence);
+        let Some(records) = self.slots.get_mut(usize::from(slot)).and_then(Option::as_mut) else {
             return;
         };
-        let Some(bytes) = place.bytes(sequence) else { return };
-        let Some(record) = Record::decode(bytes) else { return };
-        let Trace { fragment, buyer, .. } = books.tracer.trace(record.buyer(), record.key());
-        let weight = Weight::of(&record);
+        let Some(bytes) = records.bytes(sequence) else { return };
+        let Some(record) = HoldRecord::decode(bytes) else { return };
+        let KeyHashes { fragment, buyer, .. } = books.hasher.hashes(record.buyer(), record.key());
+        let contribution = Contribution::of(&record);
         let (compacted, hour) = (record.compacted, record.placed_at / HOUR_MS);
         let old = books.hash(name, |out| out.extend_from_slice(bytes));
-        books.digest.exchange(old, 0);
-        OperationKeys::of(&record).replace(&OperationKeys::default(), sequence, place);
-        place.index.remove(fragment, sequence);
-        let newest = place.next == sequence.saturating_add(1);
-        self.stock.sold_forgotten = self.stock.sold_forgotten.saturating_add(weight.sold);
+        books.digest.replace(old, 0);
+        OperationKeys::of(&record).replace(&OperationKeys::default(), sequence, records);
+        records.index.remove(fragment, sequence);
+        let newest = records.next == sequence.saturating_add(1);
+        self.stock.sold_forgotten = self.stock.sold_forgotten.saturating_add(contribution.sold);
         self.leave_generation(compacted, hour);
-        self.count(weight, Weight::default());
-        self.follow(slot, sequence, buyer, weight, Weight::default(), books);
-        let place = self.slots.get_mut(usize::from(slot)).and_then(Option::as_mut);
-        if place.is_some_and(|place| place.remove(sequence)) {
+        self.count(contribution, Contribution::default());
+        self.update_slot(slot, sequence, buyer, contribution, Contribution::default(), books);
+        let records = self.slots.get_mut(usize::from(slot)).and_then(Option::as_mut);
+        if records.is_some_and(|records| records.remove(sequence)) {
             let number = chunk_of(sequence);
-            books.pages.bury(PageId::of_bucket(Kind::Records, self.key, slot, number));
+            books.pages.mark_deleted(PageId::of_bucket(PageKind::Records, self.key, slot, number));
         }
         if newest {
             self.raise_floor(slot, sequence.saturating_add(1), books);
@@ -376,10 +382,10 @@ impl Bucket {
     }
 
     /// Forgets a sold hold's receipts and keeps its sale.
-    pub(super) fn compact(&mut self, slot: u16, sequence: u64, books: &mut Books) {
+    pub(super) fn compact(&mut self, slot: u16, sequence: u64, books: &mut Bookkeeping) {
         let Some(record) = self.record(slot, sequence) else { return };
         let hour = record.placed_at / HOUR_MS;
-        self.restate(slot, sequence, books, |record| record.compact());
+        self.update(slot, sequence, books, |record| record.compact());
         self.leave_generation(false, hour);
         let records = self.sales.entry(hour).or_default();
         *records = records.saturating_add(1);
@@ -397,21 +403,22 @@ impl Bucket {
     }
 
     /// Sees to it that a slot's sequences go on above its newest record, which was forgotten.
-    fn raise_floor(&mut self, slot: u16, next: u64, books: &mut Books) {
-        let page = PageId::of_bucket(Kind::Floors, self.key, 0, u64::from(slot / FLOORS_PER_PAGE));
+    fn raise_floor(&mut self, slot: u16, next: u64, books: &mut Bookkeeping) {
+        let page =
+            PageId::of_bucket(PageKind::Floors, self.key, 0, u64::from(slot / FLOORS_PER_PAGE));
         books.pages.touch(page, || self.encode_floors(slot / FLOORS_PER_PAGE));
-        let name = PageId::of_bucket(Kind::Floors, self.key, slot, 0);
-        let Some(place) = self.slots.get_mut(usize::from(slot)).and_then(Option::as_mut) else {
+        let name = PageId::of_bucket(PageKind::Floors, self.key, slot, 0);
+        let Some(records) = self.slots.get_mut(usize::from(slot)).and_then(Option::as_mut) else {
             return;
         };
-        let old = floor_hash(name, place.floor, books);
-        place.floor = next;
+        let old = floor_hash(name, records.floor, books);
+        records.floor = next;
         let new = floor_hash(name, next, books);
-        books.digest.exchange(old, new);
+        books.digest.replace(old, new);
     }
 
     /// Units follow the record: what leaves a hold or a sale is available, and the other way round.
-    fn account(&mut self, before: Weight, after: Weight) {
+    fn account(&mut self, before: Contribution, after: Contribution) {
         self.count(before, after);
         let (was, is) = (before.units(), after.units());
         let credit = was.saturating_sub(is);
@@ -424,7 +431,7 @@ impl Bucket {
     }
 
     /// Records by where they stand, and units by deadline.
-    fn count(&mut self, before: Weight, after: Weight) {
+    fn count(&mut self, before: Contribution, after: Contribution) {
         let Bucket { counts, fault, .. } = self;
         let ((a, b, c), (x, y, z)) = (after.counts, before.counts);
         shift(&mut counts.held, a.into(), x.into(), fault);
@@ -442,49 +449,49 @@ impl Bucket {
 
     /// Keeps a slot's sums, its buyers and the orders of deadlines in step with a record.
     #[inline(always)] // Of a new hold, as most are, half of it is known where it is called.
-    pub(super) fn follow(
+    pub(super) fn update_slot(
         &mut self,
         slot: u16,
         sequence: u64,
         buyer: Option<u64>,
-        before: Weight,
-        after: Weight,
-        books: &mut Books,
+        before: Contribution,
+        after: Contribution,
+        books: &mut Bookkeeping,
     ) {
-        let Some(place) = self.slots.get_mut(usize::from(slot)).and_then(Option::as_mut) else {
+        let Some(records) = self.slots.get_mut(usize::from(slot)).and_then(Option::as_mut) else {
             return;
         };
-        shift(&mut place.units.0, after.held, before.held, &mut self.fault);
-        shift(&mut place.units.1, after.sold, before.sold, &mut self.fault);
+        shift(&mut records.units.0, after.held, before.held, &mut self.fault);
+        shift(&mut records.units.1, after.sold, before.sold, &mut self.fault);
         if let Some(buyer) = buyer
             && before.share() != after.share()
         {
-            place.count(buyer, sequence as u32, (before.share(), after.share()), &mut self.fault);
+            records.count(buyer, sequence as u32, (before.share(), after.share()), &mut self.fault);
         }
         if before.deadline == after.deadline {
             return;
         }
         if let (None, Some(at)) = (before.deadline, after.deadline)
-            && place.is_due_by(at)
+            && records.is_due_by(at)
         {
             // A new hold behind another, as nearly all are.
-            return place.expect_lapse((at, sequence));
+            return records.schedule_expiry((at, sequence));
         }
-        let was = place.first_due().map(|first| first.0);
+        let was = records.first_due().map(|first| first.0);
         if let Some(at) = before.deadline {
-            place.drop_lapse((at, sequence));
+            records.cancel_expiry((at, sequence));
         }
         if let Some(at) = after.deadline {
-            place.expect_lapse((at, sequence));
+            records.schedule_expiry((at, sequence));
         }
-        let is = place.first_due().map(|first| first.0);
+        let is = records.first_due().map(|first| first.0);
         if was != is {
             self.reorder(slot, was, is, books);
         }
     }
 
     /// Keeps the orders of slots and buckets in step with a slot's earliest deadline.
-    fn reorder(&mut self, slot: u16, was: Option<u64>, is: Option<u64>, books: &mut Books) {
+    fn reorder(&mut self, slot: u16, was: Option<u64>, is: Option<u64>, books: &mut Bookkeeping) {
         let bucket_was = self.next_due();
         if let Some(at) = was {
             self.due_order.remove(&(at, slot));
@@ -504,31 +511,31 @@ impl Bucket {
     }
 
     /// Says that a record's page is about to change.
-    pub(super) fn mark(&mut self, slot: u16, sequence: u64, books: &mut Books) {
-        if self.slot(slot).is_some_and(|place| place.is_marked(sequence, books.pages.epoch)) {
+    pub(super) fn mark(&mut self, slot: u16, sequence: u64, books: &mut Bookkeeping) {
+        if self.slot(slot).is_some_and(|records| records.is_marked(sequence, books.pages.epoch)) {
             return;
         }
         self.mark_page(slot, sequence, books);
     }
 
     #[cold]
-    fn mark_page(&mut self, slot: u16, sequence: u64, books: &mut Books) {
+    fn mark_page(&mut self, slot: u16, sequence: u64, books: &mut Bookkeeping) {
         let pages = &mut books.pages;
-        let Some(place) = self.slots.get_mut(usize::from(slot)) else { return };
-        let place = place.get_or_insert_default();
-        let segment = place.segment_or_new(segment_of(sequence), pages.plan());
-        segment.follow(pages.plan());
+        let Some(records) = self.slots.get_mut(usize::from(slot)) else { return };
+        let records = records.get_or_insert_default();
+        let segment = records.segment_or_new(segment_of(sequence), pages.plan());
+        segment.catch_up(pages.plan());
         let number = chunk_of(sequence);
-        let page = PageId::of_bucket(Kind::Records, self.key, slot, number);
+        let page = PageId::of_bucket(PageKind::Records, self.key, slot, number);
         if segment.chunk(sequence).is_empty() {
-            pages.revive(page);
+            pages.mark_created(page);
         } else if segment.claim(sequence) {
             pages.claimed(page, Some(chunk_page(segment.chunk(sequence))));
         }
         pages.count(segment.mark(sequence));
-        if self.looked_into != pages.epoch {
-            self.looked_into = pages.epoch;
-            pages.look_into(self.key);
+        if self.tracked_epoch != pages.epoch {
+            self.tracked_epoch = pages.epoch;
+            pages.track_bucket(self.key);
         }
     }
 }

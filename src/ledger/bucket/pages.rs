@@ -2,8 +2,8 @@
 //!
 //! Promises: what is written of a bucket depends on its records alone. Never changes anything.
 
-use super::{Bucket, Pair};
-use crate::ledger::books::Books;
+use super::{Bucket, TransferCounters};
+use crate::ledger::books::Bookkeeping;
 use crate::ledger::page::varint::put_u64;
 use crate::ledger::page::{PAGE_VERSION, PageId};
 
@@ -63,18 +63,18 @@ impl Bucket {
         let last = first.saturating_add(FLOORS_PER_PAGE.saturating_sub(1));
         let mut page = vec![PAGE_VERSION];
         for slot in first..=last {
-            if let Some(place) = self.slot(slot)
-                && place.floor > 1
+            if let Some(records) = self.slot(slot)
+                && records.floor > 1
             {
                 put_u64(&mut page, u64::from(slot));
-                put_u64(&mut page, place.floor);
+                put_u64(&mut page, records.floor);
             }
         }
         (page.len() > 1).then_some(page)
     }
 }
 
-impl Pair {
+impl TransferCounters {
     /// Appends its bytes.
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         for value in [self.sent, self.floor_sent, self.acked, self.accepted, self.floor_accepted] {
@@ -84,7 +84,7 @@ impl Pair {
 }
 
 /// Hash of a slot's floor; the floor that an unused slot has is no record.
-pub(crate) fn floor_hash(name: PageId, floor: u64, books: &mut Books) -> u128 {
+pub(crate) fn floor_hash(name: PageId, floor: u64, books: &mut Bookkeeping) -> u128 {
     if floor <= 1 {
         return 0;
     }

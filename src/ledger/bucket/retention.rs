@@ -6,10 +6,10 @@
 
 use super::pages::{FLOORS_PER_PAGE, PAIRS_PER_PAGE, floor_hash};
 use super::{Bucket, HOUR_MS};
-use crate::ledger::books::Books;
+use crate::ledger::books::Bookkeeping;
 use crate::ledger::item::ItemKey;
-use crate::ledger::page::{Kind, PageId};
-use crate::ledger::record::Standing;
+use crate::ledger::page::{PageId, PageKind};
+use crate::ledger::record::RecordStatus;
 use crate::ledger::{BucketRef, Ledger};
 use crate::planted::{Fault, planted};
 
@@ -145,7 +145,12 @@ impl Bucket {
     }
 
     /// Forgets up to `budget` records of generations that are over; returns how many.
-    fn forget_some(&mut self, retention: Retention, budget: usize, books: &mut Books) -> usize {
+    fn forget_some(
+        &mut self,
+        retention: Retention,
+        budget: usize,
+        books: &mut Bookkeeping,
+    ) -> usize {
         let now = books.now.0;
         let mut done = 0_usize;
         for compacted in [false, true] {
@@ -163,7 +168,7 @@ impl Bucket {
                     self.forget_slot[usize::from(compacted)] = 0;
                     continue;
                 };
-                self.let_go(slot, sequence, retention.retired, books);
+                self.forget_or_compact(slot, sequence, retention.retired, books);
                 done = done.saturating_add(1);
             }
         }
@@ -181,7 +186,7 @@ impl Bucket {
                 continue;
             };
             let first = if compacted { slot.first_sale() } else { slot.first_receipt() };
-            let found = first.filter(|(_, gist)| gist.placed_at / HOUR_MS <= hour);
+            let found = first.filter(|(_, summary)| summary.placed_at / HOUR_MS <= hour);
             if let Some((sequence, _)) = found {
                 return Some((number, sequence));
             }
@@ -190,13 +195,21 @@ impl Bucket {
     }
 
     /// Forgets one record, or only its receipts when it is sold and its sale is kept.
-    fn let_go(&mut self, slot: u16, sequence: u64, retired: bool, books: &mut Books) {
-        let Some(gist) = self.slot(slot).and_then(|place| place.gist(sequence)) else { return };
-        let (standing, compacted) = (gist.standing, gist.compacted);
-        if standing == Standing::Held {
+    fn forget_or_compact(
+        &mut self,
+        slot: u16,
+        sequence: u64,
+        retired: bool,
+        books: &mut Bookkeeping,
+    ) {
+        let Some(summary) = self.slot(slot).and_then(|records| records.summary(sequence)) else {
+            return;
+        };
+        let (status, compacted) = (summary.status, summary.compacted);
+        if status == RecordStatus::Held {
             self.sweep(slot, sequence, books);
         }
-        if standing == Standing::Sold && !compacted && !retired {
+        if status == RecordStatus::Sold && !compacted && !retired {
             self.compact(slot, sequence, books);
         } else {
             self.forget(slot, sequence, books);
@@ -204,29 +217,29 @@ impl Bucket {
     }
 
     /// Takes the last records of an empty bucket, which leaves the ledger, out of the books.
-    fn erase(&mut self, books: &mut Books) {
+    fn erase(&mut self, books: &mut Bookkeeping) {
         self.touch(books);
-        books.digest.exchange(self.hashed, 0);
+        books.digest.replace(self.digest_share, 0);
         let mut pages: Vec<u16> = self.pairs.keys().map(|peer| peer / PAIRS).collect();
         pages.dedup();
         for page in pages {
-            let name = PageId::of_bucket(Kind::Pairs, self.key, 0, u64::from(page));
+            let name = PageId::of_bucket(PageKind::Pairs, self.key, 0, u64::from(page));
             books.pages.touch(name, || self.encode_pairs(page));
         }
         for (peer, pair) in &self.pairs {
-            let name = PageId::of_bucket(Kind::Pairs, self.key, 0, u64::from(*peer));
+            let name = PageId::of_bucket(PageKind::Pairs, self.key, 0, u64::from(*peer));
             let hash = books.hash(name, |out| pair.encode(out));
-            books.digest.exchange(hash, 0);
+            books.digest.replace(hash, 0);
         }
         for slot in 0..u16::try_from(self.slots.len()).unwrap_or(u16::MAX) {
             let floor = self.slot(slot).map_or(1, |slot| slot.floor);
             if floor > 1 {
                 let page = slot / FLOORS_PER_PAGE;
-                let name = PageId::of_bucket(Kind::Floors, self.key, 0, u64::from(page));
+                let name = PageId::of_bucket(PageKind::Floors, self.key, 0, u64::from(page));
                 books.pages.touch(name, || self.encode_floors(page));
-                let name = PageId::of_bucket(Kind::Floors, self.key, slot, 0);
+                let name = PageId::of_bucket(PageKind::Floors, self.key, slot, 0);
                 let hash = floor_hash(name, floor, books);
-                books.digest.exchange(hash, 0);
+                books.digest.replace(hash, 0);
             }
         }
         if let Some(at) = self.forget_at.take() {

@@ -8,8 +8,8 @@
 //! receipt there.
 
 use crate::ledger::bucket::escrow::SendPlan;
-use crate::ledger::item::{Adjustment, Item, ItemKey};
-use crate::ledger::validate::{Decided, refuse};
+use crate::ledger::item::{AdjustmentRecord, ItemKey, StoredItem};
+use crate::ledger::validate::{Checked, refuse};
 use crate::ledger::{
     Adjust, Answer, BucketRef, Change, Demand, Ledger, Refusal, SendStock, validate,
 };
@@ -19,7 +19,7 @@ const MOVES: &str = "move/";
 /// Its prefix in the index of keys. An adjustment's key may begin with [`MOVES`], but not with NUL.
 pub(crate) const MOVES_INDEXED: &str = "\0move/";
 
-impl Adjustment {
+impl AdjustmentRecord {
     /// Returns the key under which its item finds it in memory.
     pub(crate) fn index_key(&self) -> String {
         match move_of(&self.change).and(self.key.strip_prefix(MOVES)) {
@@ -47,7 +47,7 @@ fn move_of(change: &Change) -> Option<&SendStock> {
 }
 
 /// The first field in which a move, asked again, differs from what its key stands for.
-fn differs(send: &SendStock, known: &Adjustment) -> Option<&'static str> {
+fn differs(send: &SendStock, known: &AdjustmentRecord) -> Option<&'static str> {
     let Some(was) = move_of(&known.change) else { return Some("from") };
     let fields = [
         ("from", send.from.bucket != was.from.bucket),
@@ -61,10 +61,10 @@ impl Ledger {
     /// What is known of a move's key here: `None` nothing; its receipt when it is the same move.
     fn known_move<'a>(
         &self,
-        item: &'a Item,
+        item: &'a StoredItem,
         key: &str,
         send: &SendStock,
-    ) -> Decided<Option<&'a Adjustment>> {
+    ) -> Checked<Option<&'a AdjustmentRecord>> {
         let Some(known) = self.known_adjustment(item, MOVES_INDEXED, key) else {
             return Ok(None);
         };
@@ -74,7 +74,7 @@ impl Ledger {
         }
     }
 
-    pub(in crate::ledger) fn judge_claim(&self, adjust: &Adjust, send: &SendStock) -> Decided<()> {
+    pub(in crate::ledger) fn check_claim(&self, adjust: &Adjust, send: &SendStock) -> Checked<()> {
         validate::key(&adjust.key)?;
         validate::quantity("quantity", send.quantity)?;
         let (key, item) = self.item_at_home(&adjust.name)?;
@@ -89,7 +89,7 @@ impl Ledger {
 
     /// Remembers at home what a key stands for.
     pub(in crate::ledger) fn claim_move(&mut self, adjust: &Adjust, send: &SendStock) -> Answer {
-        if let Err(answer) = self.judge_claim(adjust, send) {
+        if let Err(answer) = self.check_claim(adjust, send) {
             return *answer;
         }
         self.remember_move(adjust, Change::Claim(*send));
@@ -98,11 +98,11 @@ impl Ledger {
 
     /// Judges a move at the giving bucket; the send as it will be done, with what the pair has sent
     /// until now.
-    pub(in crate::ledger) fn judge_by_hand(
+    pub(in crate::ledger) fn check_by_hand(
         &self,
         adjust: &Adjust,
         send: &SendStock,
-    ) -> Decided<(SendStock, SendPlan)> {
+    ) -> Checked<(SendStock, SendPlan)> {
         validate::key(&adjust.key)?;
         validate::quantity("quantity", send.quantity)?;
         let Some(bucket) = self.buckets.get(&send.from) else { return refuse(Refusal::NotOwner) };
@@ -113,7 +113,7 @@ impl Ledger {
         };
         let pair = bucket.pairs.get(&send.to.0).copied().unwrap_or_default();
         let known = self.known_move(item, &adjust.key, send)?;
-        if let Some(Adjustment { change: Change::Move(was), .. }) = known {
+        if let Some(AdjustmentRecord { change: Change::Move(was), .. }) = known {
             return Err(Box::new(Answer::Moved {
                 sent: was.if_sent.saturating_add(was.quantity),
                 sent_in_all: pair.sent,
@@ -122,19 +122,25 @@ impl Ledger {
             }));
         }
         let send = SendStock { if_sent: pair.sent, ..*send };
-        let plan =
-            if self.is_beside(&send) { self.judge_move(&send)? } else { self.judge_send(&send)? };
+        let plan = if self.is_local_transfer(&send) {
+            self.check_move(&send)?
+        } else {
+            self.check_send(&send)?
+        };
         Ok((send, plan))
     }
 
     /// Sends stock at an operator's word, and remembers the key in the same entry.
     pub(in crate::ledger) fn move_by_hand(&mut self, adjust: &Adjust, send: &SendStock) -> Answer {
-        let send = match self.judge_by_hand(adjust, send) {
+        let send = match self.check_by_hand(adjust, send) {
             Ok((send, _)) => send,
             Err(answer) => return *answer,
         };
-        let sent =
-            if self.is_beside(&send) { self.move_stock(&send) } else { self.send_stock(&send) };
+        let sent = if self.is_local_transfer(&send) {
+            self.move_stock(&send)
+        } else {
+            self.send_stock(&send)
+        };
         let Answer::Sent { sent, floor_sent } = sent else { return sent };
         self.remember_move(adjust, Change::Move(send));
         Answer::Moved { sent, sent_in_all: sent, floor_sent, replayed: false }
@@ -149,22 +155,22 @@ impl Ledger {
     }
 
     /// Whether the receiver lives here too: all three steps are one entry then.
-    fn is_beside(&self, send: &SendStock) -> bool {
+    fn is_local_transfer(&self, send: &SendStock) -> bool {
         self.buckets.contains_key(&BucketRef { bucket: send.to, ..send.from })
     }
 
     /// What a change of a total, or a move by hand, would take.
-    pub(in crate::ledger) fn foresee_adjust(&self, adjust: &Adjust) -> Decided<Demand> {
+    pub(in crate::ledger) fn foresee_adjust(&self, adjust: &Adjust) -> Checked<Demand> {
         match &adjust.change {
-            Change::Claim(send) => self.judge_claim(adjust, send).map(|()| Demand::default()),
-            Change::Move(send) => self.judge_by_hand(adjust, send).map(|(_, plan)| plan.demand),
+            Change::Claim(send) => self.check_claim(adjust, send).map(|()| Demand::default()),
+            Change::Move(send) => self.check_by_hand(adjust, send).map(|(_, plan)| plan.demand),
             Change::Raise(_)
             | Change::Lower(_)
             | Change::Set { .. }
             | Change::RaiseIn { .. }
             | Change::LowerIn { .. } => {
-                self.judge_key_under_way(adjust)?;
-                self.judge_adjust(adjust).map(|plan| plan.demand)
+                self.check_key_under_way(adjust)?;
+                self.check_adjust(adjust).map(|plan| plan.demand)
             }
         }
     }

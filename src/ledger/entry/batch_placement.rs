@@ -8,34 +8,34 @@
 
 use std::sync::Arc;
 
-use crate::ledger::books::Books;
-use crate::ledger::bucket::{Bucket, HOUR_MS, Weight, shift};
+use crate::ledger::books::Bookkeeping;
+use crate::ledger::bucket::{Bucket, Contribution, HOUR_MS, shift};
 use crate::ledger::hold::grant::new_hold;
 use crate::ledger::hold::id::Tagger;
-use crate::ledger::key::hashes::{Trace, buyer_in_region, place_of};
-use crate::ledger::page::{Kind, PageId};
-use crate::ledger::record::encoding::Mould;
+use crate::ledger::key::hashes::{KeyHashes, buyer_in_region, owner_position};
+use crate::ledger::page::{PageId, PageKind};
+use crate::ledger::record::encoding::RecordTemplate;
 use crate::ledger::{
-    Answer, BucketRef, Commands, Demand, Foreseen, HoldId, HoldTerms, LOOKED_AT_MAX, Ledger,
-    PlaceRef, Placed, QUANTITY_MAX, Seen, UnixMs, validate,
+    Answer, BucketRef, Commands, Demand, HoldId, HoldTerms, Ledger, PREFETCH_MAX, PlaceRef, Placed,
+    Precheck, Prefetched, QUANTITY_MAX, UnixMs, validate,
 };
 
 /// So many commands are looked at for rows at once.
-const ROW_MAX: usize = 1_024;
+const RUN_MAX: usize = 1_024;
 
 /// The answers to an entry's commands, in their order. Kept only where somebody waits for them.
 #[derive(Debug)]
-pub(crate) struct Answers(Option<Vec<Answer>>);
+pub(crate) struct AnswerSink(Option<Vec<Answer>>);
 
-impl Answers {
+impl AnswerSink {
     /// Keeps answers, of which so many will come.
-    pub(crate) fn kept(count: usize) -> Answers {
-        Answers(Some(Vec::with_capacity(count)))
+    pub(crate) fn kept(count: usize) -> AnswerSink {
+        AnswerSink(Some(Vec::with_capacity(count)))
     }
 
     /// Drops answers.
-    pub(crate) fn dropped() -> Answers {
-        Answers(None)
+    pub(crate) fn dropped() -> AnswerSink {
+        AnswerSink(None)
     }
 
     /// Adds the next answer.
@@ -67,41 +67,41 @@ impl Answers {
 
 /// What a placement of a row says for itself.
 #[derive(Debug)]
-pub(crate) struct Line<'a> {
+pub(crate) struct RunMember<'a> {
     key: &'a str,
     buyer: Option<&'a str>,
     reference: Option<&'a str>,
     quantity: u64,
-    trace: Trace,
+    hashes: KeyHashes,
 }
 
-impl<'a> Line<'a> {
-    fn of(place: PlaceRef<'a>, trace: Trace) -> Line<'a> {
+impl<'a> RunMember<'a> {
+    fn of(place: PlaceRef<'a>, hashes: KeyHashes) -> RunMember<'a> {
         let PlaceRef { buyer, key, quantity, reference, .. } = place;
-        Line { key, buyer, reference, quantity, trace }
+        RunMember { key, buyer, reference, quantity, hashes }
     }
 
     /// The bytes of the hold that it makes.
-    fn encode(&self, mould: &Mould, out: &mut Vec<u8>) {
-        mould.encode((self.key, self.buyer, self.reference), self.quantity, out);
+    fn encode(&self, template: &RecordTemplate, out: &mut Vec<u8>) {
+        template.encode((self.key, self.buyer, self.reference), self.quantity, out);
     }
 
     /// The placement, with what it shares with the first of its row.
     fn place(&self, first: &PlaceRef<'a>) -> PlaceRef<'a> {
-        let Line { key, buyer, reference, quantity, .. } = *self;
+        let RunMember { key, buyer, reference, quantity, .. } = *self;
         PlaceRef { key, buyer, reference, quantity, ..*first }
     }
 }
 
 /// What the placements of a row share.
-struct Till<'a> {
+struct PlacementRun<'a> {
     /// The first of them.
     first: PlaceRef<'a>,
     bucket: BucketRef,
     /// The buyer's limit.
     limit: Option<u64>,
     buyer_required: bool,
-    mould: Mould,
+    template: RecordTemplate,
     /// An id of it: slot, sequence and tag are each one's own.
     id: HoldId,
     /// What all are answered.
@@ -118,102 +118,109 @@ struct Till<'a> {
 impl Ledger {
     /// Takes the commands of an entry: placements in rows, where they make any, and everything else
     /// one by one.
-    pub(in crate::ledger) fn take_all(&mut self, batch: &impl Commands, answers: &mut Answers) {
-        let mut seen = std::mem::take(&mut self.books.seen);
-        let mut lines = Vec::with_capacity(batch.count().min(ROW_MAX));
+    pub(in crate::ledger) fn apply_commands(
+        &mut self,
+        batch: &impl Commands,
+        answers: &mut AnswerSink,
+    ) {
+        let mut prefetched = std::mem::take(&mut self.books.prefetched);
+        let mut members = Vec::with_capacity(batch.count().min(RUN_MAX));
         let mut at = 0;
         while at < batch.count() {
-            let until = at.saturating_add(ROW_MAX).min(batch.count());
-            self.trace_all((at..until).map(|at| batch.placing(at)), &mut seen);
-            let mut seen = &seen[..];
+            let until = at.saturating_add(RUN_MAX).min(batch.count());
+            self.hash_all((at..until).map(|at| batch.placing(at)), &mut prefetched);
+            let mut prefetched = &prefetched[..];
             while at < until {
-                let sold = self.sell_row(batch, at, seen, &mut lines, answers);
-                (at, seen) = (at.saturating_add(sold), &seen[sold..]);
-                let Some((own, rest)) = seen.split_first() else { break };
+                let sold = self.place_run(batch, at, prefetched, &mut members, answers);
+                (at, prefetched) = (at.saturating_add(sold), &prefetched[sold..]);
+                let Some((own, rest)) = prefetched.split_first() else { break };
                 if let Some(place) = batch.placing(at) {
-                    answers.push(self.place_seen(place, own));
+                    answers.push(self.place_prefetched(place, own));
                 } else if let Some(command) = batch.other(at) {
                     answers.push(self.command(command));
                 }
-                (at, seen) = (at.saturating_add(1), rest);
+                (at, prefetched) = (at.saturating_add(1), rest);
             }
         }
-        self.books.seen = seen;
+        self.books.prefetched = prefetched;
     }
 
     /// Places those from `from` on that make a row, and answers them; returns how many. Only those
-    /// are looked at that have a part in `seen`.
+    /// are looked at that have a part in `prefetched`.
     ///
     /// What they change of the ledger lies with their buyers' slots, so they are taken slot by
     /// slot: each slot's memory is asked for once, not for every placement anew. Within a slot they
     /// keep their order. From the first doubt in a slot on, its placements are judged one by one,
     /// after the others: units are there for all, so that nothing else is between slots.
-    fn sell_row<'a>(
+    fn place_run<'a>(
         &mut self,
         batch: &'a impl Commands,
         from: usize,
-        seen: &[Seen],
-        lines: &mut Vec<Line<'a>>,
-        answers: &mut Answers,
+        prefetched: &[Prefetched],
+        members: &mut Vec<RunMember<'a>>,
+        answers: &mut AnswerSink,
     ) -> usize {
         #[cfg(test)]
         if self.books.one_by_one {
             return 0;
         }
         let first = batch.placing(from);
-        let Some(mut till) = first.and_then(|first| self.open_till(first)) else { return 0 };
+        let Some(mut run) = first.and_then(|first| self.start_run(first)) else { return 0 };
         let Ledger { buckets, books, .. } = self;
-        let Some(bucket) = buckets.get_mut(&till.bucket) else { return 0 };
-        let mut row = std::mem::take(&mut books.row);
-        row.clear();
-        lines.clear();
-        let mut units = till.available;
-        for ((place, seen), at) in (from..).map(|at| batch.placing(at)).zip(seen).zip(0_u16..) {
-            let place = place.filter(|place| till.serves(place));
-            let Some((place, trace)) = place.zip(seen.0) else { break };
+        let Some(bucket) = buckets.get_mut(&run.bucket) else { return 0 };
+        let mut slot_order = std::mem::take(&mut books.slot_order);
+        slot_order.clear();
+        members.clear();
+        let mut units = run.available;
+        for ((place, prefetched), at) in
+            (from..).map(|at| batch.placing(at)).zip(prefetched).zip(0_u16..)
+        {
+            let place = place.filter(|place| run.accepts(place));
+            let Some((place, hashes)) = place.zip(prefetched.0) else { break };
             let Some(left) = units.checked_sub(place.quantity) else { break };
             units = left;
-            row.push(trace.slot, at);
-            lines.push(Line::of(place, trace));
+            slot_order.push(hashes.slot, at);
+            members.push(RunMember::of(place, hashes));
         }
-        let begin = answers.reserve(row.len());
-        let mut doubtful = None;
+        let begin = answers.reserve(slot_order.len());
+        let mut deferred_slot = None;
         let mut later = Vec::new();
-        for some in row.by_slot(books.settings.slots).chunks(LOOKED_AT_MAX) {
-            let some = || some.iter().map(|(_, at)| (usize::from(*at), &lines[usize::from(*at)]));
-            bucket.glance_at(|| some().map(|(_, line)| &line.trace));
-            for (at, line) in some() {
-                let slot = line.trace.slot;
-                let is_doubtful = doubtful == Some(slot);
-                let sold = if is_doubtful { None } else { bucket.sell(&mut till, line, books) };
+        for some in slot_order.by_slot(books.settings.slots).chunks(PREFETCH_MAX) {
+            let some = || some.iter().map(|(_, at)| (usize::from(*at), &members[usize::from(*at)]));
+            bucket.prefetch(|| some().map(|(_, member)| &member.hashes));
+            for (at, member) in some() {
+                let slot = member.hashes.slot;
+                let is_deferred = deferred_slot == Some(slot);
+                let sold =
+                    if is_deferred { None } else { bucket.place_in_run(&mut run, member, books) };
                 match sold {
                     Some(sequence) => {
-                        let placed = || Answer::Placed(till.placed(slot, sequence));
+                        let placed = || Answer::Placed(run.placed(slot, sequence));
                         answers.put(begin.saturating_add(at), placed);
                     }
                     None => {
-                        doubtful = Some(slot);
+                        deferred_slot = Some(slot);
                         later.push(at);
                     }
                 }
             }
         }
-        if till.sold.1 > 0 {
-            bucket.take_sum(&till, books);
+        if run.sold.1 > 0 {
+            bucket.add_run_totals(&run, books);
         }
-        let count = row.len();
-        books.row = row;
+        let count = slot_order.len();
+        books.slot_order = slot_order;
         for at in later {
-            let line = &lines[at];
-            let answer = self.place(line.place(&till.first), line.trace);
+            let member = &members[at];
+            let answer = self.place(member.place(&run.first), member.hashes);
             answers.put(begin.saturating_add(at), || answer);
         }
         count
     }
 
     /// Places a hold, or says why not, by what was seen of it.
-    fn place_seen(&mut self, place: PlaceRef<'_>, seen: &Seen) -> Answer {
-        self.place(place, seen.0.unwrap_or_else(|| self.trace(place.buyer, place.key)))
+    fn place_prefetched(&mut self, place: PlaceRef<'_>, prefetched: &Prefetched) -> Answer {
+        self.place(place, prefetched.0.unwrap_or_else(|| self.hashes(place.buyer, place.key)))
     }
 
     /// As [`Ledger::foresee`], of placements that stand in a row, with what was looked at of each:
@@ -221,47 +228,54 @@ impl Ledger {
     pub fn foresee_all<'a>(
         &self,
         places: impl Iterator<Item = Option<PlaceRef<'a>>>,
-        seen: &[Seen],
-        foreseen: &mut Vec<Option<Foreseen>>,
+        prefetched: &[Prefetched],
+        foreseen: &mut Vec<Option<Precheck>>,
     ) {
         foreseen.clear();
-        let mut till: Option<(Till<'a>, &Bucket)> = None;
-        for (place, seen) in places.zip(seen) {
+        let mut run: Option<(PlacementRun<'a>, &Bucket)> = None;
+        for (place, prefetched) in places.zip(prefetched) {
             foreseen.push(place.map(|place| {
-                if !till.as_ref().is_some_and(|(till, _)| till.serves(&place)) {
-                    let opened = self.open_till(place);
-                    let bucket = opened.as_ref().and_then(|till| self.buckets.get(&till.bucket));
-                    till = opened.zip(bucket);
+                if !run.as_ref().is_some_and(|(run, _)| run.accepts(&place)) {
+                    let opened = self.start_run(place);
+                    let bucket = opened.as_ref().and_then(|run| self.buckets.get(&run.bucket));
+                    run = opened.zip(bucket);
                 }
-                let line = seen.0.map(|trace| Line::of(place, trace));
-                let demand = till
+                let member = prefetched.0.map(|hashes| RunMember::of(place, hashes));
+                let demand = run
                     .as_ref()
-                    .zip(line.as_ref())
-                    .and_then(|((till, bucket), line)| self.demand_at(till, bucket, line));
-                demand.map_or_else(|| self.foresee_place(place, *seen), Foreseen::Admit)
+                    .zip(member.as_ref())
+                    .and_then(|((run, bucket), member)| self.demand_at(run, bucket, member));
+                demand.map_or_else(|| self.foresee_place(place, *prefetched), Precheck::Admit)
             }));
         }
     }
 
     /// What a placement would take that is granted without a doubt.
-    fn demand_at(&self, till: &Till<'_>, bucket: &Bucket, line: &Line<'_>) -> Option<Demand> {
-        let Line { buyer, quantity, .. } = *line;
-        let left = bucket.allowance(till, line, &self.books)?;
+    fn demand_at(
+        &self,
+        run: &PlacementRun<'_>,
+        bucket: &Bucket,
+        member: &RunMember<'_>,
+    ) -> Option<Demand> {
+        let RunMember { buyer, quantity, .. } = *member;
+        let left = bucket.allowance(run, member, &self.books)?;
         let name = |buyer| {
-            let (secret, key) = (&self.books.settings.tag_key, till.bucket.item);
-            buyer_in_region(secret, key, till.id.region, buyer)
+            let (secret, key) = (&self.books.settings.tag_key, run.bucket.item);
+            buyer_in_region(secret, key, run.id.region, buyer)
         };
         let buyer = left.and_then(|left| Some((name(buyer?), left)));
-        Some(Demand { bucket: Some(till.bucket), quantity, free: till.free, buyer })
+        Some(Demand { bucket: Some(run.bucket), quantity, free: run.free, buyer })
     }
 
     /// Opens a till for placements like this one; `None` when they have to be judged one by one.
-    fn open_till<'a>(&self, first: PlaceRef<'a>) -> Option<Till<'a>> {
+    fn start_run<'a>(&self, first: PlaceRef<'a>) -> Option<PlacementRun<'a>> {
         let (key, item) = self.item_named(first.name).ok()?;
         let region = item.region(first.region)?;
         let mut buckets = self.buckets_of(key).filter(|it| it.stock.region == region.ordinal);
         let (bucket, None) = (buckets.next()?, buckets.next()) else { return None };
-        self.granting(item, region.ordinal).and_then(|()| self.selling(item)).ok()?;
+        self.check_on_sale(item, region.ordinal)
+            .and_then(|()| self.check_sale_window(item))
+            .ok()?;
         let ttl_ms = first.ttl_ms.unwrap_or(item.rules.ttl_ms());
         // The first hold of all makes an appointment for forgetting; an earmark may be in the way.
         if !(1..=item.rules.ttl_ms_max()).contains(&ttl_ms)
@@ -273,12 +287,12 @@ impl Ledger {
         let UnixMs(now) = self.books.now;
         let hold = new_hold(first, item, &self.books);
         let id = self.id_of(bucket, 0, 0, now);
-        Some(Till {
+        Some(PlacementRun {
             first,
             bucket: bucket.key,
             limit: item.rules.limit,
             buyer_required: item.record.definition.buyer_required(),
-            mould: Mould::of(&hold),
+            template: RecordTemplate::of(&hold),
             id,
             terms: self.hold_terms(item, region.ordinal, hold.expires_at),
             tagger: Tagger::new(&id, &self.books.settings.tag_key, self.recoveries.before(now)),
@@ -289,10 +303,10 @@ impl Ledger {
     }
 }
 
-impl Till<'_> {
+impl PlacementRun<'_> {
     /// Whether a placement asks for the same, of this till, by the rules.
     #[inline]
-    fn serves(&self, place: &PlaceRef<'_>) -> bool {
+    fn accepts(&self, place: &PlaceRef<'_>) -> bool {
         let PlaceRef { name, region, buyer, key, quantity, ttl_ms, reference } = *place;
         name.is(&self.first.name)
             && (region, ttl_ms) == (self.first.region, self.first.ttl_ms)
@@ -314,21 +328,27 @@ impl Till<'_> {
 impl Bucket {
     /// How many units the buyer may have, if there is a limit, when this is a buyer of its own who
     /// has no receipt under that key yet and may have as many as he asks for, and they are there.
-    fn allowance(&self, till: &Till<'_>, line: &Line<'_>, books: &Books) -> Option<Option<u64>> {
-        let Line { buyer, key, quantity, trace, .. } = *line;
+    fn allowance(
+        &self,
+        run: &PlacementRun<'_>,
+        member: &RunMember<'_>,
+        books: &Bookkeeping,
+    ) -> Option<Option<u64>> {
+        let RunMember { buyer, key, quantity, hashes, .. } = *member;
         let ((at, places), owner) = (self.stock.place, buyer.unwrap_or(key));
-        let is_own = places <= 1 || place_of(self.key.item, self.stock.region, owner, places) == at;
-        if !is_own || quantity > till.available || (till.buyer_required && buyer.is_none()) {
+        let is_own =
+            places <= 1 || owner_position(self.key.item, self.stock.region, owner, places) == at;
+        if !is_own || quantity > run.available || (run.buyer_required && buyer.is_none()) {
             return None;
         }
-        let records = self.slot(trace.slot);
-        if records.is_some_and(|records| records.find(trace.fragment, buyer, key).is_some())
+        let records = self.slot(hashes.slot);
+        if records.is_some_and(|records| records.find(hashes.fragment, buyer, key).is_some())
             || self.find_respelled(buyer, key, books).is_some()
         {
             return None;
         }
-        let Some(limit) = till.limit else { return Some(None) };
-        let buyer = trace.buyer.zip(buyer).zip(records);
+        let Some(limit) = run.limit else { return Some(None) };
+        let buyer = hashes.buyer.zip(buyer).zip(records);
         let usage = buyer.map(|((hash, buyer), records)| records.usage(hash, buyer, books.now.0));
         let (held, sold) = usage.unwrap_or_default();
         let left = limit.saturating_sub(held.saturating_add(sold));
@@ -336,35 +356,40 @@ impl Bucket {
     }
 
     /// Sells what [`Bucket::allowance`] allows and returns the hold's sequence. The counters wait
-    /// for [`Bucket::take_sum`].
-    fn sell(&mut self, till: &mut Till<'_>, line: &Line<'_>, books: &mut Books) -> Option<u64> {
-        self.allowance(till, line, books)?;
-        let Trace { slot, fragment, buyer, .. } = line.trace;
+    /// for [`Bucket::add_run_totals`].
+    fn place_in_run(
+        &mut self,
+        run: &mut PlacementRun<'_>,
+        member: &RunMember<'_>,
+        books: &mut Bookkeeping,
+    ) -> Option<u64> {
+        self.allowance(run, member, books)?;
+        let KeyHashes { slot, fragment, buyer, .. } = member.hashes;
         let sequence = self.slots.get_mut(usize::from(slot))?.get_or_insert_default().next;
         self.touch(books);
         self.mark(slot, sequence, books);
-        let name = PageId::of_bucket(Kind::Records, self.key, slot, sequence);
-        let hashed = books.hash(name, |out| line.encode(&till.mould, out));
-        books.digest.exchange(0, hashed);
+        let name = PageId::of_bucket(PageKind::Records, self.key, slot, sequence);
+        let digest_share = books.hash(name, |out| member.encode(&run.template, out));
+        books.digest.replace(0, digest_share);
         let records = self.slots.get_mut(usize::from(slot))?.as_mut()?;
-        records.append(sequence, books.hashed());
+        records.append(sequence, books.last_encoded());
         records.index.insert(fragment, sequence);
-        let weight = Weight::of_hold(line.quantity, till.terms.expires_at.0);
-        self.follow(slot, sequence, buyer, Weight::default(), weight, books);
-        till.available = till.available.saturating_sub(line.quantity);
-        till.sold.0 = till.sold.0.saturating_add(line.quantity);
-        till.sold.1 = till.sold.1.saturating_add(1);
+        let contribution = Contribution::of_hold(member.quantity, run.terms.expires_at.0);
+        self.update_slot(slot, sequence, buyer, Contribution::default(), contribution, books);
+        run.available = run.available.saturating_sub(member.quantity);
+        run.sold.0 = run.sold.0.saturating_add(member.quantity);
+        run.sold.1 = run.sold.1.saturating_add(1);
         Some(sequence)
     }
 
     /// Takes the sum of what was sold into the counters.
-    fn take_sum(&mut self, till: &Till<'_>, books: &Books) {
-        let (units, holds) = till.sold;
+    fn add_run_totals(&mut self, run: &PlacementRun<'_>, books: &Bookkeeping) {
+        let (units, holds) = run.sold;
         let Bucket { stock, fault, counts, .. } = self;
         shift(&mut stock.available, 0, units, fault);
         shift(&mut stock.held, units, 0, fault);
         shift(&mut counts.held, holds, 0, fault);
-        self.deadlines.add(till.terms.expires_at.0, units);
+        self.deadlines.add(run.terms.expires_at.0, units);
         let placed = self.generations.entry(books.now.0 / HOUR_MS).or_default();
         *placed = placed.saturating_add(holds);
     }

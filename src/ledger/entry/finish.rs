@@ -5,24 +5,24 @@
 //! in this same entry, on every replica alike, and nobody stops.
 
 use crate::ledger::bucket::Bucket;
-use crate::ledger::item::{Item, ItemKey};
-use crate::ledger::page::{Kind, PAGE_VERSION, PageId, value};
+use crate::ledger::item::{ItemKey, StoredItem};
+use crate::ledger::page::{PAGE_VERSION, PageId, PageKind, value};
 use crate::ledger::{BucketId, Ledger};
 
 /// Whether a bucket's equation holds: received + ΣR = available + held + sold + written off + ΣS,
 /// nothing went below zero, and at home held + sold ≤ total, which is what came in less what is
 /// gone.
-pub(crate) fn law_holds(bucket: &Bucket, item: &Item) -> bool {
+pub(crate) fn is_conserved(bucket: &Bucket, item: &StoredItem) -> bool {
     let stock = &bucket.stock;
     let sum = |units: &[u64]| units.iter().fold(0_u128, |sum, n| sum.saturating_add((*n).into()));
-    let came = sum(&[stock.received, bucket.accepted]);
-    let went = sum(&[stock.available, stock.held, stock.sold, stock.written_off, bucket.sent]);
+    let inflow = sum(&[stock.received, bucket.accepted]);
+    let outflow = sum(&[stock.available, stock.held, stock.sold, stock.written_off, bucket.sent]);
     let home = item.record.home.as_ref().filter(|_| bucket.key.bucket == BucketId(0));
     let total_holds = home.is_none_or(|home| {
         sum(&[home.total, stock.written_off]) == u128::from(stock.received)
             && sum(&[stock.held, stock.sold]) <= u128::from(home.total)
     });
-    came == went && total_holds && !bucket.fault && stock.sold_forgotten <= stock.sold
+    inflow == outflow && total_holds && !bucket.fault && stock.sold_forgotten <= stock.sold
 }
 
 impl Ledger {
@@ -30,25 +30,25 @@ impl Ledger {
     pub(in crate::ledger) fn touch_item(&mut self, key: ItemKey) {
         let Some(item) = self.items.get_mut(&key).filter(|item| !item.touched) else { return };
         item.touched = true;
-        let page = PageId::of_item(Kind::Item, key, 0);
+        let page = PageId::of_item(PageKind::Item, key, 0);
         self.books.pages.touch(page, || Some(encode_item(item)));
         self.books.touched_items.push(key);
     }
 
     /// Checks the law and settles the digest for all that the entry touched.
-    pub(in crate::ledger) fn settle(&mut self) {
+    pub(in crate::ledger) fn finish_entry(&mut self) {
         self.expect_next_entry();
         for key in std::mem::take(&mut self.books.touched_buckets) {
             let Ledger { buckets, items, books, .. } = self;
             let Some(bucket) = buckets.get_mut(&key) else { continue };
             bucket.touched = false;
-            let name = PageId::of_bucket(Kind::Bucket, key, 0, 0);
+            let name = PageId::of_bucket(PageKind::Bucket, key, 0, 0);
             let hash = books.hash(name, |out| bucket.encode(out));
-            books.digest.exchange(std::mem::replace(&mut bucket.hashed, hash), hash);
+            books.digest.replace(std::mem::replace(&mut bucket.digest_share, hash), hash);
             let item_key = (key.home, key.item);
             let Some(item) = items.get(&item_key) else { continue };
             // What went below zero did so in this entry: a replica that loads it forgets it too.
-            let holds = law_holds(bucket, item);
+            let holds = is_conserved(bucket, item);
             bucket.fault = false;
             if !holds && !item.record.invariant_broken && !item.record.retired {
                 self.touch_item(item_key);
@@ -61,26 +61,26 @@ impl Ledger {
             let Ledger { items, books, .. } = self;
             let Some(item) = items.get_mut(&key) else { continue };
             item.touched = false;
-            let name = PageId::of_item(Kind::Item, key, 0);
+            let name = PageId::of_item(PageKind::Item, key, 0);
             let hash = books.hash(name, |out| value::encode(&item.record, out));
-            books.digest.exchange(std::mem::replace(&mut item.hashed, hash), hash);
-            if item.is_driven() {
-                books.driven.insert(key);
+            books.digest.replace(std::mem::replace(&mut item.digest_share, hash), hash);
+            if item.has_duties() {
+                books.items_with_duties.insert(key);
             } else {
-                books.driven.remove(&key);
+                books.items_with_duties.remove(&key);
             }
-            self.schedule_turn(key);
+            self.schedule_window_event(key);
         }
-        self.turn_sales();
-        let (meta, old) = (self.meta(), self.meta_hashed);
+        self.pass_window_events();
+        let (meta, old) = (self.meta(), self.meta_digest_share);
         let hash = self.books.hash(PageId::META, |out| value::encode(&meta, out));
-        self.books.digest.exchange(old, hash);
-        self.meta_hashed = hash;
+        self.books.digest.replace(old, hash);
+        self.meta_digest_share = hash;
     }
 }
 
 /// An item's page.
-pub(crate) fn encode_item(item: &Item) -> Vec<u8> {
+pub(crate) fn encode_item(item: &StoredItem) -> Vec<u8> {
     let mut page = vec![PAGE_VERSION];
     value::encode(&item.record, &mut page);
     page

@@ -5,22 +5,22 @@
 
 use std::sync::Arc;
 
-use crate::ledger::books::Books;
+use crate::ledger::books::Bookkeeping;
 use crate::ledger::bucket::Bucket;
-use crate::ledger::ids::Named;
-use crate::ledger::item::{Item, ItemKey};
-use crate::ledger::key::hashes::{Trace, buyer_in_region, home_of, place_of};
-use crate::ledger::record::{NewRecord, Record, Standing};
-use crate::ledger::validate::{Decided, invalid, refuse};
+use crate::ledger::ids::AsNameRef;
+use crate::ledger::item::{ItemKey, StoredItem};
+use crate::ledger::key::hashes::{KeyHashes, buyer_in_region, owner_position};
+use crate::ledger::record::{HoldRecord, NewRecord, RecordStatus};
+use crate::ledger::validate::{Checked, invalid, refuse};
 use crate::ledger::{
     Answer, BucketId, BucketRef, Demand, HoldTerms, ItemName, KeyScope, Ledger, Mode, NameRef,
-    PauseReason, PlaceRef, Placed, Refusal, RegionOrdinal, UnixMs, Void, validate,
+    PauseReason, PlaceRef, Placed, Refusal, RegionOrdinal, UnixMs, Void, home_shard, validate,
 };
 use crate::planted::{Fault, planted};
 
 /// Where a placing key belongs.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Spot {
+pub(crate) struct KeyLocation {
     pub(crate) item: ItemKey,
     pub(crate) bucket: BucketRef,
     pub(crate) region: RegionOrdinal,
@@ -32,14 +32,18 @@ pub(crate) struct Spot {
 /// What a grant of units will do.
 #[derive(Debug, Clone)]
 pub(crate) struct Grant {
-    pub(crate) spot: Spot,
+    pub(crate) location: KeyLocation,
     pub(crate) demand: Demand,
 }
 
 /// The record of a hold that is placed now.
-pub(crate) fn new_hold<'a>(place: PlaceRef<'a>, item: &'a Item, books: &Books) -> Record<'a> {
+pub(crate) fn new_hold<'a>(
+    place: PlaceRef<'a>,
+    item: &'a StoredItem,
+    books: &Bookkeeping,
+) -> HoldRecord<'a> {
     let UnixMs(now) = books.now;
-    Record::new(NewRecord {
+    HoldRecord::new(NewRecord {
         key: place.key,
         buyer: place.buyer,
         reference: place.reference,
@@ -49,12 +53,12 @@ pub(crate) fn new_hold<'a>(place: PlaceRef<'a>, item: &'a Item, books: &Books) -
         expires_at: now.saturating_add(place.ttl_ms.unwrap_or(item.rules.ttl_ms())),
         ttl_asked: place.ttl_ms.unwrap_or(0),
         revision: books.index.0,
-        standing: Standing::Held,
+        status: RecordStatus::Held,
     })
 }
 
 /// Refuses to take stock without a buyer if the item requires one.
-pub(crate) fn check_buyer(item: &Item, buyer: Option<&str>) -> Decided<()> {
+pub(crate) fn check_buyer(item: &StoredItem, buyer: Option<&str>) -> Checked<()> {
     if buyer.is_none() && item.record.definition.buyer_required() {
         return invalid("buyer", "must be given at placement: the item has `buyer_required`");
     }
@@ -63,13 +67,16 @@ pub(crate) fn check_buyer(item: &Item, buyer: Option<&str>) -> Decided<()> {
 
 impl Ledger {
     /// The item of this name on this shard.
-    pub(in crate::ledger) fn item_named(&self, name: NameRef<'_>) -> Decided<(ItemKey, &Item)> {
-        if let Some(key) = self.names.get(&name as &dyn Named)
+    pub(in crate::ledger) fn item_named(
+        &self,
+        name: NameRef<'_>,
+    ) -> Checked<(ItemKey, &StoredItem)> {
+        if let Some(key) = self.names.get(&name as &dyn AsNameRef)
             && let Some(item) = self.items.get(key)
         {
             return Ok((*key, item));
         }
-        if home_of(name, self.books.settings.shards) == self.books.shard {
+        if home_shard(name, self.books.settings.shards) == self.books.shard {
             refuse(Refusal::ItemNotFound)
         } else {
             refuse(Refusal::NotOwner)
@@ -77,10 +84,13 @@ impl Ledger {
     }
 
     /// The item of this name on its home shard.
-    pub(in crate::ledger) fn item_at_home(&self, name: &ItemName) -> Decided<(ItemKey, &Item)> {
+    pub(in crate::ledger) fn item_at_home(
+        &self,
+        name: &ItemName,
+    ) -> Checked<(ItemKey, &StoredItem)> {
         let name = name.borrowed();
         validate::item_name(name)?;
-        if home_of(name, self.books.settings.shards) != self.books.shard {
+        if home_shard(name, self.books.settings.shards) != self.books.shard {
             return refuse(Refusal::NotOwner);
         }
         self.item_named(name)
@@ -94,14 +104,14 @@ impl Ledger {
     }
 
     /// Finds where a placing key of this trace belongs.
-    pub(in crate::ledger) fn spot(
+    pub(in crate::ledger) fn locate(
         &self,
-        trace: Trace,
+        hashes: KeyHashes,
         name: NameRef<'_>,
         region: Option<&str>,
         buyer: Option<&str>,
         key: &str,
-    ) -> Decided<(Spot, &Item, &Bucket)> {
+    ) -> Checked<(KeyLocation, &StoredItem, &Bucket)> {
         let found = self.item_named(name);
         if found.is_err() {
             // The name of an item that is there is right.
@@ -120,17 +130,25 @@ impl Ledger {
         let bucket = self.buckets_of(item_key).find(|bucket| {
             let (place, places) = bucket.stock.place;
             bucket.stock.region == region
-                && (place_of(item_key.1, region, owner, places) == place
+                && (owner_position(item_key.1, region, owner, places) == place
                     || planted(Fault::ForeignBuyer))
         });
         let Some(bucket) = bucket else { return refuse(Refusal::NotOwner) };
-        let known = self.known_placement(bucket, trace, buyer, key);
-        let (slot, sequence) = known.map_or((trace.slot, None), |(slot, at)| (slot, Some(at)));
-        Ok((Spot { item: item_key, bucket: bucket.key, region, slot, sequence }, item, bucket))
+        let known = self.known_placement(bucket, hashes, buyer, key);
+        let (slot, sequence) = known.map_or((hashes.slot, None), |(slot, at)| (slot, Some(at)));
+        Ok((
+            KeyLocation { item: item_key, bucket: bucket.key, region, slot, sequence },
+            item,
+            bucket,
+        ))
     }
 
     /// Why the item grants nothing now in a region.
-    pub(in crate::ledger) fn granting(&self, item: &Item, region: RegionOrdinal) -> Decided<()> {
+    pub(in crate::ledger) fn check_on_sale(
+        &self,
+        item: &StoredItem,
+        region: RegionOrdinal,
+    ) -> Checked<()> {
         if item.record.invariant_broken {
             return refuse(Refusal::ItemPaused { reason: PauseReason::Invariant });
         }
@@ -146,7 +164,7 @@ impl Ledger {
     }
 
     /// Why nothing is sold at this moment.
-    pub(in crate::ledger) fn selling(&self, item: &Item) -> Decided<()> {
+    pub(in crate::ledger) fn check_sale_window(&self, item: &StoredItem) -> Checked<()> {
         let (opens_at, closes_at) =
             (item.record.definition.opens_at, item.record.definition.closes_at);
         let now = self.books.now;
@@ -161,18 +179,18 @@ impl Ledger {
     /// Whether a bucket may give `quantity` units to a buyer now, under `limit`.
     pub(in crate::ledger) fn grant(
         &self,
-        spot: Spot,
+        location: KeyLocation,
         bucket: &Bucket,
         buyer: Option<&str>,
         limit: Option<u64>,
         quantity: u64,
-    ) -> Decided<Grant> {
+    ) -> Checked<Grant> {
         let now = self.books.now.0;
         let secret = &self.books.settings.tag_key;
         let mut allowance = None;
         if let Some(limit) = limit {
             let (held, sold) = match buyer {
-                Some(buyer) => bucket.usage(spot.slot, buyer, now, &self.books.tracer),
+                Some(buyer) => bucket.usage(location.slot, buyer, now, &self.books.hasher),
                 None => (0, 0),
             };
             let sold = if planted(Fault::LimitForgetsSales) { 0 } else { sold };
@@ -180,19 +198,20 @@ impl Ledger {
             if quantity > left {
                 return refuse(Refusal::BuyerLimit { limit, held, sold });
             }
-            allowance = buyer.map(|b| (buyer_in_region(secret, spot.item.1, spot.region, b), left));
+            allowance =
+                buyer.map(|b| (buyer_in_region(secret, location.item.1, location.region, b), left));
         }
-        let free = bucket.within_reach(now, quantity, self.books.sweeps_left);
+        let free = bucket.reachable(now, quantity, self.books.sweeps_left);
         if free < quantity && !planted(Fault::StockUnchecked) {
-            return refuse(self.dry(spot.item, bucket, free));
+            return refuse(self.shortage(location.item, bucket, free));
         }
-        let demand = Demand { bucket: Some(spot.bucket), quantity, free, buyer: allowance };
-        Ok(Grant { spot, demand })
+        let demand = Demand { bucket: Some(location.bucket), quantity, free, buyer: allowance };
+        Ok(Grant { location, demand })
     }
 
     /// The refusal of a bucket that has too little. Only the one bucket of an item that never
     /// traded stock knows that the item is sold out.
-    fn dry(&self, item: ItemKey, bucket: &Bucket, free: u64) -> Refusal {
+    fn shortage(&self, item: ItemKey, bucket: &Bucket, free: u64) -> Refusal {
         let known = self.items.get(&item).map(|item| &item.record);
         let alone = known.is_some_and(|record| record.home.is_some() && record.layout.len() == 1)
             && bucket.pairs.is_empty();
@@ -203,48 +222,49 @@ impl Ledger {
         }
     }
 
-    pub(in crate::ledger) fn judge_place(
+    pub(in crate::ledger) fn check_place(
         &self,
         place: PlaceRef<'_>,
-        trace: Trace,
-    ) -> Decided<Grant> {
+        hashes: KeyHashes,
+    ) -> Checked<Grant> {
         validate::quantity("quantity", place.quantity)?;
         validate::reference("reference", place.reference)?;
         if place.ttl_ms == Some(0) {
             return invalid("ttl_ms", "must be at least 1");
         }
         let buyer = place.buyer;
-        let (spot, item, bucket) = self.spot(trace, place.name, place.region, buyer, place.key)?;
+        let (location, item, bucket) =
+            self.locate(hashes, place.name, place.region, buyer, place.key)?;
         if planted(Fault::LimitBeforeKey) {
-            self.grant(spot, bucket, buyer, item.rules.limit, place.quantity)?;
+            self.grant(location, bucket, buyer, item.rules.limit, place.quantity)?;
         }
-        if let Some(sequence) = spot.sequence
-            && let Some(record) = bucket.record(spot.slot, sequence)
+        if let Some(sequence) = location.sequence
+            && let Some(record) = bucket.record(location.slot, sequence)
         {
-            return Err(Box::new(self.replay(place, spot, item, bucket, sequence, &record)));
+            return Err(Box::new(self.replay(place, location, item, bucket, sequence, &record)));
         }
         let ttl_ms_max = item.rules.ttl_ms_max();
         if place.ttl_ms.is_some_and(|ttl| ttl > ttl_ms_max) {
             return invalid("ttl_ms", &format!("must be at most {ttl_ms_max}"));
         }
         check_buyer(item, buyer)?;
-        self.granting(item, spot.region)?;
-        self.selling(item)?;
-        self.grant(spot, bucket, buyer, item.rules.limit, place.quantity)
+        self.check_on_sale(item, location.region)?;
+        self.check_sale_window(item)?;
+        self.grant(location, bucket, buyer, item.rules.limit, place.quantity)
     }
 
     /// The answer to a known key: the truth of now.
     fn replay(
         &self,
         place: PlaceRef<'_>,
-        spot: Spot,
-        item: &Item,
+        location: KeyLocation,
+        item: &StoredItem,
         bucket: &Bucket,
         sequence: u64,
-        record: &Record<'_>,
+        record: &HoldRecord<'_>,
     ) -> Answer {
-        let standing = record.standing_at(self.books.now.0);
-        if standing == Standing::Voided {
+        let status = record.status_at(self.books.now.0);
+        if status == RecordStatus::Voided {
             return Answer::Refused(Refusal::KeyVoided);
         }
         let differs = if place.quantity != record.quantity {
@@ -257,56 +277,57 @@ impl Ledger {
         if let Some(field) = differs {
             return Answer::Refused(Refusal::KeyReused { field: field.to_owned() });
         }
-        let hold = self.view(item, bucket, spot.slot, sequence, record);
-        match standing {
-            Standing::Held => Answer::Hold { hold, replayed: true },
-            Standing::Sold => Answer::Refused(Refusal::HoldConfirmed { hold }),
-            Standing::Expired => Answer::Refused(Refusal::HoldExpired { hold }),
-            Standing::Released | Standing::Returned | Standing::Voided => {
+        let hold = self.view(item, bucket, location.slot, sequence, record);
+        match status {
+            RecordStatus::Held => Answer::Hold { hold, replayed: true },
+            RecordStatus::Sold => Answer::Refused(Refusal::HoldConfirmed { hold }),
+            RecordStatus::Expired => Answer::Refused(Refusal::HoldExpired { hold }),
+            RecordStatus::Released | RecordStatus::Returned | RecordStatus::Voided => {
                 Answer::Refused(Refusal::HoldReleased { hold })
             }
         }
     }
 
-    pub(in crate::ledger) fn place(&mut self, place: PlaceRef<'_>, trace: Trace) -> Answer {
-        let grant = match self.judge_place(place, trace) {
+    pub(in crate::ledger) fn place(&mut self, place: PlaceRef<'_>, hashes: KeyHashes) -> Answer {
+        let grant = match self.check_place(place, hashes) {
             Ok(grant) => grant,
             Err(answer) => return *answer,
         };
         let Ledger { buckets, items, books, .. } = self;
-        let spot = grant.spot;
-        let (Some(bucket), Some(item)) = (buckets.get_mut(&spot.bucket), items.get(&spot.item))
+        let location = grant.location;
+        let (Some(bucket), Some(item)) =
+            (buckets.get_mut(&location.bucket), items.get(&location.item))
         else {
             return Answer::Refused(Refusal::NotOwner);
         };
-        bucket.make_room(place.quantity, books);
+        bucket.reclaim(place.quantity, books);
         let record = new_hold(place, item, books);
         let expires_at = record.expires_at;
         // Sales that are kept have an appointment too, which is no reason to keep receipts as long.
         let is_first = bucket.generations.is_empty();
-        let sequence = bucket.insert(trace, record, books);
+        let sequence = bucket.insert(hashes, record, books);
         if is_first && (!planted(Fault::ForgetsLate) || bucket.sales.is_empty()) {
-            self.schedule_forgetting(spot.bucket);
+            self.schedule_forgetting(location.bucket);
         }
-        self.placed(spot, sequence, expires_at)
+        self.placed(location, sequence, expires_at)
     }
 
     /// The answer to a placement that made a hold.
-    fn placed(&self, spot: Spot, sequence: u64, expires_at: u64) -> Answer {
+    fn placed(&self, location: KeyLocation, sequence: u64, expires_at: u64) -> Answer {
         if self.books.unanswered {
             return Answer::Settled;
         }
-        let found = self.items.get(&spot.item).zip(self.buckets.get(&spot.bucket));
+        let found = self.items.get(&location.item).zip(self.buckets.get(&location.bucket));
         let Some((item, bucket)) = found else { return Answer::Settled };
-        let id = self.id_of(bucket, spot.slot, sequence, self.books.now.0);
-        let terms = self.hold_terms(item, spot.region, expires_at);
+        let id = self.id_of(bucket, location.slot, sequence, self.books.now.0);
+        let terms = self.hold_terms(item, location.region, expires_at);
         Answer::Placed(Placed { id, terms })
     }
 
     /// What a hold that this entry placed has in common with others.
     pub(in crate::ledger) fn hold_terms(
         &self,
-        item: &Item,
+        item: &StoredItem,
         region: RegionOrdinal,
         expires_at: u64,
     ) -> Arc<HoldTerms> {
@@ -319,36 +340,37 @@ impl Ledger {
         })
     }
 
-    pub(in crate::ledger) fn judge_void(&self, void: &Void) -> Decided<Spot> {
+    pub(in crate::ledger) fn check_void(&self, void: &Void) -> Checked<KeyLocation> {
         let KeyScope { name, region, buyer, key } = &void.scope;
         validate::scope(&void.scope)?;
-        let trace = self.trace(buyer.as_deref(), key);
-        let (spot, item, bucket) =
-            self.spot(trace, name.borrowed(), region.as_deref(), buyer.as_deref(), key)?;
-        let Some(sequence) = spot.sequence else { return Ok(spot) };
-        let Some(record) = bucket.record(spot.slot, sequence) else { return Ok(spot) };
-        if record.standing == Standing::Voided {
+        let hashes = self.hashes(buyer.as_deref(), key);
+        let (location, item, bucket) =
+            self.locate(hashes, name.borrowed(), region.as_deref(), buyer.as_deref(), key)?;
+        let Some(sequence) = location.sequence else { return Ok(location) };
+        let Some(record) = bucket.record(location.slot, sequence) else { return Ok(location) };
+        if record.status == RecordStatus::Voided {
             return Err(Box::new(Answer::Voided { replayed: true }));
         }
-        let hold = self.view(item, bucket, spot.slot, sequence, &record);
+        let hold = self.view(item, bucket, location.slot, sequence, &record);
         Err(Box::new(Answer::Hold { hold, replayed: true }))
     }
 
     pub(in crate::ledger) fn void(&mut self, void: &Void) -> Answer {
-        let spot = match self.judge_void(void) {
-            Ok(spot) => spot,
+        let location = match self.check_void(void) {
+            Ok(location) => location,
             Err(answer) => return *answer,
         };
         if planted(Fault::VoidForgets) {
             return Answer::Voided { replayed: false };
         }
         let Ledger { buckets, items, books, .. } = self;
-        let (Some(bucket), Some(item)) = (buckets.get_mut(&spot.bucket), items.get(&spot.item))
+        let (Some(bucket), Some(item)) =
+            (buckets.get_mut(&location.bucket), items.get(&location.item))
         else {
             return Answer::Refused(Refusal::NotOwner);
         };
         let UnixMs(now) = books.now;
-        let record = Record::new(NewRecord {
+        let record = HoldRecord::new(NewRecord {
             key: &void.scope.key,
             buyer: void.scope.buyer.as_deref(),
             reference: None,
@@ -358,13 +380,13 @@ impl Ledger {
             expires_at: now,
             ttl_asked: 0,
             revision: books.index.0,
-            standing: Standing::Voided,
+            status: RecordStatus::Voided,
         });
-        let trace = books.tracer.trace(record.buyer(), record.key());
+        let hashes = books.hasher.hashes(record.buyer(), record.key());
         let is_first = bucket.generations.is_empty();
-        bucket.insert(trace, record, books);
+        bucket.insert(hashes, record, books);
         if is_first {
-            self.schedule_forgetting(spot.bucket);
+            self.schedule_forgetting(location.bucket);
         }
         Answer::Voided { replayed: false }
     }

@@ -4,7 +4,7 @@
 //! their ids, and what is placed later has the same numbers. So the tag of an id also covers the
 //! last recovery before its hold was placed: an id of a lost hold is nobody's for good.
 
-use crate::ledger::books::Books;
+use crate::ledger::books::Bookkeeping;
 use crate::ledger::bucket::Bucket;
 use crate::ledger::page::{PAGE_VERSION, PageId, value};
 use crate::ledger::{Batch, HoldId, Ledger, LogIndex, UnixMs};
@@ -13,15 +13,15 @@ use crate::ledger::{Batch, HoldId, Ledger, LogIndex, UnixMs};
 #[derive(Debug, Default)]
 pub(crate) struct Recoveries {
     moments: Vec<UnixMs>,
-    hashed: u128,
+    digest_share: u128,
 }
 
 impl Recoveries {
     /// Takes what was read from its page.
-    pub(crate) fn load(moments: Vec<UnixMs>, books: &mut Books) -> Recoveries {
-        let hashed = books.hash(PageId::RECOVERIES, |out| value::encode(&moments, out));
-        books.digest.exchange(0, hashed);
-        Recoveries { moments, hashed }
+    pub(crate) fn load(moments: Vec<UnixMs>, books: &mut Bookkeeping) -> Recoveries {
+        let digest_share = books.hash(PageId::RECOVERIES, |out| value::encode(&moments, out));
+        books.digest.replace(0, digest_share);
+        Recoveries { moments, digest_share }
     }
 
     /// Tells whether it has a page.
@@ -53,7 +53,7 @@ impl Ledger {
         books.pages.touch(PageId::RECOVERIES, || recoveries.encode());
         let mut moments = std::mem::take(&mut recoveries.moments);
         moments.push(moment);
-        books.digest.exchange(recoveries.hashed, 0);
+        books.digest.replace(recoveries.digest_share, 0);
         *recoveries = Recoveries::load(moments, books);
         let stamp = UnixMs(moment.0.saturating_add(1));
         let next = LogIndex(self.applied().0.saturating_add(1));

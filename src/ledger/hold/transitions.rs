@@ -6,14 +6,15 @@
 //! the hold ended after that. An operation that finds the work done (release of a released hold)
 //! changes nothing but its receipt, which it leaves as long as the returns of that hold find room.
 
-use super::grant::{Grant, Spot, check_buyer};
+use super::grant::{Grant, KeyLocation, check_buyer};
 use crate::ledger::bucket::Bucket;
-use crate::ledger::item::{Item, ItemKey};
+use crate::ledger::item::{ItemKey, StoredItem};
 use crate::ledger::key::hashes::optional_text;
 use crate::ledger::record::{
-    Asked, EXTENSIONS_MAX, FOUND_DONE_MAX, OPERATIONS_MAX, Operation, Record, Standing,
+    EXTENSIONS_MAX, HoldOperation, HoldRecord, NO_OP_RECEIPTS_MAX, OPERATIONS_MAX,
+    OperationReceipt, RecordStatus,
 };
-use crate::ledger::validate::{Decided, invalid, refuse, units_in_words};
+use crate::ledger::validate::{Checked, invalid, refuse, units_in_words};
 use crate::ledger::{
     Answer, BucketRef, Confirm, Demand, Extend, HoldId, HoldView, Ledger, Mode, PauseReason,
     Refusal, Release, Return, UnixMs, validate,
@@ -22,28 +23,28 @@ use crate::planted::{Fault, planted};
 
 /// A hold that an operation has found.
 #[derive(Debug, Clone, Copy)]
-struct Hold<'a> {
-    spot: Spot,
+struct HoldRef<'a> {
+    location: KeyLocation,
     sequence: u64,
-    item: &'a Item,
+    item: &'a StoredItem,
     bucket: &'a Bucket,
-    record: Record<'a>,
+    record: HoldRecord<'a>,
 }
 
-impl Hold<'_> {
-    fn change(&self, operation: Operation, effect: Effect) -> Change {
-        let Hold { spot, sequence, .. } = *self;
-        Change { spot, sequence, operation, effect, replayed: false, grant: None }
+impl HoldRef<'_> {
+    fn change(&self, operation: OperationReceipt, effect: HoldEffect) -> Transition {
+        let HoldRef { location, sequence, .. } = *self;
+        Transition { location, sequence, operation, effect, replayed: false, grant: None }
     }
 }
 
 /// What an operation will do to a hold.
 #[derive(Debug, Clone)]
-pub(crate) struct Change {
-    spot: Spot,
+pub(crate) struct Transition {
+    location: KeyLocation,
     sequence: u64,
-    operation: Operation,
-    effect: Effect,
+    operation: OperationReceipt,
+    effect: HoldEffect,
     /// Whether the answer is that nothing was left to do.
     replayed: bool,
     /// Units to take, for a hold that is acquired again.
@@ -51,7 +52,7 @@ pub(crate) struct Change {
 }
 
 #[derive(Debug, Clone, Copy)]
-enum Effect {
+enum HoldEffect {
     Extend {
         expires_at: u64,
     },
@@ -67,7 +68,7 @@ enum Effect {
 }
 
 impl Ledger {
-    fn hold(&self, id: &HoldId, tenant: &str) -> Decided<Hold<'_>> {
+    fn hold(&self, id: &HoldId, tenant: &str) -> Checked<HoldRef<'_>> {
         if !self.has_tag(id) {
             return refuse(Refusal::HoldNotFound);
         }
@@ -87,20 +88,20 @@ impl Ledger {
             return refuse(Refusal::NotOwner);
         };
         let record = bucket.record(id.slot, id.sequence);
-        let right = |record: &Record<'_>| {
-            record.standing != Standing::Voided
+        let is_match = |record: &HoldRecord<'_>| {
+            record.status != RecordStatus::Voided
                 && bucket.stock.region == id.region
                 && self.tag_of(id, record.placed_at) == id.tag
         };
-        let Some(record) = record.filter(right) else { return refuse(Refusal::HoldNotFound) };
-        let spot = Spot {
+        let Some(record) = record.filter(is_match) else { return refuse(Refusal::HoldNotFound) };
+        let location = KeyLocation {
             item: item_key,
             bucket: bucket_key,
             region: id.region,
             slot: id.slot,
             sequence: Some(id.sequence),
         };
-        Ok(Hold { spot, sequence: id.sequence, item, bucket, record })
+        Ok(HoldRef { location, sequence: id.sequence, item, bucket, record })
     }
 
     /// The view of a hold by its id.
@@ -108,8 +109,8 @@ impl Ledger {
         Some(self.view_of(&self.hold(id, tenant).ok()?))
     }
 
-    fn view_of(&self, hold: &Hold<'_>) -> Box<HoldView> {
-        self.view(hold.item, hold.bucket, hold.spot.slot, hold.sequence, &hold.record)
+    fn view_of(&self, hold: &HoldRef<'_>) -> Box<HoldView> {
+        self.view(hold.item, hold.bucket, hold.location.slot, hold.sequence, &hold.record)
     }
 
     /// Finds the hold of an operation, and answers the operation if its key is known.
@@ -118,8 +119,8 @@ impl Ledger {
         id: &HoldId,
         tenant: &str,
         key: &str,
-        asked: Asked,
-    ) -> Decided<(Hold<'a>, Operation)> {
+        asked: HoldOperation,
+    ) -> Checked<(HoldRef<'a>, OperationReceipt)> {
         validate::name("tenant", tenant)?;
         validate::key(key)?;
         let hold = self.hold(id, tenant)?;
@@ -130,55 +131,61 @@ impl Ledger {
                 None => self.replayed(&hold, &asked),
             };
         }
-        Ok((hold, Operation { key, asked }))
+        Ok((hold, OperationReceipt { key, asked }))
     }
 
     /// The answer to a known key of an operation: the truth of now.
-    fn replayed<T>(&self, hold: &Hold<'_>, asked: &Asked) -> Decided<T> {
-        let standing = hold.record.standing_at(self.books.now.0);
-        let stands = match asked {
-            Asked::Extend { .. } => standing == Standing::Held,
-            Asked::Confirm { .. } => standing == Standing::Sold,
-            Asked::Release { .. } => standing == Standing::Released,
-            Asked::Return { .. } => matches!(standing, Standing::Sold | Standing::Returned),
+    fn replayed<T>(&self, hold: &HoldRef<'_>, asked: &HoldOperation) -> Checked<T> {
+        let status = hold.record.status_at(self.books.now.0);
+        let is_current = match asked {
+            HoldOperation::Extend { .. } => status == RecordStatus::Held,
+            HoldOperation::Confirm { .. } => status == RecordStatus::Sold,
+            HoldOperation::Release { .. } => status == RecordStatus::Released,
+            HoldOperation::Return { .. } => {
+                matches!(status, RecordStatus::Sold | RecordStatus::Returned)
+            }
         };
-        if stands { self.found_done(hold) } else { self.ended(hold, standing) }
+        if is_current { self.already_done(hold) } else { self.ended(hold, status) }
     }
 
-    fn found_done<T>(&self, hold: &Hold<'_>) -> Decided<T> {
+    fn already_done<T>(&self, hold: &HoldRef<'_>) -> Checked<T> {
         Err(Box::new(Answer::Hold { hold: self.view_of(hold), replayed: true }))
     }
 
     /// An operation under a new key that finds its work done leaves its receipt, if there is room.
-    fn leave_receipt(&self, hold: &Hold<'_>, operation: Operation) -> Decided<Change> {
-        if hold.record.operations().len() >= FOUND_DONE_MAX {
-            return self.found_done(hold);
+    fn leave_receipt(
+        &self,
+        hold: &HoldRef<'_>,
+        operation: OperationReceipt,
+    ) -> Checked<Transition> {
+        if hold.record.operations().len() >= NO_OP_RECEIPTS_MAX {
+            return self.already_done(hold);
         }
-        let change = hold.change(operation, Effect::Nothing);
-        Ok(Change { replayed: true, ..change })
+        let change = hold.change(operation, HoldEffect::Nothing);
+        Ok(Transition { replayed: true, ..change })
     }
 
-    fn ended<T>(&self, hold: &Hold<'_>, standing: Standing) -> Decided<T> {
+    fn ended<T>(&self, hold: &HoldRef<'_>, status: RecordStatus) -> Checked<T> {
         let hold = self.view_of(hold);
-        refuse(match standing {
-            Standing::Held => Refusal::NotSold { hold },
-            Standing::Sold => Refusal::HoldConfirmed { hold },
-            Standing::Expired => Refusal::HoldExpired { hold },
-            Standing::Released | Standing::Returned => Refusal::HoldReleased { hold },
-            Standing::Voided => Refusal::HoldNotFound,
+        refuse(match status {
+            RecordStatus::Held => Refusal::NotSold { hold },
+            RecordStatus::Sold => Refusal::HoldConfirmed { hold },
+            RecordStatus::Expired => Refusal::HoldExpired { hold },
+            RecordStatus::Released | RecordStatus::Returned => Refusal::HoldReleased { hold },
+            RecordStatus::Voided => Refusal::HoldNotFound,
         })
     }
 
-    pub(in crate::ledger) fn judge_extend(&self, extend: &Extend) -> Decided<Change> {
+    pub(in crate::ledger) fn check_extend(&self, extend: &Extend) -> Checked<Transition> {
         if extend.ttl_ms == Some(0) {
             return invalid("ttl_ms", "must be at least 1");
         }
-        let asked = Asked::Extend { ttl_ms: extend.ttl_ms.unwrap_or(0) };
+        let asked = HoldOperation::Extend { ttl_ms: extend.ttl_ms.unwrap_or(0) };
         let (hold, operation) = self.operation(&extend.hold, &extend.tenant, &extend.key, asked)?;
         let (record, now) = (hold.record, self.books.now.0);
-        let standing = record.standing_at(now);
-        if standing != Standing::Held {
-            return self.ended(&hold, standing);
+        let status = record.status_at(now);
+        if status != RecordStatus::Held {
+            return self.ended(&hold, status);
         }
         let rules = &record.rules;
         let ttl = extend.ttl_ms.unwrap_or(rules.ttl_ms());
@@ -204,15 +211,15 @@ impl Ledger {
         if record.operations().len() >= EXTENSIONS_MAX {
             return invalid("key", "a hold is extended at most 32 times, whatever its budget");
         }
-        Ok(hold.change(operation, Effect::Extend { expires_at }))
+        Ok(hold.change(operation, HoldEffect::Extend { expires_at }))
     }
 
-    pub(in crate::ledger) fn judge_confirm(&self, confirm: &Confirm) -> Decided<Change> {
+    pub(in crate::ledger) fn check_confirm(&self, confirm: &Confirm) -> Checked<Transition> {
         if let Some(quantity) = confirm.quantity {
             validate::quantity("quantity", quantity)?;
         }
         validate::reference("reference", confirm.reference.as_deref())?;
-        let asked = Asked::Confirm {
+        let asked = HoldOperation::Confirm {
             quantity: confirm.quantity.unwrap_or(0),
             reacquire: confirm.reacquire,
             reference: optional_text(&self.books.settings.tag_key, confirm.reference.as_deref()),
@@ -220,13 +227,13 @@ impl Ledger {
         let (hold, operation) =
             self.operation(&confirm.hold, &confirm.tenant, &confirm.key, asked)?;
         let record = hold.record;
-        let mut standing = record.standing_at(self.books.now.0);
-        if planted(Fault::ConfirmsExpired) && standing == Standing::Expired {
-            standing = Standing::Held;
+        let mut status = record.status_at(self.books.now.0);
+        if planted(Fault::ConfirmsExpired) && status == RecordStatus::Expired {
+            status = RecordStatus::Held;
         }
         let units = confirm.quantity.unwrap_or(record.quantity);
-        let grant = match standing {
-            Standing::Sold => {
+        let grant = match status {
+            RecordStatus::Sold => {
                 if confirm.quantity.is_some_and(|asked| asked != record.confirmed) {
                     let rule =
                         format!("the hold is confirmed for {}", units_in_words(record.confirmed));
@@ -234,57 +241,62 @@ impl Ledger {
                 }
                 return self.leave_receipt(&hold, operation);
             }
-            Standing::Released | Standing::Returned | Standing::Voided => {
-                return self.ended(&hold, standing);
+            RecordStatus::Released | RecordStatus::Returned | RecordStatus::Voided => {
+                return self.ended(&hold, status);
             }
-            Standing::Expired if !confirm.reacquire => return self.ended(&hold, standing),
-            Standing::Expired | Standing::Held if units > record.quantity => {
+            RecordStatus::Expired if !confirm.reacquire => return self.ended(&hold, status),
+            RecordStatus::Expired | RecordStatus::Held if units > record.quantity => {
                 let rule = format!("the hold is for {}", units_in_words(record.quantity));
                 return invalid("quantity", &rule);
             }
-            Standing::Held => {
+            RecordStatus::Held => {
                 if hold.item.record.invariant_broken {
                     return refuse(Refusal::ItemPaused { reason: PauseReason::Invariant });
                 }
                 None
             }
-            Standing::Expired => {
-                self.granting(hold.item, hold.spot.region)?;
-                self.selling(hold.item)?;
+            RecordStatus::Expired => {
+                self.check_on_sale(hold.item, hold.location.region)?;
+                self.check_sale_window(hold.item)?;
                 check_buyer(hold.item, record.buyer())?;
                 let rules = if self.has_v4_rules() { *hold.item.rules } else { record.rules };
                 let (buyer, limit) = (record.buyer(), rules.limit);
-                Some(self.grant(hold.spot, hold.bucket, buyer, limit, units)?)
+                Some(self.grant(hold.location, hold.bucket, buyer, limit, units)?)
             }
         };
-        Ok(Change { grant, ..hold.change(operation, Effect::Confirm { units }) })
+        Ok(Transition { grant, ..hold.change(operation, HoldEffect::Confirm { units }) })
     }
 
-    pub(in crate::ledger) fn judge_release(&self, release: &Release) -> Decided<Change> {
+    pub(in crate::ledger) fn check_release(&self, release: &Release) -> Checked<Transition> {
         validate::reference("reason", release.reason.as_deref())?;
         let secret = &self.books.settings.tag_key;
-        let asked = Asked::Release { reason: optional_text(secret, release.reason.as_deref()) };
+        let asked =
+            HoldOperation::Release { reason: optional_text(secret, release.reason.as_deref()) };
         let (hold, operation) =
             self.operation(&release.hold, &release.tenant, &release.key, asked)?;
-        let standing = hold.record.standing_at(self.books.now.0);
-        match standing {
-            Standing::Held | Standing::Expired => Ok(hold.change(operation, Effect::Release)),
-            Standing::Released => self.leave_receipt(&hold, operation),
-            Standing::Sold | Standing::Returned | Standing::Voided => self.ended(&hold, standing),
+        let status = hold.record.status_at(self.books.now.0);
+        match status {
+            RecordStatus::Held | RecordStatus::Expired => {
+                Ok(hold.change(operation, HoldEffect::Release))
+            }
+            RecordStatus::Released => self.leave_receipt(&hold, operation),
+            RecordStatus::Sold | RecordStatus::Returned | RecordStatus::Voided => {
+                self.ended(&hold, status)
+            }
         }
     }
 
-    pub(in crate::ledger) fn judge_return(&self, returned: &Return) -> Decided<Change> {
+    pub(in crate::ledger) fn check_return(&self, returned: &Return) -> Checked<Transition> {
         if let Some(quantity) = returned.quantity {
             validate::quantity("quantity", quantity)?;
         }
-        let asked = Asked::Return { quantity: returned.quantity.unwrap_or(0) };
+        let asked = HoldOperation::Return { quantity: returned.quantity.unwrap_or(0) };
         let (hold, operation) =
             self.operation(&returned.hold, &returned.tenant, &returned.key, asked)?;
         let record = hold.record;
-        let standing = record.standing_at(self.books.now.0);
-        if standing != Standing::Sold {
-            return self.ended(&hold, standing);
+        let status = record.status_at(self.books.now.0);
+        if status != RecordStatus::Sold {
+            return self.ended(&hold, status);
         }
         let units = returned.quantity.unwrap_or(record.sold);
         if units > record.sold {
@@ -297,13 +309,13 @@ impl Ledger {
         if units < record.sold && record.operations().len() >= OPERATIONS_MAX {
             return invalid("key", "a hold keeps at most 40 receipts: return all that is left");
         }
-        Ok(hold.change(operation, Effect::Return { units }))
+        Ok(hold.change(operation, HoldEffect::Return { units }))
     }
 
     /// Applies a judged operation. `note` is the caller's text of a confirm or release.
     pub(in crate::ledger) fn change(
         &mut self,
-        decided: Decided<Change>,
+        decided: Checked<Transition>,
         note: Option<&str>,
     ) -> Answer {
         let change = match decided {
@@ -312,66 +324,66 @@ impl Ledger {
         };
         let note = note.filter(|_| self.has_v4_rules() && !change.replayed);
         let Ledger { buckets, books, .. } = self;
-        let Change { spot, sequence, operation, effect, .. } = change;
-        let Some(bucket) = buckets.get_mut(&spot.bucket) else {
+        let Transition { location, sequence, operation, effect, .. } = change;
+        let Some(bucket) = buckets.get_mut(&location.bucket) else {
             return Answer::Refused(Refusal::NotOwner);
         };
         let now = books.now.0;
-        if bucket.record(spot.slot, sequence).is_some_and(|record| record.is_due(now)) {
-            bucket.sweep(spot.slot, sequence, books);
+        if bucket.record(location.slot, sequence).is_some_and(|record| record.is_due(now)) {
+            bucket.sweep(location.slot, sequence, books);
         }
         if let Some(grant) = change.grant {
-            bucket.make_room(grant.demand.quantity, books);
+            bucket.reclaim(grant.demand.quantity, books);
         }
         let revision = books.index.0;
         if planted(Fault::ExpiredCreditsTwice)
-            && matches!(effect, Effect::Release)
-            && let Some(record) = bucket.record(spot.slot, sequence)
-            && record.standing == Standing::Expired
+            && matches!(effect, HoldEffect::Release)
+            && let Some(record) = bucket.record(location.slot, sequence)
+            && record.status == RecordStatus::Expired
         {
             let units = record.quantity;
             bucket.touch(books);
             bucket.stock.available = bucket.stock.available.saturating_add(units);
         }
-        bucket.restate_with_note(spot.slot, sequence, note, books, |record| {
+        bucket.update_with_note(location.slot, sequence, note, books, |record| {
             if effect.on(record) {
                 record.revision = revision;
             }
             record.remember(operation);
         });
-        self.answer_hold(spot.item, spot.bucket, spot.slot, sequence, change.replayed)
+        self.answer_hold(location.item, location.bucket, location.slot, sequence, change.replayed)
     }
 }
 
-impl Change {
+impl Transition {
     /// Units that it takes.
     pub(in crate::ledger) fn demand(&self) -> Demand {
         self.grant.as_ref().map(|grant| grant.demand).unwrap_or_default()
     }
 }
 
-impl Effect {
+impl HoldEffect {
     /// Changes the record; says whether it did.
-    fn on(self, record: &mut Record<'_>) -> bool {
+    fn on(self, record: &mut HoldRecord<'_>) -> bool {
         match self {
-            Effect::Nothing => return false,
-            Effect::Extend { expires_at } => {
+            HoldEffect::Nothing => return false,
+            HoldEffect::Extend { expires_at } => {
                 if expires_at > record.expires_at {
                     record.extends_used = record.extends_used.saturating_add(1);
                 }
                 record.expires_at = expires_at;
             }
-            Effect::Confirm { units } => {
-                record.standing = Standing::Sold;
+            HoldEffect::Confirm { units } => {
+                record.status = RecordStatus::Sold;
                 record.sold = units;
                 record.confirmed = units;
             }
-            Effect::Release => record.standing = Standing::Released,
-            Effect::Return { units } => {
+            HoldEffect::Release => record.status = RecordStatus::Released,
+            HoldEffect::Return { units } => {
                 let units = if planted(Fault::ReturnsAll) { record.sold } else { units };
                 record.sold = record.sold.saturating_sub(units);
                 if record.sold == 0 {
-                    record.standing = Standing::Returned;
+                    record.status = RecordStatus::Returned;
                 }
             }
         }

@@ -3,7 +3,7 @@
 //! An adjustment is first a receipt, found by its key. From schema version 4 on, an expired
 //! receipt loses only its key while it is among the item's newest [`HISTORY_MAX`].
 
-use super::{Adjustment, Item, ItemKey};
+use super::{AdjustmentRecord, ItemKey, StoredItem};
 use crate::ledger::page::value;
 use crate::ledger::{Change, ItemName, Ledger, UnixMs};
 
@@ -23,7 +23,7 @@ pub(crate) struct AdjustmentView {
     pub(crate) reason: String,
 }
 
-impl Adjustment {
+impl AdjustmentRecord {
     /// Appends the stored form. The previous total, if known, follows the other fields.
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         value::encode(self, out);
@@ -33,10 +33,10 @@ impl Adjustment {
     }
 
     /// Reads the stored form.
-    pub(crate) fn decode(bytes: &[u8]) -> Option<Adjustment> {
+    pub(crate) fn decode(bytes: &[u8]) -> Option<AdjustmentRecord> {
         value::decode(bytes).or_else(|| {
-            let (adjustment, total): (Adjustment, u64) = value::decode(bytes)?;
-            Some(Adjustment { total_before: Some(total), ..adjustment })
+            let (adjustment, total): (AdjustmentRecord, u64) = value::decode(bytes)?;
+            Some(AdjustmentRecord { total_before: Some(total), ..adjustment })
         })
     }
 
@@ -46,7 +46,7 @@ impl Adjustment {
     }
 
     /// Returns `None` for a manual transfer, which leaves the total unchanged.
-    fn view(&self, number: u64, item: &Item) -> Option<AdjustmentView> {
+    fn view(&self, number: u64, item: &StoredItem) -> Option<AdjustmentView> {
         let (delta, set_total, region) = match self.change {
             Change::Raise(units) => (difference(units, 0), None, None),
             Change::Lower(units) => (difference(0, units), None, None),
@@ -93,12 +93,12 @@ impl Ledger {
             home.next_adjustment.saturating_add(1).saturating_sub(HISTORY_MAX)
         });
         let candidates = item.adjustments.iter();
-        let changes: Vec<(u64, Option<Adjustment>)> = candidates
+        let changes: Vec<(u64, Option<AdjustmentRecord>)> = candidates
             .filter(|(number, old)| old.is_receipt() || **number < history_from)
             .take(budget)
             .filter(|(_, old)| old.at.0.saturating_add(keep_ms) <= self.books.now.0)
             .map(|(number, old)| {
-                let keyless = || Adjustment { key: String::new(), ..old.clone() };
+                let keyless = || AdjustmentRecord { key: String::new(), ..old.clone() };
                 (*number, (*number >= history_from).then(keyless))
             })
             .collect();

@@ -8,20 +8,23 @@
 use std::collections::BTreeSet;
 
 use super::layout::{BUCKETS_MAX, REGIONS_MAX};
-use super::{Item, ItemKey, ItemRecord, Region};
+use super::{ItemKey, ItemRecord, RegionRecord, StoredItem};
 use crate::collect::CollectTree;
-use crate::ledger::entry::finish::law_holds;
-use crate::ledger::key::hashes::home_of;
-use crate::ledger::validate::{Decided, invalid, refuse};
+use crate::ledger::entry::finish::is_conserved;
+use crate::ledger::validate::{Checked, invalid, refuse};
 use crate::ledger::{
     Answer, BucketRef, Configure, CopyAnswered, CopyState, EraseCopy, ItemRef, Ledger, Mode,
-    Refusal, RegionInfo, ShardId, UnixMs, validate,
+    Refusal, RegionInfo, ShardId, UnixMs, home_shard, validate,
 };
 
 impl Ledger {
     /// What another shard's copy must be now. `None` unless the item is at home here and has a
     /// bucket there.
-    pub(in crate::ledger) fn image(&self, item: ItemRef, shard: ShardId) -> Option<Configure> {
+    pub(in crate::ledger) fn desired_copy(
+        &self,
+        item: ItemRef,
+        shard: ShardId,
+    ) -> Option<Configure> {
         let key = (item.home, item.item);
         let found = self.items.get(&key).filter(|item| !item.record.retired)?;
         let home = found.record.home.as_ref()?;
@@ -32,13 +35,13 @@ impl Ledger {
             revision: home.config,
             mode: found.record.mode,
             definition: found.record.definition.clone(),
-            regions: found.record.regions.iter().map(Region::info).collect(),
+            regions: found.record.regions.iter().map(RegionRecord::info).collect(),
             layout: found.record.layout.clone(),
         })
     }
 
     /// What this shard's copy of an item is.
-    pub(in crate::ledger) fn copy_state(&self, key: ItemKey, item: &Item) -> CopyState {
+    pub(in crate::ledger) fn copy_state(&self, key: ItemKey, item: &StoredItem) -> CopyState {
         if item.record.retired {
             return CopyState::Erased;
         }
@@ -48,13 +51,13 @@ impl Ledger {
         CopyState::Applied { revision, mode, held, broken }
     }
 
-    pub(in crate::ledger) fn judge_configure(&self, configure: &Configure) -> Decided<()> {
+    pub(in crate::ledger) fn check_configure(&self, configure: &Configure) -> Checked<()> {
         validate::item_name(configure.name.borrowed())?;
         validate::definition(&configure.definition)?;
-        bounds_of_layout(configure, self.books.settings.shards)?;
+        validate_layout(configure, self.books.settings.shards)?;
         let ItemRef { home, item } = configure.item;
         if home == self.books.shard
-            || home_of(configure.name.borrowed(), self.books.settings.shards) != home
+            || home_shard(configure.name.borrowed(), self.books.settings.shards) != home
         {
             return refuse(Refusal::NotOwner);
         }
@@ -69,20 +72,20 @@ impl Ledger {
         if known.record.retired || configure.revision <= known.record.revision {
             return Err(Box::new(Answer::Copy(self.copy_state(key, known))));
         }
-        let goes_on = known.record.layout.iter().zip(&configure.layout).all(|(a, b)| a == b)
+        let only_grows = known.record.layout.iter().zip(&configure.layout).all(|(a, b)| a == b)
             && known.record.layout.len() <= configure.layout.len()
             && known.record.regions.iter().all(|was| {
                 let same = |is: &&RegionInfo| is.ordinal == was.ordinal;
                 configure.regions.iter().find(same).is_some_and(|is| *is.name == *was.name)
             });
-        if !goes_on {
+        if !only_grows {
             return invalid("layout", "regions and buckets are only added");
         }
         Ok(())
     }
 
     pub(in crate::ledger) fn configure(&mut self, configure: &Configure) -> Answer {
-        if let Err(answer) = self.judge_configure(configure) {
+        if let Err(answer) = self.check_configure(configure) {
             return *answer;
         }
         let key: ItemKey = (configure.item.home, configure.item.item);
@@ -114,11 +117,11 @@ impl Ledger {
             item.record.mode = configure.mode;
             // As at home: resuming ends a pause for a broken law once the equations hold.
             let holds = buckets.iter().filter_map(|key| self.buckets.get(key));
-            if configure.mode == Mode::Open && holds.into_iter().all(|b| law_holds(b, item)) {
+            if configure.mode == Mode::Open && holds.into_iter().all(|b| is_conserved(b, item)) {
                 item.record.invariant_broken = false;
             }
         }
-        self.lay_out(key, &configure.regions, configure.layout.clone());
+        self.apply_layout(key, &configure.regions, configure.layout.clone());
         match self.items.get(&key) {
             Some(item) => Answer::Copy(self.copy_state(key, item)),
             None => Answer::Refused(Refusal::NotOwner),
@@ -126,10 +129,10 @@ impl Ledger {
     }
 
     /// Where the copy that has answered stands in the item's list.
-    pub(in crate::ledger) fn judge_answered(
+    pub(in crate::ledger) fn check_answered(
         &self,
         answered: &CopyAnswered,
-    ) -> Decided<(ItemKey, usize)> {
+    ) -> Checked<(ItemKey, usize)> {
         let key: ItemKey = (answered.item.home, answered.item.item);
         if key.0 != self.books.shard {
             return refuse(Refusal::NotOwner);
@@ -141,7 +144,7 @@ impl Ledger {
         let Some((at, copy)) = found.and_then(|at| Some((at, home.copies.get(at)?))) else {
             return noted();
         };
-        let news = match answered.state {
+        let is_newer = match answered.state {
             CopyState::Erased => item.record.retired,
             CopyState::Applied { revision, held, broken, .. } => {
                 let differs = (held, broken) != (copy.held, copy.broken);
@@ -149,11 +152,11 @@ impl Ledger {
                 newer && revision <= home.config && !item.record.retired
             }
         };
-        if news { Ok((key, at)) } else { noted() }
+        if is_newer { Ok((key, at)) } else { noted() }
     }
 
     pub(in crate::ledger) fn copy_answered(&mut self, answered: &CopyAnswered) -> Answer {
-        let (key, at) = match self.judge_answered(answered) {
+        let (key, at) = match self.check_answered(answered) {
             Ok(found) => found,
             Err(answer) => return *answer,
         };
@@ -175,7 +178,7 @@ impl Ledger {
         Answer::Noted
     }
 
-    pub(in crate::ledger) fn judge_erase(&self, erase: &EraseCopy) -> Decided<ItemKey> {
+    pub(in crate::ledger) fn check_erase(&self, erase: &EraseCopy) -> Checked<ItemKey> {
         let key: ItemKey = (erase.item.home, erase.item.item);
         if key.0 == self.books.shard {
             return refuse(Refusal::NotOwner);
@@ -187,11 +190,11 @@ impl Ledger {
     }
 
     pub(in crate::ledger) fn erase_copy(&mut self, erase: &EraseCopy) -> Answer {
-        match self.judge_erase(erase) {
+        match self.check_erase(erase) {
             Err(answer) => *answer,
             Ok(key) => {
-                let late = self.books.settings.sold_retention_ms;
-                let erase_after = UnixMs(self.books.now.0.saturating_add(late));
+                let retention_ms = self.books.settings.sold_retention_ms;
+                let erase_after = UnixMs(self.books.now.0.saturating_add(retention_ms));
                 self.retire_item(key, erase_after);
                 Answer::Copy(CopyState::Erased)
             }
@@ -212,7 +215,7 @@ impl Ledger {
         }
         let buckets: Vec<BucketRef> = self.buckets_of(key).map(|bucket| bucket.key).collect();
         for bucket in buckets {
-            self.books.owing.remove(&bucket);
+            self.books.unsettled.remove(&bucket);
             self.schedule_forgetting(bucket);
         }
     }
@@ -220,16 +223,16 @@ impl Ledger {
     /// Takes an item without buckets out of the ledger.
     pub(in crate::ledger) fn erase_item(&mut self, key: ItemKey) {
         self.touch_item(key);
-        self.books.driven.remove(&key);
+        self.books.items_with_duties.remove(&key);
         if let Some(item) = self.items.remove(&key) {
-            self.books.digest.exchange(item.hashed, 0);
-            self.books.turns.remove(&(item.turn.unwrap_or_default(), key));
+            self.books.digest.replace(item.digest_share, 0);
+            self.books.window_events.remove(&(item.window_event_at.unwrap_or_default(), key));
         }
     }
 }
 
 /// Whether an image makes sense by itself.
-fn bounds_of_layout(configure: &Configure, shards: u16) -> Decided<()> {
+fn validate_layout(configure: &Configure, shards: u16) -> Checked<()> {
     let (regions, layout) = (&configure.regions, &configure.layout);
     if regions.len() > REGIONS_MAX || layout.len() > BUCKETS_MAX {
         return invalid("layout", "has at most 16 regions and 256 buckets");
@@ -246,11 +249,11 @@ fn bounds_of_layout(configure: &Configure, shards: u16) -> Decided<()> {
         let count: &mut u16 = places.entry(placement.region).or_default();
         *count = count.saturating_add(1);
     }
-    let right = ordinals.len() == regions.len()
+    let is_valid = ordinals.len() == regions.len()
         && names.len() == regions.len()
         && buckets.len() == layout.len()
         && places.keys().all(|region| ordinals.contains(region))
         && places.values().all(|count| *count <= shards.max(1))
         && layout.iter().all(|placement| placement.shard.0 < shards.max(1));
-    if right { Ok(()) } else { invalid("layout", "names a region, a bucket or a shard wrongly") }
+    if is_valid { Ok(()) } else { invalid("layout", "names a region, a bucket or a shard wrongly") }
 }

@@ -10,12 +10,12 @@
 use std::collections::BTreeMap;
 
 use super::layout::NewRegion;
-use super::{ADJUSTMENTS_PER_PAGE, Adjustment, Home, Item, ItemKey, ItemRecord};
-use crate::ledger::bucket::{Bucket, Counters, shift};
-use crate::ledger::entry::finish::law_holds;
+use super::{ADJUSTMENTS_PER_PAGE, AdjustmentRecord, HomeRecord, ItemKey, ItemRecord, StoredItem};
+use crate::ledger::bucket::{Bucket, StockCounters, shift};
+use crate::ledger::entry::finish::is_conserved;
 use crate::ledger::page::varint::{put_bytes, put_u64};
-use crate::ledger::page::{Kind, PAGE_VERSION, PageId};
-use crate::ledger::validate::{Decided, invalid, refuse};
+use crate::ledger::page::{PAGE_VERSION, PageId, PageKind};
+use crate::ledger::validate::{Checked, invalid, refuse};
 use crate::ledger::{
     Adjust, Answer, BucketId, BucketRef, Change, Define, Definition, Demand, Ledger, Mode,
     Operation, QUANTITY_MAX, Refusal, RegionPlan, Retire, SetMode, ShardId, UnixMs, validate,
@@ -50,7 +50,7 @@ pub(crate) struct AdjustPlan {
 
 /// What a change asks for, of an item as it is.
 #[derive(Debug, Clone)]
-pub(crate) struct Shift {
+pub(crate) struct TotalDelta {
     pub(crate) raise: u64,
     pub(crate) lower: u64,
     /// The region whose quota changes with the total.
@@ -92,18 +92,18 @@ impl Ledger {
         }
     }
 
-    pub(in crate::ledger) fn judge_define(&self, define: &Define) -> Decided<DefinePlan> {
-        self.judge_definition(define, |total| {
+    pub(in crate::ledger) fn check_define(&self, define: &Define) -> Checked<DefinePlan> {
+        self.check_definition(define, |total| {
             Ok(vec![single_region(&define.regions, total, self.books.shard)?])
         })
     }
 
     /// Judges a definition; `regions` are asked for when it creates an item.
-    pub(in crate::ledger) fn judge_definition(
+    pub(in crate::ledger) fn check_definition(
         &self,
         define: &Define,
-        regions: impl FnOnce(u64) -> Decided<Vec<NewRegion>>,
-    ) -> Decided<DefinePlan> {
+        regions: impl FnOnce(u64) -> Checked<Vec<NewRegion>>,
+    ) -> Checked<DefinePlan> {
         validate::definition(&define.definition)?;
         if let Some(total) = define.total {
             validate::stock("total", total)?;
@@ -143,7 +143,7 @@ impl Ledger {
     }
 
     pub(in crate::ledger) fn define(&mut self, define: &Define) -> Answer {
-        let plan = self.judge_define(define);
+        let plan = self.check_define(define);
         self.carry_out(define, plan)
     }
 
@@ -151,7 +151,7 @@ impl Ledger {
     pub(in crate::ledger) fn carry_out(
         &mut self,
         define: &Define,
-        plan: Decided<DefinePlan>,
+        plan: Checked<DefinePlan>,
     ) -> Answer {
         match plan {
             Err(answer) => *answer,
@@ -183,18 +183,18 @@ impl Ledger {
 
     /// Adds an item under its name.
     pub(in crate::ledger) fn add_item(&mut self, key: ItemKey, record: ItemRecord) {
-        let page = PageId::of_item(Kind::Item, key, 0);
+        let page = PageId::of_item(PageKind::Item, key, 0);
         self.books.pages.touch(page, || None);
         self.names.insert(record.name.clone(), key);
-        let mut item = Item::new(record);
+        let mut item = StoredItem::new(record);
         item.touched = true;
         self.books.touched_items.push(key);
         self.items.insert(key, item);
     }
 
     /// Adds a bucket.
-    pub(in crate::ledger) fn add_bucket(&mut self, key: BucketRef, stock: Counters) {
-        let page = PageId::of_bucket(Kind::Bucket, key, 0, 0);
+    pub(in crate::ledger) fn add_bucket(&mut self, key: BucketRef, stock: StockCounters) {
+        let page = PageId::of_bucket(PageKind::Bucket, key, 0, 0);
         self.books.pages.touch(page, || None);
         let mut bucket = Bucket::new(key, stock, self.books.settings.slots);
         bucket.touched = true;
@@ -202,7 +202,7 @@ impl Ledger {
         self.buckets.insert(key, bucket);
     }
 
-    pub(in crate::ledger) fn judge_adjust(&self, adjust: &Adjust) -> Decided<AdjustPlan> {
+    pub(in crate::ledger) fn check_adjust(&self, adjust: &Adjust) -> Checked<AdjustPlan> {
         validate::key(&adjust.key)?;
         validate::reason(&adjust.reason)?;
         match adjust.change {
@@ -222,12 +222,12 @@ impl Ledger {
                 None => Err(Box::new(self.answer_item(key, false, true))),
             };
         }
-        let Shift { raise, lower, region } = shift_of(adjust.change, item, home)?;
+        let TotalDelta { raise, lower, region } = total_delta(adjust.change, item, home)?;
         if lower > 0 && item.record.layout.len() > 1 {
             return refuse(Refusal::LowerInSteps);
         }
         if lower > 0 {
-            self.not_busy(home)?;
+            self.check_idle(home)?;
         }
         let Some(bucket) = self.buckets.get(&first_bucket(key)) else {
             return refuse(Refusal::NotOwner);
@@ -239,7 +239,7 @@ impl Ledger {
         };
         // A bucket that accepted what nobody sent has more than the item's total.
         let taken = bucket.live(now).saturating_add(stock.sold);
-        let free = bucket.within_reach(now, lower, self.books.sweeps_left);
+        let free = bucket.reachable(now, lower, self.books.sweeps_left);
         let free = free.min(raised.saturating_sub(taken));
         let Some(total) = raised.checked_sub(lower).filter(|_| lower <= free) else {
             return refuse(Refusal::StockCommitted {
@@ -272,13 +272,13 @@ impl Ledger {
 
     fn adjust_total(&mut self, adjust: &Adjust) -> Answer {
         let AdjustPlan { item: key, raise, lower, total, region, .. } =
-            match self.judge_adjust(adjust) {
+            match self.check_adjust(adjust) {
                 Ok(plan) => plan,
                 Err(answer) => return *answer,
             };
         let nothing = raise == 0 && lower == 0;
         if let Some(bucket) = self.buckets.get_mut(&first_bucket(key)).filter(|_| !nothing) {
-            bucket.make_room(lower, &mut self.books);
+            bucket.reclaim(lower, &mut self.books);
             bucket.touch(&mut self.books);
             let Bucket { stock, fault, .. } = bucket;
             shift(&mut stock.available, raise, lower, fault);
@@ -325,7 +325,7 @@ impl Ledger {
         };
         let Adjust { key: adjust_key, change, reason, .. } = adjust.clone();
         let receipt =
-            Adjustment { key: adjust_key, change, reason, at: self.books.now, total_before };
+            AdjustmentRecord { key: adjust_key, change, reason, at: self.books.now, total_before };
         self.set_adjustment(key, number, Some(receipt));
     }
 
@@ -334,14 +334,14 @@ impl Ledger {
         &mut self,
         key: ItemKey,
         number: u64,
-        receipt: Option<Adjustment>,
+        receipt: Option<AdjustmentRecord>,
     ) {
         let Ledger { items, books, .. } = self;
         let Some(item) = items.get_mut(&key) else { return };
         let page = number / ADJUSTMENTS_PER_PAGE;
-        let name = PageId::of_item(Kind::Adjustments, key, page);
+        let name = PageId::of_item(PageKind::Adjustments, key, page);
         books.pages.touch(name, || item.encode_adjustments(page));
-        let name = PageId::of_item(Kind::Adjustments, key, number);
+        let name = PageId::of_item(PageKind::Adjustments, key, number);
         let new = match &receipt {
             Some(receipt) => books.hash(name, |out| receipt.encode(out)),
             None => 0,
@@ -350,9 +350,9 @@ impl Ledger {
         if let Some(was) = was {
             item.keys.remove(&was.index_key());
             let old = books.hash(name, |out| was.encode(out));
-            books.digest.exchange(old, 0);
+            books.digest.replace(old, 0);
         }
-        books.digest.exchange(0, new);
+        books.digest.replace(0, new);
         if let Some(receipt) = receipt {
             if receipt.is_receipt() {
                 item.keys.insert(receipt.index_key(), number);
@@ -361,7 +361,7 @@ impl Ledger {
         }
     }
 
-    pub(in crate::ledger) fn judge_mode(&self, set: &SetMode) -> Decided<ModePlan> {
+    pub(in crate::ledger) fn check_mode(&self, set: &SetMode) -> Checked<ModePlan> {
         let (key, item) = self.item_at_home(&set.name)?;
         let record = &item.record;
         let deleting = record.home.as_ref().is_some_and(|home| home.deleting.is_some());
@@ -370,15 +370,15 @@ impl Ledger {
         }
         let (opens, closed) = (set.mode == Mode::Open, record.mode == Mode::Closed);
         let broken = record.invariant_broken
-            && !(opens && self.buckets_of(key).all(|bucket| law_holds(bucket, item)));
-        let copy_broken = |home: &Home| home.copies.iter().any(|copy| copy.broken);
-        let mends = broken != record.invariant_broken
+            && !(opens && self.buckets_of(key).all(|bucket| is_conserved(bucket, item)));
+        let copy_broken = |home: &HomeRecord| home.copies.iter().any(|copy| copy.broken);
+        let repairs = broken != record.invariant_broken
             || (opens && record.home.as_ref().is_some_and(copy_broken));
         let known = record.mode == set.mode || (opens && record.invariant_broken && closed);
-        if known && !mends {
+        if known && !repairs {
             return Err(Box::new(self.answer_item(key, false, true)));
         }
-        if closed && !mends {
+        if closed && !repairs {
             return refuse(Refusal::ItemClosed);
         }
         let mode = if closed { Mode::Closed } else { set.mode };
@@ -386,7 +386,7 @@ impl Ledger {
     }
 
     pub(in crate::ledger) fn set_mode(&mut self, set: &SetMode) -> Answer {
-        let plan = match self.judge_mode(set) {
+        let plan = match self.check_mode(set) {
             Ok(plan) => plan,
             Err(answer) => return *answer,
         };
@@ -400,7 +400,7 @@ impl Ledger {
     }
 
     /// Refuses if the item has a live hold on this shard.
-    pub(in crate::ledger) fn no_open_holds(&self, key: ItemKey) -> Decided<()> {
+    pub(in crate::ledger) fn check_no_open_holds(&self, key: ItemKey) -> Checked<()> {
         let now = self.books.now.0;
         let held = self.buckets_of(key).fold(0_u64, |sum, b| sum.saturating_add(b.live(now)));
         if held > 0 && !planted(Fault::DeletesHeld) {
@@ -409,22 +409,22 @@ impl Ledger {
         Ok(())
     }
 
-    pub(in crate::ledger) fn judge_retire(&self, retire: &Retire) -> Decided<ItemKey> {
+    pub(in crate::ledger) fn check_retire(&self, retire: &Retire) -> Checked<ItemKey> {
         let (key, item) = self.item_at_home(&retire.name)?;
-        self.no_open_holds(key)?;
+        self.check_no_open_holds(key)?;
         let elsewhere = item.record.layout.len() != 1
             || self.buckets_of(key).any(|bucket| !bucket.pairs.is_empty());
         if elsewhere {
             return invalid("item", "an item of several buckets is deleted in steps");
         }
         if let Some(home) = &item.record.home {
-            self.not_busy(home)?;
+            self.check_idle(home)?;
         }
         Ok(key)
     }
 
     pub(in crate::ledger) fn retire(&mut self, retire: &Retire) -> Answer {
-        let key = match self.judge_retire(retire) {
+        let key = match self.check_retire(retire) {
             Ok(key) => key,
             Err(answer) => return *answer,
         };
@@ -433,7 +433,7 @@ impl Ledger {
     }
 }
 
-impl Item {
+impl StoredItem {
     /// One page of receipts: (number in the page, length, bytes) of each.
     pub(crate) fn encode_adjustments(&self, page: u64) -> Option<Vec<u8>> {
         let first = page.saturating_mul(ADJUSTMENTS_PER_PAGE);
@@ -455,7 +455,7 @@ fn single_region(
     regions: &BTreeMap<String, RegionPlan>,
     total: u64,
     home: ShardId,
-) -> Decided<NewRegion> {
+) -> Checked<NewRegion> {
     let Some((region, plan)) = regions.first_key_value() else {
         let plan = RegionPlan { quota: total, floor: 0, buckets: 1 };
         return Ok(NewRegion { name: DEFAULT_REGION.to_owned(), plan, shards: vec![home] });
@@ -479,7 +479,11 @@ fn single_region(
 
 /// What a change of the total asks for. The quota of an item's only region is its total; of several
 /// regions only a named one changes, and quotas never sum to more than the total.
-pub(crate) fn shift_of(change: Change, item: &Item, home: &Home) -> Decided<Shift> {
+pub(crate) fn total_delta(
+    change: Change,
+    item: &StoredItem,
+    home: &HomeRecord,
+) -> Checked<TotalDelta> {
     let only = (home.plans.len() == 1).then(|| home.plans.keys().next().cloned()).flatten();
     let (raise, lower, ordinal) = match change {
         Change::Raise(units) => (units, 0, None),
@@ -517,16 +521,19 @@ pub(crate) fn shift_of(change: Change, item: &Item, home: &Home) -> Decided<Shif
     if lower > spare {
         return invalid("delta", "the quotas, and their floors, would be more than the total");
     }
-    Ok(Shift { raise, lower, region })
+    Ok(TotalDelta { raise, lower, region })
 }
 
 /// The answer to a move by hand where a total changes.
-fn no_change_of_the_total<T>() -> Decided<T> {
+fn no_change_of_the_total<T>() -> Checked<T> {
     invalid("delta", "is a change of the total")
 }
 
 /// The first field in which an adjustment, asked again, differs from its receipt.
-pub(crate) fn adjustment_differs(adjust: &Adjust, known: &Adjustment) -> Option<&'static str> {
+pub(crate) fn adjustment_differs(
+    adjust: &Adjust,
+    known: &AdjustmentRecord,
+) -> Option<&'static str> {
     let differing = |field| (adjust.change != known.change).then_some(field);
     let change = match (adjust.change, known.change) {
         (Change::Set { total, .. }, Change::Set { total: was, .. }) if total == was => {

@@ -10,10 +10,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::definition::{DEFAULT_REGION, DefinePlan, first_bucket};
-use super::{Home, Item, ItemKey, ItemRecord, Region};
+use super::{HomeRecord, ItemKey, ItemRecord, RegionRecord, StoredItem};
 use crate::collect::CollectTree;
-use crate::ledger::bucket::Counters;
-use crate::ledger::validate::{Decided, invalid, refuse};
+use crate::ledger::bucket::StockCounters;
+use crate::ledger::validate::{Checked, invalid, refuse};
 use crate::ledger::{
     Answer, BucketId, BucketPlacement, BucketRef, CopyView, Define, DefineSpread, ItemName,
     ItemNumber, Ledger, Mode, Operation, Refusal, RegionInfo, RegionOrdinal, RegionPlan, SetLayout,
@@ -45,12 +45,12 @@ pub(crate) struct LayoutPlan {
 }
 
 impl Ledger {
-    pub(in crate::ledger) fn judge_define_spread(
+    pub(in crate::ledger) fn check_define_spread(
         &self,
         spread: &DefineSpread,
-    ) -> Decided<DefinePlan> {
+    ) -> Checked<DefinePlan> {
         let regions = &spread.define.regions;
-        self.judge_definition(&spread.define, |total| {
+        self.check_definition(&spread.define, |total| {
             let default = match regions.contains_key(DEFAULT_REGION) {
                 true => Some(DEFAULT_REGION),
                 false => regions.keys().next().map(String::as_str),
@@ -65,20 +65,20 @@ impl Ledger {
             let first = std::iter::once(default);
             let others = regions.keys().map(String::as_str).filter(|name| *name != default);
             let new = first.chain(others).filter_map(|name| Some((name, regions.get(name)?)));
-            let made: Vec<NewRegion> = new
+            let added: Vec<NewRegion> = new
                 .map(|(name, plan)| self.new_region(name, plan, &spread.shards))
-                .collect::<Decided<_>>()?;
-            within_bounds(&made, &[], &[])?;
-            let home = made.first().and_then(|region| region.shards.first());
+                .collect::<Checked<_>>()?;
+            check_layout_size(&added, &[], &[])?;
+            let home = added.first().and_then(|region| region.shards.first());
             if home != Some(&self.books.shard) {
                 return invalid("shards", "bucket 0 must be on the home shard");
             }
-            Ok(made)
+            Ok(added)
         })
     }
 
     pub(in crate::ledger) fn define_spread(&mut self, spread: &DefineSpread) -> Answer {
-        let plan = self.judge_define_spread(spread);
+        let plan = self.check_define_spread(spread);
         self.carry_out(&spread.define, plan)
     }
 
@@ -88,7 +88,7 @@ impl Ledger {
         name: &str,
         plan: &RegionPlan,
         shards: &BTreeMap<String, Vec<ShardId>>,
-    ) -> Decided<NewRegion> {
+    ) -> Checked<NewRegion> {
         validate::name("regions", name)?;
         let field = |part: &str| format!("regions.{name}.{part}");
         let most = self.books.settings.shards.max(1);
@@ -100,22 +100,22 @@ impl Ledger {
         }
         let shards = shards.get(name).cloned().unwrap_or_default();
         let distinct: BTreeSet<ShardId> = shards.iter().copied().collect_tree();
-        let right = shards.len() == usize::from(plan.buckets)
+        let is_valid = shards.len() == usize::from(plan.buckets)
             && distinct.len() == shards.len()
             && distinct.last().is_some_and(|shard| shard.0 < most);
-        if !right {
+        if !is_valid {
             return invalid(&field("shards"), "must be as many different shards as buckets");
         }
         Ok(NewRegion { name: name.to_owned(), plan: *plan, shards })
     }
 
     /// Creates an item; the first region is the default one.
-    pub(in crate::ledger) fn create(&mut self, define: &Define, made: Vec<NewRegion>) -> ItemKey {
+    pub(in crate::ledger) fn create(&mut self, define: &Define, added: Vec<NewRegion>) -> ItemKey {
         let shard = self.books.shard;
         let key: ItemKey = (shard, ItemNumber(self.next_item));
         self.next_item = self.next_item.saturating_add(1);
-        let (regions, layout) = extended(&made, &[], &[]);
-        let total = made.iter().fold(0_u64, |sum, new| sum.saturating_add(new.plan.quota));
+        let (regions, layout) = extended(&added, &[], &[]);
+        let total = added.iter().fold(0_u64, |sum, new| sum.saturating_add(new.plan.quota));
         let revision = self.first_revision(&define.name);
         let mut record = ItemRecord {
             name: define.name.clone(),
@@ -129,9 +129,9 @@ impl Ledger {
             regions: Vec::new(),
             layout: Vec::new(),
             created_at: self.books.now,
-            home: Some(Home {
+            home: Some(HomeRecord {
                 total,
-                plans: made.into_iter().map(|new| (new.name, new.plan)).collect_tree(),
+                plans: added.into_iter().map(|new| (new.name, new.plan)).collect_tree(),
                 config: revision,
                 copies: Vec::new(),
                 lowering: None,
@@ -141,7 +141,7 @@ impl Ledger {
         };
         record.lifetime_ms_ever = define.definition.rules.lifetime_ms_max;
         self.add_item(key, record);
-        self.lay_out(key, &regions, layout);
+        self.apply_layout(key, &regions, layout);
         if let Some(bucket) = self.buckets.get_mut(&first_bucket(key)) {
             bucket.stock.received = total;
             bucket.stock.available = total;
@@ -150,16 +150,17 @@ impl Ledger {
         key
     }
 
-    pub(in crate::ledger) fn judge_layout(&self, set: &SetLayout) -> Decided<LayoutPlan> {
+    pub(in crate::ledger) fn check_layout(&self, set: &SetLayout) -> Checked<LayoutPlan> {
         let (key, item, home) = self.item_of_number(&set.name, set.item)?;
         if set.if_revision != item.record.revision {
             return refuse(Refusal::RevisionMismatch { revision: item.record.revision });
         }
-        self.not_busy(home)?;
+        self.check_idle(home)?;
         if sum_of_quotas(&set.regions)? > home.total {
             return invalid("regions", "the quotas must sum to at most the total");
         }
-        let mut regions: Vec<RegionInfo> = item.record.regions.iter().map(Region::info).collect();
+        let mut regions: Vec<RegionInfo> =
+            item.record.regions.iter().map(RegionRecord::info).collect();
         let mut plans = home.plans.clone();
         for region in &mut regions {
             let Some(was) = home.plans.get(&region.name) else { continue };
@@ -170,16 +171,16 @@ impl Ledger {
                 return invalid("regions", "a region is not removed: close it with quota 0");
             };
             change_region(region, was, plan)?;
-            self.quota_covers(key, region.ordinal, was, plan)?;
+            self.check_quota_covers_stock(key, region.ordinal, was, plan)?;
             plans.insert(region.name.clone(), *plan);
         }
         let new = set.regions.iter().filter(|(name, _)| !home.plans.contains_key(*name));
-        let made: Vec<NewRegion> = new
+        let added: Vec<NewRegion> = new
             .map(|(name, plan)| self.new_region(name, plan, &set.shards))
-            .collect::<Decided<_>>()?;
-        within_bounds(&made, &regions, &item.record.layout)?;
-        let (regions, layout) = extended(&made, &regions, &item.record.layout);
-        plans.extend(made.into_iter().map(|new| (new.name, new.plan)));
+            .collect::<Checked<_>>()?;
+        check_layout_size(&added, &regions, &item.record.layout)?;
+        let (regions, layout) = extended(&added, &regions, &item.record.layout);
+        plans.extend(added.into_iter().map(|new| (new.name, new.plan)));
         if plans == home.plans {
             return Err(Box::new(self.answer_item(key, false, true)));
         }
@@ -188,13 +189,13 @@ impl Ledger {
 
     /// A quota that falls covers what is held and sold of its region, as far as that is known here
     /// (its proposer asks the other shards); but any region can be closed.
-    fn quota_covers(
+    fn check_quota_covers_stock(
         &self,
         key: ItemKey,
         region: RegionOrdinal,
         was: &RegionPlan,
         plan: &RegionPlan,
-    ) -> Decided<()> {
+    ) -> Checked<()> {
         let now = self.books.now.0;
         let here = self.buckets_of(key).filter(|bucket| bucket.stock.region == region);
         let (held, sold) = here.fold((0_u64, 0_u64), |(held, sold), bucket| {
@@ -208,7 +209,7 @@ impl Ledger {
     }
 
     pub(in crate::ledger) fn set_layout(&mut self, set: &SetLayout) -> Answer {
-        let plan = match self.judge_layout(set) {
+        let plan = match self.check_layout(set) {
             Ok(plan) => plan,
             Err(answer) => return *answer,
         };
@@ -219,13 +220,13 @@ impl Ledger {
                 home.plans = plan.plans;
             }
         }
-        self.lay_out(plan.item, &plan.regions, plan.layout);
+        self.apply_layout(plan.item, &plan.regions, plan.layout);
         self.answer_item(plan.item, false, false)
     }
 
     /// Sets regions and layout of an item here: grants floors, opens the buckets that are this
     /// shard's, and at home notes the copies that are to be made. The item must be touched.
-    pub(in crate::ledger) fn lay_out(
+    pub(in crate::ledger) fn apply_layout(
         &mut self,
         key: ItemKey,
         regions: &[RegionInfo],
@@ -247,14 +248,22 @@ impl Ledger {
         }
         let Some(item) = self.items.get(&key) else { return };
         let here = item.record.layout.iter().filter(|bucket| bucket.shard == shard);
-        let missing: Vec<(BucketRef, Counters)> = here
+        let missing: Vec<(BucketRef, StockCounters)> = here
             .map(|placement| (bucket_ref(key, placement.bucket), placement))
             .filter(|(bucket, _)| !self.buckets.contains_key(bucket))
             .map(|(bucket, placement)| {
                 let place = item.place_in_region(placement);
                 let granted = item.region_of(placement.region).filter(|_| place.0 == 0);
                 let floor = granted.map_or(0, |region| region.floor);
-                (bucket, Counters { region: placement.region, place, floor, ..Counters::default() })
+                (
+                    bucket,
+                    StockCounters {
+                        region: placement.region,
+                        place,
+                        floor,
+                        ..StockCounters::default()
+                    },
+                )
             })
             .collect();
         for (bucket, stock) in missing {
@@ -270,7 +279,7 @@ impl Ledger {
         let first = item.first_of(info.ordinal).map(|first| bucket_ref(key, first.bucket));
         let known = item.record.regions.iter_mut().find(|known| known.ordinal == info.ordinal);
         let Some(region) = known else {
-            item.record.regions.push(Region::new(info));
+            item.record.regions.push(RegionRecord::new(info));
             return;
         };
         let was = std::mem::replace(&mut region.floor, info.floor);
@@ -297,7 +306,7 @@ impl Ledger {
         &self,
         name: &ItemName,
         number: ItemNumber,
-    ) -> Decided<(ItemKey, &Item, &Home)> {
+    ) -> Checked<(ItemKey, &StoredItem, &HomeRecord)> {
         let (key, item) = self.item_at_home(name)?;
         let Some(home) = &item.record.home else { return refuse(Refusal::NotOwner) };
         if key.1 != number {
@@ -307,7 +316,7 @@ impl Ledger {
     }
 
     /// Refuses while a lowering or a deletion is under way.
-    pub(in crate::ledger) fn not_busy(&self, home: &Home) -> Decided<()> {
+    pub(in crate::ledger) fn check_idle(&self, home: &HomeRecord) -> Checked<()> {
         if home.deleting.is_some() {
             return refuse(Refusal::UnderWay { operation: Operation::Deletion });
         }
@@ -324,7 +333,7 @@ pub(crate) fn bucket_ref(key: ItemKey, bucket: BucketId) -> BucketRef {
 }
 
 /// What becomes of a region that exists.
-fn change_region(region: &mut RegionInfo, was: &RegionPlan, plan: &RegionPlan) -> Decided<()> {
+fn change_region(region: &mut RegionInfo, was: &RegionPlan, plan: &RegionPlan) -> Checked<()> {
     let field = |part: &str| format!("regions.{}.{part}", region.name);
     if plan.buckets != was.buckets {
         return invalid(&field("buckets"), "cannot be changed: buyers never move between buckets");
@@ -339,7 +348,7 @@ fn change_region(region: &mut RegionInfo, was: &RegionPlan, plan: &RegionPlan) -
     Ok(())
 }
 
-fn sum_of_quotas(regions: &BTreeMap<String, RegionPlan>) -> Decided<u64> {
+fn sum_of_quotas(regions: &BTreeMap<String, RegionPlan>) -> Checked<u64> {
     let mut sum = 0_u64;
     for (name, plan) in regions {
         validate::stock(&format!("regions.{name}.quota"), plan.quota)?;
@@ -348,15 +357,15 @@ fn sum_of_quotas(regions: &BTreeMap<String, RegionPlan>) -> Decided<u64> {
     Ok(sum)
 }
 
-fn within_bounds(
-    made: &[NewRegion],
+fn check_layout_size(
+    added: &[NewRegion],
     regions: &[RegionInfo],
     layout: &[BucketPlacement],
-) -> Decided<()> {
-    if made.len().saturating_add(regions.len()) > REGIONS_MAX {
+) -> Checked<()> {
+    if added.len().saturating_add(regions.len()) > REGIONS_MAX {
         return invalid("regions", "an item has at most 16 regions in its life");
     }
-    let new = made.iter().fold(0_usize, |sum, new| sum.saturating_add(new.shards.len()));
+    let new = added.iter().fold(0_usize, |sum, new| sum.saturating_add(new.shards.len()));
     if new.saturating_add(layout.len()) > BUCKETS_MAX {
         return invalid("regions", "an item has at most 256 buckets in its life");
     }
@@ -365,12 +374,12 @@ fn within_bounds(
 
 /// Regions and layout with new regions behind those that are.
 fn extended(
-    made: &[NewRegion],
+    added: &[NewRegion],
     regions: &[RegionInfo],
     layout: &[BucketPlacement],
 ) -> (Vec<RegionInfo>, Vec<BucketPlacement>) {
     let (mut regions, mut layout) = (regions.to_vec(), layout.to_vec());
-    for new in made {
+    for new in added {
         let count = |len: usize| u16::try_from(len).unwrap_or(u16::MAX);
         let ordinal = RegionOrdinal(count(regions.len()));
         regions.push(RegionInfo {

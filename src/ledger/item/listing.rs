@@ -1,12 +1,12 @@
 //! The roll of a shard's items: what each is called and what its buyers may do. For those who must
 //! look at all of them, whoever's they are. Never changes anything.
 
-use super::Region;
+use super::RegionRecord;
 use crate::ledger::{Configure, ItemName, ItemRef, Ledger, Mode};
 
 /// One item, as this shard has it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RollEntry {
+pub struct ItemSummary {
     /// What it is called.
     pub name: ItemName,
     /// The item.
@@ -23,9 +23,9 @@ pub struct RollEntry {
 
 impl Ledger {
     /// Returns every item that is not deleted, in the order of their numbers.
-    pub fn roll(&self) -> Vec<RollEntry> {
+    pub fn roll(&self) -> Vec<ItemSummary> {
         let living = self.items.iter().filter(|(_, item)| !item.record.retired);
-        let entry = living.map(|(key, item)| RollEntry {
+        let entry = living.map(|(key, item)| ItemSummary {
             name: item.record.name.clone(),
             item: ItemRef { home: key.0, item: key.1 },
             is_home: item.record.home.is_some(),
@@ -46,7 +46,7 @@ impl Ledger {
             revision: record.revision.saturating_add(1),
             mode: Mode::Paused,
             definition: record.definition.clone(),
-            regions: record.regions.iter().map(Region::info).collect(),
+            regions: record.regions.iter().map(RegionRecord::info).collect(),
             layout: record.layout.clone(),
         })
     }

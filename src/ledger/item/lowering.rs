@@ -5,10 +5,10 @@
 //! or none does. A lowering never takes what a floor keeps. An item is deleted only when every copy
 //! has answered the very revision that paused it for the deletion, with nothing held.
 
-use super::definition::{Shift, first_bucket, shift_of};
-use super::{Adjustment, Item, ItemKey, Lowering};
+use super::definition::{TotalDelta, first_bucket, total_delta};
+use super::{AdjustmentRecord, ItemKey, Lowering, StoredItem};
 use crate::ledger::bucket::{Bucket, shift};
-use crate::ledger::validate::{Decided, invalid, refuse};
+use crate::ledger::validate::{Checked, invalid, refuse};
 use crate::ledger::{
     Adjust, Answer, Delete, Demand, ItemNumber, Ledger, LowerBegin, LowerEnd, Mode, Refusal,
     UnixMs, validate,
@@ -24,11 +24,11 @@ pub(crate) struct LowerPlan {
 }
 
 impl Ledger {
-    fn answer_lowered<T>(&self, key: ItemKey) -> Decided<T> {
+    fn answer_lowered<T>(&self, key: ItemKey) -> Checked<T> {
         Err(Box::new(self.answer_item(key, false, true)))
     }
 
-    pub(in crate::ledger) fn judge_lower_begin(&self, begin: &LowerBegin) -> Decided<LowerPlan> {
+    pub(in crate::ledger) fn check_lower_begin(&self, begin: &LowerBegin) -> Checked<LowerPlan> {
         validate::key(&begin.key)?;
         validate::reason(&begin.reason)?;
         let (key, item, home) = self.item_of_number(&begin.name, begin.item)?;
@@ -42,8 +42,8 @@ impl Ledger {
                 None => self.answer_lowered(key),
             };
         }
-        self.not_busy(home)?;
-        let Shift { lower, region, .. } = shift_of(begin.change, item, home)?;
+        self.check_idle(home)?;
+        let TotalDelta { lower, region, .. } = total_delta(begin.change, item, home)?;
         if lower == 0 || lower > home.total {
             return invalid("delta", "must lower the total, and not below zero");
         }
@@ -55,7 +55,7 @@ impl Ledger {
     /// goes on in steps, whatever revision the item has by now, and another one may not have the
     /// key. Only the gate asks this, before it proposes: what an entry does with such a change
     /// stays as it was, because replicas of all builds must come to one state.
-    pub(in crate::ledger) fn judge_key_under_way(&self, adjust: &Adjust) -> Decided<()> {
+    pub(in crate::ledger) fn check_key_under_way(&self, adjust: &Adjust) -> Checked<()> {
         let Ok((_, item)) = self.item_at_home(&adjust.name) else { return Ok(()) };
         let lowering = item.record.home.as_ref().and_then(|home| home.lowering.as_ref());
         let Some(lowering) = lowering.filter(|lowering| lowering.begin.key == adjust.key) else {
@@ -71,7 +71,7 @@ impl Ledger {
     }
 
     /// Answers a key that has changed the total already.
-    fn lowered_before(&self, key: ItemKey, item: &Item, adjust: &Adjust) -> Decided<()> {
+    fn lowered_before(&self, key: ItemKey, item: &StoredItem, adjust: &Adjust) -> Checked<()> {
         let known = self.known_adjustment(item, "", &adjust.key);
         match known.map(|known| self.adjustment_conflict(item, adjust, known)) {
             None => Ok(()),
@@ -81,7 +81,7 @@ impl Ledger {
     }
 
     pub(in crate::ledger) fn lower_begin(&mut self, begin: &LowerBegin) -> Answer {
-        let plan = match self.judge_lower_begin(begin) {
+        let plan = match self.check_lower_begin(begin) {
             Ok(plan) => plan,
             Err(answer) => return *answer,
         };
@@ -105,7 +105,7 @@ impl Ledger {
     }
 
     /// Finds the lowering that is to end; `None` when its key has committed before.
-    fn lowering(&self, end: &LowerEnd) -> Decided<(ItemKey, &Lowering)> {
+    fn lowering(&self, end: &LowerEnd) -> Checked<(ItemKey, &Lowering)> {
         let (key, item, home) = self.item_of_number(&end.name, end.item)?;
         if item.keys.contains_key(&end.key) {
             return self.answer_lowered(key);
@@ -116,14 +116,14 @@ impl Ledger {
         }
     }
 
-    pub(in crate::ledger) fn judge_lower_commit(&self, end: &LowerEnd) -> Decided<LowerPlan> {
+    pub(in crate::ledger) fn check_lower_commit(&self, end: &LowerEnd) -> Checked<LowerPlan> {
         let (key, lowering) = self.lowering(end)?;
         let Some(bucket) = self.buckets.get(&first_bucket(key)) else {
             return refuse(Refusal::NotOwner);
         };
         let (now, units) = (self.books.now.0, lowering.units);
         let earmarked = bucket.earmarked(now);
-        let reach = bucket.within_all(now, units, self.books.sweeps_left);
+        let reach = bucket.reachable_with_earmark(now, units, self.books.sweeps_left);
         if earmarked < units || reach < units {
             return refuse(Refusal::StockCommitted {
                 needed: units,
@@ -137,14 +137,14 @@ impl Ledger {
     }
 
     pub(in crate::ledger) fn lower_commit(&mut self, end: &LowerEnd) -> Answer {
-        let LowerPlan { item: key, lowering, .. } = match self.judge_lower_commit(end) {
+        let LowerPlan { item: key, lowering, .. } = match self.check_lower_commit(end) {
             Ok(plan) => plan,
             Err(answer) => return *answer,
         };
         let Lowering { begin, units, region } = lowering;
         self.set_lowering(key, None);
         if let Some(bucket) = self.buckets.get_mut(&first_bucket(key)) {
-            bucket.make_room(units, &mut self.books);
+            bucket.reclaim(units, &mut self.books);
             bucket.touch(&mut self.books);
             let Bucket { stock, fault, .. } = bucket;
             shift(&mut stock.available, 0, units, fault);
@@ -162,12 +162,12 @@ impl Ledger {
         self.answer_item(key, false, false)
     }
 
-    pub(in crate::ledger) fn judge_lower_abort(&self, end: &LowerEnd) -> Decided<ItemKey> {
+    pub(in crate::ledger) fn check_lower_abort(&self, end: &LowerEnd) -> Checked<ItemKey> {
         self.lowering(end).map(|(key, _)| key)
     }
 
     pub(in crate::ledger) fn lower_abort(&mut self, end: &LowerEnd) -> Answer {
-        let key = match self.judge_lower_abort(end) {
+        let key = match self.check_lower_abort(end) {
             Ok(key) => key,
             Err(answer) => return *answer,
         };
@@ -182,17 +182,17 @@ impl Ledger {
         self.answer_item(key, false, false)
     }
 
-    pub(in crate::ledger) fn judge_delete_begin(&self, delete: &Delete) -> Decided<ItemKey> {
+    pub(in crate::ledger) fn check_delete_begin(&self, delete: &Delete) -> Checked<ItemKey> {
         let (key, _, home) = self.item_of_number(&delete.name, delete.item)?;
         if home.deleting.is_some() {
             return self.answer_lowered(key);
         }
-        self.not_busy(home)?;
+        self.check_idle(home)?;
         Ok(key)
     }
 
     pub(in crate::ledger) fn delete_begin(&mut self, delete: &Delete) -> Answer {
-        let key = match self.judge_delete_begin(delete) {
+        let key = match self.check_delete_begin(delete) {
             Ok(key) => key,
             Err(answer) => return *answer,
         };
@@ -208,7 +208,7 @@ impl Ledger {
     }
 
     /// The deletion under way, and the mode before it.
-    fn deletion(&self, delete: &Delete) -> Decided<(ItemKey, Mode)> {
+    fn deletion(&self, delete: &Delete) -> Checked<(ItemKey, Mode)> {
         let (key, _, home) = self.item_of_number(&delete.name, delete.item)?;
         match home.deleting {
             Some(mode) => Ok((key, mode)),
@@ -216,15 +216,15 @@ impl Ledger {
         }
     }
 
-    pub(in crate::ledger) fn judge_delete_abort(
+    pub(in crate::ledger) fn check_delete_abort(
         &self,
         delete: &Delete,
-    ) -> Decided<(ItemKey, Mode)> {
+    ) -> Checked<(ItemKey, Mode)> {
         self.deletion(delete)
     }
 
     pub(in crate::ledger) fn delete_abort(&mut self, delete: &Delete) -> Answer {
-        let (key, mode) = match self.judge_delete_abort(delete) {
+        let (key, mode) = match self.check_delete_abort(delete) {
             Ok(found) => found,
             Err(answer) => return *answer,
         };
@@ -239,7 +239,7 @@ impl Ledger {
         self.answer_item(key, false, false)
     }
 
-    pub(in crate::ledger) fn judge_delete_commit(&self, delete: &Delete) -> Decided<ItemKey> {
+    pub(in crate::ledger) fn check_delete_commit(&self, delete: &Delete) -> Checked<ItemKey> {
         let (key, _) = self.deletion(delete)?;
         let (_, _, home) = self.item_of_number(&delete.name, delete.item)?;
         let behind = home.copies.iter().filter(|copy| copy.revision != home.config);
@@ -264,7 +264,7 @@ impl Ledger {
     }
 
     pub(in crate::ledger) fn delete_commit(&mut self, delete: &Delete) -> Answer {
-        let key = match self.judge_delete_commit(delete) {
+        let key = match self.check_delete_commit(delete) {
             Ok(key) => key,
             Err(answer) => return *answer,
         };
@@ -280,7 +280,7 @@ fn adjust_of(begin: &LowerBegin) -> Adjust {
 }
 
 /// A lowering as the receipt that it will leave.
-fn receipt_of(begin: &LowerBegin) -> Adjustment {
+fn receipt_of(begin: &LowerBegin) -> AdjustmentRecord {
     let LowerBegin { key, change, reason, .. } = begin.clone();
-    Adjustment { key, change, reason, at: UnixMs(0), total_before: None }
+    AdjustmentRecord { key, change, reason, at: UnixMs(0), total_before: None }
 }

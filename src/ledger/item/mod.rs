@@ -52,18 +52,18 @@ pub(super) struct ItemRecord {
     /// The greatest lifetime that any of its holds was ever allowed, in ms.
     pub(super) lifetime_ms_ever: u64,
     /// Its regions, as far as this shard knows them.
-    pub(super) regions: Vec<Region>,
+    pub(super) regions: Vec<RegionRecord>,
     /// Where its buckets live, as far as this shard knows.
     pub(super) layout: Vec<BucketPlacement>,
     /// Ledger time of its creation here.
     pub(super) created_at: UnixMs,
     /// What only the home shard knows.
-    pub(super) home: Option<Home>,
+    pub(super) home: Option<HomeRecord>,
 }
 
 /// A region.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Region {
+pub(super) struct RegionRecord {
     pub(super) ordinal: RegionOrdinal,
     pub(super) name: Arc<str>,
     pub(super) default: bool,
@@ -76,23 +76,23 @@ pub(super) struct Region {
     pub(super) owed: u64,
 }
 
-impl Region {
+impl RegionRecord {
     /// A region as it begins.
-    pub(super) fn new(info: &RegionInfo) -> Region {
+    pub(super) fn new(info: &RegionInfo) -> RegionRecord {
         let RegionInfo { ordinal, name, default, closed, floor } = info.clone();
-        Region { ordinal, name: name.into(), default, closed, floor, owed: 0 }
+        RegionRecord { ordinal, name: name.into(), default, closed, floor, owed: 0 }
     }
 
     /// As callers see it.
     pub(super) fn info(&self) -> RegionInfo {
-        let Region { ordinal, name, default, closed, floor, owed: _ } = self.clone();
+        let RegionRecord { ordinal, name, default, closed, floor, owed: _ } = self.clone();
         RegionInfo { ordinal, name: (*name).to_owned(), default, closed, floor }
     }
 }
 
 /// The home shard's part.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Home {
+pub(super) struct HomeRecord {
     /// Units that exist.
     pub(super) total: u64,
     /// Regions as they are planned.
@@ -121,7 +121,7 @@ pub(super) struct Lowering {
 
 /// The receipt of an adjustment.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Adjustment {
+pub(super) struct AdjustmentRecord {
     pub(super) key: String,
     pub(super) change: Change,
     pub(super) reason: String,
@@ -133,40 +133,40 @@ pub(super) struct Adjustment {
 
 /// An item with what is derived from it.
 #[derive(Debug)]
-pub(super) struct Item {
+pub(super) struct StoredItem {
     /// What is written.
     pub(super) record: ItemRecord,
     /// The rules of holds placed from now on.
     pub(super) rules: Arc<RuleSet>,
     /// Receipts of adjustments by number.
-    pub(super) adjustments: BTreeMap<u64, Adjustment>,
+    pub(super) adjustments: BTreeMap<u64, AdjustmentRecord>,
     /// Receipts of adjustments by key.
     pub(super) keys: BTreeMap<String, u64>,
     /// Hash of the record as the digest has it.
-    pub(super) hashed: u128,
+    pub(super) digest_share: u128,
     /// Whether this entry has changed it.
     pub(super) touched: bool,
     /// When its sale opens or closes next, as the books have it.
-    pub(super) turn: Option<u64>,
+    pub(super) window_event_at: Option<u64>,
 }
 
-impl Item {
+impl StoredItem {
     /// An item of this record.
-    pub(super) fn new(record: ItemRecord) -> Item {
+    pub(super) fn new(record: ItemRecord) -> StoredItem {
         let rules = rules_of(&record.definition);
-        Item {
+        StoredItem {
             record,
             rules,
             adjustments: BTreeMap::new(),
             keys: BTreeMap::new(),
-            hashed: 0,
+            digest_share: 0,
             touched: false,
-            turn: None,
+            window_event_at: None,
         }
     }
 
     /// The region of this name, or the default one.
-    pub(super) fn region(&self, name: Option<&str>) -> Option<&Region> {
+    pub(super) fn region(&self, name: Option<&str>) -> Option<&RegionRecord> {
         self.record.regions.iter().find(|region| match name {
             Some(name) => *region.name == *name,
             None => region.default,
@@ -202,7 +202,7 @@ impl Item {
     }
 
     /// The region of that ordinal.
-    pub(super) fn region_of(&self, ordinal: RegionOrdinal) -> Option<&Region> {
+    pub(super) fn region_of(&self, ordinal: RegionOrdinal) -> Option<&RegionRecord> {
         self.record.regions.iter().find(|region| region.ordinal == ordinal)
     }
 
@@ -232,7 +232,7 @@ impl Item {
     }
 
     /// Whether its home shard's leader has something to repeat for it.
-    pub(super) fn is_driven(&self) -> bool {
+    pub(super) fn has_duties(&self) -> bool {
         let Some(home) = &self.record.home else { return false };
         if self.record.retired {
             return !home.copies.is_empty();
@@ -257,7 +257,7 @@ impl Item {
             regions: home.plans.clone(),
             buckets: self.record.layout.clone(),
             created_at: self.record.created_at,
-            region_list: self.record.regions.iter().map(Region::info).collect(),
+            region_list: self.record.regions.iter().map(RegionRecord::info).collect(),
             config: home.config,
             copies: home.copies.clone(),
             lowering: home.lowering.as_ref().map(|lowering| lowering.begin.clone()),

@@ -9,10 +9,10 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::ItemKey;
-use crate::ledger::books::Books;
-use crate::ledger::key::hashes::terms_hash;
+use crate::ledger::books::Bookkeeping;
+use crate::ledger::key::hashes::item_region_hash;
 use crate::ledger::page::{PAGE_VERSION, PageId, value};
-use crate::ledger::validate::{Decided, refuse};
+use crate::ledger::validate::{Checked, refuse};
 use crate::ledger::{Answer, Delete, ItemName, Ledger, Refusal, Retire};
 
 /// Deleted names that are tracked one by one. At 18 bytes each they fit one page.
@@ -38,7 +38,7 @@ impl DeletedRevisions {
     }
 
     /// Returns the page's share of the digest.
-    pub(crate) fn hash(&self, books: &mut Books) -> u128 {
+    pub(crate) fn hash(&self, books: &mut Bookkeeping) -> u128 {
         books.hash(PageId::REVISIONS, |out| value::encode(self, out))
     }
 
@@ -56,7 +56,7 @@ impl DeletedRevisions {
 }
 
 fn name_hash(name: &ItemName) -> u64 {
-    terms_hash(name.borrowed(), "")
+    item_region_hash(name.borrowed(), "")
 }
 
 /// The next step of a conditional deletion whose revision matched.
@@ -76,7 +76,7 @@ impl Ledger {
         let revisions = DeletedRevisions { floor, ..DeletedRevisions::default() };
         self.books.pages.touch(PageId::REVISIONS, || None);
         let hash = revisions.hash(&mut self.books);
-        self.books.digest.exchange(0, hash);
+        self.books.digest.replace(0, hash);
         self.revisions = Some(revisions);
     }
 
@@ -93,11 +93,11 @@ impl Ledger {
         let old = revisions.hash(books);
         revisions.insert(&item.record.name, item.record.revision);
         let new = revisions.hash(books);
-        books.digest.exchange(old, new);
+        books.digest.replace(old, new);
     }
 
     /// Resolves a `DeleteBegin`, checking its revision if it has one.
-    fn deletion_step(&self, delete: &Delete) -> Decided<DeletionStep> {
+    fn deletion_step(&self, delete: &Delete) -> Checked<DeletionStep> {
         let Some(expected) = delete.if_revision() else {
             return Ok(DeletionStep::Begin(delete.clone()));
         };
@@ -105,7 +105,7 @@ impl Ledger {
         if item.record.revision != expected {
             return refuse(Refusal::RevisionMismatch { revision: item.record.revision });
         }
-        self.no_open_holds(key)?;
+        self.check_no_open_holds(key)?;
         let name = delete.name.clone();
         Ok(match item.record.layout.len() {
             1 => DeletionStep::Retire(Retire { name }),
@@ -114,10 +114,10 @@ impl Ledger {
     }
 
     /// Judges a `DeleteBegin`.
-    pub(in crate::ledger) fn judge_deletion(&self, delete: &Delete) -> Decided<ItemKey> {
+    pub(in crate::ledger) fn check_deletion(&self, delete: &Delete) -> Checked<ItemKey> {
         match self.deletion_step(delete)? {
-            DeletionStep::Retire(retire) => self.judge_retire(&retire),
-            DeletionStep::Begin(delete) => self.judge_delete_begin(&delete),
+            DeletionStep::Retire(retire) => self.check_retire(&retire),
+            DeletionStep::Begin(delete) => self.check_delete_begin(&delete),
         }
     }
 

@@ -2,12 +2,12 @@
 //! know when it must go on. Else a sale on a quiet shard opened with the next entry, whenever that
 //! came.
 
-use super::{Item, ItemKey};
+use super::{ItemKey, StoredItem};
 use crate::ledger::{Ledger, UnixMs};
 
-impl Item {
+impl StoredItem {
     /// The next moment after `now` at which its sale opens or closes.
-    fn turns_after(&self, now: UnixMs) -> Option<u64> {
+    fn next_window_event(&self, now: UnixMs) -> Option<u64> {
         let definition = &self.record.definition;
         let moments = [definition.opens_at, definition.closes_at].into_iter().flatten();
         moments.filter(|at| !self.record.retired && *at > now).map(|at| at.0).min()
@@ -17,31 +17,31 @@ impl Item {
 impl Ledger {
     /// Returns the next moment at which a sale opens or closes, or `None` when none does.
     pub fn next_turn(&self) -> Option<UnixMs> {
-        self.books.turns.first().map(|first| UnixMs(first.0))
+        self.books.window_events.first().map(|first| UnixMs(first.0))
     }
 
     /// Notes when an item's sale opens or closes next.
-    pub(in crate::ledger) fn schedule_turn(&mut self, key: ItemKey) {
+    pub(in crate::ledger) fn schedule_window_event(&mut self, key: ItemKey) {
         let Ledger { items, books, .. } = self;
         let Some(item) = items.get_mut(&key) else { return };
-        let next = item.turns_after(books.now);
-        if item.turn == next {
+        let next = item.next_window_event(books.now);
+        if item.window_event_at == next {
             return;
         }
-        if let Some(old) = std::mem::replace(&mut item.turn, next) {
-            books.turns.remove(&(old, key));
+        if let Some(old) = std::mem::replace(&mut item.window_event_at, next) {
+            books.window_events.remove(&(old, key));
         }
         if let Some(next) = next {
-            books.turns.insert((next, key));
+            books.window_events.insert((next, key));
         }
     }
 
     /// Goes on from the sales that have opened or closed by now.
-    pub(in crate::ledger) fn turn_sales(&mut self) {
-        while let Some((at, key)) = self.books.turns.first().copied()
+    pub(in crate::ledger) fn pass_window_events(&mut self) {
+        while let Some((at, key)) = self.books.window_events.first().copied()
             && at <= self.books.now.0
         {
-            self.schedule_turn(key);
+            self.schedule_window_event(key);
         }
     }
 }

@@ -5,8 +5,8 @@
 //! an identical retry into a conflict.
 
 use crate::ledger::item::definition::adjustment_differs;
-use crate::ledger::item::{Adjustment, Item};
-use crate::ledger::record::{Asked, Operation, Record};
+use crate::ledger::item::{AdjustmentRecord, StoredItem};
+use crate::ledger::record::{HoldOperation, HoldRecord, OperationReceipt};
 use crate::ledger::{Adjust, Change, Ledger};
 
 /// Receipts store an absent number as zero.
@@ -16,20 +16,26 @@ fn or_default(value: u64, default: u64) -> u64 {
 
 /// Returns the units that were sold just before the operation `known`, or zero if the receipts
 /// of earlier returns are forgotten.
-fn sold_before(record: &Record<'_>, known: &Operation) -> u64 {
+fn sold_before(record: &HoldRecord<'_>, known: &OperationReceipt) -> u64 {
     if record.compacted {
         return 0;
     }
     let earlier = record.operations().iter().take_while(|other| other.key != known.key);
     earlier.fold(record.confirmed, |sold, other| match other.asked {
-        Asked::Return { quantity } => sold.saturating_sub(quantity),
-        Asked::Extend { .. } | Asked::Confirm { .. } | Asked::Release { .. } => sold,
+        HoldOperation::Return { quantity } => sold.saturating_sub(quantity),
+        HoldOperation::Extend { .. }
+        | HoldOperation::Confirm { .. }
+        | HoldOperation::Release { .. } => sold,
     })
 }
 
 impl Ledger {
     /// Returns whether a repeated placement asks for the lifetime that the first one asked for.
-    pub(in crate::ledger) fn is_same_ttl(&self, ttl_ms: Option<u64>, record: &Record<'_>) -> bool {
+    pub(in crate::ledger) fn is_same_ttl(
+        &self,
+        ttl_ms: Option<u64>,
+        record: &HoldRecord<'_>,
+    ) -> bool {
         let default = if self.has_v4_rules() { record.rules.ttl_ms() } else { 0 };
         ttl_ms.unwrap_or(default) == or_default(record.ttl_asked, default)
     }
@@ -37,25 +43,25 @@ impl Ledger {
     /// Returns the first field in which a repeated operation on a hold differs from its receipt.
     pub(in crate::ledger) fn operation_conflict(
         &self,
-        asked: Asked,
-        known: &Operation,
-        record: &Record<'_>,
+        asked: HoldOperation,
+        known: &OperationReceipt,
+        record: &HoldRecord<'_>,
     ) -> Option<&'static str> {
         if !self.has_v4_rules() {
             return asked.differs(&known.asked);
         }
-        let explicit = |asked: Asked| match asked {
-            Asked::Extend { ttl_ms } => {
-                Asked::Extend { ttl_ms: or_default(ttl_ms, record.rules.ttl_ms()) }
+        let explicit = |asked: HoldOperation| match asked {
+            HoldOperation::Extend { ttl_ms } => {
+                HoldOperation::Extend { ttl_ms: or_default(ttl_ms, record.rules.ttl_ms()) }
             }
-            Asked::Confirm { quantity, reacquire, reference } => {
+            HoldOperation::Confirm { quantity, reacquire, reference } => {
                 let quantity = or_default(quantity, record.quantity);
-                Asked::Confirm { quantity, reacquire, reference }
+                HoldOperation::Confirm { quantity, reacquire, reference }
             }
-            Asked::Return { quantity } => {
-                Asked::Return { quantity: or_default(quantity, sold_before(record, known)) }
+            HoldOperation::Return { quantity } => {
+                HoldOperation::Return { quantity: or_default(quantity, sold_before(record, known)) }
             }
-            Asked::Release { .. } => asked,
+            HoldOperation::Release { .. } => asked,
         };
         explicit(asked).differs(&explicit(known.asked))
     }
@@ -64,9 +70,9 @@ impl Ledger {
     /// only region is the default.
     pub(in crate::ledger) fn adjustment_conflict(
         &self,
-        item: &Item,
+        item: &StoredItem,
         adjust: &Adjust,
-        known: &Adjustment,
+        known: &AdjustmentRecord,
     ) -> Option<&'static str> {
         let ([only], true) = (item.record.regions.as_slice(), self.has_v4_rules()) else {
             return adjustment_differs(adjust, known);
@@ -82,7 +88,7 @@ impl Ledger {
         };
         adjustment_differs(
             &Adjust { change: explicit(adjust.change), ..adjust.clone() },
-            &Adjustment { change: explicit(known.change), ..known.clone() },
+            &AdjustmentRecord { change: explicit(known.change), ..known.clone() },
         )
     }
 }

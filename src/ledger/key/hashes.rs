@@ -10,7 +10,7 @@ use siphasher::sip128::{Hasher128, SipHasher24};
 use smallvec::SmallVec;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::ledger::slot::table::{Entry, Table};
+use crate::ledger::slot::table::{ProbeTable, TableEntry};
 use crate::ledger::{ItemNumber, NameRef, RegionOrdinal, Settings, ShardId};
 
 const SEED_HOME: u64 = 0x686f_6d65;
@@ -19,7 +19,7 @@ const SEED_SLOT: u64 = 0x736c_6f74;
 const SEED_TERMS: u64 = 0x7465_726d;
 
 /// Returns the home shard of an item: the same on every node, for the life of the cluster.
-pub(crate) fn home_of(name: NameRef<'_>, shards: u16) -> ShardId {
+pub fn home_shard(name: NameRef<'_>, shards: u16) -> ShardId {
     // Asked for every command, so without an allocation: sound names fit.
     let mut text = SmallVec::<[u8; 264]>::new();
     text.extend_from_slice(name.tenant.as_bytes());
@@ -29,14 +29,14 @@ pub(crate) fn home_of(name: NameRef<'_>, shards: u16) -> ShardId {
 }
 
 /// Hash of an item's name and a region.
-pub(crate) fn terms_hash(name: NameRef<'_>, region: &str) -> u64 {
+pub(crate) fn item_region_hash(name: NameRef<'_>, region: &str) -> u64 {
     [name.tenant, name.item, region]
         .into_iter()
         .fold(SEED_TERMS, |seed, text| xxh3_64_with_seed(text.as_bytes(), seed))
 }
 
 /// The place among its region's buckets of the one that owns a buyer (or key).
-pub(crate) fn place_of(
+pub(crate) fn owner_position(
     item: ItemNumber,
     region: RegionOrdinal,
     buyer_or_key: &str,
@@ -69,7 +69,7 @@ fn remainder(hash: u64, of: u16) -> u16 {
 
 /// What a buyer and a key hash to within a bucket.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Trace {
+pub(crate) struct KeyHashes {
     /// The slot of the buyer, or of the key when there is none.
     pub(crate) slot: u16,
     /// Hash of buyer and key.
@@ -83,17 +83,17 @@ pub(crate) struct Trace {
 /// Tells what buyers and keys hash to within a bucket. The seeds are of the cluster's secret, and
 /// no hash leaves memory: a caller cannot make two of them collide on purpose.
 #[derive(Debug)]
-pub(crate) struct Tracer {
+pub(crate) struct SlotHasher {
     slots: u16,
     buyers: u64,
     keys: u64,
 }
 
-impl Tracer {
+impl SlotHasher {
     /// The tracer of a ledger.
-    pub(crate) fn new(settings: &Settings) -> Tracer {
+    pub(crate) fn new(settings: &Settings) -> SlotHasher {
         let secret = SipHasher13::new_with_key(&settings.tag_key);
-        Tracer {
+        SlotHasher {
             slots: settings.slots,
             buyers: secret.hash(b"buyers\0"),
             keys: secret.hash(b"keys\0"),
@@ -101,11 +101,11 @@ impl Tracer {
     }
 
     /// The trace of a buyer and a key.
-    pub(crate) fn trace(&self, buyer: Option<&str>, key: &str) -> Trace {
+    pub(crate) fn hashes(&self, buyer: Option<&str>, key: &str) -> KeyHashes {
         let slot = slot_of(buyer.unwrap_or(key), self.slots);
         let buyer = buyer.map(|buyer| self.buyer(buyer));
         let whole = xxh3_64_with_seed(key.as_bytes(), self.keys ^ buyer.unwrap_or_default());
-        Trace { slot, whole, fragment: whole as u32, buyer }
+        KeyHashes { slot, whole, fragment: whole as u32, buyer }
     }
 
     /// Hash of a buyer within a slot.
@@ -148,22 +148,22 @@ pub(crate) fn optional_text(secret: &[u8; 16], text: Option<&str>) -> u64 {
 
 /// A record by its key's hash.
 #[derive(Debug, Clone, Copy)]
-struct Known {
+struct IndexEntry {
     /// Never zero.
     fragment: u32,
     low: u32,
 }
 
-impl Known {
-    fn new(fragment: u32, sequence: u64) -> Known {
-        Known { fragment: fragment.max(1), low: sequence as u32 }
+impl IndexEntry {
+    fn new(fragment: u32, sequence: u64) -> IndexEntry {
+        IndexEntry { fragment: fragment.max(1), low: sequence as u32 }
     }
 }
 
-impl Entry for Known {
-    const NOTHING: Known = Known { fragment: 0, low: 0 };
+impl TableEntry for IndexEntry {
+    const EMPTY: IndexEntry = IndexEntry { fragment: 0, low: 0 };
 
-    fn is_nothing(&self) -> bool {
+    fn is_vacant(&self) -> bool {
         self.fragment == 0
     }
 
@@ -175,47 +175,49 @@ impl Entry for Known {
 /// Records of a slot by the hash of buyer and key. Sequences are kept by their low 32 bits, which
 /// the slot's next sequence completes: a slot does not place 2^32 holds within a retention.
 #[derive(Debug, Default)]
-pub(crate) struct KeyIndex(Table<Known>);
+pub(crate) struct KeyIndex(ProbeTable<IndexEntry>);
 
 impl KeyIndex {
-    /// The sequence under `fragment` of which `is_it` is true.
+    /// The sequence under `fragment` of which `matches` is true.
     #[inline]
     pub(crate) fn find(
         &self,
         fragment: u32,
         next: u64,
-        is_it: impl Fn(u64) -> bool,
+        matches: impl Fn(u64) -> bool,
     ) -> Option<u64> {
         let fragment = fragment.max(1);
-        let right = |known: &Known| known.fragment == fragment && is_it(whole(known.low, next));
-        let place = self.0.find(fragment, right)?;
-        Some(whole(self.0.at(place).low, next))
+        let is_match = |known: &IndexEntry| {
+            known.fragment == fragment && matches(full_sequence(known.low, next))
+        };
+        let place = self.0.find(fragment, is_match)?;
+        Some(full_sequence(self.0.at(place).low, next))
     }
 
     /// Looks at where the records of a hash are kept.
     #[inline]
-    pub(crate) fn glance(&self, fragment: u32) -> bool {
-        self.0.glance(fragment.max(1))
+    pub(crate) fn prefetch(&self, fragment: u32) -> bool {
+        self.0.prefetch(fragment.max(1))
     }
 
     /// Remembers a record, which is not remembered yet.
     #[inline]
     pub(crate) fn insert(&mut self, fragment: u32, sequence: u64) {
-        self.0.insert(Known::new(fragment, sequence));
+        self.0.insert(IndexEntry::new(fragment, sequence));
     }
 
     /// Forgets a record.
     pub(crate) fn remove(&mut self, fragment: u32, sequence: u64) {
-        let gone = Known::new(fragment, sequence);
-        let is_it = |known: &Known| (known.fragment, known.low) == (gone.fragment, gone.low);
-        if let Some(place) = self.0.find(gone.fragment, is_it) {
+        let gone = IndexEntry::new(fragment, sequence);
+        let matches = |known: &IndexEntry| (known.fragment, known.low) == (gone.fragment, gone.low);
+        if let Some(place) = self.0.find(gone.fragment, matches) {
             self.0.remove(place);
         }
     }
 }
 
 /// The greatest sequence below `next` with these low bits.
-pub(crate) fn whole(low: u32, next: u64) -> u64 {
+pub(crate) fn full_sequence(low: u32, next: u64) -> u64 {
     let newest = next.saturating_sub(1);
     newest.saturating_sub(u64::from((newest as u32).wrapping_sub(low)))
 }
@@ -256,7 +258,8 @@ mod tests {
             for name in names {
                 let mut owned = vec![0_u32; usize::from(places)];
                 for n in 0..8_000 {
-                    let place = place_of(ItemNumber(item), RegionOrdinal(0), &name(n), places);
+                    let place =
+                        owner_position(ItemNumber(item), RegionOrdinal(0), &name(n), places);
                     owned[usize::from(place)] += 1;
                 }
                 let fair = 8_000 / u32::from(places);

@@ -3,11 +3,11 @@
 //! A receipt keeps the spelling of its command. From [`crate::ledger::SchemaVersion::WIDE_NAMES`] on, a
 //! lookup that misses tries the other spelling. Older entries treat the two as different keys.
 
-use super::hashes::{Trace, operation_key};
-use crate::ledger::books::Books;
+use super::hashes::{KeyHashes, operation_key};
+use crate::ledger::books::Bookkeeping;
 use crate::ledger::bucket::Bucket;
-use crate::ledger::item::{Adjustment, Item};
-use crate::ledger::record::{Operation, Record, Standing};
+use crate::ledger::item::{AdjustmentRecord, StoredItem};
+use crate::ledger::record::{HoldRecord, OperationReceipt, RecordStatus};
 use crate::ledger::{Ledger, validate};
 
 /// Returns the key within one pair of quotes; `None` unless there is exactly one pair around a key.
@@ -29,8 +29,8 @@ pub(crate) fn respelled(key: &str) -> Option<String> {
 
 impl Bucket {
     /// Finds the slot and sequence of a placing key in exactly this spelling.
-    fn find_key(&self, trace: Trace, buyer: Option<&str>, key: &str) -> Option<(u16, u64)> {
-        Some((trace.slot, self.slot(trace.slot)?.find(trace.fragment, buyer, key)?))
+    fn find_key(&self, hashes: KeyHashes, buyer: Option<&str>, key: &str) -> Option<(u16, u64)> {
+        Some((hashes.slot, self.slot(hashes.slot)?.find(hashes.fragment, buyer, key)?))
     }
 
     /// Finds the slot and sequence of a placing key's other spelling.
@@ -39,7 +39,7 @@ impl Bucket {
         &self,
         buyer: Option<&str>,
         key: &str,
-        books: &Books,
+        books: &Bookkeeping,
     ) -> Option<(u16, u64)> {
         if !self.has_quoted_keys && !key.starts_with('"') {
             return None;
@@ -52,10 +52,10 @@ impl Bucket {
         &self,
         buyer: Option<&str>,
         key: &str,
-        books: &Books,
+        books: &Bookkeeping,
     ) -> Option<(u16, u64)> {
         let other = respelled(key)?;
-        self.find_key(books.tracer.trace(buyer, &other), buyer, &other)
+        self.find_key(books.hasher.hashes(buyer, &other), buyer, &other)
     }
 }
 
@@ -70,18 +70,18 @@ impl Ledger {
     pub(in crate::ledger) fn known_placement(
         &self,
         bucket: &Bucket,
-        trace: Trace,
+        hashes: KeyHashes,
         buyer: Option<&str>,
         key: &str,
     ) -> Option<(u16, u64)> {
-        let exact = bucket.find_key(trace, buyer, key);
+        let exact = bucket.find_key(hashes, buyer, key);
         let other = bucket.find_respelled(buyer, key, &self.books);
         if other.is_none() || !self.has_v4_rules() {
             return exact;
         }
         // Older entries may have voided one spelling while the other made a hold.
         let is_hold = |(slot, sequence): &(u16, u64)| {
-            bucket.record(*slot, *sequence).is_some_and(|it| it.standing != Standing::Voided)
+            bucket.record(*slot, *sequence).is_some_and(|it| it.status != RecordStatus::Voided)
         };
         exact.filter(is_hold).or(other)
     }
@@ -89,9 +89,9 @@ impl Ledger {
     /// Returns the hash of an operation's key, and the hold's receipt for it in either spelling.
     pub(in crate::ledger) fn known_operation(
         &self,
-        record: &Record<'_>,
+        record: &HoldRecord<'_>,
         key: &str,
-    ) -> (u128, Option<Operation>) {
+    ) -> (u128, Option<OperationReceipt>) {
         let secret = &self.books.settings.tag_key;
         let find = |hash| record.operations().iter().find(|operation| operation.key == hash);
         let hash = operation_key(secret, key);
@@ -106,10 +106,10 @@ impl Ledger {
     /// Finds the receipt of an adjustment or move in either spelling. `prefix` selects the kind.
     pub(in crate::ledger) fn known_adjustment<'a>(
         &self,
-        item: &'a Item,
+        item: &'a StoredItem,
         prefix: &str,
         key: &str,
-    ) -> Option<&'a Adjustment> {
+    ) -> Option<&'a AdjustmentRecord> {
         let find = |key: &str| item.adjustments.get(item.keys.get(&[prefix, key].concat())?);
         find(key).or_else(|| find(&self.respelled(key)?))
     }

@@ -9,9 +9,9 @@ use super::hashes::operation_key;
 use super::quotes::respelled;
 use crate::ledger::bucket::Bucket;
 use crate::ledger::command::manual_transfer::MOVES_INDEXED;
-use crate::ledger::item::Item;
-use crate::ledger::record::{Asked, Record};
-use crate::ledger::slot::Slot;
+use crate::ledger::item::StoredItem;
+use crate::ledger::record::{HoldOperation, HoldRecord};
+use crate::ledger::slot::HoldSlot;
 use crate::ledger::{HoldView, KeyScope, Ledger};
 
 /// An operation, other than a placement, that was done under a key.
@@ -28,12 +28,12 @@ pub(crate) struct KeyUse {
 pub(crate) struct OperationKeys(SmallVec<[u32; 4]>);
 
 impl OperationKeys {
-    pub(crate) fn of(record: &Record<'_>) -> OperationKeys {
+    pub(crate) fn of(record: &HoldRecord<'_>) -> OperationKeys {
         OperationKeys(record.operations().iter().map(|operation| operation.key as u32).collect())
     }
 
     /// Replaces these entries with `new` in a slot's index.
-    pub(crate) fn replace(&self, new: &OperationKeys, sequence: u64, slot: &mut Slot) {
+    pub(crate) fn replace(&self, new: &OperationKeys, sequence: u64, slot: &mut HoldSlot) {
         let kept = self.0.iter().zip(&new.0).take_while(|(old, new)| old == new).count();
         for fragment in self.0.iter().skip(kept) {
             slot.operations.remove(*fragment, sequence);
@@ -71,7 +71,7 @@ impl Ledger {
 
     fn use_in(
         &self,
-        item: &Item,
+        item: &StoredItem,
         bucket: &Bucket,
         buyer: Option<&str>,
         hash: u128,
@@ -84,10 +84,10 @@ impl Ledger {
                 return None;
             }
             let operation = match record.operations().iter().find(|one| one.key == hash)?.asked {
-                Asked::Extend { .. } => "extend",
-                Asked::Confirm { .. } => "confirm",
-                Asked::Release { .. } => "release",
-                Asked::Return { .. } => "return",
+                HoldOperation::Extend { .. } => "extend",
+                HoldOperation::Confirm { .. } => "confirm",
+                HoldOperation::Release { .. } => "release",
+                HoldOperation::Return { .. } => "return",
             };
             Some(KeyUse {
                 operation,

@@ -7,11 +7,11 @@ use xxhash_rust::xxh3::xxh3_128;
 
 /// The running sum.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Digest(u128);
+pub(crate) struct DigestSum(u128);
 
-impl Digest {
+impl DigestSum {
     /// Exchanges one record's hash; 0 stands for no record.
-    pub(crate) fn exchange(&mut self, old: u128, new: u128) {
+    pub(crate) fn replace(&mut self, old: u128, new: u128) {
         self.0 = self.0.wrapping_sub(old).wrapping_add(new);
     }
 

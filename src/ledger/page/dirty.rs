@@ -3,14 +3,14 @@
 //! Pages of records are many, so their dirt is bits beside the records (`slot/segment.rs`), and what is
 //! known here is in which buckets to look; all other pages, and pages of records that are gone,
 //! are listed here. Promises: a cut shows every page as it was when the cut began, because a write
-//! to a page of the cut encodes it first ([`Pages::touch`] and its kin come before the change); a
+//! to a page of the cut encodes it first ([`DirtyPages::touch`] and its kin come before the change); a
 //! page dirtied in one database's turn stays dirty for the other's; beginning a cut costs nothing
 //! that grows with the number of pages.
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
 
-use super::{Kind, PageId};
+use super::{PageId, PageKind};
 use crate::ledger::{BucketId, BucketRef, ItemNumber, PageKey, ShardId, Turn};
 
 /// A page of a checkpoint: its name, and its bytes or `None` when it is gone.
@@ -18,7 +18,7 @@ pub(crate) type CutPage = (PageKey, Option<Vec<u8>>);
 
 /// Which pages are dirty for which database, and the cut under way.
 #[derive(Debug)]
-pub(crate) struct Pages {
+pub(crate) struct DirtyPages {
     /// Counts the cuts: what is marked elsewhere is marked for one of them.
     pub(crate) epoch: u32,
     /// Dirty pages, those of records only when they are gone.
@@ -31,11 +31,11 @@ pub(crate) struct Pages {
     failed: Vec<(u32, Turn)>,
     /// Whose next cut is of everything, because the last one of everything did not become durable.
     owed: [bool; 2],
-    cut: Option<Cut>,
+    cut: Option<ActiveCut>,
 }
 
 #[derive(Debug)]
-struct Cut {
+struct ActiveCut {
     turn: Turn,
     /// Dirty pages that nobody has encoded. Of a whole cut only those that are gone matter.
     pending: BTreeSet<PageId>,
@@ -45,7 +45,7 @@ struct Cut {
     revived: BTreeSet<PageId>,
     ready: Vec<CutPage>,
     /// How far a whole cut has come.
-    walk: Option<Walk>,
+    walk: Option<FullScan>,
     /// Where to look for pages of records, and how many they may be.
     buckets: BTreeSet<BucketRef>,
     records: u64,
@@ -57,7 +57,7 @@ struct Cut {
 
 /// A cut of everything finds its pages as it goes: a list would be too long to make at once.
 #[derive(Debug, Default)]
-struct Walk {
+struct FullScan {
     /// The last page that it has come to.
     at: Option<PageId>,
     /// Pages after it that writes have encoded already.
@@ -67,7 +67,7 @@ struct Walk {
 
 /// Where a whole cut has come to.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Walked {
+pub(crate) enum ScanStep {
     /// At a page to encode.
     Page(PageId),
     /// At a page that a write has encoded.
@@ -78,7 +78,7 @@ pub(crate) enum Walked {
 
 /// What bits kept elsewhere follow.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Plan<'a> {
+pub(crate) struct CutStatus<'a> {
     /// The cut begun last.
     pub(crate) epoch: u32,
     /// Its turn and whether it is of everything, while it is under way.
@@ -86,14 +86,14 @@ pub(crate) struct Plan<'a> {
     failed: &'a [(u32, Turn)],
 }
 
-impl Plan<'_> {
+impl CutStatus<'_> {
     /// Whether the pages of that cut are dirty as before.
     pub(crate) fn has_failed(&self, epoch: u32) -> bool {
         self.failed.iter().any(|failed| failed.0 == epoch)
     }
 }
 
-impl Cut {
+impl ActiveCut {
     /// Whether a page that is about to change belongs to the cut as it is now.
     fn claims(&mut self, page: PageId) -> bool {
         match &mut self.walk {
@@ -106,10 +106,10 @@ impl Cut {
     }
 }
 
-impl Pages {
+impl DirtyPages {
     /// Nothing is dirty.
-    pub(crate) fn new() -> Pages {
-        Pages {
+    pub(crate) fn new() -> DirtyPages {
+        DirtyPages {
             epoch: 1,
             dirty: Default::default(),
             buckets: Default::default(),
@@ -136,13 +136,13 @@ impl Pages {
     // Pages of records.
 
     /// What segments follow.
-    pub(crate) fn plan(&self) -> Plan<'_> {
+    pub(crate) fn plan(&self) -> CutStatus<'_> {
         let cut = self.cut.as_ref().map(|cut| (cut.turn, cut.walk.is_some()));
-        Plan { epoch: self.epoch, cut, failed: &self.failed }
+        CutStatus { epoch: self.epoch, cut, failed: &self.failed }
     }
 
     /// Says that a bucket's pages of records are about to be marked.
-    pub(crate) fn look_into(&mut self, bucket: BucketRef) {
+    pub(crate) fn track_bucket(&mut self, bucket: BucketRef) {
         for buckets in &mut self.buckets {
             buckets.insert(bucket);
         }
@@ -163,7 +163,7 @@ impl Pages {
     }
 
     /// Says that a page of records comes, or comes back, into existence.
-    pub(crate) fn revive(&mut self, page: PageId) {
+    pub(crate) fn mark_created(&mut self, page: PageId) {
         if let Some(cut) = &mut self.cut
             && !(cut.pending.is_empty() && cut.encoded.is_empty())
         {
@@ -178,7 +178,7 @@ impl Pages {
     }
 
     /// Says that a page of records is gone.
-    pub(crate) fn bury(&mut self, page: PageId) {
+    pub(crate) fn mark_deleted(&mut self, page: PageId) {
         for dirty in &mut self.dirty {
             dirty.insert(page);
         }
@@ -226,13 +226,13 @@ impl Pages {
         self.end(false);
         let pending = std::mem::take(&mut self.dirty[turn as usize]);
         let whole = std::mem::take(&mut self.owed[turn as usize]) || whole;
-        self.cut = Some(Cut {
+        self.cut = Some(ActiveCut {
             turn,
             pending,
             encoded: Vec::new(),
             revived: BTreeSet::new(),
             ready: Vec::new(),
-            walk: whole.then(Walk::default),
+            walk: whole.then(FullScan::default),
             buckets: std::mem::take(&mut self.buckets[turn as usize]),
             records: std::mem::take(&mut self.records[turn as usize]),
             at: (PageId::META.bucket_ref(), 0, 0),
@@ -253,16 +253,18 @@ impl Pages {
     }
 
     /// Takes a whole cut on to `next`, the next page that exists, or to one before it that is gone.
-    pub(crate) fn walk_to(&mut self, next: Option<PageId>) -> Walked {
-        let Some(Cut { pending, walk: Some(walk), .. }) = &mut self.cut else { return Walked::All };
+    pub(crate) fn walk_to(&mut self, next: Option<PageId>) -> ScanStep {
+        let Some(ActiveCut { pending, walk: Some(walk), .. }) = &mut self.cut else {
+            return ScanStep::All;
+        };
         let gone = pending.first().copied();
         let Some(page) = next.into_iter().chain(gone).min() else {
             walk.done = true;
-            return Walked::All;
+            return ScanStep::All;
         };
         pending.remove(&page);
         walk.at = Some(page);
-        if walk.ahead.remove(&page) { Walked::Encoded } else { Walked::Page(page) }
+        if walk.ahead.remove(&page) { ScanStep::Encoded } else { ScanStep::Page(page) }
     }
 
     /// Takes the next page of a cut of dirty pages that nobody has encoded.
@@ -275,7 +277,7 @@ impl Pages {
         // Pages of records that exist have bits that tell; a whole cut that is not durable is
         // followed by a whole one, which finds what exists.
         if let Some(cut) = &mut self.cut
-            && !(exists && (cut.walk.is_some() || page.kind == Kind::Records))
+            && !(exists && (cut.walk.is_some() || page.kind == PageKind::Records))
         {
             cut.encoded.push(page);
         }

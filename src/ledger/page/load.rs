@@ -5,21 +5,23 @@
 
 use std::collections::BTreeSet;
 
-use super::digest::Digest;
-use super::dirty::Pages;
-use super::varint::Reader;
-use super::{Kind, PAGE_VERSION, PageId, value};
+use super::digest::DigestSum;
+use super::dirty::DirtyPages;
+use super::varint::VarintReader;
+use super::{PAGE_VERSION, PageId, PageKind, value};
 use crate::ledger::bucket::escrow::in_transit;
 use crate::ledger::bucket::pages::{FLOORS_PER_PAGE, PAIRS_PER_PAGE, floor_hash};
-use crate::ledger::bucket::{Bucket, Counters, Pair};
+use crate::ledger::bucket::{Bucket, StockCounters, TransferCounters};
 use crate::ledger::hold::recoveries::Recoveries;
 use crate::ledger::item::revisions::DeletedRevisions;
-use crate::ledger::item::{ADJUSTMENTS_PER_PAGE, Adjustment, Item, ItemKey, ItemRecord};
+use crate::ledger::item::{
+    ADJUSTMENTS_PER_PAGE, AdjustmentRecord, ItemKey, ItemRecord, StoredItem,
+};
 use crate::ledger::roster::RosterPage;
 use crate::ledger::schema::SchemaPage;
 use crate::ledger::{
-    BucketRef, Ledger, LoadError, Meta, PageKey, RegionOrdinal, Roster, SchemaVersion, Settings,
-    ShardId, UnixMs,
+    BucketRef, Ledger, LedgerMeta, LoadError, PageKey, RegionOrdinal, Roster, SchemaVersion,
+    Settings, ShardId, UnixMs,
 };
 use crate::planted::{Fault, planted};
 
@@ -33,9 +35,10 @@ pub(crate) fn load(
     settings: Settings,
     pages: impl Iterator<Item = (PageKey, Vec<u8>)>,
 ) -> Result<Ledger, LoadError> {
-    let mut loader = Loader { ledger: Ledger::new(shard, settings), meta: None, later: Vec::new() };
-    loader.ledger.books.pages = Pages::new();
-    loader.ledger.books.digest = Digest::default();
+    let mut loader =
+        PageLoader { ledger: Ledger::new(shard, settings), meta: None, later: Vec::new() };
+    loader.ledger.books.pages = DirtyPages::new();
+    loader.ledger.books.digest = DigestSum::default();
     let mut seen = BTreeSet::new();
     for (key, bytes) in pages {
         let Some(page) = PageId::parse(&key.0) else { return error("a page has no valid name") };
@@ -44,69 +47,69 @@ pub(crate) fn load(
         }
         match page.kind {
             // What stands in a bucket waits for the bucket.
-            Kind::Adjustments | Kind::Pairs | Kind::Floors | Kind::Records => {
+            PageKind::Adjustments | PageKind::Pairs | PageKind::Floors | PageKind::Records => {
                 loader.later.push((page, bytes));
             }
-            Kind::Meta
-            | Kind::Item
-            | Kind::Bucket
-            | Kind::Roster
-            | Kind::Schema
-            | Kind::Recoveries
-            | Kind::Revisions => loader.take(page, &bytes)?,
+            PageKind::Meta
+            | PageKind::Item
+            | PageKind::Bucket
+            | PageKind::Roster
+            | PageKind::Schema
+            | PageKind::Recoveries
+            | PageKind::Revisions => loader.load_page(page, &bytes)?,
         }
     }
     for (page, bytes) in std::mem::take(&mut loader.later) {
-        loader.take(page, &bytes)?;
+        loader.load_page(page, &bytes)?;
     }
     loader.finish()
 }
 
-struct Loader {
+struct PageLoader {
     ledger: Ledger,
-    meta: Option<Meta>,
+    meta: Option<LedgerMeta>,
     later: Vec<(PageId, Vec<u8>)>,
 }
 
-impl Loader {
-    fn take(&mut self, page: PageId, bytes: &[u8]) -> Result<(), LoadError> {
+impl PageLoader {
+    fn load_page(&mut self, page: PageId, bytes: &[u8]) -> Result<(), LoadError> {
         let body = bytes.strip_prefix(&[PAGE_VERSION]);
         let taken = body.and_then(|body| match page.kind {
-            Kind::Meta => self.take_meta(page, body),
-            Kind::Item => self.take_item(page, body),
-            Kind::Adjustments => self.take_adjustments(page, body),
-            Kind::Bucket => self.take_bucket(page, body),
-            Kind::Pairs => self.take_pairs(page, body),
-            Kind::Floors => self.take_floors(page, body),
-            Kind::Records => self.take_records(page, body),
-            Kind::Roster => self.take_roster(page, body),
-            Kind::Schema => self.take_schema(page, body),
-            Kind::Recoveries => self.take_recoveries(page, body),
-            Kind::Revisions => self.take_revisions(page, body),
+            PageKind::Meta => self.load_meta(page, body),
+            PageKind::Item => self.load_item(page, body),
+            PageKind::Adjustments => self.load_adjustments(page, body),
+            PageKind::Bucket => self.load_bucket(page, body),
+            PageKind::Pairs => self.load_pairs(page, body),
+            PageKind::Floors => self.load_floors(page, body),
+            PageKind::Records => self.load_records(page, body),
+            PageKind::Roster => self.load_roster(page, body),
+            PageKind::Schema => self.load_schema(page, body),
+            PageKind::Recoveries => self.load_recoveries(page, body),
+            PageKind::Revisions => self.load_revisions(page, body),
         });
         taken.ok_or_else(|| LoadError(format!("the page {page:?} is not valid")))
     }
 
-    fn take_meta(&mut self, page: PageId, body: &[u8]) -> Option<()> {
+    fn load_meta(&mut self, page: PageId, body: &[u8]) -> Option<()> {
         self.meta = Some(value::decode(body).filter(|_| page == PageId::META)?);
         Some(())
     }
 
-    fn take_roster(&mut self, page: PageId, body: &[u8]) -> Option<()> {
+    fn load_roster(&mut self, page: PageId, body: &[u8]) -> Option<()> {
         let read = value::decode(body).filter(|read: &Roster| read.revision > 0);
         let roster = read.filter(|_| page == PageId::ROSTER)?;
         self.ledger.roster = RosterPage::load(roster, &mut self.ledger.books);
         Some(())
     }
 
-    fn take_schema(&mut self, page: PageId, body: &[u8]) -> Option<()> {
+    fn load_schema(&mut self, page: PageId, body: &[u8]) -> Option<()> {
         let read = value::decode(body).filter(|read| *read > SchemaVersion::FIRST);
         let version = read.filter(|_| page == PageId::SCHEMA)?;
         self.ledger.schema = SchemaPage::load(version, &mut self.ledger.books);
         Some(())
     }
 
-    fn take_recoveries(&mut self, page: PageId, body: &[u8]) -> Option<()> {
+    fn load_recoveries(&mut self, page: PageId, body: &[u8]) -> Option<()> {
         let moments: Vec<UnixMs> = value::decode(body).filter(|_| page == PageId::RECOVERIES)?;
         let ascend = moments.windows(2).all(|pair| pair[0] <= pair[1]);
         let moments = Some(moments).filter(|moments| ascend && !moments.is_empty())?;
@@ -114,18 +117,18 @@ impl Loader {
         Some(())
     }
 
-    fn take_revisions(&mut self, page: PageId, body: &[u8]) -> Option<()> {
+    fn load_revisions(&mut self, page: PageId, body: &[u8]) -> Option<()> {
         let revisions: DeletedRevisions =
             value::decode(body).filter(|_| page == PageId::REVISIONS)?;
         let hash = revisions.hash(&mut self.ledger.books);
-        self.ledger.books.digest.exchange(0, hash);
+        self.ledger.books.digest.replace(0, hash);
         self.ledger.revisions = Some(revisions);
         Some(())
     }
 
-    fn take_item(&mut self, page: PageId, body: &[u8]) -> Option<()> {
+    fn load_item(&mut self, page: PageId, body: &[u8]) -> Option<()> {
         let key = (page.home, page.item);
-        if page != PageId::of_item(Kind::Item, key, 0) {
+        if page != PageId::of_item(PageKind::Item, key, 0) {
             return None;
         }
         let record: ItemRecord = value::decode(body)?;
@@ -134,38 +137,38 @@ impl Loader {
             let bound = self.ledger.names.entry(record.name.clone()).or_insert(key);
             *bound = (*bound).max(key);
         }
-        let mut item = Item::new(record);
+        let mut item = StoredItem::new(record);
         let books = &mut self.ledger.books;
-        item.hashed = books.hash(page, |out| value::encode(&item.record, out));
-        books.digest.exchange(0, item.hashed);
+        item.digest_share = books.hash(page, |out| value::encode(&item.record, out));
+        books.digest.replace(0, item.digest_share);
         self.ledger.items.insert(key, item);
         Some(())
     }
 
-    fn take_adjustments(&mut self, page: PageId, body: &[u8]) -> Option<()> {
+    fn load_adjustments(&mut self, page: PageId, body: &[u8]) -> Option<()> {
         let key = (page.home, page.item);
-        if page != PageId::of_item(Kind::Adjustments, key, page.number) {
+        if page != PageId::of_item(PageKind::Adjustments, key, page.number) {
             return None;
         }
         let Ledger { items, books, .. } = &mut self.ledger;
         let item = items.get_mut(&key)?;
         // A copy's receipts, of moves by hand, have no such bound.
         let next = item.record.home.as_ref().map(|home| home.next_adjustment);
-        let mut reader = Reader::new(body);
+        let mut reader = VarintReader::new(body);
         while !reader.is_done() {
             let place = reader.u64().filter(|place| *place < ADJUSTMENTS_PER_PAGE)?;
             let number = page.number.checked_mul(ADJUSTMENTS_PER_PAGE)?.checked_add(place)?;
             let bytes = reader.bytes()?;
-            let receipt = Adjustment::decode(bytes)?;
+            let receipt = AdjustmentRecord::decode(bytes)?;
             // The digest is of these bytes, and what is written next is encoded anew.
             let mut again = Vec::new();
             receipt.encode(&mut again);
             if again != bytes {
                 return None;
             }
-            let name = PageId::of_item(Kind::Adjustments, key, number);
+            let name = PageId::of_item(PageKind::Adjustments, key, number);
             let hash = books.hash(name, |out| out.extend_from_slice(bytes));
-            books.digest.exchange(0, hash);
+            books.digest.replace(0, hash);
             let beyond = next.is_some_and(|next| number >= next);
             let is_duplicate =
                 receipt.is_receipt() && item.keys.insert(receipt.index_key(), number).is_some();
@@ -179,12 +182,12 @@ impl Loader {
         Some(())
     }
 
-    fn take_bucket(&mut self, page: PageId, body: &[u8]) -> Option<()> {
+    fn load_bucket(&mut self, page: PageId, body: &[u8]) -> Option<()> {
         let key = page.bucket_ref();
-        if page != PageId::of_bucket(Kind::Bucket, key, 0, 0) {
+        if page != PageId::of_bucket(PageKind::Bucket, key, 0, 0) {
             return None;
         }
-        let mut reader = Reader::new(body);
+        let mut reader = VarintReader::new(body);
         let mut small = || u16::try_from(reader.u64()?).ok();
         let (region, place, places) = (RegionOrdinal(small()?), small()?, small()?);
         let mut values = [0_u64; 8];
@@ -195,7 +198,7 @@ impl Loader {
         if !reader.is_done() || place >= places {
             return None;
         }
-        let stock = Counters {
+        let stock = StockCounters {
             region,
             place: (place, places),
             floor,
@@ -209,51 +212,52 @@ impl Loader {
         };
         let books = &mut self.ledger.books;
         let mut bucket = Bucket::new(key, stock, books.settings.slots);
-        bucket.hashed = books.hash(page, |out| bucket.encode(out));
-        books.digest.exchange(0, bucket.hashed);
+        bucket.digest_share = books.hash(page, |out| bucket.encode(out));
+        books.digest.replace(0, bucket.digest_share);
         self.ledger.buckets.insert(key, bucket);
         Some(())
     }
 
-    fn take_pairs(&mut self, page: PageId, body: &[u8]) -> Option<()> {
+    fn load_pairs(&mut self, page: PageId, body: &[u8]) -> Option<()> {
         let key = page.bucket_ref();
-        if page != PageId::of_bucket(Kind::Pairs, key, 0, page.number) {
+        if page != PageId::of_bucket(PageKind::Pairs, key, 0, page.number) {
             return None;
         }
         let Ledger { buckets, books, .. } = &mut self.ledger;
         let bucket = buckets.get_mut(&key)?;
-        let mut reader = Reader::new(body);
+        let mut reader = VarintReader::new(body);
         while !reader.is_done() {
             let peer = u16::try_from(reader.u64()?).ok()?;
             let mut next = || reader.u64();
-            let pair = Pair {
+            let pair = TransferCounters {
                 sent: next()?,
                 floor_sent: next()?,
                 acked: next()?,
                 accepted: next()?,
                 floor_accepted: next()?,
             };
-            let right = u64::from(peer / PAIRS_PER_PAGE) == page.number && pair.acked <= pair.sent;
-            if !right || bucket.pairs.insert(peer, pair).is_some() {
+            let is_valid =
+                u64::from(peer / PAIRS_PER_PAGE) == page.number && pair.acked <= pair.sent;
+            if !is_valid || bucket.pairs.insert(peer, pair).is_some() {
                 return None;
             }
             bucket.sent = bucket.sent.checked_add(pair.sent)?;
             bucket.accepted = bucket.accepted.checked_add(pair.accepted)?;
-            let name = PageId::of_bucket(Kind::Pairs, key, 0, u64::from(peer));
+            let name = PageId::of_bucket(PageKind::Pairs, key, 0, u64::from(peer));
             let hash = books.hash(name, |out| pair.encode(out));
-            books.digest.exchange(0, hash);
+            books.digest.replace(0, hash);
         }
         Some(())
     }
 
-    fn take_floors(&mut self, page: PageId, body: &[u8]) -> Option<()> {
+    fn load_floors(&mut self, page: PageId, body: &[u8]) -> Option<()> {
         let key = page.bucket_ref();
-        if page != PageId::of_bucket(Kind::Floors, key, 0, page.number) {
+        if page != PageId::of_bucket(PageKind::Floors, key, 0, page.number) {
             return None;
         }
         let Ledger { buckets, books, .. } = &mut self.ledger;
         let bucket = buckets.get_mut(&key)?;
-        let mut reader = Reader::new(body);
+        let mut reader = VarintReader::new(body);
         while !reader.is_done() {
             let number = u16::try_from(reader.u64()?).ok()?;
             let floor = reader.u64().filter(|floor| *floor > 1)?;
@@ -265,14 +269,14 @@ impl Loader {
             if !planted(Fault::IdsReused) {
                 slot.next = slot.next.max(floor);
             }
-            let name = PageId::of_bucket(Kind::Floors, key, number, 0);
+            let name = PageId::of_bucket(PageKind::Floors, key, number, 0);
             let hash = floor_hash(name, floor, books);
-            books.digest.exchange(0, hash);
+            books.digest.replace(0, hash);
         }
         Some(())
     }
 
-    fn take_records(&mut self, page: PageId, body: &[u8]) -> Option<()> {
+    fn load_records(&mut self, page: PageId, body: &[u8]) -> Option<()> {
         let key = page.bucket_ref();
         let Ledger { buckets, books, .. } = &mut self.ledger;
         buckets.get_mut(&key)?.load(page.slot, page.number, body, books)
@@ -290,8 +294,8 @@ impl Loader {
         ledger.books.index = meta.index;
         ledger.next_item = meta.next_item;
         let hash = ledger.books.hash(PageId::META, |out| value::encode(&meta, out));
-        ledger.books.digest.exchange(0, hash);
-        ledger.meta_hashed = hash;
+        ledger.books.digest.replace(0, hash);
+        ledger.meta_digest_share = hash;
         for (key, item) in &ledger.items {
             if key.0 == ledger.books.shard && key.1.0 >= meta.next_item {
                 return error(format!("item {} has a number that was not given", key.1));
@@ -300,11 +304,11 @@ impl Loader {
                 return error(format!("item {} is not at home", key.1));
             }
         }
-        let driven = ledger.items.iter().filter(|(_, item)| item.is_driven());
-        ledger.books.driven = driven.map(|(key, _)| *key).collect();
+        let items_with_duties = ledger.items.iter().filter(|(_, item)| item.has_duties());
+        ledger.books.items_with_duties = items_with_duties.map(|(key, _)| *key).collect();
         let keys: Vec<ItemKey> = ledger.items.keys().copied().collect();
         for key in keys {
-            ledger.schedule_turn(key);
+            ledger.schedule_window_event(key);
         }
         earmark(ledger);
         let keys: Vec<BucketRef> = ledger.buckets.keys().copied().collect();
@@ -325,7 +329,7 @@ fn earmark(ledger: &mut Ledger) {
     for (key, bucket) in buckets {
         let Some(item) = items.get(&(key.home, key.item)) else { continue };
         if !item.record.retired && in_transit(bucket) > 0 {
-            books.owing.insert(*key);
+            books.unsettled.insert(*key);
         }
         let Some(home) = item.record.home.as_ref().filter(|_| key.bucket.0 == 0) else { continue };
         bucket.earmark = home.lowering.as_ref().map_or(0, |lowering| lowering.units);
@@ -345,12 +349,12 @@ fn check_bucket(ledger: &mut Ledger, key: BucketRef) -> Result<(), LoadError> {
     let mut order_holds = true;
     for slot in bucket.slots.iter_mut().flatten() {
         let (mut placed_at, mut first_receipt) = (0, None);
-        for (sequence, gist) in slot.gists_from(0) {
-            held = held.saturating_add(gist.open());
-            sold = sold.saturating_add(gist.sold);
-            order_holds &= placed_at <= gist.placed_at;
-            placed_at = gist.placed_at;
-            if !gist.compacted {
+        for (sequence, summary) in slot.summaries_from(0) {
+            held = held.saturating_add(summary.open());
+            sold = sold.saturating_add(summary.sold);
+            order_holds &= placed_at <= summary.placed_at;
+            placed_at = summary.placed_at;
+            if !summary.compacted {
                 first_receipt.get_or_insert(sequence);
             }
         }

@@ -21,7 +21,7 @@ pub(super) const PAGE_VERSION: u8 = 2;
 /// What a page, or a record in one, is about.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(u8)]
-pub(super) enum Kind {
+pub(super) enum PageKind {
     /// Ledger time, applied index, next item number.
     Meta = 0,
     /// An item's definition, and at home its total.
@@ -52,7 +52,7 @@ pub(super) enum Kind {
 pub(super) struct PageId {
     pub(super) home: ShardId,
     pub(super) item: ItemNumber,
-    pub(super) kind: Kind,
+    pub(super) kind: PageKind,
     pub(super) bucket: BucketId,
     pub(super) slot: u16,
     pub(super) number: u64,
@@ -64,7 +64,7 @@ pub(super) const NAME_BYTES: usize = 23;
 impl PageId {
     /// The one page, or record, of the whole ledger.
     pub(super) const META: PageId = PageId {
-        kind: Kind::Meta,
+        kind: PageKind::Meta,
         home: ShardId(0),
         item: ItemNumber(0),
         bucket: BucketId(0),
@@ -73,24 +73,24 @@ impl PageId {
     };
 
     /// The page, and the record, of the roster.
-    pub(super) const ROSTER: PageId = PageId { kind: Kind::Roster, ..PageId::META };
+    pub(super) const ROSTER: PageId = PageId { kind: PageKind::Roster, ..PageId::META };
 
     /// The page, and the record, of the schema version.
-    pub(super) const SCHEMA: PageId = PageId { kind: Kind::Schema, ..PageId::META };
+    pub(super) const SCHEMA: PageId = PageId { kind: PageKind::Schema, ..PageId::META };
 
     /// The page, and the record, of the recoveries.
-    pub(super) const RECOVERIES: PageId = PageId { kind: Kind::Recoveries, ..PageId::META };
+    pub(super) const RECOVERIES: PageId = PageId { kind: PageKind::Recoveries, ..PageId::META };
 
     /// The page, and the record, of the revisions of deleted items.
-    pub(super) const REVISIONS: PageId = PageId { kind: Kind::Revisions, ..PageId::META };
+    pub(super) const REVISIONS: PageId = PageId { kind: PageKind::Revisions, ..PageId::META };
 
     /// A page, or record, of an item.
-    pub(super) fn of_item(kind: Kind, item: (ShardId, ItemNumber), number: u64) -> PageId {
+    pub(super) fn of_item(kind: PageKind, item: (ShardId, ItemNumber), number: u64) -> PageId {
         PageId { kind, home: item.0, item: item.1, bucket: BucketId(0), slot: 0, number }
     }
 
     /// A page, or record, of a bucket.
-    pub(super) fn of_bucket(kind: Kind, bucket: BucketRef, slot: u16, number: u64) -> PageId {
+    pub(super) fn of_bucket(kind: PageKind, bucket: BucketRef, slot: u16, number: u64) -> PageId {
         let BucketRef { home, item, bucket } = bucket;
         PageId { kind, home, item, bucket, slot, number }
     }
@@ -121,17 +121,17 @@ impl PageId {
     pub(super) fn parse(bytes: &[u8]) -> Option<PageId> {
         let bytes: &[u8; NAME_BYTES] = bytes.try_into().ok()?;
         let kinds = [
-            Kind::Meta,
-            Kind::Item,
-            Kind::Adjustments,
-            Kind::Bucket,
-            Kind::Pairs,
-            Kind::Floors,
-            Kind::Records,
-            Kind::Roster,
-            Kind::Schema,
-            Kind::Recoveries,
-            Kind::Revisions,
+            PageKind::Meta,
+            PageKind::Item,
+            PageKind::Adjustments,
+            PageKind::Bucket,
+            PageKind::Pairs,
+            PageKind::Floors,
+            PageKind::Records,
+            PageKind::Roster,
+            PageKind::Schema,
+            PageKind::Recoveries,
+            PageKind::Revisions,
         ];
         let u16_at =
             |at: usize| Some(u16::from_be_bytes(bytes.get(at..)?.get(..2)?.try_into().ok()?));

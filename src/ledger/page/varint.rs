@@ -21,14 +21,14 @@ pub(crate) fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
 
 /// Reads what the functions above wrote. Every method returns `None` when the bytes are not that.
 #[derive(Debug)]
-pub(crate) struct Reader<'a> {
+pub(crate) struct VarintReader<'a> {
     rest: &'a [u8],
 }
 
-impl<'a> Reader<'a> {
+impl<'a> VarintReader<'a> {
     /// Reads from `bytes`.
-    pub(crate) fn new(bytes: &'a [u8]) -> Reader<'a> {
-        Reader { rest: bytes }
+    pub(crate) fn new(bytes: &'a [u8]) -> VarintReader<'a> {
+        VarintReader { rest: bytes }
     }
 
     /// Reads one byte.
@@ -103,15 +103,15 @@ mod tests {
         for value in [0, 1, 127, 128, 300, u64::from(u32::MAX), u64::MAX] {
             let mut out = Vec::new();
             put_u64(&mut out, value);
-            let mut reader = Reader::new(&out);
+            let mut reader = VarintReader::new(&out);
             assert_eq!(reader.u64(), Some(value));
             assert!(reader.is_done());
         }
-        assert_eq!(Reader::new(&[0x80, 0x00]).u64(), None, "zero in two bytes");
-        assert_eq!(Reader::new(&[0xff; 10]).u64(), None, "beyond 64 bits");
-        assert_eq!(Reader::new(&[0x80]).u64(), None, "cut short");
+        assert_eq!(VarintReader::new(&[0x80, 0x00]).u64(), None, "zero in two bytes");
+        assert_eq!(VarintReader::new(&[0xff; 10]).u64(), None, "beyond 64 bits");
+        assert_eq!(VarintReader::new(&[0x80]).u64(), None, "cut short");
         let mut hostile = Vec::new();
         put_u64(&mut hostile, u64::MAX);
-        assert_eq!(Reader::new(&hostile).bytes(), None);
+        assert_eq!(VarintReader::new(&hostile).bytes(), None);
     }
 }

@@ -9,7 +9,7 @@ use std::ops::Bound;
 use crate::ledger::bucket::Bucket;
 use crate::ledger::bucket::escrow::in_transit;
 use crate::ledger::item::layout::bucket_ref;
-use crate::ledger::item::{Item, ItemKey};
+use crate::ledger::item::{ItemKey, StoredItem};
 use crate::ledger::{
     AcceptStock, BucketId, BucketRef, CopyView, Duty, EraseCopy, Found, ItemRef, Ledger, Level,
     Levels, PairLevel,
@@ -58,7 +58,7 @@ impl Ledger {
         }))
     }
 
-    fn level(&self, item: &Item, bucket: &Bucket) -> Level {
+    fn level(&self, item: &StoredItem, bucket: &Bucket) -> Level {
         let (now, stock) = (self.books.now.0, &bucket.stock);
         let pairs = bucket.pairs.iter().map(|(peer, pair)| PairLevel {
             peer: BucketId(*peer),
@@ -100,19 +100,19 @@ impl Ledger {
     /// keep no look from those behind them.
     pub fn duties_from(&self, from: DutyCursor, limit: usize) -> (Vec<Duty>, DutyCursor) {
         let mut duties = Vec::new();
-        let owing = next_of(&self.books.owing, from.bucket, limit);
-        for key in &owing {
+        let unsettled = next_of(&self.books.unsettled, from.bucket, limit);
+        for key in &unsettled {
             let Some(bucket) = self.buckets.get(key) else { continue };
             let item = self.items.get(&(key.home, key.item));
             duties.extend(deliveries(bucket, item));
         }
-        let driven = next_of(&self.books.driven, from.item, limit);
-        for key in &driven {
+        let items_with_duties = next_of(&self.books.items_with_duties, from.item, limit);
+        for key in &items_with_duties {
             self.duties_of(*key, &mut duties);
         }
         // Fewer than were asked for are the last ones.
-        let bucket = owing.last().copied().filter(|_| owing.len() >= limit);
-        let item = driven.last().copied().filter(|_| driven.len() >= limit);
+        let bucket = unsettled.last().copied().filter(|_| unsettled.len() >= limit);
+        let item = items_with_duties.last().copied().filter(|_| items_with_duties.len() >= limit);
         (duties, DutyCursor { bucket, item })
     }
 
@@ -130,7 +130,7 @@ impl Ledger {
             copy.revision < home.config || (home.deleting.is_some() && copy.held > 0)
         };
         duties.extend(home.copies.iter().filter(waits).filter_map(|copy| {
-            let configure = Box::new(self.image(item, copy.shard)?);
+            let configure = Box::new(self.desired_copy(item, copy.shard)?);
             Some(Duty::Configure { shard: copy.shard, configure })
         }));
         if let Some(lowering) = &home.lowering
@@ -153,7 +153,10 @@ fn next_of<T: Ord + Copy>(all: &BTreeSet<T>, after: Option<T>, limit: usize) -> 
 }
 
 /// The newest {S, F} of every pair that is not settled.
-fn deliveries<'a>(bucket: &'a Bucket, item: Option<&'a Item>) -> impl Iterator<Item = Duty> + 'a {
+fn deliveries<'a>(
+    bucket: &'a Bucket,
+    item: Option<&'a StoredItem>,
+) -> impl Iterator<Item = Duty> + 'a {
     let unsettled = bucket.pairs.iter().filter(|(_, pair)| pair.sent > pair.acked);
     unsettled.map(move |(peer, pair)| {
         let to = BucketRef { bucket: BucketId(*peer), ..bucket.key };

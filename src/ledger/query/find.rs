@@ -5,28 +5,28 @@
 use std::ops::Bound;
 
 use crate::ledger::bucket::escrow::in_transit;
-use crate::ledger::bucket::{Bucket, Pair};
-use crate::ledger::entry::finish::law_holds;
-use crate::ledger::ids::Named;
-use crate::ledger::item::{Item, ItemKey};
+use crate::ledger::bucket::{Bucket, TransferCounters};
+use crate::ledger::entry::finish::is_conserved;
+use crate::ledger::ids::AsNameRef;
+use crate::ledger::item::{ItemKey, StoredItem};
 use crate::ledger::key::hashes::slot_of;
-use crate::ledger::record::{Record, Standing};
+use crate::ledger::record::{HoldRecord, RecordStatus};
 use crate::ledger::{
-    Astray, Audit, Availability, BucketAudit, BucketId, BucketStock, Found, HoldId, HoldState,
-    ItemName, KeyScope, Ledger, Mode, NameRef, PauseReason, Query, Receipt, Recount, SoldOutItem,
-    UnixMs,
+    Audit, Availability, BucketAudit, BucketId, BucketStock, CountMismatch, Found, HoldId,
+    HoldState, ItemName, KeyScope, Ledger, Mode, NameRef, PauseReason, Query, Receipt, Recount,
+    SoldOutItem, UnixMs,
 };
 
 /// Holds of one recount, after which it goes on no further than to the end of a slot.
-const RECOUNTED: usize = 8_192;
+const RECOUNT_HOLDS_MAX: usize = 8_192;
 
 /// How an audit comes by its sums.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Counted {
+enum AuditSource {
     /// From every record.
-    Anew,
+    Records,
     /// From what the slots keep.
-    BySlot,
+    SlotSums,
 }
 
 /// The most holds or items of one answer: one more than the longest page, which tells whether more
@@ -50,17 +50,21 @@ impl Ledger {
             Query::Availability(name) => self
                 .named(name.borrowed())
                 .map_or(Found::NotFound, |(key, item)| self.find_availability(key, item)),
-            Query::Audit(name) => self
-                .named(name.borrowed())
-                .map_or(Found::NotFound, |(key, item)| self.find_audit(key, item, Counted::Anew)),
-            Query::Sums(name) => self
-                .named(name.borrowed())
-                .map_or(Found::NotFound, |(key, item)| self.find_audit(key, item, Counted::BySlot)),
+            Query::Audit(name) => {
+                self.named(name.borrowed()).map_or(Found::NotFound, |(key, item)| {
+                    self.find_audit(key, item, AuditSource::Records)
+                })
+            }
+            Query::Sums(name) => {
+                self.named(name.borrowed()).map_or(Found::NotFound, |(key, item)| {
+                    self.find_audit(key, item, AuditSource::SlotSums)
+                })
+            }
             Query::Recount { name, from } => self
                 .named(name.borrowed())
                 .map_or(Found::NotFound, |(key, _)| Found::Recount(self.recount(key, *from))),
             Query::Holds { name, buyer, state, after, limit } => {
-                let wanted = Wanted { buyer: buyer.as_deref(), state: *state };
+                let wanted = HoldFilter { buyer: buyer.as_deref(), state: *state };
                 self.find_holds(name, &wanted, after.as_ref(), *limit)
             }
             Query::SoldOut { tenant, after, limit } => {
@@ -68,8 +72,9 @@ impl Ledger {
             }
             Query::Levels(item) => self.find_levels(*item),
             Query::Copy { item, shard } => {
-                let image = self.image(*item, *shard);
-                image.map_or(Found::NotFound, |image| Found::Copy(Box::new(image)))
+                let desired_copy = self.desired_copy(*item, *shard);
+                desired_copy
+                    .map_or(Found::NotFound, |desired_copy| Found::Copy(Box::new(desired_copy)))
             }
             Query::Duties { after, limit } => self.find_duties(*after, *limit),
             Query::Roster => {
@@ -94,37 +99,37 @@ impl Ledger {
         Some((units.fold(0, u64::saturating_add), item.record.layout.len() == 1))
     }
 
-    fn named(&self, name: NameRef<'_>) -> Option<(ItemKey, &Item)> {
-        let key = self.names.get(&name as &dyn Named)?;
+    fn named(&self, name: NameRef<'_>) -> Option<(ItemKey, &StoredItem)> {
+        let key = self.names.get(&name as &dyn AsNameRef)?;
         Some((*key, self.items.get(key)?))
     }
 
     fn find_receipt(&self, scope: &KeyScope) -> Found {
         let KeyScope { name, region, buyer, key } = scope;
-        let trace = self.trace(buyer.as_deref(), key);
-        let Ok((spot, item, bucket)) =
-            self.spot(trace, name.borrowed(), region.as_deref(), buyer.as_deref(), key)
+        let hashes = self.hashes(buyer.as_deref(), key);
+        let Ok((location, item, bucket)) =
+            self.locate(hashes, name.borrowed(), region.as_deref(), buyer.as_deref(), key)
         else {
             return Found::NotFound;
         };
-        let found = spot
+        let found = location
             .sequence
-            .and_then(|sequence| Some((sequence, bucket.record(spot.slot, sequence)?)));
+            .and_then(|sequence| Some((sequence, bucket.record(location.slot, sequence)?)));
         Found::Receipt(match found {
             None => Receipt::Unknown,
-            Some((_, record)) if record.standing == Standing::Voided => Receipt::Voided,
+            Some((_, record)) if record.status == RecordStatus::Voided => Receipt::Voided,
             Some((sequence, record)) => {
-                Receipt::Committed(self.view(item, bucket, spot.slot, sequence, &record))
+                Receipt::Committed(self.view(item, bucket, location.slot, sequence, &record))
             }
         })
     }
 
     /// A tenant's items on this shard from `after` on, by name.
-    fn tenants_items<'a>(
+    fn items_of_tenant<'a>(
         &'a self,
         tenant: &'a str,
         after: Option<&str>,
-    ) -> impl Iterator<Item = (ItemKey, &'a Item)> {
+    ) -> impl Iterator<Item = (ItemKey, &'a StoredItem)> {
         let name = |item: &str| ItemName { tenant: tenant.to_owned(), item: item.to_owned() };
         let from = match after {
             Some(after) => Bound::Excluded(name(after)),
@@ -137,11 +142,11 @@ impl Ledger {
     }
 
     fn find_items(&self, tenant: &str, after: Option<&str>, limit: u32) -> Found {
-        let items = self.tenants_items(tenant, after).filter_map(|(key, item)| item.view(key));
+        let items = self.items_of_tenant(tenant, after).filter_map(|(key, item)| item.view(key));
         Found::Items(items.take(bounded(limit)).collect())
     }
 
-    fn find_availability(&self, key: ItemKey, item: &Item) -> Found {
+    fn find_availability(&self, key: ItemKey, item: &StoredItem) -> Found {
         let now = self.books.now.0;
         let buckets = self.buckets_of(key).map(|bucket| BucketStock {
             bucket: bucket.key.bucket,
@@ -164,7 +169,7 @@ impl Ledger {
         }))
     }
 
-    fn find_audit(&self, key: ItemKey, item: &Item, counted: Counted) -> Found {
+    fn find_audit(&self, key: ItemKey, item: &StoredItem, counted: AuditSource) -> Found {
         Found::Audit(Box::new(Audit {
             number: key.1,
             total: item.record.home.as_ref().map(|home| home.total),
@@ -185,20 +190,20 @@ impl Ledger {
             let at = bucket.key.bucket;
             for (number, slot) in (0_u16..).zip(&bucket.slots) {
                 let Some(slot) = slot.as_ref().filter(|_| (at, number) >= from) else { continue };
-                if holds >= RECOUNTED {
+                if holds >= RECOUNT_HOLDS_MAX {
                     recount.next = Some((at, number));
                     return recount;
                 }
                 let (mut held, mut sold) = (0_u64, 0_u64);
-                for (_, gist) in slot.gists_from(0) {
+                for (_, summary) in slot.summaries_from(0) {
                     holds = holds.saturating_add(1);
-                    held = held.saturating_add(gist.open());
-                    sold = sold.saturating_add(gist.sold);
+                    held = held.saturating_add(summary.open());
+                    sold = sold.saturating_add(summary.sold);
                 }
                 if (held, sold) != slot.units {
                     let less = |counted: u64, kept: u64| counted.wrapping_sub(kept) as i64;
                     let (held, sold) = (less(held, slot.units.0), less(sold, slot.units.1));
-                    recount.astray.push(Astray { bucket: at, held, sold });
+                    recount.astray.push(CountMismatch { bucket: at, held, sold });
                 }
             }
         }
@@ -206,19 +211,21 @@ impl Ledger {
     }
 
     /// One bucket's sums.
-    fn audit(&self, item: &Item, bucket: &Bucket, counted: Counted) -> BucketAudit {
+    fn audit(&self, item: &StoredItem, bucket: &Bucket, counted: AuditSource) -> BucketAudit {
         let UnixMs(now) = self.books.now;
         let (mut held, mut due, mut sold) = (0_u64, 0_u64, 0_u64);
         match counted {
-            Counted::Anew => {
-                for (_, gist) in bucket.slots.iter().flatten().flat_map(|slot| slot.gists_from(0)) {
-                    let open = gist.open();
+            AuditSource::Records => {
+                for (_, summary) in
+                    bucket.slots.iter().flatten().flat_map(|slot| slot.summaries_from(0))
+                {
+                    let open = summary.open();
                     held = held.saturating_add(open);
-                    due = due.saturating_add(if gist.is_due(now) { open } else { 0 });
-                    sold = sold.saturating_add(gist.sold);
+                    due = due.saturating_add(if summary.is_due(now) { open } else { 0 });
+                    sold = sold.saturating_add(summary.sold);
                 }
             }
-            Counted::BySlot => {
+            AuditSource::SlotSums => {
                 due = bucket.due(now);
                 for slot in bucket.slots.iter().flatten() {
                     held = held.saturating_add(slot.units.0);
@@ -230,7 +237,7 @@ impl Ledger {
         let counted = held == stock.held
             && due == bucket.due(now)
             && sold.saturating_add(stock.sold_forgotten) == stock.sold;
-        let pairs = |units: fn(&Pair) -> u64| {
+        let pairs = |units: fn(&TransferCounters) -> u64| {
             bucket
                 .pairs
                 .iter()
@@ -252,14 +259,14 @@ impl Ledger {
             held_counted: held,
             sold_counted: sold,
             sold_forgotten: stock.sold_forgotten,
-            holds: counted && law_holds(bucket, item),
+            holds: counted && is_conserved(bucket, item),
         }
     }
 
     fn find_holds(
         &self,
         name: &ItemName,
-        wanted: &Wanted<'_>,
+        wanted: &HoldFilter<'_>,
         after: Option<&HoldId>,
         limit: u32,
     ) -> Found {
@@ -296,7 +303,7 @@ impl Ledger {
         // A copy's item is listed at its home, which cannot tell by itself whether an item of
         // several buckets has nothing left.
         let at_home =
-            self.tenants_items(tenant, after).filter(|(_, item)| item.record.home.is_some());
+            self.items_of_tenant(tenant, after).filter(|(_, item)| item.record.home.is_some());
         let sold_out = at_home.filter_map(|(key, item)| {
             let (mut free, mut live) = (0_u64, 0_u64);
             for bucket in self.buckets_of(key) {
@@ -322,12 +329,12 @@ impl Ledger {
 }
 
 /// Which holds a list is about.
-struct Wanted<'a> {
+struct HoldFilter<'a> {
     buyer: Option<&'a str>,
     state: Option<HoldState>,
 }
 
-impl Wanted<'_> {
+impl HoldFilter<'_> {
     /// The records that it names, from one on, in order. A buyer's are all in one slot.
     fn records<'b>(
         &'b self,
@@ -335,7 +342,7 @@ impl Wanted<'_> {
         from: u16,
         sequence: u64,
         ledger: &'b Ledger,
-    ) -> impl Iterator<Item = (u16, u64, Record<'b>)> {
+    ) -> impl Iterator<Item = (u16, u64, HoldRecord<'b>)> {
         let slots = ledger.books.settings.slots;
         let only = self.buyer.map(|buyer| slot_of(buyer, slots));
         (from..slots)
@@ -348,14 +355,14 @@ impl Wanted<'_> {
             .filter(move |(_, _, record)| self.names(record, ledger.books.now.0))
     }
 
-    fn names(&self, record: &Record<'_>, now: u64) -> bool {
-        let state = match record.standing_at(now) {
-            Standing::Held => HoldState::Held,
-            Standing::Sold => HoldState::Sold,
-            Standing::Released => HoldState::Released,
-            Standing::Expired => HoldState::Expired,
-            Standing::Returned => HoldState::Returned,
-            Standing::Voided => return false,
+    fn names(&self, record: &HoldRecord<'_>, now: u64) -> bool {
+        let state = match record.status_at(now) {
+            RecordStatus::Held => HoldState::Held,
+            RecordStatus::Sold => HoldState::Sold,
+            RecordStatus::Released => HoldState::Released,
+            RecordStatus::Expired => HoldState::Expired,
+            RecordStatus::Returned => HoldState::Returned,
+            RecordStatus::Voided => return false,
         };
         self.state.is_none_or(|wanted| wanted == state)
             && self.buyer.is_none_or(|buyer| record.buyer() == Some(buyer))

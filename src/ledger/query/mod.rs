@@ -346,14 +346,14 @@ pub struct Recount {
     /// The item's number.
     pub number: ItemNumber,
     /// Buckets in which a slot's holds do not add up to its sums.
-    pub astray: Vec<Astray>,
+    pub astray: Vec<CountMismatch>,
     /// Where to go on; `None` when all are counted.
     pub next: Option<(BucketId, u16)>,
 }
 
 /// Holds of a bucket that do not add up to what is kept of their sums.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Astray {
+pub struct CountMismatch {
     /// The bucket.
     pub bucket: BucketId,
     /// Units held, counted less kept.

@@ -9,8 +9,8 @@
 //! Promises: one record has one spelling, of at most `RECORD_BYTES_MAX` bytes, and what is read is
 //! bounded by what is there. Never decides anything.
 
-use super::{Asked, OPERATIONS_MAX, Operation, Record, RuleSet, Standing};
-use crate::ledger::page::varint::{Reader, put_bytes, put_u64};
+use super::{HoldOperation, HoldRecord, OPERATIONS_MAX, OperationReceipt, RecordStatus, RuleSet};
+use crate::ledger::page::varint::{VarintReader, put_bytes, put_u64};
 use crate::ledger::validate::REFERENCE_BYTES_MAX;
 
 /// The most bytes of a record; eight of them and their headers fit a page.
@@ -21,7 +21,7 @@ pub(crate) const RECORD_BYTES_MAX: usize = 2_000;
 const TERMS_BYTES_USUAL: usize = 48;
 
 /// The bits of the first byte that are the standing.
-pub(crate) const STANDING: u8 = 0x07;
+pub(crate) const STATUS: u8 = 0x07;
 /// Its receipts are forgotten.
 pub(crate) const COMPACTED: u8 = 0x08;
 /// A reference was given.
@@ -35,15 +35,16 @@ const NOTE: u8 = 0x80;
 
 /// The receipts of a record's operations, as they are written, and one that is not yet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Operations<'a> {
+pub(crate) struct OperationReceipts<'a> {
     written: &'a [u8],
     count: usize,
-    new: Option<Operation>,
+    new: Option<OperationReceipt>,
 }
 
-impl<'a> Operations<'a> {
+impl<'a> OperationReceipts<'a> {
     /// No receipts.
-    pub(crate) const NONE: Operations<'static> = Operations { written: &[], count: 0, new: None };
+    pub(crate) const NONE: OperationReceipts<'static> =
+        OperationReceipts { written: &[], count: 0, new: None };
 
     /// How many they are.
     pub(crate) fn len(&self) -> usize {
@@ -51,19 +52,19 @@ impl<'a> Operations<'a> {
     }
 
     /// Oldest first.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = Operation> + use<'a> {
-        let mut reader = Reader::new(self.written);
+    pub(crate) fn iter(&self) -> impl Iterator<Item = OperationReceipt> + use<'a> {
+        let mut reader = VarintReader::new(self.written);
         let written = std::iter::from_fn(move || decode_operation(&mut reader));
         written.take(self.count).chain(self.new)
     }
 
     /// These and one more.
-    pub(crate) fn and(self, new: Operation) -> Operations<'a> {
-        Operations { new: Some(new), ..self }
+    pub(crate) fn and(self, new: OperationReceipt) -> OperationReceipts<'a> {
+        OperationReceipts { new: Some(new), ..self }
     }
 }
 
-impl<'a> Record<'a> {
+impl<'a> HoldRecord<'a> {
     /// Appends its bytes.
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         let operations = self.operations();
@@ -73,7 +74,7 @@ impl<'a> Record<'a> {
         let as_asked = self.ttl_asked == self.life();
         let mark = |mark: u8, is: bool| if is { mark } else { 0 };
         out.push(
-            self.standing as u8
+            self.status as u8
                 | mark(COMPACTED, self.compacted)
                 | mark(REFERENCE, self.reference().is_some())
                 | mark(NOTE, self.note.is_some())
@@ -124,10 +125,10 @@ impl<'a> Record<'a> {
     }
 
     /// Reads its bytes; `None` when they are not the spelling of a record.
-    pub(crate) fn decode(bytes: &'a [u8]) -> Option<Record<'a>> {
-        let mut reader = Reader::new(bytes);
+    pub(crate) fn decode(bytes: &'a [u8]) -> Option<HoldRecord<'a>> {
+        let mut reader = VarintReader::new(bytes);
         let head = reader.u8()?;
-        let standing = standing(head & STANDING)?;
+        let status = decode_status(head & STATUS)?;
         let (key_length, buyer_length) = (usize::from(reader.u8()?), usize::from(reader.u8()?));
         let has_reference = head & REFERENCE != 0;
         let reference_length = if has_reference { usize::from(reader.u8()?) } else { 0 };
@@ -155,7 +156,7 @@ impl<'a> Record<'a> {
         };
         let buyer = Some(buyer).filter(|buyer| !buyer.is_empty());
         let reference = has_reference.then_some(reference);
-        let mut record = Record::of(key, buyer, reference, rules, standing);
+        let mut record = HoldRecord::of(key, buyer, reference, rules, status);
         record.quantity = quantity;
         record.placed_at = placed_at;
         record.expires_at = placed_at.wrapping_add(life);
@@ -169,7 +170,11 @@ impl<'a> Record<'a> {
     }
 
     /// Reads what a plain record does not have.
-    fn decode_more(mut self, has_note: bool, reader: &mut Reader<'a>) -> Option<Record<'a>> {
+    fn decode_more(
+        mut self,
+        has_note: bool,
+        reader: &mut VarintReader<'a>,
+    ) -> Option<HoldRecord<'a>> {
         self.sold = reader.u64()?;
         self.confirmed = reader.u64()?;
         self.extends_used = u16::try_from(reader.u64()?).ok()?;
@@ -184,25 +189,25 @@ impl<'a> Record<'a> {
         for _ in 0..count {
             decode_operation(reader)?;
         }
-        Some(self.with(Operations { written, count, new: None }))
+        Some(self.with(OperationReceipts { written, count, new: None }))
     }
 }
 
 /// What new holds have in common that were placed by one entry for the same time: all that they say
 /// but their texts and quantities.
 #[derive(Debug)]
-pub(crate) struct Mould {
+pub(crate) struct RecordTemplate {
     head: u8,
     terms: Vec<u8>,
 }
 
-impl Mould {
+impl RecordTemplate {
     /// The mould of a new hold.
-    pub(crate) fn of(hold: &Record<'_>) -> Mould {
+    pub(crate) fn of(hold: &HoldRecord<'_>) -> RecordTemplate {
         let as_asked = if hold.ttl_asked == hold.life() { AS_ASKED } else { 0 };
         let mut terms = Vec::with_capacity(TERMS_BYTES_USUAL);
         hold.encode_terms(&mut terms);
-        Mould { head: hold.standing as u8 | PLAIN | as_asked, terms }
+        RecordTemplate { head: hold.status as u8 | PLAIN | as_asked, terms }
     }
 
     /// Appends the bytes of the new hold with this key, buyer and reference, and this quantity.
@@ -239,56 +244,56 @@ fn length(text: &str) -> u8 {
 }
 
 /// The standing of a number.
-pub(crate) fn standing(number: u8) -> Option<Standing> {
+pub(crate) fn decode_status(number: u8) -> Option<RecordStatus> {
     [
-        Standing::Held,
-        Standing::Sold,
-        Standing::Released,
-        Standing::Expired,
-        Standing::Returned,
-        Standing::Voided,
+        RecordStatus::Held,
+        RecordStatus::Sold,
+        RecordStatus::Released,
+        RecordStatus::Expired,
+        RecordStatus::Returned,
+        RecordStatus::Voided,
     ]
     .get(usize::from(number))
     .copied()
 }
 
-fn encode_operation(operation: &Operation, out: &mut Vec<u8>) {
+fn encode_operation(operation: &OperationReceipt, out: &mut Vec<u8>) {
     out.extend_from_slice(&operation.key.to_le_bytes());
     match operation.asked {
-        Asked::Extend { ttl_ms } => {
+        HoldOperation::Extend { ttl_ms } => {
             out.push(0);
             put_u64(out, ttl_ms);
         }
-        Asked::Confirm { quantity, reacquire, reference } => {
+        HoldOperation::Confirm { quantity, reacquire, reference } => {
             out.push(if reacquire { 2 } else { 1 });
             put_u64(out, quantity);
             put_u64(out, reference);
         }
-        Asked::Release { reason } => {
+        HoldOperation::Release { reason } => {
             out.push(3);
             put_u64(out, reason);
         }
-        Asked::Return { quantity } => {
+        HoldOperation::Return { quantity } => {
             out.push(4);
             put_u64(out, quantity);
         }
     }
 }
 
-fn decode_operation(reader: &mut Reader<'_>) -> Option<Operation> {
+fn decode_operation(reader: &mut VarintReader<'_>) -> Option<OperationReceipt> {
     let key = reader.u128()?;
     let asked = match reader.u8()? {
-        0 => Asked::Extend { ttl_ms: reader.u64()? },
-        kind @ (1 | 2) => Asked::Confirm {
+        0 => HoldOperation::Extend { ttl_ms: reader.u64()? },
+        kind @ (1 | 2) => HoldOperation::Confirm {
             quantity: reader.u64()?,
             reacquire: kind == 2,
             reference: reader.u64()?,
         },
-        3 => Asked::Release { reason: reader.u64()? },
-        4 => Asked::Return { quantity: reader.u64()? },
+        3 => HoldOperation::Release { reason: reader.u64()? },
+        4 => HoldOperation::Return { quantity: reader.u64()? },
         _ => return None,
     };
-    Some(Operation { key, asked })
+    Some(OperationReceipt { key, asked })
 }
 
 #[cfg(test)]
@@ -296,13 +301,13 @@ mod tests {
     use super::*;
     use crate::ledger::command::HoldRules;
     use crate::ledger::record::NewRecord;
-    use crate::ledger::record::summary::Gist;
+    use crate::ledger::record::summary::RecordSummary;
 
-    fn written(record: &Record<'_>) -> Vec<u8> {
+    fn written(record: &HoldRecord<'_>) -> Vec<u8> {
         let mut bytes = Vec::new();
         record.encode(&mut bytes);
-        assert_eq!(Record::decode(&bytes), Some(*record));
-        assert_eq!(Gist::read(&bytes), Some(Gist::of(record)));
+        assert_eq!(HoldRecord::decode(&bytes), Some(*record));
+        assert_eq!(RecordSummary::read(&bytes), Some(RecordSummary::of(record)));
         bytes
     }
 
@@ -316,7 +321,7 @@ mod tests {
             lifetime_ms_max: u64::MAX,
         };
         let rules = RuleSet::new(&rules, Some(u64::MAX));
-        let mut record = Record::new(NewRecord {
+        let mut record = HoldRecord::new(NewRecord {
             key: &text,
             buyer: Some(&text),
             reference: Some(&text),
@@ -326,36 +331,36 @@ mod tests {
             expires_at: u64::MAX - 1,
             ttl_asked: u64::MAX - 1,
             revision: u64::MAX,
-            standing: Standing::Held,
+            status: RecordStatus::Held,
         });
         record.sold = u64::MAX;
         record.confirmed = u64::MAX;
         record.extends_used = u16::MAX;
         let quantity = u64::MAX;
-        let confirm = Asked::Confirm { quantity, reacquire: true, reference: u64::MAX };
+        let confirm = HoldOperation::Confirm { quantity, reacquire: true, reference: u64::MAX };
         let mut bytes = Vec::new();
         for _ in 0..100 {
-            let mut next = Record::decode(&bytes).unwrap_or(record);
-            next.remember(Operation { key: u128::MAX, asked: confirm });
+            let mut next = HoldRecord::decode(&bytes).unwrap_or(record);
+            next.remember(OperationReceipt { key: u128::MAX, asked: confirm });
             let mut more = Vec::new();
             next.encode(&mut more);
             bytes = more;
         }
-        let decoded = Record::decode(&bytes).expect("its own bytes");
+        let decoded = HoldRecord::decode(&bytes).expect("its own bytes");
         assert_eq!(decoded.operations().len(), OPERATIONS_MAX);
-        assert_eq!(Gist::read(&bytes), Some(Gist::of(&decoded)));
+        assert_eq!(RecordSummary::read(&bytes), Some(RecordSummary::of(&decoded)));
         assert!(decoded.operations().iter().all(|operation| operation.asked == confirm));
-        assert_eq!(decoded.with(Operations::NONE), record);
+        assert_eq!(decoded.with(OperationReceipts::NONE), record);
         assert!(bytes.len() <= RECORD_BYTES_MAX, "{}", bytes.len());
         for cut in 0..bytes.len() {
-            assert_eq!(Record::decode(&bytes[..cut]), None);
+            assert_eq!(HoldRecord::decode(&bytes[..cut]), None);
         }
     }
 
     #[test]
     fn every_mark_has_one_spelling_and_the_other_is_refused() {
         let rules = RuleSet { rules: (1, 2, 3, 4), limit: None };
-        let mut record = Record::new(NewRecord {
+        let mut record = HoldRecord::new(NewRecord {
             key: "k",
             buyer: None,
             reference: None,
@@ -365,35 +370,35 @@ mod tests {
             expires_at: 1_060,
             ttl_asked: 60,
             revision: 7,
-            standing: Standing::Held,
+            status: RecordStatus::Held,
         });
         let bytes = written(&record);
         assert_eq!(bytes[0], PLAIN | AS_ASKED);
         let mut plain_by_words = bytes.clone();
         plain_by_words[0] &= !PLAIN;
         plain_by_words.extend([0; 4]);
-        assert_eq!(Record::decode(&plain_by_words), None);
+        assert_eq!(HoldRecord::decode(&plain_by_words), None);
         let mut asked_by_words = bytes.clone();
         asked_by_words[0] &= !AS_ASKED;
         // Behind head, two lengths, key, quantity, a placement of two bytes and the life.
         asked_by_words.insert(8, 60);
-        assert_eq!(Record::decode(&asked_by_words), None);
+        assert_eq!(HoldRecord::decode(&asked_by_words), None);
         asked_by_words[8] = 61;
-        let asked = Record::decode(&asked_by_words).expect("another lifetime was asked for");
+        let asked = HoldRecord::decode(&asked_by_words).expect("another lifetime was asked for");
         assert_eq!(asked.ttl_asked, 61);
         assert_eq!(written(&asked), asked_by_words);
-        record.standing = Standing::Sold;
+        record.status = RecordStatus::Sold;
         record.sold = 1;
         assert_eq!(written(&record)[0] & PLAIN, 0);
         let plain_with_note = [&[bytes[0] | NOTE], &bytes[1..]].concat();
-        assert_eq!(Record::decode(&plain_with_note), None);
+        assert_eq!(HoldRecord::decode(&plain_with_note), None);
     }
 
     #[test]
     fn a_live_hold_is_small() {
         let rules = RuleSet { rules: (900_000, 900_000, 1, 1_800_000), limit: Some(4) };
         let (key, buyer) = ("bench-0123abcd-1234567", Some("b1234567"));
-        let mut record = Record::of(key, buyer, None, rules, Standing::Held);
+        let mut record = HoldRecord::of(key, buyer, None, rules, RecordStatus::Held);
         record.quantity = 1;
         record.placed_at = 1_767_225_600_000;
         record.expires_at = record.placed_at + 900_000;

@@ -7,7 +7,7 @@
 pub(super) mod encoding;
 pub(super) mod summary;
 
-use self::encoding::Operations;
+use self::encoding::OperationReceipts;
 use super::HoldRules;
 
 /// The most receipts of operations that one hold keeps.
@@ -15,11 +15,11 @@ pub(super) const OPERATIONS_MAX: usize = 40;
 /// The most of them that extensions may use, so that the other operations find room.
 pub(super) const EXTENSIONS_MAX: usize = 32;
 /// From so many on, an operation that finds its work done leaves none, for the same reason.
-pub(super) const FOUND_DONE_MAX: usize = 36;
+pub(super) const NO_OP_RECEIPTS_MAX: usize = 36;
 
 /// Where a record stands, apart from time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Standing {
+pub(super) enum RecordStatus {
     /// Units are set aside; past its deadline it counts as expired, swept or not.
     Held,
     /// Units are sold.
@@ -76,16 +76,16 @@ impl RuleSet {
 
 /// The receipt of an operation on a hold. Texts are kept as keyed hashes: they are only compared.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Operation {
+pub(super) struct OperationReceipt {
     /// Keyed hash of the idempotency key.
     pub(super) key: u128,
     /// What was asked.
-    pub(super) asked: Asked,
+    pub(super) asked: HoldOperation,
 }
 
 /// What a keyed operation on a hold asked for; zero stands for what the caller left out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Asked {
+pub(super) enum HoldOperation {
     /// A later deadline.
     Extend {
         /// Lifetime in ms.
@@ -112,36 +112,40 @@ pub(super) enum Asked {
     },
 }
 
-impl Asked {
+impl HoldOperation {
     /// The first field in which `self`, asked again, differs from what was asked before.
-    pub(super) fn differs(&self, before: &Asked) -> Option<&'static str> {
+    pub(super) fn differs(&self, before: &HoldOperation) -> Option<&'static str> {
         match (self, before) {
-            (Asked::Extend { ttl_ms }, Asked::Extend { ttl_ms: was }) => {
+            (HoldOperation::Extend { ttl_ms }, HoldOperation::Extend { ttl_ms: was }) => {
                 (ttl_ms != was).then_some("ttl_ms")
             }
             (
-                Asked::Confirm { quantity, reacquire, reference },
-                Asked::Confirm { quantity: was, reacquire: did, reference: said },
+                HoldOperation::Confirm { quantity, reacquire, reference },
+                HoldOperation::Confirm {
+                    quantity: was,
+                    reacquire: old_reacquire,
+                    reference: old_reference,
+                },
             ) => {
                 if quantity != was {
                     Some("quantity")
-                } else if reacquire != did {
+                } else if reacquire != old_reacquire {
                     Some("reacquire")
                 } else {
-                    (reference != said).then_some("reference")
+                    (reference != old_reference).then_some("reference")
                 }
             }
-            (Asked::Release { reason }, Asked::Release { reason: was }) => {
+            (HoldOperation::Release { reason }, HoldOperation::Release { reason: was }) => {
                 (reason != was).then_some("reason")
             }
-            (Asked::Return { quantity }, Asked::Return { quantity: was }) => {
+            (HoldOperation::Return { quantity }, HoldOperation::Return { quantity: was }) => {
                 (quantity != was).then_some("quantity")
             }
             (
-                Asked::Extend { .. }
-                | Asked::Confirm { .. }
-                | Asked::Release { .. }
-                | Asked::Return { .. },
+                HoldOperation::Extend { .. }
+                | HoldOperation::Confirm { .. }
+                | HoldOperation::Release { .. }
+                | HoldOperation::Return { .. },
                 _,
             ) => Some("operation"),
         }
@@ -150,7 +154,7 @@ impl Asked {
 
 /// A hold or a voided key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Record<'a> {
+pub(super) struct HoldRecord<'a> {
     key: &'a str,
     buyer: Option<&'a str>,
     reference: Option<&'a str>,
@@ -159,7 +163,7 @@ pub(super) struct Record<'a> {
     /// The rules it got.
     pub(super) rules: RuleSet,
     /// Receipts of operations.
-    operations: Operations<'a>,
+    operations: OperationReceipts<'a>,
     /// Units it was placed for; zero for a void.
     pub(super) quantity: u64,
     /// Units that are sold now.
@@ -177,7 +181,7 @@ pub(super) struct Record<'a> {
     /// Extensions used.
     pub(super) extends_used: u16,
     /// Where it stands.
-    pub(super) standing: Standing,
+    pub(super) status: RecordStatus,
     /// Whether its receipts are forgotten and only the sale is kept.
     pub(super) compacted: bool,
 }
@@ -204,19 +208,19 @@ pub(super) struct NewRecord<'a> {
     /// The log index.
     pub(super) revision: u64,
     /// Held or voided.
-    pub(super) standing: Standing,
+    pub(super) status: RecordStatus,
 }
 
-impl<'a> Record<'a> {
+impl<'a> HoldRecord<'a> {
     /// Makes a record. Texts longer than their bounds (which the ledger has checked) are cut off.
-    pub(super) fn new(new: NewRecord<'a>) -> Record<'a> {
-        Record {
+    pub(super) fn new(new: NewRecord<'a>) -> HoldRecord<'a> {
+        HoldRecord {
             quantity: new.quantity,
             placed_at: new.placed_at,
             expires_at: new.expires_at,
             ttl_asked: new.ttl_asked,
             revision: new.revision,
-            ..Record::of(new.key, new.buyer, new.reference, *new.rules, new.standing)
+            ..HoldRecord::of(new.key, new.buyer, new.reference, *new.rules, new.status)
         }
     }
 
@@ -226,15 +230,15 @@ impl<'a> Record<'a> {
         buyer: Option<&'a str>,
         reference: Option<&'a str>,
         rules: RuleSet,
-        standing: Standing,
-    ) -> Record<'a> {
-        Record {
-            key: cut(key),
-            buyer: buyer.map(cut).filter(|buyer| !buyer.is_empty()),
-            reference: reference.map(cut),
+        status: RecordStatus,
+    ) -> HoldRecord<'a> {
+        HoldRecord {
+            key: truncate(key),
+            buyer: buyer.map(truncate).filter(|buyer| !buyer.is_empty()),
+            reference: reference.map(truncate),
             note: None,
             rules,
-            operations: Operations::NONE,
+            operations: OperationReceipts::NONE,
             quantity: 0,
             sold: 0,
             confirmed: 0,
@@ -243,7 +247,7 @@ impl<'a> Record<'a> {
             ttl_asked: 0,
             revision: 0,
             extends_used: 0,
-            standing,
+            status,
             compacted: false,
         }
     }
@@ -269,18 +273,18 @@ impl<'a> Record<'a> {
     }
 
     /// Receipts of operations, oldest first.
-    pub(super) fn operations(&self) -> Operations<'a> {
+    pub(super) fn operations(&self) -> OperationReceipts<'a> {
         self.operations
     }
 
     /// The same record with these receipts.
-    pub(super) fn with(self, operations: Operations<'a>) -> Record<'a> {
-        Record { operations, ..self }
+    pub(super) fn with(self, operations: OperationReceipts<'a>) -> HoldRecord<'a> {
+        HoldRecord { operations, ..self }
     }
 
     /// Remembers an operation if there is room. One at a time: what was remembered before must
     /// have been written.
-    pub(super) fn remember(&mut self, operation: Operation) {
+    pub(super) fn remember(&mut self, operation: OperationReceipt) {
         if self.operations.len() < OPERATIONS_MAX {
             self.operations = self.operations.and(operation);
         }
@@ -288,35 +292,35 @@ impl<'a> Record<'a> {
 
     /// Forgets receipts, keeps the sale.
     pub(super) fn compact(&mut self) {
-        self.operations = Operations::NONE;
+        self.operations = OperationReceipts::NONE;
         self.compacted = true;
     }
 
     /// Units that are set aside, due or not.
     pub(super) fn open(&self) -> u64 {
-        match self.standing {
-            Standing::Held => self.quantity,
-            Standing::Sold
-            | Standing::Released
-            | Standing::Expired
-            | Standing::Returned
-            | Standing::Voided => 0,
+        match self.status {
+            RecordStatus::Held => self.quantity,
+            RecordStatus::Sold
+            | RecordStatus::Released
+            | RecordStatus::Expired
+            | RecordStatus::Returned
+            | RecordStatus::Voided => 0,
         }
     }
 
     /// Whether it is held and its deadline has come.
     pub(super) fn is_due(&self, now: u64) -> bool {
-        self.standing == Standing::Held && now >= self.expires_at
+        self.status == RecordStatus::Held && now >= self.expires_at
     }
 
     /// Where it stands at `now`: a due hold is an expired one.
-    pub(super) fn standing_at(&self, now: u64) -> Standing {
-        if self.is_due(now) { Standing::Expired } else { self.standing }
+    pub(super) fn status_at(&self, now: u64) -> RecordStatus {
+        if self.is_due(now) { RecordStatus::Expired } else { self.status }
     }
 }
 
 /// As much of a text as its one byte of length can tell.
-fn cut(text: &str) -> &str {
+fn truncate(text: &str) -> &str {
     let end = (0..=text.len().min(TEXT_BYTES_MAX)).rev().find(|end| text.is_char_boundary(*end));
     text.get(..end.unwrap_or(0)).unwrap_or_default()
 }

@@ -1,19 +1,19 @@
 //! What counting, sweeping and forgetting ask of a record, read without the rest.
 //!
-//! Promises: says the same as the record whole (`Record::decode`), of bytes that are one.
+//! Promises: says the same as the record whole (`HoldRecord::decode`), of bytes that are one.
 
-use super::encoding::{AS_ASKED, COMPACTED, PLAIN, REFERENCE, STANDING, standing};
-use super::{Record, Standing};
-use crate::ledger::page::varint::Reader;
+use super::encoding::{AS_ASKED, COMPACTED, PLAIN, REFERENCE, STATUS, decode_status};
+use super::{HoldRecord, RecordStatus};
+use crate::ledger::page::varint::VarintReader;
 
 /// Numbers of the rules, behind the revision.
 const RULES: usize = 5;
 
 /// The gist of a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Gist {
+pub(crate) struct RecordSummary {
     /// Where it stands.
-    pub(crate) standing: Standing,
+    pub(crate) status: RecordStatus,
     /// Whether only its sale is kept.
     pub(crate) compacted: bool,
     /// Ledger time of the placement or void.
@@ -25,10 +25,10 @@ pub(crate) struct Gist {
     quantity: u64,
 }
 
-impl Gist {
+impl RecordSummary {
     /// Reads it from a record's bytes.
-    pub(crate) fn read(bytes: &[u8]) -> Option<Gist> {
-        let mut reader = Reader::new(bytes);
+    pub(crate) fn read(bytes: &[u8]) -> Option<RecordSummary> {
+        let mut reader = VarintReader::new(bytes);
         let head = reader.u8()?;
         let (key, buyer) = (usize::from(reader.u8()?), usize::from(reader.u8()?));
         let reference = if head & REFERENCE == 0 { 0 } else { usize::from(reader.u8()?) };
@@ -43,8 +43,8 @@ impl Gist {
             }
             sold = reader.u64()?;
         }
-        Some(Gist {
-            standing: standing(head & STANDING)?,
+        Some(RecordSummary {
+            status: decode_status(head & STATUS)?,
             compacted: head & COMPACTED != 0,
             placed_at,
             expires_at: placed_at.wrapping_add(life),
@@ -55,19 +55,19 @@ impl Gist {
 
     /// Units that are set aside, due or not.
     pub(crate) fn open(&self) -> u64 {
-        if self.standing == Standing::Held { self.quantity } else { 0 }
+        if self.status == RecordStatus::Held { self.quantity } else { 0 }
     }
 
     /// Whether it is held and its deadline has come.
     pub(crate) fn is_due(&self, now: u64) -> bool {
-        self.standing == Standing::Held && now >= self.expires_at
+        self.status == RecordStatus::Held && now >= self.expires_at
     }
 
     /// The gist of a whole record.
     #[cfg(test)]
-    pub(crate) fn of(record: &Record<'_>) -> Gist {
-        Gist {
-            standing: record.standing,
+    pub(crate) fn of(record: &HoldRecord<'_>) -> RecordSummary {
+        RecordSummary {
+            status: record.status,
             compacted: record.compacted,
             placed_at: record.placed_at,
             expires_at: record.expires_at,

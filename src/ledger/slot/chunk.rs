@@ -6,7 +6,7 @@
 
 use std::ops::Range;
 
-use crate::ledger::page::varint::{Reader, put_bytes, put_u64};
+use crate::ledger::page::varint::{VarintReader, put_bytes, put_u64};
 
 /// Records a chunk, which is also a page.
 pub(crate) const CHUNK_RECORDS: u64 = 8;
@@ -21,34 +21,34 @@ pub(crate) fn chunk_of(sequence: u64) -> u64 {
 }
 
 /// The place of a sequence in its chunk.
-pub(crate) fn place_of(sequence: u64) -> u64 {
+pub(crate) fn position_in_chunk(sequence: u64) -> u64 {
     sequence % CHUNK_RECORDS
 }
 
 /// The entries of a chunk.
-pub(crate) struct Entries<'a> {
-    reader: Reader<'a>,
+pub(crate) struct ChunkEntries<'a> {
+    reader: VarintReader<'a>,
     broken: bool,
 }
 
 /// The entries of these bytes, up to the first that is none.
-pub(crate) fn entries(chunk: &[u8]) -> Entries<'_> {
-    Entries { reader: Reader::new(chunk), broken: false }
+pub(crate) fn entries(chunk: &[u8]) -> ChunkEntries<'_> {
+    ChunkEntries { reader: VarintReader::new(chunk), broken: false }
 }
 
-impl<'a> Entries<'a> {
+impl<'a> ChunkEntries<'a> {
     /// Whether all of it was entries.
     pub(crate) fn is_done(&self) -> bool {
         self.reader.is_done() && !self.broken
     }
 
     fn read(&mut self) -> Option<(u64, &'a [u8])> {
-        let place = self.reader.u64().filter(|place| *place < CHUNK_RECORDS)?;
-        Some((place, self.reader.bytes()?))
+        let position = self.reader.u64().filter(|position| *position < CHUNK_RECORDS)?;
+        Some((position, self.reader.bytes()?))
     }
 }
 
-impl<'a> Iterator for Entries<'a> {
+impl<'a> Iterator for ChunkEntries<'a> {
     /// Place and record.
     type Item = (u64, &'a [u8]);
 
@@ -64,22 +64,22 @@ impl<'a> Iterator for Entries<'a> {
 }
 
 /// The record at a place.
-pub(crate) fn record(chunk: &[u8], place: u64) -> Option<&[u8]> {
-    entries(chunk).find(|entry| entry.0 == place).map(|entry| entry.1)
+pub(crate) fn record(chunk: &[u8], position: u64) -> Option<&[u8]> {
+    entries(chunk).find(|entry| entry.0 == position).map(|entry| entry.1)
 }
 
 /// Writes a record to its place, which is behind all others.
 #[inline]
-pub(crate) fn append(chunk: &mut Vec<u8>, place: u64, record: &[u8]) {
-    put_u64(chunk, place);
+pub(crate) fn append(chunk: &mut Vec<u8>, position: u64, record: &[u8]) {
+    put_u64(chunk, position);
     put_bytes(chunk, record);
 }
 
 /// Writes another record to a place.
-pub(crate) fn replace(chunk: &mut Vec<u8>, place: u64, record: &[u8]) {
-    let Some(old) = entry(chunk, place) else { return };
+pub(crate) fn replace(chunk: &mut Vec<u8>, position: u64, record: &[u8]) {
+    let Some(old) = entry(chunk, position) else { return };
     let mut head = Vec::with_capacity(HEAD_BYTES_MAX);
-    put_u64(&mut head, place);
+    put_u64(&mut head, position);
     put_u64(&mut head, record.len() as u64);
     let body = old.start.saturating_add(head.len());
     let end = body.saturating_add(record.len());
@@ -96,8 +96,8 @@ pub(crate) fn replace(chunk: &mut Vec<u8>, place: u64, record: &[u8]) {
 }
 
 /// Takes a record out.
-pub(crate) fn remove(chunk: &mut Vec<u8>, place: u64) {
-    if let Some(range) = entry(chunk, place) {
+pub(crate) fn remove(chunk: &mut Vec<u8>, position: u64) {
+    if let Some(range) = entry(chunk, position) {
         chunk.drain(range);
         if chunk.is_empty() {
             *chunk = Vec::new();
@@ -106,11 +106,11 @@ pub(crate) fn remove(chunk: &mut Vec<u8>, place: u64) {
 }
 
 /// Where a place's entry stands, its head included.
-fn entry(chunk: &[u8], place: u64) -> Option<Range<usize>> {
+fn entry(chunk: &[u8], position: u64) -> Option<Range<usize>> {
     let mut all = entries(chunk);
     loop {
         let start = chunk.len().saturating_sub(all.reader.rest().len());
-        if all.next()?.0 == place {
+        if all.next()?.0 == position {
             return Some(start..chunk.len().saturating_sub(all.reader.rest().len()));
         }
     }
@@ -124,20 +124,20 @@ mod tests {
     fn records_are_found_at_their_places_through_every_change() {
         let mut chunk = Vec::new();
         let long = vec![7; 300];
-        for place in 0..CHUNK_RECORDS {
-            append(&mut chunk, place, &[place as u8; 5]);
+        for position in 0..CHUNK_RECORDS {
+            append(&mut chunk, position, &[position as u8; 5]);
         }
         replace(&mut chunk, 3, &long);
         remove(&mut chunk, 0);
         replace(&mut chunk, 7, b"");
-        let places: Vec<u64> = entries(&chunk).map(|entry| entry.0).collect();
-        assert_eq!(places, [1, 2, 3, 4, 5, 6, 7]);
+        let positions: Vec<u64> = entries(&chunk).map(|entry| entry.0).collect();
+        assert_eq!(positions, [1, 2, 3, 4, 5, 6, 7]);
         assert_eq!(record(&chunk, 0), None);
         assert_eq!(record(&chunk, 3), Some(&long[..]));
         assert_eq!(record(&chunk, 4), Some(&[4; 5][..]));
         assert_eq!(record(&chunk, 7), Some(&b""[..]));
-        for place in 1..CHUNK_RECORDS {
-            remove(&mut chunk, place);
+        for position in 1..CHUNK_RECORDS {
+            remove(&mut chunk, position);
         }
         assert!(chunk.is_empty());
     }

@@ -10,125 +10,126 @@
 use std::collections::BTreeSet;
 use std::ops::Bound;
 
-use super::Slot;
-use super::segment::{Segment, segment_of};
+use super::HoldSlot;
+use super::segment::{SlotSegment, segment_of};
 
 /// Rows a slot: a hold that lives longer than the others spoils one for those after it.
-pub(crate) const ROWS: usize = 3;
+pub(crate) const RUNS: usize = 3;
 
 /// A hold by deadline and sequence.
-pub(crate) type Moment = (u64, u64);
+pub(crate) type Expiry = (u64, u64);
 
 /// A row of holds that fall due in the order of their sequences.
 #[derive(Debug, Clone, Copy, Default)]
-struct Row {
-    front: Option<Moment>,
-    last: Moment,
+struct SortedRun {
+    front: Option<Expiry>,
+    last: Expiry,
 }
 
 /// The order of a slot.
 #[derive(Debug, Default)]
-pub(crate) struct Lapse {
-    rows: [Row; ROWS],
-    listed: BTreeSet<Moment>,
+pub(crate) struct ExpiryQueue {
+    runs: [SortedRun; RUNS],
+    overflow: BTreeSet<Expiry>,
 }
 
-impl Lapse {
+impl ExpiryQueue {
     /// The row that a hold may join: the one that it follows most closely, or an empty one.
-    fn row_for(&self, moment: Moment) -> Option<usize> {
-        let joins =
-            |row: &Row| row.front.is_some() && moment.0 >= row.last.0 && moment.1 > row.last.1;
-        let follows = self.rows.iter().enumerate().filter(|(_, row)| joins(row));
-        let closest = follows.max_by_key(|(_, row)| row.last).map(|(number, _)| number);
-        closest.or_else(|| self.rows.iter().position(|row| row.front.is_none()))
+    fn run_for(&self, expiry: Expiry) -> Option<usize> {
+        let joins = |run: &SortedRun| {
+            run.front.is_some() && expiry.0 >= run.last.0 && expiry.1 > run.last.1
+        };
+        let follows = self.runs.iter().enumerate().filter(|(_, run)| joins(run));
+        let closest = follows.max_by_key(|(_, run)| run.last).map(|(number, _)| number);
+        closest.or_else(|| self.runs.iter().position(|run| run.front.is_none()))
     }
 }
 
 /// How far a walk through the order has come. The slot must not change meanwhile.
 #[derive(Debug)]
-pub(crate) struct Stroll {
-    rows: [Option<Moment>; ROWS],
-    listed: Option<Moment>,
+pub(crate) struct ExpiryCursor {
+    runs: [Option<Expiry>; RUNS],
+    overflow: Option<Expiry>,
 }
 
-impl Slot {
+impl HoldSlot {
     /// The live hold whose deadline comes first.
-    pub(crate) fn first_due(&self) -> Option<Moment> {
-        let Lapse { rows, listed } = &self.lapse;
-        rows.iter().filter_map(|row| row.front).chain(listed.first().copied()).min()
+    pub(crate) fn first_due(&self) -> Option<Expiry> {
+        let ExpiryQueue { runs, overflow } = &self.expiry_queue;
+        runs.iter().filter_map(|run| run.front).chain(overflow.first().copied()).min()
     }
 
     /// Tells whether a row has a hold that falls due no later than this.
     #[inline]
     pub(crate) fn is_due_by(&self, at: u64) -> bool {
-        self.lapse.rows.iter().any(|row| row.front.is_some_and(|front| front.0 <= at))
+        self.expiry_queue.runs.iter().any(|run| run.front.is_some_and(|front| front.0 <= at))
     }
 
     /// A walk from the first on.
-    pub(crate) fn stroll(&self) -> Stroll {
-        let Lapse { rows, listed } = &self.lapse;
-        Stroll { rows: rows.map(|row| row.front), listed: listed.first().copied() }
+    pub(crate) fn cursor(&self) -> ExpiryCursor {
+        let ExpiryQueue { runs, overflow } = &self.expiry_queue;
+        ExpiryCursor { runs: runs.map(|run| run.front), overflow: overflow.first().copied() }
     }
 
     /// Takes a step: returns where the walk was, and goes on.
-    pub(crate) fn step(&self, stroll: &mut Stroll) -> Option<Moment> {
-        let next = stroll.rows.iter().flatten().chain(&stroll.listed).min().copied()?;
-        match stroll.rows.iter().position(|row| *row == Some(next)) {
-            Some(row) => stroll.rows[row] = self.next_in_row(row, next.1),
+    pub(crate) fn step(&self, cursor: &mut ExpiryCursor) -> Option<Expiry> {
+        let next = cursor.runs.iter().flatten().chain(&cursor.overflow).min().copied()?;
+        match cursor.runs.iter().position(|run| *run == Some(next)) {
+            Some(run) => cursor.runs[run] = self.next_in_run(run, next.1),
             None => {
                 let after = (Bound::Excluded(next), Bound::Unbounded);
-                stroll.listed = self.lapse.listed.range(after).next().copied();
+                cursor.overflow = self.expiry_queue.overflow.range(after).next().copied();
             }
         }
         Some(next)
     }
 
     /// Takes a live hold into the order. Its record and segment are there.
-    pub(crate) fn expect_lapse(&mut self, moment: Moment) {
-        let Some(number) = self.lapse.row_for(moment) else {
-            self.lapse.listed.insert(moment);
+    pub(crate) fn schedule_expiry(&mut self, expiry: Expiry) {
+        let Some(number) = self.expiry_queue.run_for(expiry) else {
+            self.expiry_queue.overflow.insert(expiry);
             return;
         };
-        let row = &mut self.lapse.rows[number];
-        row.front = row.front.or(Some(moment));
-        row.last = moment;
-        if let Some(segment) = self.segment_mut(segment_of(moment.1)) {
-            segment.enter_row(number, moment.1);
+        let run = &mut self.expiry_queue.runs[number];
+        run.front = run.front.or(Some(expiry));
+        run.last = expiry;
+        if let Some(segment) = self.segment_mut(segment_of(expiry.1)) {
+            segment.enter_run(number, expiry.1);
         }
     }
 
     /// Takes a hold out of the order. Its segment is there.
-    pub(crate) fn drop_lapse(&mut self, moment: Moment) {
-        let sequence = moment.1;
+    pub(crate) fn cancel_expiry(&mut self, expiry: Expiry) {
+        let sequence = expiry.1;
         let segment = self.segment_mut(segment_of(sequence));
-        let row = segment.and_then(|segment| {
-            let row = segment.row_of(sequence)?;
-            segment.leave_row(row, sequence);
-            Some(row)
+        let run = segment.and_then(|segment| {
+            let run = segment.run_of(sequence)?;
+            segment.leave_run(run, sequence);
+            Some(run)
         });
-        let Some(row) = row else {
-            self.lapse.listed.remove(&moment);
+        let Some(run) = run else {
+            self.expiry_queue.overflow.remove(&expiry);
             return;
         };
-        if self.lapse.rows[row].front.is_some_and(|front| front.1 == sequence) {
-            self.lapse.rows[row].front = self.next_in_row(row, sequence);
+        if self.expiry_queue.runs[run].front.is_some_and(|front| front.1 == sequence) {
+            self.expiry_queue.runs[run].front = self.next_in_run(run, sequence);
         }
     }
 
     /// The first hold of a row after a sequence.
-    fn next_in_row(&self, row: usize, sequence: u64) -> Option<Moment> {
+    fn next_in_run(&self, run: usize, sequence: u64) -> Option<Expiry> {
         let first = self.find_segment(segment_of(sequence)).unwrap_or_else(|place| place);
         let mut segments = self.segments.iter().skip(first);
-        let next = segments.find_map(|segment| Segment::next_in_row(segment, row, sequence))?;
-        Some((self.gist(next)?.expires_at, next))
+        let next = segments.find_map(|segment| SlotSegment::next_in_run(segment, run, sequence))?;
+        Some((self.summary(next)?.expires_at, next))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ledger::page::dirty::Pages;
-    use crate::ledger::record::{Record, RuleSet, Standing};
+    use crate::ledger::page::dirty::DirtyPages;
+    use crate::ledger::record::{HoldRecord, RecordStatus, RuleSet};
 
     /// Holds come with deadlines in order and out of it, are extended, end and are forgotten: the
     /// order is always that of a plain sorted set.
@@ -141,12 +142,12 @@ mod tests {
             state ^= state << 17;
             state % below
         };
-        let pages = Pages::new();
-        let (mut slot, mut plain) = (Slot::default(), BTreeSet::new());
-        let (mut listed_most, mut most) = (0, 0);
+        let pages = DirtyPages::new();
+        let (mut slot, mut plain) = (HoldSlot::default(), BTreeSet::new());
+        let (mut overflow_most, mut most) = (0, 0);
         let write = |expires_at: u64| {
             let rules = RuleSet { rules: (1, 1, 1, 1), limit: None };
-            let mut record = Record::of("key", None, None, rules, Standing::Held);
+            let mut record = HoldRecord::of("key", None, None, rules, RecordStatus::Held);
             record.expires_at = expires_at;
             let mut bytes = Vec::new();
             record.encode(&mut bytes);
@@ -161,7 +162,7 @@ mod tests {
                 let at = 1_000 + step / 3 * 10 + if odd { random(900) } else { 500 };
                 slot.segment_or_new(segment_of(sequence), pages.plan());
                 slot.append(sequence, &write(at));
-                slot.expect_lapse((at, sequence));
+                slot.schedule_expiry((at, sequence));
                 plain.insert((at, sequence));
             } else {
                 let place = if random(2) == 0 { 0 } else { random(plain.len() as u64) as usize };
@@ -170,23 +171,23 @@ mod tests {
                 if random(4) == 0 {
                     let later = at + random(3) * 200;
                     slot.rewrite(sequence, &write(later));
-                    slot.drop_lapse((at, sequence));
-                    slot.expect_lapse((later, sequence));
+                    slot.cancel_expiry((at, sequence));
+                    slot.schedule_expiry((later, sequence));
                     plain.insert((later, sequence));
                 } else {
-                    slot.drop_lapse((at, sequence));
+                    slot.cancel_expiry((at, sequence));
                     slot.remove(sequence);
                 }
             }
-            listed_most = listed_most.max(slot.lapse.listed.len());
+            overflow_most = overflow_most.max(slot.expiry_queue.overflow.len());
             most = most.max(plain.len());
             assert_eq!(slot.first_due(), plain.first().copied(), "step {step}");
             if step % 97 == 0 {
-                let mut stroll = slot.stroll();
-                let order: Vec<Moment> = std::iter::from_fn(|| slot.step(&mut stroll)).collect();
+                let mut cursor = slot.cursor();
+                let order: Vec<Expiry> = std::iter::from_fn(|| slot.step(&mut cursor)).collect();
                 assert!(order.iter().eq(&plain), "step {step}");
             }
         }
-        assert!(listed_most > 10 && listed_most < most / 2, "{listed_most} of {most}");
+        assert!(overflow_most > 10 && overflow_most < most / 2, "{overflow_most} of {most}");
     }
 }

@@ -3,7 +3,7 @@
 //! Invariants: sequences count up from 1 and are never used again, also when the records are
 //! forgotten (`floor`); ledger time of placement does not decrease with the sequence; receipts are
 //! forgotten in sequence, so records that are kept for their sale only stand before all others;
-//! `units`, `index`, `buyers` and `lapse` say of the records what the records say themselves.
+//! `units`, `index`, `buyers` and `expiry_queue` say of the records what the records say themselves.
 //! Segments are in the order of their numbers; none is empty.
 
 pub(super) mod buyer_counts;
@@ -12,28 +12,28 @@ pub(super) mod expiry_queue;
 pub(super) mod segment;
 pub(super) mod table;
 
-use self::buyer_counts::{Buyers, Known, Share};
-use self::chunk::place_of;
-use self::expiry_queue::Lapse;
-use self::segment::{Segment, segment_of};
-use super::key::hashes::{KeyIndex, whole};
-use super::page::dirty::Plan;
-use super::record::Record;
-use super::record::summary::Gist;
+use self::buyer_counts::{BuyerCounts, BuyerShare, BuyerUsage};
+use self::chunk::position_in_chunk;
+use self::expiry_queue::ExpiryQueue;
+use self::segment::{SlotSegment, segment_of};
+use super::key::hashes::{KeyIndex, full_sequence};
+use super::page::dirty::CutStatus;
+use super::record::HoldRecord;
+use super::record::summary::RecordSummary;
 
 /// The most holds of one buyer that are looked at to find the due ones; further ones count as live.
 const BUYERS_HOLDS_MAX: usize = 1_024;
 
 /// A bucket's records whose buyer (or key) hashes here.
 #[derive(Debug)]
-pub(super) struct Slot {
+pub(super) struct HoldSlot {
     /// The next sequence.
     pub(super) next: u64,
     /// The least next sequence after a load: set when the newest record is forgotten.
     pub(super) floor: u64,
     /// Records, in segments of neighbours.
     #[expect(clippy::vec_box, reason = "a segment keeps its place while others come and go")]
-    pub(super) segments: Vec<Box<Segment>>,
+    pub(super) segments: Vec<Box<SlotSegment>>,
     /// Memory of the chunk that was filled last, for the one that follows the next.
     spare: Vec<u8>,
     /// Units held (due ones included) and sold by its records.
@@ -43,16 +43,16 @@ pub(super) struct Slot {
     /// Records by the keys of their operations.
     pub(super) operations: KeyIndex,
     /// Units by buyer.
-    pub(super) buyers: Buyers,
+    pub(super) buyers: BuyerCounts,
     /// Live holds, due ones included, by deadline and sequence.
-    pub(super) lapse: Lapse,
+    pub(super) expiry_queue: ExpiryQueue,
     /// No record below this sequence waits for its receipt to be forgotten. Only saves steps.
     pub(super) forget_from: u64,
 }
 
-impl Default for Slot {
-    fn default() -> Slot {
-        Slot {
+impl Default for HoldSlot {
+    fn default() -> HoldSlot {
+        HoldSlot {
             next: 1,
             floor: 1,
             segments: Vec::new(),
@@ -60,24 +60,24 @@ impl Default for Slot {
             units: (0, 0),
             index: KeyIndex::default(),
             operations: KeyIndex::default(),
-            buyers: Buyers::default(),
-            lapse: Lapse::default(),
+            buyers: BuyerCounts::default(),
+            expiry_queue: ExpiryQueue::default(),
             forget_from: 1,
         }
     }
 }
 
-impl Slot {
+impl HoldSlot {
     /// The record of a sequence, as bytes.
     #[inline]
     pub(super) fn bytes(&self, sequence: u64) -> Option<&[u8]> {
         let segment = self.segments.get(self.find_segment(segment_of(sequence)).ok()?)?;
-        chunk::record(segment.chunk(sequence), place_of(sequence))
+        chunk::record(segment.chunk(sequence), position_in_chunk(sequence))
     }
 
     /// The record of a sequence.
-    pub(super) fn record(&self, sequence: u64) -> Option<Record<'_>> {
-        Record::decode(self.bytes(sequence)?)
+    pub(super) fn record(&self, sequence: u64) -> Option<HoldRecord<'_>> {
+        HoldRecord::decode(self.bytes(sequence)?)
     }
 
     /// The sequence that remembers this buyer and key.
@@ -89,36 +89,36 @@ impl Slot {
     }
 
     /// The gist of a sequence's record.
-    pub(super) fn gist(&self, sequence: u64) -> Option<Gist> {
-        Gist::read(self.bytes(sequence)?)
+    pub(super) fn summary(&self, sequence: u64) -> Option<RecordSummary> {
+        RecordSummary::read(self.bytes(sequence)?)
     }
 
     /// Records from `from` on, in sequence.
-    pub(super) fn records_from(&self, from: u64) -> impl Iterator<Item = (u64, Record<'_>)> {
+    pub(super) fn records_from(&self, from: u64) -> impl Iterator<Item = (u64, HoldRecord<'_>)> {
         let all = self.bytes_from(from);
-        all.filter_map(|(sequence, bytes)| Some((sequence, Record::decode(bytes)?)))
+        all.filter_map(|(sequence, bytes)| Some((sequence, HoldRecord::decode(bytes)?)))
     }
 
     /// Gists of the records from `from` on, in sequence.
-    pub(super) fn gists_from(&self, from: u64) -> impl Iterator<Item = (u64, Gist)> {
+    pub(super) fn summaries_from(&self, from: u64) -> impl Iterator<Item = (u64, RecordSummary)> {
         let all = self.bytes_from(from);
-        all.filter_map(|(sequence, bytes)| Some((sequence, Gist::read(bytes)?)))
+        all.filter_map(|(sequence, bytes)| Some((sequence, RecordSummary::read(bytes)?)))
     }
 
     /// The first record whose receipts are kept. The next search begins there.
-    pub(super) fn first_receipt(&mut self) -> Option<(u64, Gist)> {
-        let first = self.gists_from(self.forget_from).find(|(_, gist)| !gist.compacted);
+    pub(super) fn first_receipt(&mut self) -> Option<(u64, RecordSummary)> {
+        let first = self.summaries_from(self.forget_from).find(|(_, summary)| !summary.compacted);
         self.forget_from = first.map_or(self.next, |(sequence, _)| sequence);
         first
     }
 
     /// The first record that is kept for its sale only: it is the first of all, or there is none.
-    pub(super) fn first_sale(&self) -> Option<(u64, Gist)> {
-        self.gists_from(0).next().filter(|(_, gist)| gist.compacted)
+    pub(super) fn first_sale(&self) -> Option<(u64, RecordSummary)> {
+        self.summaries_from(0).next().filter(|(_, summary)| summary.compacted)
     }
 
     fn bytes_from(&self, from: u64) -> impl Iterator<Item = (u64, &[u8])> {
-        let first = self.find_segment(segment_of(from)).unwrap_or_else(|place| place);
+        let first = self.find_segment(segment_of(from)).unwrap_or_else(|position| position);
         let segments = self.segments.iter().skip(first);
         let records = segments.flat_map(move |segment| segment.records(from));
         records.filter(move |(sequence, _)| *sequence >= from)
@@ -133,28 +133,28 @@ impl Slot {
     }
 
     /// The segment of a number, to change.
-    pub(super) fn segment_mut(&mut self, number: u64) -> Option<&mut Segment> {
-        let place = self.find_segment(number).ok()?;
-        self.segments.get_mut(place).map(Box::as_mut)
+    pub(super) fn segment_mut(&mut self, number: u64) -> Option<&mut SlotSegment> {
+        let position = self.find_segment(number).ok()?;
+        self.segments.get_mut(position).map(Box::as_mut)
     }
 
     /// The segment of a number, made when there is none.
-    pub(super) fn segment_or_new(&mut self, number: u64, plan: Plan<'_>) -> &mut Segment {
-        let place = match self.find_segment(number) {
-            Ok(place) => place,
-            Err(place) => {
-                self.segments.insert(place, Box::new(Segment::new(number, plan)));
-                place
+    pub(super) fn segment_or_new(&mut self, number: u64, plan: CutStatus<'_>) -> &mut SlotSegment {
+        let position = match self.find_segment(number) {
+            Ok(position) => position,
+            Err(position) => {
+                self.segments.insert(position, Box::new(SlotSegment::new(number, plan)));
+                position
             }
         };
-        &mut self.segments[place]
+        &mut self.segments[position]
     }
 
     /// Whether a record's page is marked dirty already, since the last cut began.
     #[inline]
     pub(super) fn is_marked(&self, sequence: u64, epoch: u32) -> bool {
         let segment = self.find_segment(segment_of(sequence)).ok();
-        segment.is_some_and(|place| self.segments[place].is_marked(sequence, epoch))
+        segment.is_some_and(|position| self.segments[position].is_marked(sequence, epoch))
     }
 
     /// The place of a segment, or where it would be. The last is asked for most, and numbers have
@@ -174,45 +174,45 @@ impl Slot {
 
     /// Looks at where the next record will be written.
     #[inline]
-    pub(super) fn glance_behind(&self) -> usize {
+    pub(super) fn prefetch_tail(&self) -> usize {
         let Some(last) = self.segments.last() else { return 0 };
         usize::from(last.chunk(self.next).last().copied().unwrap_or(0))
     }
 
     /// Writes a record behind all others. Its segment exists.
     pub(super) fn append(&mut self, sequence: u64, record: &[u8]) {
-        if place_of(sequence) == 0 {
+        if position_in_chunk(sequence) == 0 {
             self.seal(sequence);
         }
         self.next = self.next.max(sequence.saturating_add(1));
         if let Some(segment) = self.segment_mut(segment_of(sequence)) {
-            chunk::append(segment.chunk_mut(sequence), place_of(sequence), record);
+            chunk::append(segment.chunk_mut(sequence), position_in_chunk(sequence), record);
         }
     }
 
     /// Gives the chunk before `sequence`, which is full, memory of its own size, and what it had to
     /// the chunk that begins.
     fn seal(&mut self, sequence: u64) {
-        let mut room = std::mem::take(&mut self.spare);
+        let mut buffer = std::mem::take(&mut self.spare);
         let full = sequence.saturating_sub(1);
         if let Some(segment) = self.segment_mut(segment_of(full)) {
             let chunk = segment.chunk_mut(full);
             if chunk.capacity() > chunk.len() {
                 let exact = chunk.as_slice().to_vec();
                 let had = std::mem::replace(chunk, exact);
-                if room.capacity() < had.capacity() {
-                    room = had;
+                if buffer.capacity() < had.capacity() {
+                    buffer = had;
                 }
             }
         }
-        room.clear();
+        buffer.clear();
         if let Some(segment) = self.segment_mut(segment_of(sequence)) {
-            *segment.chunk_mut(sequence) = room;
+            *segment.chunk_mut(sequence) = buffer;
         }
     }
 
     /// Takes a chunk as it came from a page. Its place is free.
-    pub(super) fn take_chunk(&mut self, number: u64, bytes: &[u8], plan: Plan<'_>) {
+    pub(super) fn take_chunk(&mut self, number: u64, bytes: &[u8], plan: CutStatus<'_>) {
         let sequence = number.saturating_mul(chunk::CHUNK_RECORDS);
         let segment = self.segment_or_new(segment_of(sequence), plan);
         *segment.chunk_mut(sequence) = bytes.to_vec();
@@ -221,30 +221,30 @@ impl Slot {
     /// Writes another record to a sequence.
     pub(super) fn rewrite(&mut self, sequence: u64, record: &[u8]) {
         if let Some(segment) = self.segment_mut(segment_of(sequence)) {
-            chunk::replace(segment.chunk_mut(sequence), place_of(sequence), record);
+            chunk::replace(segment.chunk_mut(sequence), position_in_chunk(sequence), record);
         }
     }
 
     /// Takes a record out, and tells whether its chunk is gone with it.
     pub(super) fn remove(&mut self, sequence: u64) -> bool {
-        let Ok(place) = self.find_segment(segment_of(sequence)) else { return false };
-        let Some(segment) = self.segments.get_mut(place) else { return false };
-        chunk::remove(segment.chunk_mut(sequence), place_of(sequence));
+        let Ok(position) = self.find_segment(segment_of(sequence)) else { return false };
+        let Some(segment) = self.segments.get_mut(position) else { return false };
+        chunk::remove(segment.chunk_mut(sequence), position_in_chunk(sequence));
         let gone = segment.chunk(sequence).is_empty();
         if gone {
-            segment.bury(sequence);
+            segment.mark_deleted(sequence);
             if segment.is_empty() {
-                self.segments.remove(place);
+                self.segments.remove(position);
             }
         }
         gone
     }
 
     /// The number of the first chunk that waits to be encoded, from a segment on, with its segment.
-    pub(super) fn take_pending(&mut self, from: u64, plan: Plan<'_>) -> Option<(u64, u64)> {
-        let first = self.find_segment(from).unwrap_or_else(|place| place);
+    pub(super) fn take_pending(&mut self, from: u64, plan: CutStatus<'_>) -> Option<(u64, u64)> {
+        let first = self.find_segment(from).unwrap_or_else(|position| position);
         self.segments.iter_mut().skip(first).find_map(|segment| {
-            segment.follow(plan);
+            segment.catch_up(plan);
             Some((segment.number, segment.take_pending()?))
         })
     }
@@ -254,32 +254,32 @@ impl Slot {
         &mut self,
         buyer: u64,
         low: u32,
-        (before, after): (Share, Share),
+        (before, after): (BuyerShare, BuyerShare),
         fault: &mut bool,
     ) {
-        if before == Share::default() && self.buyers.begin(buyer, low, after) {
+        if before == BuyerShare::default() && self.buyers.insert_first(buyer, low, after) {
             return;
         }
         // The buyers are lent out so that the records can be asked meanwhile.
         let mut buyers = std::mem::take(&mut self.buyers);
-        buyers.follow(buyer, low, (before, after), |low| self.units(low), fault);
+        buyers.update(buyer, low, (before, after), |low| self.units(low), fault);
         self.buyers = buyers;
     }
 
     /// A buyer's units at `now`: (held by holds that are not due, sold).
     pub(super) fn usage(&self, hash: u64, buyer: &str, now: u64) -> (u64, u64) {
         let due = |low: u32| {
-            let record = self.record(whole(low, self.next));
+            let record = self.record(full_sequence(low, self.next));
             let record = record.filter(|it| it.is_due(now) && it.buyer() == Some(buyer));
             record.map_or(0, |record| record.open())
         };
         match self.buyers.of(hash) {
-            Known::Nothing => (0, 0),
-            Known::One(low) => (self.units(low).saturating_sub(due(low)), 0),
-            Known::Units(0, sold) => (0, sold),
-            Known::Units(held, sold) => {
-                let his = self.buyers.live(hash, BUYERS_HOLDS_MAX).into_iter();
-                let due = his.fold(0_u64, |sum, low| sum.saturating_add(due(low)));
+            BuyerUsage::Nothing => (0, 0),
+            BuyerUsage::One(low) => (self.units(low).saturating_sub(due(low)), 0),
+            BuyerUsage::Units(0, sold) => (0, sold),
+            BuyerUsage::Units(held, sold) => {
+                let holds = self.buyers.live(hash, BUYERS_HOLDS_MAX).into_iter();
+                let due = holds.fold(0_u64, |sum, low| sum.saturating_add(due(low)));
                 (held.saturating_sub(due), sold)
             }
         }
@@ -287,6 +287,6 @@ impl Slot {
 
     /// Units held by the hold with these low bits of its sequence.
     fn units(&self, low: u32) -> u64 {
-        self.gist(whole(low, self.next)).map_or(0, |gist| gist.open())
+        self.summary(full_sequence(low, self.next)).map_or(0, |summary| summary.open())
     }
 }

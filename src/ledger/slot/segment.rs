@@ -2,14 +2,14 @@
 //! that fall due in order, and which pages are dirty for which database.
 //!
 //! Invariants: a page that exists is dirty for a turn when its bit says so, a page that is gone
-//! when `Pages` lists it, so marking a page is setting a bit; the bits are those of `epoch`, and
-//! are brought up to a later cut by [`Segment::follow`] before they are read or set, so that
+//! when `DirtyPages` lists it, so marking a page is setting a bit; the bits are those of `epoch`, and
+//! are brought up to a later cut by [`SlotSegment::catch_up`] before they are read or set, so that
 //! beginning a cut touches no segment.
 
 use super::chunk;
 use super::chunk::CHUNK_RECORDS;
-use super::expiry_queue::ROWS;
-use crate::ledger::page::dirty::Plan;
+use super::expiry_queue::RUNS;
+use crate::ledger::page::dirty::CutStatus;
 
 /// Chunks a segment.
 const SEGMENT_CHUNKS: u64 = 16;
@@ -23,12 +23,12 @@ pub(crate) fn segment_of(sequence: u64) -> u64 {
 
 /// Neighbouring chunks.
 #[derive(Debug)]
-pub(crate) struct Segment {
+pub(crate) struct SlotSegment {
     /// Its number: the sequence / [`SEGMENT_RECORDS`] of all its records.
     pub(crate) number: u64,
     chunks: [Vec<u8>; SEGMENT_CHUNKS as usize],
     /// The live holds of each row (`slot/expiry_queue.rs`).
-    rows: [u128; ROWS],
+    runs: [u128; RUNS],
     epoch: u32,
     /// Pages that are dirty for the next cut of each turn.
     dirty: [u16; 2],
@@ -38,13 +38,13 @@ pub(crate) struct Segment {
     cut: [u16; 2],
 }
 
-impl Segment {
+impl SlotSegment {
     /// A segment without records.
-    pub(crate) fn new(number: u64, plan: Plan<'_>) -> Segment {
-        Segment {
+    pub(crate) fn new(number: u64, plan: CutStatus<'_>) -> SlotSegment {
+        SlotSegment {
             number,
             chunks: Default::default(),
-            rows: [0; ROWS],
+            runs: [0; RUNS],
             epoch: plan.epoch,
             dirty: [0; 2],
             pending: [0; 2],
@@ -54,12 +54,12 @@ impl Segment {
 
     /// The bytes of a chunk.
     pub(crate) fn chunk(&self, sequence: u64) -> &[u8] {
-        &self.chunks[chunk_place(sequence)]
+        &self.chunks[chunk_position(sequence)]
     }
 
     /// The bytes of a chunk, to change.
     pub(crate) fn chunk_mut(&mut self, sequence: u64) -> &mut Vec<u8> {
-        &mut self.chunks[chunk_place(sequence)]
+        &mut self.chunks[chunk_position(sequence)]
     }
 
     /// Whether no record is left.
@@ -75,34 +75,35 @@ impl Segment {
             self.chunks.iter().skip(usize::try_from(skip).unwrap_or(usize::MAX)).zip(skip..);
         chunks.flat_map(move |(bytes, number)| {
             let first = first.saturating_add(number.saturating_mul(CHUNK_RECORDS));
-            chunk::entries(bytes).map(move |(place, record)| (first.saturating_add(place), record))
+            chunk::entries(bytes)
+                .map(move |(position, record)| (first.saturating_add(position), record))
         })
     }
 
     // Rows of holds.
 
     /// The row in which a hold stands.
-    pub(crate) fn row_of(&self, sequence: u64) -> Option<usize> {
-        self.rows.iter().position(|row| row & record_bit(sequence) != 0)
+    pub(crate) fn run_of(&self, sequence: u64) -> Option<usize> {
+        self.runs.iter().position(|run| run & record_bit(sequence) != 0)
     }
 
     /// Puts a hold in a row.
-    pub(crate) fn enter_row(&mut self, row: usize, sequence: u64) {
-        self.rows[row] |= record_bit(sequence);
+    pub(crate) fn enter_run(&mut self, run: usize, sequence: u64) {
+        self.runs[run] |= record_bit(sequence);
     }
 
     /// Takes a hold out of a row.
-    pub(crate) fn leave_row(&mut self, row: usize, sequence: u64) {
-        self.rows[row] &= !record_bit(sequence);
+    pub(crate) fn leave_run(&mut self, run: usize, sequence: u64) {
+        self.runs[run] &= !record_bit(sequence);
     }
 
     /// The first hold of a row after a sequence.
-    pub(crate) fn next_in_row(&self, row: usize, after: u64) -> Option<u64> {
+    pub(crate) fn next_in_run(&self, run: usize, after: u64) -> Option<u64> {
         let first = self.number.saturating_mul(SEGMENT_RECORDS);
         let left = match after.checked_sub(first) {
-            None => self.rows[row],
-            Some(place) if place < SEGMENT_RECORDS - 1 => {
-                self.rows[row] & u128::MAX << place.saturating_add(1)
+            None => self.runs[run],
+            Some(position) if position < SEGMENT_RECORDS - 1 => {
+                self.runs[run] & u128::MAX << position.saturating_add(1)
             }
             Some(_) => 0,
         };
@@ -112,7 +113,7 @@ impl Segment {
     // Dirty pages.
 
     /// Brings the bits up to the cut that was begun last.
-    pub(crate) fn follow(&mut self, plan: Plan<'_>) {
+    pub(crate) fn catch_up(&mut self, plan: CutStatus<'_>) {
         if self.epoch == plan.epoch {
             return;
         }
@@ -135,7 +136,7 @@ impl Segment {
 
     fn existing(&self) -> u16 {
         let exists = self.chunks.iter().zip(0_u32..).filter(|(bytes, _)| !bytes.is_empty());
-        exists.fold(0, |bits, (_, place)| bits | 1 << place)
+        exists.fold(0, |bits, (_, position)| bits | 1 << position)
     }
 
     /// Whether a page is marked dirty already, since the last cut began.
@@ -166,14 +167,14 @@ impl Segment {
     /// Takes the number of the next page of the cut under way that nobody has encoded.
     pub(crate) fn take_pending(&mut self) -> Option<u64> {
         let turn = usize::from(self.pending[0] == 0);
-        let place = self.pending[turn].trailing_zeros();
-        let bit = 1_u16.checked_shl(place)?;
+        let position = self.pending[turn].trailing_zeros();
+        let bit = 1_u16.checked_shl(position)?;
         self.pending[turn] &= !bit;
-        Some(self.number.saturating_mul(SEGMENT_CHUNKS).saturating_add(u64::from(place)))
+        Some(self.number.saturating_mul(SEGMENT_CHUNKS).saturating_add(u64::from(position)))
     }
 
     /// Forgets all marks of a page that is gone.
-    pub(crate) fn bury(&mut self, sequence: u64) {
+    pub(crate) fn mark_deleted(&mut self, sequence: u64) {
         let bit = chunk_bit(sequence);
         for marks in [&mut self.dirty, &mut self.pending, &mut self.cut] {
             *marks = marks.map(|pages| pages & !bit);
@@ -181,12 +182,12 @@ impl Segment {
     }
 }
 
-fn chunk_place(sequence: u64) -> usize {
+fn chunk_position(sequence: u64) -> usize {
     (chunk::chunk_of(sequence) % SEGMENT_CHUNKS) as usize
 }
 
 fn chunk_bit(sequence: u64) -> u16 {
-    1 << chunk_place(sequence)
+    1 << chunk_position(sequence)
 }
 
 fn record_bit(sequence: u64) -> u128 {

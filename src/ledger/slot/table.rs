@@ -9,15 +9,15 @@
 /// A table begins with so many places, or up to twice as many: tables that fill alike, as a
 /// bucket's slots do, would all grow at the same moment otherwise, and an entry would wait for
 /// them.
-const FIRST_PLACES: usize = 4;
+const INITIAL_CAPACITY: usize = 4;
 
 /// What is kept.
-pub(crate) trait Entry: Copy {
+pub(crate) trait TableEntry: Copy {
     /// What stands where nothing does.
-    const NOTHING: Self;
+    const EMPTY: Self;
 
     /// Whether nothing stands here.
-    fn is_nothing(&self) -> bool;
+    fn is_vacant(&self) -> bool;
 
     /// The bits that it is found by.
     fn hash(&self) -> u32;
@@ -25,30 +25,30 @@ pub(crate) trait Entry: Copy {
 
 /// The table.
 #[derive(Debug)]
-pub(crate) struct Table<E> {
-    places: Vec<E>,
+pub(crate) struct ProbeTable<E> {
+    positions: Vec<E>,
     used: usize,
 }
 
-impl<E> Default for Table<E> {
-    fn default() -> Table<E> {
-        Table { places: Vec::new(), used: 0 }
+impl<E> Default for ProbeTable<E> {
+    fn default() -> ProbeTable<E> {
+        ProbeTable { positions: Vec::new(), used: 0 }
     }
 }
 
-impl<E: Entry> Table<E> {
-    /// Where the entry under `hash` stands of which `is_it` is true.
+impl<E: TableEntry> ProbeTable<E> {
+    /// Where the entry under `hash` stands of which `matches` is true.
     #[inline]
-    pub(crate) fn find(&self, hash: u32, is_it: impl Fn(&E) -> bool) -> Option<usize> {
-        self.walk(hash, is_it).ok()
+    pub(crate) fn find(&self, hash: u32, matches: impl Fn(&E) -> bool) -> Option<usize> {
+        self.probe(hash, matches).ok()
     }
 
     /// The same, or the free place where the walk ended.
     #[inline]
-    fn walk(&self, hash: u32, is_it: impl Fn(&E) -> bool) -> Result<usize, usize> {
+    fn probe(&self, hash: u32, matches: impl Fn(&E) -> bool) -> Result<usize, usize> {
         let mut at = self.home(hash);
-        while let Some(entry) = self.places.get(at).filter(|entry| !entry.is_nothing()) {
-            if is_it(entry) {
+        while let Some(entry) = self.positions.get(at).filter(|entry| !entry.is_vacant()) {
+            if matches(entry) {
                 return Ok(at);
             }
             at = self.after(at);
@@ -57,10 +57,10 @@ impl<E: Entry> Table<E> {
     }
 
     /// The entries from the place on where those under `hash` begin: all of them, and others.
-    pub(crate) fn run(&self, hash: u32) -> impl Iterator<Item = E> {
+    pub(crate) fn candidates(&self, hash: u32) -> impl Iterator<Item = E> {
         let mut at = self.home(hash);
         std::iter::from_fn(move || {
-            let entry = self.places.get(at).copied().filter(|entry| !entry.is_nothing())?;
+            let entry = self.positions.get(at).copied().filter(|entry| !entry.is_vacant())?;
             at = self.after(at);
             Some(entry)
         })
@@ -69,21 +69,21 @@ impl<E: Entry> Table<E> {
     /// Looks at the place where entries of a hash begin, so that it is near when it is asked for;
     /// tells whether anything stands there.
     #[inline]
-    pub(crate) fn glance(&self, hash: u32) -> bool {
+    pub(crate) fn prefetch(&self, hash: u32) -> bool {
         let home = self.home(hash);
-        !self.at(home).is_nothing()
+        !self.at(home).is_vacant()
     }
 
-    /// What stands at a place that [`Table::find`] told.
+    /// What stands at a place that [`ProbeTable::find`] told.
     #[inline]
-    pub(crate) fn at(&self, place: usize) -> E {
-        self.places.get(place).copied().unwrap_or(E::NOTHING)
+    pub(crate) fn at(&self, position: usize) -> E {
+        self.positions.get(position).copied().unwrap_or(E::EMPTY)
     }
 
     /// Exchanges what stands at a place for another entry of the same hash.
-    pub(crate) fn set(&mut self, place: usize, entry: E) {
-        if let Some(stands) = self.places.get_mut(place) {
-            *stands = entry;
+    pub(crate) fn set(&mut self, position: usize, entry: E) {
+        if let Some(stored) = self.positions.get_mut(position) {
+            *stored = entry;
         }
     }
 
@@ -91,18 +91,18 @@ impl<E: Entry> Table<E> {
     #[inline]
     pub(crate) fn insert(&mut self, entry: E) {
         if self.is_full() {
-            let first = FIRST_PLACES.saturating_add(entry.hash() as usize % FIRST_PLACES);
-            self.resize(self.places.len().saturating_mul(2).max(first));
+            let first = INITIAL_CAPACITY.saturating_add(entry.hash() as usize % INITIAL_CAPACITY);
+            self.resize(self.positions.len().saturating_mul(2).max(first));
         }
         self.used = self.used.saturating_add(1);
         self.put(entry);
     }
 
-    /// Adds an entry unless one of its hash is there of which `is_it` is true; tells whether it
+    /// Adds an entry unless one of its hash is there of which `matches` is true; tells whether it
     /// did.
     #[inline]
-    pub(crate) fn insert_first(&mut self, entry: E, is_it: impl Fn(&E) -> bool) -> bool {
-        let Err(free) = self.walk(entry.hash(), is_it) else { return false };
+    pub(crate) fn insert_first(&mut self, entry: E, matches: impl Fn(&E) -> bool) -> bool {
+        let Err(free) = self.probe(entry.hash(), matches) else { return false };
         if self.is_full() {
             self.insert(entry);
         } else {
@@ -113,12 +113,12 @@ impl<E: Entry> Table<E> {
     }
 
     /// Takes out what stands at a place, and gives memory back after a crowd has left.
-    pub(crate) fn remove(&mut self, place: usize) {
-        let mut hole = place;
-        let mut at = self.after(place);
+    pub(crate) fn remove(&mut self, position: usize) {
+        let mut hole = position;
+        let mut at = self.after(position);
         loop {
             let entry = self.at(at);
-            if entry.is_nothing() || at == place {
+            if entry.is_vacant() || at == position {
                 break;
             }
             // An entry moves up unless that would be before its home.
@@ -129,11 +129,11 @@ impl<E: Entry> Table<E> {
             }
             at = self.after(at);
         }
-        self.set(hole, E::NOTHING);
+        self.set(hole, E::EMPTY);
         self.used = self.used.saturating_sub(1);
-        if self.used < self.places.len() / 4 {
-            let room = self.used.saturating_add(self.used / 2);
-            self.resize(if self.used == 0 { 0 } else { room.saturating_add(4) });
+        if self.used < self.positions.len() / 4 {
+            let capacity = self.used.saturating_add(self.used / 2);
+            self.resize(if self.used == 0 { 0 } else { capacity.saturating_add(4) });
         }
     }
 
@@ -145,34 +145,34 @@ impl<E: Entry> Table<E> {
 
     /// At most two thirds are used, so that a walk finds its end within a line of memory or two.
     fn is_full(&self) -> bool {
-        self.used.saturating_add(1).saturating_mul(3) > self.places.len().saturating_mul(2)
+        self.used.saturating_add(1).saturating_mul(3) > self.positions.len().saturating_mul(2)
     }
 
     fn put(&mut self, entry: E) {
-        let (Ok(free) | Err(free)) = self.walk(entry.hash(), |_| false);
+        let (Ok(free) | Err(free)) = self.probe(entry.hash(), |_| false);
         self.set(free, entry);
     }
 
-    fn resize(&mut self, places: usize) {
-        let old = std::mem::replace(&mut self.places, vec![E::NOTHING; places]);
-        for entry in old.into_iter().filter(|entry| !entry.is_nothing()) {
+    fn resize(&mut self, positions: usize) {
+        let old = std::mem::replace(&mut self.positions, vec![E::EMPTY; positions]);
+        for entry in old.into_iter().filter(|entry| !entry.is_vacant()) {
             self.put(entry);
         }
     }
 
     #[inline]
     fn home(&self, hash: u32) -> usize {
-        (u64::from(hash).wrapping_mul(self.places.len() as u64) >> 32) as usize
+        (u64::from(hash).wrapping_mul(self.positions.len() as u64) >> 32) as usize
     }
 
-    fn after(&self, place: usize) -> usize {
-        let next = place.saturating_add(1);
-        if next >= self.places.len() { 0 } else { next }
+    fn after(&self, position: usize) -> usize {
+        let next = position.saturating_add(1);
+        if next >= self.positions.len() { 0 } else { next }
     }
 
     /// Steps from `from` to `to`.
     fn distance(&self, from: usize, to: usize) -> usize {
-        let whole = if to < from { self.places.len() } else { 0 };
+        let whole = if to < from { self.positions.len() } else { 0 };
         to.saturating_add(whole).saturating_sub(from)
     }
 }
@@ -181,11 +181,11 @@ impl<E: Entry> Table<E> {
 mod tests {
     use super::*;
 
-    impl Entry for (u32, u32) {
-        const NOTHING: (u32, u32) = (0, 0);
+    impl TableEntry for (u32, u32) {
+        const EMPTY: (u32, u32) = (0, 0);
 
-        fn is_nothing(&self) -> bool {
-            *self == Self::NOTHING
+        fn is_vacant(&self) -> bool {
+            *self == Self::EMPTY
         }
 
         fn hash(&self) -> u32 {
@@ -202,7 +202,7 @@ mod tests {
             state ^= state << 17;
             state % below
         };
-        let (mut table, mut plain) = (Table::default(), Vec::new());
+        let (mut table, mut plain) = (ProbeTable::default(), Vec::new());
         for step in 1..40_000_u32 {
             let shrinks = step / 4_000 % 2 == 1;
             if plain.is_empty() || random(10) < if shrinks { 3 } else { 7 } {
@@ -216,21 +216,21 @@ mod tests {
                 plain.push((hash, step));
             } else {
                 let gone = plain.swap_remove(random(plain.len() as u64) as usize);
-                let place = table.find(gone.0, |entry| *entry == gone).expect("it was put in");
-                table.remove(place);
+                let position = table.find(gone.0, |entry| *entry == gone).expect("it was put in");
+                table.remove(position);
                 assert_eq!(table.find(gone.0, |entry| *entry == gone), None);
             }
-            assert!(table.places.len() < table.used * 4 + 8, "{step}");
+            assert!(table.positions.len() < table.used * 4 + 8, "{step}");
             let some = plain.get(random(plain.len().max(1) as u64) as usize);
             if let Some(some) = some {
-                let place = table.find(some.0, |entry| entry == some).expect("it was put in");
-                assert_eq!(table.at(place), *some);
+                let position = table.find(some.0, |entry| entry == some).expect("it was put in");
+                assert_eq!(table.at(position), *some);
             }
         }
         for entry in plain.drain(..) {
-            let place = table.find(entry.0, |stands| *stands == entry).expect("it was put in");
-            table.remove(place);
+            let position = table.find(entry.0, |stored| *stored == entry).expect("it was put in");
+            table.remove(position);
         }
-        assert!(table.is_empty() && table.places.is_empty());
+        assert!(table.is_empty() && table.positions.is_empty());
     }
 }

@@ -64,7 +64,7 @@ fn the_commands_of_one_entry_sweep_a_bounded_number_of_due_holds() {
     );
     // Out of reach of one entry, and the gate says so too.
     let foreseen = shard.ledger.foresee(&place("x", "1", bound + 1));
-    assert_eq!(foreseen, Foreseen::Answer(Answer::Refused(little(bound))));
+    assert_eq!(foreseen, Precheck::Answer(Answer::Refused(little(bound))));
     assert_eq!(shard.one(5_000, place("x", "1", bound + 1)), Answer::Refused(little(bound)));
     // Within reach, and then nothing more is, which is not called sold out.
     let answers = shard.apply(5_000, vec![place("x", "2", bound), place("x", "3", 1)]);
@@ -83,12 +83,12 @@ fn few_due_holds_of_many_units_are_within_reach() {
     let bound = u64::from(bucket::expiry::SWEPT_FOR_COMMANDS_MAX);
     let mut shard = all_due(bound, 3);
     let command = place("x", "1", bound * 3);
-    assert!(matches!(shard.ledger.foresee(&command), Foreseen::Admit(_)));
+    assert!(matches!(shard.ledger.foresee(&command), Precheck::Admit(_)));
     assert_eq!(shard.hold(5_000, command).quantity, bound * 3);
     let mut shard = all_due(bound + 1, 3);
     let command = place("x", "1", bound * 3 + 1);
     let little = Answer::Refused(Refusal::InsufficientStock { available: bound * 3 });
-    assert_eq!(shard.ledger.foresee(&command), Foreseen::Answer(little.clone()));
+    assert_eq!(shard.ledger.foresee(&command), Precheck::Answer(little.clone()));
     assert_eq!(shard.one(5_000, command), little);
 }
 

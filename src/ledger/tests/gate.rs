@@ -17,8 +17,8 @@ fn what_the_gate_foresees_is_what_the_ledger_answers() {
             let free = shard.stock_if_any().map(|stock| stock.0);
             let answer = shard.one(now, command.clone());
             match foreseen {
-                Foreseen::Answer(said) => assert_eq!(said, answer, "seed {seed} step {step}"),
-                Foreseen::Admit(demand) => {
+                Precheck::Answer(said) => assert_eq!(said, answer, "seed {seed} step {step}"),
+                Precheck::Admit(demand) => {
                     assert!(
                         !matches!(answer, Answer::Refused(_)),
                         "seed {seed} step {step}: {command:?} was admitted: {answer:?}"

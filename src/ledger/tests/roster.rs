@@ -2,8 +2,8 @@
 
 use super::*;
 
-fn seat(log: u8, role: SeatRole) -> Seat {
-    Seat { role, log_uuid: [log; 16], ..Seat::default() }
+fn member(log: u8, role: RosterRole) -> RosterNode {
+    RosterNode { role, log_uuid: [log; 16], ..RosterNode::default() }
 }
 
 fn roster() -> Roster {
@@ -11,7 +11,7 @@ fn roster() -> Roster {
         revision: 0,
         next_node: 4,
         next_operation: 1,
-        nodes: (1..=3).map(|node| (NodeId(node), seat(1, SeatRole::Voter))).collect(),
+        nodes: (1..=3).map(|node| (NodeId(node), member(1, RosterRole::Voter))).collect(),
         operations: BTreeMap::new(),
     }
 }
@@ -37,7 +37,7 @@ fn roster_is_changed_by_who_has_read_it_and_by_nobody_else() {
 fn ids_are_never_given_again_logs_never_change_and_the_removed_stay_removed() {
     let mut shard = Shard::new(settings());
     let mut first = roster();
-    first.nodes.insert(NodeId(3), seat(1, SeatRole::Removed));
+    first.nodes.insert(NodeId(3), member(1, RosterRole::Removed));
     assert_eq!(shard.one(1_000, set(0, &first)), Answer::Noted);
     let changed = |change: fn(&mut Roster)| {
         let mut next = first.clone();
@@ -47,14 +47,14 @@ fn ids_are_never_given_again_logs_never_change_and_the_removed_stay_removed() {
     for (named, next) in [
         ("an id goes back", changed(|next| next.next_node = 3)),
         ("an id that was not given", {
-            changed(|next| drop(next.nodes.insert(NodeId(9), Seat::default())))
+            changed(|next| drop(next.nodes.insert(NodeId(9), RosterNode::default())))
         }),
         ("a node is forgotten", changed(|next| drop(next.nodes.remove(&NodeId(3))))),
         ("a log changes", {
-            changed(|next| drop(next.nodes.insert(NodeId(1), seat(2, SeatRole::Voter))))
+            changed(|next| drop(next.nodes.insert(NodeId(1), member(2, RosterRole::Voter))))
         }),
         ("a removed node comes back", {
-            changed(|next| drop(next.nodes.insert(NodeId(3), seat(1, SeatRole::Learner))))
+            changed(|next| drop(next.nodes.insert(NodeId(3), member(1, RosterRole::Learner))))
         }),
     ] {
         let answer = shard.one(1_001, set(1, &next));
@@ -62,7 +62,7 @@ fn ids_are_never_given_again_logs_never_change_and_the_removed_stay_removed() {
     }
     let more = changed(|next| {
         next.next_node = 5;
-        next.nodes.insert(NodeId(4), Seat::default());
+        next.nodes.insert(NodeId(4), RosterNode::default());
     });
     assert_eq!(shard.one(1_002, set(1, &more)), Answer::Noted);
 }

@@ -110,7 +110,7 @@ fn a_recount_goes_on_where_it_stopped_and_tells_which_bucket_is_astray() {
     slots.last().expect("some slot is used").units.1 += 7;
     assert_eq!(count(&shard.ledger, None).astray, []);
     let astray = count(&shard.ledger, first.next).astray;
-    assert_eq!(astray, [Astray { bucket: BucketId(0), held: 0, sold: -7 }]);
+    assert_eq!(astray, [CountMismatch { bucket: BucketId(0), held: 0, sold: -7 }]);
 }
 
 #[test]
