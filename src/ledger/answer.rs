@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use super::key::hashes::{owner_position, seed_of};
 use super::{
-    BatchOf, BucketId, CommandOf, CopyState, Definition, HoldId, ItemName, ItemNumber, LowerBegin,
-    Mode, PlaceRef, Placement, RegionOrdinal, RegionPlan, ShardId, UnixMs,
+    BucketId, CommandOf, CopyState, Definition, HoldId, ItemName, ItemNumber, LowerBegin, Mode,
+    PlaceRef, Placement, RegionOrdinal, RegionPlan, ShardId, UnixMs,
 };
 
 /// The answer to one command.
@@ -357,13 +357,6 @@ impl Placed {
             revision: terms.revision,
             reference: place.reference.map(str::to_owned),
         }
-    }
-}
-
-impl<P: Placement> BatchOf<P> {
-    /// Returns the answers to these commands with whole holds in them.
-    pub fn shown(&self, answers: Vec<Answer>) -> Vec<Answer> {
-        self.commands.iter().zip(answers).map(|(asked, answer)| answer.shown_to(asked)).collect()
     }
 }
 

@@ -101,11 +101,40 @@ impl Bookkeeping {
         self.scratch.clear();
         self.scratch.extend_from_slice(&name.bytes());
         encode(&mut self.scratch);
-        super::page::digest::hash(&self.scratch)
+        xxhash_rust::xxh3::xxh3_128(&self.scratch)
+    }
+
+    /// Adds a record to the digest.
+    #[inline]
+    pub(super) fn add_to_digest(&mut self, name: PageId, encode: impl FnOnce(&mut Vec<u8>)) {
+        let hash = self.hash(name, encode);
+        self.digest.replace(0, hash);
+    }
+
+    /// Removes a record from the digest.
+    #[inline]
+    pub(super) fn remove_from_digest(&mut self, name: PageId, encode: impl FnOnce(&mut Vec<u8>)) {
+        let hash = self.hash(name, encode);
+        self.digest.replace(hash, 0);
     }
 
     /// What `encode` appended for the hash that was asked for last.
     pub(super) fn last_encoded(&self) -> &[u8] {
         self.scratch.get(NAME_BYTES..).unwrap_or_default()
+    }
+}
+
+/// Moves `key` from one time to another in an index ordered by time. `None` means not listed.
+pub(super) fn reschedule<K: Ord + Copy>(
+    index: &mut BTreeSet<(u64, K)>,
+    key: K,
+    old: Option<u64>,
+    new: Option<u64>,
+) {
+    if old != new {
+        if let Some(at) = old {
+            index.remove(&(at, key));
+        }
+        index.extend(new.map(|at| (at, key)));
     }
 }

@@ -177,3 +177,25 @@ impl fmt::Display for ItemName {
         write!(f, "{}/{}", self.tenant, self.item)
     }
 }
+
+/// One bucket of one item, as other shards name it.
+#[derive(
+    Default, Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
+)]
+pub struct BucketRef {
+    /// The item's home shard, which gave the number.
+    pub home: ShardId,
+    /// The item.
+    pub item: ItemNumber,
+    /// The bucket.
+    pub bucket: BucketId,
+}
+
+/// One item, as other shards name it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct ItemRef {
+    /// The item's home shard, which gave the number.
+    pub home: ShardId,
+    /// The item.
+    pub item: ItemNumber,
+}

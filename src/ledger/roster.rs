@@ -14,15 +14,11 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::books::Bookkeeping;
-use super::page::{PAGE_VERSION, PageId, value};
-use super::validate::{Checked, invalid, refuse};
-use super::{Answer, Ledger, NodeId, Refusal, ShardId, UnixMs};
+use super::{Ledger, NodeId, ShardId, UnixMs};
 
 /// The shard whose ledger has the roster.
 pub const ROSTER_SHARD: ShardId = ShardId(0);
-/// The most bytes of a roster's record; a page has 16 KiB.
-const ROSTER_BYTES_MAX: usize = 15 << 10;
+
 /// The most nodes that are not removed.
 pub const ROSTER_NODES_MAX: usize = 32;
 /// Operations that have ended and are still remembered.
@@ -187,42 +183,6 @@ pub struct Ticket {
     pub expires_at: UnixMs,
 }
 
-/// Sets the roster (shard 0).
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SetRoster {
-    /// The revision that was read.
-    pub if_revision: u64,
-    /// Refused from this ledger time on.
-    pub before: Option<UnixMs>,
-    /// The roster from now on; its revision is given by the ledger.
-    pub roster: Roster,
-}
-
-/// What a ledger keeps of a roster.
-#[derive(Debug, Default)]
-pub(super) struct RosterPage {
-    pub(super) roster: Roster,
-    digest_share: u128,
-}
-
-impl RosterPage {
-    /// Takes a roster that was read from its page.
-    pub(super) fn load(roster: Roster, books: &mut Bookkeeping) -> RosterPage {
-        let digest_share = books.hash(PageId::ROSTER, |out| value::encode(&roster, out));
-        books.digest.replace(0, digest_share);
-        RosterPage { roster, digest_share }
-    }
-
-    /// Its page; `None` before the first change.
-    pub(super) fn encode(&self) -> Option<Vec<u8>> {
-        (self.roster.revision > 0).then(|| {
-            let mut page = vec![PAGE_VERSION];
-            value::encode(&self.roster, &mut page);
-            page
-        })
-    }
-}
-
 impl Roster {
     /// Returns the operation that runs.
     pub fn running(&self) -> Option<(u64, &NodeOperation)> {
@@ -252,89 +212,11 @@ impl Roster {
             self.operations.remove(&id);
         }
     }
-
-    /// Tells which law a change from `self` to `next` would break.
-    fn violated_rule(&self, next: &Roster) -> Option<(&'static str, &'static str)> {
-        if next.next_node < self.next_node || next.next_operation < self.next_operation {
-            return Some(("next_node", "must not go back: ids are never given twice"));
-        }
-        let given = |id: u64, next: u64| id > 0 && id < next;
-        if !next.nodes.keys().all(|node| given(node.0, next.next_node)) {
-            return Some(("nodes", "must have ids that were given"));
-        }
-        if !next.operations.keys().all(|id| given(*id, next.next_operation)) {
-            return Some(("operations", "must have ids that were given"));
-        }
-        for (node, member) in &self.nodes {
-            let Some(after) = next.nodes.get(node) else {
-                // One that never came leaves nothing that could come back.
-                if member.log_uuid == [0; 16] {
-                    continue;
-                }
-                return Some(("nodes", "must keep every node that ever had a log"));
-            };
-            if member.log_uuid != [0; 16] && after.log_uuid != member.log_uuid {
-                return Some(("log_uuid", "must never change"));
-            }
-            if member.role == RosterRole::Removed && after.role != RosterRole::Removed {
-                return Some(("role", "must stay removed"));
-            }
-        }
-        let is_new = |node: &NodeId| self.revision > 0 && !self.nodes.contains_key(node);
-        if next.nodes.keys().any(|node| is_new(node) && node.0 < self.next_node) {
-            return Some(("nodes", "must not give an id again"));
-        }
-        let running = next.operations.values();
-        let running = running.filter(|one| one.state == OperationState::Running);
-        if running.count() > 1 {
-            return Some(("operations", "must not run two at once"));
-        }
-        let here = next.nodes.values().filter(|member| member.role != RosterRole::Removed);
-        if here.count() > ROSTER_NODES_MAX {
-            return Some(("nodes", "must not be more than 32"));
-        }
-        let mut bytes = Vec::new();
-        value::encode(next, &mut bytes);
-        if bytes.is_empty() || bytes.len() > ROSTER_BYTES_MAX {
-            return Some(("roster", "must fit its page"));
-        }
-        None
-    }
 }
 
 impl Ledger {
     /// Returns the roster. Only shard 0 has one.
     pub fn roster(&self) -> &Roster {
-        &self.roster.roster
-    }
-
-    pub(super) fn check_roster(&self, set: &SetRoster) -> Checked<()> {
-        if self.books.shard != ROSTER_SHARD {
-            return refuse(Refusal::NotOwner);
-        }
-        let known = &self.roster.roster;
-        if set.if_revision != known.revision {
-            return refuse(Refusal::RevisionMismatch { revision: known.revision });
-        }
-        if set.before.is_some_and(|before| self.books.now >= before) {
-            return invalid("before", "has passed");
-        }
-        match known.violated_rule(&set.roster) {
-            Some((field, rule)) => invalid(field, rule),
-            None => Ok(()),
-        }
-    }
-
-    pub(super) fn set_roster(&mut self, set: &SetRoster) -> Answer {
-        if let Err(answer) = self.check_roster(set) {
-            return *answer;
-        }
-        let page = &mut self.roster;
-        self.books.pages.touch(PageId::ROSTER, || page.encode());
-        page.roster = set.roster.clone();
-        page.roster.revision = set.if_revision.saturating_add(1);
-        let hash = self.books.hash(PageId::ROSTER, |out| value::encode(&page.roster, out));
-        self.books.digest.replace(std::mem::replace(&mut page.digest_share, hash), hash);
-        Answer::Noted
+        self.roster.get()
     }
 }

@@ -20,10 +20,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::books::Bookkeeping;
-use super::page::{PAGE_VERSION, PageId, value};
-use super::validate::{Checked, invalid, refuse};
-use super::{Answer, Change, CommandOf, DefineSpread, Ledger, ROSTER_SHARD, Refusal, SetRoster};
+use super::Ledger;
 
 /// A version of what is written to the log and to the pages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -48,6 +45,8 @@ impl SchemaVersion {
     pub const BUYER_REQUIRED: SchemaVersion = SchemaVersion(4);
     /// The first in which a deletion may depend on a revision.
     pub const DELETE_AT_REVISION: SchemaVersion = SchemaVersion(4);
+    /// The first with commands in envelopes.
+    pub(crate) const ENVELOPES: SchemaVersion = SchemaVersion(5);
 
     /// Says that something needs another version than this one, which the cluster writes, and what
     /// to do; `since` is what would come of it.
@@ -113,128 +112,9 @@ impl fmt::Display for SchemaRange {
     }
 }
 
-/// Raises the schema version (shard 0).
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SetSchema {
-    /// The version from now on: the next one.
-    pub to: SchemaVersion,
-    /// The roster whose members all read it, set again as it was read.
-    pub members: SetRoster,
-}
-
-impl<P> CommandOf<P> {
-    /// Returns the first version that has this command: it may be proposed only when the cluster
-    /// writes that one, since an older build stops at an entry that it cannot read.
-    pub fn since(&self) -> SchemaVersion {
-        match self {
-            CommandOf::Adjust(adjust) => match adjust.change {
-                Change::Claim(_) | Change::Move(_) => SchemaVersion::MOVE_BY_HAND,
-                Change::Raise(_)
-                | Change::Lower(_)
-                | Change::Set { .. }
-                | Change::RaiseIn { .. }
-                | Change::LowerIn { .. } => SchemaVersion::FIRST,
-            },
-            CommandOf::Define(define) | CommandOf::DefineSpread(DefineSpread { define, .. })
-                if define.definition.buyer_required() =>
-            {
-                SchemaVersion::BUYER_REQUIRED
-            }
-            CommandOf::DeleteBegin(delete) if delete.if_revision().is_some() => {
-                SchemaVersion::DELETE_AT_REVISION
-            }
-            // What raises the version is proposed when every node says that it reads the next.
-            CommandOf::SetSchema(_)
-            | CommandOf::Define(_)
-            | CommandOf::SetMode(_)
-            | CommandOf::Retire(_)
-            | CommandOf::Place(_)
-            | CommandOf::Extend(_)
-            | CommandOf::Confirm(_)
-            | CommandOf::Release(_)
-            | CommandOf::Return(_)
-            | CommandOf::Void(_)
-            | CommandOf::Advance
-            | CommandOf::OpenBucket(_)
-            | CommandOf::SendStock(_)
-            | CommandOf::AcceptStock(_)
-            | CommandOf::SettleStock(_)
-            | CommandOf::DefineSpread(_)
-            | CommandOf::SetLayout(_)
-            | CommandOf::Configure(_)
-            | CommandOf::CopyAnswered(_)
-            | CommandOf::EraseCopy(_)
-            | CommandOf::LowerBegin(_)
-            | CommandOf::LowerCommit(_)
-            | CommandOf::LowerAbort(_)
-            | CommandOf::DeleteBegin(_)
-            | CommandOf::DeleteAbort(_)
-            | CommandOf::DeleteCommit(_)
-            | CommandOf::MoveStock(_)
-            | CommandOf::SetRoster(_) => SchemaVersion::FIRST,
-        }
-    }
-}
-
-/// What a ledger keeps of its version.
-#[derive(Debug, Default)]
-pub(super) struct SchemaPage {
-    version: SchemaVersion,
-    digest_share: u128,
-}
-
-impl SchemaPage {
-    /// Takes a version that was read from its page.
-    pub(super) fn load(version: SchemaVersion, books: &mut Bookkeeping) -> SchemaPage {
-        let mut page = SchemaPage::default();
-        page.set(version, books);
-        page
-    }
-
-    fn set(&mut self, version: SchemaVersion, books: &mut Bookkeeping) {
-        self.version = version;
-        let hash = books.hash(PageId::SCHEMA, |out| value::encode(&version, out));
-        books.digest.replace(std::mem::replace(&mut self.digest_share, hash), hash);
-    }
-
-    /// Tells whether it has a page.
-    pub(super) fn is_written(&self) -> bool {
-        self.version > SchemaVersion::FIRST
-    }
-
-    /// Its page; `None` before the first change.
-    pub(super) fn encode(&self) -> Option<Vec<u8>> {
-        self.is_written().then(|| {
-            let mut page = vec![PAGE_VERSION];
-            value::encode(&self.version, &mut page);
-            page
-        })
-    }
-}
-
 impl Ledger {
     /// Returns the version that the cluster writes. Only shard 0 says more than the first.
     pub fn schema(&self) -> SchemaVersion {
-        self.schema.version
-    }
-
-    pub(super) fn check_schema(&self, set: &SetSchema) -> Checked<()> {
-        if self.books.shard != ROSTER_SHARD {
-            return refuse(Refusal::NotOwner);
-        }
-        if set.to != self.schema().next() {
-            return invalid("to", "must be the version after the active one");
-        }
-        self.check_roster(&set.members)
-    }
-
-    pub(super) fn set_schema(&mut self, set: &SetSchema) -> Answer {
-        if let Err(answer) = self.check_schema(set) {
-            return *answer;
-        }
-        let page = &mut self.schema;
-        self.books.pages.touch(PageId::SCHEMA, || page.encode());
-        page.set(set.to, &mut self.books);
-        self.set_roster(&set.members)
+        *self.schema.get()
     }
 }

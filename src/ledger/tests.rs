@@ -39,7 +39,7 @@ impl Random {
     }
 }
 
-fn settings() -> Settings {
+pub(super) fn settings() -> Settings {
     Settings {
         shards: 1,
         tag_key: *b"sixteen bytes of",
@@ -50,7 +50,7 @@ fn settings() -> Settings {
     }
 }
 
-fn name() -> ItemName {
+pub(super) fn name() -> ItemName {
     ItemName { tenant: "t".into(), item: "x".into() }
 }
 
@@ -64,7 +64,7 @@ fn definition() -> Definition {
     }
 }
 
-fn define(total: u64) -> Command {
+pub(super) fn define(total: u64) -> Command {
     Command::Define(Define {
         name: name(),
         total: Some(total),
@@ -114,13 +114,13 @@ fn release(hold: HoldId, key: &str) -> Command {
 }
 
 /// A ledger with its log index.
-struct Shard {
-    ledger: Ledger,
+pub(super) struct Shard {
+    pub(super) ledger: Ledger,
     index: u64,
 }
 
 impl Shard {
-    fn new(settings: Settings) -> Shard {
+    pub(super) fn new(settings: Settings) -> Shard {
         Shard { ledger: Ledger::new(ShardId(0), settings), index: 0 }
     }
 
@@ -130,7 +130,7 @@ impl Shard {
         batch.shown(self.ledger.apply(LogIndex(self.index), &batch))
     }
 
-    fn one(&mut self, stamp: u64, command: Command) -> Answer {
+    pub(super) fn one(&mut self, stamp: u64, command: Command) -> Answer {
         self.apply(stamp, vec![command]).remove(0)
     }
 

@@ -31,10 +31,7 @@ pub(super) fn invalid<T>(field: &str, rule: &str) -> Checked<T> {
 
 /// 1–128 bytes of printable ASCII without `/`.
 pub(super) fn name(field: &str, text: &str) -> Checked<()> {
-    if is_name(text) {
-        return Ok(());
-    }
-    invalid(field, "must be 1-128 bytes of printable ASCII without /")
+    require(is_name(text), field, "must be 1-128 bytes of printable ASCII without /")
 }
 
 /// As [`name`].
@@ -49,10 +46,7 @@ fn is_name(text: &str) -> bool {
 /// HTTP edge, so older logs have none and replay as before. The edge also normalises: Unicode
 /// tables differ between builds and must not decide an entry.
 fn wide_name(field: &str, text: &str) -> Checked<()> {
-    if is_wide_name(text) {
-        return Ok(());
-    }
-    invalid(field, "must be 1-128 bytes without control characters")
+    require(is_wide_name(text), field, "must be 1-128 bytes without control characters")
 }
 
 /// As [`wide_name`].
@@ -64,10 +58,7 @@ pub(super) fn is_wide_name(text: &str) -> bool {
 
 /// An idempotency key: 1–128 bytes of printable ASCII.
 pub(super) fn key(text: &str) -> Checked<()> {
-    if is_key(text) {
-        return Ok(());
-    }
-    invalid("key", "must be 1-128 bytes of printable ASCII")
+    require(is_key(text), "key", "must be 1-128 bytes of printable ASCII")
 }
 
 /// As [`key`].
@@ -101,29 +92,17 @@ pub(super) fn placing(region: Option<&str>, buyer: Option<&str>, key: &str) -> C
 
 /// A caller's own words about a hold.
 pub(super) fn reference(field: &str, text: Option<&str>) -> Checked<()> {
-    match text {
-        Some(text) if text.len() > REFERENCE_BYTES_MAX => {
-            invalid(field, "must be at most 128 bytes")
-        }
-        Some(_) | None => Ok(()),
-    }
+    require(text.map_or(0, str::len) <= REFERENCE_BYTES_MAX, field, "must be at most 128 bytes")
 }
 
 /// A caller's reason for an adjustment.
 pub(super) fn reason(text: &str) -> Checked<()> {
-    if text.len() > REASON_BYTES_MAX {
-        return invalid("reason", "must be at most 256 bytes");
-    }
-    Ok(())
+    require(text.len() <= REASON_BYTES_MAX, "reason", "must be at most 256 bytes")
 }
 
 /// A number of units that moves: 1 … 2^53 − 1.
 pub(super) fn quantity(field: &str, units: u64) -> Checked<()> {
-    if (1..=QUANTITY_MAX).contains(&units) {
-        Ok(())
-    } else {
-        invalid(field, "must be from 1 to 9007199254740991")
-    }
+    require((1..=QUANTITY_MAX).contains(&units), field, "must be from 1 to 9007199254740991")
 }
 
 /// A number of units that exists: 0 … 2^53 − 1.
@@ -163,4 +142,20 @@ pub(super) fn definition(definition: &Definition) -> Checked<()> {
 /// A number of units in words.
 pub(super) fn units_in_words(units: u64) -> String {
     if units == 1 { "1 unit".to_owned() } else { format!("{units} units") }
+}
+
+/// Ends a check with an answer that needs no change, such as a replay.
+pub(super) fn answer_now<T>(answer: Answer) -> Checked<T> {
+    Err(Box::new(answer))
+}
+
+/// Refuses a retry that differs from its receipt in `field`, if there is such a field.
+pub(super) fn check_retry(field: Option<&str>) -> Checked<()> {
+    field.map_or(Ok(()), |field| refuse(Refusal::KeyReused { field: field.to_owned() }))
+}
+
+/// Refuses `field` with `rule` unless `is_valid`.
+#[inline]
+fn require(is_valid: bool, field: &str, rule: &str) -> Checked<()> {
+    if is_valid { Ok(()) } else { invalid(field, rule) }
 }

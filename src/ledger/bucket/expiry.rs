@@ -8,7 +8,6 @@ use std::collections::{BTreeMap, BinaryHeap};
 
 use super::Bucket;
 use crate::ledger::books::Bookkeeping;
-use crate::ledger::key::hashes::SlotHasher;
 use crate::ledger::record::RecordStatus;
 use crate::ledger::slot::HoldSlot;
 
@@ -126,7 +125,7 @@ impl Bucket {
 
     /// Sweeps one due hold.
     pub(crate) fn sweep(&mut self, slot: u16, sequence: u64, books: &mut Bookkeeping) {
-        self.update(slot, sequence, books, |record| record.status = RecordStatus::Expired);
+        self.update(slot, sequence, None, books, |record| record.status = RecordStatus::Expired);
         books.swept = books.swept.saturating_add(1);
         books.expired = books.expired.saturating_add(1);
     }
@@ -136,17 +135,5 @@ impl Bucket {
         while self.stock.available < units && books.sweeps_left > 0 && self.sweep_first(books) {
             books.sweeps_left = books.sweeps_left.saturating_sub(1);
         }
-    }
-
-    /// A buyer's units at `now`: (held by holds that are not due, sold).
-    pub(crate) fn usage(
-        &self,
-        slot: u16,
-        buyer: &str,
-        now: u64,
-        hasher: &SlotHasher,
-    ) -> (u64, u64) {
-        let Some(place) = self.slot(slot) else { return (0, 0) };
-        place.usage(hasher.buyer(buyer), buyer, now)
     }
 }

@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use self::deadlines::Deadlines;
 use self::pages::{FLOORS_PER_PAGE, chunk_page, floor_hash};
-use super::books::Bookkeeping;
+use super::books::{Bookkeeping, reschedule};
 use super::key::hashes::KeyHashes;
 use super::key::usage::OperationKeys;
 use super::page::{PageId, PageKind};
@@ -80,7 +80,7 @@ pub(super) struct HoldCounts {
 }
 
 /// A bucket.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Bucket {
     /// Which it is.
     pub(super) key: BucketRef,
@@ -161,27 +161,7 @@ impl Contribution {
 impl Bucket {
     /// An empty bucket.
     pub(super) fn new(key: BucketRef, stock: StockCounters, slots: u16) -> Bucket {
-        Bucket {
-            key,
-            stock,
-            pairs: BTreeMap::new(),
-            accepted: 0,
-            sent: 0,
-            fault: false,
-            earmark: 0,
-            slots: (0..slots).map(|_| None).collect(),
-            deadlines: Deadlines::default(),
-            due_order: BTreeSet::new(),
-            counts: HoldCounts::default(),
-            generations: BTreeMap::new(),
-            sales: BTreeMap::new(),
-            forget_slot: [0; 2],
-            forget_at: None,
-            digest_share: 0,
-            touched: false,
-            has_quoted_keys: false,
-            tracked_epoch: 0,
-        }
+        Bucket { key, stock, slots: (0..slots).map(|_| None).collect(), ..Bucket::default() }
     }
 
     /// The slot of that number, when it was ever used.
@@ -223,9 +203,8 @@ impl Bucket {
         self.touch(books);
         self.mark(slot, sequence, books);
         let name = PageId::of_bucket(PageKind::Records, self.key, slot, sequence);
-        let hash = books.hash(name, |out| record.encode(out));
-        books.digest.replace(0, hash);
-        if let Some(records) = self.slots.get_mut(usize::from(slot)).and_then(Option::as_mut) {
+        books.add_to_digest(name, |out| record.encode(out));
+        if let Some(records) = slot_mut(&mut self.slots, slot) {
             records.append(sequence, books.last_encoded());
         }
         let contribution = Contribution::of(&record);
@@ -260,16 +239,14 @@ impl Bucket {
             }
             least = position.saturating_add(1);
             let name = PageId::of_bucket(PageKind::Records, self.key, slot, sequence);
-            let hash = books.hash(name, |out| out.extend_from_slice(bytes));
-            books.digest.replace(0, hash);
+            books.add_to_digest(name, |out| out.extend_from_slice(bytes));
             let contribution = Contribution::of(&record);
             self.count(Contribution::default(), contribution);
-            let hashes = books.hasher.hashes(record.buyer(), record.key());
+            let hashes = books.hasher.hashes(record.buyer, record.key);
             self.index_record(KeyHashes { slot, ..hashes }, sequence, &record, contribution, books);
             if planted(Fault::ReceiptsLostAtLoad)
                 && contribution.units() == 0
-                && let Some(records) =
-                    self.slots.get_mut(usize::from(slot)).and_then(Option::as_mut)
+                && let Some(records) = slot_mut(&mut self.slots, slot)
             {
                 records.index.remove(hashes.fragment, sequence);
             }
@@ -290,29 +267,18 @@ impl Bucket {
         let generations = if record.compacted { &mut self.sales } else { &mut self.generations };
         let records = generations.entry(record.placed_at / HOUR_MS).or_default();
         *records = records.saturating_add(1);
-        let Some(records) = self.slots.get_mut(usize::from(slot)).and_then(Option::as_mut) else {
+        let Some(records) = slot_mut(&mut self.slots, slot) else {
             return;
         };
         records.next = records.next.max(sequence.saturating_add(1));
         records.index.insert(fragment, sequence);
         OperationKeys::default().replace(&OperationKeys::of(record), sequence, records);
-        self.has_quoted_keys |= record.key().starts_with('"');
+        self.has_quoted_keys |= record.key.starts_with('"');
         self.update_slot(slot, sequence, buyer, Contribution::default(), contribution, books);
     }
 
-    /// Changes a record, and everything that follows from it. Nothing when there is no such record.
-    pub(super) fn update(
-        &mut self,
-        slot: u16,
-        sequence: u64,
-        books: &mut Bookkeeping,
-        change: impl FnOnce(&mut HoldRecord<'_>),
-    ) {
-        self.update_with_note(slot, sequence, None, books, change);
-    }
-
     /// As [`Bucket::update`], and stores `note` with the record if one is given.
-    pub(super) fn update_with_note(
+    pub(super) fn update(
         &mut self,
         slot: u16,
         sequence: u64,
@@ -326,7 +292,7 @@ impl Bucket {
         self.touch(books);
         self.mark(slot, sequence, books);
         let name = PageId::of_bucket(PageKind::Records, self.key, slot, sequence);
-        let Some(records) = self.slots.get_mut(usize::from(slot)).and_then(Option::as_mut) else {
+        let Some(records) = slot_mut(&mut self.slots, slot) else {
             return;
         };
         let Some(bytes) = records.bytes(sequence) else { return };
@@ -339,7 +305,7 @@ impl Bucket {
         let after = Contribution::of(&record);
         let new = books.hash(name, |out| record.encode(out));
         books.digest.replace(old, new);
-        let KeyHashes { buyer, .. } = books.hasher.hashes(record.buyer(), record.key());
+        let KeyHashes { buyer, .. } = books.hasher.hashes(record.buyer, record.key);
         keys.replace(&OperationKeys::of(&record), sequence, records);
         records.rewrite(sequence, books.last_encoded());
         self.account(before, after);
@@ -354,16 +320,15 @@ impl Bucket {
         self.touch(books);
         self.mark(slot, sequence, books);
         let name = PageId::of_bucket(PageKind::Records, self.key, slot, sequence);
-        let Some(records) = self.slots.get_mut(usize::from(slot)).and_then(Option::as_mut) else {
+        let Some(records) = slot_mut(&mut self.slots, slot) else {
             return;
         };
         let Some(bytes) = records.bytes(sequence) else { return };
         let Some(record) = HoldRecord::decode(bytes) else { return };
-        let KeyHashes { fragment, buyer, .. } = books.hasher.hashes(record.buyer(), record.key());
+        let KeyHashes { fragment, buyer, .. } = books.hasher.hashes(record.buyer, record.key);
         let contribution = Contribution::of(&record);
         let (compacted, hour) = (record.compacted, record.placed_at / HOUR_MS);
-        let old = books.hash(name, |out| out.extend_from_slice(bytes));
-        books.digest.replace(old, 0);
+        books.remove_from_digest(name, |out| out.extend_from_slice(bytes));
         OperationKeys::of(&record).replace(&OperationKeys::default(), sequence, records);
         records.index.remove(fragment, sequence);
         let newest = records.next == sequence.saturating_add(1);
@@ -371,7 +336,7 @@ impl Bucket {
         self.leave_generation(compacted, hour);
         self.count(contribution, Contribution::default());
         self.update_slot(slot, sequence, buyer, contribution, Contribution::default(), books);
-        let records = self.slots.get_mut(usize::from(slot)).and_then(Option::as_mut);
+        let records = slot_mut(&mut self.slots, slot);
         if records.is_some_and(|records| records.remove(sequence)) {
             let number = chunk_of(sequence);
             books.pages.mark_deleted(PageId::of_bucket(PageKind::Records, self.key, slot, number));
@@ -385,7 +350,7 @@ impl Bucket {
     pub(super) fn compact(&mut self, slot: u16, sequence: u64, books: &mut Bookkeeping) {
         let Some(record) = self.record(slot, sequence) else { return };
         let hour = record.placed_at / HOUR_MS;
-        self.update(slot, sequence, books, |record| record.compact());
+        self.update(slot, sequence, None, books, |record| record.compact());
         self.leave_generation(false, hour);
         let records = self.sales.entry(hour).or_default();
         *records = records.saturating_add(1);
@@ -408,7 +373,7 @@ impl Bucket {
             PageId::of_bucket(PageKind::Floors, self.key, 0, u64::from(slot / FLOORS_PER_PAGE));
         books.pages.touch(page, || self.encode_floors(slot / FLOORS_PER_PAGE));
         let name = PageId::of_bucket(PageKind::Floors, self.key, slot, 0);
-        let Some(records) = self.slots.get_mut(usize::from(slot)).and_then(Option::as_mut) else {
+        let Some(records) = slot_mut(&mut self.slots, slot) else {
             return;
         };
         let old = floor_hash(name, records.floor, books);
@@ -458,7 +423,7 @@ impl Bucket {
         after: Contribution,
         books: &mut Bookkeeping,
     ) {
-        let Some(records) = self.slots.get_mut(usize::from(slot)).and_then(Option::as_mut) else {
+        let Some(records) = slot_mut(&mut self.slots, slot) else {
             return;
         };
         shift(&mut records.units.0, after.held, before.held, &mut self.fault);
@@ -486,27 +451,9 @@ impl Bucket {
         }
         let is = records.first_due().map(|first| first.0);
         if was != is {
-            self.reorder(slot, was, is, books);
-        }
-    }
-
-    /// Keeps the orders of slots and buckets in step with a slot's earliest deadline.
-    fn reorder(&mut self, slot: u16, was: Option<u64>, is: Option<u64>, books: &mut Bookkeeping) {
-        let bucket_was = self.next_due();
-        if let Some(at) = was {
-            self.due_order.remove(&(at, slot));
-        }
-        if let Some(at) = is {
-            self.due_order.insert((at, slot));
-        }
-        let bucket_is = self.next_due();
-        if bucket_was != bucket_is {
-            if let Some(at) = bucket_was {
-                books.due.remove(&(at, self.key));
-            }
-            if let Some(at) = bucket_is {
-                books.due.insert((at, self.key));
-            }
+            let earliest = self.next_due();
+            reschedule(&mut self.due_order, slot, was, is);
+            reschedule(&mut books.due, self.key, earliest, self.next_due());
         }
     }
 
@@ -549,4 +496,10 @@ pub(super) fn shift(counter: &mut u64, plus: u64, minus: u64, fault: &mut bool) 
             *fault = true;
         }
     }
+}
+
+/// Borrows one slot, and leaves the bucket's other fields free to be borrowed.
+#[inline]
+pub(super) fn slot_mut(slots: &mut [Option<Box<HoldSlot>>], number: u16) -> Option<&mut HoldSlot> {
+    slots.get_mut(usize::from(number))?.as_deref_mut()
 }

@@ -5,8 +5,8 @@
 //! forgotten keys are unknown.
 
 use super::pages::{FLOORS_PER_PAGE, PAIRS_PER_PAGE, floor_hash};
-use super::{Bucket, HOUR_MS};
-use crate::ledger::books::Bookkeeping;
+use super::{Bucket, HOUR_MS, slot_mut};
+use crate::ledger::books::{Bookkeeping, reschedule};
 use crate::ledger::item::ItemKey;
 use crate::ledger::page::{PageId, PageKind};
 use crate::ledger::record::RecordStatus;
@@ -99,15 +99,8 @@ impl Ledger {
             true => Some(0),
             false => receipts.into_iter().chain(sales).min(),
         };
-        if bucket.forget_at == at {
-            return;
-        }
-        if let Some(was) = std::mem::replace(&mut bucket.forget_at, at) {
-            self.books.forget.remove(&(was, key));
-        }
-        if let Some(at) = at {
-            self.books.forget.insert((at, key));
-        }
+        reschedule(&mut self.books.forget, key, bucket.forget_at, at);
+        bucket.forget_at = at;
     }
 
     /// Removes a retired item's empty bucket, and the item with its last one; returns the steps it
@@ -181,8 +174,7 @@ impl Bucket {
         let slots = u16::try_from(self.slots.len()).unwrap_or(u16::MAX);
         for number in self.forget_slot[usize::from(compacted)]..slots {
             self.forget_slot[usize::from(compacted)] = number;
-            let Some(slot) = self.slots.get_mut(usize::from(number)).and_then(Option::as_mut)
-            else {
+            let Some(slot) = slot_mut(&mut self.slots, number) else {
                 continue;
             };
             let first = if compacted { slot.first_sale() } else { slot.first_receipt() };
@@ -220,7 +212,7 @@ impl Bucket {
     fn erase(&mut self, books: &mut Bookkeeping) {
         self.touch(books);
         books.digest.replace(self.digest_share, 0);
-        let mut pages: Vec<u16> = self.pairs.keys().map(|peer| peer / PAIRS).collect();
+        let mut pages: Vec<u16> = self.pairs.keys().map(|peer| peer / PAIRS_PER_PAGE).collect();
         pages.dedup();
         for page in pages {
             let name = PageId::of_bucket(PageKind::Pairs, self.key, 0, u64::from(page));
@@ -228,8 +220,7 @@ impl Bucket {
         }
         for (peer, pair) in &self.pairs {
             let name = PageId::of_bucket(PageKind::Pairs, self.key, 0, u64::from(*peer));
-            let hash = books.hash(name, |out| pair.encode(out));
-            books.digest.replace(hash, 0);
+            books.remove_from_digest(name, |out| pair.encode(out));
         }
         for slot in 0..u16::try_from(self.slots.len()).unwrap_or(u16::MAX) {
             let floor = self.slot(slot).map_or(1, |slot| slot.floor);
@@ -242,10 +233,6 @@ impl Bucket {
                 books.digest.replace(hash, 0);
             }
         }
-        if let Some(at) = self.forget_at.take() {
-            books.forget.remove(&(at, self.key));
-        }
+        reschedule(&mut books.forget, self.key, self.forget_at.take(), None);
     }
 }
-
-const PAIRS: u16 = PAIRS_PER_PAGE;

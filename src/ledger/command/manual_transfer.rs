@@ -7,12 +7,9 @@
 //! move from another bucket. Promises: the total stays; a refusal of the giving bucket leaves no
 //! receipt there.
 
-use crate::ledger::bucket::escrow::SendPlan;
-use crate::ledger::item::{AdjustmentRecord, ItemKey, StoredItem};
-use crate::ledger::validate::{Checked, refuse};
-use crate::ledger::{
-    Adjust, Answer, BucketRef, Change, Demand, Ledger, Refusal, SendStock, validate,
-};
+use super::move_stock::MoveStock;
+use super::prelude::*;
+use super::send_stock::SendPlan;
 
 /// The prefix of a move's key in its stored receipt.
 const MOVES: &str = "move/";
@@ -29,21 +26,9 @@ impl AdjustmentRecord {
     }
 }
 
-/// What a move's key is remembered as.
-fn remembered_as(key: &str) -> String {
-    [MOVES, key].concat()
-}
-
 /// The move that a change stands for.
-fn move_of(change: &Change) -> Option<&SendStock> {
-    match change {
-        Change::Claim(send) | Change::Move(send) => Some(send),
-        Change::Raise(_)
-        | Change::Lower(_)
-        | Change::Set { .. }
-        | Change::RaiseIn { .. }
-        | Change::LowerIn { .. } => None,
-    }
+pub(crate) fn move_of(change: &Change) -> Option<&SendStock> {
+    if let Change::Claim(send) | Change::Move(send) = change { Some(send) } else { None }
 }
 
 /// The first field in which a move, asked again, differs from what its key stands for.
@@ -68,10 +53,8 @@ impl Ledger {
         let Some(known) = self.known_adjustment(item, MOVES_INDEXED, key) else {
             return Ok(None);
         };
-        match differs(send, known) {
-            Some(field) => refuse(Refusal::KeyReused { field: field.to_owned() }),
-            None => Ok(Some(known)),
-        }
+        check_retry(differs(send, known))?;
+        Ok(Some(known))
     }
 
     pub(in crate::ledger) fn check_claim(&self, adjust: &Adjust, send: &SendStock) -> Checked<()> {
@@ -82,23 +65,14 @@ impl Ledger {
             return refuse(Refusal::ItemNotFound);
         }
         match self.known_move(item, &adjust.key, send)? {
-            Some(_) => Err(Box::new(Answer::Noted)),
+            Some(_) => answer_now(Answer::Noted),
             None => Ok(()),
         }
     }
 
-    /// Remembers at home what a key stands for.
-    pub(in crate::ledger) fn claim_move(&mut self, adjust: &Adjust, send: &SendStock) -> Answer {
-        if let Err(answer) = self.check_claim(adjust, send) {
-            return *answer;
-        }
-        self.remember_move(adjust, Change::Claim(*send));
-        Answer::Noted
-    }
-
     /// Judges a move at the giving bucket; the send as it will be done, with what the pair has sent
     /// until now.
-    pub(in crate::ledger) fn check_by_hand(
+    pub(in crate::ledger) fn check_manual_move(
         &self,
         adjust: &Adjust,
         send: &SendStock,
@@ -111,7 +85,7 @@ impl Ledger {
         let Some(item) = item.filter(|item| item.record.name == adjust.name) else {
             return refuse(Refusal::NotOwner);
         };
-        let pair = bucket.pairs.get(&send.to.0).copied().unwrap_or_default();
+        let pair = bucket.pair(send.to);
         let known = self.known_move(item, &adjust.key, send)?;
         if let Some(AdjustmentRecord { change: Change::Move(was), .. }) = known {
             return Err(Box::new(Answer::Moved {
@@ -122,56 +96,34 @@ impl Ledger {
             }));
         }
         let send = SendStock { if_sent: pair.sent, ..*send };
-        let plan = if self.is_local_transfer(&send) {
-            self.check_move(&send)?
-        } else {
-            self.check_send(&send)?
-        };
-        Ok((send, plan))
+        let check = if self.is_local_transfer(&send) { MoveStock::check } else { SendStock::check };
+        Ok((send, check(&send, self)?))
     }
 
     /// Sends stock at an operator's word, and remembers the key in the same entry.
-    pub(in crate::ledger) fn move_by_hand(&mut self, adjust: &Adjust, send: &SendStock) -> Answer {
-        let send = match self.check_by_hand(adjust, send) {
-            Ok((send, _)) => send,
-            Err(answer) => return *answer,
-        };
-        let sent = if self.is_local_transfer(&send) {
-            self.move_stock(&send)
-        } else {
-            self.send_stock(&send)
-        };
+    pub(in crate::ledger) fn apply_manual_move(
+        &mut self,
+        adjust: &Adjust,
+        send: SendStock,
+        plan: SendPlan,
+    ) -> Answer {
+        let apply = if self.is_local_transfer(&send) { MoveStock::apply } else { SendStock::apply };
+        let sent = apply(&send, plan, self);
         let Answer::Sent { sent, floor_sent } = sent else { return sent };
         self.remember_move(adjust, Change::Move(send));
         Answer::Moved { sent, sent_in_all: sent, floor_sent, replayed: false }
     }
 
-    fn remember_move(&mut self, adjust: &Adjust, change: Change) {
+    pub(in crate::ledger) fn remember_move(&mut self, adjust: &Adjust, change: Change) {
         let Some(send) = move_of(&change) else { return };
         let key: ItemKey = (send.from.home, send.from.item);
         self.touch_item(key);
-        let receipt = Adjust { key: remembered_as(&adjust.key), change, ..adjust.clone() };
+        let receipt = Adjust { key: [MOVES, &adjust.key].concat(), change, ..adjust.clone() };
         self.remember_adjustment(key, &receipt, None);
     }
 
     /// Whether the receiver lives here too: all three steps are one entry then.
     fn is_local_transfer(&self, send: &SendStock) -> bool {
         self.buckets.contains_key(&BucketRef { bucket: send.to, ..send.from })
-    }
-
-    /// What a change of a total, or a move by hand, would take.
-    pub(in crate::ledger) fn foresee_adjust(&self, adjust: &Adjust) -> Checked<Demand> {
-        match &adjust.change {
-            Change::Claim(send) => self.check_claim(adjust, send).map(|()| Demand::default()),
-            Change::Move(send) => self.check_by_hand(adjust, send).map(|(_, plan)| plan.demand),
-            Change::Raise(_)
-            | Change::Lower(_)
-            | Change::Set { .. }
-            | Change::RaiseIn { .. }
-            | Change::LowerIn { .. } => {
-                self.check_key_under_way(adjust)?;
-                self.check_adjust(adjust).map(|plan| plan.demand)
-            }
-        }
     }
 }

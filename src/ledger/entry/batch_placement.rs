@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use crate::ledger::books::Bookkeeping;
 use crate::ledger::bucket::{Bucket, Contribution, HOUR_MS, shift};
+use crate::ledger::hold::buyer_limit::check_limit;
 use crate::ledger::hold::grant::new_hold;
 use crate::ledger::hold::id::Tagger;
 use crate::ledger::key::hashes::{KeyHashes, buyer_in_region, owner_position};
@@ -135,9 +136,10 @@ impl Ledger {
                 (at, prefetched) = (at.saturating_add(sold), &prefetched[sold..]);
                 let Some((own, rest)) = prefetched.split_first() else { break };
                 if let Some(place) = batch.placing(at) {
-                    answers.push(self.place_prefetched(place, own));
+                    let hashes = own.0.unwrap_or_else(|| self.hashes(place.buyer, place.key));
+                    answers.push(self.place(place, hashes));
                 } else if let Some(command) = batch.other(at) {
-                    answers.push(self.command(command));
+                    answers.push(command.execute(self));
                 }
                 (at, prefetched) = (at.saturating_add(1), rest);
             }
@@ -218,11 +220,6 @@ impl Ledger {
         count
     }
 
-    /// Places a hold, or says why not, by what was seen of it.
-    fn place_prefetched(&mut self, place: PlaceRef<'_>, prefetched: &Prefetched) -> Answer {
-        self.place(place, prefetched.0.unwrap_or_else(|| self.hashes(place.buyer, place.key)))
-    }
-
     /// As [`Ledger::foresee`], of placements that stand in a row, with what was looked at of each:
     /// `foreseen` has a part for each afterwards. What is no placement is `None`.
     pub fn foresee_all<'a>(
@@ -276,9 +273,9 @@ impl Ledger {
         self.check_on_sale(item, region.ordinal)
             .and_then(|()| self.check_sale_window(item))
             .ok()?;
-        let ttl_ms = first.ttl_ms.unwrap_or(item.rules.ttl_ms());
+        let ttl_ms = first.ttl_ms.unwrap_or(item.rules.hold.ttl_ms);
         // The first hold of all makes an appointment for forgetting; an earmark may be in the way.
-        if !(1..=item.rules.ttl_ms_max()).contains(&ttl_ms)
+        if !(1..=item.rules.hold.ttl_ms_max).contains(&ttl_ms)
             || bucket.generations.is_empty()
             || bucket.earmark > 0
         {
@@ -295,7 +292,7 @@ impl Ledger {
             template: RecordTemplate::of(&hold),
             id,
             terms: self.hold_terms(item, region.ordinal, hold.expires_at),
-            tagger: Tagger::new(&id, &self.books.settings.tag_key, self.recoveries.before(now)),
+            tagger: Tagger::new(&id, &self.books.settings.tag_key, self.recovery_before(now)),
             available: bucket.stock.available,
             free: bucket.free(now),
             sold: (0, 0),
@@ -350,9 +347,7 @@ impl Bucket {
         let Some(limit) = run.limit else { return Some(None) };
         let buyer = hashes.buyer.zip(buyer).zip(records);
         let usage = buyer.map(|((hash, buyer), records)| records.usage(hash, buyer, books.now.0));
-        let (held, sold) = usage.unwrap_or_default();
-        let left = limit.saturating_sub(held.saturating_add(sold));
-        (quantity <= left).then_some(Some(left))
+        check_limit(limit, usage.unwrap_or_default(), quantity).ok().map(Some)
     }
 
     /// Sells what [`Bucket::allowance`] allows and returns the hold's sequence. The counters wait
@@ -369,8 +364,7 @@ impl Bucket {
         self.touch(books);
         self.mark(slot, sequence, books);
         let name = PageId::of_bucket(PageKind::Records, self.key, slot, sequence);
-        let digest_share = books.hash(name, |out| member.encode(&run.template, out));
-        books.digest.replace(0, digest_share);
+        books.add_to_digest(name, |out| member.encode(&run.template, out));
         let records = self.slots.get_mut(usize::from(slot))?.as_mut()?;
         records.append(sequence, books.last_encoded());
         records.index.insert(fragment, sequence);

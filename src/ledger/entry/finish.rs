@@ -6,7 +6,8 @@
 
 use crate::ledger::bucket::Bucket;
 use crate::ledger::item::{ItemKey, StoredItem};
-use crate::ledger::page::{PAGE_VERSION, PageId, PageKind, value};
+use crate::ledger::page::value::encode_value_page;
+use crate::ledger::page::{PageId, PageKind, value};
 use crate::ledger::{BucketId, Ledger};
 
 /// Whether a bucket's equation holds: received + ΣR = available + held + sold + written off + ΣS,
@@ -31,7 +32,7 @@ impl Ledger {
         let Some(item) = self.items.get_mut(&key).filter(|item| !item.touched) else { return };
         item.touched = true;
         let page = PageId::of_item(PageKind::Item, key, 0);
-        self.books.pages.touch(page, || Some(encode_item(item)));
+        self.books.pages.touch(page, || Some(encode_value_page(&item.record)));
         self.books.touched_items.push(key);
     }
 
@@ -77,11 +78,4 @@ impl Ledger {
         self.books.digest.replace(old, hash);
         self.meta_digest_share = hash;
     }
-}
-
-/// An item's page.
-pub(crate) fn encode_item(item: &StoredItem) -> Vec<u8> {
-    let mut page = vec![PAGE_VERSION];
-    value::encode(&item.record, &mut page);
-    page
 }

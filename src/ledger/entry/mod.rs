@@ -5,3 +5,43 @@ pub(super) mod finish;
 pub(super) mod prefetch;
 pub(super) mod rules;
 pub(super) mod slot_order;
+
+use self::batch_placement::AnswerSink;
+use super::page::PageId;
+use super::page::value::encode_value_page;
+use super::{Answer, Commands, Ledger, LogIndex};
+use crate::planted::{Fault, planted};
+
+impl Ledger {
+    /// Applies one entry and answers its commands one for one, in order.
+    pub fn apply(&mut self, index: LogIndex, batch: &impl Commands) -> Vec<Answer> {
+        let mut answers = AnswerSink::kept(batch.count());
+        self.entry(index, batch, &mut answers);
+        answers.take()
+    }
+
+    /// Applies one entry for a replica that nobody waits at: the same ledger afterwards as after
+    /// [`Ledger::apply`], without the cost of showing each hold in an answer.
+    pub fn apply_unanswered(&mut self, index: LogIndex, batch: &impl Commands) {
+        self.books.unanswered = true;
+        self.entry(index, batch, &mut AnswerSink::dropped());
+        self.books.unanswered = false;
+    }
+
+    fn entry(&mut self, index: LogIndex, batch: &impl Commands, answers: &mut AnswerSink) {
+        let meta = self.meta();
+        self.books.pages.touch(PageId::META, || Some(encode_value_page(&meta)));
+        self.books.index = index;
+        self.books.now = if planted(Fault::TimeGoesBack) {
+            batch.stamp()
+        } else {
+            self.books.now.max(batch.stamp())
+        };
+        self.books.swept = 0;
+        self.begin_entry(batch.budget(), batch.count());
+        self.sweep_due();
+        self.forget_old();
+        self.apply_commands(batch, answers);
+        self.finish_entry();
+    }
+}

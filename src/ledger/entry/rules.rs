@@ -58,7 +58,7 @@ impl EntryBudget {
 impl Ledger {
     /// Returns whether this shard has switched to the rules of schema version 4.
     pub(crate) fn has_v4_rules(&self) -> bool {
-        self.revisions.is_some()
+        self.revisions.page().is_some()
     }
 
     /// Sets the rules and the budget for the entry that is about to be applied.

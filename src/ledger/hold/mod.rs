@@ -1,6 +1,8 @@
 //! Holds: their ids, the rules that grant them, and the transitions that end them.
 
+pub(super) mod buyer_limit;
 pub(super) mod grant;
 pub(super) mod id;
 pub(super) mod recoveries;
 pub(super) mod transitions;
+pub(super) mod view;

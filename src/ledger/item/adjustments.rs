@@ -3,9 +3,11 @@
 //! An adjustment is first a receipt, found by its key. From schema version 4 on, an expired
 //! receipt loses only its key while it is among the item's newest [`HISTORY_MAX`].
 
-use super::{AdjustmentRecord, ItemKey, StoredItem};
-use crate::ledger::page::value;
-use crate::ledger::{Change, ItemName, Ledger, UnixMs};
+use super::{ADJUSTMENTS_PER_PAGE, AdjustmentRecord, ItemKey, StoredItem};
+use crate::ledger::page::varint::{put_bytes, put_u64};
+use crate::ledger::page::{PAGE_VERSION, PageId, PageKind, value};
+use crate::ledger::validate::{Checked, check_retry};
+use crate::ledger::{Adjust, Change, ItemName, Ledger, UnixMs};
 
 /// Adjustments of an item that outlive their receipts. Part of the rules of schema version 4.
 const HISTORY_MAX: u64 = 1_000;
@@ -68,6 +70,71 @@ fn difference(after: u64, before: u64) -> Option<i64> {
 }
 
 impl Ledger {
+    /// Answers a key that has changed the total already.
+    pub(in crate::ledger) fn check_adjustment_key(
+        &self,
+        key: ItemKey,
+        item: &StoredItem,
+        adjust: &Adjust,
+    ) -> Checked<()> {
+        let known = self.known_adjustment(item, "", &adjust.key);
+        let Some(known) = known else { return Ok(()) };
+        check_retry(self.adjustment_conflict(item, adjust, known))?;
+        self.item_unchanged(key)
+    }
+
+    /// Leaves the receipt of a change of the total, or of a move by hand.
+    pub(in crate::ledger) fn remember_adjustment(
+        &mut self,
+        key: ItemKey,
+        adjust: &Adjust,
+        total_before: Option<u64>,
+    ) {
+        self.forget_adjustments(key);
+        let is_set = matches!(adjust.change, Change::Set { .. });
+        let total_before = total_before.filter(|_| is_set && self.has_v4_rules());
+        let Some(item) = self.items.get_mut(&key) else { return };
+        let number = match &mut item.record.home {
+            Some(home) => {
+                let number = home.next_adjustment;
+                home.next_adjustment = number.saturating_add(1);
+                number
+            }
+            // A copy counts on from what it remembers.
+            None => item.adjustments.keys().next_back().map_or(0, |last| last.saturating_add(1)),
+        };
+        let Adjust { key: adjust_key, change, reason, .. } = adjust.clone();
+        let receipt =
+            AdjustmentRecord { key: adjust_key, change, reason, at: self.books.now, total_before };
+        self.set_adjustment(key, number, Some(receipt));
+    }
+
+    /// Writes or forgets the receipt of an adjustment.
+    pub(in crate::ledger) fn set_adjustment(
+        &mut self,
+        key: ItemKey,
+        number: u64,
+        receipt: Option<AdjustmentRecord>,
+    ) {
+        let Ledger { items, books, .. } = self;
+        let Some(item) = items.get_mut(&key) else { return };
+        let page = number / ADJUSTMENTS_PER_PAGE;
+        let name = PageId::of_item(PageKind::Adjustments, key, page);
+        books.pages.touch(name, || item.encode_adjustments(page));
+        let name = PageId::of_item(PageKind::Adjustments, key, number);
+        if let Some(was) = item.adjustments.remove(&number) {
+            item.keys.remove(&was.index_key());
+            books.remove_from_digest(name, |out| was.encode(out));
+        }
+        if let Some(receipt) = receipt {
+            books.add_to_digest(name, |out| receipt.encode(out));
+            if receipt.is_receipt() {
+                item.keys.insert(receipt.index_key(), number);
+            }
+            item.adjustments.insert(number, receipt);
+        }
+    }
+
     /// Returns up to `limit` adjustments numbered below `before`, newest first, or `None` if the
     /// item is not at home on this shard.
     pub(crate) fn adjustments(
@@ -105,5 +172,22 @@ impl Ledger {
         for (number, kept) in changes {
             self.set_adjustment(key, number, kept);
         }
+    }
+}
+
+impl StoredItem {
+    /// One page of receipts: (number in the page, length, bytes) of each.
+    pub(crate) fn encode_adjustments(&self, page: u64) -> Option<Vec<u8>> {
+        let first = page.saturating_mul(ADJUSTMENTS_PER_PAGE);
+        let last = first.saturating_add(ADJUSTMENTS_PER_PAGE.saturating_sub(1));
+        let mut out = vec![PAGE_VERSION];
+        let mut bytes = Vec::new();
+        for (number, receipt) in self.adjustments.range(first..=last) {
+            bytes.clear();
+            receipt.encode(&mut bytes);
+            put_u64(&mut out, number % ADJUSTMENTS_PER_PAGE);
+            put_bytes(&mut out, &bytes);
+        }
+        (out.len() > 1).then_some(out)
     }
 }

@@ -9,15 +9,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::definition::{DEFAULT_REGION, DefinePlan, first_bucket};
-use super::{HomeRecord, ItemKey, ItemRecord, RegionRecord, StoredItem};
+use super::lookup::bucket_ref;
+use super::{HomeRecord, ItemKey, RegionRecord};
 use crate::collect::CollectTree;
 use crate::ledger::bucket::StockCounters;
 use crate::ledger::validate::{Checked, invalid, refuse};
 use crate::ledger::{
-    Answer, BucketId, BucketPlacement, BucketRef, CopyView, Define, DefineSpread, ItemName,
-    ItemNumber, Ledger, Mode, Operation, Refusal, RegionInfo, RegionOrdinal, RegionPlan, SetLayout,
-    ShardId, UnixMs, validate,
+    BucketId, BucketPlacement, BucketRef, CopyView, Ledger, Operation, Refusal, RegionInfo,
+    RegionOrdinal, RegionPlan, ShardId, validate,
 };
 
 /// The most regions that an item ever has; an item's record stays within a page.
@@ -34,56 +33,9 @@ pub(crate) struct NewRegion {
     pub(crate) shards: Vec<ShardId>,
 }
 
-/// What a change of the layout will do.
-#[derive(Debug, Clone)]
-pub(crate) struct LayoutPlan {
-    item: ItemKey,
-    plans: BTreeMap<String, RegionPlan>,
-    /// All regions then, and all buckets.
-    regions: Vec<RegionInfo>,
-    layout: Vec<BucketPlacement>,
-}
-
 impl Ledger {
-    pub(in crate::ledger) fn check_define_spread(
-        &self,
-        spread: &DefineSpread,
-    ) -> Checked<DefinePlan> {
-        let regions = &spread.define.regions;
-        self.check_definition(&spread.define, |total| {
-            let default = match regions.contains_key(DEFAULT_REGION) {
-                true => Some(DEFAULT_REGION),
-                false => regions.keys().next().map(String::as_str),
-            };
-            let Some(default) = default else {
-                return invalid("regions", "are needed, with the shards of their buckets");
-            };
-            let quotas = sum_of_quotas(regions)?;
-            if quotas != total {
-                return invalid("regions", "the quotas must sum to the total");
-            }
-            let first = std::iter::once(default);
-            let others = regions.keys().map(String::as_str).filter(|name| *name != default);
-            let new = first.chain(others).filter_map(|name| Some((name, regions.get(name)?)));
-            let added: Vec<NewRegion> = new
-                .map(|(name, plan)| self.new_region(name, plan, &spread.shards))
-                .collect::<Checked<_>>()?;
-            check_layout_size(&added, &[], &[])?;
-            let home = added.first().and_then(|region| region.shards.first());
-            if home != Some(&self.books.shard) {
-                return invalid("shards", "bucket 0 must be on the home shard");
-            }
-            Ok(added)
-        })
-    }
-
-    pub(in crate::ledger) fn define_spread(&mut self, spread: &DefineSpread) -> Answer {
-        let plan = self.check_define_spread(spread);
-        self.carry_out(&spread.define, plan)
-    }
-
     /// Checks a region that is to be made.
-    fn new_region(
+    pub(in crate::ledger) fn new_region(
         &self,
         name: &str,
         plan: &RegionPlan,
@@ -107,121 +59,6 @@ impl Ledger {
             return invalid(&field("shards"), "must be as many different shards as buckets");
         }
         Ok(NewRegion { name: name.to_owned(), plan: *plan, shards })
-    }
-
-    /// Creates an item; the first region is the default one.
-    pub(in crate::ledger) fn create(&mut self, define: &Define, added: Vec<NewRegion>) -> ItemKey {
-        let shard = self.books.shard;
-        let key: ItemKey = (shard, ItemNumber(self.next_item));
-        self.next_item = self.next_item.saturating_add(1);
-        let (regions, layout) = extended(&added, &[], &[]);
-        let total = added.iter().fold(0_u64, |sum, new| sum.saturating_add(new.plan.quota));
-        let revision = self.first_revision(&define.name);
-        let mut record = ItemRecord {
-            name: define.name.clone(),
-            definition: define.definition.clone(),
-            revision,
-            mode: Mode::Open,
-            invariant_broken: false,
-            retired: false,
-            erase_after: UnixMs(0),
-            lifetime_ms_ever: define.definition.rules.lifetime_ms_max,
-            regions: Vec::new(),
-            layout: Vec::new(),
-            created_at: self.books.now,
-            home: Some(HomeRecord {
-                total,
-                plans: added.into_iter().map(|new| (new.name, new.plan)).collect_tree(),
-                config: revision,
-                copies: Vec::new(),
-                lowering: None,
-                deleting: None,
-                next_adjustment: 0,
-            }),
-        };
-        record.lifetime_ms_ever = define.definition.rules.lifetime_ms_max;
-        self.add_item(key, record);
-        self.apply_layout(key, &regions, layout);
-        if let Some(bucket) = self.buckets.get_mut(&first_bucket(key)) {
-            bucket.stock.received = total;
-            bucket.stock.available = total;
-            bucket.stock.credits = total;
-        }
-        key
-    }
-
-    pub(in crate::ledger) fn check_layout(&self, set: &SetLayout) -> Checked<LayoutPlan> {
-        let (key, item, home) = self.item_of_number(&set.name, set.item)?;
-        if set.if_revision != item.record.revision {
-            return refuse(Refusal::RevisionMismatch { revision: item.record.revision });
-        }
-        self.check_idle(home)?;
-        if sum_of_quotas(&set.regions)? > home.total {
-            return invalid("regions", "the quotas must sum to at most the total");
-        }
-        let mut regions: Vec<RegionInfo> =
-            item.record.regions.iter().map(RegionRecord::info).collect();
-        let mut plans = home.plans.clone();
-        for region in &mut regions {
-            let Some(was) = home.plans.get(&region.name) else { continue };
-            let Some(plan) = set.regions.get(&region.name) else {
-                if region.closed {
-                    continue;
-                }
-                return invalid("regions", "a region is not removed: close it with quota 0");
-            };
-            change_region(region, was, plan)?;
-            self.check_quota_covers_stock(key, region.ordinal, was, plan)?;
-            plans.insert(region.name.clone(), *plan);
-        }
-        let new = set.regions.iter().filter(|(name, _)| !home.plans.contains_key(*name));
-        let added: Vec<NewRegion> = new
-            .map(|(name, plan)| self.new_region(name, plan, &set.shards))
-            .collect::<Checked<_>>()?;
-        check_layout_size(&added, &regions, &item.record.layout)?;
-        let (regions, layout) = extended(&added, &regions, &item.record.layout);
-        plans.extend(added.into_iter().map(|new| (new.name, new.plan)));
-        if plans == home.plans {
-            return Err(Box::new(self.answer_item(key, false, true)));
-        }
-        Ok(LayoutPlan { item: key, plans, regions, layout })
-    }
-
-    /// A quota that falls covers what is held and sold of its region, as far as that is known here
-    /// (its proposer asks the other shards); but any region can be closed.
-    fn check_quota_covers_stock(
-        &self,
-        key: ItemKey,
-        region: RegionOrdinal,
-        was: &RegionPlan,
-        plan: &RegionPlan,
-    ) -> Checked<()> {
-        let now = self.books.now.0;
-        let here = self.buckets_of(key).filter(|bucket| bucket.stock.region == region);
-        let (held, sold) = here.fold((0_u64, 0_u64), |(held, sold), bucket| {
-            (held.saturating_add(bucket.live(now)), sold.saturating_add(bucket.stock.sold))
-        });
-        let needed = held.saturating_add(sold);
-        if plan.quota == 0 || plan.quota >= was.quota || needed <= plan.quota {
-            return Ok(());
-        }
-        refuse(Refusal::StockCommitted { needed, available: plan.quota, held, sold })
-    }
-
-    pub(in crate::ledger) fn set_layout(&mut self, set: &SetLayout) -> Answer {
-        let plan = match self.check_layout(set) {
-            Ok(plan) => plan,
-            Err(answer) => return *answer,
-        };
-        self.touch_item(plan.item);
-        if let Some(item) = self.items.get_mut(&plan.item) {
-            item.revise_copies();
-            if let Some(home) = &mut item.record.home {
-                home.plans = plan.plans;
-            }
-        }
-        self.apply_layout(plan.item, &plan.regions, plan.layout);
-        self.answer_item(plan.item, false, false)
     }
 
     /// Sets regions and layout of an item here: grants floors, opens the buckets that are this
@@ -301,20 +138,6 @@ impl Ledger {
         stock.credits = stock.credits.saturating_add(lifted);
     }
 
-    /// The item of this name and number at home.
-    pub(in crate::ledger) fn item_of_number(
-        &self,
-        name: &ItemName,
-        number: ItemNumber,
-    ) -> Checked<(ItemKey, &StoredItem, &HomeRecord)> {
-        let (key, item) = self.item_at_home(name)?;
-        let Some(home) = &item.record.home else { return refuse(Refusal::NotOwner) };
-        if key.1 != number {
-            return refuse(Refusal::ItemNotFound);
-        }
-        Ok((key, item, home))
-    }
-
     /// Refuses while a lowering or a deletion is under way.
     pub(in crate::ledger) fn check_idle(&self, home: &HomeRecord) -> Checked<()> {
         if home.deleting.is_some() {
@@ -327,28 +150,7 @@ impl Ledger {
     }
 }
 
-/// A bucket of an item.
-pub(crate) fn bucket_ref(key: ItemKey, bucket: BucketId) -> BucketRef {
-    BucketRef { home: key.0, item: key.1, bucket }
-}
-
-/// What becomes of a region that exists.
-fn change_region(region: &mut RegionInfo, was: &RegionPlan, plan: &RegionPlan) -> Checked<()> {
-    let field = |part: &str| format!("regions.{}.{part}", region.name);
-    if plan.buckets != was.buckets {
-        return invalid(&field("buckets"), "cannot be changed: buyers never move between buckets");
-    }
-    if plan.floor > plan.quota {
-        return invalid(&field("floor"), "must be at most the quota");
-    }
-    region.floor = plan.floor;
-    if plan.quota != was.quota {
-        region.closed = plan.quota == 0;
-    }
-    Ok(())
-}
-
-fn sum_of_quotas(regions: &BTreeMap<String, RegionPlan>) -> Checked<u64> {
+pub(crate) fn sum_of_quotas(regions: &BTreeMap<String, RegionPlan>) -> Checked<u64> {
     let mut sum = 0_u64;
     for (name, plan) in regions {
         validate::stock(&format!("regions.{name}.quota"), plan.quota)?;
@@ -357,7 +159,7 @@ fn sum_of_quotas(regions: &BTreeMap<String, RegionPlan>) -> Checked<u64> {
     Ok(sum)
 }
 
-fn check_layout_size(
+pub(crate) fn check_layout_size(
     added: &[NewRegion],
     regions: &[RegionInfo],
     layout: &[BucketPlacement],
@@ -373,7 +175,7 @@ fn check_layout_size(
 }
 
 /// Regions and layout with new regions behind those that are.
-fn extended(
+pub(crate) fn extended(
     added: &[NewRegion],
     regions: &[RegionInfo],
     layout: &[BucketPlacement],

@@ -6,10 +6,11 @@
 
 pub(super) mod adjustments;
 pub(super) mod copies;
-pub(super) mod cursor;
 pub(super) mod definition;
+pub(super) mod deletion;
 pub(super) mod layout;
 pub(super) mod listing;
+pub(super) mod lookup;
 pub(super) mod lowering;
 pub(super) mod revisions;
 pub(super) mod sale_window;
@@ -21,8 +22,8 @@ use serde::{Deserialize, Serialize};
 
 use super::record::RuleSet;
 use super::{
-    BucketId, BucketPlacement, Change, CopyView, Definition, ItemName, ItemNumber, ItemView,
-    LowerBegin, Mode, RegionInfo, RegionOrdinal, RegionPlan, ShardId, UnixMs,
+    BucketId, BucketPlacement, Change, Configure, CopyView, Definition, ItemName, ItemNumber,
+    ItemRef, ItemView, LowerBegin, Mode, RegionInfo, RegionOrdinal, RegionPlan, ShardId, UnixMs,
 };
 
 /// An item as a shard names it: the home shard gave the number.
@@ -137,7 +138,7 @@ pub(super) struct StoredItem {
     /// What is written.
     pub(super) record: ItemRecord,
     /// The rules of holds placed from now on.
-    pub(super) rules: Arc<RuleSet>,
+    pub(super) rules: RuleSet,
     /// Receipts of adjustments by number.
     pub(super) adjustments: BTreeMap<u64, AdjustmentRecord>,
     /// Receipts of adjustments by key.
@@ -266,6 +267,38 @@ impl StoredItem {
     }
 }
 
-fn rules_of(definition: &Definition) -> Arc<RuleSet> {
-    Arc::new(RuleSet::new(&definition.rules, definition.buyer_limit()))
+fn rules_of(definition: &Definition) -> RuleSet {
+    RuleSet { hold: definition.rules, limit: definition.buyer_limit() }
+}
+
+impl ItemRecord {
+    /// Returns the record of an open item that has no regions yet.
+    pub(super) fn new(
+        name: &ItemName,
+        definition: &Definition,
+        revision: u64,
+        now: UnixMs,
+    ) -> Self {
+        ItemRecord {
+            name: name.clone(),
+            definition: definition.clone(),
+            revision,
+            mode: Mode::Open,
+            invariant_broken: false,
+            retired: false,
+            erase_after: UnixMs(0),
+            lifetime_ms_ever: definition.rules.lifetime_ms_max,
+            regions: Vec::new(),
+            layout: Vec::new(),
+            created_at: now,
+            home: None,
+        }
+    }
+
+    /// Returns the command that sets a copy to this record at `revision`.
+    fn to_configure(&self, item: ItemRef, revision: u64) -> Configure {
+        let ItemRecord { name, mode, definition, layout, .. } = self.clone();
+        let regions = self.regions.iter().map(RegionRecord::info).collect();
+        Configure { item, name, revision, mode, definition, regions, layout }
+    }
 }

@@ -3,6 +3,7 @@
 //! came.
 
 use super::{ItemKey, StoredItem};
+use crate::ledger::books::reschedule;
 use crate::ledger::{Ledger, UnixMs};
 
 impl StoredItem {
@@ -25,15 +26,8 @@ impl Ledger {
         let Ledger { items, books, .. } = self;
         let Some(item) = items.get_mut(&key) else { return };
         let next = item.next_window_event(books.now);
-        if item.window_event_at == next {
-            return;
-        }
-        if let Some(old) = std::mem::replace(&mut item.window_event_at, next) {
-            books.window_events.remove(&(old, key));
-        }
-        if let Some(next) = next {
-            books.window_events.insert((next, key));
-        }
+        reschedule(&mut books.window_events, key, item.window_event_at, next);
+        item.window_event_at = next;
     }
 
     /// Goes on from the sales that have opened or closed by now.

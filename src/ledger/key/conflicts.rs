@@ -4,7 +4,6 @@
 //! The defaults are those of the first request, so a later change of the item's rules never turns
 //! an identical retry into a conflict.
 
-use crate::ledger::item::definition::adjustment_differs;
 use crate::ledger::item::{AdjustmentRecord, StoredItem};
 use crate::ledger::record::{HoldOperation, HoldRecord, OperationReceipt};
 use crate::ledger::{Adjust, Change, Ledger};
@@ -20,7 +19,7 @@ fn sold_before(record: &HoldRecord<'_>, known: &OperationReceipt) -> u64 {
     if record.compacted {
         return 0;
     }
-    let earlier = record.operations().iter().take_while(|other| other.key != known.key);
+    let earlier = record.operations.iter().take_while(|other| other.key != known.key);
     earlier.fold(record.confirmed, |sold, other| match other.asked {
         HoldOperation::Return { quantity } => sold.saturating_sub(quantity),
         HoldOperation::Extend { .. }
@@ -36,7 +35,7 @@ impl Ledger {
         ttl_ms: Option<u64>,
         record: &HoldRecord<'_>,
     ) -> bool {
-        let default = if self.has_v4_rules() { record.rules.ttl_ms() } else { 0 };
+        let default = if self.has_v4_rules() { record.rules.hold.ttl_ms } else { 0 };
         ttl_ms.unwrap_or(default) == or_default(record.ttl_asked, default)
     }
 
@@ -48,11 +47,11 @@ impl Ledger {
         record: &HoldRecord<'_>,
     ) -> Option<&'static str> {
         if !self.has_v4_rules() {
-            return asked.differs(&known.asked);
+            return operation_differs(asked, known.asked);
         }
         let explicit = |asked: HoldOperation| match asked {
             HoldOperation::Extend { ttl_ms } => {
-                HoldOperation::Extend { ttl_ms: or_default(ttl_ms, record.rules.ttl_ms()) }
+                HoldOperation::Extend { ttl_ms: or_default(ttl_ms, record.rules.hold.ttl_ms) }
             }
             HoldOperation::Confirm { quantity, reacquire, reference } => {
                 let quantity = or_default(quantity, record.quantity);
@@ -63,7 +62,7 @@ impl Ledger {
             }
             HoldOperation::Release { .. } => asked,
         };
-        explicit(asked).differs(&explicit(known.asked))
+        operation_differs(explicit(asked), explicit(known.asked))
     }
 
     /// Returns the first field in which a repeated adjustment differs from its receipt. An item's
@@ -74,21 +73,44 @@ impl Ledger {
         adjust: &Adjust,
         known: &AdjustmentRecord,
     ) -> Option<&'static str> {
-        let ([only], true) = (item.record.regions.as_slice(), self.has_v4_rules()) else {
-            return adjustment_differs(adjust, known);
+        let regions = &item.record.regions;
+        let only = regions.first().filter(|_| regions.len() == 1 && self.has_v4_rules());
+        let explicit = |change| match (change, only) {
+            (Change::Raise(units), Some(only)) => Change::RaiseIn { units, region: only.ordinal },
+            (Change::Lower(units), Some(only)) => Change::LowerIn { units, region: only.ordinal },
+            (_, _) => change,
         };
-        let explicit = |change: Change| match change {
-            Change::Raise(units) => Change::RaiseIn { units, region: only.ordinal },
-            Change::Lower(units) => Change::LowerIn { units, region: only.ordinal },
-            Change::Set { .. }
-            | Change::RaiseIn { .. }
-            | Change::LowerIn { .. }
-            | Change::Claim(_)
-            | Change::Move(_) => change,
-        };
-        adjustment_differs(
-            &Adjust { change: explicit(adjust.change), ..adjust.clone() },
-            &AdjustmentRecord { change: explicit(known.change), ..known.clone() },
-        )
+        let reason = (adjust.reason != known.reason).then_some("reason");
+        change_differs(explicit(adjust.change), explicit(known.change)).or(reason)
     }
+}
+
+/// Returns the first field in which a retry differs from the original operation.
+fn operation_differs(retry: HoldOperation, original: HoldOperation) -> Option<&'static str> {
+    use HoldOperation as Op;
+    (retry != original).then_some(match (retry, original) {
+        (Op::Extend { .. }, Op::Extend { .. }) => "ttl_ms",
+        (Op::Confirm { quantity: a, .. }, Op::Confirm { quantity: b, .. }) if a != b => "quantity",
+        (Op::Confirm { reacquire: a, .. }, Op::Confirm { reacquire: b, .. }) => {
+            if a != b {
+                "reacquire"
+            } else {
+                "reference"
+            }
+        }
+        (Op::Release { .. }, Op::Release { .. }) => "reason",
+        (Op::Return { .. }, Op::Return { .. }) => "quantity",
+        (_, _) => "operation",
+    })
+}
+
+/// Returns the first field in which a retry differs from the original change.
+fn change_differs(retry: Change, original: Change) -> Option<&'static str> {
+    (retry != original).then_some(match (retry, original) {
+        (Change::Set { total: a, .. }, Change::Set { total: b, .. }) if a == b => "if_revision",
+        (Change::Set { .. }, _) => "set_total",
+        (Change::RaiseIn { units: a, .. }, Change::RaiseIn { units: b, .. }) if a == b => "region",
+        (Change::LowerIn { units: a, .. }, Change::LowerIn { units: b, .. }) if a == b => "region",
+        (_, _) => "delta",
+    })
 }

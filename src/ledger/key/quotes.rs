@@ -93,11 +93,11 @@ impl Ledger {
         key: &str,
     ) -> (u128, Option<OperationReceipt>) {
         let secret = &self.books.settings.tag_key;
-        let find = |hash| record.operations().iter().find(|operation| operation.key == hash);
+        let find = |hash| record.operations.iter().find(|operation| operation.key == hash);
         let hash = operation_key(secret, key);
         let known = find(hash).or_else(|| {
             // Most holds have no receipt yet, which saves the second hash.
-            record.operations().iter().next()?;
+            record.operations.iter().next()?;
             find(operation_key(secret, &self.respelled(key)?))
         });
         (hash, known)

@@ -29,7 +29,7 @@ pub(crate) struct OperationKeys(SmallVec<[u32; 4]>);
 
 impl OperationKeys {
     pub(crate) fn of(record: &HoldRecord<'_>) -> OperationKeys {
-        OperationKeys(record.operations().iter().map(|operation| operation.key as u32).collect())
+        OperationKeys(record.operations.iter().map(|operation| operation.key as u32).collect())
     }
 
     /// Replaces these entries with `new` in a slot's index.
@@ -80,10 +80,10 @@ impl Ledger {
             let slot = bucket.slot(number)?;
             let sequence = slot.operations.find(hash as u32, slot.next, |_| true)?;
             let record = slot.record(sequence)?;
-            if buyer.is_some() && record.buyer() != buyer {
+            if buyer.is_some() && record.buyer != buyer {
                 return None;
             }
-            let operation = match record.operations().iter().find(|one| one.key == hash)?.asked {
+            let operation = match record.operations.iter().find(|one| one.key == hash)?.asked {
                 HoldOperation::Extend { .. } => "extend",
                 HoldOperation::Confirm { .. } => "confirm",
                 HoldOperation::Release { .. } => "release",

@@ -6,28 +6,83 @@
 
 use std::ops::Bound;
 
-use super::dirty::CutStatus;
+use super::dirty::{CutStatus, ScanStep};
+use super::value::encode_value_page;
 use super::{PageId, PageKind};
 use crate::ledger::bucket::Bucket;
 use crate::ledger::bucket::pages::{FLOORS_PER_PAGE, PAIRS_PER_PAGE};
 use crate::ledger::item::{ADJUSTMENTS_PER_PAGE, ItemKey};
-use crate::ledger::{BucketId, BucketRef, Ledger};
+use crate::ledger::{BucketId, BucketRef, Ledger, PageKey, Turn};
 
 impl Ledger {
+    /// Begins a checkpoint into database `turn`: everything dirty since that database's last turn
+    /// (or everything, when `whole`) is cut as it is now. From here on a write to a page of the cut
+    /// that is not yet encoded encodes it first. A cut that was under way is given up; its pages
+    /// stay dirty. After a [`Ledger::load`] nothing is dirty: the first cut into the database that
+    /// was not loaded must be `whole`.
+    pub fn begin_cut(&mut self, turn: Turn, whole: bool) {
+        self.books.pages.begin(turn, whole);
+    }
+
+    /// Encodes up to `pages` more pages of the cut and returns them with those that writes encoded
+    /// meanwhile: `None` says that the page is gone. Empty when the cut is complete.
+    pub fn take_cut(&mut self, pages: usize) -> Vec<(PageKey, Option<Vec<u8>>)> {
+        let mut taken = self.books.pages.take_ready();
+        for _ in 0..pages.max(1) {
+            let Some(page) = self.next_of_cut() else { break };
+            let bytes = self.encode_page(page);
+            self.books.pages.encoded(page, bytes.is_some());
+            taken.push((page.key(), bytes));
+        }
+        taken
+    }
+
+    /// The next page of the cut that nobody has encoded.
+    fn next_of_cut(&mut self) -> Option<PageId> {
+        while let Some(after) = self.books.pages.walking() {
+            let next = self.page_after(after);
+            match self.books.pages.walk_to(next) {
+                ScanStep::Page(page) => return Some(page),
+                ScanStep::Encoded => {}
+                ScanStep::All => break,
+            }
+        }
+        self.books.pages.next_pending().or_else(|| self.next_page_of_records())
+    }
+
+    /// Says that the cut's pages are durable (their dirt of that turn is over), or are not (it
+    /// comes back).
+    pub fn end_cut(&mut self, durable: bool) {
+        self.books.pages.end(durable);
+    }
+
+    /// A page as it is now; `None` when it is gone.
+    fn encode_page(&self, page: PageId) -> Option<Vec<u8>> {
+        let number = u16::try_from(page.number).ok();
+        let item = || self.items.get(&(page.home, page.item));
+        let bucket = || self.buckets.get(&page.bucket_ref());
+        match page.kind {
+            PageKind::Meta => Some(encode_value_page(&self.meta())),
+            PageKind::Item => Some(encode_value_page(&item()?.record)),
+            PageKind::Adjustments => item()?.encode_adjustments(page.number),
+            PageKind::Bucket => bucket().map(Bucket::encode_page),
+            PageKind::Pairs => bucket()?.encode_pairs(number?),
+            PageKind::Floors => bucket()?.encode_floors(number?),
+            PageKind::Records => bucket()?.encode_records(page.slot, page.number),
+            PageKind::Roster => self.roster.encode(),
+            PageKind::Schema => self.schema.encode(),
+            PageKind::Recoveries => self.recoveries.encode(),
+            PageKind::Revisions => self.revisions.encode(),
+        }
+    }
+
     /// The first page, not of records, that exists after `page`; the first of all after `None`.
     pub(in crate::ledger) fn page_after(&self, page: Option<PageId>) -> Option<PageId> {
         let Some(page) = page else { return Some(PageId::META) };
-        if page < PageId::ROSTER && self.roster().revision > 0 {
-            return Some(PageId::ROSTER);
-        }
-        if page < PageId::SCHEMA && self.schema.is_written() {
-            return Some(PageId::SCHEMA);
-        }
-        if page < PageId::RECOVERIES && self.recoveries.is_written() {
-            return Some(PageId::RECOVERIES);
-        }
-        if page < PageId::REVISIONS && self.revisions.is_some() {
-            return Some(PageId::REVISIONS);
+        let Ledger { roster, schema, recoveries, revisions, .. } = self;
+        let singletons = [roster.page(), schema.page(), recoveries.page(), revisions.page()];
+        if let Some(next) = singletons.into_iter().flatten().filter(|next| page < *next).min() {
+            return Some(next);
         }
         let key = (page.home, page.item);
         self.page_in_item(key, page).or_else(|| {
@@ -42,15 +97,8 @@ impl Ledger {
             return Some(PageId::of_item(PageKind::Item, key, 0));
         }
         if page.kind <= PageKind::Adjustments {
-            let first = match page.kind {
-                PageKind::Adjustments => first_of_next(page.number, ADJUSTMENTS_PER_PAGE),
-                PageKind::Meta | PageKind::Item => 0,
-                PageKind::Bucket | PageKind::Pairs | PageKind::Floors | PageKind::Records => 0,
-                PageKind::Roster
-                | PageKind::Schema
-                | PageKind::Recoveries
-                | PageKind::Revisions => 0,
-            };
+            let next = if page.kind == PageKind::Item { 0 } else { page.number.saturating_add(1) };
+            let first = next.saturating_mul(ADJUSTMENTS_PER_PAGE);
             if let Some((number, _)) = item.adjustments.range(first..).next() {
                 let number = number / ADJUSTMENTS_PER_PAGE;
                 return Some(PageId::of_item(PageKind::Adjustments, key, number));
@@ -74,14 +122,11 @@ impl Ledger {
         let first = after.map_or(0, |page| page.bucket.0);
         self.buckets.range(bucket(first)..=bucket(u16::MAX)).find_map(|(key, bucket)| {
             let after = after.filter(|page| page.bucket == key.bucket);
-            let (slot, number) =
-                bucket.page_after(kind, after.map(|page| (page.slot, page.number)))?;
-            Some(PageId::of_bucket(kind, *key, slot, number))
+            let number = bucket.page_after(kind, after.map(|page| page.number))?;
+            Some(PageId::of_bucket(kind, *key, 0, number))
         })
     }
-}
 
-impl Ledger {
     /// The next page of records of the cut under way that nobody has encoded.
     pub(in crate::ledger) fn next_page_of_records(&mut self) -> Option<PageId> {
         let Ledger { buckets, books, .. } = self;
@@ -121,32 +166,20 @@ impl Bucket {
     }
 
     /// Slot and number of its first page of that kind, after those of `after`.
-    fn page_after(&self, kind: PageKind, after: Option<(u16, u64)>) -> Option<(u16, u64)> {
-        let next = after.map_or(0, |(_, number)| number.saturating_add(1));
-        match kind {
-            PageKind::Meta | PageKind::Item | PageKind::Adjustments => None,
-            PageKind::Roster | PageKind::Schema | PageKind::Recoveries | PageKind::Revisions => {
-                None
-            }
-            PageKind::Bucket => after.is_none().then_some((0, 0)),
-            PageKind::Pairs => {
-                let first = u16::try_from(next.checked_mul(PAIRS_PER_PAGE.into())?).ok()?;
-                let (peer, _) = self.pairs.range(first..).next()?;
-                Some((0, u64::from(peer / PAIRS_PER_PAGE)))
-            }
-            PageKind::Floors => {
-                let first = u16::try_from(next.checked_mul(FLOORS_PER_PAGE.into())?).ok()?;
-                let slots = u16::try_from(self.slots.len()).unwrap_or(u16::MAX);
-                let floor = |slot: &u16| self.slot(*slot).is_some_and(|slot| slot.floor > 1);
-                let slot = (first..slots).find(floor)?;
-                Some((0, u64::from(slot / FLOORS_PER_PAGE)))
-            }
-            PageKind::Records => None,
+    fn page_after(&self, kind: PageKind, after: Option<u64>) -> Option<u64> {
+        let next = after.map_or(0, |number| number.saturating_add(1));
+        if kind == PageKind::Bucket {
+            after.is_none().then_some(0)
+        } else if kind == PageKind::Pairs {
+            let first = u16::try_from(next.checked_mul(PAIRS_PER_PAGE.into())?).ok()?;
+            let (peer, _) = self.pairs.range(first..).next()?;
+            Some(u64::from(peer / PAIRS_PER_PAGE))
+        } else {
+            let first = u16::try_from(next.checked_mul(FLOORS_PER_PAGE.into())?).ok()?;
+            let slots = u16::try_from(self.slots.len()).unwrap_or(u16::MAX);
+            let floor = |slot: &u16| self.slot(*slot).is_some_and(|slot| slot.floor > 1);
+            let slot = (first..slots).find(floor)?;
+            Some(u64::from(slot / FLOORS_PER_PAGE))
         }
     }
-}
-
-/// The first number of the page after a page.
-fn first_of_next(page: u64, numbers: u64) -> u64 {
-    page.saturating_add(1).saturating_mul(numbers)
 }

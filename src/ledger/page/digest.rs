@@ -3,8 +3,6 @@
 //! Promises: it depends on the set of records alone, not on the order in which they were written.
 //! Each write takes the old record's hash out and puts the new one's in.
 
-use xxhash_rust::xxh3::xxh3_128;
-
 /// The running sum.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct DigestSum(u128);
@@ -19,9 +17,4 @@ impl DigestSum {
     pub(crate) fn sum(self) -> u128 {
         self.0
     }
-}
-
-/// Hashes a record: the bytes of its key and its value, laid one behind the other.
-pub(crate) fn hash(key_and_value: &[u8]) -> u128 {
-    xxh3_128(key_and_value)
 }

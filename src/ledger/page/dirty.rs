@@ -17,7 +17,7 @@ use crate::ledger::{BucketId, BucketRef, ItemNumber, PageKey, ShardId, Turn};
 pub(crate) type CutPage = (PageKey, Option<Vec<u8>>);
 
 /// Which pages are dirty for which database, and the cut under way.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct DirtyPages {
     /// Counts the cuts: what is marked elsewhere is marked for one of them.
     pub(crate) epoch: u32,
@@ -109,15 +109,7 @@ impl ActiveCut {
 impl DirtyPages {
     /// Nothing is dirty.
     pub(crate) fn new() -> DirtyPages {
-        DirtyPages {
-            epoch: 1,
-            dirty: Default::default(),
-            buckets: Default::default(),
-            records: [0; 2],
-            failed: Vec::new(),
-            owed: [false; 2],
-            cut: None,
-        }
+        DirtyPages { epoch: 1, ..DirtyPages::default() }
     }
 
     /// Says that a page, not of records, is about to change. `encode` gives it as it still is.
@@ -235,7 +227,7 @@ impl DirtyPages {
             walk: whole.then(FullScan::default),
             buckets: std::mem::take(&mut self.buckets[turn as usize]),
             records: std::mem::take(&mut self.records[turn as usize]),
-            at: (PageId::META.bucket_ref(), 0, 0),
+            at: (BucketRef::default(), 0, 0),
             records_done: false,
         });
         self.epoch = self.epoch.wrapping_add(1).max(1);

@@ -12,16 +12,12 @@ use super::{PAGE_VERSION, PageId, PageKind, value};
 use crate::ledger::bucket::escrow::in_transit;
 use crate::ledger::bucket::pages::{FLOORS_PER_PAGE, PAIRS_PER_PAGE, floor_hash};
 use crate::ledger::bucket::{Bucket, StockCounters, TransferCounters};
-use crate::ledger::hold::recoveries::Recoveries;
-use crate::ledger::item::revisions::DeletedRevisions;
 use crate::ledger::item::{
     ADJUSTMENTS_PER_PAGE, AdjustmentRecord, ItemKey, ItemRecord, StoredItem,
 };
-use crate::ledger::roster::RosterPage;
-use crate::ledger::schema::SchemaPage;
 use crate::ledger::{
-    BucketRef, Ledger, LedgerMeta, LoadError, PageKey, RegionOrdinal, Roster, SchemaVersion,
-    Settings, ShardId, UnixMs,
+    BucketRef, Ledger, LedgerMeta, LoadError, PageKey, RegionOrdinal, SchemaVersion, Settings,
+    ShardId,
 };
 use crate::planted::{Fault, planted};
 
@@ -29,101 +25,74 @@ fn error<T>(what: impl Into<String>) -> Result<T, LoadError> {
     Err(LoadError(what.into()))
 }
 
-/// Rebuilds a ledger; see [`Ledger::load`].
-pub(crate) fn load(
-    shard: ShardId,
-    settings: Settings,
-    pages: impl Iterator<Item = (PageKey, Vec<u8>)>,
-) -> Result<Ledger, LoadError> {
-    let mut loader =
-        PageLoader { ledger: Ledger::new(shard, settings), meta: None, later: Vec::new() };
-    loader.ledger.books.pages = DirtyPages::new();
-    loader.ledger.books.digest = DigestSum::default();
-    let mut seen = BTreeSet::new();
-    for (key, bytes) in pages {
-        let Some(page) = PageId::parse(&key.0) else { return error("a page has no valid name") };
-        if !seen.insert(page) {
-            return error(format!("two pages are called {page:?}"));
-        }
-        match page.kind {
-            // What stands in a bucket waits for the bucket.
-            PageKind::Adjustments | PageKind::Pairs | PageKind::Floors | PageKind::Records => {
-                loader.later.push((page, bytes));
-            }
-            PageKind::Meta
-            | PageKind::Item
-            | PageKind::Bucket
-            | PageKind::Roster
-            | PageKind::Schema
-            | PageKind::Recoveries
-            | PageKind::Revisions => loader.load_page(page, &bytes)?,
-        }
-    }
-    for (page, bytes) in std::mem::take(&mut loader.later) {
-        loader.load_page(page, &bytes)?;
-    }
-    loader.finish()
-}
-
 struct PageLoader {
     ledger: Ledger,
     meta: Option<LedgerMeta>,
-    later: Vec<(PageId, Vec<u8>)>,
+}
+
+impl Ledger {
+    /// Rebuilds a ledger from all its pages, in any order. Its digest is computed from the records;
+    /// the caller compares it with the header's.
+    ///
+    /// # Errors
+    ///
+    /// [`LoadError`] when a page does not decode, is named wrongly, or contradicts another, and
+    /// when there are none.
+    pub fn load(
+        shard: ShardId,
+        settings: Settings,
+        pages: impl Iterator<Item = (PageKey, Vec<u8>)>,
+    ) -> Result<Ledger, LoadError> {
+        let mut loader = PageLoader { ledger: Ledger::new(shard, settings), meta: None };
+        loader.ledger.books.pages = DirtyPages::new();
+        loader.ledger.books.digest = DigestSum::default();
+        let (mut seen, mut later) = (BTreeSet::new(), Vec::new());
+        for (key, bytes) in pages {
+            let Some(page) = PageId::parse(&key.0) else {
+                return error("a page has no valid name");
+            };
+            if !seen.insert(page) {
+                return error(format!("two pages are called {page:?}"));
+            }
+            // These pages need their item or bucket to be loaded first.
+            use PageKind::{Adjustments, Floors, Pairs, Records};
+            if matches!(page.kind, Adjustments | Pairs | Floors | Records) {
+                later.push((page, bytes));
+            } else {
+                loader.load_page(page, &bytes)?;
+            }
+        }
+        for (page, bytes) in later {
+            loader.load_page(page, &bytes)?;
+        }
+        loader.finish()
+    }
 }
 
 impl PageLoader {
     fn load_page(&mut self, page: PageId, bytes: &[u8]) -> Result<(), LoadError> {
-        let body = bytes.strip_prefix(&[PAGE_VERSION]);
-        let taken = body.and_then(|body| match page.kind {
-            PageKind::Meta => self.load_meta(page, body),
+        let invalid = || LoadError(format!("the page {page:?} is not valid"));
+        let body = bytes.strip_prefix(&[PAGE_VERSION]).ok_or_else(invalid)?;
+        let Ledger { roster, schema, recoveries, revisions, books, .. } = &mut self.ledger;
+        let loaded = match page.kind {
+            PageKind::Meta => {
+                self.meta = value::decode(body).filter(|_| page == PageId::META);
+                self.meta.as_ref().map(|_| ())
+            }
             PageKind::Item => self.load_item(page, body),
             PageKind::Adjustments => self.load_adjustments(page, body),
             PageKind::Bucket => self.load_bucket(page, body),
             PageKind::Pairs => self.load_pairs(page, body),
             PageKind::Floors => self.load_floors(page, body),
             PageKind::Records => self.load_records(page, body),
-            PageKind::Roster => self.load_roster(page, body),
-            PageKind::Schema => self.load_schema(page, body),
-            PageKind::Recoveries => self.load_recoveries(page, body),
-            PageKind::Revisions => self.load_revisions(page, body),
-        });
-        taken.ok_or_else(|| LoadError(format!("the page {page:?} is not valid")))
-    }
-
-    fn load_meta(&mut self, page: PageId, body: &[u8]) -> Option<()> {
-        self.meta = Some(value::decode(body).filter(|_| page == PageId::META)?);
-        Some(())
-    }
-
-    fn load_roster(&mut self, page: PageId, body: &[u8]) -> Option<()> {
-        let read = value::decode(body).filter(|read: &Roster| read.revision > 0);
-        let roster = read.filter(|_| page == PageId::ROSTER)?;
-        self.ledger.roster = RosterPage::load(roster, &mut self.ledger.books);
-        Some(())
-    }
-
-    fn load_schema(&mut self, page: PageId, body: &[u8]) -> Option<()> {
-        let read = value::decode(body).filter(|read| *read > SchemaVersion::FIRST);
-        let version = read.filter(|_| page == PageId::SCHEMA)?;
-        self.ledger.schema = SchemaPage::load(version, &mut self.ledger.books);
-        Some(())
-    }
-
-    fn load_recoveries(&mut self, page: PageId, body: &[u8]) -> Option<()> {
-        let moments: Vec<UnixMs> = value::decode(body).filter(|_| page == PageId::RECOVERIES)?;
-        let ascend = moments.windows(2).all(|pair| pair[0] <= pair[1]);
-        let moments = Some(moments).filter(|moments| ascend && !moments.is_empty())?;
-        self.ledger.recoveries = Recoveries::load(moments, &mut self.ledger.books);
-        Some(())
-    }
-
-    fn load_revisions(&mut self, page: PageId, body: &[u8]) -> Option<()> {
-        let revisions: DeletedRevisions =
-            value::decode(body).filter(|_| page == PageId::REVISIONS)?;
-        let hash = revisions.hash(&mut self.ledger.books);
-        self.ledger.books.digest.replace(0, hash);
-        self.ledger.revisions = Some(revisions);
-        Some(())
+            PageKind::Roster => roster.load(page, body, books, |roster| roster.revision > 0),
+            PageKind::Schema => schema.load(page, body, books, |read| *read > SchemaVersion::FIRST),
+            PageKind::Recoveries => {
+                recoveries.load(page, body, books, |times| times.is_sorted() && !times.is_empty())
+            }
+            PageKind::Revisions => revisions.load(page, body, books, |_| true),
+        };
+        loaded.ok_or_else(invalid)
     }
 
     fn load_item(&mut self, page: PageId, body: &[u8]) -> Option<()> {
@@ -167,8 +136,7 @@ impl PageLoader {
                 return None;
             }
             let name = PageId::of_item(PageKind::Adjustments, key, number);
-            let hash = books.hash(name, |out| out.extend_from_slice(bytes));
-            books.digest.replace(0, hash);
+            books.add_to_digest(name, |out| out.extend_from_slice(bytes));
             let beyond = next.is_some_and(|next| number >= next);
             let is_duplicate =
                 receipt.is_receipt() && item.keys.insert(receipt.index_key(), number).is_some();
@@ -190,26 +158,21 @@ impl PageLoader {
         let mut reader = VarintReader::new(body);
         let mut small = || u16::try_from(reader.u64()?).ok();
         let (region, place, places) = (RegionOrdinal(small()?), small()?, small()?);
-        let mut values = [0_u64; 8];
-        for value in &mut values {
-            *value = reader.u64()?;
-        }
-        let [floor, received, written_off, available, held, sold, sold_forgotten, credits] = values;
-        if !reader.is_done() || place >= places {
-            return None;
-        }
         let stock = StockCounters {
             region,
             place: (place, places),
-            floor,
-            received,
-            written_off,
-            available,
-            held,
-            sold,
-            sold_forgotten,
-            credits,
+            floor: reader.u64()?,
+            received: reader.u64()?,
+            written_off: reader.u64()?,
+            available: reader.u64()?,
+            held: reader.u64()?,
+            sold: reader.u64()?,
+            sold_forgotten: reader.u64()?,
+            credits: reader.u64()?,
         };
+        if !reader.is_done() || place >= places {
+            return None;
+        }
         let books = &mut self.ledger.books;
         let mut bucket = Bucket::new(key, stock, books.settings.slots);
         bucket.digest_share = books.hash(page, |out| bucket.encode(out));
@@ -244,8 +207,7 @@ impl PageLoader {
             bucket.sent = bucket.sent.checked_add(pair.sent)?;
             bucket.accepted = bucket.accepted.checked_add(pair.accepted)?;
             let name = PageId::of_bucket(PageKind::Pairs, key, 0, u64::from(peer));
-            let hash = books.hash(name, |out| pair.encode(out));
-            books.digest.replace(0, hash);
+            books.add_to_digest(name, |out| pair.encode(out));
         }
         Some(())
     }

@@ -6,6 +6,7 @@ pub(super) mod checkpoint;
 pub(super) mod digest;
 pub(super) mod dirty;
 pub(super) mod load;
+pub(super) mod singleton;
 pub(super) mod value;
 pub(super) mod varint;
 
@@ -72,18 +73,6 @@ impl PageId {
         number: 0,
     };
 
-    /// The page, and the record, of the roster.
-    pub(super) const ROSTER: PageId = PageId { kind: PageKind::Roster, ..PageId::META };
-
-    /// The page, and the record, of the schema version.
-    pub(super) const SCHEMA: PageId = PageId { kind: PageKind::Schema, ..PageId::META };
-
-    /// The page, and the record, of the recoveries.
-    pub(super) const RECOVERIES: PageId = PageId { kind: PageKind::Recoveries, ..PageId::META };
-
-    /// The page, and the record, of the revisions of deleted items.
-    pub(super) const REVISIONS: PageId = PageId { kind: PageKind::Revisions, ..PageId::META };
-
     /// A page, or record, of an item.
     pub(super) fn of_item(kind: PageKind, item: (ShardId, ItemNumber), number: u64) -> PageId {
         PageId { kind, home: item.0, item: item.1, bucket: BucketId(0), slot: 0, number }
@@ -133,10 +122,8 @@ impl PageId {
             PageKind::Recoveries,
             PageKind::Revisions,
         ];
-        let u16_at =
-            |at: usize| Some(u16::from_be_bytes(bytes.get(at..)?.get(..2)?.try_into().ok()?));
-        let u64_at =
-            |at: usize| Some(u64::from_be_bytes(bytes.get(at..)?.get(..8)?.try_into().ok()?));
+        let u16_at = |at: usize| bytes[at..].first_chunk().copied().map(u16::from_be_bytes);
+        let u64_at = |at: usize| bytes[at..].first_chunk().copied().map(u64::from_be_bytes);
         Some(PageId {
             kind: *kinds.get(usize::from(bytes[0]))?,
             home: ShardId(u16_at(1)?),

@@ -3,6 +3,8 @@
 use bincode::Options;
 use serde::{Deserialize, Serialize};
 
+use super::PAGE_VERSION;
+
 fn options() -> impl Options {
     bincode::DefaultOptions::new()
         .with_varint_encoding()
@@ -13,12 +15,22 @@ fn options() -> impl Options {
 /// Appends a record's bytes. The bounds of every field keep it below the limit; a record beyond it
 /// could not be read back and is written empty, which a load refuses.
 pub(crate) fn encode<T: Serialize>(record: &T, out: &mut Vec<u8>) {
-    if let Ok(bytes) = options().serialize(record) {
-        out.extend_from_slice(&bytes);
-    }
+    out.extend(to_bytes(record).unwrap_or_default());
 }
 
 /// Reads a record's bytes.
 pub(crate) fn decode<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Option<T> {
     options().deserialize(bytes).ok()
+}
+
+/// Encodes a page that consists of one value.
+pub(crate) fn encode_value_page<T: Serialize>(value: &T) -> Vec<u8> {
+    let mut page = vec![PAGE_VERSION];
+    encode(value, &mut page);
+    page
+}
+
+/// Encodes a value. Returns `None` if it exceeds 64 KiB.
+pub(crate) fn to_bytes<T: Serialize>(value: &T) -> Option<Vec<u8>> {
+    options().serialize(value).ok()
 }

@@ -8,7 +8,7 @@ use std::ops::Bound;
 
 use crate::ledger::bucket::Bucket;
 use crate::ledger::bucket::escrow::in_transit;
-use crate::ledger::item::layout::bucket_ref;
+use crate::ledger::item::lookup::bucket_ref;
 use crate::ledger::item::{ItemKey, StoredItem};
 use crate::ledger::{
     AcceptStock, BucketId, BucketRef, CopyView, Duty, EraseCopy, Found, ItemRef, Ledger, Level,

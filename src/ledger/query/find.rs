@@ -7,7 +7,6 @@ use std::ops::Bound;
 use crate::ledger::bucket::escrow::in_transit;
 use crate::ledger::bucket::{Bucket, TransferCounters};
 use crate::ledger::entry::finish::is_conserved;
-use crate::ledger::ids::AsNameRef;
 use crate::ledger::item::{ItemKey, StoredItem};
 use crate::ledger::key::hashes::slot_of;
 use crate::ledger::record::{HoldRecord, RecordStatus};
@@ -34,35 +33,27 @@ enum AuditSource {
 const ANSWERS_MAX: usize = 10_001;
 
 impl Ledger {
-    pub(in crate::ledger) fn find(&self, query: &Query) -> Found {
-        match query {
-            Query::Hold { id, tenant } => {
-                self.hold_view(id, tenant).map_or(Found::NotFound, Found::Hold)
+    /// Answers a query from applied state, at applied ledger time.
+    pub fn query(&self, query: &Query) -> Found {
+        self.find(query).unwrap_or(Found::NotFound)
+    }
+
+    fn find(&self, query: &Query) -> Option<Found> {
+        let named = |name: &ItemName| self.named(name.borrowed());
+        Some(match query {
+            Query::Hold { id, tenant } => Found::Hold(self.hold_view(id, tenant)?),
+            Query::Receipt(scope) => Found::Receipt(self.find_receipt(scope)?),
+            Query::Item(name) => {
+                let (key, item) = named(name)?;
+                Found::Item(Box::new(item.view(key)?))
             }
-            Query::Receipt(scope) => self.find_receipt(scope),
-            Query::Item(name) => self
-                .named(name.borrowed())
-                .and_then(|(key, item)| item.view(key))
-                .map_or(Found::NotFound, |item| Found::Item(Box::new(item))),
             Query::Items { tenant, after, limit } => {
                 self.find_items(tenant, after.as_deref(), *limit)
             }
-            Query::Availability(name) => self
-                .named(name.borrowed())
-                .map_or(Found::NotFound, |(key, item)| self.find_availability(key, item)),
-            Query::Audit(name) => {
-                self.named(name.borrowed()).map_or(Found::NotFound, |(key, item)| {
-                    self.find_audit(key, item, AuditSource::Records)
-                })
-            }
-            Query::Sums(name) => {
-                self.named(name.borrowed()).map_or(Found::NotFound, |(key, item)| {
-                    self.find_audit(key, item, AuditSource::SlotSums)
-                })
-            }
-            Query::Recount { name, from } => self
-                .named(name.borrowed())
-                .map_or(Found::NotFound, |(key, _)| Found::Recount(self.recount(key, *from))),
+            Query::Availability(name) => self.find_availability(named(name)?),
+            Query::Audit(name) => self.find_audit(named(name)?, AuditSource::Records),
+            Query::Sums(name) => self.find_audit(named(name)?, AuditSource::SlotSums),
+            Query::Recount { name, from } => Found::Recount(self.recount(named(name)?.0, *from)),
             Query::Holds { name, buyer, state, after, limit } => {
                 let wanted = HoldFilter { buyer: buyer.as_deref(), state: *state };
                 self.find_holds(name, &wanted, after.as_ref(), *limit)
@@ -71,16 +62,12 @@ impl Ledger {
                 self.find_sold_out(tenant, after.as_deref(), *limit)
             }
             Query::Levels(item) => self.find_levels(*item),
-            Query::Copy { item, shard } => {
-                let desired_copy = self.desired_copy(*item, *shard);
-                desired_copy
-                    .map_or(Found::NotFound, |desired_copy| Found::Copy(Box::new(desired_copy)))
-            }
+            Query::Copy { item, shard } => Found::Copy(Box::new(self.desired_copy(*item, *shard)?)),
             Query::Duties { after, limit } => self.find_duties(*after, *limit),
             Query::Roster => {
                 Found::Roster { roster: Box::new(self.roster().clone()), now: self.now() }
             }
-        }
+        })
     }
 
     /// Returns the name of an item's default region, when the item is known here.
@@ -99,23 +86,11 @@ impl Ledger {
         Some((units.fold(0, u64::saturating_add), item.record.layout.len() == 1))
     }
 
-    fn named(&self, name: NameRef<'_>) -> Option<(ItemKey, &StoredItem)> {
-        let key = self.names.get(&name as &dyn AsNameRef)?;
-        Some((*key, self.items.get(key)?))
-    }
-
-    fn find_receipt(&self, scope: &KeyScope) -> Found {
-        let KeyScope { name, region, buyer, key } = scope;
-        let hashes = self.hashes(buyer.as_deref(), key);
-        let Ok((location, item, bucket)) =
-            self.locate(hashes, name.borrowed(), region.as_deref(), buyer.as_deref(), key)
-        else {
-            return Found::NotFound;
-        };
-        let found = location
-            .sequence
-            .and_then(|sequence| Some((sequence, bucket.record(location.slot, sequence)?)));
-        Found::Receipt(match found {
+    fn find_receipt(&self, scope: &KeyScope) -> Option<Receipt> {
+        let hashes = self.hashes(scope.buyer.as_deref(), &scope.key);
+        let (location, item, bucket) = self.locate(hashes, scope.borrowed()).ok()?;
+        let found = location.sequence.and_then(|at| Some((at, bucket.record(location.slot, at)?)));
+        Some(match found {
             None => Receipt::Unknown,
             Some((_, record)) if record.status == RecordStatus::Voided => Receipt::Voided,
             Some((sequence, record)) => {
@@ -146,7 +121,7 @@ impl Ledger {
         Found::Items(items.take(bounded(limit)).collect())
     }
 
-    fn find_availability(&self, key: ItemKey, item: &StoredItem) -> Found {
+    fn find_availability(&self, (key, item): (ItemKey, &StoredItem)) -> Found {
         let now = self.books.now.0;
         let buckets = self.buckets_of(key).map(|bucket| BucketStock {
             bucket: bucket.key.bucket,
@@ -169,7 +144,7 @@ impl Ledger {
         }))
     }
 
-    fn find_audit(&self, key: ItemKey, item: &StoredItem, counted: AuditSource) -> Found {
+    fn find_audit(&self, (key, item): (ItemKey, &StoredItem), counted: AuditSource) -> Found {
         Found::Audit(Box::new(Audit {
             number: key.1,
             total: item.record.home.as_ref().map(|home| home.total),
@@ -184,9 +159,7 @@ impl Ledger {
         let from = from.unwrap_or((BucketId(0), 0));
         let mut recount = Recount { number: key.1, astray: Vec::new(), next: None };
         let mut holds = 0_usize;
-        let mut buckets: Vec<&Bucket> = self.buckets_of(key).collect();
-        buckets.sort_by_key(|bucket| bucket.key.bucket);
-        for bucket in buckets {
+        for bucket in self.buckets_of(key) {
             let at = bucket.key.bucket;
             for (number, slot) in (0_u16..).zip(&bucket.slots) {
                 let Some(slot) = slot.as_ref().filter(|_| (at, number) >= from) else { continue };
@@ -356,16 +329,9 @@ impl HoldFilter<'_> {
     }
 
     fn names(&self, record: &HoldRecord<'_>, now: u64) -> bool {
-        let state = match record.status_at(now) {
-            RecordStatus::Held => HoldState::Held,
-            RecordStatus::Sold => HoldState::Sold,
-            RecordStatus::Released => HoldState::Released,
-            RecordStatus::Expired => HoldState::Expired,
-            RecordStatus::Returned => HoldState::Returned,
-            RecordStatus::Voided => return false,
-        };
+        let Some(state) = record.status_at(now).hold_state() else { return false };
         self.state.is_none_or(|wanted| wanted == state)
-            && self.buyer.is_none_or(|buyer| record.buyer() == Some(buyer))
+            && self.buyer.is_none_or(|buyer| record.buyer == Some(buyer))
     }
 }
 

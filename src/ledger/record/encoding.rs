@@ -10,6 +10,7 @@
 //! bounded by what is there. Never decides anything.
 
 use super::{HoldOperation, HoldRecord, OPERATIONS_MAX, OperationReceipt, RecordStatus, RuleSet};
+use crate::ledger::HoldRules;
 use crate::ledger::page::varint::{VarintReader, put_bytes, put_u64};
 use crate::ledger::validate::REFERENCE_BYTES_MAX;
 
@@ -67,7 +68,7 @@ impl<'a> OperationReceipts<'a> {
 impl<'a> HoldRecord<'a> {
     /// Appends its bytes.
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
-        let operations = self.operations();
+        let operations = self.operations;
         let plain = (self.sold, self.confirmed, self.extends_used) == (0, 0, 0)
             && operations.len() == 0
             && self.note.is_none();
@@ -76,12 +77,12 @@ impl<'a> HoldRecord<'a> {
         out.push(
             self.status as u8
                 | mark(COMPACTED, self.compacted)
-                | mark(REFERENCE, self.reference().is_some())
+                | mark(REFERENCE, self.reference.is_some())
                 | mark(NOTE, self.note.is_some())
                 | mark(PLAIN, plain)
                 | mark(AS_ASKED, as_asked),
         );
-        put_texts(out, self.key(), self.buyer(), self.reference());
+        put_texts(out, self.key, self.buyer, self.reference);
         put_u64(out, self.quantity);
         self.encode_terms(out);
         if !plain {
@@ -109,10 +110,10 @@ impl<'a> HoldRecord<'a> {
         }
         put_u64(out, self.revision);
         for value in [
-            self.rules.ttl_ms(),
-            self.rules.ttl_ms_max(),
-            u64::from(self.rules.extends_max()),
-            self.rules.lifetime_ms_max(),
+            self.rules.hold.ttl_ms,
+            self.rules.hold.ttl_ms_max,
+            u64::from(self.rules.hold.extends_max),
+            self.rules.hold.lifetime_ms_max,
             self.rules.limit.unwrap_or(0),
         ] {
             put_u64(out, value);
@@ -147,11 +148,11 @@ impl<'a> HoldRecord<'a> {
         let ttl_asked =
             if head & AS_ASKED == 0 { reader.u64().filter(|asked| *asked != life)? } else { life };
         let revision = reader.u64()?;
-        let (ttl, ttl_max) = (reader.u64()?, reader.u64()?);
+        let (ttl_ms, ttl_ms_max) = (reader.u64()?, reader.u64()?);
         let extends_max = u32::try_from(reader.u64()?).ok()?;
-        let (lifetime, limit) = (reader.u64()?, reader.u64()?);
+        let (lifetime_ms_max, limit) = (reader.u64()?, reader.u64()?);
         let rules = RuleSet {
-            rules: (ttl, ttl_max, extends_max, lifetime),
+            hold: HoldRules { ttl_ms, ttl_ms_max, extends_max, lifetime_ms_max },
             limit: (limit != 0).then_some(limit),
         };
         let buyer = Some(buyer).filter(|buyer| !buyer.is_empty());
@@ -189,7 +190,7 @@ impl<'a> HoldRecord<'a> {
         for _ in 0..count {
             decode_operation(reader)?;
         }
-        Some(self.with(OperationReceipts { written, count, new: None }))
+        Some(HoldRecord { operations: OperationReceipts { written, count, new: None }, ..self })
     }
 }
 
@@ -245,16 +246,8 @@ fn length(text: &str) -> u8 {
 
 /// The standing of a number.
 pub(crate) fn decode_status(number: u8) -> Option<RecordStatus> {
-    [
-        RecordStatus::Held,
-        RecordStatus::Sold,
-        RecordStatus::Released,
-        RecordStatus::Expired,
-        RecordStatus::Returned,
-        RecordStatus::Voided,
-    ]
-    .get(usize::from(number))
-    .copied()
+    use RecordStatus::{Expired, Held, Released, Returned, Sold, Voided};
+    [Held, Sold, Released, Expired, Returned, Voided].get(usize::from(number)).copied()
 }
 
 fn encode_operation(operation: &OperationReceipt, out: &mut Vec<u8>) {
@@ -299,8 +292,7 @@ fn decode_operation(reader: &mut VarintReader<'_>) -> Option<OperationReceipt> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ledger::command::HoldRules;
-    use crate::ledger::record::NewRecord;
+
     use crate::ledger::record::summary::RecordSummary;
 
     fn written(record: &HoldRecord<'_>) -> Vec<u8> {
@@ -320,19 +312,15 @@ mod tests {
             extends_max: u32::MAX,
             lifetime_ms_max: u64::MAX,
         };
-        let rules = RuleSet::new(&rules, Some(u64::MAX));
-        let mut record = HoldRecord::new(NewRecord {
-            key: &text,
-            buyer: Some(&text),
-            reference: Some(&text),
-            rules: &rules,
+        let rules = RuleSet { hold: rules, limit: Some(u64::MAX) };
+        let mut record = HoldRecord {
             quantity: u64::MAX,
             placed_at: u64::MAX,
             expires_at: u64::MAX - 1,
             ttl_asked: u64::MAX - 1,
             revision: u64::MAX,
-            status: RecordStatus::Held,
-        });
+            ..HoldRecord::of(&text, Some(&text), Some(&text), rules, RecordStatus::Held)
+        };
         record.sold = u64::MAX;
         record.confirmed = u64::MAX;
         record.extends_used = u16::MAX;
@@ -347,10 +335,10 @@ mod tests {
             bytes = more;
         }
         let decoded = HoldRecord::decode(&bytes).expect("its own bytes");
-        assert_eq!(decoded.operations().len(), OPERATIONS_MAX);
+        assert_eq!(decoded.operations.len(), OPERATIONS_MAX);
         assert_eq!(RecordSummary::read(&bytes), Some(RecordSummary::of(&decoded)));
-        assert!(decoded.operations().iter().all(|operation| operation.asked == confirm));
-        assert_eq!(decoded.with(OperationReceipts::NONE), record);
+        assert!(decoded.operations.iter().all(|operation| operation.asked == confirm));
+        assert_eq!(HoldRecord { operations: OperationReceipts::NONE, ..decoded }, record);
         assert!(bytes.len() <= RECORD_BYTES_MAX, "{}", bytes.len());
         for cut in 0..bytes.len() {
             assert_eq!(HoldRecord::decode(&bytes[..cut]), None);
@@ -359,19 +347,18 @@ mod tests {
 
     #[test]
     fn every_mark_has_one_spelling_and_the_other_is_refused() {
-        let rules = RuleSet { rules: (1, 2, 3, 4), limit: None };
-        let mut record = HoldRecord::new(NewRecord {
-            key: "k",
-            buyer: None,
-            reference: None,
-            rules: &rules,
+        let rules = RuleSet {
+            hold: HoldRules { ttl_ms: 1, ttl_ms_max: 2, extends_max: 3, lifetime_ms_max: 4 },
+            limit: None,
+        };
+        let mut record = HoldRecord {
             quantity: 1,
             placed_at: 1_000,
             expires_at: 1_060,
             ttl_asked: 60,
             revision: 7,
-            status: RecordStatus::Held,
-        });
+            ..HoldRecord::of("k", None, None, rules, RecordStatus::Held)
+        };
         let bytes = written(&record);
         assert_eq!(bytes[0], PLAIN | AS_ASKED);
         let mut plain_by_words = bytes.clone();
@@ -396,7 +383,15 @@ mod tests {
 
     #[test]
     fn a_live_hold_is_small() {
-        let rules = RuleSet { rules: (900_000, 900_000, 1, 1_800_000), limit: Some(4) };
+        let rules = RuleSet {
+            hold: HoldRules {
+                ttl_ms: 900_000,
+                ttl_ms_max: 900_000,
+                extends_max: 1,
+                lifetime_ms_max: 1_800_000,
+            },
+            limit: Some(4),
+        };
         let (key, buyer) = ("bench-0123abcd-1234567", Some("b1234567"));
         let mut record = HoldRecord::of(key, buyer, None, rules, RecordStatus::Held);
         record.quantity = 1;

@@ -8,7 +8,7 @@ pub(super) mod encoding;
 pub(super) mod summary;
 
 use self::encoding::OperationReceipts;
-use super::HoldRules;
+use super::{HoldRules, HoldState};
 
 /// The most receipts of operations that one hold keeps.
 pub(super) const OPERATIONS_MAX: usize = 40;
@@ -35,43 +35,12 @@ pub(super) enum RecordStatus {
 }
 
 /// What a hold got at its placement and keeps.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct RuleSet {
     /// Lifetimes and extensions.
-    pub(super) rules: HoldRulesKey,
+    pub(super) hold: HoldRules,
     /// The buyer's limit.
     pub(super) limit: Option<u64>,
-}
-
-/// [`HoldRules`] as a sorted key: ttl, longest ttl, extensions, lifetime.
-pub(super) type HoldRulesKey = (u64, u64, u32, u64);
-
-impl RuleSet {
-    /// The rules of a definition.
-    pub(super) fn new(rules: &HoldRules, limit: Option<u64>) -> RuleSet {
-        let rules = (rules.ttl_ms, rules.ttl_ms_max, rules.extends_max, rules.lifetime_ms_max);
-        RuleSet { rules, limit }
-    }
-
-    /// Default lifetime in ms.
-    pub(super) fn ttl_ms(&self) -> u64 {
-        self.rules.0
-    }
-
-    /// Longest lifetime of one step in ms.
-    pub(super) fn ttl_ms_max(&self) -> u64 {
-        self.rules.1
-    }
-
-    /// Extensions allowed.
-    pub(super) fn extends_max(&self) -> u32 {
-        self.rules.2
-    }
-
-    /// Longest life in ms.
-    pub(super) fn lifetime_ms_max(&self) -> u64 {
-        self.rules.3
-    }
 }
 
 /// The receipt of an operation on a hold. Texts are kept as keyed hashes: they are only compared.
@@ -112,58 +81,18 @@ pub(super) enum HoldOperation {
     },
 }
 
-impl HoldOperation {
-    /// The first field in which `self`, asked again, differs from what was asked before.
-    pub(super) fn differs(&self, before: &HoldOperation) -> Option<&'static str> {
-        match (self, before) {
-            (HoldOperation::Extend { ttl_ms }, HoldOperation::Extend { ttl_ms: was }) => {
-                (ttl_ms != was).then_some("ttl_ms")
-            }
-            (
-                HoldOperation::Confirm { quantity, reacquire, reference },
-                HoldOperation::Confirm {
-                    quantity: was,
-                    reacquire: old_reacquire,
-                    reference: old_reference,
-                },
-            ) => {
-                if quantity != was {
-                    Some("quantity")
-                } else if reacquire != old_reacquire {
-                    Some("reacquire")
-                } else {
-                    (reference != old_reference).then_some("reference")
-                }
-            }
-            (HoldOperation::Release { reason }, HoldOperation::Release { reason: was }) => {
-                (reason != was).then_some("reason")
-            }
-            (HoldOperation::Return { quantity }, HoldOperation::Return { quantity: was }) => {
-                (quantity != was).then_some("quantity")
-            }
-            (
-                HoldOperation::Extend { .. }
-                | HoldOperation::Confirm { .. }
-                | HoldOperation::Release { .. }
-                | HoldOperation::Return { .. },
-                _,
-            ) => Some("operation"),
-        }
-    }
-}
-
 /// A hold or a voided key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct HoldRecord<'a> {
-    key: &'a str,
-    buyer: Option<&'a str>,
-    reference: Option<&'a str>,
+    pub(super) key: &'a str,
+    pub(super) buyer: Option<&'a str>,
+    pub(super) reference: Option<&'a str>,
     /// The reference of the confirm that sold it, or the reason of the release that ended it.
     pub(super) note: Option<&'a str>,
     /// The rules it got.
     pub(super) rules: RuleSet,
     /// Receipts of operations.
-    operations: OperationReceipts<'a>,
+    pub(super) operations: OperationReceipts<'a>,
     /// Units it was placed for; zero for a void.
     pub(super) quantity: u64,
     /// Units that are sold now.
@@ -186,44 +115,7 @@ pub(super) struct HoldRecord<'a> {
     pub(super) compacted: bool,
 }
 
-/// What a placement, or a void, writes.
-#[derive(Debug, Clone)]
-pub(super) struct NewRecord<'a> {
-    /// The idempotency key.
-    pub(super) key: &'a str,
-    /// The buyer.
-    pub(super) buyer: Option<&'a str>,
-    /// The reference.
-    pub(super) reference: Option<&'a str>,
-    /// The rules.
-    pub(super) rules: &'a RuleSet,
-    /// Units.
-    pub(super) quantity: u64,
-    /// Ledger time.
-    pub(super) placed_at: u64,
-    /// The deadline.
-    pub(super) expires_at: u64,
-    /// Lifetime asked for, or zero.
-    pub(super) ttl_asked: u64,
-    /// The log index.
-    pub(super) revision: u64,
-    /// Held or voided.
-    pub(super) status: RecordStatus,
-}
-
 impl<'a> HoldRecord<'a> {
-    /// Makes a record. Texts longer than their bounds (which the ledger has checked) are cut off.
-    pub(super) fn new(new: NewRecord<'a>) -> HoldRecord<'a> {
-        HoldRecord {
-            quantity: new.quantity,
-            placed_at: new.placed_at,
-            expires_at: new.expires_at,
-            ttl_asked: new.ttl_asked,
-            revision: new.revision,
-            ..HoldRecord::of(new.key, new.buyer, new.reference, *new.rules, new.status)
-        }
-    }
-
     /// A record of these texts that says nothing else.
     pub(super) fn of(
         key: &'a str,
@@ -252,34 +144,9 @@ impl<'a> HoldRecord<'a> {
         }
     }
 
-    /// The idempotency key.
-    pub(super) fn key(&self) -> &'a str {
-        self.key
-    }
-
-    /// The buyer, when one was named.
-    pub(super) fn buyer(&self) -> Option<&'a str> {
-        self.buyer
-    }
-
-    /// The caller's reference.
-    pub(super) fn reference(&self) -> Option<&'a str> {
-        self.reference
-    }
-
     /// Whether it is the receipt of that buyer and key.
     pub(super) fn answers(&self, buyer: Option<&str>, key: &str) -> bool {
         self.key == key && self.buyer == buyer
-    }
-
-    /// Receipts of operations, oldest first.
-    pub(super) fn operations(&self) -> OperationReceipts<'a> {
-        self.operations
-    }
-
-    /// The same record with these receipts.
-    pub(super) fn with(self, operations: OperationReceipts<'a>) -> HoldRecord<'a> {
-        HoldRecord { operations, ..self }
     }
 
     /// Remembers an operation if there is room. One at a time: what was remembered before must
@@ -298,14 +165,7 @@ impl<'a> HoldRecord<'a> {
 
     /// Units that are set aside, due or not.
     pub(super) fn open(&self) -> u64 {
-        match self.status {
-            RecordStatus::Held => self.quantity,
-            RecordStatus::Sold
-            | RecordStatus::Released
-            | RecordStatus::Expired
-            | RecordStatus::Returned
-            | RecordStatus::Voided => 0,
-        }
+        if self.status == RecordStatus::Held { self.quantity } else { 0 }
     }
 
     /// Whether it is held and its deadline has come.
@@ -321,9 +181,22 @@ impl<'a> HoldRecord<'a> {
 
 /// As much of a text as its one byte of length can tell.
 fn truncate(text: &str) -> &str {
-    let end = (0..=text.len().min(TEXT_BYTES_MAX)).rev().find(|end| text.is_char_boundary(*end));
-    text.get(..end.unwrap_or(0)).unwrap_or_default()
+    &text[..text.floor_char_boundary(TEXT_BYTES_MAX)]
 }
 
 /// The most bytes of a text, whatever its own bound is.
 const TEXT_BYTES_MAX: usize = 255;
+
+impl RecordStatus {
+    /// Returns the state that callers see. A voided key has none.
+    pub(super) fn hold_state(self) -> Option<HoldState> {
+        match self {
+            RecordStatus::Held => Some(HoldState::Held),
+            RecordStatus::Sold => Some(HoldState::Sold),
+            RecordStatus::Released => Some(HoldState::Released),
+            RecordStatus::Expired => Some(HoldState::Expired),
+            RecordStatus::Returned => Some(HoldState::Returned),
+            RecordStatus::Voided => None,
+        }
+    }
+}

@@ -128,6 +128,7 @@ impl HoldSlot {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ledger::HoldRules;
     use crate::ledger::page::dirty::DirtyPages;
     use crate::ledger::record::{HoldRecord, RecordStatus, RuleSet};
 
@@ -146,7 +147,10 @@ mod tests {
         let (mut slot, mut plain) = (HoldSlot::default(), BTreeSet::new());
         let (mut overflow_most, mut most) = (0, 0);
         let write = |expires_at: u64| {
-            let rules = RuleSet { rules: (1, 1, 1, 1), limit: None };
+            let rules = RuleSet {
+                hold: HoldRules { ttl_ms: 1, ttl_ms_max: 1, extends_max: 1, lifetime_ms_max: 1 },
+                limit: None,
+            };
             let mut record = HoldRecord::of("key", None, None, rules, RecordStatus::Held);
             record.expires_at = expires_at;
             let mut bytes = Vec::new();

@@ -34,8 +34,7 @@ pub(super) struct HoldSlot {
     /// Records, in segments of neighbours.
     #[expect(clippy::vec_box, reason = "a segment keeps its place while others come and go")]
     pub(super) segments: Vec<Box<SlotSegment>>,
-    /// Memory of the chunk that was filled last, for the one that follows the next.
-    spare: Vec<u8>,
+
     /// Units held (due ones included) and sold by its records.
     pub(super) units: (u64, u64),
     /// Records by buyer and key.
@@ -56,7 +55,7 @@ impl Default for HoldSlot {
             next: 1,
             floor: 1,
             segments: Vec::new(),
-            spare: Vec::new(),
+
             units: (0, 0),
             index: KeyIndex::default(),
             operations: KeyIndex::default(),
@@ -193,16 +192,13 @@ impl HoldSlot {
     /// Gives the chunk before `sequence`, which is full, memory of its own size, and what it had to
     /// the chunk that begins.
     fn seal(&mut self, sequence: u64) {
-        let mut buffer = std::mem::take(&mut self.spare);
+        let mut buffer = Vec::new();
         let full = sequence.saturating_sub(1);
         if let Some(segment) = self.segment_mut(segment_of(full)) {
             let chunk = segment.chunk_mut(full);
             if chunk.capacity() > chunk.len() {
                 let exact = chunk.as_slice().to_vec();
-                let had = std::mem::replace(chunk, exact);
-                if buffer.capacity() < had.capacity() {
-                    buffer = had;
-                }
+                buffer = std::mem::replace(chunk, exact);
             }
         }
         buffer.clear();
@@ -270,7 +266,7 @@ impl HoldSlot {
     pub(super) fn usage(&self, hash: u64, buyer: &str, now: u64) -> (u64, u64) {
         let due = |low: u32| {
             let record = self.record(full_sequence(low, self.next));
-            let record = record.filter(|it| it.is_due(now) && it.buyer() == Some(buyer));
+            let record = record.filter(|it| it.is_due(now) && it.buyer == Some(buyer));
             record.map_or(0, |record| record.open())
         };
         match self.buyers.of(hash) {

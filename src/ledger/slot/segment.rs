@@ -22,7 +22,7 @@ pub(crate) fn segment_of(sequence: u64) -> u64 {
 }
 
 /// Neighbouring chunks.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct SlotSegment {
     /// Its number: the sequence / [`SEGMENT_RECORDS`] of all its records.
     pub(crate) number: u64,
@@ -41,15 +41,7 @@ pub(crate) struct SlotSegment {
 impl SlotSegment {
     /// A segment without records.
     pub(crate) fn new(number: u64, plan: CutStatus<'_>) -> SlotSegment {
-        SlotSegment {
-            number,
-            chunks: Default::default(),
-            runs: [0; RUNS],
-            epoch: plan.epoch,
-            dirty: [0; 2],
-            pending: [0; 2],
-            cut: [0; 2],
-        }
+        SlotSegment { number, epoch: plan.epoch, ..SlotSegment::default() }
     }
 
     /// The bytes of a chunk.

@@ -1,0 +1,287 @@
+//! Changes an item's total, or carries an operator's transfer (`manual_transfer.rs`).
+//!
+//! The total changes only together with bucket 0's received or written-off count.
+
+use super::manual_transfer::move_of;
+use super::prelude::*;
+use super::send_stock::SendPlan;
+use crate::ledger::bucket::{Bucket, shift};
+use crate::ledger::item::lookup::first_bucket;
+use crate::ledger::item::lowering::receipt_of;
+
+/// Changes an item's total.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Adjust {
+    /// The item.
+    pub name: ItemName,
+    /// The caller's idempotency key, scope (tenant, item, key).
+    pub key: String,
+    /// The change.
+    pub change: Change,
+    /// Why, in the caller's words, ≤ 256 bytes.
+    pub reason: String,
+}
+
+/// How a total changes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Change {
+    /// Units that came in.
+    Raise(u64),
+    /// Units that are gone; refused with the figures when fewer are available.
+    Lower(u64),
+    /// The total itself, by a caller who has read this revision.
+    Set {
+        /// The new total.
+        total: u64,
+        /// The revision that the caller has read.
+        if_revision: u64,
+    },
+    /// Units that came in for one region: its quota grows with the total.
+    RaiseIn {
+        /// How many.
+        units: u64,
+        /// The region.
+        region: RegionOrdinal,
+    },
+    /// Units of one region that are gone: its quota falls with the total.
+    LowerIn {
+        /// How many.
+        units: u64,
+        /// The region.
+        region: RegionOrdinal,
+    },
+    /// Says at home which move the key stands for, before the bucket that gives is asked elsewhere.
+    Claim(SendStock),
+    /// Moves units at an operator's word (the giving bucket's shard): the total stays. What the
+    /// pair has sent is filled in when the entry is applied.
+    Move(SendStock),
+}
+
+pub(crate) enum AdjustPlan {
+    Total(TotalPlan),
+    Claim,
+    Move(SendStock, SendPlan),
+}
+
+/// What an adjustment will do.
+#[derive(Debug, Clone)]
+pub(crate) struct TotalPlan {
+    item: ItemKey,
+    raise: u64,
+    lower: u64,
+    /// The total then.
+    total: u64,
+    /// The region whose quota changes with it.
+    region: Option<String>,
+    pub(crate) demand: Demand,
+}
+
+impl Handler for Adjust {
+    type Plan = AdjustPlan;
+
+    fn since(adjust: &Self) -> SchemaVersion {
+        move_of(&adjust.change).map_or(SchemaVersion::FIRST, |_| SchemaVersion::MOVE_BY_HAND)
+    }
+
+    fn destination(adjust: &Self) -> Destination<'_> {
+        if let Change::Move(send) = adjust.change {
+            return Destination::Bucket(send.from);
+        }
+        Destination::Home(adjust.name.borrowed())
+    }
+
+    fn scope(adjust: &Self) -> Scope<'_> {
+        Scope::Adjustment { name: adjust.name.borrowed(), key: &adjust.key }
+    }
+
+    fn check(adjust: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
+        if let Change::Claim(send) = &adjust.change {
+            ledger.check_claim(adjust, send).map(|()| AdjustPlan::Claim)
+        } else if let Change::Move(send) = &adjust.change {
+            ledger.check_manual_move(adjust, send).map(|(send, plan)| AdjustPlan::Move(send, plan))
+        } else {
+            ledger.check_adjust(adjust).map(AdjustPlan::Total)
+        }
+    }
+
+    fn precheck(adjust: &Self, ledger: &Ledger) -> Checked<Demand> {
+        if move_of(&adjust.change).is_none() {
+            ledger.check_key_under_way(adjust)?;
+        }
+        Ok(match Self::check(adjust, ledger)? {
+            AdjustPlan::Total(plan) => plan.demand,
+            AdjustPlan::Move(_, plan) => plan.demand,
+            AdjustPlan::Claim => Demand::default(),
+        })
+    }
+
+    fn apply(adjust: &Self, plan: Self::Plan, ledger: &mut Ledger) -> Answer {
+        match plan {
+            AdjustPlan::Total(plan) => ledger.adjust_total(adjust, plan),
+            AdjustPlan::Move(send, plan) => ledger.apply_manual_move(adjust, send, plan),
+            AdjustPlan::Claim => {
+                ledger.remember_move(adjust, adjust.change);
+                Answer::Noted
+            }
+        }
+    }
+}
+
+impl Ledger {
+    fn check_adjust(&self, adjust: &Adjust) -> Checked<TotalPlan> {
+        validate::key(&adjust.key)?;
+        validate::reason(&adjust.reason)?;
+        match adjust.change {
+            Change::Raise(units)
+            | Change::Lower(units)
+            | Change::RaiseIn { units, .. }
+            | Change::LowerIn { units, .. } => validate::quantity("delta", units)?,
+            Change::Claim(_) | Change::Move(_) => return no_change_of_the_total(),
+            Change::Set { total, .. } => validate::stock("set_total", total)?,
+        }
+        let (key, item) = self.item_at_home(&adjust.name)?;
+        let Some(home) = &item.record.home else { return refuse(Refusal::NotOwner) };
+        self.check_adjustment_key(key, item, adjust)?;
+        let TotalDelta { raise, lower, region } = total_delta(adjust.change, item, home)?;
+        if lower > 0 && item.record.layout.len() > 1 {
+            return refuse(Refusal::LowerInSteps);
+        }
+        if lower > 0 {
+            self.check_idle(home)?;
+        }
+        let Some(bucket) = self.buckets.get(&first_bucket(key)) else {
+            return refuse(Refusal::NotOwner);
+        };
+        let (now, stock) = (self.books.now.0, &bucket.stock);
+        let raised = home.total.checked_add(raise).filter(|total| *total <= QUANTITY_MAX);
+        let Some(raised) = raised.filter(|_| stock.received.checked_add(raise).is_some()) else {
+            return invalid("delta", "the total must stay at most 9007199254740991");
+        };
+        // A bucket that accepted what nobody sent has more than the item's total.
+        let taken = bucket.live(now).saturating_add(stock.sold);
+        let free = bucket.reachable(now, lower, self.books.sweeps_left);
+        let free = free.min(raised.saturating_sub(taken));
+        let Some(total) = raised.checked_sub(lower).filter(|_| lower <= free) else {
+            return refuse(Refusal::StockCommitted {
+                needed: lower,
+                available: self.reported_stock(bucket, free).min(raised.saturating_sub(taken)),
+                held: bucket.live(now),
+                sold: stock.sold,
+            });
+        };
+        let demand = Demand {
+            bucket: (lower > 0).then_some(bucket.key),
+            quantity: lower,
+            free: if lower > 0 { free } else { 0 },
+            buyer: None,
+        };
+        Ok(TotalPlan { item: key, raise, lower, total, region, demand })
+    }
+
+    fn adjust_total(&mut self, adjust: &Adjust, plan: TotalPlan) -> Answer {
+        let TotalPlan { item: key, raise, lower, total, region, .. } = plan;
+        let is_no_op = raise == 0 && lower == 0;
+        if let Some(bucket) = self.buckets.get_mut(&first_bucket(key)).filter(|_| !is_no_op) {
+            bucket.reclaim(lower, &mut self.books);
+            bucket.touch(&mut self.books);
+            let Bucket { stock, fault, .. } = bucket;
+            shift(&mut stock.available, raise, lower, fault);
+            stock.received = stock.received.saturating_add(raise);
+            stock.credits = stock.credits.saturating_add(raise);
+            stock.written_off = stock.written_off.saturating_add(lower);
+        }
+        self.touch_item(key);
+        if let Some(item) = self.items.get_mut(&key) {
+            if !is_no_op {
+                item.revise();
+            }
+            if let Some(home) = &mut item.record.home {
+                home.total = total;
+                if let Some(plan) = region.and_then(|region| home.plans.get_mut(&region)) {
+                    plan.quota = plan.quota.saturating_add(raise).saturating_sub(lower);
+                }
+            }
+        }
+        let total_before = total.saturating_add(lower).saturating_sub(raise);
+        self.remember_adjustment(key, adjust, Some(total_before));
+        self.answer_item(key, false, is_no_op)
+    }
+
+    /// Refuses a change of the total whose key is that of the lowering under way: the same change
+    /// goes on in steps, whatever revision the item has by now, and another one may not have the
+    /// key. Only the gate asks this, before it proposes: what an entry does with such a change
+    /// stays as it was, because replicas of all builds must come to one state.
+    fn check_key_under_way(&self, adjust: &Adjust) -> Checked<()> {
+        let Ok((_, item)) = self.item_at_home(&adjust.name) else { return Ok(()) };
+        let lowering = item.record.home.as_ref().and_then(|home| home.lowering.as_ref());
+        let Some(lowering) = lowering.filter(|lowering| lowering.begin.key == adjust.key) else {
+            return Ok(());
+        };
+        if item.keys.contains_key(&adjust.key) {
+            return Ok(());
+        }
+        check_retry(self.adjustment_conflict(item, adjust, &receipt_of(&lowering.begin)))?;
+        refuse(Refusal::LowerInSteps)
+    }
+}
+
+/// What a change asks for, of an item as it is.
+#[derive(Debug, Clone)]
+pub(crate) struct TotalDelta {
+    pub(crate) raise: u64,
+    pub(crate) lower: u64,
+    /// The region whose quota changes with the total.
+    pub(crate) region: Option<String>,
+}
+
+/// What a change of the total asks for. The quota of an item's only region is its total; of several
+/// regions only a named one changes, and quotas never sum to more than the total.
+pub(crate) fn total_delta(
+    change: Change,
+    item: &StoredItem,
+    home: &HomeRecord,
+) -> Checked<TotalDelta> {
+    let only = (home.plans.len() == 1).then(|| home.plans.keys().next().cloned()).flatten();
+    let (raise, lower, ordinal) = match change {
+        Change::Raise(units) => (units, 0, None),
+        Change::Lower(units) => (0, units, None),
+        Change::RaiseIn { units, region } => (units, 0, Some(region)),
+        Change::LowerIn { units, region } => (0, units, Some(region)),
+        Change::Claim(_) | Change::Move(_) => return no_change_of_the_total(),
+        Change::Set { if_revision, .. } if if_revision != item.record.revision => {
+            return refuse(Refusal::RevisionMismatch { revision: item.record.revision });
+        }
+        Change::Set { total, .. } => {
+            (total.saturating_sub(home.total), home.total.saturating_sub(total), None)
+        }
+    };
+    let region = match ordinal {
+        None => only,
+        Some(ordinal) => {
+            let Some(region) = item.region_of(ordinal) else {
+                return refuse(Refusal::RegionNotFound);
+            };
+            if region.closed {
+                return invalid("region", "is closed");
+            }
+            Some((*region.name).to_owned())
+        }
+    };
+    let quotas = home.plans.values().fold(0_u64, |sum, plan| sum.saturating_add(plan.quota));
+    let of_region = region.as_ref().and_then(|region| home.plans.get(region));
+    // What a lowering leaves must still cover the quotas, and its region's its floor.
+    let spare = match of_region {
+        Some(plan) if ordinal.is_some() => plan.quota.saturating_sub(plan.floor),
+        Some(_) => u64::MAX,
+        None => home.total.saturating_sub(quotas),
+    };
+    if lower > spare {
+        return invalid("delta", "the quotas, and their floors, would be more than the total");
+    }
+    Ok(TotalDelta { raise, lower, region })
+}
+
+/// The answer to a move by hand where a total changes.
+fn no_change_of_the_total<T>() -> Checked<T> {
+    invalid("delta", "is a change of the total")
+}

@@ -1,0 +1,79 @@
+//! The commands of one log entry.
+
+use serde::{Deserialize, Serialize};
+
+use crate::ledger::{Answer, CommandOf, EntryBudget, Place, PlaceRef, Placement, UnixMs};
+
+/// One log entry: the leader's stamp and the commands in the order in which they are answered.
+/// Placements, of which a sale is made, come in more than one form
+/// ([`super::Placement`]).
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BatchOf<P> {
+    /// Ledger time that the leader proposes; the ledger takes the greater of it and its own.
+    pub stamp: UnixMs,
+    /// The commands, answered one for one.
+    pub commands: Vec<CommandOf<P>>,
+}
+
+/// A batch that owns its texts.
+pub type Batch = BatchOf<Place>;
+
+/// A batch that borrows from the bytes of its entry.
+pub type BatchRef<'a> = BatchOf<PlaceRef<'a>>;
+
+impl<P> Default for BatchOf<P> {
+    fn default() -> BatchOf<P> {
+        BatchOf { stamp: UnixMs(0), commands: Vec::new() }
+    }
+}
+
+/// The commands of a log entry, in one of the forms in which they come.
+pub trait Commands {
+    /// The form of placements among whole commands.
+    type Place: Placement;
+
+    /// Returns the ledger time that the leader proposes.
+    fn stamp(&self) -> UnixMs;
+
+    /// Returns the budget that an entry of schema version 4 carries. The first entry with a budget
+    /// switches the ledger to the rules of that version.
+    fn budget(&self) -> Option<EntryBudget> {
+        None
+    }
+
+    /// Returns how many commands there are.
+    fn count(&self) -> usize;
+
+    /// Returns what the command at a place asks, if it is a placement.
+    fn placing(&self, at: usize) -> Option<PlaceRef<'_>>;
+
+    /// Returns the command at a place, unless it is a placement.
+    fn other(&self, at: usize) -> Option<&CommandOf<Self::Place>>;
+}
+
+impl<P: Placement> Commands for BatchOf<P> {
+    type Place = P;
+
+    fn stamp(&self) -> UnixMs {
+        self.stamp
+    }
+
+    fn count(&self) -> usize {
+        self.commands.len()
+    }
+
+    fn placing(&self, at: usize) -> Option<PlaceRef<'_>> {
+        self.commands.get(at)?.placing()
+    }
+
+    fn other(&self, at: usize) -> Option<&CommandOf<P>> {
+        self.commands.get(at).filter(|command| !command.is_place())
+    }
+}
+
+impl<P: Placement> BatchOf<P> {
+    /// Returns the answers to these commands with whole holds in them.
+    pub fn shown(&self, answers: Vec<Answer>) -> Vec<Answer> {
+        self.commands.iter().zip(answers).map(|(asked, answer)| answer.shown_to(asked)).collect()
+    }
+}

@@ -1,0 +1,134 @@
+//! Creates or updates a shard's copy of an item. See `item/copies.rs`.
+
+use std::collections::BTreeSet;
+
+use super::prelude::*;
+use crate::collect::CollectTree;
+use crate::ledger::entry::finish::is_conserved;
+use crate::ledger::item::layout::{BUCKETS_MAX, REGIONS_MAX};
+
+/// What a shard's copy of an item must be: definition, mode, regions and layout at one revision.
+/// Opens the buckets that the layout puts on that shard and that are not open.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Configure {
+    /// The item.
+    pub item: ItemRef,
+    /// Its name.
+    pub name: ItemName,
+    /// The home shard's revision of all this; applied only when it is greater than the copy's.
+    pub revision: u64,
+    /// What its buyers may do.
+    pub mode: Mode,
+    /// The definition.
+    pub definition: Definition,
+    /// All its regions.
+    pub regions: Vec<RegionInfo>,
+    /// All its buckets.
+    pub layout: Vec<BucketPlacement>,
+}
+
+impl Handler for Configure {
+    type Plan = ();
+
+    fn destination(_: &Self) -> Destination<'_> {
+        Destination::Unspecified
+    }
+
+    fn check(configure: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
+        validate::item_name(configure.name.borrowed())?;
+        validate::definition(&configure.definition)?;
+        validate_layout(configure, ledger.books.settings.shards)?;
+        let ItemRef { home, item } = configure.item;
+        if home == ledger.books.shard
+            || home_shard(configure.name.borrowed(), ledger.books.settings.shards) != home
+        {
+            return refuse(Refusal::NotOwner);
+        }
+        let key: ItemKey = (home, item);
+        let Some(known) = ledger.items.get(&key) else {
+            let later = ledger.names.get(&configure.name).is_some_and(|bound| bound.1 > item);
+            return if later { answer_now(Answer::Copy(CopyState::Erased)) } else { Ok(()) };
+        };
+        if known.record.name != configure.name {
+            return invalid("name", "that number belongs to another item");
+        }
+        if known.record.retired || configure.revision <= known.record.revision {
+            return answer_now(Answer::Copy(ledger.copy_state(key, known)));
+        }
+        let only_grows = known.record.layout.iter().zip(&configure.layout).all(|(a, b)| a == b)
+            && known.record.layout.len() <= configure.layout.len()
+            && known.record.regions.iter().all(|was| {
+                let same = |is: &&RegionInfo| is.ordinal == was.ordinal;
+                configure.regions.iter().find(same).is_some_and(|is| *is.name == *was.name)
+            });
+        if !only_grows {
+            return invalid("layout", "regions and buckets are only added");
+        }
+        Ok(())
+    }
+
+    fn apply(configure: &Self, (): Self::Plan, ledger: &mut Ledger) -> Answer {
+        let key: ItemKey = (configure.item.home, configure.item.item);
+        if ledger.items.contains_key(&key) {
+            ledger.touch_item(key);
+        } else {
+            let record = ItemRecord::new(&configure.name, &configure.definition, 0, ledger.now());
+            ledger.add_item(key, record);
+        }
+        ledger.redefine(key, &configure.definition);
+        let buckets: Vec<BucketRef> = ledger.buckets_of(key).map(|bucket| bucket.key).collect();
+        if let Some(item) = ledger.items.get_mut(&key) {
+            item.record.revision = configure.revision;
+            item.record.mode = configure.mode;
+            // As at home: resuming ends a pause for a broken law once the equations hold.
+            let holds = buckets.iter().filter_map(|key| ledger.buckets.get(key));
+            if configure.mode == Mode::Open && holds.into_iter().all(|b| is_conserved(b, item)) {
+                item.record.invariant_broken = false;
+            }
+        }
+        ledger.apply_layout(key, &configure.regions, configure.layout.clone());
+        match ledger.items.get(&key) {
+            Some(item) => Answer::Copy(ledger.copy_state(key, item)),
+            None => Answer::Refused(Refusal::NotOwner),
+        }
+    }
+}
+
+impl Ledger {
+    /// What this shard's copy of an item is.
+    fn copy_state(&self, key: ItemKey, item: &StoredItem) -> CopyState {
+        if item.record.retired {
+            return CopyState::Erased;
+        }
+        let held = self.held_here(key);
+        let ItemRecord { revision, mode, invariant_broken: broken, .. } = item.record;
+        CopyState::Applied { revision, mode, held, broken }
+    }
+}
+
+/// Whether an image makes sense by itself.
+fn validate_layout(configure: &Configure, shards: u16) -> Checked<()> {
+    let (regions, layout) = (&configure.regions, &configure.layout);
+    if regions.len() > REGIONS_MAX || layout.len() > BUCKETS_MAX {
+        return invalid("layout", "has at most 16 regions and 256 buckets");
+    }
+    for region in regions {
+        validate::name("region", &region.name)?;
+        validate::stock("floor", region.floor)?;
+    }
+    let ordinals: BTreeSet<_> = regions.iter().map(|region| region.ordinal).collect_tree();
+    let names: BTreeSet<_> = regions.iter().map(|region| &region.name).collect_tree();
+    let buckets: BTreeSet<_> = layout.iter().map(|placement| placement.bucket).collect_tree();
+    let mut places = std::collections::BTreeMap::new();
+    for placement in layout {
+        let count: &mut u16 = places.entry(placement.region).or_default();
+        *count = count.saturating_add(1);
+    }
+    let is_valid = ordinals.len() == regions.len()
+        && names.len() == regions.len()
+        && buckets.len() == layout.len()
+        && places.keys().all(|region| ordinals.contains(region))
+        && places.values().all(|count| *count <= shards.max(1))
+        && layout.iter().all(|placement| placement.shard.0 < shards.max(1));
+    if is_valid { Ok(()) } else { invalid("layout", "names a region, a bucket or a shard wrongly") }
+}

@@ -1,0 +1,82 @@
+//! Records a copy's state on the home shard. Stale and repeated reports change nothing.
+
+use super::prelude::*;
+
+/// Tells the home shard what a copy has answered (home shard).
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CopyAnswered {
+    /// The item.
+    pub item: ItemRef,
+    /// Whose copy it is.
+    pub shard: ShardId,
+    /// What it has answered.
+    pub state: CopyState,
+}
+
+/// What a shard says of its copy of an item.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum CopyState {
+    /// It is at this revision.
+    Applied {
+        /// The revision.
+        revision: u64,
+        /// What its buyers may do.
+        mode: Mode,
+        /// Units held there by holds that are not due, in all the item's buckets.
+        held: u64,
+        /// Whether a broken law paused it there.
+        broken: bool,
+    },
+    /// The item is deleted and the shard knows it.
+    Erased,
+}
+
+impl Handler for CopyAnswered {
+    type Plan = (ItemKey, usize);
+
+    fn destination(answered: &Self) -> Destination<'_> {
+        Destination::Shard(answered.item.home)
+    }
+
+    fn check(answered: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
+        let key: ItemKey = (answered.item.home, answered.item.item);
+        if key.0 != ledger.books.shard {
+            return refuse(Refusal::NotOwner);
+        }
+        let noted = || answer_now(Answer::Noted);
+        let Some(item) = ledger.items.get(&key) else { return noted() };
+        let Some(home) = &item.record.home else { return refuse(Refusal::NotOwner) };
+        let found = home.copies.iter().position(|copy| copy.shard == answered.shard);
+        let Some((at, copy)) = found.and_then(|at| Some((at, home.copies.get(at)?))) else {
+            return noted();
+        };
+        let is_newer = match answered.state {
+            CopyState::Erased => item.record.retired,
+            CopyState::Applied { revision, held, broken, .. } => {
+                let differs = (held, broken) != (copy.held, copy.broken);
+                let newer = revision > copy.revision || (revision == copy.revision && differs);
+                newer && revision <= home.config && !item.record.retired
+            }
+        };
+        if is_newer { Ok((key, at)) } else { noted() }
+    }
+
+    fn apply(answered: &Self, (key, at): Self::Plan, ledger: &mut Ledger) -> Answer {
+        ledger.touch_item(key);
+        let Some(item) = ledger.items.get_mut(&key) else { return Answer::Noted };
+        let Some(home) = &mut item.record.home else { return Answer::Noted };
+        match answered.state {
+            CopyState::Erased => drop(home.copies.remove(at)),
+            CopyState::Applied { revision, held, broken, .. } => {
+                if let Some(copy) = home.copies.get_mut(at) {
+                    (copy.revision, copy.held, copy.broken) = (revision, held, broken);
+                }
+            }
+        }
+        let gone = item.record.retired && home.copies.is_empty();
+        if gone && ledger.buckets_of(key).next().is_none() {
+            ledger.erase_item(key);
+        }
+        Answer::Noted
+    }
+}

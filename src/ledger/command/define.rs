@@ -1,0 +1,182 @@
+//! Creates an item of one bucket, or changes an item's definition. Never resets a counter.
+
+use std::collections::BTreeMap;
+
+use super::prelude::*;
+use crate::collect::CollectTree;
+use crate::ledger::item::definition::{DEFAULT_REGION, ITEMS_MAX};
+use crate::ledger::item::layout::{NewRegion, extended};
+use crate::ledger::item::lookup::first_bucket;
+
+/// Creates an item, or configures the one that has this name.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Define {
+    /// The item.
+    pub name: ItemName,
+    /// Units that exist; needed to create. With an existing item it must be absent or equal to the
+    /// total, else the answer is `UseAdjustments`.
+    pub total: Option<u64>,
+    /// Regions at creation; empty means one region `default` with the whole total in one bucket.
+    /// More than one bucket in all needs [`DefineSpread`].
+    /// The first by name is the default region unless one is called `default`.
+    pub regions: BTreeMap<String, RegionPlan>,
+    /// The definition from now on.
+    pub definition: Definition,
+    /// The revision that the caller has read, when it said `If-Match`.
+    pub if_revision: Option<u64>,
+}
+
+/// What a definition will do.
+#[derive(Debug, Clone)]
+pub(crate) enum DefinePlan {
+    Create(Vec<NewRegion>),
+    Change(ItemKey),
+}
+
+impl Handler for Define {
+    type Plan = DefinePlan;
+
+    fn since(define: &Self) -> SchemaVersion {
+        if define.definition.buyer_required() {
+            SchemaVersion::BUYER_REQUIRED
+        } else {
+            SchemaVersion::FIRST
+        }
+    }
+
+    fn destination(define: &Self) -> Destination<'_> {
+        Destination::Home(define.name.borrowed())
+    }
+
+    fn scope(define: &Self) -> Scope<'_> {
+        Scope::Item(define.name.borrowed())
+    }
+
+    fn check(define: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
+        ledger.check_definition(define, |total| {
+            Ok(vec![single_region(&define.regions, total, ledger.books.shard)?])
+        })
+    }
+
+    fn apply(define: &Self, plan: Self::Plan, ledger: &mut Ledger) -> Answer {
+        match plan {
+            DefinePlan::Change(key) => {
+                ledger.touch_item(key);
+                ledger.redefine(key, &define.definition);
+                if let Some(item) = ledger.items.get_mut(&key) {
+                    item.revise_copies();
+                }
+                ledger.answer_item(key, false, false)
+            }
+            DefinePlan::Create(regions) => {
+                let key = ledger.create(define, regions);
+                ledger.answer_item(key, true, false)
+            }
+        }
+    }
+}
+
+impl Ledger {
+    /// Judges a definition; `regions` are asked for when it creates an item.
+    pub(in crate::ledger) fn check_definition(
+        &self,
+        define: &Define,
+        regions: impl FnOnce(u64) -> Checked<Vec<NewRegion>>,
+    ) -> Checked<DefinePlan> {
+        validate::definition(&define.definition)?;
+        if let Some(total) = define.total {
+            validate::stock("total", total)?;
+        }
+        let found = match self.item_at_home(&define.name) {
+            Ok(found) => Some(found),
+            Err(answer) if *answer == Answer::Refused(Refusal::ItemNotFound) => None,
+            Err(answer) => return Err(answer),
+        };
+        let Some((key, item)) = found else {
+            if define.if_revision.is_some() {
+                return refuse(Refusal::RevisionMismatch { revision: 0 });
+            }
+            let Some(total) = define.total else {
+                return invalid("total", "is needed to create an item");
+            };
+            if self.items.len() >= ITEMS_MAX {
+                let rule = format!(
+                    "its shard has {ITEMS_MAX} items: close and delete what is over; what was deleted makes \
+         room when its receipts end"
+                );
+                return invalid("item", &rule);
+            }
+            return Ok(DefinePlan::Create(regions(total)?));
+        };
+        let record = &item.record;
+        if define.if_revision.is_some_and(|read| read != record.revision) {
+            return refuse(Refusal::RevisionMismatch { revision: record.revision });
+        }
+        let Some(home) = &record.home else { return refuse(Refusal::NotOwner) };
+        if define.total.is_some_and(|total| total != home.total) {
+            return refuse(Refusal::UseAdjustments { total: home.total });
+        }
+        if !define.regions.is_empty() && define.regions != home.plans {
+            return invalid("regions", "are changed by the item's layout, not by its definition");
+        }
+        if define.definition == record.definition {
+            return self.item_unchanged(key);
+        }
+        Ok(DefinePlan::Change(key))
+    }
+
+    /// Creates an item; the first region is the default one.
+    fn create(&mut self, define: &Define, added: Vec<NewRegion>) -> ItemKey {
+        let shard = self.books.shard;
+        let key: ItemKey = (shard, ItemNumber(self.next_item));
+        self.next_item = self.next_item.saturating_add(1);
+        let (regions, layout) = extended(&added, &[], &[]);
+        let total = added.iter().fold(0_u64, |sum, new| sum.saturating_add(new.plan.quota));
+        let revision = self.first_revision(&define.name);
+        let mut record = ItemRecord::new(&define.name, &define.definition, revision, self.now());
+        record.home = Some(HomeRecord {
+            total,
+            plans: added.into_iter().map(|new| (new.name, new.plan)).collect_tree(),
+            config: revision,
+            copies: Vec::new(),
+            lowering: None,
+            deleting: None,
+            next_adjustment: 0,
+        });
+        self.add_item(key, record);
+        self.apply_layout(key, &regions, layout);
+        if let Some(bucket) = self.buckets.get_mut(&first_bucket(key)) {
+            bucket.stock.received = total;
+            bucket.stock.available = total;
+            bucket.stock.credits = total;
+        }
+        key
+    }
+}
+
+/// An item that is defined without shards has one region of one bucket.
+fn single_region(
+    regions: &BTreeMap<String, RegionPlan>,
+    total: u64,
+    home: ShardId,
+) -> Checked<NewRegion> {
+    let Some((region, plan)) = regions.first_key_value() else {
+        let plan = RegionPlan { quota: total, floor: 0, buckets: 1 };
+        return Ok(NewRegion { name: DEFAULT_REGION.to_owned(), plan, shards: vec![home] });
+    };
+    if regions.len() > 1 {
+        return invalid("regions", "more than one needs the shards of its buckets");
+    }
+    validate::name("regions", region)?;
+    let field = |part: &str| format!("regions.{region}.{part}");
+    if plan.buckets != 1 {
+        return invalid(&field("buckets"), "more than one needs the shards of each");
+    }
+    if plan.quota != total {
+        return invalid(&field("quota"), "the quotas must sum to the total");
+    }
+    if plan.floor > plan.quota {
+        return invalid(&field("floor"), "must be at most the quota");
+    }
+    Ok(NewRegion { name: region.clone(), plan: *plan, shards: vec![home] })
+}

@@ -1,0 +1,64 @@
+//! Creates an item of several buckets. Bucket 0 starts with the whole total.
+
+use std::collections::BTreeMap;
+
+use super::define::DefinePlan;
+use super::prelude::*;
+use crate::ledger::item::definition::DEFAULT_REGION;
+use crate::ledger::item::layout::{NewRegion, check_layout_size, sum_of_quotas};
+
+/// Creates an item over several buckets, or configures the one that has this name (home shard).
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DefineSpread {
+    /// The definition; its `regions` name the buckets of each.
+    pub define: Define,
+    /// The shard of each bucket of each region, in the order of the buckets: distinct within a
+    /// region, and the home shard first in the default region (its first bucket is bucket 0).
+    /// Read only when the item is created.
+    pub shards: BTreeMap<String, Vec<ShardId>>,
+}
+
+impl Handler for DefineSpread {
+    type Plan = DefinePlan;
+
+    fn since(spread: &Self) -> SchemaVersion {
+        Define::since(&spread.define)
+    }
+
+    fn destination(spread: &Self) -> Destination<'_> {
+        Destination::Home(spread.define.name.borrowed())
+    }
+
+    fn check(spread: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
+        let regions = &spread.define.regions;
+        ledger.check_definition(&spread.define, |total| {
+            let default = match regions.contains_key(DEFAULT_REGION) {
+                true => Some(DEFAULT_REGION),
+                false => regions.keys().next().map(String::as_str),
+            };
+            let Some(default) = default else {
+                return invalid("regions", "are needed, with the shards of their buckets");
+            };
+            let quotas = sum_of_quotas(regions)?;
+            if quotas != total {
+                return invalid("regions", "the quotas must sum to the total");
+            }
+            let first = std::iter::once(default);
+            let others = regions.keys().map(String::as_str).filter(|name| *name != default);
+            let new = first.chain(others).filter_map(|name| Some((name, regions.get(name)?)));
+            let added: Vec<NewRegion> = new
+                .map(|(name, plan)| ledger.new_region(name, plan, &spread.shards))
+                .collect::<Checked<_>>()?;
+            check_layout_size(&added, &[], &[])?;
+            let home = added.first().and_then(|region| region.shards.first());
+            if home != Some(&ledger.books.shard) {
+                return invalid("shards", "bucket 0 must be on the home shard");
+            }
+            Ok(added)
+        })
+    }
+
+    fn apply(spread: &Self, plan: Self::Plan, ledger: &mut Ledger) -> Answer {
+        Define::apply(&spread.define, plan, ledger)
+    }
+}

@@ -1,0 +1,29 @@
+//! Cancels a deletion and restores the item's previous mode.
+
+use super::prelude::*;
+
+pub(crate) struct DeleteAbort;
+
+impl Handler<Delete> for DeleteAbort {
+    type Plan = (ItemKey, Mode);
+
+    fn destination(delete: &Delete) -> Destination<'_> {
+        Destination::Home(delete.name.borrowed())
+    }
+
+    fn check(delete: &Delete, ledger: &Ledger) -> Checked<Self::Plan> {
+        ledger.deletion(delete)
+    }
+
+    fn apply(_: &Delete, (key, mode): Self::Plan, ledger: &mut Ledger) -> Answer {
+        ledger.touch_item(key);
+        if let Some(item) = ledger.items.get_mut(&key) {
+            item.record.mode = mode;
+            item.revise_copies();
+            if let Some(home) = &mut item.record.home {
+                home.deleting = None;
+            }
+        }
+        ledger.answer_item(key, false, false)
+    }
+}

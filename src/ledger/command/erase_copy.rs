@@ -1,0 +1,35 @@
+//! Erases a deleted item's copy. A tombstone keeps a late `Configure` from recreating it.
+
+use super::prelude::*;
+
+/// Tells a shard that an item is deleted: its holds and receipts are erased there.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EraseCopy {
+    /// The item.
+    pub item: ItemRef,
+}
+
+impl Handler for EraseCopy {
+    type Plan = ItemKey;
+
+    fn destination(_: &Self) -> Destination<'_> {
+        Destination::Unspecified
+    }
+
+    fn check(erase: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
+        let key: ItemKey = (erase.item.home, erase.item.item);
+        if key.0 == ledger.books.shard {
+            return refuse(Refusal::NotOwner);
+        }
+        match ledger.items.get(&key) {
+            Some(item) if !item.record.retired => Ok(key),
+            Some(_) | None => answer_now(Answer::Copy(CopyState::Erased)),
+        }
+    }
+
+    fn apply(_: &Self, key: Self::Plan, ledger: &mut Ledger) -> Answer {
+        let erase_after = ledger.now().0.saturating_add(ledger.books.settings.sold_retention_ms);
+        ledger.retire_item(key, UnixMs(erase_after));
+        Answer::Copy(CopyState::Erased)
+    }
+}

@@ -1,0 +1,73 @@
+//! Extends a hold.
+
+use super::prelude::*;
+use crate::ledger::hold::transitions::{HoldEffect, Transition};
+use crate::ledger::record::{EXTENSIONS_MAX, HoldOperation, RecordStatus};
+
+/// Moves a hold's deadline to now + ttl (never earlier than it was), within its budget.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Extend {
+    /// The hold.
+    pub hold: HoldId,
+    /// The tenant who asks; another's hold is not found.
+    pub tenant: String,
+    /// The idempotency key, scope (tenant, hold, key).
+    pub key: String,
+    /// Lifetime from now in ms; the hold's default when absent.
+    pub ttl_ms: Option<u64>,
+}
+
+impl Handler for Extend {
+    type Plan = Transition;
+
+    fn destination(extend: &Self) -> Destination<'_> {
+        Destination::of_hold(&extend.hold)
+    }
+
+    fn scope(extend: &Self) -> Scope<'_> {
+        Scope::Hold { hold: &extend.hold, key: &extend.key }
+    }
+
+    fn check(extend: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
+        if extend.ttl_ms == Some(0) {
+            return invalid("ttl_ms", "must be at least 1");
+        }
+        let asked = HoldOperation::Extend { ttl_ms: extend.ttl_ms.unwrap_or(0) };
+        let (hold, operation) =
+            ledger.operation(&extend.hold, &extend.tenant, &extend.key, asked)?;
+        let (record, now) = (hold.record, ledger.books.now.0);
+        let status = record.status_at(now);
+        if status != RecordStatus::Held {
+            return ledger.ended(&hold, status);
+        }
+        let rules = &record.rules;
+        let ttl = extend.ttl_ms.unwrap_or(rules.hold.ttl_ms);
+        if ttl > rules.hold.ttl_ms_max {
+            let rule = format!("must be at most {}", rules.hold.ttl_ms_max);
+            return invalid("ttl_ms", &rule);
+        }
+        // A closed item's holds run their course, extensions included.
+        if hold.item.record.invariant_broken {
+            return refuse(Refusal::ItemPaused { reason: PauseReason::Invariant });
+        }
+        if hold.item.record.mode == Mode::Paused {
+            return refuse(Refusal::ItemPaused { reason: PauseReason::Operator });
+        }
+        let latest = record.placed_at.saturating_add(rules.hold.lifetime_ms_max);
+        let expires_at = now.saturating_add(ttl).max(record.expires_at);
+        let extends_used = u32::from(record.extends_used);
+        // One that does not move the deadline changes nothing, so it uses nothing up.
+        let moves = expires_at > record.expires_at;
+        if moves && (extends_used >= rules.hold.extends_max || expires_at > latest) {
+            return refuse(Refusal::ExtendBudgetSpent { extends_used, latest: UnixMs(latest) });
+        }
+        if record.operations.len() >= EXTENSIONS_MAX {
+            return invalid("key", "a hold is extended at most 32 times, whatever its budget");
+        }
+        Ok(hold.change(operation, HoldEffect::Extend { expires_at }))
+    }
+
+    fn apply(_: &Self, plan: Self::Plan, ledger: &mut Ledger) -> Answer {
+        ledger.transition(plan, None)
+    }
+}

@@ -1,0 +1,73 @@
+//! Completes a lowering: writes the earmarked units off, if bucket 0 has enough.
+
+use super::prelude::*;
+use crate::ledger::bucket::{Bucket, shift};
+use crate::ledger::item::lookup::first_bucket;
+use crate::ledger::item::lowering::adjust_of;
+
+/// Ends a lowering, one way or the other (home shard).
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LowerEnd {
+    /// The item.
+    pub name: ItemName,
+    /// Its number.
+    pub item: ItemNumber,
+    /// The key of its beginning.
+    pub key: String,
+}
+
+pub(crate) struct LowerCommit;
+
+impl Handler<LowerEnd> for LowerCommit {
+    type Plan = (ItemKey, Lowering, Demand);
+
+    fn destination(end: &LowerEnd) -> Destination<'_> {
+        Destination::Home(end.name.borrowed())
+    }
+
+    fn check(end: &LowerEnd, ledger: &Ledger) -> Checked<Self::Plan> {
+        let (key, lowering) = ledger.lowering(end)?;
+        let Some(bucket) = ledger.buckets.get(&first_bucket(key)) else {
+            return refuse(Refusal::NotOwner);
+        };
+        let (now, units) = (ledger.books.now.0, lowering.units);
+        let earmarked = bucket.earmarked(now);
+        let reach = bucket.reachable_with_earmark(now, units, ledger.books.sweeps_left);
+        if earmarked < units || reach < units {
+            return refuse(Refusal::StockCommitted {
+                needed: units,
+                available: earmarked.min(reach),
+                held: bucket.live(now),
+                sold: bucket.stock.sold,
+            });
+        }
+        let demand = Demand { bucket: Some(bucket.key), quantity: units, free: reach, buyer: None };
+        Ok((key, lowering.clone(), demand))
+    }
+
+    fn demand(plan: &Self::Plan) -> Demand {
+        plan.2
+    }
+
+    fn apply(_: &LowerEnd, (key, lowering, _): Self::Plan, ledger: &mut Ledger) -> Answer {
+        let Lowering { begin, units, region } = lowering;
+        ledger.set_lowering(key, None);
+        if let Some(bucket) = ledger.buckets.get_mut(&first_bucket(key)) {
+            bucket.reclaim(units, &mut ledger.books);
+            bucket.touch(&mut ledger.books);
+            let Bucket { stock, fault, .. } = bucket;
+            shift(&mut stock.available, 0, units, fault);
+            stock.written_off = stock.written_off.saturating_add(units);
+        }
+        let mut total_before = None;
+        if let Some(home) = ledger.items.get_mut(&key).and_then(|item| item.record.home.as_mut()) {
+            total_before = Some(home.total);
+            home.total = home.total.saturating_sub(units);
+            if let Some(plan) = region.and_then(|region| home.plans.get_mut(&region)) {
+                plan.quota = plan.quota.saturating_sub(units);
+            }
+        }
+        ledger.remember_adjustment(key, &adjust_of(&begin), total_before);
+        ledger.answer_item(key, false, false)
+    }
+}

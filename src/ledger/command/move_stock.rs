@@ -1,0 +1,38 @@
+//! All three steps of a transfer in one entry, for two buckets of the same shard.
+
+use super::prelude::*;
+use super::send_stock::SendPlan;
+
+pub(crate) struct MoveStock;
+
+impl Handler<SendStock> for MoveStock {
+    type Plan = SendPlan;
+
+    fn destination(send: &SendStock) -> Destination<'_> {
+        Destination::Bucket(send.from)
+    }
+
+    fn check(send: &SendStock, ledger: &Ledger) -> Checked<Self::Plan> {
+        let plan = SendStock::check(send, ledger)?;
+        let to = BucketRef { bucket: send.to, ..send.from };
+        let pair = ledger.pair(send.from, send.to);
+        let sent = pair.sent.saturating_add(send.quantity);
+        let floor_sent = pair.floor_sent.saturating_add(plan.floor);
+        AcceptStock::check(&AcceptStock { to, from: send.from.bucket, sent, floor_sent }, ledger)?;
+        Ok(plan)
+    }
+
+    fn demand(plan: &Self::Plan) -> Demand {
+        plan.demand
+    }
+
+    fn apply(send: &SendStock, plan: Self::Plan, ledger: &mut Ledger) -> Answer {
+        let answer = SendStock::apply(send, plan, ledger);
+        let pair = ledger.pair(send.from, send.to);
+        let to = BucketRef { bucket: send.to, ..send.from };
+        let (from, sent, floor_sent) = (send.from.bucket, pair.sent, pair.floor_sent);
+        AcceptStock::execute(&AcceptStock { to, from, sent, floor_sent }, ledger);
+        SettleStock::execute(&SettleStock { from: send.from, to: send.to, accepted: sent }, ledger);
+        answer
+    }
+}

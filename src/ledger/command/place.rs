@@ -1,0 +1,204 @@
+//! Places a hold.
+//!
+//! The receipt is checked before mode, limit and stock, so a retry always finds its hold. Runs of
+//! similar placements take the faster path in `entry/batch_placement.rs`.
+
+use super::prelude::*;
+use crate::ledger::hold::buyer_limit::check_buyer;
+use crate::ledger::hold::grant::{KeyLocation, new_hold};
+use crate::ledger::hold::transitions::HoldRef;
+use crate::ledger::key::hashes::KeyHashes;
+use crate::ledger::record::RecordStatus;
+
+/// Places a hold. The hold is its own receipt under (tenant, item number, region, buyer, key).
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Place {
+    /// The item.
+    pub name: ItemName,
+    /// The region, a property of the buyer; the item's default region when absent.
+    pub region: Option<String>,
+    /// The buyer, who is counted against the limit; the key stands for the buyer when absent.
+    pub buyer: Option<String>,
+    /// The idempotency key.
+    pub key: String,
+    /// Units, 1 … [`super::QUANTITY_MAX`].
+    pub quantity: u64,
+    /// Lifetime in ms; the item's default when absent.
+    pub ttl_ms: Option<u64>,
+    /// The caller's own reference, ≤ 128 bytes.
+    pub reference: Option<String>,
+}
+
+/// A [`Place`] that borrows its texts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PlaceRef<'a> {
+    /// The item.
+    #[serde(borrow)]
+    pub name: NameRef<'a>,
+    /// See [`Place::region`].
+    pub region: Option<&'a str>,
+    /// See [`Place::buyer`].
+    pub buyer: Option<&'a str>,
+    /// The idempotency key.
+    pub key: &'a str,
+    /// Units, 1 … [`crate::ledger::QUANTITY_MAX`].
+    pub quantity: u64,
+    /// Lifetime in ms; the item's default when absent.
+    pub ttl_ms: Option<u64>,
+    /// The caller's own reference, ≤ 128 bytes.
+    pub reference: Option<&'a str>,
+}
+
+impl<'a> PlaceRef<'a> {
+    /// Returns what names it among placements.
+    pub fn scope(&self) -> Scope<'a> {
+        Scope::Placing(self.key_scope())
+    }
+
+    /// Returns its key and all that the key is scoped by.
+    pub fn key_scope(&self) -> ScopeRef<'a> {
+        let PlaceRef { name, region, buyer, key, .. } = *self;
+        ScopeRef { name, region, buyer, key }
+    }
+}
+
+/// A form in which a placement comes.
+pub trait Placement {
+    /// Returns what was asked.
+    fn asked(&self) -> PlaceRef<'_>;
+}
+
+impl Placement for Place {
+    fn asked(&self) -> PlaceRef<'_> {
+        PlaceRef {
+            name: self.name.borrowed(),
+            region: self.region.as_deref(),
+            buyer: self.buyer.as_deref(),
+            key: &self.key,
+            quantity: self.quantity,
+            ttl_ms: self.ttl_ms,
+            reference: self.reference.as_deref(),
+        }
+    }
+}
+
+impl Placement for PlaceRef<'_> {
+    fn asked(&self) -> PlaceRef<'_> {
+        *self
+    }
+}
+
+impl<P: Placement> Handler<P> for Place {
+    type Plan = (KeyLocation, Demand);
+
+    fn destination(place: &P) -> Destination<'_> {
+        Destination::Owner(place.asked().key_scope())
+    }
+
+    fn check(place: &P, ledger: &Ledger) -> Checked<Self::Plan> {
+        let place = place.asked();
+        ledger.check_place(place, ledger.hashes(place.buyer, place.key))
+    }
+
+    fn demand(plan: &Self::Plan) -> Demand {
+        plan.1
+    }
+
+    fn apply(place: &P, (location, _): Self::Plan, ledger: &mut Ledger) -> Answer {
+        let place = place.asked();
+        ledger.insert_hold(place, ledger.hashes(place.buyer, place.key), location)
+    }
+}
+
+impl Ledger {
+    /// As [`Ledger::foresee`], of a placement that [`Ledger::look_at`] may have looked at.
+    pub fn foresee_place(&self, place: PlaceRef<'_>, prefetched: Prefetched) -> Precheck {
+        let hashes = prefetched.0.unwrap_or_else(|| self.hashes(place.buyer, place.key));
+        self.check_place(place, hashes).map(|(_, demand)| demand).into()
+    }
+
+    fn check_place(
+        &self,
+        place: PlaceRef<'_>,
+        hashes: KeyHashes,
+    ) -> Checked<(KeyLocation, Demand)> {
+        validate::quantity("quantity", place.quantity)?;
+        validate::reference("reference", place.reference)?;
+        if place.ttl_ms == Some(0) {
+            return invalid("ttl_ms", "must be at least 1");
+        }
+        let buyer = place.buyer;
+        let (location, item, bucket) = self.locate(hashes, place.key_scope())?;
+        if planted(Fault::LimitBeforeKey) {
+            self.grant(location, bucket, buyer, item.rules.limit, place.quantity)?;
+        }
+        if let Some(sequence) = location.sequence
+            && let Some(record) = bucket.record(location.slot, sequence)
+        {
+            return self.replay(place, &HoldRef { location, sequence, item, bucket, record });
+        }
+        let ttl_ms_max = item.rules.hold.ttl_ms_max;
+        if place.ttl_ms.is_some_and(|ttl| ttl > ttl_ms_max) {
+            return invalid("ttl_ms", &format!("must be at most {ttl_ms_max}"));
+        }
+        check_buyer(item, buyer)?;
+        self.check_on_sale(item, location.region)?;
+        self.check_sale_window(item)?;
+        Ok((location, self.grant(location, bucket, buyer, item.rules.limit, place.quantity)?))
+    }
+
+    /// Answers a known key with the current state of its hold.
+    fn replay<T>(&self, place: PlaceRef<'_>, hold: &HoldRef<'_>) -> Checked<T> {
+        let record = &hold.record;
+        let status = record.status_at(self.books.now.0);
+        if status == RecordStatus::Voided {
+            return refuse(Refusal::KeyVoided);
+        }
+        check_retry((place.quantity != record.quantity).then_some("quantity"))?;
+        check_retry((!self.is_same_ttl(place.ttl_ms, record)).then_some("ttl_ms"))?;
+        check_retry((place.reference != record.reference).then_some("reference"))?;
+        if status == RecordStatus::Held {
+            self.already_done(hold)
+        } else {
+            self.ended(hold, status)
+        }
+    }
+
+    pub(in crate::ledger) fn place(&mut self, place: PlaceRef<'_>, hashes: KeyHashes) -> Answer {
+        match self.check_place(place, hashes) {
+            Ok((location, _)) => self.insert_hold(place, hashes, location),
+            Err(answer) => *answer,
+        }
+    }
+
+    fn insert_hold(
+        &mut self,
+        place: PlaceRef<'_>,
+        hashes: KeyHashes,
+        location: KeyLocation,
+    ) -> Answer {
+        let Ledger { buckets, items, books, .. } = self;
+
+        let (Some(bucket), Some(item)) =
+            (buckets.get_mut(&location.bucket), items.get(&location.item))
+        else {
+            return Answer::Refused(Refusal::NotOwner);
+        };
+        bucket.reclaim(place.quantity, books);
+        let record = new_hold(place, item, books);
+        let expires_at = record.expires_at;
+        // Sales that are kept have an appointment too, which is no reason to keep receipts as long.
+        let is_first = bucket.generations.is_empty();
+        let sequence = bucket.insert(hashes, record, books);
+        if is_first && (!planted(Fault::ForgetsLate) || bucket.sales.is_empty()) {
+            self.schedule_forgetting(location.bucket);
+        }
+        if self.books.unanswered {
+            return Answer::Settled;
+        }
+        let found = self.items.get(&location.item).zip(self.buckets.get(&location.bucket));
+        let Some((item, bucket)) = found else { return Answer::Settled };
+        let id = self.id_of(bucket, location.slot, sequence, self.books.now.0);
+        Answer::Placed(Placed { id, terms: self.hold_terms(item, location.region, expires_at) })
+    }
+}

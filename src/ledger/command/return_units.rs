@@ -1,0 +1,60 @@
+//! Returns sold units.
+
+use super::prelude::*;
+use crate::ledger::hold::transitions::{HoldEffect, Transition};
+use crate::ledger::record::{HoldOperation, OPERATIONS_MAX, RecordStatus};
+
+/// Brings sold units back to stock.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Return {
+    /// The hold.
+    pub hold: HoldId,
+    /// The tenant who asks.
+    pub tenant: String,
+    /// The idempotency key, scope (tenant, hold, key).
+    pub key: String,
+    /// Units; all that are still sold when absent.
+    pub quantity: Option<u64>,
+}
+
+impl Handler for Return {
+    type Plan = Transition;
+
+    fn destination(returned: &Self) -> Destination<'_> {
+        Destination::of_hold(&returned.hold)
+    }
+
+    fn scope(returned: &Self) -> Scope<'_> {
+        Scope::Hold { hold: &returned.hold, key: &returned.key }
+    }
+
+    fn check(returned: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
+        if let Some(quantity) = returned.quantity {
+            validate::quantity("quantity", quantity)?;
+        }
+        let asked = HoldOperation::Return { quantity: returned.quantity.unwrap_or(0) };
+        let (hold, operation) =
+            ledger.operation(&returned.hold, &returned.tenant, &returned.key, asked)?;
+        let record = hold.record;
+        let status = record.status_at(ledger.books.now.0);
+        if status != RecordStatus::Sold {
+            return ledger.ended(&hold, status);
+        }
+        let units = returned.quantity.unwrap_or(record.sold);
+        if units > record.sold {
+            let sold = match record.sold {
+                1 => "only 1 unit is sold".to_owned(),
+                sold => format!("only {sold} units are sold"),
+            };
+            return invalid("quantity", &sold);
+        }
+        if units < record.sold && record.operations.len() >= OPERATIONS_MAX {
+            return invalid("key", "a hold keeps at most 40 receipts: return all that is left");
+        }
+        Ok(hold.change(operation, HoldEffect::Return { units }))
+    }
+
+    fn apply(_: &Self, plan: Self::Plan, ledger: &mut Ledger) -> Answer {
+        ledger.transition(plan, None)
+    }
+}

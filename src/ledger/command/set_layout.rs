@@ -1,0 +1,131 @@
+//! Changes an item's regions. Moves no stock: a quota is a target that transfers work towards.
+
+use std::collections::BTreeMap;
+
+use super::prelude::*;
+use crate::ledger::item::layout::{NewRegion, check_layout_size, extended, sum_of_quotas};
+
+/// Changes quotas and floors, adds regions, closes and reopens them (home shard).
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetLayout {
+    /// The item.
+    pub name: ItemName,
+    /// The number that its layout was read with.
+    pub item: ItemNumber,
+    /// The revision that the caller has read.
+    pub if_revision: u64,
+    /// All regions from now on. A region that exists keeps its buckets; one that is left out must
+    /// be closed already. A quota that falls to 0 closes its region, one that rises from 0 reopens
+    /// it; one that falls otherwise must cover what is held and sold of its region, which is asked
+    /// of the home shard's buckets here, and of the others by the proposer. Quotas sum to at most
+    /// the total.
+    pub regions: BTreeMap<String, RegionPlan>,
+    /// The shards of the new regions' buckets, distinct within a region.
+    pub shards: BTreeMap<String, Vec<ShardId>>,
+}
+
+/// What a change of the layout will do.
+#[derive(Debug, Clone)]
+pub(crate) struct LayoutPlan {
+    item: ItemKey,
+    plans: BTreeMap<String, RegionPlan>,
+    /// All regions then, and all buckets.
+    regions: Vec<RegionInfo>,
+    layout: Vec<BucketPlacement>,
+}
+
+impl Handler for SetLayout {
+    type Plan = LayoutPlan;
+
+    fn destination(set: &Self) -> Destination<'_> {
+        Destination::Home(set.name.borrowed())
+    }
+
+    fn check(set: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
+        let (key, item, home) = ledger.item_of_number(&set.name, set.item)?;
+        if set.if_revision != item.record.revision {
+            return refuse(Refusal::RevisionMismatch { revision: item.record.revision });
+        }
+        ledger.check_idle(home)?;
+        if sum_of_quotas(&set.regions)? > home.total {
+            return invalid("regions", "the quotas must sum to at most the total");
+        }
+        let mut regions: Vec<RegionInfo> =
+            item.record.regions.iter().map(RegionRecord::info).collect();
+        let mut plans = home.plans.clone();
+        for region in &mut regions {
+            let Some(was) = home.plans.get(&region.name) else { continue };
+            let Some(plan) = set.regions.get(&region.name) else {
+                if region.closed {
+                    continue;
+                }
+                return invalid("regions", "a region is not removed: close it with quota 0");
+            };
+            change_region(region, was, plan)?;
+            ledger.check_quota_covers_stock(key, region.ordinal, was, plan)?;
+            plans.insert(region.name.clone(), *plan);
+        }
+        let new = set.regions.iter().filter(|(name, _)| !home.plans.contains_key(*name));
+        let added: Vec<NewRegion> = new
+            .map(|(name, plan)| ledger.new_region(name, plan, &set.shards))
+            .collect::<Checked<_>>()?;
+        check_layout_size(&added, &regions, &item.record.layout)?;
+        let (regions, layout) = extended(&added, &regions, &item.record.layout);
+        plans.extend(added.into_iter().map(|new| (new.name, new.plan)));
+        if plans == home.plans {
+            return ledger.item_unchanged(key);
+        }
+        Ok(LayoutPlan { item: key, plans, regions, layout })
+    }
+
+    fn apply(_: &Self, plan: Self::Plan, ledger: &mut Ledger) -> Answer {
+        ledger.touch_item(plan.item);
+        if let Some(item) = ledger.items.get_mut(&plan.item) {
+            item.revise_copies();
+            if let Some(home) = &mut item.record.home {
+                home.plans = plan.plans;
+            }
+        }
+        ledger.apply_layout(plan.item, &plan.regions, plan.layout);
+        ledger.answer_item(plan.item, false, false)
+    }
+}
+
+impl Ledger {
+    /// A quota that falls covers what is held and sold of its region, as far as that is known here
+    /// (its proposer asks the other shards); but any region can be closed.
+    fn check_quota_covers_stock(
+        &self,
+        key: ItemKey,
+        region: RegionOrdinal,
+        was: &RegionPlan,
+        plan: &RegionPlan,
+    ) -> Checked<()> {
+        let now = self.books.now.0;
+        let here = self.buckets_of(key).filter(|bucket| bucket.stock.region == region);
+        let (held, sold) = here.fold((0_u64, 0_u64), |(held, sold), bucket| {
+            (held.saturating_add(bucket.live(now)), sold.saturating_add(bucket.stock.sold))
+        });
+        let needed = held.saturating_add(sold);
+        if plan.quota == 0 || plan.quota >= was.quota || needed <= plan.quota {
+            return Ok(());
+        }
+        refuse(Refusal::StockCommitted { needed, available: plan.quota, held, sold })
+    }
+}
+
+/// What becomes of a region that exists.
+fn change_region(region: &mut RegionInfo, was: &RegionPlan, plan: &RegionPlan) -> Checked<()> {
+    let field = |part: &str| format!("regions.{}.{part}", region.name);
+    if plan.buckets != was.buckets {
+        return invalid(&field("buckets"), "cannot be changed: buyers never move between buckets");
+    }
+    if plan.floor > plan.quota {
+        return invalid(&field("floor"), "must be at most the quota");
+    }
+    region.floor = plan.floor;
+    if plan.quota != was.quota {
+        region.closed = plan.quota == 0;
+    }
+    Ok(())
+}

@@ -1,0 +1,37 @@
+//! Raises the schema version by one.
+//!
+//! The command needs no version itself: it is proposed only when every node reads the next one.
+
+use super::prelude::*;
+
+/// Raises the schema version (shard 0).
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetSchema {
+    /// The version from now on: the next one.
+    pub to: SchemaVersion,
+    /// The roster whose members all read it, set again as it was read.
+    pub members: SetRoster,
+}
+
+impl Handler for SetSchema {
+    type Plan = ();
+
+    fn destination(_: &Self) -> Destination<'_> {
+        Destination::Shard(ROSTER_SHARD)
+    }
+
+    fn check(set: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
+        if ledger.books.shard != ROSTER_SHARD {
+            return refuse(Refusal::NotOwner);
+        }
+        if set.to != ledger.schema().next() {
+            return invalid("to", "must be the version after the active one");
+        }
+        SetRoster::check(&set.members, ledger)
+    }
+
+    fn apply(set: &Self, (): Self::Plan, ledger: &mut Ledger) -> Answer {
+        ledger.schema.update(&mut ledger.books, |version| *version = set.to);
+        SetRoster::apply(&set.members, (), ledger)
+    }
+}

@@ -1,0 +1,40 @@
+//! The last step of a transfer: the donor records the acknowledgement. Idempotent.
+
+use super::prelude::*;
+use crate::ledger::bucket::escrow::refuse_transfer;
+
+/// Learns that the receiver has accepted up to R.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SettleStock {
+    /// The donor.
+    pub from: BucketRef,
+    /// The receiver.
+    pub to: BucketId,
+    /// Units ever accepted.
+    pub accepted: u64,
+}
+
+impl Handler for SettleStock {
+    type Plan = ();
+
+    fn destination(settle: &Self) -> Destination<'_> {
+        Destination::Bucket(settle.from)
+    }
+
+    fn check(settle: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
+        let bucket = ledger.live_bucket(settle.from)?;
+        let pair = bucket.pair(settle.to);
+        if settle.accepted > pair.sent {
+            return refuse_transfer("more was accepted than was sent");
+        }
+        if settle.accepted <= pair.acked {
+            return answer_now(Answer::Settled);
+        }
+        Ok(())
+    }
+
+    fn apply(settle: &Self, (): Self::Plan, ledger: &mut Ledger) -> Answer {
+        ledger.set_pair(settle.from, settle.to, |pair| pair.acked = settle.accepted);
+        Answer::Settled
+    }
+}

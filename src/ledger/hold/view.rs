@@ -1,0 +1,57 @@
+//! Builds the view of a hold that callers see.
+
+use crate::ledger::bucket::Bucket;
+use crate::ledger::item::StoredItem;
+use crate::ledger::record::HoldRecord;
+use crate::ledger::v4_fields::join_texts;
+use crate::ledger::{HoldId, HoldState, HoldView, ItemName, Ledger, UnixMs};
+
+impl Ledger {
+    pub(in crate::ledger) fn view(
+        &self,
+        item: &StoredItem,
+        bucket: &Bucket,
+        slot: u16,
+        sequence: u64,
+        record: &HoldRecord<'_>,
+    ) -> Box<HoldView> {
+        if self.books.unanswered {
+            return Box::new(placeholder_view());
+        }
+        let extends_used = u32::from(record.extends_used);
+        Box::new(HoldView {
+            id: self.id_of(bucket, slot, sequence, record.placed_at),
+            name: item.record.name.clone(),
+            region: (*item.region_name(bucket.stock.region)).to_owned(),
+            buyer: record.buyer.map(str::to_owned),
+            state: record.status_at(self.now().0).hold_state().unwrap_or(HoldState::Released),
+            quantity: record.quantity,
+            sold: record.sold,
+            placed_at: UnixMs(record.placed_at),
+            expires_at: UnixMs(record.expires_at),
+            now: self.books.now,
+            extends_left: record.rules.hold.extends_max.saturating_sub(extends_used),
+            revision: record.revision,
+            reference: join_texts(record.reference, record.note),
+        })
+    }
+}
+
+/// What stands for a hold in an answer that nobody reads.
+pub(crate) fn placeholder_view() -> HoldView {
+    HoldView {
+        id: HoldId::default(),
+        name: ItemName { tenant: String::new(), item: String::new() },
+        region: String::new(),
+        buyer: None,
+        state: HoldState::Held,
+        quantity: 0,
+        sold: 0,
+        placed_at: UnixMs(0),
+        expires_at: UnixMs(0),
+        now: UnixMs(0),
+        extends_left: 0,
+        revision: 0,
+        reference: None,
+    }
+}

@@ -1,0 +1,68 @@
+//! Deletes items.
+//!
+//! For an item of several buckets, `DeleteBegin` pauses every copy through a new revision.
+//! `DeleteCommit` is refused until each copy has acknowledged exactly that revision with no units
+//! held. `DeleteAbort` restores the previous mode through another revision. After the commit, the
+//! home shard's leader repeats `EraseCopy` to each shard until `CopyState::Erased` is logged.
+
+use super::ItemKey;
+use crate::ledger::validate::{Checked, refuse};
+use crate::ledger::{BucketRef, Delete, Ledger, Mode, Refusal, UnixMs};
+use crate::planted::{Fault, planted};
+
+impl Ledger {
+    /// The deletion under way, and the mode before it.
+    pub(in crate::ledger) fn deletion(&self, delete: &Delete) -> Checked<(ItemKey, Mode)> {
+        let (key, _, home) = self.item_of_number(&delete.name, delete.item)?;
+        match home.deleting {
+            Some(mode) => Ok((key, mode)),
+            None => refuse(Refusal::NotUnderWay),
+        }
+    }
+
+    /// Units held by holds that are not due, here and as the copies answered last.
+    pub(in crate::ledger) fn held_known(&self, key: ItemKey) -> u64 {
+        let here = self.held_here(key);
+        let home = self.items.get(&key).and_then(|item| item.record.home.as_ref());
+        let copies = home.map(|home| home.copies.as_slice()).unwrap_or_default();
+        copies.iter().fold(here, |sum, copy| sum.saturating_add(copy.held))
+    }
+
+    /// Refuses if the item has a live hold on this shard.
+    pub(in crate::ledger) fn check_no_open_holds(&self, key: ItemKey) -> Checked<()> {
+        let held = self.held_here(key);
+        if held > 0 && !planted(Fault::DeletesHeld) {
+            return refuse(Refusal::OpenHolds { held });
+        }
+        Ok(())
+    }
+
+    /// Deletes an item here: its name is free, its records are erased from now on, and what is left
+    /// of it after `erase_after`.
+    pub(in crate::ledger) fn retire_item(&mut self, key: ItemKey, erase_after: UnixMs) {
+        self.record_last_revision(key);
+        self.touch_item(key);
+        let Some(item) = self.items.get_mut(&key) else { return };
+        item.record.retired = true;
+        item.record.erase_after = erase_after;
+        // A bucket of a later creation may have taken the name over.
+        if self.names.get(&item.record.name) == Some(&key) {
+            self.names.remove(&item.record.name);
+        }
+        let buckets: Vec<BucketRef> = self.buckets_of(key).map(|bucket| bucket.key).collect();
+        for bucket in buckets {
+            self.books.unsettled.remove(&bucket);
+            self.schedule_forgetting(bucket);
+        }
+    }
+
+    /// Takes an item without buckets out of the ledger.
+    pub(in crate::ledger) fn erase_item(&mut self, key: ItemKey) {
+        self.touch_item(key);
+        self.books.items_with_duties.remove(&key);
+        if let Some(item) = self.items.remove(&key) {
+            self.books.digest.replace(item.digest_share, 0);
+            self.books.window_events.remove(&(item.window_event_at.unwrap_or_default(), key));
+        }
+    }
+}

@@ -1,0 +1,97 @@
+//! Finds items and their buckets on this shard.
+
+use super::{HomeRecord, ItemKey, StoredItem};
+use crate::ledger::bucket::Bucket;
+use crate::ledger::ids::AsNameRef;
+use crate::ledger::validate::{Checked, refuse};
+use crate::ledger::{
+    Answer, BucketId, BucketRef, ItemName, ItemNumber, Ledger, NameRef, Refusal, home_shard,
+    validate,
+};
+
+impl Ledger {
+    pub(in crate::ledger) fn named(&self, name: NameRef<'_>) -> Option<(ItemKey, &StoredItem)> {
+        let key = self.names.get(&name as &dyn AsNameRef)?;
+        Some((*key, self.items.get(key)?))
+    }
+
+    /// The item of this name on this shard.
+    pub(in crate::ledger) fn item_named(
+        &self,
+        name: NameRef<'_>,
+    ) -> Checked<(ItemKey, &StoredItem)> {
+        if let Some(found) = self.named(name) {
+            return Ok(found);
+        }
+        if home_shard(name, self.books.settings.shards) == self.books.shard {
+            refuse(Refusal::ItemNotFound)
+        } else {
+            refuse(Refusal::NotOwner)
+        }
+    }
+
+    /// The item of this name on its home shard.
+    pub(in crate::ledger) fn item_at_home(
+        &self,
+        name: &ItemName,
+    ) -> Checked<(ItemKey, &StoredItem)> {
+        let name = name.borrowed();
+        validate::item_name(name)?;
+        if home_shard(name, self.books.settings.shards) != self.books.shard {
+            return refuse(Refusal::NotOwner);
+        }
+        self.item_named(name)
+    }
+
+    /// The buckets of an item on this shard.
+    pub(in crate::ledger) fn buckets_of(&self, item: ItemKey) -> impl Iterator<Item = &Bucket> {
+        let bucket = |number| bucket_ref(item, BucketId(number));
+        self.buckets.range(bucket(0)..=bucket(u16::MAX)).map(|(_, bucket)| bucket)
+    }
+
+    /// The item of this name and number at home.
+    pub(in crate::ledger) fn item_of_number(
+        &self,
+        name: &ItemName,
+        number: ItemNumber,
+    ) -> Checked<(ItemKey, &StoredItem, &HomeRecord)> {
+        let (key, item) = self.item_at_home(name)?;
+        let Some(home) = &item.record.home else { return refuse(Refusal::NotOwner) };
+        if key.1 != number {
+            return refuse(Refusal::ItemNotFound);
+        }
+        Ok((key, item, home))
+    }
+
+    /// The answer that shows an item.
+    pub(in crate::ledger) fn answer_item(
+        &self,
+        key: ItemKey,
+        created: bool,
+        replayed: bool,
+    ) -> Answer {
+        match self.items.get(&key).and_then(|item| item.view(key)) {
+            Some(item) => Answer::Item { item: Box::new(item), created, replayed },
+            None => Answer::Refused(Refusal::ItemNotFound),
+        }
+    }
+
+    pub(in crate::ledger) fn item_unchanged<T>(&self, key: ItemKey) -> Checked<T> {
+        Err(Box::new(self.answer_item(key, false, true)))
+    }
+
+    /// Returns the units of an item's unexpired holds on this shard.
+    pub(in crate::ledger) fn held_here(&self, key: ItemKey) -> u64 {
+        self.buckets_of(key).map(|bucket| bucket.live(self.now().0)).fold(0, u64::saturating_add)
+    }
+}
+
+/// A bucket of an item.
+pub(crate) fn bucket_ref(key: ItemKey, bucket: BucketId) -> BucketRef {
+    BucketRef { home: key.0, item: key.1, bucket }
+}
+
+/// An item's bucket 0.
+pub(crate) fn first_bucket(item: ItemKey) -> BucketRef {
+    BucketRef { home: item.0, item: item.1, bucket: BucketId(0) }
+}
