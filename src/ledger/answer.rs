@@ -1,4 +1,4 @@
-//! What the ledger answers. Refusals are data.
+//! The ledger's answers to commands. A refusal is an answer, not an error.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,89 +14,88 @@ use super::{
 /// The answer to one command.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Answer {
-    /// A hold was placed by this very command, which has the rest of what can be told of it
-    /// ([`Placed::view`]).
+    /// The command placed a hold. [`Placed::view`] combines command and answer into a full view.
     Placed(Placed),
-    /// A hold was changed, or found as it already was.
+    /// A hold was changed, or was already in the requested state.
     Hold {
         /// The hold as it is now.
         hold: Box<HoldView>,
-        /// Whether this command had been answered before and changed nothing now.
+        /// Whether the command was a retry or a no-op, and changed nothing.
         replayed: bool,
     },
     /// An item was created, configured, adjusted, or set to a mode.
     Item {
         /// The item as it is now.
         item: Box<ItemView>,
-        /// Whether this command created it.
+        /// Whether this command created the item.
         created: bool,
-        /// Whether this command had been answered before, or changed nothing.
+        /// Whether the command was a retry or a no-op, and changed nothing.
         replayed: bool,
     },
     /// The item was deleted.
     Retired {
-        /// The number that will not be used again.
+        /// The item's number, which is never reused.
         item: ItemNumber,
     },
-    /// The key is void: every later copy of it is refused.
+    /// The key is void: later placements with it are refused.
     Voided {
-        /// Whether it had been voided before.
+        /// Whether the key was already void.
         replayed: bool,
     },
     /// Time advanced; `swept` holds expired.
     Advanced {
-        /// How many.
+        /// The number of holds swept.
         swept: u32,
     },
     /// A bucket is open.
     BucketOpen,
-    /// The donor's counters after a send: units and floor ever sent.
+    /// The donor's cumulative counters after a send.
     Sent {
-        /// Units ever sent.
+        /// Cumulative units sent.
         sent: u64,
-        /// Floor ever sent.
+        /// Cumulative floor sent.
         floor_sent: u64,
     },
     /// The receiver's counter after an accept.
     Accepted {
-        /// Units ever accepted from that donor.
+        /// Cumulative units accepted from the donor.
         accepted: u64,
     },
-    /// The donor has learned.
+    /// The donor has recorded the acknowledgement.
     Settled,
-    /// A definite no about this attempt; nothing changed.
+    /// The command was refused and changed nothing.
     Refused(Refusal),
-    /// What a shard's copy of an item is now, after a `Configure`.
+    /// The state of a copy after `Configure` or `EraseCopy`.
     Copy(CopyState),
-    /// Home has learned.
+    /// The ledger has recorded the command.
     Noted,
-    /// An operator's move was sent.
+    /// A manual transfer was sent.
     Moved {
-        /// Units that the pair had sent after this very move.
+        /// Cumulative units sent to the receiver, up to and including this transfer.
         sent: u64,
-        /// Units that the pair has sent by now.
+        /// Cumulative units sent to the receiver by now.
         sent_in_all: u64,
-        /// Floor that the pair has sent by now.
+        /// Cumulative floor sent to the receiver by now.
         floor_sent: u64,
-        /// Whether this command had been answered before.
+        /// Whether the command was a retry or a no-op, and changed nothing.
         replayed: bool,
     },
 }
 
-/// A definite no.
+/// The reason why a command was refused. A refused command has no effect.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Refusal {
-    /// Nothing is left.
+    /// No units are left.
     SoldOut {
-        /// Whether units are held that may come back.
+        /// Whether open holds exist whose units may become available again.
         may_return: bool,
     },
-    /// Fewer are left than were asked for, or stock is on its way.
+    /// Fewer units are available than requested, or stock is in transit.
     InsufficientStock {
-        /// What is available now.
+        /// Units available now.
         available: u64,
     },
-    /// The buyer's limit would be passed.
+    /// The request would exceed the limit per buyer.
     BuyerLimit {
         /// The limit.
         limit: u64,
@@ -105,18 +104,18 @@ pub enum Refusal {
         /// Units the buyer has bought.
         sold: u64,
     },
-    /// The item grants nothing now.
+    /// The item is paused.
     ItemPaused {
-        /// Why.
+        /// The cause of the pause.
         reason: PauseReason,
     },
     /// The item takes no more holds.
     ItemClosed,
     /// The sale has not begun, or is over.
     SaleNotOpen {
-        /// When it opens.
+        /// The start of the sale.
         opens_at: Option<UnixMs>,
-        /// When it closes.
+        /// The end of the sale.
         closes_at: Option<UnixMs>,
     },
     /// The key was voided.
@@ -136,7 +135,7 @@ pub enum Refusal {
         /// The hold.
         hold: Box<HoldView>,
     },
-    /// The hold was given back, or returned.
+    /// The hold was released or returned.
     HoldReleased {
         /// The hold.
         hold: Box<HoldView>,
@@ -148,9 +147,9 @@ pub enum Refusal {
     },
     /// The extensions or the lifetime of the hold are used up.
     ExtendBudgetSpent {
-        /// How many times it was extended.
+        /// The number of extensions used.
         extends_used: u32,
-        /// The latest deadline that it can ever have.
+        /// The latest deadline that the hold may have.
         latest: UnixMs,
     },
     /// A value breaks a rule of the item.
@@ -160,17 +159,17 @@ pub enum Refusal {
         /// The rule, as a sentence.
         rule: String,
     },
-    /// There is no such item, or it is another tenant's.
+    /// The item does not exist for this tenant.
     ItemNotFound,
     /// There is no such region.
     RegionNotFound,
-    /// There is no such hold, or it is another tenant's.
+    /// The hold does not exist for this tenant.
     HoldNotFound,
-    /// The change would go below what is held or sold.
+    /// The change would remove units that are held or sold.
     StockCommitted {
         /// Units that would have to be available.
         needed: u64,
-        /// Units that are.
+        /// Units available now.
         available: u64,
         /// Units held.
         held: u64,
@@ -184,31 +183,31 @@ pub enum Refusal {
     },
     /// The total is changed by adjustments, not by PUT.
     UseAdjustments {
-        /// The total now.
+        /// The current total.
         total: u64,
     },
-    /// The revision read is not the revision now.
+    /// The expected revision is not the current one.
     RevisionMismatch {
-        /// The revision now.
+        /// The current revision.
         revision: u64,
     },
     /// This shard does not own that buyer, bucket or item.
     NotOwner,
     /// A transfer's precondition does not hold.
     TransferRefused {
-        /// Which.
+        /// The violated precondition.
         rule: String,
     },
-    /// A lowering or a deletion of the item is under way.
+    /// A lowering or a deletion of the item is in progress.
     UnderWay {
-        /// Which.
+        /// The operation in progress.
         operation: Operation,
     },
-    /// No such lowering or deletion is under way.
+    /// No such lowering or deletion is in progress.
     NotUnderWay,
-    /// These shards have not answered the revision that the deletion waits for.
+    /// Some copies have not acknowledged the revision that started the deletion.
     NotAnswered {
-        /// Which.
+        /// The shards of those copies.
         shards: Vec<ShardId>,
     },
     /// The total of an item of several buckets is lowered by `LowerBegin`.
@@ -217,32 +216,32 @@ pub enum Refusal {
     RegionClosed,
 }
 
-/// A long change of an item, of which there is one at a time.
+/// A multi-step change of an item. At most one runs per item.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Operation {
-    /// Its total is being lowered.
+    /// The total is being lowered.
     Lowering,
-    /// It is being deleted.
+    /// The item is being deleted.
     Deletion,
 }
 
-/// Why an item or a shard grants nothing.
+/// The reason why an item or a shard is paused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum PauseReason {
     /// The shard has no fresh quorum.
     QuorumLost,
-    /// An operator said so.
+    /// An operator paused the item.
     Operator,
     /// Leadership is moving.
     Moving,
-    /// A law was found broken.
+    /// The conservation invariant is broken.
     Invariant,
     /// The state is being rebuilt.
     Restoring,
 }
 
 impl PauseReason {
-    /// Returns the word of the API and the metrics.
+    /// Returns the name used in the API and in metrics.
     pub fn word(self) -> &'static str {
         match self {
             PauseReason::QuorumLost => "quorum-lost",
@@ -254,7 +253,7 @@ impl PauseReason {
     }
 }
 
-/// Where a hold stands.
+/// The state of a hold.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum HoldState {
     /// Units are set aside until the deadline.
@@ -270,7 +269,7 @@ pub enum HoldState {
 }
 
 impl HoldState {
-    /// Returns the word of the API and the metrics.
+    /// Returns the name used in the API and in metrics.
     pub fn word(self) -> &'static str {
         match self {
             HoldState::Held => "held",
@@ -285,7 +284,7 @@ impl HoldState {
 /// A hold as its callers see it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HoldView {
-    /// Its id.
+    /// The id.
     pub id: HoldId,
     /// The item's name.
     pub name: ItemName,
@@ -293,53 +292,53 @@ pub struct HoldView {
     pub region: String,
     /// The buyer, when one was named.
     pub buyer: Option<String>,
-    /// Where it stands at ledger time: expired from its deadline on, swept or not.
+    /// The state at ledger time. A hold is expired from its deadline on, swept or not.
     pub state: HoldState,
-    /// Units it was placed for.
+    /// Units requested at placement.
     pub quantity: u64,
     /// Units that are sold now (confirmed and not returned).
     pub sold: u64,
-    /// Ledger time of its placement.
+    /// Ledger time of the placement.
     pub placed_at: UnixMs,
-    /// Its deadline.
+    /// The deadline.
     pub expires_at: UnixMs,
     /// Ledger time of this answer.
     pub now: UnixMs,
     /// How many extensions are left.
     pub extends_left: u32,
-    /// The log index of its last change.
+    /// The log index of the last change.
     pub revision: u64,
     /// The placement's reference. If the hold has a [`HoldView::note`], this field carries both
     /// texts: read it with [`HoldView::placement_reference`].
     pub reference: Option<String>,
 }
 
-/// A hold that was just placed: what its placement does not say itself.
+/// The details of a new hold that are not already in the command.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Placed {
-    /// Its id.
+    /// The id.
     pub id: HoldId,
-    /// What it shares with those that were placed beside it.
+    /// The terms, shared with other holds of the same entry.
     pub terms: Arc<HoldTerms>,
 }
 
-/// What holds have in common that were placed by one entry for the same time.
+/// The terms shared by holds that one entry placed with the same lifetime.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HoldTerms {
     /// The region's name.
     pub region: Arc<str>,
-    /// Ledger time of its placement, which is that of this answer.
+    /// Ledger time of the placement, and of this answer.
     pub placed_at: UnixMs,
-    /// Its deadline.
+    /// The deadline.
     pub expires_at: UnixMs,
-    /// How many extensions it has.
+    /// The number of extensions allowed.
     pub extends_left: u32,
-    /// The log index of its placement.
+    /// The log index of the placement.
     pub revision: u64,
 }
 
 impl Placed {
-    /// Returns the hold as its caller sees it, from the placement that made it.
+    /// Builds the full view of the hold from the placement that created it.
     pub fn view(&self, place: PlaceRef<'_>) -> HoldView {
         let terms = &*self.terms;
         HoldView {
@@ -361,7 +360,7 @@ impl Placed {
 }
 
 impl Answer {
-    /// Returns the answer to a command with the whole hold in it, if it placed one.
+    /// Expands [`Answer::Placed`] into [`Answer::Hold`]. Leaves other answers unchanged.
     pub fn shown_to<P: Placement>(self, command: &CommandOf<P>) -> Answer {
         match command.placing() {
             Some(place) => self.shown(place),
@@ -369,7 +368,7 @@ impl Answer {
         }
     }
 
-    /// Returns the answer to a placement with the whole hold in it.
+    /// Expands [`Answer::Placed`] into [`Answer::Hold`]. Leaves other answers unchanged.
     pub fn shown(self, place: PlaceRef<'_>) -> Answer {
         if let Answer::Placed(placed) = self {
             return Answer::Hold { hold: Box::new(placed.view(place)), replayed: false };
@@ -381,46 +380,46 @@ impl Answer {
 /// An item as its callers see it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ItemView {
-    /// Its name.
+    /// The name.
     pub name: ItemName,
-    /// Its number.
+    /// The number.
     pub number: ItemNumber,
-    /// Its home shard.
+    /// The home shard.
     pub home: ShardId,
-    /// Units that exist.
+    /// The total number of units.
     pub total: u64,
-    /// Changes with every definition, total or mode.
+    /// Increases with every change of definition, total or mode.
     pub revision: u64,
-    /// What its buyers may do.
+    /// Whether the item is open, paused or closed.
     pub mode: Mode,
-    /// Whether a broken law paused it.
+    /// Whether a broken invariant has paused the item.
     pub invariant_broken: bool,
-    /// Its definition.
+    /// The definition.
     pub definition: Definition,
     /// The default region's name.
     pub default_region: String,
-    /// Its regions by name.
+    /// The regions by name.
     pub regions: BTreeMap<String, RegionPlan>,
-    /// Its buckets.
+    /// The buckets.
     pub buckets: Vec<BucketPlacement>,
-    /// Ledger time of its creation.
+    /// Ledger time of the creation.
     pub created_at: UnixMs,
-    /// Its regions in the order of their ordinals.
+    /// The regions in the order of their ordinals.
     pub region_list: Vec<RegionInfo>,
-    /// The revision that every copy must have answered: the last change of definition, mode,
-    /// regions or layout. It is also the version of the layout.
+    /// The revision of the last change of definition, mode or layout. Every copy must acknowledge
+    /// it. Also serves as the version of the layout.
     pub config: u64,
-    /// What the other shards of its layout have answered last.
+    /// The last reported state of each copy.
     pub copies: Vec<CopyView>,
-    /// The lowering of its total that is under way.
+    /// The lowering in progress, if any.
     pub lowering: Option<LowerBegin>,
-    /// Whether its deletion is under way; `mode` reads paused then.
+    /// Whether a deletion is in progress. `mode` is `Paused` meanwhile.
     pub deleting: bool,
 }
 
 impl ItemView {
-    /// Returns the bucket that owns a buyer (or the key that stands for one) in a region; the
-    /// default region when none is named. `None` when there is no such region.
+    /// Returns the bucket that owns the buyer, or the key if there is no buyer. Uses the default
+    /// region if `region` is `None`. Returns `None` for an unknown region.
     pub fn owner(
         &self,
         region: Option<&str>,
@@ -443,7 +442,7 @@ impl ItemView {
         seed_of(self.number, region)
     }
 
-    /// Returns the shards whose copies have not answered [`ItemView::config`].
+    /// Returns the shards whose copies have not acknowledged [`ItemView::config`].
     pub fn behind(&self) -> impl Iterator<Item = ShardId> {
         self.copies.iter().filter(|copy| copy.revision < self.config).map(|copy| copy.shard)
     }
@@ -452,39 +451,39 @@ impl ItemView {
 /// A region of an item.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RegionInfo {
-    /// Its place in the list, never reused.
+    /// The position in the item's list of regions. Never reused.
     pub ordinal: RegionOrdinal,
-    /// Its name.
+    /// The name.
     pub name: String,
-    /// Whether requests that name no region belong to it.
+    /// Whether this region serves requests that name no region.
     pub default: bool,
-    /// Whether it takes no more holds; its keys and holds go on answering.
+    /// Whether the region refuses new holds. Existing holds and keys remain valid.
     pub closed: bool,
-    /// Units that other regions may not take, granted to its first bucket and travelling from
-    /// there.
+    /// Units that other regions may not take. The floor starts in the region's first bucket and
+    /// moves with transfers.
     pub floor: u64,
 }
 
-/// What the home shard knows of a copy.
+/// The last state that a copy reported to the home shard.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CopyView {
-    /// Whose copy.
+    /// The copy's shard.
     pub shard: ShardId,
-    /// The revision that it has answered; 0 before its first answer.
+    /// The acknowledged revision; 0 before the first report.
     pub revision: u64,
-    /// Units that were held there then.
+    /// Units in unexpired holds on the copy's shard.
     pub held: u64,
-    /// Whether a broken law paused it there then.
+    /// Whether a broken invariant has paused the copy.
     pub broken: bool,
 }
 
-/// Where a bucket lives.
+/// The location of a bucket.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BucketPlacement {
     /// The bucket.
     pub bucket: BucketId,
-    /// Its shard.
+    /// The shard.
     pub shard: ShardId,
-    /// Its region.
+    /// The region.
     pub region: RegionOrdinal,
 }

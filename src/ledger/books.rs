@@ -1,7 +1,7 @@
-//! What every change of a ledger goes through: ledger time, the digest, the dirty pages, and the
-//! orders in which deadlines and receipts fall due.
+//! State that every change updates: ledger time, the digest, dirty pages and timers.
 //!
-//! Promises: an entry's changes are settled once, at its end (`entry/finish.rs`), for what it touched.
+//! Changed items and buckets are listed here and hashed once, at the end of the entry
+//! (`entry/finish.rs`).
 
 use std::collections::BTreeSet;
 
@@ -14,28 +14,22 @@ use super::page::dirty::DirtyPages;
 use super::page::{NAME_BYTES, PageId};
 use super::{BucketRef, EntryBudget, LogIndex, Prefetched, Settings, ShardId, UnixMs};
 
-/// The ledger's bookkeeping.
 #[derive(Debug)]
 pub(super) struct Bookkeeping {
-    /// Whose ledger it is.
     pub(super) shard: ShardId,
-    /// What all replicas agree on.
     pub(super) settings: Settings,
-    /// Hashes of buyers and keys.
     pub(super) hasher: SlotHasher,
     /// Ledger time.
     pub(super) now: UnixMs,
     /// The index of the entry applied last, or being applied.
     pub(super) index: LogIndex,
-    /// Dirty pages.
     pub(super) pages: DirtyPages,
-    /// The digest.
     pub(super) digest: DigestSum,
     /// Buckets by the earliest deadline of a live hold.
     pub(super) due: BTreeSet<(u64, BucketRef)>,
-    /// Buckets by the moment at which something may be forgotten.
+    /// Buckets by the time at which their oldest records reach the end of their retention.
     pub(super) forget: BTreeSet<(u64, BucketRef)>,
-    /// Buckets that have sent what is not known to be accepted.
+    /// Buckets with unacknowledged transfers.
     pub(super) unsettled: BTreeSet<BucketRef>,
     /// Items at home whose copies are behind, or that are being lowered or deleted.
     pub(super) items_with_duties: BTreeSet<ItemKey>,
@@ -53,20 +47,19 @@ pub(super) struct Bookkeeping {
     pub(super) swept: u32,
     /// Holds that expired since the ledger was loaded.
     pub(super) expired: u64,
-    /// Nobody reads the answers of the entry being applied.
+    /// Whether the answers of the current entry are discarded.
     pub(super) unanswered: bool,
-    /// What was looked at of the entry being applied, a part for each command.
+    /// A reusable buffer with one element per command.
     pub(super) prefetched: Vec<Prefetched>,
-    /// Room for the placements that make a row.
+    /// A reusable buffer for batch placement.
     pub(super) slot_order: SlotOrder,
-    /// Placements are judged one by one, also those that would make a row.
+    /// Disables batch placement.
     #[cfg(test)]
     pub(super) one_by_one: bool,
     scratch: Vec<u8>,
 }
 
 impl Bookkeeping {
-    /// The books of an empty ledger.
     pub(super) fn new(shard: ShardId, settings: Settings) -> Bookkeeping {
         Bookkeeping {
             shard,
@@ -96,7 +89,7 @@ impl Bookkeeping {
         }
     }
 
-    /// Hash of one record: its name and what `encode` appends.
+    /// Hashes one record: its name, followed by the bytes that `encode` appends.
     pub(super) fn hash(&mut self, name: PageId, encode: impl FnOnce(&mut Vec<u8>)) -> u128 {
         self.scratch.clear();
         self.scratch.extend_from_slice(&name.bytes());
@@ -118,7 +111,7 @@ impl Bookkeeping {
         self.digest.replace(hash, 0);
     }
 
-    /// What `encode` appended for the hash that was asked for last.
+    /// Returns the bytes of the record that was hashed last.
     pub(super) fn last_encoded(&self) -> &[u8] {
         self.scratch.get(NAME_BYTES..).unwrap_or_default()
     }

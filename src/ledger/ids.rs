@@ -1,4 +1,4 @@
-//! The ledger's names for numbers that must not be confused.
+//! Identifiers, names and units, each with its own type.
 
 use std::borrow::Borrow;
 use std::cmp::Ordering;
@@ -30,17 +30,17 @@ number! {
     NodeId(u64)
 }
 number! {
-    /// What an item is called in the ledger. Given by the home shard and never reused: an item
-    /// that was deleted and created again has another number. Counted from 1.
+    /// The internal id of an item, from 1. The home shard assigns it and never reuses it, so a
+    /// recreated item has a new number.
     ItemNumber(u64)
 }
 number! {
     /// The number of a bucket within its item, counted from 0 and never reused. Bucket 0 lives on
-    /// the home shard for ever.
+    /// the home shard permanently.
     BucketId(u16)
 }
 number! {
-    /// The place of a region in its item's list, counted from 0 and never reused.
+    /// The position of a region in its item's list, counted from 0 and never reused.
     RegionOrdinal(u16)
 }
 number! {
@@ -73,10 +73,10 @@ impl fmt::Display for LeaderId {
     }
 }
 
-/// Where an answer stands in a shard's log; printed `shard:term.node:index`.
+/// The position of an answer in a shard's log; printed `shard:term.node:index`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct CommitPoint {
-    /// The shard whose log it is.
+    /// The shard.
     pub shard: ShardId,
     /// The leadership that wrote the entry.
     pub leader: LeaderId,
@@ -99,7 +99,7 @@ pub struct ItemName {
     pub item: String,
 }
 
-/// An [`ItemName`] that borrows its texts.
+/// An [`ItemName`] that borrows its strings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct NameRef<'a> {
     /// See [`ItemName::tenant`].
@@ -109,26 +109,26 @@ pub struct NameRef<'a> {
 }
 
 impl ItemName {
-    /// Borrows it.
+    /// Returns the borrowed form.
     pub fn borrowed(&self) -> NameRef<'_> {
         NameRef { tenant: &self.tenant, item: &self.item }
     }
 }
 
 impl NameRef<'_> {
-    /// As `==`, and faster when both stand at one place: neighbours mostly share their names.
+    /// Like `==`, but compares pointers first: placements in a batch usually share their strings.
     pub fn is(&self, other: &NameRef<'_>) -> bool {
         let is_same = |one: &str, other: &str| std::ptr::eq(one, other) || one == other;
         is_same(self.tenant, other.tenant) && is_same(self.item, other.item)
     }
 
-    /// Copies it.
+    /// Returns the owned form.
     pub fn owned(&self) -> ItemName {
         ItemName { tenant: self.tenant.to_owned(), item: self.item.to_owned() }
     }
 }
 
-/// A name in either form, so that a map of owned names can be asked by a borrowed one.
+/// Allows a map keyed by [`ItemName`] to be searched with a [`NameRef`].
 pub(super) trait AsNameRef {
     fn name(&self) -> NameRef<'_>;
 }
@@ -178,12 +178,12 @@ impl fmt::Display for ItemName {
     }
 }
 
-/// One bucket of one item, as other shards name it.
+/// Identifies a bucket across the cluster.
 #[derive(
     Default, Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub struct BucketRef {
-    /// The item's home shard, which gave the number.
+    /// The item's home shard.
     pub home: ShardId,
     /// The item.
     pub item: ItemNumber,
@@ -191,10 +191,10 @@ pub struct BucketRef {
     pub bucket: BucketId,
 }
 
-/// One item, as other shards name it.
+/// Identifies an item across the cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ItemRef {
-    /// The item's home shard, which gave the number.
+    /// The item's home shard.
     pub home: ShardId,
     /// The item.
     pub item: ItemNumber,

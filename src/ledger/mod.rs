@@ -1,6 +1,23 @@
-//! The ledger: pure. Same ledger + same entry = same ledger and same answers, on every replica, in
-//! every replay. No I/O, clock, randomness, async, logging, floats, or iteration over a randomly
-//! seeded map.
+//! The ledger: one shard's deterministic state machine.
+//!
+//! The same state and entry give the same new state and answers on every replica and in every
+//! replay. The ledger uses no I/O, clock, randomness, async, logging or floats, and never iterates
+//! over a randomly seeded map.
+//!
+//! | folder | content |
+//! |---|---|
+//! | `command/` | one file per command; `mod.rs` explains how to add one |
+//! | `entry/` | applying a log entry |
+//! | `query/` | reads |
+//! | `item/` | definitions, layouts, copies, lowering, deletion |
+//! | `bucket/` | stock counters, transfers, expiry, retention |
+//! | `hold/` | ids, grants, the limit per buyer, transitions |
+//! | `key/` | idempotency keys |
+//! | `slot/`, `record/` | holds in memory, and their indexes |
+//! | `page/` | checkpoints, loading, the digest |
+//!
+//! A hold is *due* from its deadline until it is *swept*, that is, stored as expired. A record is
+//! *forgotten* when its retention ends. A *cut* is the set of pages of one checkpoint.
 
 #![cfg_attr(not(test), deny(clippy::arithmetic_side_effects, clippy::float_arithmetic))]
 
@@ -55,16 +72,17 @@ use self::page::singleton::Singleton;
 use self::page::{PageId, PageKind};
 use self::validate::Checked;
 
-/// What every replica of every shard agrees on for the life of the cluster; part of its identity.
+/// Settings that are fixed at the cluster's creation and equal on all replicas.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Settings {
     /// How many shards the cluster has.
     pub shards: u16,
     /// The key of the hold ids' tags.
     pub tag_key: [u8; 16],
-    /// Slots a bucket.
+    /// Slots per bucket.
     pub slots: u16,
-    /// The most due holds that one entry sweeps, beyond what its own commands need.
+    /// The maximum number of due holds that one entry sweeps, in addition to those its commands
+    /// need.
     pub sweep_max: u32,
     /// How long a receipt outlives the greatest lifetime that its hold could have had, in ms.
     pub receipt_retention_ms: u64,
@@ -74,14 +92,14 @@ pub struct Settings {
 
 /// One shard's ledger.
 ///
-/// Invariants: `names` holds every item that is not retired; every bucket's item is in `items`;
-/// whatever is derived (indices, sums, deadlines, digest) says what the records say.
+/// Invariants: `names` has every item that is not deleted; every bucket's item is in `items`;
+/// derived state (indexes, sums, deadlines, digest) agrees with the records.
 #[derive(Debug)]
 pub struct Ledger {
     items: BTreeMap<ItemKey, StoredItem>,
     names: BTreeMap<ItemName, ItemKey>,
     buckets: BTreeMap<BucketRef, Bucket>,
-    /// The number of the next item that is created here; never given twice.
+    /// The number of the next item that is created here; never reused.
     next_item: u64,
     books: Bookkeeping,
     meta_digest_share: u128,
@@ -93,7 +111,7 @@ pub struct Ledger {
     revisions: Singleton<DeletedRevisions>,
 }
 
-/// What is written of the ledger itself.
+/// The content of the meta page.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LedgerMeta {
     shard: ShardId,
@@ -104,12 +122,12 @@ pub(crate) struct LedgerMeta {
     next_item: u64,
 }
 
-/// What the gate learns from applied state before anything is proposed.
+/// The result of checking a command against applied state, before it is proposed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Precheck {
     /// Applied state alone decides: a replay or a refusal. Nothing needs to be proposed.
     Answer(Answer),
-    /// The ledger would grant it now if nothing else were in flight.
+    /// The command would succeed if no other command were in flight.
     Admit(Demand),
 }
 
@@ -122,17 +140,17 @@ impl From<Checked<Demand>> for Precheck {
     }
 }
 
-/// What an admitted command would take, for the gate to weigh against what is in flight.
+/// The stock that a command would take. The gate compares it with the commands in flight.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Demand {
-    /// The item and bucket whose units it takes; `None` for commands that take none.
+    /// The bucket that supplies the units; `None` if the command takes none.
     pub bucket: Option<BucketRef>,
-    /// Units it would take.
+    /// Units requested.
     pub quantity: u64,
     /// Units that the bucket could give now (available and due).
     pub free: u64,
-    /// A stable hash of (item number, region, buyer) whose count is limited, and how many units are
-    /// left to that buyer; `None` without a limit.
+    /// A stable hash of (item number, region, buyer), and the buyer's remaining allowance in units;
+    /// `None` without a limit.
     pub buyer: Option<(u64, u64)>,
 }
 
@@ -143,15 +161,15 @@ pub struct PageKey(pub Vec<u8>);
 /// One of the two databases that checkpoints are written to in turn.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Turn {
-    /// The first.
+    /// The first database.
     A,
-    /// The second.
+    /// The second database.
     B,
 }
 
-/// The pages do not make a ledger.
+/// The pages are damaged or inconsistent.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("the pages do not make a ledger: {0}")]
+#[error("cannot load the ledger from its pages: {0}")]
 pub struct LoadError(pub String);
 
 impl Ledger {
@@ -184,8 +202,8 @@ impl Ledger {
         self.books.index
     }
 
-    /// Returns the earliest deadline of a live hold, also when it has passed and is not swept, or
-    /// `None` when nothing is held.
+    /// Returns the earliest deadline of an unswept hold, which may be in the past, or `None` if
+    /// there is no such hold.
     pub fn next_due(&self) -> Option<UnixMs> {
         self.books.due.first().map(|first| UnixMs(first.0))
     }
@@ -217,8 +235,8 @@ impl Ledger {
         figures
     }
 
-    /// Breaks the law of an item's first bucket on this shard on purpose, as no command can:
-    /// `units` appear from nothing. For tests of what follows.
+    /// Adds `units` to an item's first local bucket without accounting for them. Tests use this to
+    /// break conservation, which no command can.
     #[doc(hidden)]
     pub fn corrupt_for_test(&mut self, name: &ItemName, units: u64) {
         let Some(key) = self.names.get(name) else { return };
@@ -261,6 +279,6 @@ pub struct Figures {
     pub expired: u64,
     /// Pages dirty for the next checkpoint.
     pub pages_dirty: u64,
-    /// Items paused by a broken law.
+    /// Items paused by a broken invariant.
     pub invariant_broken: u64,
 }

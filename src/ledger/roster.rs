@@ -1,14 +1,13 @@
-//! The roster: which nodes the cluster has, what each is to be, and the operations that change it.
+//! The roster: the cluster's nodes, their desired roles, and the operations that change them.
 //!
-//! It stands in the ledger of shard 0, in one page of its own, and every node has a replica of it.
-//! It says what is *wanted*: the leader of each shard makes its shard's membership so, and the
-//! leader of shard 0 takes an operation on to its next step when every shard has come that far. So
-//! an operation outlives the node that drives it and the operator who asked for it.
+//! The roster is one page in the ledger of shard 0, which every node replicates. Each shard's
+//! leader moves its membership towards the roster. The leader of shard 0 advances an operation when
+//! all shards have completed the current step, so an operation survives the loss of the node or
+//! client that started it.
 //!
-//! It is changed as a whole, by one who names the revision that he has read. What the ledger itself
-//! promises, whoever asks: a node's id and an operation's are never given twice, a log uuid once
-//! recorded never changes, a removed node stays removed, at most one operation runs, and the page
-//! keeps its bounds.
+//! `SetRoster` replaces the whole roster and enforces these rules: node and operation ids are never
+//! reused, a recorded log uuid never changes, a removed node stays removed, at most one operation
+//! runs, and the roster fits its page.
 
 use std::collections::BTreeMap;
 
@@ -19,130 +18,130 @@ use super::{Ledger, NodeId, ShardId, UnixMs};
 /// The shard whose ledger has the roster.
 pub const ROSTER_SHARD: ShardId = ShardId(0);
 
-/// The most nodes that are not removed.
+/// The maximum number of nodes that are not removed.
 pub const ROSTER_NODES_MAX: usize = 32;
-/// Operations that have ended and are still remembered.
+/// The number of finished operations that are kept.
 pub const ENDED_OPERATIONS_MAX: usize = 16;
 
-/// The nodes of a cluster and what happens to them.
+/// The nodes of a cluster and the operations on them.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Roster {
-    /// Counts its changes. 0: nobody has changed the membership since `cluster init`, and what
-    /// the shards' memberships say is all there is.
+    /// The number of changes. At 0, the membership is unchanged since `cluster init`, and only the
+    /// shards record it.
     pub revision: u64,
-    /// The id of the next node; never given twice.
+    /// The id of the next node; never reused.
     pub next_node: u64,
-    /// The id of the next operation; never given twice.
+    /// The id of the next operation; never reused.
     pub next_operation: u64,
     /// The nodes, the removed ones included.
     pub nodes: BTreeMap<NodeId, RosterNode>,
-    /// Operations by their ids: all that have not ended, and the last that have.
+    /// All unfinished operations and the most recent finished ones, by id.
     pub operations: BTreeMap<u64, NodeOperation>,
 }
 
 /// One node in the roster.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RosterNode {
-    /// What the node is to be.
+    /// The desired role of a node.
     pub role: RosterRole,
-    /// It is to lead nothing.
+    /// Whether the node must not lead any shard.
     pub drained: bool,
-    /// Its log; zeros before its machine has come.
+    /// The uuid of the node's log; zeros until the node joins.
     pub log_uuid: [u8; 16],
-    /// Where its peers reach it.
+    /// The address for peer connections.
     pub peer_addr: String,
-    /// Where services reach it.
+    /// The address of the HTTP API.
     pub http_addr: String,
-    /// Its region.
+    /// The region.
     pub region: String,
     /// Ledger time of its last change of role.
     pub since: UnixMs,
 }
 
-/// What a node is to be.
+/// The desired role of a node.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum RosterRole {
-    /// Its id is given, and its machine has not come yet.
+    /// The node has an id but has not joined yet.
     #[default]
     Invited,
-    /// It follows every shard and does not vote.
+    /// The node replicates every shard and does not vote.
     Learner,
-    /// It votes in every shard.
+    /// The node votes in every shard.
     Voter,
-    /// It is to be in no shard any more.
+    /// The node is being removed from every shard.
     Leaving,
-    /// It is in no shard, and for good.
+    /// The node is permanently removed.
     Removed,
 }
 
 impl RosterRole {
-    /// Tells whether the node is there: it has come, and was not removed.
+    /// Returns whether the node has joined and is not removed.
     pub fn is_present(self) -> bool {
         matches!(self, RosterRole::Learner | RosterRole::Voter | RosterRole::Leaving)
     }
 }
 
-/// Something that an operator wants to become of the nodes.
+/// A membership change that an operator has requested.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeOperation {
-    /// What it is to do.
+    /// The type of an operation.
     pub kind: OperationKind,
-    /// The node that it is about; of a replacement the new one.
+    /// The affected node; for a replacement, the new one.
     pub node: NodeId,
-    /// The node that a replacement takes out.
+    /// The node that a replacement removes.
     pub replaces: Option<NodeId>,
-    /// How it stands.
+    /// The state of an operation.
     pub state: OperationState,
-    /// The step that it has come to.
+    /// The current step.
     pub step: OperationStep,
-    /// What holds it up, or how it ended, in words.
+    /// A description of the current obstacle or of the result.
     pub note: String,
-    /// The ticket of the machine that is to come.
+    /// The ticket of the invited machine.
     pub ticket: Option<Ticket>,
-    /// Ledger time of its beginning.
+    /// Ledger time of the start.
     pub begun_at: UnixMs,
     /// Ledger time of its last step.
     pub changed_at: UnixMs,
 }
 
-/// What an operation is to do.
+/// The type of an operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum OperationKind {
-    /// Brings a machine in, to vote.
+    /// Adds a voter.
     Add,
-    /// Brings a machine in, to follow.
+    /// Adds a learner.
     AddLearner,
     /// Lets a learner vote.
     Promote,
-    /// Takes the vote from a voter.
+    /// Turns a voter into a learner.
     Demote,
-    /// Hands the leaderships of a node over and gives it none.
+    /// Moves all leadership away from a node and keeps it away.
     Drain,
     /// Lets a drained node lead again.
     Undrain,
-    /// Takes a node out for good.
+    /// Removes a node permanently.
     Remove,
-    /// Brings a machine in and takes another node out.
+    /// Adds one node and removes another.
     Replace,
 }
 
-/// How an operation stands.
+/// The state of an operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum OperationState {
-    /// It waits for its machine; others may run meanwhile.
+    /// The operation waits for its machine to join. Others may run meanwhile.
     Waiting,
-    /// Its machine has come; it runs when the one that runs has ended.
+    /// The machine has joined. The operation waits for the running one to end.
     Queued,
-    /// It runs.
+    /// The operation is running.
     Running,
-    /// It is done.
+    /// The operation has completed.
     Done,
-    /// It was given up.
+    /// The operation was cancelled.
     Cancelled,
 }
 
 impl OperationState {
-    /// Tells whether nothing more will come of it.
+    /// Returns whether the operation is done or cancelled.
     pub fn has_ended(self) -> bool {
         match self {
             OperationState::Waiting | OperationState::Queued | OperationState::Running => false,
@@ -156,30 +155,30 @@ impl OperationState {
 pub enum OperationStep {
     /// The machine starts with its token and gets its id.
     AwaitMachine,
-    /// Every shard's leader takes the node in as a learner.
+    /// Every shard adds the node as a learner.
     Learn,
-    /// The node installs checkpoints and applies what it lacks.
+    /// The node installs checkpoints and applies missing entries.
     CatchUp,
-    /// Every shard's leader gives the node its vote (and takes the replaced one's).
+    /// Every shard makes the node a voter, and demotes a replaced node.
     Promote,
     /// The node's leaderships go to others.
     HandOver,
-    /// Every shard's leader takes the node's vote.
+    /// Every shard demotes the node to a learner.
     Demote,
-    /// Every shard's leader forgets the node.
+    /// Every shard removes the node from its membership.
     Forget,
-    /// The node is told that it was removed.
+    /// The cluster notifies the node of its removal.
     Tell,
     /// Nothing is left to do.
     End,
 }
 
-/// What lets one machine in, once.
+/// A single-use permission for one machine to join.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ticket {
-    /// The token's print under the cluster's secret: who reads the roster cannot join by it.
+    /// The token's hash, keyed with the cluster's secret. Reading it is not enough to join.
     pub print: u128,
-    /// Ledger time from which on it lets nobody in.
+    /// The ledger time at which the ticket expires.
     pub expires_at: UnixMs,
 }
 
@@ -191,19 +190,18 @@ impl Roster {
         running.map(|(id, one)| (*id, one))
     }
 
-    /// Returns the nodes that are to be that, in the order of their ids.
+    /// Returns the nodes with this role, ordered by id.
     pub fn seated(&self, role: RosterRole) -> impl Iterator<Item = NodeId> + '_ {
         self.nodes.iter().filter(move |(_, member)| member.role == role).map(|(id, _)| *id)
     }
 
-    /// Returns the nodes that are there, in the order of their ids: not those that have not come
-    /// yet, nor those that were removed.
+    /// Returns the nodes that have joined and are not removed, ordered by id.
     pub fn present(&self) -> impl Iterator<Item = (NodeId, &RosterNode)> + '_ {
         let there = self.nodes.iter().filter(|(_, member)| member.role.is_present());
         there.map(|(id, member)| (*id, member))
     }
 
-    /// Forgets the oldest of the operations that have ended, beyond those that are remembered.
+    /// Drops the oldest finished operations beyond [`ENDED_OPERATIONS_MAX`].
     pub fn forget_old(&mut self) {
         let ended = self.operations.iter().filter(|(_, one)| one.state.has_ended());
         let ended: Vec<u64> = ended.map(|(id, _)| *id).collect();

@@ -1,19 +1,18 @@
-//! The schema version: which kinds of entries and records the cluster may write.
+//! The schema version, which determines the entries and records that the cluster may write.
 //!
-//! Every build reads the versions from [`SchemaVersion::FIRST`] to [`SchemaVersion::NEWEST`]. The
-//! cluster writes one of them, its *active* version, which stands in the ledger of shard 0, in a
-//! page of its own; a ledger without that page writes the first. Whatever a later version brings
-//! may be proposed only when the active version is that one.
+//! A build reads [`SchemaVersion::FIRST`] to [`SchemaVersion::NEWEST`]. The cluster writes its
+//! *active* version, stored in one page on shard 0. Without that page, the first version is active.
+//! A feature may be proposed only once its version is active.
 //!
-//! It goes up by one, and never back: whoever proposes it has asked every member of every shard
-//! whether it reads the next one, and names the revision of the roster that he asked by. It raises
-//! that revision, so that a machine which is let in at the same time is judged anew.
+//! The version rises by one and never falls. The proposer first verifies that every member of every
+//! shard reads the next version, and passes the roster revision that it used. The upgrade raises
+//! that revision, so a concurrent join is checked again.
 //!
-//! | version | what it brought |
+//! | version | additions |
 //! |---|---|
-//! | 1 | everything before this table |
-//! | 2 | this entry and its page; invitations that are for one region; moves of stock by hand |
-//! | 3 | entries in which placements stand in rows |
+//! | 1 | the initial format |
+//! | 2 | `SetSchema` and its page; invitations for one region; manual transfers |
+//! | 3 | packed rows of placements in entries |
 //! | 4 | budgets in entries (`entry/rules.rs`); `buyer_required`; deletion at a revision |
 
 use std::fmt;
@@ -22,12 +21,12 @@ use serde::{Deserialize, Serialize};
 
 use super::Ledger;
 
-/// A version of what is written to the log and to the pages.
+/// A version of the log and page formats.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct SchemaVersion(pub u16);
 
 impl SchemaVersion {
-    /// What a cluster writes whose ledger names no version.
+    /// The active version until the first upgrade.
     pub const FIRST: SchemaVersion = SchemaVersion(1);
     /// The newest that this build reads and writes.
     pub const NEWEST: SchemaVersion = SchemaVersion(4);
@@ -35,9 +34,9 @@ impl SchemaVersion {
     pub const WIDE_NAMES: SchemaVersion = SchemaVersion(4);
     /// The first in which an invitation may be for one region.
     pub const REGION_INVITED: SchemaVersion = SchemaVersion(2);
-    /// The first in which an operator moves stock by hand.
+    /// The first with manual transfers.
     pub const MOVE_BY_HAND: SchemaVersion = SchemaVersion(2);
-    /// The first in which an entry's placements stand in rows.
+    /// The first with packed rows of placements in entries.
     pub const PLACES_IN_ROWS: SchemaVersion = SchemaVersion(3);
     /// The first in which an entry carries its [`super::EntryBudget`].
     pub const BUDGET_IN_ENTRY: SchemaVersion = SchemaVersion(4);
@@ -48,8 +47,8 @@ impl SchemaVersion {
     /// The first with commands in envelopes.
     pub(crate) const ENVELOPES: SchemaVersion = SchemaVersion(5);
 
-    /// Says that something needs another version than this one, which the cluster writes, and what
-    /// to do; `since` is what would come of it.
+    /// Returns the message for a feature `what` that needs a newer version than this active one.
+    /// `since` describes the consequence of using the feature too early.
     pub fn lacks(self, what: &str, needs: SchemaVersion, since: &str) -> String {
         format!(
             "{what} needs schema version {needs}, and the cluster writes {self}: {since}. Bring \
@@ -57,7 +56,7 @@ impl SchemaVersion {
         )
     }
 
-    /// Returns the version after it.
+    /// Returns the next version.
     pub fn next(self) -> SchemaVersion {
         SchemaVersion(self.0.saturating_add(1))
     }
@@ -90,17 +89,16 @@ impl SchemaRange {
         SchemaRange { oldest: SchemaVersion::FIRST, newest }
     }
 
-    /// Says why a node that reads these cannot go on in a cluster that writes another one.
+    /// Returns the message for a node that cannot read the active version.
     pub fn beyond(&self, active: SchemaVersion) -> String {
         format!(
-            "the cluster's schema version is {active}, and this node reads {self}: a node that \
-             cannot read what the others write takes no part. Install a holdfast here that reads \
-             {active} (`node.schema_max` may hold this one back), and start it again; nothing in \
-             its directory is lost"
+            "the cluster's schema version is {active}, and this node reads {self}: the node \
+             takes no part in the cluster. Install a build that reads {active}, check that \
+             `node.schema_max` allows it, and restart the node. Its data is intact"
         )
     }
 
-    /// Tells whether it has a version.
+    /// Returns whether the range contains `version`.
     pub fn has(&self, version: SchemaVersion) -> bool {
         (self.oldest..=self.newest).contains(&version)
     }
@@ -113,7 +111,7 @@ impl fmt::Display for SchemaRange {
 }
 
 impl Ledger {
-    /// Returns the version that the cluster writes. Only shard 0 says more than the first.
+    /// Returns the active version on shard 0, and the first version on other shards.
     pub fn schema(&self) -> SchemaVersion {
         *self.schema.get()
     }

@@ -1,6 +1,6 @@
-//! Tests of the whole ledger, and the shard, the commands and the databases that they share.
+//! Tests of the whole ledger, and their shared fixtures.
 
-// A test that names one answer panics on every other one, known or to come.
+// A test that expects one answer panics on all others.
 #![allow(clippy::wildcard_enum_match_arm)]
 
 #[cfg(test)]
@@ -74,7 +74,7 @@ pub(super) fn define(total: u64) -> Command {
     })
 }
 
-/// Another greatest lifetime of holds.
+/// Changes the maximum lifetime of holds.
 fn allow(lifetime_ms_max: u64) -> Command {
     let mut definition = definition();
     definition.rules.lifetime_ms_max = lifetime_ms_max;
@@ -82,7 +82,7 @@ fn allow(lifetime_ms_max: u64) -> Command {
     Command::Define(Define { name: name(), total, regions, definition, if_revision })
 }
 
-/// The same asked of the other item of the shard.
+/// Redirects a command to the shard's second item.
 fn of_other(command: Command) -> Command {
     let name = ItemName { tenant: "t".into(), item: "y".into() };
     match command {
@@ -182,7 +182,7 @@ fn whole(ledger: &mut Ledger) -> Database {
     database
 }
 
-/// Takes all pages of the cut that has begun, so many at once.
+/// Takes all pages of the current cut, `at_once` per call.
 fn taken(ledger: &mut Ledger, at_once: usize) -> Database {
     let mut database = Database::new();
     loop {

@@ -1,11 +1,9 @@
-//! What a value may be, whatever the edge let through: the ledger is total.
-//!
-//! Promises: every check is a pure function of the command. Never looks at the state.
+//! Validates the fields of commands, independently of the HTTP layer and of ledger state.
 
 use super::{Answer, Definition, KeyScope, NameRef, QUANTITY_MAX, Refusal};
 use crate::printable::is_printable;
 
-/// Either what to do, or the answer that is given at once.
+/// A plan to carry out, or the command's final answer: a refusal or a replay.
 pub(super) type Checked<T> = Result<T, Box<Answer>>;
 
 /// Longest name of a tenant, item, region, buyer or key, in bytes.
@@ -14,72 +12,67 @@ const NAME_BYTES_MAX: usize = 128;
 pub(super) const REFERENCE_BYTES_MAX: usize = 128;
 /// Longest reason of an adjustment, in bytes.
 const REASON_BYTES_MAX: usize = 256;
-/// Most bytes of an item's metadata.
+/// The maximum size of an item's metadata, in bytes.
 const METADATA_BYTES_MAX: usize = 4096;
 /// The longest lifetime that any hold may have: 366 days in ms.
 pub(super) const LIFETIME_MS_LIMIT: u64 = 366 * 86_400_000;
 
-/// A refusal as a decision.
+/// Ends a check with a refusal.
 pub(super) fn refuse<T>(refusal: Refusal) -> Checked<T> {
     Err(Box::new(Answer::Refused(refusal)))
 }
 
-/// The refusal of a value that breaks a rule.
+/// Refuses a field that violates a rule.
 pub(super) fn invalid<T>(field: &str, rule: &str) -> Checked<T> {
     refuse(Refusal::Invalid { field: field.to_owned(), rule: rule.to_owned() })
 }
 
-/// 1–128 bytes of printable ASCII without `/`.
+/// Validates a tenant or region: 1–128 bytes of printable ASCII without `/`.
 pub(super) fn name(field: &str, text: &str) -> Checked<()> {
     require(is_name(text), field, "must be 1-128 bytes of printable ASCII without /")
 }
 
-/// As [`name`].
 #[inline]
 fn is_name(text: &str) -> bool {
     (1..=NAME_BYTES_MAX).contains(&text.len()) && is_printable(text.as_bytes())
 }
 
-/// An item or buyer: 1–128 bytes without control characters.
+/// Validates an item or buyer: 1–128 bytes without control characters.
 ///
-/// Before [`super::SchemaVersion::WIDE_NAMES`] every build refuses a name beyond [`name`] at the
-/// HTTP edge, so older logs have none and replay as before. The edge also normalises: Unicode
-/// tables differ between builds and must not decide an entry.
+/// Before [`super::SchemaVersion::WIDE_NAMES`], the HTTP layer accepts only names that pass
+/// [`name`], so older logs replay unchanged. That layer also normalises names: Unicode tables
+/// differ between builds and must not decide an entry.
 fn wide_name(field: &str, text: &str) -> Checked<()> {
     require(is_wide_name(text), field, "must be 1-128 bytes without control characters")
 }
 
-/// As [`wide_name`].
 #[inline]
 pub(super) fn is_wide_name(text: &str) -> bool {
     (1..=NAME_BYTES_MAX).contains(&text.len())
         && (is_printable(text.as_bytes()) || !text.contains(char::is_control))
 }
 
-/// An idempotency key: 1–128 bytes of printable ASCII.
+/// Validates an idempotency key: 1–128 bytes of printable ASCII.
 pub(super) fn key(text: &str) -> Checked<()> {
     require(is_key(text), "key", "must be 1-128 bytes of printable ASCII")
 }
 
-/// As [`key`].
 #[inline]
 pub(super) fn is_key(text: &str) -> bool {
     is_name(text) || (text.is_ascii() && is_wide_name(text))
 }
 
-/// An item's two names.
 pub(super) fn item_name(item: NameRef<'_>) -> Checked<()> {
     name("tenant", item.tenant)?;
     wide_name("item", item.item)
 }
 
-/// A key and all that it is scoped by.
 pub(super) fn scope(scope: &KeyScope) -> Checked<()> {
     item_name(scope.name.borrowed())?;
     placing(scope.region.as_deref(), scope.buyer.as_deref(), &scope.key)
 }
 
-/// The names of a placement but the item's.
+/// Validates a placement's region, buyer and key.
 pub(super) fn placing(region: Option<&str>, buyer: Option<&str>, key: &str) -> Checked<()> {
     if let Some(region) = region {
         name("region", region)?;
@@ -90,27 +83,26 @@ pub(super) fn placing(region: Option<&str>, buyer: Option<&str>, key: &str) -> C
     self::key(key)
 }
 
-/// A caller's own words about a hold.
+/// Validates a hold's reference or reason.
 pub(super) fn reference(field: &str, text: Option<&str>) -> Checked<()> {
     require(text.map_or(0, str::len) <= REFERENCE_BYTES_MAX, field, "must be at most 128 bytes")
 }
 
-/// A caller's reason for an adjustment.
+/// Validates an adjustment's reason.
 pub(super) fn reason(text: &str) -> Checked<()> {
     require(text.len() <= REASON_BYTES_MAX, "reason", "must be at most 256 bytes")
 }
 
-/// A number of units that moves: 1 … 2^53 − 1.
+/// Validates a quantity: 1 to 2^53 − 1.
 pub(super) fn quantity(field: &str, units: u64) -> Checked<()> {
     require((1..=QUANTITY_MAX).contains(&units), field, "must be from 1 to 9007199254740991")
 }
 
-/// A number of units that exists: 0 … 2^53 − 1.
+/// Validates a total, quota or floor: 0 to 2^53 − 1.
 pub(super) fn stock(field: &str, units: u64) -> Checked<()> {
     if units <= QUANTITY_MAX { Ok(()) } else { invalid(field, "must be at most 9007199254740991") }
 }
 
-/// A definition by itself.
 pub(super) fn definition(definition: &Definition) -> Checked<()> {
     let rules = &definition.rules;
     if rules.lifetime_ms_max > LIFETIME_MS_LIMIT {
@@ -139,7 +131,7 @@ pub(super) fn definition(definition: &Definition) -> Checked<()> {
     Ok(())
 }
 
-/// A number of units in words.
+/// Formats a quantity as "1 unit" or "n units".
 pub(super) fn units_in_words(units: u64) -> String {
     if units == 1 { "1 unit".to_owned() } else { format!("{units} units") }
 }

@@ -1,9 +1,10 @@
-//! Units by deadline: how many are due, known without walking the holds.
+//! Sums held units by deadline, so due units can be counted without visiting holds.
 //!
-//! Deadlines fall into coarse cells of [`CELL_MS`]; a cell keeps its sum and, in a short sorted
-//! list, the sum of each millisecond in it, so that the cell that straddles the present is exact
-//! too. Invariants: a cell's `units` is the sum of its list; no list holds a zero; `due` is the sum
-//! of every millisecond ≤ `counted_to`.
+//! Deadlines are grouped into cells of [`CELL_MS`]. A cell has a total and a sorted list of sums
+//! per millisecond, so the count is exact within the current cell too.
+//!
+//! Invariants: a cell's `units` is the sum of its list; no list contains a zero; `due` is the sum
+//! of all deadlines ≤ `counted_to`.
 
 use std::collections::BTreeMap;
 
@@ -43,7 +44,7 @@ impl Deadlines {
         }
     }
 
-    /// Takes `units` due at `at` ms away again.
+    /// Removes `units` due at `at` ms.
     pub(crate) fn remove(&mut self, at: u64, units: u64) {
         if units == 0 {
             return;
@@ -66,13 +67,13 @@ impl Deadlines {
         }
     }
 
-    /// Units whose deadline is at or before `now`. Exact; costs a step for each whole cell that has
-    /// passed since [`Deadlines::advance`] was last called.
+    /// Returns the units whose deadline is at or before `now`. Exact; costs a step for each whole
+    /// cell that has passed since [`Deadlines::advance`] was last called.
     pub(crate) fn due_at(&self, now: u64) -> u64 {
         self.due.saturating_add(self.between(now))
     }
 
-    /// Counts up to `now`, so that later questions are cheap.
+    /// Caches the sum up to `now`, which makes later calls of [`Deadlines::due_at`] cheap.
     pub(crate) fn advance(&mut self, now: u64) {
         if now > self.counted_to {
             self.due = self.due_at(now);
@@ -80,7 +81,7 @@ impl Deadlines {
         }
     }
 
-    /// Units with `counted_to` < deadline ≤ `now`.
+    /// Returns the units with `counted_to` < deadline ≤ `now`.
     fn between(&self, now: u64) -> u64 {
         if now <= self.counted_to {
             return 0;

@@ -1,8 +1,14 @@
-//! Stock between buckets, by running totals (`escrow.md`).
+//! The cumulative counters by which stock moves between buckets.
 //!
-//! Promises: each precondition is asked when the entry is applied; the counters of an ordered pair
-//! only grow, so late, repeated and reordered messages change nothing; S ≥ R at any moment, because
-//! the receiver accepts only what a donor's applied entry has sent. Never decides how much to send.
+//! Each ordered pair of buckets counts units sent (S), floor sent (F) and units acknowledged (A) at
+//! the donor, and units accepted (R) at the receiver. A transfer is `SendStock` at the donor,
+//! `AcceptStock` at the receiver, then `SettleStock` at the donor.
+//!
+//! The counters only grow, so late, repeated and reordered messages change nothing. The receiver
+//! passes its R as `if_sent`, so a repeated pull sends nothing. The donor's leader repeats the
+//! latest S and F while S > A. It reads them from applied state only, so S ≥ R always holds. Every
+//! precondition is checked when the entry is applied. Transfer sizes are decided outside the
+//! ledger.
 
 use super::pages::PAIRS_PER_PAGE;
 use super::{Bucket, TransferCounters};
@@ -15,12 +21,12 @@ pub(crate) fn refuse_transfer<T>(rule: &str) -> Checked<T> {
 }
 
 impl Ledger {
-    /// A bucket that may trade.
+    /// Finds a bucket whose item is not deleted.
     pub(in crate::ledger) fn live_bucket(&self, key: BucketRef) -> Checked<&Bucket> {
         let Some(bucket) = self.buckets.get(&key) else { return refuse(Refusal::NotOwner) };
         match self.items.get(&(key.home, key.item)) {
             Some(item) if !item.record.retired => Ok(bucket),
-            // As when its bucket has been erased.
+            // The same answer as after the bucket has been erased.
             Some(_) | None => refuse(Refusal::NotOwner),
         }
     }
@@ -29,7 +35,7 @@ impl Ledger {
         self.buckets.get(&bucket).map(|bucket| bucket.pair(peer)).unwrap_or_default()
     }
 
-    /// Changes the counters with a peer, and their record.
+    /// Updates the counters with `peer`, their page and the digest. Returns the new counters.
     pub(in crate::ledger) fn set_pair(
         &mut self,
         key: BucketRef,
@@ -59,7 +65,7 @@ impl Ledger {
     }
 }
 
-/// Units that a bucket has sent and does not know to be accepted.
+/// Returns the units that a bucket has sent and that are not yet acknowledged.
 pub(crate) fn in_transit(bucket: &Bucket) -> u64 {
     bucket
         .pairs

@@ -1,7 +1,7 @@
-//! A bucket's due holds: how many units they are, what sweeping them would give, and the sweeping.
+//! Counts and sweeps a bucket's due holds.
 //!
-//! Promises: one entry's commands sweep a bounded number of holds between them, and what they are
-//! granted is judged by the same bound. Never walks all holds of a bucket or a slot.
+//! The commands of one entry share a budget of sweeps, and stock checks respect that budget. No
+//! function here visits all holds of a bucket or slot.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
@@ -11,29 +11,29 @@ use crate::ledger::books::Bookkeeping;
 use crate::ledger::record::RecordStatus;
 use crate::ledger::slot::HoldSlot;
 
-/// The most holds that the commands of an entry without a budget sweep to get their units. A
-/// command that needs more is refused and finds more at its retry. Part of the log format.
+/// The sweep budget of an entry that carries none, in holds. A command that needs more is refused;
+/// its retry finds more units swept. Part of the log format.
 pub(crate) const SWEPT_FOR_COMMANDS_MAX: u32 = 2_048;
 
 impl Bucket {
-    /// Units whose deadline has come and which are not swept.
+    /// Returns the units of holds that are past their deadline but not yet swept.
     pub(crate) fn due(&self, now: u64) -> u64 {
         self.deadlines.due_at(now)
     }
 
-    /// Units that it could give now: available and due.
+    /// Returns available plus due units.
     pub(crate) fn free(&self, now: u64) -> u64 {
         self.stock.available.saturating_add(self.due(now))
     }
 
-    /// Units that are its own: available, held and sold.
+    /// Returns available plus held plus sold units.
     pub(crate) fn units(&self) -> u64 {
         let stock = &self.stock;
         stock.available.saturating_add(stock.held).saturating_add(stock.sold)
     }
 
-    /// Units that it keeps now for a lowering of the total: never more than it needs, and never
-    /// what its floor keeps.
+    /// Returns the free units reserved for a lowering: at most the units needed, and none that the
+    /// floor protects.
     pub(crate) fn earmarked(&self, now: u64) -> u64 {
         if self.earmark == 0 {
             return 0;
@@ -42,28 +42,28 @@ impl Bucket {
         self.earmark.min(self.free(now)).min(above)
     }
 
-    /// Units that it could give now to a placement or to its own region.
+    /// Returns the units that a placement or a transfer within the region may take.
     pub(crate) fn sellable(&self, now: u64) -> u64 {
         self.free(now).saturating_sub(self.earmarked(now))
     }
 
-    /// Units held by holds that are not due.
+    /// Returns the units held by holds that are not due.
     pub(crate) fn live(&self, now: u64) -> u64 {
         self.stock.held.saturating_sub(self.due(now))
     }
 
-    /// The earliest deadline of a live hold, due ones included.
+    /// Returns the earliest deadline of a live hold, due ones included.
     pub(crate) fn next_due(&self) -> Option<u64> {
         self.due_order.first().map(|first| first.0)
     }
 
-    /// Units that it could give now to a command that wants `units`, if the command may sweep so
-    /// many holds: [`Bucket::sellable`], unless that would not be enough of them.
+    /// Returns [`Bucket::sellable`]. If freeing `units` would take more than `sweeps` sweeps,
+    /// returns only the units available after that many.
     pub(crate) fn reachable(&self, now: u64, units: u64, sweeps: u32) -> u64 {
         self.within(self.sellable(now), now, units, sweeps)
     }
 
-    /// The same with what is kept for a lowering of the total.
+    /// Like [`Bucket::reachable`], but includes earmarked units.
     pub(crate) fn reachable_with_earmark(&self, now: u64, units: u64, sweeps: u32) -> u64 {
         self.within(self.free(now), now, units, sweeps)
     }
@@ -78,7 +78,7 @@ impl Bucket {
         if swept >= needed { free } else { self.stock.available.saturating_add(swept) }
     }
 
-    /// Units of the due holds that are swept first: at most `holds` of them, until `units`.
+    /// Sums the earliest due holds, stopping after `holds` holds or on reaching `units`.
     fn first_due(&self, now: u64, units: u64, holds: u32) -> u64 {
         // Slots join the merge as their earliest deadline comes up.
         let mut slots = self.due_order.range(..=(now, u16::MAX)).peekable();
@@ -110,7 +110,7 @@ impl Bucket {
         sum
     }
 
-    /// Sweeps the hold whose deadline came first. False when none is due.
+    /// Sweeps the earliest due hold. Returns false if no hold is due.
     pub(crate) fn sweep_first(&mut self, books: &mut Bookkeeping) -> bool {
         let now = books.now.0;
         let Some((_, slot)) = self.due_order.first().filter(|first| first.0 <= now) else {

@@ -1,10 +1,10 @@
 //! A bucket: a share of an item's stock that one shard may spend alone, and its holds.
 //!
-//! Invariants: received + accepted = available + held + sold + written off + sent, because units
-//! move only in [`Bucket::account`] and the counters of `bucket/escrow.rs` and `item/definition.rs`;
-//! `held` and `sold` are the sums over its records (sold ones that were forgotten are kept in
-//! `sold_forgotten`). A subtraction that would go below zero stops at zero and sets `fault`, which
-//! `entry/finish.rs` finds. Never decides what may be done.
+//! Invariants: received + accepted = available + held + sold + written off + sent. Units move only
+//! in [`Bucket::account`], batch placement, transfers and changes of the total. `held` and `sold`
+//! equal the sums over the records, plus `sold_forgotten`. An underflow stops at zero and sets
+//! `fault`, which `entry/finish.rs` detects. The commands decide what is allowed; a bucket only
+//! records it.
 
 pub(super) mod deadlines;
 pub(super) mod escrow;
@@ -28,21 +28,21 @@ use super::slot::{HoldSlot, chunk};
 use super::{BucketRef, RegionOrdinal};
 use crate::planted::{Fault, planted};
 
-/// An hour of placement in ms: receipts are forgotten by hours.
+/// One hour in ms. Records placed in the same hour are forgotten together.
 pub(super) const HOUR_MS: u64 = 3_600_000;
 
-/// What is written of a bucket.
+/// The stored counters of a bucket.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct StockCounters {
-    /// Its region.
+    /// The region.
     pub(super) region: RegionOrdinal,
-    /// Its place among its region's buckets, and how many they are.
+    /// The bucket's position among its region's buckets, and their number.
     pub(super) place: (u16, u16),
-    /// Its share of the region's floor.
+    /// The share of the region's floor.
     pub(super) floor: u64,
-    /// Units from outside.
+    /// Units added by creation and adjustments.
     pub(super) received: u64,
-    /// Units gone for good.
+    /// Units removed by adjustments.
     pub(super) written_off: u64,
     /// Units that can be held.
     pub(super) available: u64,
@@ -50,28 +50,28 @@ pub(super) struct StockCounters {
     pub(super) held: u64,
     /// Units sold.
     pub(super) sold: u64,
-    /// Those of them whose records are forgotten.
+    /// The part of `sold` whose records are forgotten.
     pub(super) sold_forgotten: u64,
-    /// Units that ever raised what the bucket could give.
+    /// The cumulative sum of all increases of free stock.
     pub(super) credits: u64,
 }
 
 /// Cumulative counters with one other bucket.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct TransferCounters {
-    /// S: units ever sent to it.
+    /// S: cumulative units sent to the peer.
     pub(super) sent: u64,
-    /// F: floor ever sent to it.
+    /// F: cumulative floor sent to the peer.
     pub(super) floor_sent: u64,
-    /// A: units it is known to have accepted.
+    /// A: cumulative units that the peer has acknowledged.
     pub(super) acked: u64,
-    /// R: units ever accepted from it.
+    /// R: cumulative units accepted from the peer.
     pub(super) accepted: u64,
-    /// Floor ever accepted from it.
+    /// Cumulative floor accepted from the peer.
     pub(super) floor_accepted: u64,
 }
 
-/// Records by where they stand.
+/// The number of records by status.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct HoldCounts {
     pub(super) held: u64,
@@ -79,51 +79,46 @@ pub(super) struct HoldCounts {
     pub(super) ended: u64,
 }
 
-/// A bucket.
 #[derive(Debug, Default)]
 pub(super) struct Bucket {
-    /// Which it is.
     pub(super) key: BucketRef,
-    /// What is written of it.
     pub(super) stock: StockCounters,
     /// Counters by peer.
     pub(super) pairs: BTreeMap<u16, TransferCounters>,
-    /// Σ R.
+    /// Units accepted from all peers.
     pub(super) accepted: u64,
-    /// Σ S.
+    /// Units sent to all peers.
     pub(super) sent: u64,
     /// Whether a subtraction had to stop at zero.
     pub(super) fault: bool,
-    /// Units that it keeps for a lowering of the total, as far as it has them; the item's record
-    /// says so.
+    /// Units needed by the lowering in progress. Derived from the item's record.
     pub(super) earmark: u64,
-    /// Slots that were ever used since the load, or hold something.
+    /// The slots, allocated on first use.
     pub(super) slots: Vec<Option<Box<HoldSlot>>>,
     /// Units by deadline.
     pub(super) deadlines: Deadlines,
     /// Slots by their earliest deadline.
     pub(super) due_order: BTreeSet<(u64, u16)>,
-    /// Records.
     pub(super) counts: HoldCounts,
     /// Records whose receipts are kept, by hour of placement.
     pub(super) generations: BTreeMap<u64, u64>,
     /// Records that are kept for their sale only, by hour of placement.
     pub(super) sales: BTreeMap<u64, u64>,
-    /// The slots at which forgetting goes on. Only saves steps.
+    /// The slots at which forgetting resumes, for receipts and for sales. Only an optimisation.
     pub(super) forget_slot: [u16; 2],
-    /// When something may be forgotten next, as `books.forget` has it.
+    /// The bucket's timer in `books.forget`.
     pub(super) forget_at: Option<u64>,
-    /// Hash of the counters as the digest has them.
+    /// The hash currently included in the digest.
     pub(super) digest_share: u128,
-    /// Whether this entry has changed it.
+    /// Whether the current entry has made a change.
     pub(super) touched: bool,
     /// Whether a record may have a key in quotes. Only saves lookups.
     pub(super) has_quoted_keys: bool,
-    /// The cut for which the books know that its records may be marked. Only saves steps.
+    /// The last epoch in which the bucket registered dirty pages. Only an optimisation.
     tracked_epoch: u32,
 }
 
-/// What a record means for the sums.
+/// One record's contribution to the bucket's sums.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct Contribution {
     held: u64,
@@ -133,7 +128,7 @@ pub(super) struct Contribution {
 }
 
 impl Contribution {
-    /// A new hold's.
+    /// Returns the contribution of a new hold.
     pub(super) fn of_hold(units: u64, expires_at: u64) -> Contribution {
         Contribution { held: units, sold: 0, deadline: Some(expires_at), counts: (1, 0, 0) }
     }
@@ -159,22 +154,20 @@ impl Contribution {
 }
 
 impl Bucket {
-    /// An empty bucket.
     pub(super) fn new(key: BucketRef, stock: StockCounters, slots: u16) -> Bucket {
         Bucket { key, stock, slots: (0..slots).map(|_| None).collect(), ..Bucket::default() }
     }
 
-    /// The slot of that number, when it was ever used.
+    /// Returns a slot, if it is allocated.
     pub(super) fn slot(&self, number: u16) -> Option<&HoldSlot> {
         self.slots.get(usize::from(number))?.as_deref()
     }
 
-    /// A record.
     pub(super) fn record(&self, slot: u16, sequence: u64) -> Option<HoldRecord<'_>> {
         self.slot(slot)?.record(sequence)
     }
 
-    /// Says that the counters are about to change.
+    /// Marks the counters dirty. Call this before changing them.
     pub(super) fn touch(&mut self, books: &mut Bookkeeping) {
         if !self.touched {
             self.touch_first(books);
@@ -213,8 +206,8 @@ impl Bucket {
         sequence
     }
 
-    /// Takes a page of records: into every index, but not into the counters, which have their own
-    /// page. `None` when a record is none, or its place is taken or does not exist.
+    /// Loads and indexes a page of records. Leaves the stock counters alone: they have their own
+    /// page. Returns `None` for a malformed record, or an occupied or invalid position.
     pub(super) fn load(
         &mut self,
         slot: u16,
@@ -254,7 +247,7 @@ impl Bucket {
         entries.is_done().then_some(())
     }
 
-    /// Takes a record that is written already into every index.
+    /// Adds a stored record to every index.
     fn index_record(
         &mut self,
         hashes: KeyHashes,
@@ -277,7 +270,8 @@ impl Bucket {
         self.update_slot(slot, sequence, buyer, Contribution::default(), contribution, books);
     }
 
-    /// As [`Bucket::update`], and stores `note` with the record if one is given.
+    /// Changes a record and all state derived from it, and stores `note` if given. Does nothing if
+    /// the record does not exist.
     pub(super) fn update(
         &mut self,
         slot: u16,
@@ -312,7 +306,7 @@ impl Bucket {
         self.update_slot(slot, sequence, buyer, before, after, books);
     }
 
-    /// Forgets a record, whatever it was: a live hold must be swept first. What it sold stays sold.
+    /// Removes a record. A live hold must be swept first. Sold units stay sold.
     pub(super) fn forget(&mut self, slot: u16, sequence: u64, books: &mut Bookkeeping) {
         if self.slot(slot).is_none_or(|records| records.bytes(sequence).is_none()) {
             return;
@@ -367,7 +361,7 @@ impl Bucket {
         }
     }
 
-    /// Sees to it that a slot's sequences go on above its newest record, which was forgotten.
+    /// Stores a slot's next sequence after its newest record is forgotten, so ids are never reused.
     fn raise_floor(&mut self, slot: u16, next: u64, books: &mut Bookkeeping) {
         let page =
             PageId::of_bucket(PageKind::Floors, self.key, 0, u64::from(slot / FLOORS_PER_PAGE));
@@ -382,7 +376,7 @@ impl Bucket {
         books.digest.replace(old, new);
     }
 
-    /// Units follow the record: what leaves a hold or a sale is available, and the other way round.
+    /// Moves units between available, held and sold to match a changed record.
     fn account(&mut self, before: Contribution, after: Contribution) {
         self.count(before, after);
         let (was, is) = (before.units(), after.units());
@@ -395,7 +389,7 @@ impl Bucket {
         shift(&mut stock.sold, after.sold, before.sold, fault);
     }
 
-    /// Records by where they stand, and units by deadline.
+    /// Updates the hold counts and the sums by deadline.
     fn count(&mut self, before: Contribution, after: Contribution) {
         let Bucket { counts, fault, .. } = self;
         let ((a, b, c), (x, y, z)) = (after.counts, before.counts);
@@ -412,8 +406,8 @@ impl Bucket {
         }
     }
 
-    /// Keeps a slot's sums, its buyers and the orders of deadlines in step with a record.
-    #[inline(always)] // Of a new hold, as most are, half of it is known where it is called.
+    /// Updates a slot's sums, buyer counts and expiry queue to match a changed record.
+    #[inline(always)] // For a new hold, inlining removes half of the branches.
     pub(super) fn update_slot(
         &mut self,
         slot: u16,
@@ -439,7 +433,7 @@ impl Bucket {
         if let (None, Some(at)) = (before.deadline, after.deadline)
             && records.is_due_by(at)
         {
-            // A new hold behind another, as nearly all are.
+            // The common case: a new hold that does not change the slot's earliest deadline.
             return records.schedule_expiry((at, sequence));
         }
         let was = records.first_due().map(|first| first.0);
@@ -457,7 +451,7 @@ impl Bucket {
         }
     }
 
-    /// Says that a record's page is about to change.
+    /// Marks a record's page dirty. Call this before changing the record.
     pub(super) fn mark(&mut self, slot: u16, sequence: u64, books: &mut Bookkeeping) {
         if self.slot(slot).is_some_and(|records| records.is_marked(sequence, books.pages.epoch)) {
             return;
@@ -487,7 +481,7 @@ impl Bucket {
     }
 }
 
-/// Adds and subtracts; below zero it stops there and says so.
+/// Adds `plus` and subtracts `minus`. On overflow or underflow, saturates and sets `fault`.
 pub(super) fn shift(counter: &mut u64, plus: u64, minus: u64, fault: &mut bool) {
     match counter.checked_add(plus).and_then(|sum| sum.checked_sub(minus)) {
         Some(result) => *counter = result,

@@ -1,15 +1,13 @@
-//! A bucket's records and pages as bytes.
-//!
-//! Promises: what is written of a bucket depends on its records alone. Never changes anything.
+//! Encodes a bucket's pages. The bytes depend only on stored state, never on indexes or caches.
 
 use super::{Bucket, TransferCounters};
 use crate::ledger::books::Bookkeeping;
 use crate::ledger::page::varint::put_u64;
 use crate::ledger::page::{PAGE_VERSION, PageId};
 
-/// Transfer counters a page.
+/// Transfer counters per page.
 pub(crate) const PAIRS_PER_PAGE: u16 = 128;
-/// Slots' floors a page.
+/// Sequence floors per page.
 pub(crate) const FLOORS_PER_PAGE: u16 = 512;
 
 impl Bucket {
@@ -33,19 +31,18 @@ impl Bucket {
         }
     }
 
-    /// Its page.
     pub(crate) fn encode_page(&self) -> Vec<u8> {
         let mut page = vec![PAGE_VERSION];
         self.encode(&mut page);
         page
     }
 
-    /// One page of a slot's records; `None` when nothing is left of it.
+    /// Encodes one page of a slot's records. Returns `None` if the page is empty.
     pub(crate) fn encode_records(&self, slot: u16, number: u64) -> Option<Vec<u8>> {
         self.slot(slot)?.chunk(number).map(chunk_page)
     }
 
-    /// One page of transfer counters.
+    /// Encodes one page of transfer counters.
     pub(crate) fn encode_pairs(&self, number: u16) -> Option<Vec<u8>> {
         let first = number.saturating_mul(PAIRS_PER_PAGE);
         let last = first.saturating_add(PAIRS_PER_PAGE.saturating_sub(1));
@@ -57,7 +54,7 @@ impl Bucket {
         (page.len() > 1).then_some(page)
     }
 
-    /// One page of floors.
+    /// Encodes one page of floors.
     pub(crate) fn encode_floors(&self, number: u16) -> Option<Vec<u8>> {
         let first = number.saturating_mul(FLOORS_PER_PAGE);
         let last = first.saturating_add(FLOORS_PER_PAGE.saturating_sub(1));
@@ -75,7 +72,7 @@ impl Bucket {
 }
 
 impl TransferCounters {
-    /// Appends its bytes.
+    /// Appends the encoding to `out`.
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         for value in [self.sent, self.floor_sent, self.acked, self.accepted, self.floor_accepted] {
             put_u64(out, value);
@@ -83,7 +80,7 @@ impl TransferCounters {
     }
 }
 
-/// Hash of a slot's floor; the floor that an unused slot has is no record.
+/// Hashes a slot's sequence floor. The initial floor is not stored and hashes to zero.
 pub(crate) fn floor_hash(name: PageId, floor: u64, books: &mut Bookkeeping) -> u128 {
     if floor <= 1 {
         return 0;
@@ -91,7 +88,6 @@ pub(crate) fn floor_hash(name: PageId, floor: u64, books: &mut Bookkeeping) -> u
     books.hash(name, |out| put_u64(out, floor))
 }
 
-/// A page of records.
 pub(crate) fn chunk_page(chunk: &[u8]) -> Vec<u8> {
     [&[PAGE_VERSION], chunk].concat()
 }

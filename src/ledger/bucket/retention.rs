@@ -1,8 +1,7 @@
-//! What time does by itself: due holds are swept, old receipts are forgotten, retired items erased.
+//! Clean-up driven by time: sweeps due holds, forgets old records and erases deleted items.
 //!
-//! Promises: one entry does a bounded part of it, the oldest first, and which part depends on the
-//! state and the entry alone. Reads of holds and stock do not depend on its progress, except that
-//! forgotten keys are unknown.
+//! Each entry does a bounded amount, oldest first, determined only by the state and the entry.
+//! Reads do not depend on the progress, except that forgotten keys become unknown.
 
 use super::pages::{FLOORS_PER_PAGE, PAIRS_PER_PAGE, floor_hash};
 use super::{Bucket, HOUR_MS, slot_mut};
@@ -20,12 +19,12 @@ struct Retention {
     sales_ms: u64,
     /// The item is deleted: nothing is kept.
     retired: bool,
-    /// Its empty buckets are kept until then.
+    /// The time until which a deleted item's empty buckets are kept.
     erase_after: u64,
 }
 
 impl Retention {
-    /// The moment from which a generation's records are forgotten.
+    /// Returns the moment from which a generation's records are forgotten.
     fn over(&self, hour: u64, compacted: bool) -> u64 {
         let end = hour.saturating_add(1).saturating_mul(HOUR_MS);
         end.saturating_add(if compacted { self.sales_ms } else { self.receipts_ms })
@@ -33,7 +32,7 @@ impl Retention {
 }
 
 impl Ledger {
-    /// Sweeps due holds, those of the bucket with the oldest first.
+    /// Sweeps due holds across all buckets, earliest first.
     pub(in crate::ledger) fn sweep_due(&mut self) {
         while self.books.swept < self.books.settings.sweep_max {
             let first = self.books.due.first().copied();
@@ -81,11 +80,12 @@ impl Ledger {
         }
     }
 
-    /// Notes when a bucket's oldest generation is over, if it is still there. That follows from its
-    /// records and its item alone, as a load finds it: an appointment that is kept in vain costs a
-    /// step of its entry, and then this replica forgets another record than one that was restarted.
-    /// So this is called whenever the oldest receipts, the oldest sales or the item's lifetimes
-    /// become others; a younger generation behind older receipts changes nothing.
+    /// Sets a bucket's timer to the end of its oldest generation's retention.
+    ///
+    /// The timer must equal the one that a load would compute. A stale timer uses up part of an
+    /// entry's budget, so this replica would forget different records than a restarted one. Call
+    /// this whenever the oldest receipts, the oldest sales or the item's lifetimes change. Adding a
+    /// younger generation needs no call.
     pub(in crate::ledger) fn schedule_forgetting(&mut self, key: BucketRef) {
         let retention = self.retention((key.home, key.item));
         let Some(bucket) = self.buckets.get_mut(&key) else { return };
@@ -103,8 +103,8 @@ impl Ledger {
         bucket.forget_at = at;
     }
 
-    /// Removes a retired item's empty bucket, and the item with its last one; returns the steps it
-    /// took. The receipts of adjustments go first, a budget at a time.
+    /// Removes a deleted item's empty bucket, and the item with its last bucket. Removes
+    /// adjustments first, up to `budget` per call. Returns the budget used.
     fn erase_bucket(&mut self, key: BucketRef, budget: usize) -> usize {
         let item_key: ItemKey = (key.home, key.item);
         let mut steps = 0_usize;
@@ -132,7 +132,7 @@ impl Ledger {
 }
 
 impl Bucket {
-    /// Whether it keeps no record.
+    /// Returns whether the bucket has no records.
     pub(crate) fn is_forgotten(&self) -> bool {
         self.generations.is_empty() && self.sales.is_empty()
     }
@@ -154,7 +154,7 @@ impl Bucket {
                     break;
                 }
                 let Some((slot, sequence)) = self.next_of(hour, compacted) else {
-                    // Nothing is left of it, whatever its count says.
+                    // The generation is empty, regardless of its count.
                     let generations =
                         if compacted { &mut self.sales } else { &mut self.generations };
                     generations.remove(&hour);
@@ -168,8 +168,8 @@ impl Bucket {
         done
     }
 
-    /// The next record of a generation, in the order of slots and sequences. Reads one record of a
-    /// slot, and never again the kept sales that it has passed.
+    /// Finds the next record of a generation, by slot and sequence. Reads one record per slot and
+    /// never rescans compacted sales.
     fn next_of(&mut self, hour: u64, compacted: bool) -> Option<(u16, u64)> {
         let slots = u16::try_from(self.slots.len()).unwrap_or(u16::MAX);
         for number in self.forget_slot[usize::from(compacted)]..slots {
@@ -186,7 +186,7 @@ impl Bucket {
         None
     }
 
-    /// Forgets one record, or only its receipts when it is sold and its sale is kept.
+    /// Compacts a sold hold whose sale must be kept. Forgets any other record.
     fn forget_or_compact(
         &mut self,
         slot: u16,
@@ -208,7 +208,7 @@ impl Bucket {
         }
     }
 
-    /// Takes the last records of an empty bucket, which leaves the ledger, out of the books.
+    /// Removes an empty bucket from the digest, the pages and the timers.
     fn erase(&mut self, books: &mut Bookkeeping) {
         self.touch(books);
         books.digest.replace(self.digest_share, 0);

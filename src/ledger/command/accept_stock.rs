@@ -3,16 +3,16 @@
 use super::prelude::*;
 use crate::ledger::bucket::escrow::refuse_transfer;
 
-/// Accepts stock: "S is now …".
+/// Accepts stock up to the donor's cumulative counters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AcceptStock {
     /// The receiver.
     pub to: BucketRef,
     /// The donor.
     pub from: BucketId,
-    /// Units ever sent.
+    /// Cumulative units sent.
     pub sent: u64,
-    /// Floor ever carried.
+    /// Cumulative floor sent.
     pub floor_sent: u64,
 }
 
@@ -34,13 +34,13 @@ impl Handler for AcceptStock {
             return answer_now(Answer::Accepted { accepted: pair.accepted });
         };
         let Some(floor) = accept.floor_sent.checked_sub(pair.floor_accepted) else {
-            return refuse_transfer("the floor's counter went back");
+            return refuse_transfer("the floor counter must not decrease");
         };
         let too_much = bucket.units().saturating_add(units) > QUANTITY_MAX
             || bucket.accepted.checked_add(units).is_none()
             || bucket.stock.floor.saturating_add(floor) > QUANTITY_MAX;
         if too_much {
-            return refuse_transfer("more units than any item has");
+            return refuse_transfer("the bucket would exceed the maximum quantity");
         }
         Ok((units, floor))
     }
@@ -66,8 +66,8 @@ impl Handler for AcceptStock {
 }
 
 impl Ledger {
-    /// Gives up floor that home has taken back as it arrives at the region's first bucket; returns
-    /// how much.
+    /// Cancels arriving floor against floor that the home shard has revoked. Applies only to a
+    /// region's first bucket. Returns the amount cancelled.
     fn pay_owed(&mut self, key: BucketRef, floor: u64) -> u64 {
         let item_key: ItemKey = (key.home, key.item);
         let Some(region) = self.buckets.get(&key).map(|bucket| bucket.stock.region) else {

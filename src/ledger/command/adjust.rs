@@ -18,42 +18,42 @@ pub struct Adjust {
     pub key: String,
     /// The change.
     pub change: Change,
-    /// Why, in the caller's words, ≤ 256 bytes.
+    /// The caller's reason, at most 256 bytes.
     pub reason: String,
 }
 
-/// How a total changes.
+/// The kind and size of an adjustment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Change {
-    /// Units that came in.
+    /// Adds units.
     Raise(u64),
-    /// Units that are gone; refused with the figures when fewer are available.
+    /// Removes units. Refused if fewer are available.
     Lower(u64),
-    /// The total itself, by a caller who has read this revision.
+    /// Sets the total if the revision matches.
     Set {
         /// The new total.
         total: u64,
         /// The revision that the caller has read.
         if_revision: u64,
     },
-    /// Units that came in for one region: its quota grows with the total.
+    /// Adds units to the total and to one region's quota.
     RaiseIn {
-        /// How many.
+        /// The number of units.
         units: u64,
         /// The region.
         region: RegionOrdinal,
     },
-    /// Units of one region that are gone: its quota falls with the total.
+    /// Removes units from the total and from one region's quota.
     LowerIn {
-        /// How many.
+        /// The number of units.
         units: u64,
         /// The region.
         region: RegionOrdinal,
     },
-    /// Says at home which move the key stands for, before the bucket that gives is asked elsewhere.
+    /// Binds the key to a manual transfer on the home shard, before a donor on another shard sends.
     Claim(SendStock),
-    /// Moves units at an operator's word (the giving bucket's shard): the total stays. What the
-    /// pair has sent is filled in when the entry is applied.
+    /// Sends a manual transfer (the donor's shard). The total is unchanged. The ledger fills in
+    /// `if_sent`.
     Move(SendStock),
 }
 
@@ -63,15 +63,14 @@ pub(crate) enum AdjustPlan {
     Move(SendStock, SendPlan),
 }
 
-/// What an adjustment will do.
 #[derive(Debug, Clone)]
 pub(crate) struct TotalPlan {
     item: ItemKey,
     raise: u64,
     lower: u64,
-    /// The total then.
+    /// The new total.
     total: u64,
-    /// The region whose quota changes with it.
+    /// The region whose quota changes with the total.
     region: Option<String>,
     pub(crate) demand: Demand,
 }
@@ -157,7 +156,7 @@ impl Ledger {
         let Some(raised) = raised.filter(|_| stock.received.checked_add(raise).is_some()) else {
             return invalid("delta", "the total must stay at most 9007199254740991");
         };
-        // A bucket that accepted what nobody sent has more than the item's total.
+        // A bucket that accepted units that were never sent can exceed the item's total.
         let taken = bucket.live(now).saturating_add(stock.sold);
         let free = bucket.reachable(now, lower, self.books.sweeps_left);
         let free = free.min(raised.saturating_sub(taken));
@@ -207,10 +206,9 @@ impl Ledger {
         self.answer_item(key, false, is_no_op)
     }
 
-    /// Refuses a change of the total whose key is that of the lowering under way: the same change
-    /// goes on in steps, whatever revision the item has by now, and another one may not have the
-    /// key. Only the gate asks this, before it proposes: what an entry does with such a change
-    /// stays as it was, because replicas of all builds must come to one state.
+    /// Refuses an adjustment that uses the key of the lowering in progress. An identical change
+    /// continues in steps, regardless of the current revision; a different one is a conflict. Only
+    /// the gate runs this check, because all builds must apply an entry alike.
     fn check_key_under_way(&self, adjust: &Adjust) -> Checked<()> {
         let Ok((_, item)) = self.item_at_home(&adjust.name) else { return Ok(()) };
         let lowering = item.record.home.as_ref().and_then(|home| home.lowering.as_ref());
@@ -225,7 +223,7 @@ impl Ledger {
     }
 }
 
-/// What a change asks for, of an item as it is.
+/// A [`Change`] resolved against the item's current state.
 #[derive(Debug, Clone)]
 pub(crate) struct TotalDelta {
     pub(crate) raise: u64,
@@ -234,8 +232,8 @@ pub(crate) struct TotalDelta {
     pub(crate) region: Option<String>,
 }
 
-/// What a change of the total asks for. The quota of an item's only region is its total; of several
-/// regions only a named one changes, and quotas never sum to more than the total.
+/// Resolves a change of the total. The quota of a sole region follows the total. With several
+/// regions, only a named region's quota changes. Quotas never sum to more than the total.
 pub(crate) fn total_delta(
     change: Change,
     item: &StoredItem,
@@ -269,7 +267,7 @@ pub(crate) fn total_delta(
     };
     let quotas = home.plans.values().fold(0_u64, |sum, plan| sum.saturating_add(plan.quota));
     let of_region = region.as_ref().and_then(|region| home.plans.get(region));
-    // What a lowering leaves must still cover the quotas, and its region's its floor.
+    // The total must still cover the quotas, and the region's quota its floor.
     let spare = match of_region {
         Some(plan) if ordinal.is_some() => plan.quota.saturating_sub(plan.floor),
         Some(_) => u64::MAX,
@@ -281,7 +279,7 @@ pub(crate) fn total_delta(
     Ok(TotalDelta { raise, lower, region })
 }
 
-/// The answer to a move by hand where a total changes.
+/// Refuses a manual transfer where a change of the total is expected.
 fn no_change_of_the_total<T>() -> Checked<T> {
-    invalid("delta", "is a change of the total")
+    invalid("delta", "must change the total")
 }

@@ -4,18 +4,17 @@ use serde::{Deserialize, Serialize};
 
 use crate::ledger::{Answer, CommandOf, EntryBudget, Place, PlaceRef, Placement, UnixMs};
 
-/// One log entry: the leader's stamp and the commands in the order in which they are answered.
-/// Placements, of which a sale is made, come in more than one form
-/// ([`super::Placement`]).
+/// One log entry: the leader's timestamp and the commands, in order. `P` is the representation of a
+/// placement ([`Placement`]).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BatchOf<P> {
-    /// Ledger time that the leader proposes; the ledger takes the greater of it and its own.
+    /// The proposed ledger time. Ignored if it is earlier than the current ledger time.
     pub stamp: UnixMs,
-    /// The commands, answered one for one.
+    /// The commands. Each gets one answer.
     pub commands: Vec<CommandOf<P>>,
 }
 
-/// A batch that owns its texts.
+/// A batch that owns its strings.
 pub type Batch = BatchOf<Place>;
 
 /// A batch that borrows from the bytes of its entry.
@@ -27,9 +26,9 @@ impl<P> Default for BatchOf<P> {
     }
 }
 
-/// The commands of a log entry, in one of the forms in which they come.
+/// The commands of a log entry, in any representation.
 pub trait Commands {
-    /// The form of placements among whole commands.
+    /// The type of placement in the commands that [`Commands::other`] returns.
     type Place: Placement;
 
     /// Returns the ledger time that the leader proposes.
@@ -44,10 +43,10 @@ pub trait Commands {
     /// Returns how many commands there are.
     fn count(&self) -> usize;
 
-    /// Returns what the command at a place asks, if it is a placement.
+    /// Returns the command at index `at` if it is a placement.
     fn placing(&self, at: usize) -> Option<PlaceRef<'_>>;
 
-    /// Returns the command at a place, unless it is a placement.
+    /// Returns the command at index `at` unless it is a placement.
     fn other(&self, at: usize) -> Option<&CommandOf<Self::Place>>;
 }
 
@@ -72,7 +71,7 @@ impl<P: Placement> Commands for BatchOf<P> {
 }
 
 impl<P: Placement> BatchOf<P> {
-    /// Returns the answers to these commands with whole holds in them.
+    /// Applies [`Answer::shown_to`] to the answer of each command.
     pub fn shown(&self, answers: Vec<Answer>) -> Vec<Answer> {
         self.commands.iter().zip(answers).map(|(asked, answer)| answer.shown_to(asked)).collect()
     }

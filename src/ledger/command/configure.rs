@@ -7,23 +7,22 @@ use crate::collect::CollectTree;
 use crate::ledger::entry::finish::is_conserved;
 use crate::ledger::item::layout::{BUCKETS_MAX, REGIONS_MAX};
 
-/// What a shard's copy of an item must be: definition, mode, regions and layout at one revision.
-/// Opens the buckets that the layout puts on that shard and that are not open.
+/// Sets a copy's definition, mode, regions and layout, and opens its missing buckets.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Configure {
     /// The item.
     pub item: ItemRef,
-    /// Its name.
+    /// The name.
     pub name: ItemName,
-    /// The home shard's revision of all this; applied only when it is greater than the copy's.
+    /// The home shard's revision. The command applies only if this is greater than the copy's.
     pub revision: u64,
-    /// What its buyers may do.
+    /// Whether the item is open, paused or closed.
     pub mode: Mode,
     /// The definition.
     pub definition: Definition,
-    /// All its regions.
+    /// All regions of the item.
     pub regions: Vec<RegionInfo>,
-    /// All its buckets.
+    /// All buckets of the item.
     pub layout: Vec<BucketPlacement>,
 }
 
@@ -80,7 +79,7 @@ impl Handler for Configure {
         if let Some(item) = ledger.items.get_mut(&key) {
             item.record.revision = configure.revision;
             item.record.mode = configure.mode;
-            // As at home: resuming ends a pause for a broken law once the equations hold.
+            // As on the home shard, resuming clears the flag once the invariant holds again.
             let holds = buckets.iter().filter_map(|key| ledger.buckets.get(key));
             if configure.mode == Mode::Open && holds.into_iter().all(|b| is_conserved(b, item)) {
                 item.record.invariant_broken = false;
@@ -95,7 +94,6 @@ impl Handler for Configure {
 }
 
 impl Ledger {
-    /// What this shard's copy of an item is.
     fn copy_state(&self, key: ItemKey, item: &StoredItem) -> CopyState {
         if item.record.retired {
             return CopyState::Erased;
@@ -106,7 +104,7 @@ impl Ledger {
     }
 }
 
-/// Whether an image makes sense by itself.
+/// Checks that the regions and buckets are consistent and within their limits.
 fn validate_layout(configure: &Configure, shards: u16) -> Checked<()> {
     let (regions, layout) = (&configure.regions, &configure.layout);
     if regions.len() > REGIONS_MAX || layout.len() > BUCKETS_MAX {
@@ -130,5 +128,5 @@ fn validate_layout(configure: &Configure, shards: u16) -> Checked<()> {
         && places.keys().all(|region| ordinals.contains(region))
         && places.values().all(|count| *count <= shards.max(1))
         && layout.iter().all(|placement| placement.shard.0 < shards.max(1));
-    if is_valid { Ok(()) } else { invalid("layout", "names a region, a bucket or a shard wrongly") }
+    if is_valid { Ok(()) } else { invalid("layout", "has an invalid region, bucket or shard") }
 }

@@ -11,15 +11,15 @@ use crate::ledger::record::{HoldOperation, RecordStatus};
 pub struct Confirm {
     /// The hold.
     pub hold: HoldId,
-    /// The tenant who asks.
+    /// The requesting tenant. Another tenant's hold is not found.
     pub tenant: String,
     /// The idempotency key, scope (tenant, hold, key).
     pub key: String,
-    /// Fewer units than held: the rest is released. All when absent.
+    /// Units to sell; the rest is released. All units when absent.
     pub quantity: Option<u64>,
     /// Whether an expired, never released hold may take stock again in this same entry.
     pub reacquire: bool,
-    /// The caller's own reference, ≤ 128 bytes.
+    /// The caller's reference, ≤ 128 bytes.
     pub reference: Option<String>,
 }
 

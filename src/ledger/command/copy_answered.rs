@@ -2,32 +2,32 @@
 
 use super::prelude::*;
 
-/// Tells the home shard what a copy has answered (home shard).
+/// Reports a copy's state (home shard).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CopyAnswered {
     /// The item.
     pub item: ItemRef,
-    /// Whose copy it is.
+    /// The copy's shard.
     pub shard: ShardId,
-    /// What it has answered.
+    /// The reported state.
     pub state: CopyState,
 }
 
-/// What a shard says of its copy of an item.
+/// The state of a shard's copy of an item.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CopyState {
-    /// It is at this revision.
+    /// The copy exists.
     Applied {
         /// The revision.
         revision: u64,
-        /// What its buyers may do.
+        /// Whether the item is open, paused or closed.
         mode: Mode,
-        /// Units held there by holds that are not due, in all the item's buckets.
+        /// Units in unexpired holds on the copy's shard.
         held: u64,
-        /// Whether a broken law paused it there.
+        /// Whether a broken invariant has paused the copy.
         broken: bool,
     },
-    /// The item is deleted and the shard knows it.
+    /// The copy is deleted.
     Erased,
 }
 

@@ -13,20 +13,19 @@ use crate::ledger::item::lookup::first_bucket;
 pub struct Define {
     /// The item.
     pub name: ItemName,
-    /// Units that exist; needed to create. With an existing item it must be absent or equal to the
-    /// total, else the answer is `UseAdjustments`.
+    /// The total; required for creation. For an existing item, a different total is refused with
+    /// `UseAdjustments`.
     pub total: Option<u64>,
     /// Regions at creation; empty means one region `default` with the whole total in one bucket.
     /// More than one bucket in all needs [`DefineSpread`].
     /// The first by name is the default region unless one is called `default`.
     pub regions: BTreeMap<String, RegionPlan>,
-    /// The definition from now on.
+    /// The current definition.
     pub definition: Definition,
-    /// The revision that the caller has read, when it said `If-Match`.
+    /// The expected revision, from `If-Match`.
     pub if_revision: Option<u64>,
 }
 
-/// What a definition will do.
 #[derive(Debug, Clone)]
 pub(crate) enum DefinePlan {
     Create(Vec<NewRegion>),
@@ -77,7 +76,7 @@ impl Handler for Define {
 }
 
 impl Ledger {
-    /// Judges a definition; `regions` are asked for when it creates an item.
+    /// Checks a definition. Calls `regions` with the total only if the item is new.
     pub(in crate::ledger) fn check_definition(
         &self,
         define: &Define,
@@ -101,8 +100,8 @@ impl Ledger {
             };
             if self.items.len() >= ITEMS_MAX {
                 let rule = format!(
-                    "its shard has {ITEMS_MAX} items: close and delete what is over; what was deleted makes \
-         room when its receipts end"
+                    "cannot be created: its shard has {ITEMS_MAX} items. Close and delete finished \
+                     items; a deleted item frees its place once its records are erased"
                 );
                 return invalid("item", &rule);
             }
@@ -165,12 +164,12 @@ fn single_region(
         return Ok(NewRegion { name: DEFAULT_REGION.to_owned(), plan, shards: vec![home] });
     };
     if regions.len() > 1 {
-        return invalid("regions", "more than one needs the shards of its buckets");
+        return invalid("regions", "multiple regions need shard assignments");
     }
     validate::name("regions", region)?;
     let field = |part: &str| format!("regions.{region}.{part}");
     if plan.buckets != 1 {
-        return invalid(&field("buckets"), "more than one needs the shards of each");
+        return invalid(&field("buckets"), "multiple buckets need shard assignments");
     }
     if plan.quota != total {
         return invalid(&field("quota"), "the quotas must sum to the total");

@@ -10,7 +10,7 @@ use crate::ledger::item::layout::{NewRegion, check_layout_size, sum_of_quotas};
 /// Creates an item over several buckets, or configures the one that has this name (home shard).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DefineSpread {
-    /// The definition; its `regions` name the buckets of each.
+    /// The definition, with the number of buckets of each region.
     pub define: Define,
     /// The shard of each bucket of each region, in the order of the buckets: distinct within a
     /// region, and the home shard first in the default region (its first bucket is bucket 0).

@@ -2,12 +2,12 @@
 
 use super::prelude::*;
 
-/// Begins, gives up or carries out the deletion of an item (home shard).
+/// Identifies the item for each step of a deletion (home shard).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Delete {
     /// The item.
     pub name: ItemName,
-    /// Its number.
+    /// The number.
     pub item: ItemNumber,
 }
 

@@ -2,7 +2,7 @@
 
 use super::prelude::*;
 
-/// Tells a shard that an item is deleted: its holds and receipts are erased there.
+/// Erases a deleted item's holds and receipts on a copy's shard.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EraseCopy {
     /// The item.

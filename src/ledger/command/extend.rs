@@ -9,7 +9,7 @@ use crate::ledger::record::{EXTENSIONS_MAX, HoldOperation, RecordStatus};
 pub struct Extend {
     /// The hold.
     pub hold: HoldId,
-    /// The tenant who asks; another's hold is not found.
+    /// The requesting tenant. Another tenant's hold is not found.
     pub tenant: String,
     /// The idempotency key, scope (tenant, hold, key).
     pub key: String,
@@ -56,7 +56,7 @@ impl Handler for Extend {
         let latest = record.placed_at.saturating_add(rules.hold.lifetime_ms_max);
         let expires_at = now.saturating_add(ttl).max(record.expires_at);
         let extends_used = u32::from(record.extends_used);
-        // One that does not move the deadline changes nothing, so it uses nothing up.
+        // An extension that does not move the deadline uses no budget.
         let moves = expires_at > record.expires_at;
         if moves && (extends_used >= rules.hold.extends_max || expires_at > latest) {
             return refuse(Refusal::ExtendBudgetSpent { extends_used, latest: UnixMs(latest) });

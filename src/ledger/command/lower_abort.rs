@@ -19,7 +19,7 @@ impl Handler<LowerEnd> for LowerAbort {
     fn apply(_: &LowerEnd, key: Self::Plan, ledger: &mut Ledger) -> Answer {
         let now = ledger.books.now.0;
         if let Some(bucket) = ledger.buckets.get_mut(&first_bucket(key)) {
-            // What was kept can be sold again.
+            // The earmarked units can be sold again.
             let earmarked = bucket.earmarked(now);
             bucket.touch(&mut ledger.books);
             bucket.stock.credits = bucket.stock.credits.saturating_add(earmarked);

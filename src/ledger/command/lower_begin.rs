@@ -4,21 +4,21 @@ use super::adjust::{TotalDelta, total_delta};
 use super::prelude::*;
 use crate::ledger::item::lowering::{adjust_of, receipt_of};
 
-/// Begins to lower a total: bucket 0 keeps what it has and gets, up to the units needed, from sale
-/// and from transfers out (home shard).
+/// Starts a lowering: bucket 0 earmarks free and arriving units, up to the number needed (home
+/// shard).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LowerBegin {
     /// The item.
     pub name: ItemName,
-    /// Its number.
+    /// The number.
     pub item: ItemNumber,
     /// The caller's idempotency key, in one scope with those of `Adjust`.
     pub key: String,
     /// The change, which must lower the total.
     pub change: Change,
-    /// Why, in the caller's words, ≤ 256 bytes.
+    /// The caller's reason, at most 256 bytes.
     pub reason: String,
-    /// When its proposer means to give up; only remembered.
+    /// The time at which the proposer will abort. The ledger only stores it.
     pub until: UnixMs,
 }
 

@@ -5,14 +5,14 @@ use crate::ledger::bucket::{Bucket, shift};
 use crate::ledger::item::lookup::first_bucket;
 use crate::ledger::item::lowering::adjust_of;
 
-/// Ends a lowering, one way or the other (home shard).
+/// Identifies the lowering to commit or abort (home shard).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LowerEnd {
     /// The item.
     pub name: ItemName,
-    /// Its number.
+    /// The number.
     pub item: ItemNumber,
-    /// The key of its beginning.
+    /// The key of the [`LowerBegin`].
     pub key: String,
 }
 

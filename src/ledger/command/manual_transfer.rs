@@ -1,11 +1,10 @@
-//! Stock that an operator moves by hand: once per key.
+//! An operator's transfer between buckets, applied once per key.
 //!
-//! The running totals of a pair say how much ever moved, and not whether one move was among it: a
-//! pull in between looks the same. So a move by hand leaves a receipt. The giving bucket's ledger
-//! remembers the key in the entry that sends the units; an item's home, when that is another
-//! ledger, has remembered before what the key stands for, so that the key cannot stand for another
-//! move from another bucket. Promises: the total stays; a refusal of the giving bucket leaves no
-//! receipt there.
+//! Cumulative counters cannot distinguish a manual transfer from an automatic one, so a manual
+//! transfer leaves a receipt. [`Change::Move`] stores it on the donor's shard, in the entry that
+//! sends the units. If the home shard is another one, [`Change::Claim`] first binds the key there,
+//! so the key cannot be reused with another donor. The total never changes. A refusal leaves no
+//! receipt at the donor.
 
 use super::move_stock::MoveStock;
 use super::prelude::*;
@@ -13,11 +12,11 @@ use super::send_stock::SendPlan;
 
 /// The prefix of a move's key in its stored receipt.
 const MOVES: &str = "move/";
-/// Its prefix in the index of keys. An adjustment's key may begin with [`MOVES`], but not with NUL.
+/// The prefix in the index of keys. An adjustment's key may begin with [`MOVES`], but not with NUL.
 pub(crate) const MOVES_INDEXED: &str = "\0move/";
 
 impl AdjustmentRecord {
-    /// Returns the key under which its item finds it in memory.
+    /// Returns the receipt's key in the item's in-memory index.
     pub(crate) fn index_key(&self) -> String {
         match move_of(&self.change).and(self.key.strip_prefix(MOVES)) {
             Some(key) => [MOVES_INDEXED, key].concat(),
@@ -26,12 +25,12 @@ impl AdjustmentRecord {
     }
 }
 
-/// The move that a change stands for.
+/// Returns the transfer, if the change is a manual transfer.
 pub(crate) fn move_of(change: &Change) -> Option<&SendStock> {
     if let Change::Claim(send) | Change::Move(send) = change { Some(send) } else { None }
 }
 
-/// The first field in which a move, asked again, differs from what its key stands for.
+/// Returns the first field in which a retry differs from its receipt.
 fn differs(send: &SendStock, known: &AdjustmentRecord) -> Option<&'static str> {
     let Some(was) = move_of(&known.change) else { return Some("from") };
     let fields = [
@@ -43,7 +42,7 @@ fn differs(send: &SendStock, known: &AdjustmentRecord) -> Option<&'static str> {
 }
 
 impl Ledger {
-    /// What is known of a move's key here: `None` nothing; its receipt when it is the same move.
+    /// Finds the receipt for `key`. Refuses if the receipt is for a different transfer.
     fn known_move<'a>(
         &self,
         item: &'a StoredItem,
@@ -70,8 +69,7 @@ impl Ledger {
         }
     }
 
-    /// Judges a move at the giving bucket; the send as it will be done, with what the pair has sent
-    /// until now.
+    /// Checks a manual transfer at the donor. Returns the send, with `if_sent` filled in.
     pub(in crate::ledger) fn check_manual_move(
         &self,
         adjust: &Adjust,
@@ -100,7 +98,7 @@ impl Ledger {
         Ok((send, check(&send, self)?))
     }
 
-    /// Sends stock at an operator's word, and remembers the key in the same entry.
+    /// Sends the units and stores the receipt.
     pub(in crate::ledger) fn apply_manual_move(
         &mut self,
         adjust: &Adjust,
@@ -122,7 +120,7 @@ impl Ledger {
         self.remember_adjustment(key, &receipt, None);
     }
 
-    /// Whether the receiver lives here too: all three steps are one entry then.
+    /// Returns whether the receiver is on this shard, so one entry can complete the transfer.
     fn is_local_transfer(&self, send: &SendStock) -> bool {
         self.buckets.contains_key(&BucketRef { bucket: send.to, ..send.from })
     }

@@ -122,10 +122,10 @@ pub(crate) trait Handler<Args = Self> {
     }
 }
 
-/// A question to the ledger that may change it.
+/// A command that owns its strings.
 pub type Command = CommandOf<Place>;
 
-/// A question to the ledger that may change it, with placements in the form `P`. All forms have one
+/// A command to the ledger. `P` is the representation of a placement and does not affect the
 /// encoding.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CommandOf<P> {
@@ -147,39 +147,39 @@ pub enum CommandOf<P> {
     Release(Release),
     /// Brings sold units back to stock.
     Return(Return),
-    /// Gives up on a placing key for good.
+    /// Voids a placement key, so later placements with it are refused.
     Void(Void),
-    /// Advances ledger time and sweeps what is due; what the steward proposes.
+    /// Advances ledger time and sweeps due holds. The leader proposes it.
     Advance,
-    /// Opens a bucket on its shard, with its copy of the definition (`escrow.md`).
+    /// Opens a bucket on its shard, with a copy of the definition.
     OpenBucket(OpenBucket),
     /// Sends stock to another bucket (the donor's shard).
     SendStock(SendStock),
     /// Accepts stock from another bucket (the receiver's shard).
     AcceptStock(AcceptStock),
-    /// Learns what a receiver has accepted (the donor's shard).
+    /// Records how many units the receiver has accepted (the donor's shard).
     SettleStock(SettleStock),
     /// Creates an item over several buckets, or configures one (home shard).
     DefineSpread(DefineSpread),
     /// Changes an item's regions (home shard).
     SetLayout(SetLayout),
-    /// Sets a shard's copy of an item to a revision (each of the buckets' shards but home).
+    /// Updates a copy of an item (the copy's shard).
     Configure(Box<Configure>),
-    /// Logs what a copy has answered (home shard).
+    /// Records a copy's state (home shard).
     CopyAnswered(CopyAnswered),
-    /// Erases a deleted item's copy (each of the buckets' shards but home).
+    /// Erases a deleted item's copy (the copy's shard).
     EraseCopy(EraseCopy),
     /// Begins to gather units for a lower total (home shard).
     LowerBegin(LowerBegin),
-    /// Writes off what was gathered, if it is enough (home shard).
+    /// Writes off the gathered units, if there are enough (home shard).
     LowerCommit(LowerEnd),
-    /// Gives the gathered units back to sale (home shard).
+    /// Puts the gathered units back on sale (home shard).
     LowerAbort(LowerEnd),
     /// Pauses an item in order to delete it (home shard).
     DeleteBegin(Delete),
-    /// Gives a deletion up (home shard).
+    /// Cancels a deletion (home shard).
     DeleteAbort(Delete),
-    /// Deletes an item of which nothing is held anywhere (home shard).
+    /// Deletes an item that has no open hold on any shard (home shard).
     DeleteCommit(Delete),
     /// Sends stock to another bucket of the same shard, which accepts it in the same entry.
     MoveStock(SendStock),
@@ -255,18 +255,18 @@ impl<P: Placement> CommandOf<P> {
         with_variants!(convert!(self, form))
     }
 
-    /// Tells whether it places a hold.
+    /// Returns whether the command is a placement.
     pub fn is_place(&self) -> bool {
         matches!(self, CommandOf::Place(_))
     }
 
-    /// Returns what a placement asks; `None` of any other command.
+    /// Returns the placement, if the command is one.
     pub fn placing(&self) -> Option<PlaceRef<'_>> {
         if let CommandOf::Place(place) = self { Some(place.asked()) } else { None }
     }
 
-    /// Tells whether a second copy of it is answered by what the first has left: it has a key. What
-    /// a second copy of any other is told may be the first one's effect.
+    /// Returns whether the command has an idempotency key, so a retry is answered from its receipt.
+    /// The retry of any other command may be refused because the first attempt succeeded.
     pub fn is_keyed(&self) -> bool {
         match self.scope() {
             Scope::Placing(_) | Scope::Hold { .. } | Scope::Adjustment { .. } => true,

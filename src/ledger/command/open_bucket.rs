@@ -7,22 +7,22 @@ use crate::ledger::bucket::escrow::refuse_transfer;
 /// Opens an empty bucket. Its definition is a copy of the home shard's.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OpenBucket {
-    /// Which bucket.
+    /// The bucket.
     pub bucket: BucketRef,
     /// The item's name.
     pub name: ItemName,
-    /// Its region.
+    /// The region.
     pub region: RegionOrdinal,
     /// The region's name.
     pub region_name: String,
-    /// Whether it is the item's default region.
+    /// Whether the region is the item's default region.
     pub default_region: bool,
-    /// The place of this bucket among its region's, and how many they are: it owns the buyers whose
-    /// hash is that place.
+    /// The bucket's position among its region's buckets, and their number. The bucket owns the
+    /// buyers that hash to this position.
     pub place: (u16, u16),
-    /// Its share of the region's floor.
+    /// The share of the region's floor.
     pub floor: u64,
-    /// The definition and its revision.
+    /// The definition.
     pub definition: Definition,
     /// The definition's revision at the home shard.
     pub revision: u64,
@@ -42,7 +42,7 @@ impl Handler for OpenBucket {
         validate::stock("floor", open.floor)?;
         let (place, places) = open.place;
         if place >= places || places > ledger.books.settings.shards.max(1) {
-            return invalid("place", "must be a place among at most as many buckets as shards");
+            return invalid("place", "must satisfy position < buckets <= shards");
         }
         if home_shard(open.name.borrowed(), ledger.books.settings.shards) != open.bucket.home {
             return refuse(Refusal::NotOwner);
@@ -81,7 +81,7 @@ impl Handler for OpenBucket {
 
     fn apply(open: &Self, (): Self::Plan, ledger: &mut Ledger) -> Answer {
         let item: ItemKey = (open.bucket.home, open.bucket.item);
-        // Its floor is granted to the first bucket, wherever that is.
+        // A region's floor belongs to its first bucket.
         let floor = if open.place.0 == 0 { open.floor } else { 0 };
         let region = RegionRecord::new(&RegionInfo {
             ordinal: open.region,

@@ -17,19 +17,19 @@ pub struct Place {
     pub name: ItemName,
     /// The region, a property of the buyer; the item's default region when absent.
     pub region: Option<String>,
-    /// The buyer, who is counted against the limit; the key stands for the buyer when absent.
+    /// The buyer, whose limit applies. When absent, the key selects the bucket.
     pub buyer: Option<String>,
     /// The idempotency key.
     pub key: String,
-    /// Units, 1 … [`super::QUANTITY_MAX`].
+    /// Units, from 1 to [`QUANTITY_MAX`].
     pub quantity: u64,
     /// Lifetime in ms; the item's default when absent.
     pub ttl_ms: Option<u64>,
-    /// The caller's own reference, ≤ 128 bytes.
+    /// The caller's reference, ≤ 128 bytes.
     pub reference: Option<String>,
 }
 
-/// A [`Place`] that borrows its texts.
+/// A [`Place`] that borrows its strings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlaceRef<'a> {
     /// The item.
@@ -41,30 +41,30 @@ pub struct PlaceRef<'a> {
     pub buyer: Option<&'a str>,
     /// The idempotency key.
     pub key: &'a str,
-    /// Units, 1 … [`crate::ledger::QUANTITY_MAX`].
+    /// Units, from 1 to [`QUANTITY_MAX`].
     pub quantity: u64,
     /// Lifetime in ms; the item's default when absent.
     pub ttl_ms: Option<u64>,
-    /// The caller's own reference, ≤ 128 bytes.
+    /// The caller's reference, ≤ 128 bytes.
     pub reference: Option<&'a str>,
 }
 
 impl<'a> PlaceRef<'a> {
-    /// Returns what names it among placements.
+    /// Returns the identity by which duplicates of the placement are recognised.
     pub fn scope(&self) -> Scope<'a> {
         Scope::Placing(self.key_scope())
     }
 
-    /// Returns its key and all that the key is scoped by.
+    /// Returns the key with its item, region and buyer.
     pub fn key_scope(&self) -> ScopeRef<'a> {
         let PlaceRef { name, region, buyer, key, .. } = *self;
         ScopeRef { name, region, buyer, key }
     }
 }
 
-/// A form in which a placement comes.
+/// A representation of a placement: owned, borrowed or packed.
 pub trait Placement {
-    /// Returns what was asked.
+    /// Borrows the placement's fields.
     fn asked(&self) -> PlaceRef<'_>;
 }
 
@@ -111,7 +111,7 @@ impl<P: Placement> Handler<P> for Place {
 }
 
 impl Ledger {
-    /// As [`Ledger::foresee`], of a placement that [`Ledger::look_at`] may have looked at.
+    /// Like [`Ledger::foresee`] for a placement, reusing hashes from [`Ledger::look_at`].
     pub fn foresee_place(&self, place: PlaceRef<'_>, prefetched: Prefetched) -> Precheck {
         let hashes = prefetched.0.unwrap_or_else(|| self.hashes(place.buyer, place.key));
         self.check_place(place, hashes).map(|(_, demand)| demand).into()
@@ -187,7 +187,7 @@ impl Ledger {
         bucket.reclaim(place.quantity, books);
         let record = new_hold(place, item, books);
         let expires_at = record.expires_at;
-        // Sales that are kept have an appointment too, which is no reason to keep receipts as long.
+        // The first receipt needs a timer even if kept sales have one: theirs may be much later.
         let is_first = bucket.generations.is_empty();
         let sequence = bucket.insert(hashes, record, books);
         if is_first && (!planted(Fault::ForgetsLate) || bucket.sales.is_empty()) {

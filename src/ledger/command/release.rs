@@ -10,11 +10,11 @@ use crate::ledger::record::{HoldOperation, RecordStatus};
 pub struct Release {
     /// The hold.
     pub hold: HoldId,
-    /// The tenant who asks.
+    /// The requesting tenant. Another tenant's hold is not found.
     pub tenant: String,
     /// The idempotency key, scope (tenant, hold, key).
     pub key: String,
-    /// Why, ≤ 128 bytes.
+    /// The caller's reason, at most 128 bytes.
     pub reason: Option<String>,
 }
 

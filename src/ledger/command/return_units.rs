@@ -9,7 +9,7 @@ use crate::ledger::record::{HoldOperation, OPERATIONS_MAX, RecordStatus};
 pub struct Return {
     /// The hold.
     pub hold: HoldId,
-    /// The tenant who asks.
+    /// The requesting tenant. Another tenant's hold is not found.
     pub tenant: String,
     /// The idempotency key, scope (tenant, hold, key).
     pub key: String,

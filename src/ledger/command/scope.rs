@@ -1,12 +1,11 @@
-//! The forms in which a placement comes, and what names a command among those of its kind.
-//!
-//! Promises: every form of a command has one encoding and one scope. Never copies a text.
+//! A command's scope, which identifies duplicates, and its destination. Both borrow from the
+//! command.
 
 use serde::{Deserialize, Serialize};
 
 use crate::ledger::{BucketRef, HoldId, ItemName, NameRef, ShardId};
 
-/// A [`KeyScope`] that borrows its texts.
+/// A [`KeyScope`] that borrows its strings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ScopeRef<'a> {
     /// The item.
@@ -20,7 +19,7 @@ pub struct ScopeRef<'a> {
 }
 
 impl KeyScope {
-    /// Borrows it.
+    /// Returns the borrowed form.
     pub fn borrowed(&self) -> ScopeRef<'_> {
         ScopeRef {
             name: self.name.borrowed(),
@@ -32,7 +31,7 @@ impl KeyScope {
 }
 
 impl ScopeRef<'_> {
-    /// Copies it.
+    /// Returns the owned form.
     pub fn owned(&self) -> KeyScope {
         KeyScope {
             name: self.name.owned(),
@@ -43,10 +42,10 @@ impl ScopeRef<'_> {
     }
 }
 
-/// What names a command among those of its kind.
+/// The identity by which duplicates of a command are recognised.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Scope<'a> {
-    /// A placing key: a placement's, or one to be voided.
+    /// The key of a placement or void.
     Placing(ScopeRef<'a>),
     /// A key of a hold's transitions.
     Hold {
@@ -64,11 +63,11 @@ pub enum Scope<'a> {
     },
     /// The item: one such change at a time.
     Item(NameRef<'a>),
-    /// Nothing: a second copy is answered by state.
+    /// No identity: the current state decides a duplicate.
     State,
 }
 
-/// Where a placing key counts.
+/// A placement key with the item, region and buyer within which it is unique.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct KeyScope {
     /// The item.

@@ -4,26 +4,25 @@ use super::prelude::*;
 use crate::ledger::bucket::escrow::{in_transit, refuse_transfer};
 use crate::ledger::bucket::{Bucket, shift};
 
-/// Sends stock; see `escrow.md` for the preconditions.
+/// Sends stock to another bucket of the item.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SendStock {
     /// The donor.
     pub from: BucketRef,
     /// The receiver.
     pub to: BucketId,
-    /// Units.
+    /// The number of units.
     pub quantity: u64,
-    /// Units that the donor is known to have had accepted: A := max(A, acked).
+    /// Cumulative units that the receiver has acknowledged: A := max(A, acked).
     pub acked: u64,
-    /// The R that the puller named; the donor sends only if S equals it.
+    /// The receiver's R. The donor sends only if S equals it.
     pub if_sent: u64,
     /// Whether the receiver belongs to the donor's region.
     pub same_region: bool,
-    /// The most units that may be in transit out of the donor.
+    /// The maximum number of units that may be in transit out of the donor.
     pub bound: u64,
 }
 
-/// What a send will do.
 #[derive(Debug, Clone)]
 pub(crate) struct SendPlan {
     /// Floor carried along.
@@ -44,7 +43,7 @@ impl Handler for SendStock {
         let bucket = ledger.live_bucket(send.from)?;
         let broken = |item: &StoredItem| item.record.invariant_broken;
         if ledger.items.get(&(send.from.home, send.from.item)).is_none_or(broken) {
-            return refuse_transfer("a bucket whose law is broken sends nothing");
+            return refuse_transfer("the donor is paused by a broken invariant");
         }
         if send.to == send.from.bucket {
             return refuse_transfer("a bucket does not send to itself");
@@ -56,15 +55,12 @@ impl Handler for SendStock {
             return refuse_transfer("more was accepted than was sent");
         }
         if send.if_sent != pair.sent {
-            return refuse_transfer(
-                "the puller has not accepted all that was sent, or knows of more",
-            );
+            return refuse_transfer("the receiver's and the donor's transfer counters differ");
         }
         let Some(sent) = pair.sent.checked_add(send.quantity) else {
-            return refuse_transfer("the counter is at its end");
+            return refuse_transfer("the transfer counter would overflow");
         };
-        // What the whole bucket has under way is bounded, not each pair: that is what a partition
-        // can strand.
+        // The bound covers all receivers together: it limits the units that a partition can strand.
         if send.quantity > send.bound {
             return refuse_transfer("that is more than may be in transit at once");
         }
@@ -75,19 +71,19 @@ impl Handler for SendStock {
         let (now, sweeps) = (ledger.books.now.0, ledger.books.sweeps_left);
         let free = bucket.reachable(now, send.quantity, sweeps);
         if free < send.quantity {
-            return refuse_transfer("fewer units are available");
+            return refuse_transfer("the donor has too few available units");
         }
-        // Floor that would be left without units. What is earmarked for a lower total is gone.
+        // The part of the floor that the remaining units would not cover, earmarked units excluded.
         let stays = bucket.units().saturating_sub(bucket.earmarked(now));
         let short = bucket.stock.floor.saturating_sub(stays.saturating_sub(send.quantity));
         if !send.same_region && short > 0 && !planted(Fault::FloorIgnored) {
-            return refuse_transfer("the region's floor stays");
+            return refuse_transfer("the donor would fall below its region's floor");
         }
-        // A bucket whose floor was raised above its units hands on as much floor as units, so that
-        // no bucket of the region comes to lack more than before.
+        // If the floor already exceeds the units, send no more floor than units. Otherwise the
+        // receiver's shortfall would grow.
         let short = short.min(send.quantity);
         if pair.floor_sent.checked_add(short).is_none() {
-            return refuse_transfer("the counter is at its end");
+            return refuse_transfer("the transfer counter would overflow");
         }
         let demand = Demand { bucket: Some(send.from), quantity: send.quantity, free, buyer: None };
         Ok(SendPlan { floor: short, acked, demand })
@@ -117,15 +113,15 @@ impl Handler for SendStock {
 }
 
 impl Ledger {
-    /// An item that is known to have several buckets trades between those only, and knows their
-    /// regions. (A layout of one bucket says nothing of others that were opened by hand.)
+    /// Checks the receiver and its region against the layout. Skips a layout of one bucket, which
+    /// does not list buckets from `OpenBucket`.
     fn check_receiver(&self, bucket: &Bucket, send: &SendStock) -> Checked<()> {
         let item = self.items.get(&(send.from.home, send.from.item));
         let Some(item) = item.filter(|item| item.record.layout.len() > 1) else { return Ok(()) };
         match item.placement(send.to) {
             None => refuse_transfer("the item has no such bucket"),
             Some(to) if (to.region == bucket.stock.region) != send.same_region => {
-                refuse_transfer("the receiver's region is another")
+                refuse_transfer("`same_region` does not match the layout")
             }
             Some(_) => Ok(()),
         }

@@ -10,26 +10,24 @@ use crate::ledger::item::layout::{NewRegion, check_layout_size, extended, sum_of
 pub struct SetLayout {
     /// The item.
     pub name: ItemName,
-    /// The number that its layout was read with.
+    /// The item number that the caller has read.
     pub item: ItemNumber,
     /// The revision that the caller has read.
     pub if_revision: u64,
-    /// All regions from now on. A region that exists keeps its buckets; one that is left out must
-    /// be closed already. A quota that falls to 0 closes its region, one that rises from 0 reopens
-    /// it; one that falls otherwise must cover what is held and sold of its region, which is asked
-    /// of the home shard's buckets here, and of the others by the proposer. Quotas sum to at most
-    /// the total.
+    /// All regions. An existing region keeps its buckets, and may be omitted only if it is closed.
+    /// Setting a quota to 0 closes the region; raising it from 0 reopens it. Any other reduced
+    /// quota must cover the region's held and sold units: the ledger checks the home shard's
+    /// buckets, and the proposer the others. Quotas sum to at most the total.
     pub regions: BTreeMap<String, RegionPlan>,
     /// The shards of the new regions' buckets, distinct within a region.
     pub shards: BTreeMap<String, Vec<ShardId>>,
 }
 
-/// What a change of the layout will do.
 #[derive(Debug, Clone)]
 pub(crate) struct LayoutPlan {
     item: ItemKey,
     plans: BTreeMap<String, RegionPlan>,
-    /// All regions then, and all buckets.
+    /// All regions after the change.
     regions: Vec<RegionInfo>,
     layout: Vec<BucketPlacement>,
 }
@@ -59,7 +57,7 @@ impl Handler for SetLayout {
                 if region.closed {
                     continue;
                 }
-                return invalid("regions", "a region is not removed: close it with quota 0");
+                return invalid("regions", "a region cannot be removed: close it with quota 0");
             };
             change_region(region, was, plan)?;
             ledger.check_quota_covers_stock(key, region.ordinal, was, plan)?;
@@ -92,8 +90,8 @@ impl Handler for SetLayout {
 }
 
 impl Ledger {
-    /// A quota that falls covers what is held and sold of its region, as far as that is known here
-    /// (its proposer asks the other shards); but any region can be closed.
+    /// Checks that a reduced quota covers the region's held and sold units on this shard. The
+    /// proposer checks the other shards. Closing a region is always allowed.
     fn check_quota_covers_stock(
         &self,
         key: ItemKey,
@@ -114,7 +112,7 @@ impl Ledger {
     }
 }
 
-/// What becomes of a region that exists.
+/// Checks a new plan for an existing region and applies it to `region`.
 fn change_region(region: &mut RegionInfo, was: &RegionPlan, plan: &RegionPlan) -> Checked<()> {
     let field = |part: &str| format!("regions.{}.{part}", region.name);
     if plan.buckets != was.buckets {

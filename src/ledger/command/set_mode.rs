@@ -11,17 +11,15 @@ use crate::ledger::entry::finish::is_conserved;
 pub struct SetMode {
     /// The item.
     pub name: ItemName,
-    /// The mode from now on. Resuming is `Open`; it also ends a pause for a broken law, if the
-    /// equations of the item's buckets hold again at that entry.
+    /// The new mode. `Open` also ends a pause for a broken invariant, if the invariant holds again.
     pub mode: Mode,
 }
 
-/// What a change of mode will do.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ModePlan {
     item: ItemKey,
     mode: Mode,
-    /// Whether a broken law still pauses the item then.
+    /// The new value of `invariant_broken`.
     broken: bool,
 }
 

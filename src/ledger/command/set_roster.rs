@@ -10,7 +10,7 @@ pub struct SetRoster {
     pub if_revision: u64,
     /// Refused from this ledger time on.
     pub before: Option<UnixMs>,
-    /// The roster from now on; its revision is given by the ledger.
+    /// The new roster. The ledger assigns its revision.
     pub roster: Roster,
 }
 
@@ -43,21 +43,21 @@ impl Handler for SetRoster {
 }
 
 impl Roster {
-    /// Tells which law a change from `self` to `next` would break.
+    /// Checks that `next` may replace this roster.
     fn check_successor(&self, next: &Roster) -> Checked<()> {
         if next.next_node < self.next_node || next.next_operation < self.next_operation {
-            return invalid("next_node", "must not go back: ids are never given twice");
+            return invalid("next_node", "must not decrease: ids are never reused");
         }
         let given = |id: u64, next: u64| id > 0 && id < next;
         if !next.nodes.keys().all(|node| given(node.0, next.next_node)) {
-            return invalid("nodes", "must have ids that were given");
+            return invalid("nodes", "must have ids that were already assigned");
         }
         if !next.operations.keys().all(|id| given(*id, next.next_operation)) {
-            return invalid("operations", "must have ids that were given");
+            return invalid("operations", "must have ids that were already assigned");
         }
         for (node, member) in &self.nodes {
             let Some(after) = next.nodes.get(node) else {
-                // One that never came leaves nothing that could come back.
+                // A node that never joined has no log that could reappear.
                 if member.log_uuid == [0; 16] {
                     continue;
                 }
@@ -72,7 +72,7 @@ impl Roster {
         }
         let is_new = |node: &NodeId| self.revision > 0 && !self.nodes.contains_key(node);
         if next.nodes.keys().any(|node| is_new(node) && node.0 < self.next_node) {
-            return invalid("nodes", "must not give an id again");
+            return invalid("nodes", "must not reuse an id");
         }
         let running = next.operations.values();
         let running = running.filter(|one| one.state == OperationState::Running);
@@ -92,5 +92,5 @@ impl Roster {
     }
 }
 
-/// The most bytes of a roster's record; a page has 16 KiB.
+/// The maximum size in bytes of a roster's record; a page has 16 KiB.
 const ROSTER_BYTES_MAX: usize = 15 << 10;

@@ -7,9 +7,9 @@ use super::prelude::*;
 /// Raises the schema version (shard 0).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SetSchema {
-    /// The version from now on: the next one.
+    /// The new version: the active one plus one.
     pub to: SchemaVersion,
-    /// The roster whose members all read it, set again as it was read.
+    /// The unchanged roster, all of whose members can read the new version.
     pub members: SetRoster,
 }
 

@@ -3,14 +3,14 @@
 use super::prelude::*;
 use crate::ledger::bucket::escrow::refuse_transfer;
 
-/// Learns that the receiver has accepted up to R.
+/// Records how many units the receiver has accepted (the donor's shard).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SettleStock {
     /// The donor.
     pub from: BucketRef,
     /// The receiver.
     pub to: BucketId,
-    /// Units ever accepted.
+    /// Cumulative units accepted from the donor.
     pub accepted: u64,
 }
 

@@ -4,7 +4,7 @@ use super::prelude::*;
 use crate::ledger::hold::grant::KeyLocation;
 use crate::ledger::record::{HoldRecord, RecordStatus};
 
-/// Gives up on a placing key for good.
+/// Voids a placement key, so later placements with it are refused.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Void {
     /// The key's scope.

@@ -1,10 +1,8 @@
-//! Placements in a row: what one entry sells from one bucket on the same terms.
+//! The fast path for a run of placements with the same item, region and lifetime.
 //!
-//! A sale's entries are made of placements that differ in buyer, key and quantity only. What they
-//! share is found once, and the bucket's counters take their sum. Promises: the ledger and the
-//! answers are those of placing them one by one (`hold/grant.rs`). It takes only what is granted without
-//! a doubt: at anything else, a known key, a limit, too few units, the row ends, and that placement
-//! goes the general way.
+//! Shared terms are looked up once, and the bucket's counters are updated once. State and answers
+//! are the same as with `command/place.rs`. The fast path only grants: a placement with a known
+//! key, an exceeded limit or too little stock falls back to the general path.
 
 use std::sync::Arc;
 
@@ -21,32 +19,29 @@ use crate::ledger::{
     Precheck, Prefetched, QUANTITY_MAX, UnixMs, validate,
 };
 
-/// So many commands are looked at for rows at once.
+/// The maximum number of placements in a run.
 const RUN_MAX: usize = 1_024;
 
-/// The answers to an entry's commands, in their order. Kept only where somebody waits for them.
+/// Collects an entry's answers in order, or discards them if no caller waits.
 #[derive(Debug)]
 pub(crate) struct AnswerSink(Option<Vec<Answer>>);
 
 impl AnswerSink {
-    /// Keeps answers, of which so many will come.
     pub(crate) fn kept(count: usize) -> AnswerSink {
         AnswerSink(Some(Vec::with_capacity(count)))
     }
 
-    /// Drops answers.
     pub(crate) fn dropped() -> AnswerSink {
         AnswerSink(None)
     }
 
-    /// Adds the next answer.
     pub(crate) fn push(&mut self, answer: Answer) {
         if let Some(all) = &mut self.0 {
             all.push(answer);
         }
     }
 
-    /// Makes room for the next answers, which come in any order; returns the place of the first.
+    /// Appends `count` placeholders to be filled in any order. Returns the index of the first.
     fn reserve(&mut self, count: usize) -> usize {
         let Some(all) = &mut self.0 else { return 0 };
         let begin = all.len();
@@ -60,13 +55,12 @@ impl AnswerSink {
         }
     }
 
-    /// Returns the answers.
     pub(crate) fn take(self) -> Vec<Answer> {
         self.0.unwrap_or_default()
     }
 }
 
-/// What a placement of a row says for itself.
+/// The fields that differ between the placements of a run.
 #[derive(Debug)]
 pub(crate) struct RunMember<'a> {
     key: &'a str,
@@ -82,43 +76,40 @@ impl<'a> RunMember<'a> {
         RunMember { key, buyer, reference, quantity, hashes }
     }
 
-    /// The bytes of the hold that it makes.
+    /// Appends the record of the new hold.
     fn encode(&self, template: &RecordTemplate, out: &mut Vec<u8>) {
         template.encode((self.key, self.buyer, self.reference), self.quantity, out);
     }
 
-    /// The placement, with what it shares with the first of its row.
+    /// Rebuilds the placement, taking the shared fields from `first`.
     fn place(&self, first: &PlaceRef<'a>) -> PlaceRef<'a> {
         let RunMember { key, buyer, reference, quantity, .. } = *self;
         PlaceRef { key, buyer, reference, quantity, ..*first }
     }
 }
 
-/// What the placements of a row share.
+/// The state shared by the placements of a run.
 struct PlacementRun<'a> {
-    /// The first of them.
     first: PlaceRef<'a>,
     bucket: BucketRef,
     /// The buyer's limit.
     limit: Option<u64>,
     buyer_required: bool,
     template: RecordTemplate,
-    /// An id of it: slot, sequence and tag are each one's own.
+    /// The template for ids. Each hold sets slot, sequence and tag.
     id: HoldId,
-    /// What all are answered.
     terms: Arc<HoldTerms>,
     tagger: Tagger,
     /// Units that the bucket has without a sweep.
     available: u64,
-    /// Those and what is due.
+    /// Available plus due units.
     free: u64,
-    /// Units and holds that were sold.
+    /// The units and the number of holds placed so far.
     sold: (u64, u64),
 }
 
 impl Ledger {
-    /// Takes the commands of an entry: placements in rows, where they make any, and everything else
-    /// one by one.
+    /// Applies an entry's commands: placements in runs where possible, all others one by one.
     pub(in crate::ledger) fn apply_commands(
         &mut self,
         batch: &impl Commands,
@@ -147,13 +138,12 @@ impl Ledger {
         self.books.prefetched = prefetched;
     }
 
-    /// Places those from `from` on that make a row, and answers them; returns how many. Only those
-    /// are looked at that have a part in `prefetched`.
+    /// Places and answers the run that starts at `from`. Returns its length, which is at most that
+    /// of `prefetched`.
     ///
-    /// What they change of the ledger lies with their buyers' slots, so they are taken slot by
-    /// slot: each slot's memory is asked for once, not for every placement anew. Within a slot they
-    /// keep their order. From the first doubt in a slot on, its placements are judged one by one,
-    /// after the others: units are there for all, so that nothing else is between slots.
+    /// Placements are processed slot by slot for cache locality, keeping their order within a slot.
+    /// Once one needs the general path, it and the rest of its slot are deferred to the end.
+    /// Reordering is safe because stock suffices for the whole run, and slots share nothing else.
     fn place_run<'a>(
         &mut self,
         batch: &'a impl Commands,
@@ -220,8 +210,8 @@ impl Ledger {
         count
     }
 
-    /// As [`Ledger::foresee`], of placements that stand in a row, with what was looked at of each:
-    /// `foreseen` has a part for each afterwards. What is no placement is `None`.
+    /// Like [`Ledger::foresee`] for many placements, with the results of [`Ledger::look_at`]. Fills
+    /// `foreseen` with one element per input; `None` stays `None`.
     pub fn foresee_all<'a>(
         &self,
         places: impl Iterator<Item = Option<PlaceRef<'a>>>,
@@ -247,7 +237,7 @@ impl Ledger {
         }
     }
 
-    /// What a placement would take that is granted without a doubt.
+    /// Returns the demand of a placement, if the fast path can grant it.
     fn demand_at(
         &self,
         run: &PlacementRun<'_>,
@@ -264,7 +254,7 @@ impl Ledger {
         Some(Demand { bucket: Some(run.bucket), quantity, free: run.free, buyer })
     }
 
-    /// Opens a till for placements like this one; `None` when they have to be judged one by one.
+    /// Starts a run of placements like `first`. Returns `None` if they need the general path.
     fn start_run<'a>(&self, first: PlaceRef<'a>) -> Option<PlacementRun<'a>> {
         let (key, item) = self.item_named(first.name).ok()?;
         let region = item.region(first.region)?;
@@ -274,7 +264,7 @@ impl Ledger {
             .and_then(|()| self.check_sale_window(item))
             .ok()?;
         let ttl_ms = first.ttl_ms.unwrap_or(item.rules.hold.ttl_ms);
-        // The first hold of all makes an appointment for forgetting; an earmark may be in the way.
+        // The general path sets the retention timer for the first hold, and handles earmarks.
         if !(1..=item.rules.hold.ttl_ms_max).contains(&ttl_ms)
             || bucket.generations.is_empty()
             || bucket.earmark > 0
@@ -301,7 +291,7 @@ impl Ledger {
 }
 
 impl PlacementRun<'_> {
-    /// Whether a placement asks for the same, of this till, by the rules.
+    /// Returns whether a placement is valid and has the run's terms.
     #[inline]
     fn accepts(&self, place: &PlaceRef<'_>) -> bool {
         let PlaceRef { name, region, buyer, key, quantity, ttl_ms, reference } = *place;
@@ -314,7 +304,7 @@ impl PlacementRun<'_> {
             && validate::reference("reference", reference).is_ok()
     }
 
-    /// The answer to a placement that made a hold.
+    /// Returns the answer to a placement that made a hold.
     fn placed(&self, slot: u16, sequence: u64) -> Placed {
         let tag = self.tagger.tag(slot, sequence);
         let id = HoldId { slot, sequence, tag, ..self.id };
@@ -323,8 +313,8 @@ impl PlacementRun<'_> {
 }
 
 impl Bucket {
-    /// How many units the buyer may have, if there is a limit, when this is a buyer of its own who
-    /// has no receipt under that key yet and may have as many as he asks for, and they are there.
+    /// Returns `Some` if this bucket owns the buyer, the key is new, and stock and limit suffice.
+    /// The inner value is the buyer's remaining allowance, if the item has a limit.
     fn allowance(
         &self,
         run: &PlacementRun<'_>,
@@ -350,8 +340,8 @@ impl Bucket {
         check_limit(limit, usage.unwrap_or_default(), quantity).ok().map(Some)
     }
 
-    /// Sells what [`Bucket::allowance`] allows and returns the hold's sequence. The counters wait
-    /// for [`Bucket::add_run_totals`].
+    /// Places a hold if [`Bucket::allowance`] permits, and returns its sequence.
+    /// [`Bucket::add_run_totals`] updates the counters later.
     fn place_in_run(
         &mut self,
         run: &mut PlacementRun<'_>,
@@ -376,7 +366,7 @@ impl Bucket {
         Some(sequence)
     }
 
-    /// Takes the sum of what was sold into the counters.
+    /// Adds the run's holds to the counters.
     fn add_run_totals(&mut self, run: &PlacementRun<'_>, books: &Bookkeeping) {
         let (units, holds) = run.sold;
         let Bucket { stock, fault, counts, .. } = self;

@@ -1,8 +1,7 @@
-//! The end of an entry: the law is checked for every bucket touched, and the digest takes what
-//! changed.
+//! Finishes an entry: checks conservation in each changed bucket and updates the digest.
 //!
-//! Promises: costs what the entry touched, never what the item holds. A broken law marks the item
-//! in this same entry, on every replica alike, and nobody stops.
+//! The cost depends on the changes, not on the number of holds. A violation pauses the item in the
+//! same entry on every replica; it never stops a node.
 
 use crate::ledger::bucket::Bucket;
 use crate::ledger::item::{ItemKey, StoredItem};
@@ -10,9 +9,8 @@ use crate::ledger::page::value::encode_value_page;
 use crate::ledger::page::{PageId, PageKind, value};
 use crate::ledger::{BucketId, Ledger};
 
-/// Whether a bucket's equation holds: received + ΣR = available + held + sold + written off + ΣS,
-/// nothing went below zero, and at home held + sold ≤ total, which is what came in less what is
-/// gone.
+/// Checks conservation: received + accepted = available + held + sold + written off + sent, and no
+/// counter underflowed. For bucket 0, also held + sold ≤ total = received − written off.
 pub(crate) fn is_conserved(bucket: &Bucket, item: &StoredItem) -> bool {
     let stock = &bucket.stock;
     let sum = |units: &[u64]| units.iter().fold(0_u128, |sum, n| sum.saturating_add((*n).into()));
@@ -27,7 +25,7 @@ pub(crate) fn is_conserved(bucket: &Bucket, item: &StoredItem) -> bool {
 }
 
 impl Ledger {
-    /// Says that an item's record is about to change.
+    /// Marks an item's record dirty. Call this before changing it.
     pub(in crate::ledger) fn touch_item(&mut self, key: ItemKey) {
         let Some(item) = self.items.get_mut(&key).filter(|item| !item.touched) else { return };
         item.touched = true;
@@ -36,7 +34,7 @@ impl Ledger {
         self.books.touched_items.push(key);
     }
 
-    /// Checks the law and settles the digest for all that the entry touched.
+    /// Checks conservation and updates the digest for everything that the entry changed.
     pub(in crate::ledger) fn finish_entry(&mut self) {
         self.expect_next_entry();
         for key in std::mem::take(&mut self.books.touched_buckets) {
@@ -48,7 +46,7 @@ impl Ledger {
             books.digest.replace(std::mem::replace(&mut bucket.digest_share, hash), hash);
             let item_key = (key.home, key.item);
             let Some(item) = items.get(&item_key) else { continue };
-            // What went below zero did so in this entry: a replica that loads it forgets it too.
+            // `fault` is not stored, so clear it to match a replica that loads from pages.
             let holds = is_conserved(bucket, item);
             bucket.fault = false;
             if !holds && !item.record.invariant_broken && !item.record.retired {

@@ -13,15 +13,15 @@ use super::{Answer, Commands, Ledger, LogIndex};
 use crate::planted::{Fault, planted};
 
 impl Ledger {
-    /// Applies one entry and answers its commands one for one, in order.
+    /// Applies one entry and returns one answer per command, in order.
     pub fn apply(&mut self, index: LogIndex, batch: &impl Commands) -> Vec<Answer> {
         let mut answers = AnswerSink::kept(batch.count());
         self.entry(index, batch, &mut answers);
         answers.take()
     }
 
-    /// Applies one entry for a replica that nobody waits at: the same ledger afterwards as after
-    /// [`Ledger::apply`], without the cost of showing each hold in an answer.
+    /// Like [`Ledger::apply`], but skips building the answers. For replicas on which no caller
+    /// waits.
     pub fn apply_unanswered(&mut self, index: LogIndex, batch: &impl Commands) {
         self.books.unanswered = true;
         self.entry(index, batch, &mut AnswerSink::dropped());

@@ -1,35 +1,31 @@
-//! What an entry's placements will look up, looked at beforehand.
+//! Prefetches the memory that a batch of placements will access.
 //!
-//! A placement asks two tables that are too large for any cache, and writes behind the records of
-//! one of many slots: it would wait for memory several times. The placements of an entry ask for
-//! different places, so that memory can be asked for all of them at once: looked at one right after
-//! the other, before the first is judged. Promises: changes nothing, and means nothing for any
-//! answer.
+//! Each placement probes two tables that exceed the CPU caches and appends to one of many slots.
+//! Reading those locations for many placements in a tight loop overlaps the cache misses.
+//! Prefetching affects neither state nor answers.
 
 use crate::ledger::bucket::Bucket;
 use crate::ledger::key::hashes::{KeyHashes, item_region_hash};
 use crate::ledger::{Ledger, NameRef, PlaceRef, ScopeRef};
 
-/// So many placements are looked at before the first of them is judged: what they ask for must
-/// still be near when it is the last one's turn.
+/// The number of placements prefetched at once: few enough to stay in the cache until used.
 pub const PREFETCH_MAX: usize = 64;
 
-/// What looking at a command has found out, for whoever judges it.
+/// The hashes computed for a command by [`Ledger::look_at`].
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Prefetched(pub(in crate::ledger) Option<KeyHashes>);
 
-/// Names placing keys, each in one way whatever form it comes in: one after the other, since
-/// neighbours mostly are of one item.
+/// Hashes scoped placement keys. An omitted region hashes like the default region.
 #[derive(Debug)]
 pub struct KeyHasher<'l, 'p> {
     ledger: &'l Ledger,
-    /// The item and region named last, as they were asked for, and their hash.
+    /// Caches the hash of the last item and region, which consecutive placements usually share.
     last: Option<(NameRef<'p>, Option<&'p str>, u64)>,
 }
 
 impl<'p> KeyHasher<'_, 'p> {
-    /// Returns a hash of a placing key and all that it is scoped by. Two keys share one with a
-    /// chance of 2^-64 at most, and callers cannot make it happen.
+    /// Hashes a key with its scope. The chance of a collision is at most 2^-64, and callers cannot
+    /// force one.
     pub fn of(&mut self, scope: ScopeRef<'p>, prefetched: Prefetched) -> u64 {
         let ScopeRef { name, region, buyer, key } = scope;
         let terms = match self.last {
@@ -47,20 +43,20 @@ impl<'p> KeyHasher<'_, 'p> {
 }
 
 impl Ledger {
-    /// Begins to name placing keys.
+    /// Returns a hasher for placement keys.
     pub fn key_names<'p>(&self) -> KeyHasher<'_, 'p> {
         KeyHasher { ledger: self, last: None }
     }
 
-    /// Looks at what placements that are about to be judged will ask for: `prefetched` has a part for
-    /// each item of `places` afterwards, in order. What is no placement is `None`.
+    /// Hashes placements and prefetches their memory. Fills `prefetched` with one element per
+    /// input. Pass `None` for a command that is not a placement.
     pub fn look_at<'a>(
         &self,
         places: impl Iterator<Item = Option<PlaceRef<'a>>>,
         prefetched: &mut Vec<Prefetched>,
     ) {
         let first = self.hash_all(places, prefetched);
-        // Nearly always all are of one item: what others ask for is not looked at.
+        // A batch nearly always has one item, so only the first item is prefetched.
         let Some(first) = first else { return };
         let Ok((item, _)) = self.item_named(first.name) else { return };
         if let Some(bucket) = self.buckets_of(item).next() {
@@ -68,7 +64,7 @@ impl Ledger {
         }
     }
 
-    /// Finds the traces of placements, as [`Ledger::look_at`] does, and returns the first one.
+    /// Like [`Ledger::look_at`], but only hashes. Returns the first placement.
     pub(in crate::ledger) fn hash_all<'a>(
         &self,
         places: impl Iterator<Item = Option<PlaceRef<'a>>>,
@@ -83,16 +79,14 @@ impl Ledger {
         first
     }
 
-    /// The trace of a placing key.
     pub(in crate::ledger) fn hashes(&self, buyer: Option<&str>, key: &str) -> KeyHashes {
         self.books.hasher.hashes(buyer, key)
     }
 }
 
 impl Bucket {
-    /// Looks at what is known of keys and their buyers, and at where their records would be
-    /// written. Each kind in a walk of its own: the fewer steps there are between two looks, the
-    /// more of them memory answers at once.
+    /// Prefetches buyer counts, key indexes and slot tails. Each has its own loop, because shorter
+    /// loops overlap more cache misses.
     pub(crate) fn prefetch<'t, T: Iterator<Item = &'t KeyHashes>>(
         &self,
         all_hashes: impl Fn() -> T,

@@ -1,38 +1,34 @@
-//! The order in which the placements of a row are taken: slot by slot.
-//!
-//! Promises: within a slot they keep their order; each is there once.
+//! Sorts the placements of a run by slot. The sort is stable.
 
-/// Placements by slot. Keeps its room from row to row.
+/// A counting sort whose buffers are reused between runs.
 #[derive(Debug, Default)]
 pub(crate) struct SlotOrder {
-    /// Slot and place among the commands, as they came.
+    /// Pairs of slot and index in the run, in arrival order.
     unsorted: Vec<(u16, u16)>,
     ordered: Vec<(u16, u16)>,
-    /// Where the next placement of each slot goes.
+    /// The next output position for each slot.
     next: Vec<u16>,
 }
 
 impl SlotOrder {
-    /// Begins another row.
     pub(crate) fn clear(&mut self) {
         self.unsorted.clear();
     }
 
-    /// Adds the placement at a place, which is behind those before it.
+    /// Adds a placement. `at` must increase from call to call.
     #[inline]
     pub(crate) fn push(&mut self, slot: u16, at: u16) {
         self.unsorted.push((slot, at));
     }
 
-    /// How many were added.
     pub(crate) fn len(&self) -> usize {
         self.unsorted.len()
     }
 
-    /// Slots and places, slot by slot.
+    /// Returns the pairs of slot and index, sorted.
     pub(crate) fn by_slot(&mut self, slots: u16) -> &[(u16, u16)] {
         let SlotOrder { unsorted, ordered, next } = self;
-        // Few of them in many slots are sorted sooner than the slots are counted.
+        // A comparison sort is faster when there are far fewer placements than slots.
         if unsorted.len() < usize::from(slots) / 4 {
             unsorted.sort_unstable();
             return unsorted;

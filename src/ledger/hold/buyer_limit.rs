@@ -29,7 +29,7 @@ pub(crate) fn check_buyer(item: &StoredItem, buyer: Option<&str>) -> Checked<()>
 }
 
 impl Bucket {
-    /// A buyer's units at `now`: (held by holds that are not due, sold).
+    /// Returns a buyer's units at `now`: (in unexpired holds, sold).
     pub(crate) fn usage(
         &self,
         slot: u16,

@@ -1,7 +1,6 @@
-//! Placing a hold, and voiding the key of a placement.
+//! The checks shared by placing and reacquiring a hold: owner, mode, sale window, limit and stock.
 //!
-//! Promises: receipts come before mode, limit and stock, always; one (item number, region, buyer,
-//! key) makes at most one record; a refusal leaves nothing.
+//! Each (item number, region, buyer, key) has at most one record. A refusal stores nothing.
 
 use std::sync::Arc;
 
@@ -18,18 +17,18 @@ use crate::ledger::{
 };
 use crate::planted::{Fault, planted};
 
-/// Where a placing key belongs.
+/// The bucket and slot that own a placement key.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct KeyLocation {
     pub(crate) item: ItemKey,
     pub(crate) bucket: BucketRef,
     pub(crate) region: RegionOrdinal,
     pub(crate) slot: u16,
-    /// The record that the key has, if any.
+    /// The sequence of the key's record, if it has one.
     pub(crate) sequence: Option<u64>,
 }
 
-/// The record of a hold that is placed now.
+/// Returns the record of a hold that is placed now.
 pub(crate) fn new_hold<'a>(
     place: PlaceRef<'a>,
     item: &'a StoredItem,
@@ -47,7 +46,7 @@ pub(crate) fn new_hold<'a>(
 }
 
 impl Ledger {
-    /// Finds where a placing key of this trace belongs.
+    /// Finds the bucket, slot and record of a placement key.
     pub(in crate::ledger) fn locate(
         &self,
         hashes: KeyHashes,
@@ -56,7 +55,7 @@ impl Ledger {
         let ScopeRef { name, region, buyer, key } = scope;
         let found = self.item_named(name);
         if found.is_err() {
-            // The name of an item that is there is right.
+            // The name of an existing item needs no validation.
             validate::item_name(name)?;
         }
         validate::placing(region, buyer, key)?;
@@ -85,7 +84,7 @@ impl Ledger {
         ))
     }
 
-    /// Why the item grants nothing now in a region.
+    /// Refuses if the item is paused or closed, or the region is closed.
     pub(in crate::ledger) fn check_on_sale(
         &self,
         item: &StoredItem,
@@ -105,20 +104,20 @@ impl Ledger {
         }
     }
 
-    /// Why nothing is sold at this moment.
+    /// Refuses outside the sale window.
     pub(in crate::ledger) fn check_sale_window(&self, item: &StoredItem) -> Checked<()> {
         let (opens_at, closes_at) =
             (item.record.definition.opens_at, item.record.definition.closes_at);
         let now = self.books.now;
         if opens_at.is_some_and(|opens| now < opens) || closes_at.is_some_and(|end| now >= end) {
-            // What lies behind is no promise: a sale that is over does not open again.
+            // Report only a future opening: a finished sale does not reopen.
             let opens_at = opens_at.filter(|opens| now < *opens);
             return refuse(Refusal::SaleNotOpen { opens_at, closes_at });
         }
         Ok(())
     }
 
-    /// Whether a bucket may give `quantity` units to a buyer now, under `limit`.
+    /// Checks the buyer's limit and then the stock.
     pub(in crate::ledger) fn grant(
         &self,
         location: KeyLocation,
@@ -147,8 +146,8 @@ impl Ledger {
         Ok(Demand { bucket: Some(location.bucket), quantity, free, buyer: allowance })
     }
 
-    /// The refusal of a bucket that has too little. Only the one bucket of an item that never
-    /// traded stock knows that the item is sold out.
+    /// Returns the refusal for too little stock. Only an item's sole bucket, with no transfers, can
+    /// report sold out.
     fn shortage(&self, item: ItemKey, bucket: &Bucket, free: u64) -> Refusal {
         let known = self.items.get(&item).map(|item| &item.record);
         let alone = known.is_some_and(|record| record.home.is_some() && record.layout.len() == 1)
@@ -160,7 +159,7 @@ impl Ledger {
         }
     }
 
-    /// What a hold that this entry placed has in common with others.
+    /// Returns the terms of a hold placed by the current entry.
     pub(in crate::ledger) fn hold_terms(
         &self,
         item: &StoredItem,

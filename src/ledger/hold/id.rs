@@ -1,7 +1,7 @@
-//! The hold's id: its parts, its text, its tag.
+//! Hold ids and their text form.
 //!
-//! Promises: one id has one text, and `FromStr` accepts no other. Never says whether the hold
-//! exists: a right text with a wrong tag parses, and the ledger answers that there is no such hold.
+//! Each id has exactly one text. Parsing does not verify the tag: the ledger reports an id with a
+//! wrong tag as not found.
 
 use std::fmt;
 use std::hash::Hasher;
@@ -12,9 +12,9 @@ use siphasher::sip::SipHasher24;
 
 use crate::ledger::{BucketId, ItemNumber, RegionOrdinal, ShardId, UnixMs};
 
-/// A hold's id. It routes itself (home shard, item number, region, bucket, slot and sequence), and
-/// its keyed tag makes it hard to guess. Printed `hld_` and 32 characters of base 32 (47 once a
-/// number has outgrown the short form: item or sequence ≥ 2^32, region ≥ 2^8).
+/// The id of a hold. It contains the hold's location for routing, and a keyed tag that makes it
+/// hard to guess. Printed as `hld_` and 32 characters of base 32, or 47 if item or sequence ≥ 2^32
+/// or region ≥ 2^8.
 #[derive(
     Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -42,7 +42,7 @@ pub struct NotAHoldId;
 
 /// Crockford's base 32, lower case: without i, l, o and u.
 const ALPHABET: &[u8; 32] = b"0123456789abcdefghjkmnpqrstvwxyz";
-/// Both digits of each ten bits.
+/// The two digits for each ten-bit value.
 const PAIRS: [[u8; 2]; 1024] = {
     let mut pairs = [[0; 2]; 1024];
     let mut bits = 0;
@@ -59,15 +59,15 @@ const SHORT_CHARS: usize = 32;
 /// home 2, item 8, region 2, bucket 2, slot 2, sequence 8, tag 5 bytes.
 const LONG_BYTES: usize = 29;
 const LONG_CHARS: usize = 47;
-/// Eight bytes can be read from wherever five of an id begin.
+/// The buffer size, padded so that each five-byte group can be read as eight bytes.
 const ROOM_BYTES: usize = LONG_BYTES + 4;
-/// The prefix, the digits of the long form, and those that fill up its last eight.
+/// The prefix plus the digits of the long form, rounded up to a multiple of eight.
 const TEXT_BYTES_MAX: usize = 4 + 48;
 const TAG_MASK: u64 = (1 << 40) - 1;
 
 impl HoldId {
-    /// Returns the tag that belongs to these numbers under `key`, for a hold that was placed after
-    /// this recovery (`hold/recoveries.rs`).
+    /// Computes the tag under `key`. `recovered` is the last recovery before the placement
+    /// (`hold/recoveries.rs`).
     pub(in crate::ledger) fn tag_of(&self, key: &[u8; 16], recovered: Option<UnixMs>) -> u64 {
         Tagger::new(self, key, recovered).tag(self.slot, self.sequence)
     }
@@ -78,9 +78,9 @@ impl HoldId {
             && u8::try_from(self.region.0).is_ok()
     }
 
-    /// The numbers in order, each in its width; `short` must be [`HoldId::is_short`] or false.
+    /// Packs the fields and returns the length. `short` must be [`HoldId::is_short`] or false.
     fn to_bytes(self, short: bool) -> ([u8; ROOM_BYTES], usize) {
-        // Each form with widths that the compiler knows: a sale asks for every hold's text.
+        // Constant widths compile to faster code, and every placement prints an id.
         if short { self.to_bytes_by::<4, 1>() } else { self.to_bytes_by::<0, 0>() }
     }
 
@@ -103,12 +103,12 @@ impl HoldId {
         (bytes, length)
     }
 
-    /// Returns its text.
+    /// Returns the text form, without allocating.
     pub fn text(&self) -> HoldIdText {
         let (bytes, length) = self.to_bytes(self.is_short());
         let mut text = HoldIdText { bytes: [0; TEXT_BYTES_MAX], length: PREFIX.len() };
         text.bytes[..PREFIX.len()].copy_from_slice(PREFIX.as_bytes());
-        // Five bytes are eight digits; what is left over is filled with zeros from behind.
+        // Five bytes make eight digits. The last group is padded with zeros.
         for begin in (0..length).step_by(5) {
             let eight = bytes[begin..].first_chunk::<8>().copied().unwrap_or_default();
             let bits = u64::from_be_bytes(eight) >> 24;
@@ -142,7 +142,7 @@ impl HoldId {
     }
 }
 
-/// Makes the tags of a bucket's holds: what their ids have in common is hashed once.
+/// Computes the tags of one bucket's holds, hashing the common prefix once.
 #[derive(Debug, Clone)]
 pub(crate) struct Tagger {
     bucket: SipHasher24,
@@ -150,7 +150,7 @@ pub(crate) struct Tagger {
 }
 
 impl Tagger {
-    /// The tagger of the bucket that an id names; see [`HoldId::tag_of`].
+    /// Returns the tagger of the bucket that an id names; see [`HoldId::tag_of`].
     pub(crate) fn new(id: &HoldId, key: &[u8; 16], recovered: Option<UnixMs>) -> Tagger {
         let mut bucket = SipHasher24::new_with_key(key);
         bucket.write_u16(id.home.0);
@@ -160,7 +160,6 @@ impl Tagger {
         Tagger { bucket, recovered }
     }
 
-    /// The tag of a hold.
     pub(crate) fn tag(&self, slot: u16, sequence: u64) -> u64 {
         let mut hasher = self.bucket;
         hasher.write_u16(slot);
@@ -180,7 +179,7 @@ pub struct HoldIdText {
 }
 
 impl HoldIdText {
-    /// Returns its bytes.
+    /// Returns the text as bytes.
     pub fn as_bytes(&self) -> &[u8] {
         &self.bytes[..self.length]
     }

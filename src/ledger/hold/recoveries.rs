@@ -1,8 +1,8 @@
-//! When a ledger went on from fewer logs than a majority (`holdfast recover`), as far as ids go.
+//! Keeps hold ids unique across `holdfast recover`.
 //!
-//! Holds that were placed after the last entry that was left are lost, but somebody may still have
-//! their ids, and what is placed later has the same numbers. So the tag of an id also covers the
-//! last recovery before its hold was placed: an id of a lost hold is nobody's for good.
+//! Recovery from a minority can lose the newest holds, and later holds reuse their sequences.
+//! Callers may still have the lost ids. A tag therefore also covers the last recovery before the
+//! placement, so a lost id never matches a new hold.
 
 use crate::ledger::bucket::Bucket;
 use crate::ledger::{Batch, BucketRef, HoldId, Ledger, LogIndex, UnixMs};
@@ -13,9 +13,9 @@ impl Ledger {
         self.recoveries.get().iter().rev().find(|moment| moment.0 < placed_at).copied()
     }
 
-    /// Takes care that no hold that is placed from now on gets the id of one that was placed after
-    /// the last entry here and is lost. For ledgers whose logs lack their ends; `moment` is the
-    /// same for all shards, and not before ledger time on any. Ledger time goes on behind it.
+    /// Records a recovery from an incomplete log, so new holds never get the ids of lost ones.
+    /// `moment` must be the same on all shards and not before any shard's ledger time. Advances
+    /// ledger time past `moment`.
     pub fn set_lost_ids_aside(&mut self, moment: UnixMs) {
         self.recoveries.update(&mut self.books, |moments| moments.push(moment));
         let stamp = UnixMs(moment.0.saturating_add(1));
@@ -23,7 +23,7 @@ impl Ledger {
         self.apply(next, &Batch { stamp, commands: Vec::new() });
     }
 
-    /// The id of a hold in a bucket.
+    /// Returns the id of a hold in a bucket.
     pub(in crate::ledger) fn id_of(
         &self,
         bucket: &Bucket,
@@ -37,12 +37,12 @@ impl Ledger {
         HoldId { tag: self.tag_of(&id, placed_at), ..id }
     }
 
-    /// The tag of an id whose hold was placed at this ledger time.
+    /// Returns the tag of an id whose hold was placed at this ledger time.
     pub(in crate::ledger) fn tag_of(&self, id: &HoldId, placed_at: u64) -> u64 {
         id.tag_of(&self.books.settings.tag_key, self.recovery_before(placed_at))
     }
 
-    /// Whether an id may have been given by this cluster.
+    /// Returns whether this cluster could have issued the id.
     pub(in crate::ledger) fn has_tag(&self, id: &HoldId) -> bool {
         let key = &self.books.settings.tag_key;
         let after = self.recoveries.get().iter().copied().map(Some);

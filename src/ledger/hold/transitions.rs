@@ -1,10 +1,10 @@
-//! What happens to a hold after its placement: extend, confirm, release, return.
+//! The steps shared by extend, confirm, release and return.
 //!
-//! Promises: every exit credits exactly once and exactly what is still open; a hold is dead from
-//! its deadline on, swept or not; a keyed operation leaves a receipt, and answers its key again
-//! without changing anything: as done while the hold stands where the operation put it, with how
-//! the hold ended after that. An operation that finds the work done (release of a released hold)
-//! changes nothing but its receipt, which it leaves as long as the returns of that hold find room.
+//! Ending a hold credits its open units exactly once. A hold is expired from its deadline on, swept
+//! or not. Each operation leaves a receipt. A retry changes nothing: it succeeds while the hold is
+//! in the state that the operation produced, and otherwise reports how the hold ended. A no-op
+//! under a new key, such as a second release, stores only its receipt, and only while room for
+//! returns remains.
 
 use super::grant::KeyLocation;
 use crate::ledger::bucket::Bucket;
@@ -16,7 +16,7 @@ use crate::ledger::validate::{Checked, answer_now, check_retry, refuse};
 use crate::ledger::{Answer, BucketRef, Demand, HoldId, HoldView, Ledger, Refusal, validate};
 use crate::planted::{Fault, planted};
 
-/// A hold that an operation has found.
+/// A hold with its item and bucket.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct HoldRef<'a> {
     pub(crate) location: KeyLocation,
@@ -33,16 +33,16 @@ impl HoldRef<'_> {
     }
 }
 
-/// What an operation will do to a hold.
+/// A checked operation on a hold.
 #[derive(Debug, Clone)]
 pub(crate) struct Transition {
     pub(crate) location: KeyLocation,
     pub(crate) sequence: u64,
     pub(crate) operation: OperationReceipt,
     pub(crate) effect: HoldEffect,
-    /// Whether the answer is that nothing was left to do.
+    /// Whether the operation is a no-op.
     pub(crate) replayed: bool,
-    /// Units to take, for a hold that is acquired again.
+    /// The stock to take when an expired hold is reacquired.
     pub(crate) grant: Option<Demand>,
 }
 
@@ -58,7 +58,7 @@ pub(crate) enum HoldEffect {
     Return {
         units: u64,
     },
-    /// The work is done: only the receipt is left.
+    /// Stores only the receipt.
     Nothing,
 }
 
@@ -99,7 +99,7 @@ impl Ledger {
         Ok(HoldRef { location, sequence: id.sequence, item, bucket, record })
     }
 
-    /// The view of a hold by its id.
+    /// Returns the view of a hold by its id.
     pub(in crate::ledger) fn hold_view(&self, id: &HoldId, tenant: &str) -> Option<Box<HoldView>> {
         Some(self.view_of(&self.hold(id, tenant).ok()?))
     }
@@ -127,7 +127,7 @@ impl Ledger {
         Ok((hold, OperationReceipt { key, asked }))
     }
 
-    /// The answer to a known key of an operation: the truth of now.
+    /// Answers a retry according to the hold's current state.
     fn replayed<T>(&self, hold: &HoldRef<'_>, asked: &HoldOperation) -> Checked<T> {
         let status = hold.record.status_at(self.books.now.0);
         let is_current = match asked {
@@ -145,7 +145,7 @@ impl Ledger {
         answer_now(Answer::Hold { hold: self.view_of(hold), replayed: true })
     }
 
-    /// An operation under a new key that finds its work done leaves its receipt, if there is room.
+    /// Plans a no-op that stores its receipt, or answers at once if the hold has too many receipts.
     pub(in crate::ledger) fn leave_receipt(
         &self,
         hold: &HoldRef<'_>,
@@ -173,7 +173,7 @@ impl Ledger {
         })
     }
 
-    /// Applies a judged operation. `note` is the caller's text of a confirm or release.
+    /// Applies a checked operation. `note` is the caller's text of a confirm or release.
     pub(in crate::ledger) fn transition(
         &mut self,
         change: Transition,
@@ -219,7 +219,7 @@ impl Ledger {
 }
 
 impl HoldEffect {
-    /// Changes the record; says whether it did.
+    /// Applies the effect. Returns whether the record changed.
     fn on(self, record: &mut HoldRecord<'_>) -> bool {
         match self {
             HoldEffect::Nothing => return false,

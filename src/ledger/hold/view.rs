@@ -37,7 +37,7 @@ impl Ledger {
     }
 }
 
-/// What stands for a hold in an answer that nobody reads.
+/// Returns an empty view, without allocating.
 pub(crate) fn placeholder_view() -> HoldView {
     HoldView {
         id: HoldId::default(),

@@ -15,7 +15,7 @@ const HISTORY_MAX: u64 = 1_000;
 /// One change of an item's total.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct AdjustmentView {
-    /// Its position among the item's adjustments and manual transfers, from 0.
+    /// The position among the item's adjustments and manual transfers, from 0.
     pub(crate) number: u64,
     pub(crate) at: UnixMs,
     /// Units added or removed. Unknown for a total that was set before schema version 4.
@@ -70,7 +70,7 @@ fn difference(after: u64, before: u64) -> Option<i64> {
 }
 
 impl Ledger {
-    /// Answers a key that has changed the total already.
+    /// Answers the adjustment as a replay or a conflict if its key has a receipt.
     pub(in crate::ledger) fn check_adjustment_key(
         &self,
         key: ItemKey,
@@ -83,7 +83,7 @@ impl Ledger {
         self.item_unchanged(key)
     }
 
-    /// Leaves the receipt of a change of the total, or of a move by hand.
+    /// Stores the receipt of an adjustment or a manual transfer.
     pub(in crate::ledger) fn remember_adjustment(
         &mut self,
         key: ItemKey,
@@ -100,7 +100,7 @@ impl Ledger {
                 home.next_adjustment = number.saturating_add(1);
                 number
             }
-            // A copy counts on from what it remembers.
+            // A copy has no counter and continues after its last receipt.
             None => item.adjustments.keys().next_back().map_or(0, |last| last.saturating_add(1)),
         };
         let Adjust { key: adjust_key, change, reason, .. } = adjust.clone();
@@ -176,7 +176,7 @@ impl Ledger {
 }
 
 impl StoredItem {
-    /// One page of receipts: (number in the page, length, bytes) of each.
+    /// Encodes one page of receipts: (number in the page, length, bytes) of each.
     pub(crate) fn encode_adjustments(&self, page: u64) -> Option<Vec<u8>> {
         let first = page.saturating_mul(ADJUSTMENTS_PER_PAGE);
         let last = first.saturating_add(ADJUSTMENTS_PER_PAGE.saturating_sub(1));

@@ -1,15 +1,19 @@
-//! Copies of an item on the other shards of its layout: how home makes them, how a shard takes
-//! them, what home knows of their answers, and how they are erased.
+//! Copies of an item on the other shards of its layout.
 //!
-//! Promises: a copy takes only a greater revision than its own, so late and repeated images change
-//! nothing; home counts only answers for the revision that it wants; a copy that was deleted is
-//! remembered for a while, so that a late image does not bring it back.
+//! A change of definition, mode or layout, or a deletion, raises the item's `config` revision. The
+//! home shard's leader sends `Configure` to each copy and logs the reply with `CopyAnswered`, until
+//! all have acknowledged that revision. The change is complete (200) then, and in progress (202)
+//! before. A copy applies only greater revisions, so late and repeated commands change nothing.
+//! These commands carry the item number, so they never affect a recreated item.
+//!
+//! A placement carries only the name. Never route one to a copy that has not reported yet
+//! (`CopyView::revision` 0): a paused copy of a deleted item of that name could answer it.
 
 use crate::ledger::{Configure, ItemRef, Ledger, ShardId};
 
 impl Ledger {
-    /// What another shard's copy must be now. `None` unless the item is at home here and has a
-    /// bucket there.
+    /// Returns the command that brings the copy on `shard` up to date. Returns `None` unless this
+    /// is the home shard and the item has a bucket on `shard`.
     pub(in crate::ledger) fn desired_copy(
         &self,
         item: ItemRef,

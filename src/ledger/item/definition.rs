@@ -1,11 +1,4 @@
-//! Items at their home shard: define, adjust, pause, resume, close, retire.
-//!
-//! Promises: defining never resets a counter; the total changes only together with bucket 0's
-//! received or written-off count; a retired item's number is never given again.
-//!
-//! Closing is final: a closed item is not opened or paused again (`ItemClosed`). A closed item that
-//! a broken law paused is told `Open` to end that pause, and stays closed. `Open` ends such a pause
-//! only when the equations hold again at that entry.
+//! An item's definition and mode, and the functions that add items and buckets to the ledger.
 
 use std::collections::BTreeMap;
 
@@ -18,14 +11,14 @@ use crate::ledger::{BucketRef, Ledger, UnixMs};
 
 /// The region of an item that names none.
 pub(crate) const DEFAULT_REGION: &str = "default";
-/// Items of a shard, deleted ones until they are forgotten and other shards' spread ones among
-/// them. Each is in memory, some kilobytes with its slots.
+/// The maximum number of items per shard, including copies and deleted items not yet erased. Each
+/// takes a few kilobytes of memory.
 pub(crate) const ITEMS_MAX: usize = 65_536;
 
 /// Rules that a hold gets at its placement and keeps.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HoldRules {
-    /// Lifetime of a hold that names none, in ms. 1 … `ttl_ms_max`.
+    /// The default lifetime in ms, from 1 to `ttl_ms_max`.
     pub ttl_ms: u64,
     /// The longest lifetime that a placement or an extension may ask for, in ms.
     pub ttl_ms_max: u64,
@@ -36,7 +29,7 @@ pub struct HoldRules {
 }
 
 impl Default for HoldRules {
-    /// Ten minutes, at most an hour a step, one extension, two hours in all.
+    /// Ten minutes by default, at most an hour per request, one extension, two hours in total.
     fn default() -> HoldRules {
         HoldRules {
             ttl_ms: 600_000,
@@ -54,11 +47,11 @@ pub struct RegionPlan {
     pub quota: u64,
     /// Units that other regions may not take.
     pub floor: u64,
-    /// Over how many buckets it is spread, 1 … shards. `Define` creates one, `DefineSpread` many.
+    /// The number of buckets, from 1 to the number of shards. More than one needs `DefineSpread`.
     pub buckets: u16,
 }
 
-/// What an item is, apart from its total.
+/// The settings of an item, apart from its total and regions.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Definition {
     /// The rules for holds placed from now on.
@@ -70,26 +63,25 @@ pub struct Definition {
     pub opens_at: Option<UnixMs>,
     /// No hold is placed from this moment on.
     pub closes_at: Option<UnixMs>,
-    /// The caller's own words, at most 4 KiB in all, kept as they are.
+    /// The caller's metadata, at most 4 KiB in total, stored unchanged.
     pub metadata: BTreeMap<String, String>,
 }
 
-/// What an item lets its buyers do.
+/// Determines which operations an item allows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Mode {
     /// Holds are placed, extended, confirmed and released.
     Open,
-    /// An operator paused it: nothing is granted, so place, extend and re-acquire are refused. What
-    /// was granted goes on: confirm (it takes nothing from stock, and its buyer has paid), release,
-    /// return and void work, and holds expire.
+    /// Place, extend and reacquire are refused. Release, return, void and expiry continue. So does
+    /// confirm, which takes no stock and whose buyer has paid.
     Paused,
-    /// No more holds; those that exist run their course.
+    /// New holds are refused. Existing holds run their course.
     Closed,
 }
 
 impl Ledger {
-    /// Gives an item another definition. Its receipts may be kept for longer from now on: a replica
-    /// that is loaded would find so, and this one has to forget as that one does.
+    /// Replaces an item's definition. Retention may grow, so the timers are reset to match those of
+    /// a replica that loads from pages.
     pub(in crate::ledger) fn redefine(&mut self, key: ItemKey, definition: &Definition) {
         let Some(item) = self.items.get_mut(&key) else { return };
         item.define(definition.clone());
@@ -110,7 +102,6 @@ impl Ledger {
         self.items.insert(key, item);
     }
 
-    /// Adds a bucket.
     pub(in crate::ledger) fn add_bucket(&mut self, key: BucketRef, stock: StockCounters) {
         let page = PageId::of_bucket(PageKind::Bucket, key, 0, 0);
         self.books.pages.touch(page, || None);

@@ -11,7 +11,7 @@ use crate::ledger::{BucketRef, Delete, Ledger, Mode, Refusal, UnixMs};
 use crate::planted::{Fault, planted};
 
 impl Ledger {
-    /// The deletion under way, and the mode before it.
+    /// Finds the deletion in progress and returns the item's previous mode.
     pub(in crate::ledger) fn deletion(&self, delete: &Delete) -> Checked<(ItemKey, Mode)> {
         let (key, _, home) = self.item_of_number(&delete.name, delete.item)?;
         match home.deleting {
@@ -20,7 +20,7 @@ impl Ledger {
         }
     }
 
-    /// Units held by holds that are not due, here and as the copies answered last.
+    /// Returns the units in unexpired holds on this shard, plus those last reported by the copies.
     pub(in crate::ledger) fn held_known(&self, key: ItemKey) -> u64 {
         let here = self.held_here(key);
         let home = self.items.get(&key).and_then(|item| item.record.home.as_ref());
@@ -37,15 +37,15 @@ impl Ledger {
         Ok(())
     }
 
-    /// Deletes an item here: its name is free, its records are erased from now on, and what is left
-    /// of it after `erase_after`.
+    /// Marks an item deleted and frees its name. Later entries erase its records, and after
+    /// `erase_after` the item itself.
     pub(in crate::ledger) fn retire_item(&mut self, key: ItemKey, erase_after: UnixMs) {
         self.record_last_revision(key);
         self.touch_item(key);
         let Some(item) = self.items.get_mut(&key) else { return };
         item.record.retired = true;
         item.record.erase_after = erase_after;
-        // A bucket of a later creation may have taken the name over.
+        // A recreated item may have taken over the name.
         if self.names.get(&item.record.name) == Some(&key) {
             self.names.remove(&item.record.name);
         }
@@ -56,7 +56,7 @@ impl Ledger {
         }
     }
 
-    /// Takes an item without buckets out of the ledger.
+    /// Removes an item that has no buckets left.
     pub(in crate::ledger) fn erase_item(&mut self, key: ItemKey) {
         self.touch_item(key);
         self.books.items_with_duties.remove(&key);

@@ -1,11 +1,9 @@
-//! The layout of an item at its home shard: its creation, regions that come, close and reopen,
-//! quotas and floors; and the opening of buckets on any shard.
+//! An item's regions and buckets.
 //!
-//! Promises: region ordinals and bucket numbers count up and are never used again; a region's
-//! buckets and the default region never change; bucket 0 is on the home shard. A floor is granted
-//! to the region's first bucket, and what is taken back while it has travelled is owed by that
-//! bucket, so the shares of a region, less what is owed, sum to its floor. Never moves stock:
-//! quotas are where stock is meant to lie.
+//! Region ordinals and bucket numbers are never reused. A region's buckets and the default region
+//! never change. Bucket 0 is on the home shard. A region's floor is granted to its first bucket,
+//! which owes any floor that is revoked after moving elsewhere. The buckets' shares, minus the
+//! debt, therefore sum to the region's floor.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,12 +17,12 @@ use crate::ledger::{
     RegionOrdinal, RegionPlan, ShardId, validate,
 };
 
-/// The most regions that an item ever has; an item's record stays within a page.
+/// The maximum number of regions, closed ones included. Keeps the item's record within a page.
 pub(crate) const REGIONS_MAX: usize = 16;
-/// The most buckets that an item ever has.
+/// The maximum number of buckets per item.
 pub(crate) const BUCKETS_MAX: usize = 256;
 
-/// A region to be made.
+/// A region to be created.
 #[derive(Debug, Clone)]
 pub(crate) struct NewRegion {
     pub(crate) name: String,
@@ -34,7 +32,7 @@ pub(crate) struct NewRegion {
 }
 
 impl Ledger {
-    /// Checks a region that is to be made.
+    /// Validates a new region.
     pub(in crate::ledger) fn new_region(
         &self,
         name: &str,
@@ -61,8 +59,8 @@ impl Ledger {
         Ok(NewRegion { name: name.to_owned(), plan: *plan, shards })
     }
 
-    /// Sets regions and layout of an item here: grants floors, opens the buckets that are this
-    /// shard's, and at home notes the copies that are to be made. The item must be touched.
+    /// Stores regions and layout, grants floors and opens this shard's missing buckets. On the home
+    /// shard, also registers new copies. Call `touch_item` first.
     pub(in crate::ledger) fn apply_layout(
         &mut self,
         key: ItemKey,
@@ -108,8 +106,8 @@ impl Ledger {
         }
     }
 
-    /// Sets what is known of a region, and grants the change of its floor to its first bucket, if
-    /// that is open here.
+    /// Updates a region. Applies a change of its floor to its first bucket, if that is on this
+    /// shard.
     fn set_region(&mut self, key: ItemKey, info: &RegionInfo) {
         let Ledger { items, buckets, books, .. } = self;
         let Some(item) = items.get_mut(&key) else { return };
@@ -134,11 +132,11 @@ impl Ledger {
         let lifted = less.min(stock.floor);
         stock.floor = stock.floor.saturating_sub(lifted);
         region.owed = region.owed.saturating_add(less.saturating_sub(lifted));
-        // A floor that is lifted raises what other regions may take.
+        // A lower floor frees units for other regions.
         stock.credits = stock.credits.saturating_add(lifted);
     }
 
-    /// Refuses while a lowering or a deletion is under way.
+    /// Refuses while a lowering or a deletion is in progress.
     pub(in crate::ledger) fn check_idle(&self, home: &HomeRecord) -> Checked<()> {
         if home.deleting.is_some() {
             return refuse(Refusal::UnderWay { operation: Operation::Deletion });
@@ -165,16 +163,16 @@ pub(crate) fn check_layout_size(
     layout: &[BucketPlacement],
 ) -> Checked<()> {
     if added.len().saturating_add(regions.len()) > REGIONS_MAX {
-        return invalid("regions", "an item has at most 16 regions in its life");
+        return invalid("regions", "an item has at most 16 regions, closed ones included");
     }
     let new = added.iter().fold(0_usize, |sum, new| sum.saturating_add(new.shards.len()));
     if new.saturating_add(layout.len()) > BUCKETS_MAX {
-        return invalid("regions", "an item has at most 256 buckets in its life");
+        return invalid("regions", "an item has at most 256 buckets across all regions");
     }
     Ok(())
 }
 
-/// Regions and layout with new regions behind those that are.
+/// Returns the regions and layout with `added` appended.
 pub(crate) fn extended(
     added: &[NewRegion],
     regions: &[RegionInfo],

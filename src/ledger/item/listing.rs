@@ -1,37 +1,35 @@
-//! The roll of a shard's items: what each is called and what its buyers may do. For those who must
-//! look at all of them, whoever's they are. Never changes anything.
+//! Lists a shard's items across all tenants, for routing, rebalancing and recovery.
 
 use std::ops::Bound;
 
 use super::ItemKey;
 use crate::ledger::{Configure, ItemName, ItemNumber, ItemRef, ItemView, Ledger, Mode, ShardId};
 
-/// One item, as this shard has it.
+/// The state of one item on this shard.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ItemSummary {
-    /// What it is called.
+    /// The name.
     pub name: ItemName,
     /// The item.
     pub item: ItemRef,
-    /// Whether its home is here; otherwise this is a copy.
+    /// Whether this is the home shard. Otherwise the item is a copy.
     pub is_home: bool,
     /// The revision.
     pub revision: u64,
-    /// What its buyers may do here.
+    /// Whether the item is open, paused or closed.
     pub mode: Mode,
-    /// Whether a deletion is under way, which pauses it.
+    /// Whether a deletion is in progress. `mode` is `Paused` meanwhile.
     pub is_going: bool,
 }
 
 impl Ledger {
-    /// Returns an item at its home, by its number; also one that was deleted, while it is known.
+    /// Finds an item on its home shard by number, including a deleted one that is not yet erased.
     pub fn item_numbered(&self, home: ShardId, item: ItemNumber) -> Option<ItemView> {
         self.items.get(&(home, item))?.view((home, item))
     }
 
-    /// Looks at `steps` more items and returns those whose home is here and that lie on several
-    /// buckets, each with its revision, and where to go on: at the beginning again when all were
-    /// looked at.
+    /// Scans up to `steps` items. Returns those at home here that have several buckets, with their
+    /// revisions, and the next cursor. The cursor wraps around at the end.
     pub fn spread_from(&self, from: ItemCursor, steps: usize) -> (Vec<(ItemRef, u64)>, ItemCursor) {
         let after = from.0.map_or(Bound::Unbounded, Bound::Excluded);
         let mut last = None;
@@ -63,8 +61,8 @@ impl Ledger {
         entry.collect()
     }
 
-    /// Returns what pauses this shard's copy of an item and leaves it as it is otherwise: for a
-    /// recovery whose home shard does not know the item. `None` unless a copy is here.
+    /// Returns the command that pauses this shard's copy of an item, or `None` if there is no copy.
+    /// Recovery uses it when the home shard has lost the item.
     pub fn pause_of_copy(&self, item: ItemRef) -> Option<Configure> {
         let record = &self.items.get(&(item.home, item.item))?.record;
         (record.home.is_none() && !record.retired).then(|| Configure {
@@ -74,6 +72,6 @@ impl Ledger {
     }
 }
 
-/// A place in the order of a shard's items.
+/// A position in a scan of a shard's items.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct ItemCursor(Option<ItemKey>);

@@ -15,7 +15,7 @@ impl Ledger {
         Some((*key, self.items.get(key)?))
     }
 
-    /// The item of this name on this shard.
+    /// Returns the item of this name on this shard.
     pub(in crate::ledger) fn item_named(
         &self,
         name: NameRef<'_>,
@@ -30,7 +30,7 @@ impl Ledger {
         }
     }
 
-    /// The item of this name on its home shard.
+    /// Returns the item of this name on its home shard.
     pub(in crate::ledger) fn item_at_home(
         &self,
         name: &ItemName,
@@ -43,13 +43,13 @@ impl Ledger {
         self.item_named(name)
     }
 
-    /// The buckets of an item on this shard.
+    /// Returns the buckets of an item on this shard.
     pub(in crate::ledger) fn buckets_of(&self, item: ItemKey) -> impl Iterator<Item = &Bucket> {
         let bucket = |number| bucket_ref(item, BucketId(number));
         self.buckets.range(bucket(0)..=bucket(u16::MAX)).map(|(_, bucket)| bucket)
     }
 
-    /// The item of this name and number at home.
+    /// Returns the item of this name and number at home.
     pub(in crate::ledger) fn item_of_number(
         &self,
         name: &ItemName,
@@ -63,7 +63,7 @@ impl Ledger {
         Ok((key, item, home))
     }
 
-    /// The answer that shows an item.
+    /// Returns the answer that shows an item.
     pub(in crate::ledger) fn answer_item(
         &self,
         key: ItemKey,
@@ -86,12 +86,11 @@ impl Ledger {
     }
 }
 
-/// A bucket of an item.
 pub(crate) fn bucket_ref(key: ItemKey, bucket: BucketId) -> BucketRef {
     BucketRef { home: key.0, item: key.1, bucket }
 }
 
-/// An item's bucket 0.
+/// Returns an item's bucket 0.
 pub(crate) fn first_bucket(item: ItemKey) -> BucketRef {
     BucketRef { home: item.0, item: item.1, bucket: BucketId(0) }
 }

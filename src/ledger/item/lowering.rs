@@ -1,9 +1,9 @@
-//! Lowering the total of an item in steps, and deleting an item, at its home shard.
+//! Lowers the total of an item of several buckets, in steps.
 //!
-//! Promises: while a lowering is under way, bucket 0 keeps what it has and gets, up to the units
-//! needed, from placements and from transfers out; one entry writes them off and lowers the total,
-//! or none does. A lowering never takes what a floor keeps. An item is deleted only when every copy
-//! has answered the very revision that paused it for the deletion, with nothing held.
+//! After `LowerBegin`, bucket 0 earmarks free and arriving units, up to the number needed. Neither
+//! placements nor transfers can take them. The leader pulls stock into bucket 0 and proposes
+//! `LowerCommit`, which writes the units off and lowers the total in one entry, or `LowerAbort`.
+//! All three are idempotent by key. A lowering never takes units that a floor protects.
 
 use super::lookup::first_bucket;
 use super::{AdjustmentRecord, ItemKey, Lowering};
@@ -11,7 +11,7 @@ use crate::ledger::validate::{Checked, refuse};
 use crate::ledger::{Adjust, Ledger, LowerBegin, LowerEnd, Refusal, UnixMs};
 
 impl Ledger {
-    /// Notes or forgets the lowering under way, and what bucket 0 keeps for it.
+    /// Sets or clears the lowering in progress and bucket 0's earmark.
     pub(in crate::ledger) fn set_lowering(&mut self, key: ItemKey, lowering: Option<Lowering>) {
         let units = lowering.as_ref().map_or(0, |lowering| lowering.units);
         self.touch_item(key);
@@ -26,7 +26,7 @@ impl Ledger {
         }
     }
 
-    /// Finds the lowering that is to end; `None` when its key has committed before.
+    /// Finds the lowering in progress. Answers as a replay if its key has already committed.
     pub(in crate::ledger) fn lowering(&self, end: &LowerEnd) -> Checked<(ItemKey, &Lowering)> {
         let (key, item, home) = self.item_of_number(&end.name, end.item)?;
         if item.keys.contains_key(&end.key) {
@@ -39,13 +39,13 @@ impl Ledger {
     }
 }
 
-/// A lowering as the adjustment that it is.
+/// Returns the adjustment that is equivalent to a lowering.
 pub(crate) fn adjust_of(begin: &LowerBegin) -> Adjust {
     let LowerBegin { name, key, change, reason, .. } = begin.clone();
     Adjust { name, key, change, reason }
 }
 
-/// A lowering as the receipt that it will leave.
+/// Returns the receipt that a lowering will leave.
 pub(crate) fn receipt_of(begin: &LowerBegin) -> AdjustmentRecord {
     let LowerBegin { key, change, reason, .. } = begin.clone();
     AdjustmentRecord { key, change, reason, at: UnixMs(0), total_before: None }

@@ -1,8 +1,7 @@
-//! An item as one shard knows it: its definition, and on the home shard its total, its layout and
-//! the receipts of its adjustments.
+//! An item's state on one shard: definition, layout, adjustments and, on the home shard, the total.
 //!
-//! Invariants: `rules` and `keys` say what the record and the adjustments say; a retired item has
-//! no name. Never counts units: that is its buckets' part.
+//! Invariants: `rules` and `keys` are derived from the record and the adjustments; a deleted item
+//! cannot be found by name. Units are counted in the buckets.
 
 pub(super) mod adjustments;
 pub(super) mod copies;
@@ -26,97 +25,95 @@ use super::{
     ItemRef, ItemView, LowerBegin, Mode, RegionInfo, RegionOrdinal, RegionPlan, ShardId, UnixMs,
 };
 
-/// An item as a shard names it: the home shard gave the number.
+/// Identifies an item across the cluster.
 pub(super) type ItemKey = (ShardId, ItemNumber);
 
-/// Receipts of adjustments a page.
+/// Adjustments per page.
 pub(super) const ADJUSTMENTS_PER_PAGE: u64 = 16;
 
-/// What is written of an item.
+/// The stored state of an item.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct ItemRecord {
-    /// Its name.
+    /// The name.
     pub(super) name: ItemName,
-    /// The definition from now on.
+    /// The current definition.
     pub(super) definition: Definition,
-    /// At home it changes with every definition, total, mode or layout; a copy's is that of home
-    /// when home made its image.
+    /// Increases with every change of definition, total, mode or layout. A copy has the revision of
+    /// its last `Configure`.
     pub(super) revision: u64,
-    /// What its buyers may do.
+    /// Whether the item is open, paused or closed.
     pub(super) mode: Mode,
-    /// Whether a law was found broken.
+    /// Whether a broken invariant has paused the item.
     pub(super) invariant_broken: bool,
     /// Deleted: its name is free, and its records are being erased.
     pub(super) retired: bool,
-    /// A deleted copy is remembered until then, so that late messages do not bring it back.
+    /// A deleted copy is kept until this time, so late messages cannot recreate it.
     pub(super) erase_after: UnixMs,
     /// The greatest lifetime that any of its holds was ever allowed, in ms.
     pub(super) lifetime_ms_ever: u64,
-    /// Its regions, as far as this shard knows them.
+    /// The regions, as far as this shard knows them.
     pub(super) regions: Vec<RegionRecord>,
     /// Where its buckets live, as far as this shard knows.
     pub(super) layout: Vec<BucketPlacement>,
     /// Ledger time of its creation here.
     pub(super) created_at: UnixMs,
-    /// What only the home shard knows.
+    /// The state that only the home shard has.
     pub(super) home: Option<HomeRecord>,
 }
 
-/// A region.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct RegionRecord {
     pub(super) ordinal: RegionOrdinal,
     pub(super) name: Arc<str>,
     pub(super) default: bool,
-    /// It takes no more holds.
+    /// Whether the region refuses new holds. Existing holds and keys remain valid.
     pub(super) closed: bool,
-    /// Floor that home has granted to its first bucket in all.
+    /// The floor granted to the region's first bucket.
     pub(super) floor: u64,
-    /// Floor that home has taken back while it was elsewhere: its first bucket gives it up as it
-    /// arrives. Zero unless that bucket is here.
+    /// Floor that was revoked while in other buckets. The first bucket cancels it on arrival. Zero
+    /// unless that bucket is on this shard.
     pub(super) owed: u64,
 }
 
 impl RegionRecord {
-    /// A region as it begins.
     pub(super) fn new(info: &RegionInfo) -> RegionRecord {
         let RegionInfo { ordinal, name, default, closed, floor } = info.clone();
         RegionRecord { ordinal, name: name.into(), default, closed, floor, owed: 0 }
     }
 
-    /// As callers see it.
     pub(super) fn info(&self) -> RegionInfo {
         let RegionRecord { ordinal, name, default, closed, floor, owed: _ } = self.clone();
         RegionInfo { ordinal, name: (*name).to_owned(), default, closed, floor }
     }
 }
 
-/// The home shard's part.
+/// The state that only the home shard has.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct HomeRecord {
-    /// Units that exist.
+    /// The total number of units.
     pub(super) total: u64,
-    /// Regions as they are planned.
+    /// Quota, floor and bucket count by region name.
     pub(super) plans: BTreeMap<String, RegionPlan>,
-    /// The revision that every copy must have: the last change of definition, mode or layout.
+    /// The revision of the last change of definition, mode or layout. Every copy must acknowledge
+    /// it. Also serves as the version of the layout.
     pub(super) config: u64,
-    /// What the copies have answered, by shard; those that are not erased yet.
+    /// The last reported state of each copy that is not yet erased.
     pub(super) copies: Vec<CopyView>,
-    /// The lowering that is under way.
+    /// The lowering in progress.
     pub(super) lowering: Option<Lowering>,
-    /// The deletion that is under way: the mode before it.
+    /// The previous mode, while a deletion is in progress.
     pub(super) deleting: Option<Mode>,
     /// The number of the next adjustment's receipt.
     pub(super) next_adjustment: u64,
 }
 
-/// A lowering of the total that is under way.
+/// A lowering of the total in progress.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Lowering {
     pub(super) begin: LowerBegin,
-    /// Units that it needs.
+    /// Units to remove.
     pub(super) units: u64,
-    /// The region whose quota falls with them.
+    /// The region whose quota changes with the total.
     pub(super) region: Option<String>,
 }
 
@@ -132,10 +129,9 @@ pub(super) struct AdjustmentRecord {
     pub(super) total_before: Option<u64>,
 }
 
-/// An item with what is derived from it.
+/// An item's record, adjustments and derived state.
 #[derive(Debug)]
 pub(super) struct StoredItem {
-    /// What is written.
     pub(super) record: ItemRecord,
     /// The rules of holds placed from now on.
     pub(super) rules: RuleSet,
@@ -143,16 +139,15 @@ pub(super) struct StoredItem {
     pub(super) adjustments: BTreeMap<u64, AdjustmentRecord>,
     /// Receipts of adjustments by key.
     pub(super) keys: BTreeMap<String, u64>,
-    /// Hash of the record as the digest has it.
+    /// The hash currently included in the digest.
     pub(super) digest_share: u128,
-    /// Whether this entry has changed it.
+    /// Whether the current entry has made a change.
     pub(super) touched: bool,
-    /// When its sale opens or closes next, as the books have it.
+    /// The item's timer in `books.window_events`.
     pub(super) window_event_at: Option<u64>,
 }
 
 impl StoredItem {
-    /// An item of this record.
     pub(super) fn new(record: ItemRecord) -> StoredItem {
         let rules = rules_of(&record.definition);
         StoredItem {
@@ -166,7 +161,7 @@ impl StoredItem {
         }
     }
 
-    /// The region of this name, or the default one.
+    /// Returns the region of this name, or the default one.
     pub(super) fn region(&self, name: Option<&str>) -> Option<&RegionRecord> {
         self.record.regions.iter().find(|region| match name {
             Some(name) => *region.name == *name,
@@ -174,13 +169,12 @@ impl StoredItem {
         })
     }
 
-    /// The name of a region.
     pub(super) fn region_name(&self, ordinal: RegionOrdinal) -> Arc<str> {
         let found = self.region_of(ordinal);
         found.map_or_else(|| Arc::from(""), |region| Arc::clone(&region.name))
     }
 
-    /// Takes a definition.
+    /// Replaces the definition.
     pub(super) fn define(&mut self, definition: Definition) {
         self.rules = rules_of(&definition);
         self.record.lifetime_ms_ever =
@@ -188,12 +182,12 @@ impl StoredItem {
         self.record.definition = definition;
     }
 
-    /// Counts a change.
+    /// Increments the revision.
     pub(super) fn revise(&mut self) {
         self.record.revision = self.record.revision.saturating_add(1);
     }
 
-    /// Counts a change that every copy has to learn.
+    /// Increments the revision, and requires every copy to acknowledge it.
     pub(super) fn revise_copies(&mut self) {
         self.revise();
         let revision = self.record.revision;
@@ -202,28 +196,27 @@ impl StoredItem {
         }
     }
 
-    /// The region of that ordinal.
+    /// Returns the region of that ordinal.
     pub(super) fn region_of(&self, ordinal: RegionOrdinal) -> Option<&RegionRecord> {
         self.record.regions.iter().find(|region| region.ordinal == ordinal)
     }
 
-    /// Where a bucket lives.
     pub(super) fn placement(&self, bucket: BucketId) -> Option<&BucketPlacement> {
         self.record.layout.iter().find(|placement| placement.bucket == bucket)
     }
 
-    /// A region's first bucket, which its floor is granted to.
+    /// Returns a region's first bucket, which its floor is granted to.
     pub(super) fn first_of(&self, region: RegionOrdinal) -> Option<&BucketPlacement> {
         self.record.layout.iter().find(|placement| placement.region == region)
     }
 
-    /// Floor that a bucket owes: only its region's first one does.
+    /// Returns the floor that a bucket owes. Only a region's first bucket can owe any.
     pub(super) fn floor_owed(&self, bucket: BucketId, region: RegionOrdinal) -> u64 {
         let first = self.first_of(region).filter(|first| first.bucket == bucket);
         first.and_then(|_| self.region_of(region)).map_or(0, |region| region.owed)
     }
 
-    /// A bucket's place among its region's, and how many they are.
+    /// Returns a bucket's position among its region's buckets, and their number.
     pub(super) fn place_in_region(&self, placement: &BucketPlacement) -> (u16, u16) {
         let of_region = self.record.layout.iter().filter(|other| other.region == placement.region);
         of_region.fold((0_u16, 0_u16), |(place, places), other| {
@@ -232,7 +225,7 @@ impl StoredItem {
         })
     }
 
-    /// Whether its home shard's leader has something to repeat for it.
+    /// Returns whether the home shard's leader has pending work for the item.
     pub(super) fn has_duties(&self) -> bool {
         let Some(home) = &self.record.home else { return false };
         if self.record.retired {
@@ -242,7 +235,7 @@ impl StoredItem {
         behind || home.lowering.is_some() || home.deleting.is_some()
     }
 
-    /// As callers see it; `None` away from home.
+    /// Returns the view for callers, or `None` on a copy.
     pub(super) fn view(&self, key: ItemKey) -> Option<ItemView> {
         let home = self.record.home.as_ref()?;
         Some(ItemView {

@@ -1,8 +1,8 @@
-//! Revisions across the lives of a name, and deletion at a revision.
+//! Keeps revisions increasing when an item is deleted and recreated.
 //!
-//! An item starts above the last revision of every deleted item of its name, so an old `ETag`
-//! never matches a successor. The state is one bounded page, which exists from the shard's first
-//! entry of schema version 4 on.
+//! An item starts above the last revision of every deleted item of its name, so an old `ETag` never
+//! matches a successor. The state is one bounded page, which exists from the shard's first entry of
+//! schema version 4 on.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +20,7 @@ const UNRECORDED_REVISION: u64 = 1_000_000_000;
 /// The last revisions of a shard's deleted items.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct DeletedRevisions {
-    /// An upper bound for every name that `by_name` does not list.
+    /// An upper bound permanentlyy name that `by_name` does not list.
     floor: u64,
     /// Last revisions by hash of the name. A collision only makes an item start higher.
     by_name: BTreeMap<u64, u64>,

@@ -1,13 +1,14 @@
-//! When sales open and close: ledger time stands still while nothing is written, so somebody has to
-//! know when it must go on. Else a sale on a quiet shard opened with the next entry, whenever that
-//! came.
+//! Timers for the start and end of sales.
+//!
+//! Ledger time advances only with entries. The leader proposes one when a timer is due, so a sale
+//! on an idle shard opens on time.
 
 use super::{ItemKey, StoredItem};
 use crate::ledger::books::reschedule;
 use crate::ledger::{Ledger, UnixMs};
 
 impl StoredItem {
-    /// The next moment after `now` at which its sale opens or closes.
+    /// Returns the next moment after `now` at which its sale opens or closes.
     fn next_window_event(&self, now: UnixMs) -> Option<u64> {
         let definition = &self.record.definition;
         let moments = [definition.opens_at, definition.closes_at].into_iter().flatten();
@@ -21,7 +22,7 @@ impl Ledger {
         self.books.window_events.first().map(|first| UnixMs(first.0))
     }
 
-    /// Notes when an item's sale opens or closes next.
+    /// Sets an item's timer to the next start or end of its sale.
     pub(in crate::ledger) fn schedule_window_event(&mut self, key: ItemKey) {
         let Ledger { items, books, .. } = self;
         let Some(item) = items.get_mut(&key) else { return };
@@ -30,7 +31,7 @@ impl Ledger {
         item.window_event_at = next;
     }
 
-    /// Goes on from the sales that have opened or closed by now.
+    /// Reschedules all timers that are due.
     pub(in crate::ledger) fn pass_window_events(&mut self) {
         while let Some((at, key)) = self.books.window_events.first().copied()
             && at <= self.books.now.0

@@ -1,7 +1,7 @@
-//! The keyed hashes that keys and buyers are found by, and a slot's records by key.
+//! The hashes that locate items, buyers and keys, and a slot's index of keys.
 //!
-//! Promises: a key is found if and only if its record is kept, also when hashes collide. The hashes
-//! are keyed with the cluster's secret, so that a caller cannot make them collide on purpose.
+//! The index finds a key exactly when its record exists, even if hashes collide. Index hashes are
+//! keyed with the cluster's secret, so callers cannot force collisions.
 
 use std::hash::Hasher;
 
@@ -20,7 +20,7 @@ const SEED_TERMS: u64 = 0x7465_726d;
 
 /// Returns the home shard of an item: the same on every node, for the life of the cluster.
 pub fn home_shard(name: NameRef<'_>, shards: u16) -> ShardId {
-    // Asked for every command, so without an allocation: sound names fit.
+    // Runs for every command. Valid names fit inline, which avoids an allocation.
     let mut text = SmallVec::<[u8; 264]>::new();
     text.extend_from_slice(name.tenant.as_bytes());
     text.push(b'/');
@@ -28,14 +28,14 @@ pub fn home_shard(name: NameRef<'_>, shards: u16) -> ShardId {
     ShardId(remainder(xxh3_64_with_seed(&text, SEED_HOME), shards))
 }
 
-/// Hash of an item's name and a region.
+/// Hashes an item's name and a region.
 pub(crate) fn item_region_hash(name: NameRef<'_>, region: &str) -> u64 {
     [name.tenant, name.item, region]
         .into_iter()
         .fold(SEED_TERMS, |seed, text| xxh3_64_with_seed(text.as_bytes(), seed))
 }
 
-/// The place among its region's buckets of the one that owns a buyer (or key).
+/// Returns the position, among a region's buckets, of the bucket that owns a buyer or key.
 pub(crate) fn owner_position(
     item: ItemNumber,
     region: RegionOrdinal,
@@ -48,18 +48,18 @@ pub(crate) fn owner_position(
     remainder(xxh3_64_with_seed(buyer_or_key.as_bytes(), seed_of(item, region)), places)
 }
 
-/// The seed of the hash that gives a region's buyers to its buckets.
+/// Returns the seed of the hash that assigns a region's buyers to buckets.
 pub(crate) fn seed_of(item: ItemNumber, region: RegionOrdinal) -> u64 {
     SEED_PLACE ^ item.0.rotate_left(24) ^ u64::from(region.0)
 }
 
-/// The slot of a buyer (or key) within a bucket.
+/// Returns the slot of a buyer (or key) within a bucket.
 pub(crate) fn slot_of(buyer_or_key: &str, slots: u16) -> u16 {
     remainder(xxh3_64_with_seed(buyer_or_key.as_bytes(), SEED_SLOT), slots)
 }
 
 fn remainder(hash: u64, of: u16) -> u16 {
-    // Mostly it is a power of two, and needs no division.
+    // The divisor is usually a power of two, which needs no division.
     if of.is_power_of_two() {
         return hash as u16 & of.saturating_sub(1);
     }
@@ -67,21 +67,21 @@ fn remainder(hash: u64, of: u16) -> u16 {
     hash.checked_rem(u64::from(of)).unwrap_or(0) as u16
 }
 
-/// What a buyer and a key hash to within a bucket.
+/// The hashes that locate a buyer and a key within a bucket.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct KeyHashes {
     /// The slot of the buyer, or of the key when there is none.
     pub(crate) slot: u16,
     /// Hash of buyer and key.
     pub(crate) whole: u64,
-    /// As much of it as the slot remembers.
+    /// The low 32 bits of `whole`, which the index stores.
     pub(crate) fragment: u32,
     /// Hash of the buyer within the slot.
     pub(crate) buyer: Option<u64>,
 }
 
-/// Tells what buyers and keys hash to within a bucket. The seeds are of the cluster's secret, and
-/// no hash leaves memory: a caller cannot make two of them collide on purpose.
+/// Computes [`KeyHashes`]. The seeds derive from the cluster's secret and the hashes never leave
+/// memory, so callers cannot force collisions.
 #[derive(Debug)]
 pub(crate) struct SlotHasher {
     slots: u16,
@@ -90,7 +90,6 @@ pub(crate) struct SlotHasher {
 }
 
 impl SlotHasher {
-    /// The tracer of a ledger.
     pub(crate) fn new(settings: &Settings) -> SlotHasher {
         let secret = SipHasher13::new_with_key(&settings.tag_key);
         SlotHasher {
@@ -100,7 +99,6 @@ impl SlotHasher {
         }
     }
 
-    /// The trace of a buyer and a key.
     pub(crate) fn hashes(&self, buyer: Option<&str>, key: &str) -> KeyHashes {
         let slot = slot_of(buyer.unwrap_or(key), self.slots);
         let buyer = buyer.map(|buyer| self.buyer(buyer));
@@ -108,13 +106,13 @@ impl SlotHasher {
         KeyHashes { slot, whole, fragment: whole as u32, buyer }
     }
 
-    /// Hash of a buyer within a slot.
+    /// Hashes a buyer within a slot.
     pub(crate) fn buyer(&self, buyer: &str) -> u64 {
         xxh3_64_with_seed(buyer.as_bytes(), self.buyers)
     }
 }
 
-/// Hash of (item number, region, buyer), for the gate.
+/// Hashes (item number, region, buyer), for the gate.
 pub(crate) fn buyer_in_region(
     secret: &[u8; 16],
     item: ItemNumber,
@@ -129,7 +127,7 @@ pub(crate) fn buyer_in_region(
     hasher.finish()
 }
 
-/// Hash of an operation's key.
+/// Hashes an operation's key.
 pub(crate) fn operation_key(secret: &[u8; 16], key: &str) -> u128 {
     let mut hasher = SipHasher24::new_with_key(secret);
     hasher.write(key.as_bytes());
@@ -137,7 +135,7 @@ pub(crate) fn operation_key(secret: &[u8; 16], key: &str) -> u128 {
     u128::from(hash.h1) << 64 | u128::from(hash.h2)
 }
 
-/// Hash of an optional text; zero stands for none.
+/// Hashes an optional text; zero stands for none.
 pub(crate) fn optional_text(secret: &[u8; 16], text: Option<&str>) -> u64 {
     let Some(text) = text else { return 0 };
     let mut hasher = SipHasher13::new_with_key(secret);
@@ -172,13 +170,13 @@ impl TableEntry for IndexEntry {
     }
 }
 
-/// Records of a slot by the hash of buyer and key. Sequences are kept by their low 32 bits, which
-/// the slot's next sequence completes: a slot does not place 2^32 holds within a retention.
+/// Maps key hashes to the sequences of a slot's records. Stores the low 32 bits of a sequence,
+/// which suffices because a slot never places 2^32 holds within the retention period.
 #[derive(Debug, Default)]
 pub(crate) struct KeyIndex(ProbeTable<IndexEntry>);
 
 impl KeyIndex {
-    /// The sequence under `fragment` of which `matches` is true.
+    /// Finds a sequence with this hash that satisfies `matches`.
     #[inline]
     pub(crate) fn find(
         &self,
@@ -194,19 +192,17 @@ impl KeyIndex {
         Some(full_sequence(self.0.at(place).low, next))
     }
 
-    /// Looks at where the records of a hash are kept.
     #[inline]
     pub(crate) fn prefetch(&self, fragment: u32) -> bool {
         self.0.prefetch(fragment.max(1))
     }
 
-    /// Remembers a record, which is not remembered yet.
+    /// Adds a record that is not yet indexed.
     #[inline]
     pub(crate) fn insert(&mut self, fragment: u32, sequence: u64) {
         self.0.insert(IndexEntry::new(fragment, sequence));
     }
 
-    /// Forgets a record.
     pub(crate) fn remove(&mut self, fragment: u32, sequence: u64) {
         let gone = IndexEntry::new(fragment, sequence);
         let matches = |known: &IndexEntry| (known.fragment, known.low) == (gone.fragment, gone.low);
@@ -216,7 +212,7 @@ impl KeyIndex {
     }
 }
 
-/// The greatest sequence below `next` with these low bits.
+/// Returns the greatest sequence below `next` with these low bits.
 pub(crate) fn full_sequence(low: u32, next: u64) -> u64 {
     let newest = next.saturating_sub(1);
     newest.saturating_sub(u64::from((newest as u32).wrapping_sub(low)))

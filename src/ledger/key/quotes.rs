@@ -1,7 +1,7 @@
 //! The two spellings of an idempotency key: `k`, and `"k"` as the IETF draft writes the header.
 //!
-//! A receipt keeps the spelling of its command. From [`crate::ledger::SchemaVersion::WIDE_NAMES`] on, a
-//! lookup that misses tries the other spelling. Older entries treat the two as different keys.
+//! A receipt keeps the spelling of its command. From schema version 4 on, a lookup that misses
+//! tries the other spelling. Older entries treat the two as different keys.
 
 use super::hashes::{KeyHashes, operation_key};
 use crate::ledger::books::Bookkeeping;
@@ -28,12 +28,12 @@ pub(crate) fn respelled(key: &str) -> Option<String> {
 }
 
 impl Bucket {
-    /// Finds the slot and sequence of a placing key in exactly this spelling.
+    /// Finds the slot and sequence of a placement key in exactly this spelling.
     fn find_key(&self, hashes: KeyHashes, buyer: Option<&str>, key: &str) -> Option<(u16, u64)> {
         Some((hashes.slot, self.slot(hashes.slot)?.find(hashes.fragment, buyer, key)?))
     }
 
-    /// Finds the slot and sequence of a placing key's other spelling.
+    /// Finds the slot and sequence of a placement key's other spelling.
     #[inline]
     pub(crate) fn find_respelled(
         &self,
@@ -60,12 +60,12 @@ impl Bucket {
 }
 
 impl Ledger {
-    /// As [`respelled`], if the rules in force make both spellings one key.
+    /// Like [`respelled`], if the rules in force make both spellings one key.
     fn respelled(&self, key: &str) -> Option<String> {
         if self.has_v4_rules() { respelled(key) } else { None }
     }
 
-    /// Finds the slot and sequence of a placing key in either spelling.
+    /// Finds the slot and sequence of a placement key in either spelling.
     #[inline]
     pub(in crate::ledger) fn known_placement(
         &self,

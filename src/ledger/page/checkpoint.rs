@@ -1,8 +1,7 @@
-//! The pages of a cut, one after the other.
+//! Produces the pages of a checkpoint, incrementally.
 //!
-//! Promises: of a cut of the whole ledger every page that exists comes once, those of records after
-//! all others, which come in the order of [`PageId`]; the cost of a step does not grow with the
-//! number of pages before it. Never keeps a list of them.
+//! A whole cut yields every page once: record pages last, the others in [`PageId`] order. No list
+//! of all pages is built, and the cost of a step does not grow with the pages before it.
 
 use std::ops::Bound;
 
@@ -15,17 +14,18 @@ use crate::ledger::item::{ADJUSTMENTS_PER_PAGE, ItemKey};
 use crate::ledger::{BucketId, BucketRef, Ledger, PageKey, Turn};
 
 impl Ledger {
-    /// Begins a checkpoint into database `turn`: everything dirty since that database's last turn
-    /// (or everything, when `whole`) is cut as it is now. From here on a write to a page of the cut
-    /// that is not yet encoded encodes it first. A cut that was under way is given up; its pages
-    /// stay dirty. After a [`Ledger::load`] nothing is dirty: the first cut into the database that
-    /// was not loaded must be `whole`.
+    /// Begins a checkpoint into database `turn`. The cut contains the pages changed since that
+    /// database was last written, or all pages if `whole`, as they are now: a later write encodes
+    /// its page first. A cut in progress is abandoned and its pages stay dirty.
+    ///
+    /// No page is dirty after [`Ledger::load`], so the first cut into the other database must be
+    /// `whole`.
     pub fn begin_cut(&mut self, turn: Turn, whole: bool) {
         self.books.pages.begin(turn, whole);
     }
 
-    /// Encodes up to `pages` more pages of the cut and returns them with those that writes encoded
-    /// meanwhile: `None` says that the page is gone. Empty when the cut is complete.
+    /// Encodes up to `pages` more pages and returns them with any that writes have encoded. `None`
+    /// marks a deleted page. The result is empty when the cut is complete.
     pub fn take_cut(&mut self, pages: usize) -> Vec<(PageKey, Option<Vec<u8>>)> {
         let mut taken = self.books.pages.take_ready();
         for _ in 0..pages.max(1) {
@@ -37,7 +37,7 @@ impl Ledger {
         taken
     }
 
-    /// The next page of the cut that nobody has encoded.
+    /// Takes the next page of the cut that is not yet encoded.
     fn next_of_cut(&mut self) -> Option<PageId> {
         while let Some(after) = self.books.pages.walking() {
             let next = self.page_after(after);
@@ -50,13 +50,12 @@ impl Ledger {
         self.books.pages.next_pending().or_else(|| self.next_page_of_records())
     }
 
-    /// Says that the cut's pages are durable (their dirt of that turn is over), or are not (it
-    /// comes back).
+    /// Ends the cut. Unless `durable`, its pages become dirty again.
     pub fn end_cut(&mut self, durable: bool) {
         self.books.pages.end(durable);
     }
 
-    /// A page as it is now; `None` when it is gone.
+    /// Encodes a page's current content. Returns `None` if the page does not exist.
     fn encode_page(&self, page: PageId) -> Option<Vec<u8>> {
         let number = u16::try_from(page.number).ok();
         let item = || self.items.get(&(page.home, page.item));
@@ -76,7 +75,7 @@ impl Ledger {
         }
     }
 
-    /// The first page, not of records, that exists after `page`; the first of all after `None`.
+    /// Returns the next existing page after `page`, or the first for `None`. Skips record pages.
     pub(in crate::ledger) fn page_after(&self, page: Option<PageId>) -> Option<PageId> {
         let Some(page) = page else { return Some(PageId::META) };
         let Ledger { roster, schema, recoveries, revisions, .. } = self;
@@ -111,7 +110,7 @@ impl Ledger {
         })
     }
 
-    /// The first page of that kind in an item's buckets, after `after`.
+    /// Returns the first page of that kind in an item's buckets, after `after`.
     fn page_in_buckets(
         &self,
         item: ItemKey,
@@ -127,7 +126,7 @@ impl Ledger {
         })
     }
 
-    /// The next page of records of the cut under way that nobody has encoded.
+    /// Takes the next record page of the cut that is not yet encoded.
     pub(in crate::ledger) fn next_page_of_records(&mut self) -> Option<PageId> {
         let Ledger { buckets, books, .. } = self;
         loop {
@@ -144,8 +143,8 @@ impl Ledger {
 }
 
 impl Bucket {
-    /// Slot, segment and number of the first page of records that waits to be encoded, from a slot
-    /// and segment on.
+    /// Takes the next pending record page, from a slot and segment on. Returns its slot, segment
+    /// and number.
     fn take_pending(
         &mut self,
         slot: u16,
@@ -165,7 +164,7 @@ impl Bucket {
         )
     }
 
-    /// Slot and number of its first page of that kind, after those of `after`.
+    /// Returns the number of the next page of `kind`, which is `Bucket`, `Pairs` or `Floors`.
     fn page_after(&self, kind: PageKind, after: Option<u64>) -> Option<u64> {
         let next = after.map_or(0, |number| number.saturating_add(1));
         if kind == PageKind::Bucket {

@@ -1,11 +1,11 @@
-//! Which pages are dirty for which database, and the cut under way.
+//! Tracks the dirty pages of both checkpoint databases, and the cut in progress.
 //!
-//! Pages of records are many, so their dirt is bits beside the records (`slot/segment.rs`), and what is
-//! known here is in which buckets to look; all other pages, and pages of records that are gone,
-//! are listed here. Promises: a cut shows every page as it was when the cut began, because a write
-//! to a page of the cut encodes it first ([`DirtyPages::touch`] and its kin come before the change); a
-//! page dirtied in one database's turn stays dirty for the other's; beginning a cut costs nothing
-//! that grows with the number of pages.
+//! Record pages are numerous, so their dirty bits are in `slot/segment.rs` and only their buckets
+//! are listed here. All other pages, and deleted record pages, are listed individually.
+//!
+//! A cut contains each page as it was when the cut began, because writers call
+//! [`DirtyPages::touch`] or its equivalent before a change. Writing a page to one database leaves
+//! it dirty for the other. The cost of beginning a cut does not depend on the number of pages.
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -13,23 +13,23 @@ use std::ops::Bound;
 use super::{PageId, PageKind};
 use crate::ledger::{BucketId, BucketRef, ItemNumber, PageKey, ShardId, Turn};
 
-/// A page of a checkpoint: its name, and its bytes or `None` when it is gone.
+/// A page's name and its bytes, or `None` if the page was deleted.
 pub(crate) type CutPage = (PageKey, Option<Vec<u8>>);
 
-/// Which pages are dirty for which database, and the cut under way.
+/// The arrays are indexed by [`Turn`].
 #[derive(Debug, Default)]
 pub(crate) struct DirtyPages {
-    /// Counts the cuts: what is marked elsewhere is marked for one of them.
+    /// Counts the cuts. A segment's bits belong to one epoch.
     pub(crate) epoch: u32,
-    /// Dirty pages, those of records only when they are gone.
+    /// Dirty pages. Record pages appear only if deleted.
     dirty: [BTreeSet<PageId>; 2],
-    /// Buckets that may have dirty pages of records.
+    /// Buckets that may have dirty record pages.
     buckets: [BTreeSet<BucketRef>; 2],
-    /// Pages of records that are dirty, or were counted twice.
+    /// An upper bound on the number of dirty record pages.
     records: [u64; 2],
-    /// Cuts that did not become durable and that bits may still be of: epoch and turn.
+    /// The epoch and turn of failed cuts to which segment bits may still refer.
     failed: Vec<(u32, Turn)>,
-    /// Whose next cut is of everything, because the last one of everything did not become durable.
+    /// Whether the next cut must be whole because the last whole cut failed.
     owed: [bool; 2],
     cut: Option<ActiveCut>,
 }
@@ -37,64 +37,64 @@ pub(crate) struct DirtyPages {
 #[derive(Debug)]
 struct ActiveCut {
     turn: Turn,
-    /// Dirty pages that nobody has encoded. Of a whole cut only those that are gone matter.
+    /// Dirty pages not yet encoded. In a whole cut, only the deleted ones matter.
     pending: BTreeSet<PageId>,
     /// Pages that were encoded and are dirty again if the cut is not durable.
     encoded: Vec<PageId>,
-    /// Pages of records that were gone when the cut began and exist again.
+    /// Record pages that were gone when the cut began and exist again.
     revived: BTreeSet<PageId>,
     ready: Vec<CutPage>,
-    /// How far a whole cut has come.
+    /// The progress of a whole cut.
     walk: Option<FullScan>,
-    /// Where to look for pages of records, and how many they may be.
+    /// Buckets that may have pending record pages.
     buckets: BTreeSet<BucketRef>,
     records: u64,
-    /// The bucket, slot and segment that the cut has come to.
+    /// The current bucket, slot and segment.
     at: (BucketRef, u16, u64),
-    /// Whether all pages of records are encoded.
+    /// Whether all record pages are encoded.
     records_done: bool,
 }
 
-/// A cut of everything finds its pages as it goes: a list would be too long to make at once.
+/// The cursor of a whole cut. Listing all pages up front would take too long.
 #[derive(Debug, Default)]
 struct FullScan {
-    /// The last page that it has come to.
+    /// The last page visited.
     at: Option<PageId>,
-    /// Pages after it that writes have encoded already.
+    /// Pages after `at` that writes have already encoded.
     ahead: BTreeSet<PageId>,
     done: bool,
 }
 
-/// Where a whole cut has come to.
+/// The result of advancing a [`FullScan`].
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum ScanStep {
-    /// At a page to encode.
+    /// This page must be encoded.
     Page(PageId),
-    /// At a page that a write has encoded.
+    /// A write has already encoded the page.
     Encoded,
-    /// To the end.
+    /// The scan is complete.
     All,
 }
 
-/// What bits kept elsewhere follow.
+/// The state that a segment needs to update its dirty bits.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct CutStatus<'a> {
     /// The cut begun last.
     pub(crate) epoch: u32,
-    /// Its turn and whether it is of everything, while it is under way.
+    /// The turn of the cut in progress, and whether it is whole.
     pub(crate) cut: Option<(Turn, bool)>,
     failed: &'a [(u32, Turn)],
 }
 
 impl CutStatus<'_> {
-    /// Whether the pages of that cut are dirty as before.
+    /// Returns whether the cut of that epoch failed.
     pub(crate) fn has_failed(&self, epoch: u32) -> bool {
         self.failed.iter().any(|failed| failed.0 == epoch)
     }
 }
 
 impl ActiveCut {
-    /// Whether a page that is about to change belongs to the cut as it is now.
+    /// Claims a page that is about to change. Returns whether the cut still needs its old content.
     fn claims(&mut self, page: PageId) -> bool {
         match &mut self.walk {
             None => self.pending.remove(&page),
@@ -107,12 +107,12 @@ impl ActiveCut {
 }
 
 impl DirtyPages {
-    /// Nothing is dirty.
     pub(crate) fn new() -> DirtyPages {
         DirtyPages { epoch: 1, ..DirtyPages::default() }
     }
 
-    /// Says that a page, not of records, is about to change. `encode` gives it as it still is.
+    /// Marks a page dirty, before it changes. `encode` returns the old content. Not for record
+    /// pages.
     pub(crate) fn touch(&mut self, page: PageId, encode: impl FnOnce() -> Option<Vec<u8>>) {
         if let Some(cut) = &mut self.cut
             && cut.claims(page)
@@ -125,36 +125,35 @@ impl DirtyPages {
         }
     }
 
-    // Pages of records.
+    // Record pages.
 
-    /// What segments follow.
     pub(crate) fn plan(&self) -> CutStatus<'_> {
         let cut = self.cut.as_ref().map(|cut| (cut.turn, cut.walk.is_some()));
         CutStatus { epoch: self.epoch, cut, failed: &self.failed }
     }
 
-    /// Says that a bucket's pages of records are about to be marked.
+    /// Registers a bucket that is about to have dirty record pages.
     pub(crate) fn track_bucket(&mut self, bucket: BucketRef) {
         for buckets in &mut self.buckets {
             buckets.insert(bucket);
         }
     }
 
-    /// Takes a page of records that was encoded because it is about to change.
+    /// Adds the old content of a record page to the cut.
     pub(crate) fn claimed(&mut self, page: PageId, bytes: Option<Vec<u8>>) {
         if let Some(cut) = &mut self.cut {
             cut.ready.push((page.key(), bytes));
         }
     }
 
-    /// Counts a page that was marked, by turn.
+    /// Counts a newly dirty record page for each database in `marked`.
     pub(crate) fn count(&mut self, marked: [bool; 2]) {
         for (records, marked) in self.records.iter_mut().zip(marked) {
             *records = records.saturating_add(u64::from(marked));
         }
     }
 
-    /// Says that a page of records comes, or comes back, into existence.
+    /// Notes that a record page is created or recreated.
     pub(crate) fn mark_created(&mut self, page: PageId) {
         if let Some(cut) = &mut self.cut
             && !(cut.pending.is_empty() && cut.encoded.is_empty())
@@ -169,15 +168,15 @@ impl DirtyPages {
         }
     }
 
-    /// Says that a page of records is gone.
+    /// Notes that a record page is deleted.
     pub(crate) fn mark_deleted(&mut self, page: PageId) {
         for dirty in &mut self.dirty {
             dirty.insert(page);
         }
     }
 
-    /// The bucket in which a cut finds its next pages of records, and the slot and segment from
-    /// which on; `next` gives the bucket after another one, of all that there are.
+    /// Returns the bucket, slot and segment at which the search for record pages resumes. `next`
+    /// returns the ledger's first bucket from a bound on.
     pub(crate) fn bucket_of_cut(
         &mut self,
         next: impl Fn(Bound<BucketRef>) -> Option<BucketRef>,
@@ -199,7 +198,7 @@ impl DirtyPages {
         Some(cut.at)
     }
 
-    /// Says that a cut has found a page in that bucket, at a slot and segment, or no more.
+    /// Moves the cursor to `at`, or to the next bucket if `at` is `None`.
     pub(crate) fn found_in(&mut self, bucket: BucketRef, at: Option<(u16, u64)>) {
         let Some(cut) = &mut self.cut else { return };
         match at {
@@ -213,7 +212,7 @@ impl DirtyPages {
 
     // The cut.
 
-    /// Begins a cut of what is dirty for `turn`, or of everything.
+    /// Begins a cut of the pages dirty for `turn`, or of all pages if `whole`.
     pub(crate) fn begin(&mut self, turn: Turn, whole: bool) {
         self.end(false);
         let pending = std::mem::take(&mut self.dirty[turn as usize]);
@@ -233,18 +232,18 @@ impl DirtyPages {
         self.epoch = self.epoch.wrapping_add(1).max(1);
     }
 
-    /// Takes what writes have encoded meanwhile.
+    /// Takes the pages that writes have encoded.
     pub(crate) fn take_ready(&mut self) -> Vec<CutPage> {
         self.cut.as_mut().map(|cut| std::mem::take(&mut cut.ready)).unwrap_or_default()
     }
 
-    /// The page after which a whole cut goes on; `None` when the cut is not a whole one or done.
+    /// Returns the cursor of an unfinished whole cut.
     pub(crate) fn walking(&self) -> Option<Option<PageId>> {
         let walk = self.cut.as_ref()?.walk.as_ref()?;
         (!walk.done).then_some(walk.at)
     }
 
-    /// Takes a whole cut on to `next`, the next page that exists, or to one before it that is gone.
+    /// Advances a whole cut to `next`, the next existing page, or to a deleted page before it.
     pub(crate) fn walk_to(&mut self, next: Option<PageId>) -> ScanStep {
         let Some(ActiveCut { pending, walk: Some(walk), .. }) = &mut self.cut else {
             return ScanStep::All;
@@ -259,15 +258,15 @@ impl DirtyPages {
         if walk.ahead.remove(&page) { ScanStep::Encoded } else { ScanStep::Page(page) }
     }
 
-    /// Takes the next page of a cut of dirty pages that nobody has encoded.
+    /// Takes the next page of the cut that is not yet encoded.
     pub(crate) fn next_pending(&mut self) -> Option<PageId> {
         self.cut.as_mut()?.pending.pop_first()
     }
 
-    /// Says that a page of the cut was encoded, and whether it exists.
+    /// Remembers an encoded page in case the cut fails.
     pub(crate) fn encoded(&mut self, page: PageId, exists: bool) {
-        // Pages of records that exist have bits that tell; a whole cut that is not durable is
-        // followed by a whole one, which finds what exists.
+        // Existing record pages have their own bits. A failed whole cut is followed by another,
+        // which finds all existing pages.
         if let Some(cut) = &mut self.cut
             && !(exists && (cut.walk.is_some() || page.kind == PageKind::Records))
         {
@@ -275,13 +274,13 @@ impl DirtyPages {
         }
     }
 
-    /// Ends the cut. What is not durable is dirty again.
+    /// Ends the cut. Unless `durable`, its pages become dirty again.
     pub(crate) fn end(&mut self, durable: bool) {
         let Some(mut cut) = self.cut.take() else { return };
         let turn = cut.turn as usize;
         let walked = cut.walk.as_ref().is_none_or(|walk| walk.done);
         if durable && walked && cut.records_done {
-            // Every segment that had pages in a cut of this turn has followed this one.
+            // Every segment with pages in an earlier cut of this turn has caught up.
             self.failed.retain(|failed| failed.1 != cut.turn);
         } else {
             self.owed[turn] |= cut.walk.is_some();
@@ -296,14 +295,14 @@ impl DirtyPages {
         self.dirty[turn].extend(cut.pending.iter().filter(|page| !cut.revived.contains(page)));
     }
 
-    /// How many pages the next checkpoint has to write at most.
+    /// Returns an upper bound on the pages of the next checkpoint.
     pub(crate) fn dirty_count(&self) -> u64 {
         let dirty = self.dirty.iter().zip(self.records);
         dirty.map(|(pages, records)| records.saturating_add(pages.len() as u64)).max().unwrap_or(0)
     }
 }
 
-/// The least bucket after one.
+/// Returns the smallest key greater than `bucket`.
 fn after(bucket: BucketRef) -> Option<BucketRef> {
     let BucketRef { home, item, bucket } = bucket;
     let next = bucket.0.checked_add(1).map(|next| (home.0, item.0, next));

@@ -1,7 +1,7 @@
-//! From pages back to a ledger.
+//! Rebuilds a ledger from its pages.
 //!
-//! Promises: any bytes are answered, with a ledger or an error; what is derived is built anew, the
-//! digest is recomputed from the records, and counters are compared with what they count.
+//! Any input yields a ledger or an error, never a panic. Derived state and the digest are
+//! recomputed, and counters are verified against the records.
 
 use std::collections::BTreeSet;
 
@@ -52,7 +52,7 @@ impl Ledger {
                 return error("a page has no valid name");
             };
             if !seen.insert(page) {
-                return error(format!("two pages are called {page:?}"));
+                return error(format!("two pages have the name {page:?}"));
             }
             // These pages need their item or bucket to be loaded first.
             use PageKind::{Adjustments, Floors, Pairs, Records};
@@ -102,7 +102,7 @@ impl PageLoader {
         }
         let record: ItemRecord = value::decode(body)?;
         if !record.retired {
-            // A bucket opened for a later creation has taken the name over.
+            // A recreated item may have taken over the name.
             let bound = self.ledger.names.entry(record.name.clone()).or_insert(key);
             *bound = (*bound).max(key);
         }
@@ -121,7 +121,7 @@ impl PageLoader {
         }
         let Ledger { items, books, .. } = &mut self.ledger;
         let item = items.get_mut(&key)?;
-        // A copy's receipts, of moves by hand, have no such bound.
+        // A copy has receipts of manual transfers, but no counter to bound them.
         let next = item.record.home.as_ref().map(|home| home.next_adjustment);
         let mut reader = VarintReader::new(body);
         while !reader.is_done() {
@@ -129,7 +129,7 @@ impl PageLoader {
             let number = page.number.checked_mul(ADJUSTMENTS_PER_PAGE)?.checked_add(place)?;
             let bytes = reader.bytes()?;
             let receipt = AdjustmentRecord::decode(bytes)?;
-            // The digest is of these bytes, and what is written next is encoded anew.
+            // The digest covers these bytes, so encoding the receipt again must reproduce them.
             let mut again = Vec::new();
             receipt.encode(&mut again);
             if again != bytes {
@@ -250,7 +250,7 @@ impl PageLoader {
         let settings = &ledger.books.settings;
         let ours = (ledger.books.shard, settings.shards, settings.slots);
         if (meta.shard, meta.shards, meta.slots) != ours {
-            return error("another shard's, or of other settings");
+            return error("the pages belong to another shard or have different settings");
         }
         ledger.books.now = meta.now;
         ledger.books.index = meta.index;
@@ -260,10 +260,10 @@ impl PageLoader {
         ledger.meta_digest_share = hash;
         for (key, item) in &ledger.items {
             if key.0 == ledger.books.shard && key.1.0 >= meta.next_item {
-                return error(format!("item {} has a number that was not given", key.1));
+                return error(format!("item {} has a number that was never assigned", key.1));
             }
             if item.record.home.is_some() != (key.0 == ledger.books.shard) {
-                return error(format!("item {} is not at home", key.1));
+                return error(format!("the record of item {} contradicts its home shard", key.1));
             }
         }
         let items_with_duties = ledger.items.iter().filter(|(_, item)| item.has_duties());
@@ -284,8 +284,7 @@ impl PageLoader {
     }
 }
 
-/// Tells each bucket 0 what it keeps for the lowering that its item's record names, and finds the
-/// buckets that owe a message.
+/// Restores earmarks and the set of buckets with unacknowledged transfers.
 fn earmark(ledger: &mut Ledger) {
     let Ledger { items, buckets, books, .. } = ledger;
     for (key, bucket) in buckets {
@@ -298,9 +297,9 @@ fn earmark(ledger: &mut Ledger) {
     }
 }
 
-/// Counters against what they count. A broken equation is no damage: the entry that broke it has
-/// paused the item, and a ledger always loads its own pages. As all records are read here, it is
-/// noted where forgetting goes on: else the first entry to forget would read every kept sale.
+/// Verifies a bucket's counters against its records. Broken conservation is not damage: the item is
+/// already paused, and a ledger must always load its own pages. Also sets `forget_from`, so the
+/// first clean-up does not rescan every kept sale.
 fn check_bucket(ledger: &mut Ledger, key: BucketRef) -> Result<(), LoadError> {
     let Ledger { items, buckets, .. } = ledger;
     let Some(bucket) = buckets.get_mut(&key) else { return Ok(()) };
@@ -327,7 +326,7 @@ fn check_bucket(ledger: &mut Ledger, key: BucketRef) -> Result<(), LoadError> {
     }
     let counted = held == bucket.stock.held && sold == bucket.stock.sold && !bucket.fault;
     if !counted {
-        return error(format!("the counters of {key:?} are not those of its holds"));
+        return error(format!("the counters of {key:?} do not match its holds"));
     }
     Ok(())
 }

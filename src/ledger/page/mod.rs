@@ -1,6 +1,4 @@
-//! Pages: the pieces in which the ledger's state is written to disk, and what they are called.
-//!
-//! Promises: a page's name never changes. Which of them are dirty is said in `page/dirty.rs`.
+//! Pages: the units in which the ledger is written to disk. A page's name never changes.
 
 pub(super) mod checkpoint;
 pub(super) mod digest;
@@ -12,14 +10,14 @@ pub(super) mod varint;
 
 use super::{BucketId, BucketRef, ItemNumber, PageKey, ShardId};
 
-/// The most bytes of a page.
+/// The maximum size in bytes of a page.
 #[cfg(test)]
 pub(super) const PAGE_BYTES_MAX: usize = 16 << 10;
-/// The first byte of every page: the version of its form. 2: records leave out what most of them
-/// do not say (`record/encoding.rs`), because memory holds them in that form.
+/// The format version, in the first byte of every page. Version 2 omits default fields from records
+/// (`record/encoding.rs`), because memory uses the same encoding.
 pub(super) const PAGE_VERSION: u8 = 2;
 
-/// What a page, or a record in one, is about.
+/// The type of a page and of its records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(u8)]
 pub(super) enum PageKind {
@@ -33,7 +31,7 @@ pub(super) enum PageKind {
     Bucket = 3,
     /// A bucket's transfer counters by peer.
     Pairs = 4,
-    /// The least next sequences of a bucket's slots.
+    /// The sequence floors of a bucket's slots.
     Floors = 5,
     /// Holds and voids of a slot.
     Records = 6,
@@ -41,14 +39,14 @@ pub(super) enum PageKind {
     Roster = 7,
     /// The schema version, on shard 0.
     Schema = 8,
-    /// When the ledger was recovered without all of its log.
+    /// The times of recoveries from an incomplete log.
     Recoveries = 9,
     /// The last revisions of deleted items.
     Revisions = 10,
 }
 
-/// A page's name, ordered by item, so that a walk over all of them finds the next one close by
-/// ([`super::walk`]). `number` counts chunks in a page's name and records in a record's.
+/// The name of a page or of one record, ordered by item so a scan has locality. `number` counts
+/// pages in a page's name and records in a record's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct PageId {
     pub(super) home: ShardId,
@@ -63,7 +61,7 @@ pub(super) struct PageId {
 pub(super) const NAME_BYTES: usize = 23;
 
 impl PageId {
-    /// The one page, or record, of the whole ledger.
+    /// The meta page.
     pub(super) const META: PageId = PageId {
         kind: PageKind::Meta,
         home: ShardId(0),
@@ -73,23 +71,22 @@ impl PageId {
         number: 0,
     };
 
-    /// A page, or record, of an item.
+    /// Names a page or record of an item.
     pub(super) fn of_item(kind: PageKind, item: (ShardId, ItemNumber), number: u64) -> PageId {
         PageId { kind, home: item.0, item: item.1, bucket: BucketId(0), slot: 0, number }
     }
 
-    /// A page, or record, of a bucket.
+    /// Names a page or record of a bucket.
     pub(super) fn of_bucket(kind: PageKind, bucket: BucketRef, slot: u16, number: u64) -> PageId {
         let BucketRef { home, item, bucket } = bucket;
         PageId { kind, home, item, bucket, slot, number }
     }
 
-    /// The bucket that it names.
     pub(super) fn bucket_ref(&self) -> BucketRef {
         BucketRef { home: self.home, item: self.item, bucket: self.bucket }
     }
 
-    /// Its bytes, in the order of its parts.
+    /// Encodes the name.
     pub(super) fn bytes(&self) -> [u8; NAME_BYTES] {
         let mut bytes = [0; NAME_BYTES];
         bytes[0] = self.kind as u8;
@@ -101,12 +98,11 @@ impl PageId {
         bytes
     }
 
-    /// As callers of the ledger carry it.
     pub(super) fn key(&self) -> PageKey {
         PageKey(self.bytes().to_vec())
     }
 
-    /// Reads a name; `None` when the bytes are none.
+    /// Decodes a name. Returns `None` if it is malformed.
     pub(super) fn parse(bytes: &[u8]) -> Option<PageId> {
         let bytes: &[u8; NAME_BYTES] = bytes.try_into().ok()?;
         let kinds = [

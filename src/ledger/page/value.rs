@@ -12,13 +12,13 @@ fn options() -> impl Options {
         .with_limit(1 << 16)
 }
 
-/// Appends a record's bytes. The bounds of every field keep it below the limit; a record beyond it
-/// could not be read back and is written empty, which a load refuses.
+/// Appends a value. Validation keeps stored values below the size limit; a larger one is written
+/// empty, which fails the next load.
 pub(crate) fn encode<T: Serialize>(record: &T, out: &mut Vec<u8>) {
     out.extend(to_bytes(record).unwrap_or_default());
 }
 
-/// Reads a record's bytes.
+/// Decodes a value from exactly these bytes.
 pub(crate) fn decode<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Option<T> {
     options().deserialize(bytes).ok()
 }

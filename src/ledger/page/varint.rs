@@ -1,7 +1,6 @@
-//! How records become bytes: variable-length integers and length-prefixed byte strings.
+//! Variable-length integers and length-prefixed byte strings.
 //!
-//! Promises: writing is canonical (one value, one spelling), reading is bounded by the slice and
-//! refuses other spellings. Never allocates by a length that it has read.
+//! Each value has one encoding, and the reader rejects all others. The reader never allocates.
 
 /// Appends `value`, seven bits a byte, least significant first.
 #[inline]
@@ -19,7 +18,7 @@ pub(crate) fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     out.extend_from_slice(bytes);
 }
 
-/// Reads what the functions above wrote. Every method returns `None` when the bytes are not that.
+/// Decodes from a slice. A read returns `None` for malformed or truncated input.
 #[derive(Debug)]
 pub(crate) struct VarintReader<'a> {
     rest: &'a [u8],
@@ -65,7 +64,7 @@ impl<'a> VarintReader<'a> {
         None
     }
 
-    /// Reads so many bytes.
+    /// Reads `length` bytes.
     pub(crate) fn take(&mut self, length: usize) -> Option<&'a [u8]> {
         let (head, rest) = self.rest.split_at_checked(length)?;
         self.rest = rest;
@@ -83,12 +82,12 @@ impl<'a> VarintReader<'a> {
         Some(u128::from_le_bytes(self.take(16)?.try_into().ok()?))
     }
 
-    /// What is not read yet.
+    /// Returns the unread bytes.
     pub(crate) fn rest(&self) -> &'a [u8] {
         self.rest
     }
 
-    /// Whether everything was read.
+    /// Returns whether everything was read.
     pub(crate) fn is_done(&self) -> bool {
         self.rest.is_empty()
     }

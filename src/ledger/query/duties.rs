@@ -1,7 +1,7 @@
-//! What the leaders of an item's shards tell each other, and what each has to repeat.
+//! Queries for shard leaders: stock levels, and the messages that must be repeated.
 //!
-//! Promises: all of one answer is of one applied index. What is to be repeated is found without
-//! walking the items that owe nothing. Never changes anything.
+//! Duties come from applied state, so a new leader continues where the old one stopped. Finding
+//! them never visits items that have none.
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -15,11 +15,10 @@ use crate::ledger::{
     Levels, PairLevel,
 };
 
-/// The most buckets and items of one answer about duties.
+/// The maximum number of buckets, and of items, in one query for duties.
 const DUTIES_MAX: usize = 1_000;
 
-/// Where the next look at duties goes on: behind a bucket that owes, and behind an item. Each list
-/// begins again by itself once it was looked at to its end.
+/// A position in the lists of buckets and items with duties. Each list wraps around independently.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct DutyCursor {
     bucket: Option<BucketRef>,
@@ -27,12 +26,12 @@ pub struct DutyCursor {
 }
 
 impl DutyCursor {
-    /// Tells whether all buckets that owe were looked at since their list began.
+    /// Returns whether the scan of buckets has wrapped around.
     pub fn has_passed_buckets(&self) -> bool {
         self.bucket.is_none()
     }
 
-    /// Tells whether all items that owe were looked at since their list began.
+    /// Returns whether the scan of items has wrapped around.
     pub fn has_passed_items(&self) -> bool {
         self.item.is_none()
     }
@@ -88,16 +87,14 @@ impl Ledger {
         }
     }
 
-    /// What this shard's leader has to repeat, of buckets and items after `after`.
     pub(in crate::ledger) fn find_duties(&self, after: Option<BucketRef>, limit: u32) -> Found {
         let limit = usize::try_from(limit).unwrap_or(DUTIES_MAX).min(DUTIES_MAX);
         let item = after.map(|after| (after.home, after.item));
         Found::Duties(self.duties_from(DutyCursor { bucket: after, item }, limit).0)
     }
 
-    /// Returns what this shard's leader has to repeat, of up to `limit` buckets and as many items
-    /// from a place on, and where the next look goes on: so that duties which cannot be done now
-    /// keep no look from those behind them.
+    /// Returns the duties of up to `limit` buckets and `limit` items, and the next cursor. The
+    /// cursor keeps blocked duties from starving later ones.
     pub fn duties_from(&self, from: DutyCursor, limit: usize) -> (Vec<Duty>, DutyCursor) {
         let mut duties = Vec::new();
         let unsettled = next_of(&self.books.unsettled, from.bucket, limit);
@@ -110,7 +107,7 @@ impl Ledger {
         for key in &items_with_duties {
             self.duties_of(*key, &mut duties);
         }
-        // Fewer than were asked for are the last ones.
+        // A short result means that the list has ended.
         let bucket = unsettled.last().copied().filter(|_| unsettled.len() >= limit);
         let item = items_with_duties.last().copied().filter(|_| items_with_duties.len() >= limit);
         (duties, DutyCursor { bucket, item })
@@ -125,7 +122,7 @@ impl Ledger {
                 |copy: &CopyView| Duty::Erase { shard: copy.shard, erase: EraseCopy { item } };
             return duties.extend(home.copies.iter().map(erase));
         }
-        // While a deletion waits for holds to end, copies are asked again although they answered.
+        // While a deletion waits for holds to end, even up-to-date copies are polled.
         let waits = |copy: &&CopyView| {
             copy.revision < home.config || (home.deleting.is_some() && copy.held > 0)
         };
@@ -146,13 +143,13 @@ impl Ledger {
     }
 }
 
-/// Up to `limit` of a list, behind one of it.
+/// Returns up to `limit` elements greater than `after`.
 fn next_of<T: Ord + Copy>(all: &BTreeSet<T>, after: Option<T>, limit: usize) -> Vec<T> {
     let from = after.map_or(Bound::Unbounded, Bound::Excluded);
     all.range((from, Bound::Unbounded)).take(limit).copied().collect()
 }
 
-/// The newest {S, F} of every pair that is not settled.
+/// Returns a delivery for each receiver with unacknowledged units.
 fn deliveries<'a>(
     bucket: &'a Bucket,
     item: Option<&'a StoredItem>,

@@ -1,6 +1,6 @@
-//! Reads: every answer is of one applied index and of applied ledger time.
+//! Answers queries, each at one applied index and its ledger time.
 //!
-//! Promises: a hold reads expired exactly when its units read available. Never changes anything.
+//! A hold reads as expired exactly when its units read as available.
 
 use std::ops::Bound;
 
@@ -16,20 +16,19 @@ use crate::ledger::{
     SoldOutItem, UnixMs,
 };
 
-/// Holds of one recount, after which it goes on no further than to the end of a slot.
+/// After this many holds, a recount stops at the end of the current slot.
 const RECOUNT_HOLDS_MAX: usize = 8_192;
 
-/// How an audit comes by its sums.
+/// The source of an audit's sums.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum AuditSource {
     /// From every record.
     Records,
-    /// From what the slots keep.
+    /// From each slot's running sums.
     SlotSums,
 }
 
-/// The most holds or items of one answer: one more than the longest page, which tells whether more
-/// follow.
+/// The maximum number of results: one more than the largest page, to detect a next page.
 const ANSWERS_MAX: usize = 10_001;
 
 impl Ledger {
@@ -99,7 +98,7 @@ impl Ledger {
         })
     }
 
-    /// A tenant's items on this shard from `after` on, by name.
+    /// Returns a tenant's items on this shard from `after` on, by name.
     fn items_of_tenant<'a>(
         &'a self,
         tenant: &'a str,
@@ -154,7 +153,7 @@ impl Ledger {
         }))
     }
 
-    /// Counts an item's holds anew, from a slot on, some thousands of them.
+    /// Recounts about [`RECOUNT_HOLDS_MAX`] holds, starting at a bucket and slot.
     fn recount(&self, key: ItemKey, from: Option<(BucketId, u16)>) -> Recount {
         let from = from.unwrap_or((BucketId(0), 0));
         let mut recount = Recount { number: key.1, astray: Vec::new(), next: None };
@@ -183,7 +182,7 @@ impl Ledger {
         recount
     }
 
-    /// One bucket's sums.
+    /// Returns one bucket's sums.
     fn audit(&self, item: &StoredItem, bucket: &Bucket, counted: AuditSource) -> BucketAudit {
         let UnixMs(now) = self.books.now;
         let (mut held, mut due, mut sold) = (0_u64, 0_u64, 0_u64);
@@ -273,8 +272,8 @@ impl Ledger {
 
     fn find_sold_out(&self, tenant: &str, after: Option<&str>, limit: u32) -> Found {
         let now = self.books.now.0;
-        // A copy's item is listed at its home, which cannot tell by itself whether an item of
-        // several buckets has nothing left.
+        // Only the home shard lists an item. It cannot determine alone whether an item of several
+        // buckets is sold out.
         let at_home =
             self.items_of_tenant(tenant, after).filter(|(_, item)| item.record.home.is_some());
         let sold_out = at_home.filter_map(|(key, item)| {
@@ -301,14 +300,14 @@ impl Ledger {
     }
 }
 
-/// Which holds a list is about.
 struct HoldFilter<'a> {
     buyer: Option<&'a str>,
     state: Option<HoldState>,
 }
 
 impl HoldFilter<'_> {
-    /// The records that it names, from one on, in order. A buyer's are all in one slot.
+    /// Iterates over matching records from a slot and sequence on. A buyer's records share one
+    /// slot.
     fn records<'b>(
         &'b self,
         bucket: &'b Bucket,

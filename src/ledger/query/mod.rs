@@ -1,4 +1,4 @@
-//! What the ledger can be asked without changing it. Every answer is of one applied index.
+//! Read-only queries and their results. Each result reflects one applied index.
 
 pub(super) mod duties;
 pub(super) mod find;
@@ -11,17 +11,17 @@ use super::{
     ShardId, UnixMs,
 };
 
-/// A question that changes nothing.
+/// A read-only request to the ledger.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Query {
     /// One hold.
     Hold {
         /// The hold.
         id: HoldId,
-        /// The tenant who asks.
+        /// The requesting tenant. Another tenant's hold is not found.
         tenant: String,
     },
-    /// What became of a placing key.
+    /// The outcome of a placement key.
     Receipt(KeyScope),
     /// One item's definition.
     Item(ItemName),
@@ -31,34 +31,33 @@ pub enum Query {
         tenant: String,
         /// Only names greater than this.
         after: Option<String>,
-        /// At most so many.
+        /// The maximum number of results.
         limit: u32,
     },
     /// One item's stock on this shard.
     Availability(ItemName),
-    /// One item's sums on this shard, by cause, its holds counted anew: a step for each of them.
+    /// One item's audit on this shard. Recounts every hold, in linear time.
     Audit(ItemName),
-    /// The same without counting holds: each slot of a bucket keeps its sums, and these are added.
-    /// [`Query::Recount`] asks slot by slot whether they are right.
+    /// Like `Audit`, but adds up each slot's running sums. [`Query::Recount`] verifies those sums.
     Sums(ItemName),
-    /// Counts some of an item's holds anew, slot by slot.
+    /// Recounts part of an item's holds, slot by slot.
     Recount {
         /// The item.
         name: ItemName,
-        /// The bucket and its slot at which to go on.
+        /// The bucket and slot at which to resume.
         from: Option<(BucketId, u16)>,
     },
     /// Holds of one item on this shard, by hold id.
     Holds {
         /// The item.
         name: ItemName,
-        /// Only this buyer's.
+        /// Only this buyer's holds.
         buyer: Option<String>,
         /// Only in this state.
         state: Option<HoldState>,
         /// Only after this hold, in the order of the answer.
         after: Option<HoldId>,
-        /// At most so many.
+        /// The maximum number of results.
         limit: u32,
     },
     /// The items of this shard that cannot be reserved now.
@@ -67,23 +66,23 @@ pub enum Query {
         tenant: String,
         /// Only names greater than this.
         after: Option<String>,
-        /// At most so many.
+        /// The maximum number of results.
         limit: u32,
     },
     /// The levels and counters of an item's buckets on this shard, in one read.
     Levels(ItemRef),
-    /// What another shard's copy of an item must be (home shard).
+    /// The desired state of another shard's copy (home shard).
     Copy {
         /// The item.
         item: ItemRef,
         /// The other shard.
         shard: ShardId,
     },
-    /// What this shard's leader has to repeat until it is answered.
+    /// The pending duties of this shard's leader.
     Duties {
         /// Only buckets after this one, and items after this one's.
         after: Option<BucketRef>,
-        /// At most so many buckets and as many items.
+        /// The maximum number of buckets, and of items.
         limit: u32,
     },
     /// The roster of nodes (shard 0).
@@ -105,7 +104,7 @@ pub enum Found {
     Availability(Box<Availability>),
     /// Sums.
     Audit(Box<Audit>),
-    /// What a recount found.
+    /// The result of recounting some slots.
     Recount(Recount),
     /// Holds, in the order of their ids, and whether there are more.
     Holds {
@@ -120,7 +119,7 @@ pub enum Found {
     NotFound,
     /// Levels.
     Levels(Box<Levels>),
-    /// What the copy must be.
+    /// The command that brings the copy up to date.
     Copy(Box<Configure>),
     /// Duties.
     Duties(Vec<Duty>),
@@ -133,48 +132,48 @@ pub enum Found {
     },
 }
 
-/// What a shard's leader repeats until it is answered; see the head of `command/mod.rs`.
+/// Work that a shard's leader repeats until its completion is logged.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Duty {
-    /// Propose `accept` at the receiver's shard; its answer makes a `SettleStock` here.
+    /// Propose `accept` on the receiver's shard, then log the answer here with `SettleStock`.
     Deliver {
-        /// The newest {S, F}.
+        /// The latest cumulative counters.
         accept: AcceptStock,
         /// The receiver's shard, as far as this shard's copy of the layout knows it.
         shard: Option<ShardId>,
     },
-    /// Propose `configure` at `shard`; its answer makes a `CopyAnswered` here.
+    /// Propose `configure` on `shard`, then log the answer here with `CopyAnswered`.
     Configure {
         /// The copy's shard.
         shard: ShardId,
-        /// What the copy must be.
+        /// The command that brings the copy up to date.
         configure: Box<Configure>,
     },
-    /// Propose `erase` at `shard`; its answer makes a `CopyAnswered` here.
+    /// Propose `erase` on `shard`, then log the answer here with `CopyAnswered`.
     Erase {
         /// The copy's shard.
         shard: ShardId,
-        /// What to propose.
+        /// The command to propose.
         erase: EraseCopy,
     },
-    /// A lowering is under way: pull into bucket 0, then commit or abort.
+    /// A lowering is in progress: pull into bucket 0, then commit or abort.
     Lower {
         /// The item.
         item: ItemRef,
-        /// How it began.
+        /// The command that started the lowering.
         begun: LowerBegin,
-        /// Units that bucket 0 keeps for it now.
+        /// Units earmarked in bucket 0 so far.
         earmarked: u64,
-        /// Units that it needs.
+        /// Units to remove.
         needed: u64,
     },
-    /// A deletion is under way: commit it, or abort it.
+    /// A deletion is in progress: commit it, or abort it.
     Delete {
         /// The item.
         item: ItemRef,
-        /// Its name.
+        /// The name.
         name: ItemName,
-        /// Units held that are known of, here and in the answers of copies.
+        /// Units held on this shard, plus those last reported by the copies.
         held: u64,
     },
 }
@@ -188,31 +187,30 @@ pub struct Levels {
     pub revision: u64,
     /// The version of the layout at home; `None` on other shards.
     pub layout_version: Option<u64>,
-    /// The total as the home shard has it; `None` on other shards.
+    /// The total; `None` except on the home shard.
     pub total: Option<u64>,
-    /// What its buyers may do here.
+    /// Whether the item is open, paused or closed.
     pub mode: Mode,
-    /// Whether a broken law paused it here.
+    /// Whether a broken invariant has paused the item.
     pub invariant_broken: bool,
     /// The buckets here.
     pub buckets: Vec<Level>,
     /// Ledger time of this answer.
     pub as_of: UnixMs,
-    /// The log index that it was read at.
+    /// The applied log index of this answer.
     pub applied: u64,
 }
 
-/// What a bucket can give, and its counters.
+/// A bucket's stock level and counters.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Level {
     /// The bucket.
     pub bucket: BucketId,
-    /// Its region.
+    /// The region.
     pub region: RegionOrdinal,
-    /// Units that a placement, or its own region, could take now: available and due, less what is
-    /// earmarked for a lower total.
+    /// Available plus due minus earmarked units. A placement or the same region may take them.
     pub free: u64,
-    /// Units of those that other regions may take.
+    /// The part of `free` that other regions may take.
     pub lendable: u64,
     /// Units that are earmarked.
     pub earmarked: u64,
@@ -220,68 +218,68 @@ pub struct Level {
     pub held: u64,
     /// Units sold.
     pub sold: u64,
-    /// Its share of its region's floor.
+    /// The bucket's share of its region's floor.
     pub floor: u64,
-    /// Floor that home has taken back while it had travelled: given up as it arrives here.
+    /// Floor that was revoked while in other buckets, and is cancelled when it arrives here.
     pub floor_owed: u64,
-    /// Units that came in from outside.
+    /// Units added by creation and adjustments.
     pub received: u64,
     /// Units written off.
     pub written_off: u64,
-    /// Grows by whatever raises what it could give: accept, release, expiry, return, raise, and an
-    /// earmark or a floor that is lifted.
+    /// The cumulative sum of all increases of free stock: accept, release, expiry, return, raise,
+    /// and a lifted earmark or floor.
     pub credits: u64,
-    /// Units sent and not known to be accepted, to all receivers.
+    /// Units sent and not yet acknowledged, to all receivers.
     pub in_transit: u64,
-    /// Its counters with each other bucket that it has traded with.
+    /// The transfer counters with each peer.
     pub pairs: Vec<PairLevel>,
 }
 
 impl Level {
-    /// Whether it knows of nothing on its way out: S = A for every receiver.
+    /// Returns whether all sent units are acknowledged.
     pub fn is_settled(&self) -> bool {
         self.in_transit == 0
     }
 }
 
-/// The running totals of a bucket with one other.
+/// The cumulative transfer counters between a bucket and one peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PairLevel {
-    /// The other.
+    /// The other bucket.
     pub peer: BucketId,
-    /// S: units ever sent to it.
+    /// S: cumulative units sent to the peer.
     pub sent: u64,
-    /// F: floor ever sent to it.
+    /// F: cumulative floor sent to the peer.
     pub floor_sent: u64,
-    /// A: units that it is known to have accepted.
+    /// A: cumulative units that the peer has acknowledged.
     pub acked: u64,
-    /// R: units ever accepted from it.
+    /// R: cumulative units accepted from the peer.
     pub accepted: u64,
-    /// Floor ever accepted from it.
+    /// Cumulative floor accepted from the peer.
     pub floor_accepted: u64,
 }
 
-/// What became of a key.
+/// The outcome of a placement key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Receipt {
-    /// It made this hold.
+    /// The key created this hold.
     Committed(Box<HoldView>),
-    /// It was voided.
+    /// The key was voided.
     Voided,
-    /// The ledger does not know it.
+    /// The key has no receipt.
     Unknown,
 }
 
-/// Why an item cannot be reserved.
+/// An item that cannot be reserved, with the reason.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SoldOutItem {
     /// The item's name within its tenant.
     pub item: String,
-    /// Its number.
+    /// The number.
     pub number: ItemNumber,
-    /// `None`: nothing is left. Otherwise it is paused.
+    /// The cause of the pause; `None` if the item is sold out or closed.
     pub paused: Option<PauseReason>,
-    /// Whether units are held that may come back.
+    /// Whether open holds exist whose units may become available again.
     pub may_return: bool,
 }
 
@@ -290,15 +288,15 @@ pub struct SoldOutItem {
 pub struct Availability {
     /// The item's number.
     pub number: ItemNumber,
-    /// The total as the home shard has it; `None` on other shards.
+    /// The total; `None` except on the home shard.
     pub total: Option<u64>,
-    /// What its buyers may do.
+    /// Whether the item is open, paused or closed.
     pub mode: Mode,
-    /// Whether a broken law paused it.
+    /// Whether a broken invariant has paused the item.
     pub invariant_broken: bool,
-    /// The sale's opening.
+    /// The start of the sale.
     pub opens_at: Option<UnixMs>,
-    /// The sale's end.
+    /// The end of the sale.
     pub closes_at: Option<UnixMs>,
     /// Buckets on this shard.
     pub buckets: Vec<BucketStock>,
@@ -311,7 +309,7 @@ pub struct Availability {
 pub struct BucketStock {
     /// The bucket.
     pub bucket: BucketId,
-    /// Its region's name.
+    /// The region's name.
     pub region: String,
     /// Units that a placement could take now: available and due.
     pub available: u64,
@@ -319,7 +317,7 @@ pub struct BucketStock {
     pub held: u64,
     /// Units sold.
     pub sold: u64,
-    /// Units sent and not known to be accepted.
+    /// Units sent and not yet acknowledged.
     pub in_transit_out: u64,
     /// Units set aside for a lower total, which no placement could take.
     pub earmarked: u64,
@@ -330,35 +328,35 @@ pub struct BucketStock {
 pub struct Audit {
     /// The item's number.
     pub number: ItemNumber,
-    /// The total as the home shard has it; `None` on other shards.
+    /// The total; `None` except on the home shard.
     pub total: Option<u64>,
     /// Each bucket's equation.
     pub buckets: Vec<BucketAudit>,
     /// Ledger time of this answer.
     pub as_of: UnixMs,
-    /// The log index that it was computed at.
+    /// The applied log index of this answer.
     pub applied: u64,
 }
 
-/// Some slots' holds, counted anew.
+/// The result of recounting some slots.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Recount {
     /// The item's number.
     pub number: ItemNumber,
     /// Buckets in which a slot's holds do not add up to its sums.
     pub astray: Vec<CountMismatch>,
-    /// Where to go on; `None` when all are counted.
+    /// The bucket and slot at which to resume; `None` when the recount is complete.
     pub next: Option<(BucketId, u16)>,
 }
 
-/// Holds of a bucket that do not add up to what is kept of their sums.
+/// The difference between a slot's recounted holds and its running sums.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CountMismatch {
     /// The bucket.
     pub bucket: BucketId,
-    /// Units held, counted less kept.
+    /// Units held: recounted minus running sum.
     pub held: i64,
-    /// Units sold, counted less kept.
+    /// Units sold: recounted minus running sum.
     pub sold: i64,
 }
 
@@ -367,9 +365,9 @@ pub struct CountMismatch {
 pub struct BucketAudit {
     /// The bucket.
     pub bucket: BucketId,
-    /// Its region's name.
+    /// The region's name.
     pub region: String,
-    /// Units that came in from outside.
+    /// Units added by creation and adjustments.
     pub received: u64,
     /// Units accepted, by donor.
     pub accepted: Vec<(BucketId, u64)>,
@@ -377,7 +375,7 @@ pub struct BucketAudit {
     pub available: u64,
     /// Units held.
     pub held: u64,
-    /// Units of those whose deadline has passed and which are not swept.
+    /// The part of `held` that is past its deadline but not yet swept.
     pub due: u64,
     /// Units sold.
     pub sold: u64,
@@ -385,10 +383,9 @@ pub struct BucketAudit {
     pub written_off: u64,
     /// Units sent, by receiver.
     pub sent: Vec<(BucketId, u64)>,
-    /// Σ of the open quantities of its live holds, counted anew from the holds themselves.
+    /// Units held, recounted from the records.
     pub held_counted: u64,
-    /// Σ of the sold quantities of its holds, counted anew from the holds that are still kept; sold
-    /// holds that were forgotten after their retention are in `sold_forgotten`.
+    /// Units sold, recounted from the records. Excludes `sold_forgotten`.
     pub sold_counted: u64,
     /// Units sold by holds that were forgotten after their retention.
     pub sold_forgotten: u64,

@@ -1,40 +1,41 @@
-//! A record as bytes: what is kept in memory, written to pages, and hashed for the digest.
+//! The encoding of a record, used in memory, in pages and for the digest.
 //!
-//! The form: a byte of standing and marks, the texts' lengths (one byte each; the reference's only
-//! under its mark), the texts, quantity, placement, life (deadline less placement), the lifetime
-//! asked for unless it is the life, revision, the rules, and unless the record is plain: units sold
-//! and confirmed, extensions, a note, and the receipts of operations. Most records are plain and
-//! short, which is why the form has marks: it is what memory holds.
+//! 1. One byte of status and flags.
+//! 2. The lengths of key, buyer and (if flagged) reference, one byte each; then those strings.
+//! 3. Quantity, placement time, and lifetime (deadline minus placement).
+//! 4. The requested lifetime, unless it equals the lifetime.
+//! 5. The revision and the rules.
+//! 6. Unless the record is plain: units sold and confirmed, extensions, note and receipts.
 //!
-//! Promises: one record has one spelling, of at most `RECORD_BYTES_MAX` bytes, and what is read is
-//! bounded by what is there. Never decides anything.
+//! The flags keep the common record short, which saves memory. Each record has exactly one
+//! encoding, of at most `RECORD_BYTES_MAX` bytes. Decoding never reads past its input.
 
 use super::{HoldOperation, HoldRecord, OPERATIONS_MAX, OperationReceipt, RecordStatus, RuleSet};
 use crate::ledger::HoldRules;
 use crate::ledger::page::varint::{VarintReader, put_bytes, put_u64};
 use crate::ledger::validate::REFERENCE_BYTES_MAX;
 
-/// The most bytes of a record; eight of them and their headers fit a page.
+/// The maximum size in bytes of a record; eight of them and their headers fit a page.
 #[cfg(test)]
 pub(crate) const RECORD_BYTES_MAX: usize = 2_000;
 
-/// What a hold got at its placement mostly takes fewer bytes.
+/// The initial capacity for encoded terms, which usually suffices.
 const TERMS_BYTES_USUAL: usize = 48;
 
-/// The bits of the first byte that are the standing.
+/// The status bits of the first byte.
 pub(crate) const STATUS: u8 = 0x07;
-/// Its receipts are forgotten.
+/// The receipts are forgotten.
 pub(crate) const COMPACTED: u8 = 0x08;
 /// A reference was given.
 pub(crate) const REFERENCE: u8 = 0x10;
 /// Nothing was sold, confirmed, extended, or remembered.
 pub(crate) const PLAIN: u8 = 0x20;
-/// The lifetime asked for is the life it has.
+/// The requested lifetime equals the actual one.
 pub(crate) const AS_ASKED: u8 = 0x40;
 /// A note precedes the receipts (schema version 4). Never set on a plain record.
 const NOTE: u8 = 0x80;
 
-/// The receipts of a record's operations, as they are written, and one that is not yet.
+/// A record's encoded receipts, plus at most one that is not yet encoded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct OperationReceipts<'a> {
     written: &'a [u8],
@@ -47,26 +48,25 @@ impl<'a> OperationReceipts<'a> {
     pub(crate) const NONE: OperationReceipts<'static> =
         OperationReceipts { written: &[], count: 0, new: None };
 
-    /// How many they are.
     pub(crate) fn len(&self) -> usize {
         self.count.saturating_add(usize::from(self.new.is_some()))
     }
 
-    /// Oldest first.
+    /// Iterates over the receipts, oldest first.
     pub(crate) fn iter(&self) -> impl Iterator<Item = OperationReceipt> + use<'a> {
         let mut reader = VarintReader::new(self.written);
         let written = std::iter::from_fn(move || decode_operation(&mut reader));
         written.take(self.count).chain(self.new)
     }
 
-    /// These and one more.
+    /// Adds the one unencoded receipt.
     pub(crate) fn and(self, new: OperationReceipt) -> OperationReceipts<'a> {
         OperationReceipts { new: Some(new), ..self }
     }
 }
 
 impl<'a> HoldRecord<'a> {
-    /// Appends its bytes.
+    /// Appends the encoding to `out`.
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         let operations = self.operations;
         let plain = (self.sold, self.confirmed, self.extends_used) == (0, 0, 0)
@@ -100,7 +100,7 @@ impl<'a> HoldRecord<'a> {
         }
     }
 
-    /// Appends what it got when it was placed, apart from its quantity.
+    /// Appends times, revision and rules.
     fn encode_terms(&self, out: &mut Vec<u8>) {
         let life = self.life();
         put_u64(out, self.placed_at);
@@ -120,12 +120,12 @@ impl<'a> HoldRecord<'a> {
         }
     }
 
-    /// Its deadline less its placement, in ms.
+    /// Returns the time from placement to deadline, in ms.
     fn life(&self) -> u64 {
         self.expires_at.wrapping_sub(self.placed_at)
     }
 
-    /// Reads its bytes; `None` when they are not the spelling of a record.
+    /// Decodes a record. Returns `None` for malformed or non-canonical bytes.
     pub(crate) fn decode(bytes: &'a [u8]) -> Option<HoldRecord<'a>> {
         let mut reader = VarintReader::new(bytes);
         let head = reader.u8()?;
@@ -170,7 +170,7 @@ impl<'a> HoldRecord<'a> {
         reader.is_done().then_some(record)
     }
 
-    /// Reads what a plain record does not have.
+    /// Decodes the fields that a plain record omits.
     fn decode_more(
         mut self,
         has_note: bool,
@@ -194,8 +194,7 @@ impl<'a> HoldRecord<'a> {
     }
 }
 
-/// What new holds have in common that were placed by one entry for the same time: all that they say
-/// but their texts and quantities.
+/// The encoded fields shared by a run of new holds: all but the strings and the quantity.
 #[derive(Debug)]
 pub(crate) struct RecordTemplate {
     head: u8,
@@ -203,7 +202,6 @@ pub(crate) struct RecordTemplate {
 }
 
 impl RecordTemplate {
-    /// The mould of a new hold.
     pub(crate) fn of(hold: &HoldRecord<'_>) -> RecordTemplate {
         let as_asked = if hold.ttl_asked == hold.life() { AS_ASKED } else { 0 };
         let mut terms = Vec::with_capacity(TERMS_BYTES_USUAL);
@@ -225,7 +223,7 @@ impl RecordTemplate {
     }
 }
 
-/// Appends a record's texts behind their lengths.
+/// Appends the lengths of a record's strings, then the strings.
 fn put_texts(out: &mut Vec<u8>, key: &str, buyer: Option<&str>, reference: Option<&str>) {
     let buyer = buyer.unwrap_or_default();
     out.extend_from_slice(&[length(key), length(buyer)]);
@@ -239,12 +237,11 @@ fn put_texts(out: &mut Vec<u8>, key: &str, buyer: Option<&str>, reference: Optio
     }
 }
 
-/// A text's length; a record's texts are cut to what a byte can tell.
+/// Returns a string's length. A record's strings are truncated so that it fits a byte.
 fn length(text: &str) -> u8 {
     u8::try_from(text.len()).unwrap_or(u8::MAX)
 }
 
-/// The standing of a number.
 pub(crate) fn decode_status(number: u8) -> Option<RecordStatus> {
     use RecordStatus::{Expired, Held, Released, Returned, Sold, Voided};
     [Held, Sold, Released, Expired, Returned, Voided].get(usize::from(number)).copied()
@@ -367,7 +364,8 @@ mod tests {
         assert_eq!(HoldRecord::decode(&plain_by_words), None);
         let mut asked_by_words = bytes.clone();
         asked_by_words[0] &= !AS_ASKED;
-        // Behind head, two lengths, key, quantity, a placement of two bytes and the life.
+        // After the flags, two lengths, key, quantity, two bytes of placement time and the
+        // lifetime.
         asked_by_words.insert(8, 60);
         assert_eq!(HoldRecord::decode(&asked_by_words), None);
         asked_by_words[8] = 61;

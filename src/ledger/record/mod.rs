@@ -1,8 +1,7 @@
-//! One record of a slot: a hold, which is its own receipt, or a voided key.
+//! A record: a hold, which is also its placement's receipt, or a voided key.
 //!
-//! A record is kept as its bytes (`record/encoding.rs`), in the chunk that is its page
-//! (`slot/chunk.rs`): what is here is those bytes read, a view that borrows the texts, or what a
-//! placement is about to write. Never decides anything.
+//! Records are stored encoded (`record/encoding.rs`) in chunks (`slot/chunk.rs`). [`HoldRecord`] is
+//! the decoded form, which borrows its strings.
 
 pub(super) mod encoding;
 pub(super) mod summary;
@@ -10,21 +9,21 @@ pub(super) mod summary;
 use self::encoding::OperationReceipts;
 use super::{HoldRules, HoldState};
 
-/// The most receipts of operations that one hold keeps.
+/// The maximum number of operation receipts per hold.
 pub(super) const OPERATIONS_MAX: usize = 40;
-/// The most of them that extensions may use, so that the other operations find room.
+/// Extensions stop at this many receipts, which leaves room for other operations.
 pub(super) const EXTENSIONS_MAX: usize = 32;
-/// From so many on, an operation that finds its work done leaves none, for the same reason.
+/// No-ops store no receipt from this many on, for the same reason.
 pub(super) const NO_OP_RECEIPTS_MAX: usize = 36;
 
-/// Where a record stands, apart from time.
+/// The stored status of a record, regardless of the current time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum RecordStatus {
     /// Units are set aside; past its deadline it counts as expired, swept or not.
     Held,
     /// Units are sold.
     Sold,
-    /// Given back, or released after it had expired: final.
+    /// Released before or after its deadline. Final.
     Released,
     /// Swept.
     Expired,
@@ -34,7 +33,7 @@ pub(super) enum RecordStatus {
     Voided,
 }
 
-/// What a hold got at its placement and keeps.
+/// The rules in force at a hold's placement.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct RuleSet {
     /// Lifetimes and extensions.
@@ -48,35 +47,30 @@ pub(super) struct RuleSet {
 pub(super) struct OperationReceipt {
     /// Keyed hash of the idempotency key.
     pub(super) key: u128,
-    /// What was asked.
     pub(super) asked: HoldOperation,
 }
 
-/// What a keyed operation on a hold asked for; zero stands for what the caller left out.
+/// The arguments of an operation on a hold. Zero means omitted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum HoldOperation {
-    /// A later deadline.
     Extend {
         /// Lifetime in ms.
         ttl_ms: u64,
     },
-    /// A sale.
     Confirm {
-        /// Units.
+        /// The number of units.
         quantity: u64,
         /// Whether an expired hold may take stock again.
         reacquire: bool,
         /// Keyed hash of the reference.
         reference: u64,
     },
-    /// An end.
     Release {
         /// Keyed hash of the reason.
         reason: u64,
     },
-    /// Sold units back to stock.
     Return {
-        /// Units.
+        /// The number of units.
         quantity: u64,
     },
 }
@@ -89,11 +83,10 @@ pub(super) struct HoldRecord<'a> {
     pub(super) reference: Option<&'a str>,
     /// The reference of the confirm that sold it, or the reason of the release that ended it.
     pub(super) note: Option<&'a str>,
-    /// The rules it got.
     pub(super) rules: RuleSet,
     /// Receipts of operations.
     pub(super) operations: OperationReceipts<'a>,
-    /// Units it was placed for; zero for a void.
+    /// Units requested at placement; zero for a void.
     pub(super) quantity: u64,
     /// Units that are sold now.
     pub(super) sold: u64,
@@ -109,14 +102,13 @@ pub(super) struct HoldRecord<'a> {
     pub(super) revision: u64,
     /// Extensions used.
     pub(super) extends_used: u16,
-    /// Where it stands.
     pub(super) status: RecordStatus,
     /// Whether its receipts are forgotten and only the sale is kept.
     pub(super) compacted: bool,
 }
 
 impl<'a> HoldRecord<'a> {
-    /// A record of these texts that says nothing else.
+    /// Returns a record with all numbers zero.
     pub(super) fn of(
         key: &'a str,
         buyer: Option<&'a str>,
@@ -144,13 +136,12 @@ impl<'a> HoldRecord<'a> {
         }
     }
 
-    /// Whether it is the receipt of that buyer and key.
+    /// Returns whether the record is the receipt for this buyer and key.
     pub(super) fn answers(&self, buyer: Option<&str>, key: &str) -> bool {
         self.key == key && self.buyer == buyer
     }
 
-    /// Remembers an operation if there is room. One at a time: what was remembered before must
-    /// have been written.
+    /// Adds a receipt if there is room. Encode the record before adding another.
     pub(super) fn remember(&mut self, operation: OperationReceipt) {
         if self.operations.len() < OPERATIONS_MAX {
             self.operations = self.operations.and(operation);
@@ -163,28 +154,28 @@ impl<'a> HoldRecord<'a> {
         self.compacted = true;
     }
 
-    /// Units that are set aside, due or not.
+    /// Returns the units that are set aside, due or not.
     pub(super) fn open(&self) -> u64 {
         if self.status == RecordStatus::Held { self.quantity } else { 0 }
     }
 
-    /// Whether it is held and its deadline has come.
+    /// Returns whether the hold is past its deadline but not yet swept.
     pub(super) fn is_due(&self, now: u64) -> bool {
         self.status == RecordStatus::Held && now >= self.expires_at
     }
 
-    /// Where it stands at `now`: a due hold is an expired one.
+    /// Returns the status at `now`. A due hold counts as expired.
     pub(super) fn status_at(&self, now: u64) -> RecordStatus {
         if self.is_due(now) { RecordStatus::Expired } else { self.status }
     }
 }
 
-/// As much of a text as its one byte of length can tell.
+/// Truncates a string to [`TEXT_BYTES_MAX`].
 fn truncate(text: &str) -> &str {
     &text[..text.floor_char_boundary(TEXT_BYTES_MAX)]
 }
 
-/// The most bytes of a text, whatever its own bound is.
+/// The largest length that one byte can encode.
 const TEXT_BYTES_MAX: usize = 255;
 
 impl RecordStatus {

@@ -1,18 +1,16 @@
-//! What counting, sweeping and forgetting ask of a record, read without the rest.
+//! Decodes only the fields that counting, sweeping and forgetting need.
 //!
-//! Promises: says the same as the record whole (`HoldRecord::decode`), of bytes that are one.
+//! For valid bytes, the result agrees with `HoldRecord::decode`.
 
 use super::encoding::{AS_ASKED, COMPACTED, PLAIN, REFERENCE, STATUS, decode_status};
 use super::{HoldRecord, RecordStatus};
 use crate::ledger::page::varint::VarintReader;
 
-/// Numbers of the rules, behind the revision.
+/// The number of integers that encode the rules.
 const RULES: usize = 5;
 
-/// The gist of a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct RecordSummary {
-    /// Where it stands.
     pub(crate) status: RecordStatus,
     /// Whether only its sale is kept.
     pub(crate) compacted: bool,
@@ -26,7 +24,6 @@ pub(crate) struct RecordSummary {
 }
 
 impl RecordSummary {
-    /// Reads it from a record's bytes.
     pub(crate) fn read(bytes: &[u8]) -> Option<RecordSummary> {
         let mut reader = VarintReader::new(bytes);
         let head = reader.u8()?;
@@ -37,7 +34,7 @@ impl RecordSummary {
         let mut sold = 0;
         if head & PLAIN == 0 {
             let asked = usize::from(head & AS_ASKED == 0);
-            // The lifetime asked for, the revision, the rules.
+            // Skips the requested lifetime, the revision and the rules.
             for _ in 0..asked.saturating_add(1).saturating_add(RULES) {
                 reader.u64()?;
             }
@@ -53,17 +50,16 @@ impl RecordSummary {
         })
     }
 
-    /// Units that are set aside, due or not.
+    /// Returns the units that are set aside, due or not.
     pub(crate) fn open(&self) -> u64 {
         if self.status == RecordStatus::Held { self.quantity } else { 0 }
     }
 
-    /// Whether it is held and its deadline has come.
+    /// Returns whether the hold is past its deadline but not yet swept.
     pub(crate) fn is_due(&self, now: u64) -> bool {
         self.status == RecordStatus::Held && now >= self.expires_at
     }
 
-    /// The gist of a whole record.
     #[cfg(test)]
     pub(crate) fn of(record: &HoldRecord<'_>) -> RecordSummary {
         RecordSummary {

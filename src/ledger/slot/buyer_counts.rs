@@ -1,10 +1,9 @@
-//! What a slot's buyers hold and have bought.
+//! Counts held and sold units per buyer in one slot, for `hold/buyer_limit.rs`.
 //!
-//! Most buyers have one live hold and nothing else: of them only that hold is kept, whose record
-//! says the rest. Invariants: an entry counts the units of all records with its hash; `live` lists
-//! their live holds unless the entry is the one hold itself. Two buyers of one slot share a count
-//! with a chance of about 2^-63, and callers cannot make it happen: the hash is keyed. Nothing that
-//! is told depends on the order in which holds came: replicas load pages in another one.
+//! Most buyers have a single live hold, and their entry only points to it. Other buyers have
+//! counts, and `live` lists their live holds. An entry covers all records with its hash. Two buyers
+//! collide with a chance of about 2^-63; the hash is keyed, so callers cannot force it. Results
+//! never depend on insertion order, which differs after a load.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +12,7 @@ use smallvec::SmallVec;
 use super::table::{ProbeTable, TableEntry};
 use crate::ledger::bucket::shift;
 
-/// A buyer's hash with its lowest bit taken for the form of the entry; never zero.
+/// A buyer's hash, with the lowest bit reserved for a flag. Never zero.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct BuyerHash(u64);
 
@@ -22,16 +21,15 @@ impl BuyerHash {
         BuyerHash((hash & !1).max(2))
     }
 
-    /// The bits that it is found by.
+    /// Returns the hash that determines the position in the table.
     fn bits(self) -> u32 {
         (self.0 >> 32) as u32
     }
 }
 
-/// What is kept of a buyer.
 #[derive(Debug, Clone, Copy)]
 struct BuyerCount {
-    /// The name, with the lowest bit set when it is one hold.
+    /// The buyer's hash. The lowest bit is set if the entry points to a single hold.
     name: u64,
     /// The low bits of the one hold's sequence, or units held.
     held: u32,
@@ -57,10 +55,10 @@ impl TableEntry for BuyerCount {
     }
 }
 
-/// A live hold of a buyer of whom units are kept.
+/// A live hold of a buyer who has counts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct LiveHold {
-    /// The name's upper and lower half: never both zero.
+    /// The two halves of the buyer's hash; never both zero.
     name: (u32, u32),
     /// The low bits of the hold's sequence.
     low: u32,
@@ -78,8 +76,8 @@ impl TableEntry for LiveHold {
     }
 }
 
-/// Live holds of one buyer that stand side by side; those beyond are in a tree, so that a crowd of
-/// them makes no other buyer's walk long.
+/// The maximum number of one buyer's holds in the table. The rest go to a tree, so they do not
+/// lengthen other buyers' probes.
 const INLINE_HOLDS_MAX: usize = 8;
 
 /// Live holds by buyer.
@@ -121,7 +119,7 @@ impl LiveHolds {
         }
     }
 
-    /// The first `most` of a buyer, by their low bits: as many as there are, if they are fewer.
+    /// Returns the low sequence bits of up to `most` of a buyer's listed holds, smallest first.
     fn of(&self, name: BuyerHash, most: usize) -> SmallVec<[u32; 16]> {
         let half = Self::entry(name, 0).name;
         let inline = self
@@ -142,7 +140,7 @@ impl LiveHolds {
     }
 }
 
-/// What is known of a buyer.
+/// The decoded entry of a buyer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum BuyerUsage {
     /// Nothing held, nothing sold.
@@ -153,14 +151,14 @@ pub(crate) enum BuyerUsage {
     Units(u64, u64),
 }
 
-/// What a change of a record means for its buyer.
+/// One record's contribution to its buyer's counts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct BuyerShare {
     /// Units held.
     pub(crate) held: u64,
     /// Units sold.
     pub(crate) sold: u64,
-    /// Whether it is a live hold.
+    /// Whether the record is a live hold.
     pub(crate) live: bool,
 }
 
@@ -170,12 +168,11 @@ pub(crate) struct BuyerCounts {
     counts: ProbeTable<BuyerCount>,
     /// Counts beyond 32 bits.
     large: BTreeMap<BuyerHash, (u64, u64)>,
-    /// Live holds of buyers of whom units are kept.
+    /// The live holds of buyers who have counts.
     live: LiveHolds,
 }
 
 impl BuyerCounts {
-    /// What is known of the buyer with this hash.
     pub(crate) fn of(&self, hash: u64) -> BuyerUsage {
         let name = BuyerHash::of(hash);
         match self.counts.find(name.bits(), |count| count.is_of(name)) {
@@ -193,14 +190,13 @@ impl BuyerCounts {
         }
     }
 
-    /// Looks at where a buyer's units are kept.
     #[inline]
     pub(crate) fn prefetch(&self, hash: Option<u64>) -> bool {
         hash.is_some_and(|hash| self.counts.prefetch(BuyerHash::of(hash).bits()))
     }
 
-    /// Counts the first record of a buyer if that is a live hold, as it is mostly; tells whether it
-    /// was.
+    /// The fast path for a buyer's first record, if that is a live hold. Returns whether it
+    /// applied.
     pub(crate) fn insert_first(&mut self, hash: u64, low: u32, share: BuyerShare) -> bool {
         let name = BuyerHash::of(hash);
         let one = BuyerCount { name: name.0 | 1, held: low, sold: 0 };
@@ -210,14 +206,13 @@ impl BuyerCounts {
             && self.counts.insert_first(one, |count| count.is_of(name))
     }
 
-    /// The first `most` live holds of a buyer of whom units are kept, by their low bits.
+    /// Returns the low sequence bits of up to `most` of a buyer's listed holds, smallest first.
     pub(crate) fn live(&self, hash: u64, most: usize) -> SmallVec<[u32; 16]> {
         self.live.of(BuyerHash::of(hash), most)
     }
 
-    /// Follows a change of the buyer's record with these low bits of its sequence: (before, after).
-    /// Of a new record [`BuyerCounts::insert_first`] is asked first. `units` tells the units of another live
-    /// hold.
+    /// Updates the counts for a changed record. For a new record, try [`BuyerCounts::insert_first`]
+    /// first. `units` returns the quantity of another live hold.
     pub(crate) fn update(
         &mut self,
         hash: u64,

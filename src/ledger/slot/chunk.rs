@@ -1,26 +1,23 @@
-//! Neighbouring records as bytes: what a page of records says behind its version.
+//! A chunk: up to [`CHUNK_RECORDS`] consecutive records, as opaque bytes.
 //!
-//! The form: for each record its place among [`CHUNK_RECORDS`], its length, its bytes, in the order
-//! of places. Promises: a chunk in memory is its page on disk, so that to encode a page is to copy
-//! it. Never knows what a record says.
+//! Each entry is a position, a length and the record, in order of position. A record page is a
+//! version byte followed by the chunk, so encoding a page is a copy.
 
 use std::ops::Range;
 
 use crate::ledger::page::varint::{VarintReader, put_bytes, put_u64};
 
-/// Records a chunk, which is also a page.
+/// Records per chunk, and so per page.
 pub(crate) const CHUNK_RECORDS: u64 = 8;
-/// Bytes that a chunk which outgrows its memory gets beyond its need.
+/// Extra capacity reserved when a chunk must grow.
 const SPARE_BYTES: usize = 32;
-/// The most bytes of an entry's place and length: a record has less than 2^14 bytes.
+/// The maximum size of an entry's position and length: a record has fewer than 2^14 bytes.
 const HEAD_BYTES_MAX: usize = 3;
 
-/// The chunk of a sequence.
 pub(crate) fn chunk_of(sequence: u64) -> u64 {
     sequence / CHUNK_RECORDS
 }
 
-/// The place of a sequence in its chunk.
 pub(crate) fn position_in_chunk(sequence: u64) -> u64 {
     sequence % CHUNK_RECORDS
 }
@@ -31,13 +28,13 @@ pub(crate) struct ChunkEntries<'a> {
     broken: bool,
 }
 
-/// The entries of these bytes, up to the first that is none.
+/// Iterates over a chunk's entries, stopping at the first malformed one.
 pub(crate) fn entries(chunk: &[u8]) -> ChunkEntries<'_> {
     ChunkEntries { reader: VarintReader::new(chunk), broken: false }
 }
 
 impl<'a> ChunkEntries<'a> {
-    /// Whether all of it was entries.
+    /// Returns whether the whole chunk was read without error.
     pub(crate) fn is_done(&self) -> bool {
         self.reader.is_done() && !self.broken
     }
@@ -49,7 +46,7 @@ impl<'a> ChunkEntries<'a> {
 }
 
 impl<'a> Iterator for ChunkEntries<'a> {
-    /// Place and record.
+    /// Position and record.
     type Item = (u64, &'a [u8]);
 
     #[inline]
@@ -63,19 +60,17 @@ impl<'a> Iterator for ChunkEntries<'a> {
     }
 }
 
-/// The record at a place.
 pub(crate) fn record(chunk: &[u8], position: u64) -> Option<&[u8]> {
     entries(chunk).find(|entry| entry.0 == position).map(|entry| entry.1)
 }
 
-/// Writes a record to its place, which is behind all others.
+/// Appends a record. `position` must be greater than all others in the chunk.
 #[inline]
 pub(crate) fn append(chunk: &mut Vec<u8>, position: u64, record: &[u8]) {
     put_u64(chunk, position);
     put_bytes(chunk, record);
 }
 
-/// Writes another record to a place.
 pub(crate) fn replace(chunk: &mut Vec<u8>, position: u64, record: &[u8]) {
     let Some(old) = entry(chunk, position) else { return };
     let mut head = Vec::with_capacity(HEAD_BYTES_MAX);
@@ -95,7 +90,6 @@ pub(crate) fn replace(chunk: &mut Vec<u8>, position: u64, record: &[u8]) {
     chunk[body..end].copy_from_slice(record);
 }
 
-/// Takes a record out.
 pub(crate) fn remove(chunk: &mut Vec<u8>, position: u64) {
     if let Some(range) = entry(chunk, position) {
         chunk.drain(range);
@@ -105,7 +99,7 @@ pub(crate) fn remove(chunk: &mut Vec<u8>, position: u64) {
     }
 }
 
-/// Where a place's entry stands, its head included.
+/// Returns the byte range of an entry, including its header.
 fn entry(chunk: &[u8], position: u64) -> Option<Range<usize>> {
     let mut all = entries(chunk);
     loop {

@@ -1,11 +1,12 @@
-//! In which order a slot's live holds fall due.
+//! Orders a slot's live holds by deadline.
 //!
-//! Most holds of an item live equally long, or one of a few lifetimes, so their deadlines are in
-//! the order of their sequences, or fall into a few rows that are. Of a hold in a row only a mark
-//! is kept beside the record, which tells its deadline itself; the others are listed. Invariants:
-//! each live hold is in one row or listed; in a row deadlines do not decrease with the sequence;
-//! `front` is its first hold, `last` has the greatest deadline and sequence that it has had since
-//! it was empty.
+//! Most holds have one of a few lifetimes, so they form a few runs in which deadlines rise with the
+//! sequence. A hold in a run costs one bit in its segment; its deadline is read from its record.
+//! Other holds go to an overflow tree.
+//!
+//! Invariants: each live hold is in exactly one run or in the overflow; deadlines never decrease
+//! within a run; `front` is a run's first hold, and `last` the greatest added since the run was
+//! empty.
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -13,20 +14,19 @@ use std::ops::Bound;
 use super::HoldSlot;
 use super::segment::{SlotSegment, segment_of};
 
-/// Rows a slot: a hold that lives longer than the others spoils one for those after it.
+/// Runs per slot. One long-lived hold blocks its run for later holds with shorter lifetimes.
 pub(crate) const RUNS: usize = 3;
 
-/// A hold by deadline and sequence.
+/// A hold's deadline and sequence.
 pub(crate) type Expiry = (u64, u64);
 
-/// A row of holds that fall due in the order of their sequences.
+/// Holds whose deadlines rise with their sequences.
 #[derive(Debug, Clone, Copy, Default)]
 struct SortedRun {
     front: Option<Expiry>,
     last: Expiry,
 }
 
-/// The order of a slot.
 #[derive(Debug, Default)]
 pub(crate) struct ExpiryQueue {
     runs: [SortedRun; RUNS],
@@ -34,7 +34,7 @@ pub(crate) struct ExpiryQueue {
 }
 
 impl ExpiryQueue {
-    /// The row that a hold may join: the one that it follows most closely, or an empty one.
+    /// Chooses the run that the hold follows most closely, or else an empty one.
     fn run_for(&self, expiry: Expiry) -> Option<usize> {
         let joins = |run: &SortedRun| {
             run.front.is_some() && expiry.0 >= run.last.0 && expiry.1 > run.last.1
@@ -45,7 +45,7 @@ impl ExpiryQueue {
     }
 }
 
-/// How far a walk through the order has come. The slot must not change meanwhile.
+/// A position in the queue. Invalid once the slot changes.
 #[derive(Debug)]
 pub(crate) struct ExpiryCursor {
     runs: [Option<Expiry>; RUNS],
@@ -53,25 +53,25 @@ pub(crate) struct ExpiryCursor {
 }
 
 impl HoldSlot {
-    /// The live hold whose deadline comes first.
+    /// Returns the live hold whose deadline comes first.
     pub(crate) fn first_due(&self) -> Option<Expiry> {
         let ExpiryQueue { runs, overflow } = &self.expiry_queue;
         runs.iter().filter_map(|run| run.front).chain(overflow.first().copied()).min()
     }
 
-    /// Tells whether a row has a hold that falls due no later than this.
+    /// Returns whether some run has a deadline at or before `at`.
     #[inline]
     pub(crate) fn is_due_by(&self, at: u64) -> bool {
         self.expiry_queue.runs.iter().any(|run| run.front.is_some_and(|front| front.0 <= at))
     }
 
-    /// A walk from the first on.
+    /// Returns a cursor at the earliest hold.
     pub(crate) fn cursor(&self) -> ExpiryCursor {
         let ExpiryQueue { runs, overflow } = &self.expiry_queue;
         ExpiryCursor { runs: runs.map(|run| run.front), overflow: overflow.first().copied() }
     }
 
-    /// Takes a step: returns where the walk was, and goes on.
+    /// Returns the hold at the cursor and advances the cursor.
     pub(crate) fn step(&self, cursor: &mut ExpiryCursor) -> Option<Expiry> {
         let next = cursor.runs.iter().flatten().chain(&cursor.overflow).min().copied()?;
         match cursor.runs.iter().position(|run| *run == Some(next)) {
@@ -84,7 +84,7 @@ impl HoldSlot {
         Some(next)
     }
 
-    /// Takes a live hold into the order. Its record and segment are there.
+    /// Adds a live hold. Its record and segment must exist.
     pub(crate) fn schedule_expiry(&mut self, expiry: Expiry) {
         let Some(number) = self.expiry_queue.run_for(expiry) else {
             self.expiry_queue.overflow.insert(expiry);
@@ -98,7 +98,7 @@ impl HoldSlot {
         }
     }
 
-    /// Takes a hold out of the order. Its segment is there.
+    /// Removes a hold. Its segment must exist.
     pub(crate) fn cancel_expiry(&mut self, expiry: Expiry) {
         let sequence = expiry.1;
         let segment = self.segment_mut(segment_of(sequence));
@@ -116,7 +116,7 @@ impl HoldSlot {
         }
     }
 
-    /// The first hold of a row after a sequence.
+    /// Returns the first hold of a run after a sequence.
     fn next_in_run(&self, run: usize, sequence: u64) -> Option<Expiry> {
         let first = self.find_segment(segment_of(sequence)).unwrap_or_else(|place| place);
         let mut segments = self.segments.iter().skip(first);
@@ -132,8 +132,7 @@ mod tests {
     use crate::ledger::page::dirty::DirtyPages;
     use crate::ledger::record::{HoldRecord, RecordStatus, RuleSet};
 
-    /// Holds come with deadlines in order and out of it, are extended, end and are forgotten: the
-    /// order is always that of a plain sorted set.
+    /// Compares the queue with a sorted set under random placements, extensions and removals.
     #[test]
     fn holds_fall_due_by_deadline_and_sequence_whether_they_are_in_rows_or_listed() {
         let mut state = 0x9e37_79b9_7f4a_7c15_u64;
@@ -158,7 +157,7 @@ mod tests {
             bytes
         };
         for step in 0..6_000_u64 {
-            // Phases in which holds come, and in which they go.
+            // Alternates between growing and shrinking.
             let comes = random(10) < if step / 1_000 % 2 == 0 { 8 } else { 3 };
             if comes || plain.is_empty() {
                 let sequence = slot.next;

@@ -1,10 +1,9 @@
-//! One of the partitions of a bucket's holds: small tables, small pages.
+//! A slot: one partition of a bucket's holds. Partitioning keeps tables and pages small.
 //!
-//! Invariants: sequences count up from 1 and are never used again, also when the records are
-//! forgotten (`floor`); ledger time of placement does not decrease with the sequence; receipts are
-//! forgotten in sequence, so records that are kept for their sale only stand before all others;
-//! `units`, `index`, `buyers` and `expiry_queue` say of the records what the records say themselves.
-//! Segments are in the order of their numbers; none is empty.
+//! Invariants: sequences start at 1 and are never reused, even after records are forgotten
+//! (`floor`). Placement time never decreases with the sequence. Receipts are forgotten in sequence,
+//! so compacted sales precede all other records. `units`, `index`, `buyers` and `expiry_queue`
+//! agree with the records. Segments are sorted by number and never empty.
 
 pub(super) mod buyer_counts;
 pub(super) mod chunk;
@@ -21,7 +20,7 @@ use super::page::dirty::CutStatus;
 use super::record::HoldRecord;
 use super::record::summary::RecordSummary;
 
-/// The most holds of one buyer that are looked at to find the due ones; further ones count as live.
+/// The maximum number of one buyer's holds checked for expiry. The rest count as unexpired.
 const BUYERS_HOLDS_MAX: usize = 1_024;
 
 /// A bucket's records whose buyer (or key) hashes here.
@@ -29,10 +28,10 @@ const BUYERS_HOLDS_MAX: usize = 1_024;
 pub(super) struct HoldSlot {
     /// The next sequence.
     pub(super) next: u64,
-    /// The least next sequence after a load: set when the newest record is forgotten.
+    /// A lower bound for `next` after a load. Set when the newest record is forgotten.
     pub(super) floor: u64,
-    /// Records, in segments of neighbours.
-    #[expect(clippy::vec_box, reason = "a segment keeps its place while others come and go")]
+    /// The records.
+    #[expect(clippy::vec_box, reason = "segments are large, so only pointers should move")]
     pub(super) segments: Vec<Box<SlotSegment>>,
 
     /// Units held (due ones included) and sold by its records.
@@ -45,7 +44,7 @@ pub(super) struct HoldSlot {
     pub(super) buyers: BuyerCounts,
     /// Live holds, due ones included, by deadline and sequence.
     pub(super) expiry_queue: ExpiryQueue,
-    /// No record below this sequence waits for its receipt to be forgotten. Only saves steps.
+    /// All records below this sequence are compacted. Only an optimisation.
     pub(super) forget_from: u64,
 }
 
@@ -67,19 +66,18 @@ impl Default for HoldSlot {
 }
 
 impl HoldSlot {
-    /// The record of a sequence, as bytes.
+    /// Returns the record of a sequence, as bytes.
     #[inline]
     pub(super) fn bytes(&self, sequence: u64) -> Option<&[u8]> {
         let segment = self.segments.get(self.find_segment(segment_of(sequence)).ok()?)?;
         chunk::record(segment.chunk(sequence), position_in_chunk(sequence))
     }
 
-    /// The record of a sequence.
     pub(super) fn record(&self, sequence: u64) -> Option<HoldRecord<'_>> {
         HoldRecord::decode(self.bytes(sequence)?)
     }
 
-    /// The sequence that remembers this buyer and key.
+    /// Finds the sequence of the record with this buyer and key.
     #[inline]
     pub(super) fn find(&self, fragment: u32, buyer: Option<&str>, key: &str) -> Option<u64> {
         self.index.find(fragment, self.next, |sequence| {
@@ -87,31 +85,28 @@ impl HoldSlot {
         })
     }
 
-    /// The gist of a sequence's record.
     pub(super) fn summary(&self, sequence: u64) -> Option<RecordSummary> {
         RecordSummary::read(self.bytes(sequence)?)
     }
 
-    /// Records from `from` on, in sequence.
     pub(super) fn records_from(&self, from: u64) -> impl Iterator<Item = (u64, HoldRecord<'_>)> {
         let all = self.bytes_from(from);
         all.filter_map(|(sequence, bytes)| Some((sequence, HoldRecord::decode(bytes)?)))
     }
 
-    /// Gists of the records from `from` on, in sequence.
     pub(super) fn summaries_from(&self, from: u64) -> impl Iterator<Item = (u64, RecordSummary)> {
         let all = self.bytes_from(from);
         all.filter_map(|(sequence, bytes)| Some((sequence, RecordSummary::read(bytes)?)))
     }
 
-    /// The first record whose receipts are kept. The next search begins there.
+    /// Returns the first record that is not compacted, and remembers its position.
     pub(super) fn first_receipt(&mut self) -> Option<(u64, RecordSummary)> {
         let first = self.summaries_from(self.forget_from).find(|(_, summary)| !summary.compacted);
         self.forget_from = first.map_or(self.next, |(sequence, _)| sequence);
         first
     }
 
-    /// The first record that is kept for its sale only: it is the first of all, or there is none.
+    /// Returns the first record if it is a compacted sale.
     pub(super) fn first_sale(&self) -> Option<(u64, RecordSummary)> {
         self.summaries_from(0).next().filter(|(_, summary)| summary.compacted)
     }
@@ -123,7 +118,7 @@ impl HoldSlot {
         records.filter(move |(sequence, _)| *sequence >= from)
     }
 
-    /// A page of records: the bytes of its chunk, when it exists.
+    /// Returns a chunk's bytes, if the chunk exists.
     #[inline]
     pub(super) fn chunk(&self, number: u64) -> Option<&[u8]> {
         let sequence = number.saturating_mul(chunk::CHUNK_RECORDS);
@@ -131,13 +126,11 @@ impl HoldSlot {
         Some(segment.chunk(sequence)).filter(|bytes| !bytes.is_empty())
     }
 
-    /// The segment of a number, to change.
     pub(super) fn segment_mut(&mut self, number: u64) -> Option<&mut SlotSegment> {
         let position = self.find_segment(number).ok()?;
         self.segments.get_mut(position).map(Box::as_mut)
     }
 
-    /// The segment of a number, made when there is none.
     pub(super) fn segment_or_new(&mut self, number: u64, plan: CutStatus<'_>) -> &mut SlotSegment {
         let position = match self.find_segment(number) {
             Ok(position) => position,
@@ -149,15 +142,15 @@ impl HoldSlot {
         &mut self.segments[position]
     }
 
-    /// Whether a record's page is marked dirty already, since the last cut began.
+    /// Returns whether a record's page is marked dirty already, since the last cut began.
     #[inline]
     pub(super) fn is_marked(&self, sequence: u64, epoch: u32) -> bool {
         let segment = self.find_segment(segment_of(sequence)).ok();
         segment.is_some_and(|position| self.segments[position].is_marked(sequence, epoch))
     }
 
-    /// The place of a segment, or where it would be. The last is asked for most, and numbers have
-    /// few gaps.
+    /// Finds a segment's index, or its insertion point. Tries the last segment first, then assumes
+    /// that numbers have no gaps, then searches.
     pub(super) fn find_segment(&self, number: u64) -> Result<usize, usize> {
         let Some(last) = self.segments.last() else { return Err(0) };
         if last.number == number {
@@ -171,14 +164,14 @@ impl HoldSlot {
         self.segments.binary_search_by_key(&number, |segment| segment.number)
     }
 
-    /// Looks at where the next record will be written.
+    /// Prefetches the memory where the next record will be written.
     #[inline]
     pub(super) fn prefetch_tail(&self) -> usize {
         let Some(last) = self.segments.last() else { return 0 };
         usize::from(last.chunk(self.next).last().copied().unwrap_or(0))
     }
 
-    /// Writes a record behind all others. Its segment exists.
+    /// Appends a record. Its segment must exist.
     pub(super) fn append(&mut self, sequence: u64, record: &[u8]) {
         if position_in_chunk(sequence) == 0 {
             self.seal(sequence);
@@ -189,8 +182,7 @@ impl HoldSlot {
         }
     }
 
-    /// Gives the chunk before `sequence`, which is full, memory of its own size, and what it had to
-    /// the chunk that begins.
+    /// Shrinks the full chunk before `sequence` to fit, and reuses its buffer for the next chunk.
     fn seal(&mut self, sequence: u64) {
         let mut buffer = Vec::new();
         let full = sequence.saturating_sub(1);
@@ -207,21 +199,20 @@ impl HoldSlot {
         }
     }
 
-    /// Takes a chunk as it came from a page. Its place is free.
+    /// Stores a chunk from a page. The chunk must not exist yet.
     pub(super) fn take_chunk(&mut self, number: u64, bytes: &[u8], plan: CutStatus<'_>) {
         let sequence = number.saturating_mul(chunk::CHUNK_RECORDS);
         let segment = self.segment_or_new(segment_of(sequence), plan);
         *segment.chunk_mut(sequence) = bytes.to_vec();
     }
 
-    /// Writes another record to a sequence.
     pub(super) fn rewrite(&mut self, sequence: u64, record: &[u8]) {
         if let Some(segment) = self.segment_mut(segment_of(sequence)) {
             chunk::replace(segment.chunk_mut(sequence), position_in_chunk(sequence), record);
         }
     }
 
-    /// Takes a record out, and tells whether its chunk is gone with it.
+    /// Removes a record. Returns whether its chunk became empty.
     pub(super) fn remove(&mut self, sequence: u64) -> bool {
         let Ok(position) = self.find_segment(segment_of(sequence)) else { return false };
         let Some(segment) = self.segments.get_mut(position) else { return false };
@@ -236,7 +227,8 @@ impl HoldSlot {
         gone
     }
 
-    /// The number of the first chunk that waits to be encoded, from a segment on, with its segment.
+    /// Takes the next pending chunk from segment `from` on. Returns the numbers of segment and
+    /// chunk.
     pub(super) fn take_pending(&mut self, from: u64, plan: CutStatus<'_>) -> Option<(u64, u64)> {
         let first = self.find_segment(from).unwrap_or_else(|position| position);
         self.segments.iter_mut().skip(first).find_map(|segment| {
@@ -245,7 +237,7 @@ impl HoldSlot {
         })
     }
 
-    /// Follows a change of a buyer's record: (before, after).
+    /// Updates a buyer's counts for a changed record.
     pub(super) fn count(
         &mut self,
         buyer: u64,
@@ -256,13 +248,13 @@ impl HoldSlot {
         if before == BuyerShare::default() && self.buyers.insert_first(buyer, low, after) {
             return;
         }
-        // The buyers are lent out so that the records can be asked meanwhile.
+        // Moves the counts out, so the closure can borrow the records.
         let mut buyers = std::mem::take(&mut self.buyers);
         buyers.update(buyer, low, (before, after), |low| self.units(low), fault);
         self.buyers = buyers;
     }
 
-    /// A buyer's units at `now`: (held by holds that are not due, sold).
+    /// Returns a buyer's units at `now`: (in unexpired holds, sold).
     pub(super) fn usage(&self, hash: u64, buyer: &str, now: u64) -> (u64, u64) {
         let due = |low: u32| {
             let record = self.record(full_sequence(low, self.next));
@@ -281,7 +273,7 @@ impl HoldSlot {
         }
     }
 
-    /// Units held by the hold with these low bits of its sequence.
+    /// Returns the units held by the hold with these low bits of its sequence.
     fn units(&self, low: u32) -> u64 {
         self.summary(full_sequence(low, self.next)).map_or(0, |summary| summary.open())
     }

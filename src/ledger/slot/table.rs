@@ -1,29 +1,22 @@
-//! A table of small entries that are found by 32 bits of their hash: open addressing, one place
-//! after the other.
+//! A hash table of small entries with 32-bit hashes and linear probing.
 //!
-//! Promises: entries of one hash are kept side by side, as many as there are; a table is between
-//! a third and two thirds full once it is not tiny, and grows to twice its size, entries in the
-//! order of their hashes, so that growing reads and writes memory in one direction. The order of
-//! entries of one hash means nothing.
+//! Entries may share a hash, in no particular order. The table doubles when two thirds full.
+//! Positions follow hash order, so resizing reads and writes memory sequentially.
 
-/// A table begins with so many places, or up to twice as many: tables that fill alike, as a
-/// bucket's slots do, would all grow at the same moment otherwise, and an entry would wait for
-/// them.
+/// The smallest initial capacity; the first hash picks up to twice as much. Otherwise all slots of
+/// a bucket would resize at once and stall one log entry.
 const INITIAL_CAPACITY: usize = 4;
 
-/// What is kept.
 pub(crate) trait TableEntry: Copy {
-    /// What stands where nothing does.
+    /// The value of a vacant position.
     const EMPTY: Self;
 
-    /// Whether nothing stands here.
     fn is_vacant(&self) -> bool;
 
-    /// The bits that it is found by.
+    /// Returns the hash that determines the position in the table.
     fn hash(&self) -> u32;
 }
 
-/// The table.
 #[derive(Debug)]
 pub(crate) struct ProbeTable<E> {
     positions: Vec<E>,
@@ -37,13 +30,13 @@ impl<E> Default for ProbeTable<E> {
 }
 
 impl<E: TableEntry> ProbeTable<E> {
-    /// Where the entry under `hash` stands of which `matches` is true.
+    /// Finds the position of an entry with this hash that satisfies `matches`.
     #[inline]
     pub(crate) fn find(&self, hash: u32, matches: impl Fn(&E) -> bool) -> Option<usize> {
         self.probe(hash, matches).ok()
     }
 
-    /// The same, or the free place where the walk ended.
+    /// Like [`ProbeTable::find`], but a miss returns the vacant position that ended the probe.
     #[inline]
     fn probe(&self, hash: u32, matches: impl Fn(&E) -> bool) -> Result<usize, usize> {
         let mut at = self.home(hash);
@@ -56,7 +49,7 @@ impl<E: TableEntry> ProbeTable<E> {
         Err(at)
     }
 
-    /// The entries from the place on where those under `hash` begin: all of them, and others.
+    /// Iterates over all entries with this hash, and possibly others.
     pub(crate) fn candidates(&self, hash: u32) -> impl Iterator<Item = E> {
         let mut at = self.home(hash);
         std::iter::from_fn(move || {
@@ -66,21 +59,19 @@ impl<E: TableEntry> ProbeTable<E> {
         })
     }
 
-    /// Looks at the place where entries of a hash begin, so that it is near when it is asked for;
-    /// tells whether anything stands there.
+    /// Reads the first position for `hash` into the cache. The result only keeps the read alive.
     #[inline]
     pub(crate) fn prefetch(&self, hash: u32) -> bool {
         let home = self.home(hash);
         !self.at(home).is_vacant()
     }
 
-    /// What stands at a place that [`ProbeTable::find`] told.
     #[inline]
     pub(crate) fn at(&self, position: usize) -> E {
         self.positions.get(position).copied().unwrap_or(E::EMPTY)
     }
 
-    /// Exchanges what stands at a place for another entry of the same hash.
+    /// Overwrites a position. The entry must be reachable there from its hash.
     pub(crate) fn set(&mut self, position: usize, entry: E) {
         if let Some(stored) = self.positions.get_mut(position) {
             *stored = entry;
@@ -98,8 +89,7 @@ impl<E: TableEntry> ProbeTable<E> {
         self.put(entry);
     }
 
-    /// Adds an entry unless one of its hash is there of which `matches` is true; tells whether it
-    /// did.
+    /// Inserts the entry unless a match exists. Returns whether it was inserted.
     #[inline]
     pub(crate) fn insert_first(&mut self, entry: E, matches: impl Fn(&E) -> bool) -> bool {
         let Err(free) = self.probe(entry.hash(), matches) else { return false };
@@ -112,7 +102,7 @@ impl<E: TableEntry> ProbeTable<E> {
         true
     }
 
-    /// Takes out what stands at a place, and gives memory back after a crowd has left.
+    /// Removes an entry, and shrinks the table when it is less than a quarter full.
     pub(crate) fn remove(&mut self, position: usize) {
         let mut hole = position;
         let mut at = self.after(position);
@@ -121,7 +111,7 @@ impl<E: TableEntry> ProbeTable<E> {
             if entry.is_vacant() || at == position {
                 break;
             }
-            // An entry moves up unless that would be before its home.
+            // Shifts the entry into the hole, unless the hole is before its home position.
             let home = self.home(entry.hash());
             if self.distance(home, at) >= self.distance(hole, at) {
                 self.set(hole, entry);
@@ -137,13 +127,12 @@ impl<E: TableEntry> ProbeTable<E> {
         }
     }
 
-    /// Whether it has no entries.
     #[cfg(test)]
     pub(crate) fn is_empty(&self) -> bool {
         self.used == 0
     }
 
-    /// At most two thirds are used, so that a walk finds its end within a line of memory or two.
+    /// Limits the load to two thirds, so a probe ends within one or two cache lines.
     fn is_full(&self) -> bool {
         self.used.saturating_add(1).saturating_mul(3) > self.positions.len().saturating_mul(2)
     }
@@ -170,7 +159,7 @@ impl<E: TableEntry> ProbeTable<E> {
         if next >= self.positions.len() { 0 } else { next }
     }
 
-    /// Steps from `from` to `to`.
+    /// Returns the steps from `from` to `to`.
     fn distance(&self, from: usize, to: usize) -> usize {
         let whole = if to < from { self.positions.len() } else { 0 };
         to.saturating_add(whole).saturating_sub(from)
@@ -206,7 +195,7 @@ mod tests {
         for step in 1..40_000_u32 {
             let shrinks = step / 4_000 % 2 == 1;
             if plain.is_empty() || random(10) < if shrinks { 3 } else { 7 } {
-                // A few hashes of many entries, at both ends of the table too.
+                // Many entries share a few hashes at both ends of the table.
                 let hash = match random(4) {
                     0 => random(3) as u32,
                     1 => u32::MAX - random(3) as u32,

@@ -1,4 +1,4 @@
-//! Placements in a row.
+//! Batch placement.
 
 use super::*;
 
@@ -53,7 +53,7 @@ fn a_row_leaves_the_ledger_and_the_answers_of_its_placements_one_by_one() {
         let (mut now, mut holds) = (1_000, Vec::new());
         for step in 0..120 {
             now += random.below(if step % 10 == 0 { 2_000 } else { 60 });
-            // Now and then more than are looked at for rows at once.
+            // Some entries exceed the maximum length of a run.
             let count = if step % 40 == 39 { 1_500 } else { random.below(200) };
             let commands: Vec<Command> =
                 (0..count).map(|_| command(&mut random, &holds, limited)).collect();

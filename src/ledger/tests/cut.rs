@@ -1,4 +1,4 @@
-//! Cuts while writes go on, and loads of their pages.
+//! Checkpoints during writes, and loading their pages.
 
 use super::*;
 
@@ -16,8 +16,8 @@ fn command_for_two(random: &mut Random, holds: &[HoldId]) -> Command {
     }
 }
 
-/// Loads a ledger, which must forget the same things at the same times as the one that was saved:
-/// the appointments of all buckets share one budget an entry.
+/// Loads a ledger and checks that its retention timers equal the original's. They must, because all
+/// buckets share one budget per entry.
 fn restarted(database: &Database, settings: Settings, saved: &Ledger) -> Ledger {
     let back = loaded(database, settings).expect("whole");
     assert_eq!(back.digest(), saved.digest());
@@ -25,13 +25,13 @@ fn restarted(database: &Database, settings: Settings, saved: &Ledger) -> Ledger 
     back
 }
 
-/// Two databases are written in turn while entries go on; each finished cut must load into exactly
-/// the ledger that was when it began, and a ledger so loaded must go on as the other does.
+/// Writes two databases in turn while applying entries. Each finished cut must load as the state at
+/// its start, and the loaded ledger must then behave like the original.
 #[test]
 fn a_cut_taken_while_writes_go_on_is_the_state_at_its_beginning() {
     for seed in 1..=12_u64 {
         let mut random = Random(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15));
-        // With some, sales outlive many hours of receipts.
+        // For some seeds, sales outlive receipts by many hours.
         let sold_retention_ms = if seed % 2 == 0 { 36_000_000 } else { 10_800_000 };
         let settings = || Settings { sold_retention_ms, ..settings() };
         let mut shard = Shard::new(settings());
@@ -67,7 +67,7 @@ fn a_cut_taken_while_writes_go_on_is_the_state_at_its_beginning() {
                 assert!(audit.buckets.iter().all(|bucket| bucket.holds), "seed {seed}: {audit:?}");
             }
             match cut {
-                // A cut that goes wrong, or is given up for another one, leaves all of it dirty.
+                // A failed or abandoned cut leaves all its pages dirty.
                 Some(_) if random.below(40) == 0 => {
                     shard.ledger.end_cut(false);
                     cut = None;
@@ -76,7 +76,7 @@ fn a_cut_taken_while_writes_go_on_is_the_state_at_its_beginning() {
                     shard.ledger.begin_cut(turn, false);
                     cut = Some((turn, shard.ledger.digest(), shard.ledger.applied()));
                 }
-                // Ended too early, it has not begun well.
+                // Ends the cut before all pages are taken.
                 Some(_) if random.below(80) == 0 => {
                     shard.ledger.end_cut(true);
                     cut = None;

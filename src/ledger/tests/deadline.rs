@@ -1,4 +1,4 @@
-//! Deadlines: what reads expired, what is due, what an entry sweeps.
+//! Expiry and sweeping.
 
 use super::*;
 
@@ -62,11 +62,11 @@ fn the_commands_of_one_entry_sweep_a_bounded_number_of_due_holds() {
         |available| Refusal::InsufficientStock { available },
         |answer: &Answer| matches!(answer, Answer::Hold { replayed: false, .. }),
     );
-    // Out of reach of one entry, and the gate says so too.
+    // The request exceeds one entry's sweep budget, and the gate agrees.
     let foreseen = shard.ledger.foresee(&place("x", "1", bound + 1));
     assert_eq!(foreseen, Precheck::Answer(Answer::Refused(little(bound))));
     assert_eq!(shard.one(5_000, place("x", "1", bound + 1)), Answer::Refused(little(bound)));
-    // Within reach, and then nothing more is, which is not called sold out.
+    // The first request uses up the budget. The second is refused, but not as sold out.
     let answers = shard.apply(5_000, vec![place("x", "2", bound), place("x", "3", 1)]);
     assert!(held(&answers[0]), "{answers:?}");
     assert_eq!(answers[1], Answer::Refused(little(0)));
@@ -92,7 +92,7 @@ fn few_due_holds_of_many_units_are_within_reach() {
     assert_eq!(shard.one(5_000, command), little);
 }
 
-/// Holds of many sizes and deadlines: what the gate counts as within reach is what sweeping gives.
+/// With mixed quantities and deadlines, the predicted reachable units equal the swept units.
 #[test]
 fn what_is_within_reach_is_what_the_sweeping_gives_to_the_unit() {
     let mut shard = Shard::new(Settings { sweep_max: 0, ..settings() });

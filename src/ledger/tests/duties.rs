@@ -1,9 +1,8 @@
-//! What a leader has to repeat, one look after the other.
+//! Scanning a leader's duties.
 
 use super::*;
 
-/// One look takes on a part of what is owed. All looks began at the first duty, so while one shard
-/// did not answer, what stood behind its duties was never done for the others.
+/// Duties towards an unreachable shard must not starve the duties listed after them.
 #[test]
 fn every_duty_has_its_turn_however_many_stand_before_it() {
     let mut shard = Shard::new(Settings { shards: 2, ..settings() });

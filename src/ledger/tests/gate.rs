@@ -1,4 +1,4 @@
-//! What the gate foresees, and entries that nobody waits for.
+//! The gate's precheck, and entries applied without answers.
 
 use super::*;
 

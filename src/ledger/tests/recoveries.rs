@@ -1,8 +1,8 @@
-//! Ids after a recovery from a log that lacks its end.
+//! Hold ids after recovery from an incomplete log.
 
 use super::*;
 
-/// A payment that came late for a lost hold sold the units of whoever got its id next.
+/// A late confirm of a lost hold must not sell a new hold with the same sequence.
 #[test]
 fn id_of_a_lost_hold_is_nobodys_for_good() {
     let mut shard = Shard::new(settings());

@@ -1,4 +1,4 @@
-//! What is forgotten, and when.
+//! Retention of receipts, sales and deleted items.
 
 use super::*;
 
@@ -23,7 +23,7 @@ fn receipts_are_forgotten_after_their_retention_and_sales_after_theirs() {
     assert_eq!(shard.stock(), (99, 0, 1), "what was sold stays sold");
     let audit = shard.audit();
     assert!(audit.buckets[0].holds && audit.buckets[0].sold_forgotten == 1);
-    // Sequences go on, also in a ledger that was loaded from pages without those records.
+    // Sequences are not reused, even after loading pages that lack the forgotten records.
     let database = whole(&mut shard.ledger);
     shard.ledger = loaded(&database, settings()).expect("whole");
     let again = shard.hold(over, place("a", "k1", 1));
@@ -53,9 +53,8 @@ fn a_retired_items_name_is_free_and_its_holds_are_gone() {
     assert_eq!(back.digest(), shard.ledger.digest());
 }
 
-/// Two items of a shard have receipts of one hour, and then the first allows longer lifetimes. Its
-/// appointment for the old end of that hour was kept in vain, and took one of the other's records
-/// from the entry's budget; a replica that was restarted had no such appointment.
+/// Raising one item's lifetime must move its timer. A stale timer would use budget that a restarted
+/// replica spends on the other item's records.
 #[test]
 fn restarted_replica_forgets_the_same_receipts_after_a_lifetime_was_raised() {
     let mut shard = Shard::new(settings());
@@ -79,8 +78,8 @@ fn restarted_replica_forgets_the_same_receipts_after_a_lifetime_was_raised() {
     assert_eq!((figures.holds_held, figures.holds_ended), (0, 0), "all are forgotten");
 }
 
-/// A bucket that had only kept sales left had their appointment, and what was placed next had none
-/// of its own: it was remembered for months, and by a replica that was restarted for hours.
+/// In a bucket that has only kept sales, a new hold must bring the timer forward. Otherwise its
+/// receipt lasts months here and hours on a restarted replica.
 #[test]
 fn receipts_placed_beside_kept_sales_are_forgotten_at_their_own_time() {
     let settings = Settings { sold_retention_ms: 360_000_000, ..settings() };
@@ -99,7 +98,7 @@ fn receipts_placed_beside_kept_sales_are_forgotten_at_their_own_time() {
     assert!(matches!(shard.ledger.query(&query(sold.id)), Found::Hold(_)));
 }
 
-/// The first entry after a restart that forgot something read every sale that is kept.
+/// The first clean-up after a restart must not rescan the kept sales.
 #[test]
 fn restarted_replica_reads_no_kept_sale_again_to_forget_receipts() {
     let mut shard = Shard::new(settings());

@@ -1,4 +1,4 @@
-//! The roster: what the ledger itself promises of it, whoever asks.
+//! The rules that the ledger enforces on the roster and the schema version.
 
 use super::*;
 
@@ -104,7 +104,7 @@ fn schema_version_goes_up_by_one_with_the_roster_it_was_judged_by_and_never_back
     }
     assert_eq!(shard.one(1_003, raise(2, 1)), Answer::Noted);
     assert_eq!((shard.ledger.schema(), shard.ledger.roster().revision), (SchemaVersion(2), 2));
-    // Whoever was judged by the roster of before is judged anew.
+    // A change based on the previous roster must be checked again.
     let stale = shard.one(1_004, set(1, &roster()));
     assert_eq!(stale, Answer::Refused(Refusal::RevisionMismatch { revision: 2 }));
     let again = shard.one(1_005, raise(2, 2));

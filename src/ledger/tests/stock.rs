@@ -1,4 +1,4 @@
-//! The law of the units, broken, and between two ledgers.
+//! Conservation of units, transfers between ledgers, recounts and the item limit.
 
 use super::*;
 
@@ -135,6 +135,6 @@ fn a_shard_takes_no_more_items_than_it_has_room_for() {
     let Answer::Refused(Refusal::Invalid { field, rule }) = refused else { panic!("{refused:?}") };
     assert_eq!(field, "item");
     assert!(rule.contains("65536 items"), "{rule}");
-    // What is there goes on, and may be defined again.
+    // An existing item can still be redefined.
     assert!(matches!(shard.one(1_002, named(7)), Answer::Item { replayed: true, .. }));
 }
