@@ -7,7 +7,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 macro_rules! number {
-    ($(#[$doc:meta])* $name:ident($inner:ty)) => {
+    ($($(#[$doc:meta])* $name:ident($inner:ty))*) => {$(
         $(#[$doc])*
         #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[derive(Serialize, Deserialize)]
@@ -18,36 +18,30 @@ macro_rules! number {
                 self.0.fmt(f)
             }
         }
-    };
+    )*};
 }
 
 number! {
     /// One Raft group: its log, its leader, its ledger. Counted from 0.
     ShardId(u16)
-}
-number! {
+
     /// One process of the cluster. Given out by the cluster, never reused. Counted from 1.
     NodeId(u64)
-}
-number! {
+
     /// The internal id of an item, from 1. The home shard assigns it and never reuses it, so a
     /// recreated item has a new number.
     ItemNumber(u64)
-}
-number! {
+
     /// The number of a bucket within its item, counted from 0 and never reused. Bucket 0 lives on
     /// the home shard permanently.
     BucketId(u16)
-}
-number! {
+
     /// The position of a region in its item's list, counted from 0 and never reused.
     RegionOrdinal(u16)
-}
-number! {
+
     /// An index of the Raft log.
     LogIndex(u64)
-}
-number! {
+
     /// Milliseconds since 1970-01-01T00:00:00Z.
     UnixMs(u64)
 }

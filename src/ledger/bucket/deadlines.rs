@@ -111,13 +111,8 @@ mod tests {
 
     #[test]
     fn due_units_are_exact_at_every_millisecond_however_time_advances() {
-        let mut state = 0x2545_f491_4f6c_dd1d_u64;
-        let mut random = move |below: u64| {
-            state ^= state << 13;
-            state ^= state >> 7;
-            state ^= state << 17;
-            state % below
-        };
+        let mut source = crate::ledger::tests::Random(0x2545_f491_4f6c_dd1d);
+        let mut random = |bound| source.below(bound);
         let mut plain: Vec<(u64, u64)> = Vec::new();
         let mut cells = Deadlines::default();
         let mut now = 0;

@@ -76,8 +76,7 @@ impl Ledger {
         let item = self.items.get(&item_key);
         let paid = item.map_or(0, |item| item.floor_owed(key.bucket, region)).min(floor);
         if paid > 0 {
-            self.touch_item(item_key);
-            let item = self.items.get_mut(&item_key);
+            let item = self.touch_item(item_key);
             let regions = item.map(|item| item.record.regions.iter_mut()).into_iter().flatten();
             for known in regions.filter(|known| known.ordinal == region) {
                 known.owed = known.owed.saturating_sub(paid);

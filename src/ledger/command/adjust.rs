@@ -58,21 +58,9 @@ pub enum Change {
 }
 
 pub(crate) enum AdjustPlan {
-    Total(TotalPlan),
+    Total(ItemKey, TotalDelta, Demand),
     Claim,
     Move(SendStock, SendPlan),
-}
-
-#[derive(Debug, Clone)]
-pub(crate) struct TotalPlan {
-    item: ItemKey,
-    raise: u64,
-    lower: u64,
-    /// The new total.
-    total: u64,
-    /// The region whose quota changes with the total.
-    region: Option<String>,
-    pub(crate) demand: Demand,
 }
 
 impl Handler for Adjust {
@@ -99,7 +87,7 @@ impl Handler for Adjust {
         } else if let Change::Move(send) = &adjust.change {
             ledger.check_manual_move(adjust, send).map(|(send, plan)| AdjustPlan::Move(send, plan))
         } else {
-            ledger.check_adjust(adjust).map(AdjustPlan::Total)
+            ledger.check_adjust(adjust)
         }
     }
 
@@ -108,7 +96,7 @@ impl Handler for Adjust {
             ledger.check_key_under_way(adjust)?;
         }
         Ok(match Self::check(adjust, ledger)? {
-            AdjustPlan::Total(plan) => plan.demand,
+            AdjustPlan::Total(.., demand) => demand,
             AdjustPlan::Move(_, plan) => plan.demand,
             AdjustPlan::Claim => Demand::default(),
         })
@@ -116,7 +104,14 @@ impl Handler for Adjust {
 
     fn apply(adjust: &Self, plan: Self::Plan, ledger: &mut Ledger) -> Answer {
         match plan {
-            AdjustPlan::Total(plan) => ledger.adjust_total(adjust, plan),
+            AdjustPlan::Total(key, delta, _) => {
+                if (delta.raise, delta.lower) != (0, 0)
+                    && let Some(item) = ledger.touch_item(key)
+                {
+                    item.revise();
+                }
+                ledger.change_total(key, adjust, delta)
+            }
             AdjustPlan::Move(send, plan) => ledger.apply_manual_move(adjust, send, plan),
             AdjustPlan::Claim => {
                 ledger.remember_move(adjust, adjust.change);
@@ -127,7 +122,7 @@ impl Handler for Adjust {
 }
 
 impl Ledger {
-    fn check_adjust(&self, adjust: &Adjust) -> Checked<TotalPlan> {
+    fn check_adjust(&self, adjust: &Adjust) -> Checked<AdjustPlan> {
         validate::key(&adjust.key)?;
         validate::reason(&adjust.reason)?;
         match adjust.change {
@@ -160,25 +155,31 @@ impl Ledger {
         let taken = bucket.live(now).saturating_add(stock.sold);
         let free = bucket.reachable(now, lower, self.books.sweeps_left);
         let free = free.min(raised.saturating_sub(taken));
-        let Some(total) = raised.checked_sub(lower).filter(|_| lower <= free) else {
+        if lower > free {
             return refuse(Refusal::StockCommitted {
                 needed: lower,
                 available: self.reported_stock(bucket, free).min(raised.saturating_sub(taken)),
                 held: bucket.live(now),
                 sold: stock.sold,
             });
-        };
+        }
         let demand = Demand {
             bucket: (lower > 0).then_some(bucket.key),
             quantity: lower,
             free: if lower > 0 { free } else { 0 },
             buyer: None,
         };
-        Ok(TotalPlan { item: key, raise, lower, total, region, demand })
+        Ok(AdjustPlan::Total(key, TotalDelta { raise, lower, region }, demand))
     }
 
-    fn adjust_total(&mut self, adjust: &Adjust, plan: TotalPlan) -> Answer {
-        let TotalPlan { item: key, raise, lower, total, region, .. } = plan;
+    /// Changes the total, bucket 0 and the region's quota together, and stores the receipt.
+    pub(super) fn change_total(
+        &mut self,
+        key: ItemKey,
+        adjust: &Adjust,
+        delta: TotalDelta,
+    ) -> Answer {
+        let TotalDelta { raise, lower, region } = delta;
         let is_no_op = raise == 0 && lower == 0;
         if let Some(bucket) = self.buckets.get_mut(&first_bucket(key)).filter(|_| !is_no_op) {
             bucket.reclaim(lower, &mut self.books);
@@ -189,20 +190,16 @@ impl Ledger {
             stock.credits = stock.credits.saturating_add(raise);
             stock.written_off = stock.written_off.saturating_add(lower);
         }
-        self.touch_item(key);
-        if let Some(item) = self.items.get_mut(&key) {
-            if !is_no_op {
-                item.revise();
-            }
-            if let Some(home) = &mut item.record.home {
-                home.total = total;
-                if let Some(plan) = region.and_then(|region| home.plans.get_mut(&region)) {
-                    plan.quota = plan.quota.saturating_add(raise).saturating_sub(lower);
-                }
+        let changed = |units: u64| units.saturating_add(raise).saturating_sub(lower);
+        let home = self.touch_item(key).and_then(|item| item.record.home.as_mut());
+        let total_before = home.as_ref().map(|home| home.total);
+        if let Some(home) = home {
+            home.total = changed(home.total);
+            if let Some(plan) = region.and_then(|region| home.plans.get_mut(&region)) {
+                plan.quota = changed(plan.quota);
             }
         }
-        let total_before = total.saturating_add(lower).saturating_sub(raise);
-        self.remember_adjustment(key, adjust, Some(total_before));
+        self.remember_adjustment(key, adjust, total_before);
         self.answer_item(key, false, is_no_op)
     }
 

@@ -68,22 +68,18 @@ impl Handler for Configure {
 
     fn apply(configure: &Self, (): Self::Plan, ledger: &mut Ledger) -> Answer {
         let key: ItemKey = (configure.item.home, configure.item.item);
-        if ledger.items.contains_key(&key) {
-            ledger.touch_item(key);
-        } else {
+        if ledger.touch_item(key).is_none() {
             let record = ItemRecord::new(&configure.name, &configure.definition, 0, ledger.now());
             ledger.add_item(key, record);
         }
         ledger.redefine(key, &configure.definition);
-        let buckets: Vec<BucketRef> = ledger.buckets_of(key).map(|bucket| bucket.key).collect();
+        let is_sound = |item| ledger.buckets_of(key).all(|bucket| is_conserved(bucket, item));
+        let is_sound = ledger.items.get(&key).is_some_and(is_sound);
         if let Some(item) = ledger.items.get_mut(&key) {
             item.record.revision = configure.revision;
             item.record.mode = configure.mode;
             // As on the home shard, resuming clears the flag once the invariant holds again.
-            let holds = buckets.iter().filter_map(|key| ledger.buckets.get(key));
-            if configure.mode == Mode::Open && holds.into_iter().all(|b| is_conserved(b, item)) {
-                item.record.invariant_broken = false;
-            }
+            item.record.invariant_broken &= !(configure.mode == Mode::Open && is_sound);
         }
         ledger.apply_layout(key, &configure.regions, configure.layout.clone());
         match ledger.items.get(&key) {

@@ -62,8 +62,7 @@ impl Handler for CopyAnswered {
     }
 
     fn apply(answered: &Self, (key, at): Self::Plan, ledger: &mut Ledger) -> Answer {
-        ledger.touch_item(key);
-        let Some(item) = ledger.items.get_mut(&key) else { return Answer::Noted };
+        let Some(item) = ledger.touch_item(key) else { return Answer::Noted };
         let Some(home) = &mut item.record.home else { return Answer::Noted };
         match answered.state {
             CopyState::Erased => drop(home.copies.remove(at)),

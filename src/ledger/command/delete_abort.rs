@@ -16,8 +16,7 @@ impl Handler<Delete> for DeleteAbort {
     }
 
     fn apply(_: &Delete, (key, mode): Self::Plan, ledger: &mut Ledger) -> Answer {
-        ledger.touch_item(key);
-        if let Some(item) = ledger.items.get_mut(&key) {
+        if let Some(item) = ledger.touch_item(key) {
             item.record.mode = mode;
             item.revise_copies();
             if let Some(home) = &mut item.record.home {

@@ -56,8 +56,7 @@ impl Handler<Delete> for DeleteBegin {
         if let DeletePlan::Retire(retire) = plan {
             return Retire::apply(&retire, key, ledger);
         }
-        ledger.touch_item(key);
-        if let Some(item) = ledger.items.get_mut(&key) {
+        if let Some(item) = ledger.touch_item(key) {
             let mode = std::mem::replace(&mut item.record.mode, Mode::Paused);
             item.revise_copies();
             if let Some(home) = &mut item.record.home {

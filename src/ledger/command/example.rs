@@ -29,8 +29,7 @@ impl Handler for SetLabel {
     }
 
     fn apply(set: &Self, key: ItemKey, ledger: &mut Ledger) -> Answer {
-        ledger.touch_item(key);
-        let previous = ledger.items.get_mut(&key).and_then(|item| {
+        let previous = ledger.touch_item(key).and_then(|item| {
             item.revise_copies();
             item.record.definition.metadata.insert("label".to_owned(), set.label.clone())
         });

@@ -1,7 +1,7 @@
 //! Completes a lowering: writes the earmarked units off, if bucket 0 has enough.
 
 use super::prelude::*;
-use crate::ledger::bucket::{Bucket, shift};
+
 use crate::ledger::item::lookup::first_bucket;
 use crate::ledger::item::lowering::adjust_of;
 
@@ -52,22 +52,7 @@ impl Handler<LowerEnd> for LowerCommit {
     fn apply(_: &LowerEnd, (key, lowering, _): Self::Plan, ledger: &mut Ledger) -> Answer {
         let Lowering { begin, units, region } = lowering;
         ledger.set_lowering(key, None);
-        if let Some(bucket) = ledger.buckets.get_mut(&first_bucket(key)) {
-            bucket.reclaim(units, &mut ledger.books);
-            bucket.touch(&mut ledger.books);
-            let Bucket { stock, fault, .. } = bucket;
-            shift(&mut stock.available, 0, units, fault);
-            stock.written_off = stock.written_off.saturating_add(units);
-        }
-        let mut total_before = None;
-        if let Some(home) = ledger.items.get_mut(&key).and_then(|item| item.record.home.as_mut()) {
-            total_before = Some(home.total);
-            home.total = home.total.saturating_sub(units);
-            if let Some(plan) = region.and_then(|region| home.plans.get_mut(&region)) {
-                plan.quota = plan.quota.saturating_sub(units);
-            }
-        }
-        ledger.remember_adjustment(key, &adjust_of(&begin), total_before);
-        ledger.answer_item(key, false, false)
+        let delta = TotalDelta { raise: 0, lower: units, region };
+        ledger.change_total(key, &adjust_of(&begin), delta)
     }
 }

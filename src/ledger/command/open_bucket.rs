@@ -90,9 +90,7 @@ impl Handler for OpenBucket {
             closed: false,
             floor,
         });
-        if ledger.items.contains_key(&item) {
-            ledger.touch_item(item);
-        } else {
+        if ledger.touch_item(item).is_none() {
             let record = ItemRecord::new(&open.name, &open.definition, open.revision, ledger.now());
             ledger.add_item(item, record);
         }

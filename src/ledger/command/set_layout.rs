@@ -77,8 +77,7 @@ impl Handler for SetLayout {
     }
 
     fn apply(_: &Self, plan: Self::Plan, ledger: &mut Ledger) -> Answer {
-        ledger.touch_item(plan.item);
-        if let Some(item) = ledger.items.get_mut(&plan.item) {
+        if let Some(item) = ledger.touch_item(plan.item) {
             item.revise_copies();
             if let Some(home) = &mut item.record.home {
                 home.plans = plan.plans;

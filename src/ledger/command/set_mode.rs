@@ -59,8 +59,7 @@ impl Handler for SetMode {
     }
 
     fn apply(_: &Self, plan: Self::Plan, ledger: &mut Ledger) -> Answer {
-        ledger.touch_item(plan.item);
-        if let Some(item) = ledger.items.get_mut(&plan.item) {
+        if let Some(item) = ledger.touch_item(plan.item) {
             item.record.invariant_broken = plan.broken;
             item.record.mode = plan.mode;
             item.revise_copies();

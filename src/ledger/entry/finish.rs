@@ -25,13 +25,15 @@ pub(crate) fn is_conserved(bucket: &Bucket, item: &StoredItem) -> bool {
 }
 
 impl Ledger {
-    /// Marks an item's record dirty. Call this before changing it.
-    pub(in crate::ledger) fn touch_item(&mut self, key: ItemKey) {
-        let Some(item) = self.items.get_mut(&key).filter(|item| !item.touched) else { return };
-        item.touched = true;
-        let page = PageId::of_item(PageKind::Item, key, 0);
-        self.books.pages.touch(page, || Some(encode_value_page(&item.record)));
-        self.books.touched_items.push(key);
+    /// Marks an item's record dirty and returns the item. Call this before every change.
+    pub(in crate::ledger) fn touch_item(&mut self, key: ItemKey) -> Option<&mut StoredItem> {
+        let item = self.items.get_mut(&key)?;
+        if !std::mem::replace(&mut item.touched, true) {
+            let page = PageId::of_item(PageKind::Item, key, 0);
+            self.books.pages.touch(page, || Some(encode_value_page(&item.record)));
+            self.books.touched_items.push(key);
+        }
+        Some(item)
     }
 
     /// Checks conservation and updates the digest for everything that the entry changed.
@@ -49,11 +51,9 @@ impl Ledger {
             // `fault` is not stored, so clear it to match a replica that loads from pages.
             let holds = is_conserved(bucket, item);
             bucket.fault = false;
-            if !holds && !item.record.invariant_broken && !item.record.retired {
-                self.touch_item(item_key);
-                if let Some(item) = self.items.get_mut(&item_key) {
-                    item.record.invariant_broken = true;
-                }
+            let must_pause = !holds && !item.record.invariant_broken && !item.record.retired;
+            if must_pause && let Some(item) = self.touch_item(item_key) {
+                item.record.invariant_broken = true;
             }
         }
         for key in std::mem::take(&mut self.books.touched_items) {

@@ -14,8 +14,7 @@ impl Ledger {
     /// Sets or clears the lowering in progress and bucket 0's earmark.
     pub(in crate::ledger) fn set_lowering(&mut self, key: ItemKey, lowering: Option<Lowering>) {
         let units = lowering.as_ref().map_or(0, |lowering| lowering.units);
-        self.touch_item(key);
-        if let Some(item) = self.items.get_mut(&key) {
+        if let Some(item) = self.touch_item(key) {
             item.revise();
             if let Some(home) = &mut item.record.home {
                 home.lowering = lowering;

@@ -2,8 +2,8 @@
 //!
 //! For valid bytes, the result agrees with `HoldRecord::decode`.
 
+use super::RecordStatus;
 use super::encoding::{AS_ASKED, COMPACTED, PLAIN, REFERENCE, STATUS, decode_status};
-use super::{HoldRecord, RecordStatus};
 use crate::ledger::page::varint::VarintReader;
 
 /// The number of integers that encode the rules.
@@ -61,7 +61,7 @@ impl RecordSummary {
     }
 
     #[cfg(test)]
-    pub(crate) fn of(record: &HoldRecord<'_>) -> RecordSummary {
+    pub(crate) fn of(record: &super::HoldRecord<'_>) -> RecordSummary {
         RecordSummary {
             status: record.status,
             compacted: record.compacted,

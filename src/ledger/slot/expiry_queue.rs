@@ -135,13 +135,8 @@ mod tests {
     /// Compares the queue with a sorted set under random placements, extensions and removals.
     #[test]
     fn holds_fall_due_by_deadline_and_sequence_whether_they_are_in_rows_or_listed() {
-        let mut state = 0x9e37_79b9_7f4a_7c15_u64;
-        let mut random = move |below: u64| {
-            state ^= state << 13;
-            state ^= state >> 7;
-            state ^= state << 17;
-            state % below
-        };
+        let mut source = crate::ledger::tests::Random(0x9e37_79b9_7f4a_7c15);
+        let mut random = |bound| source.below(bound);
         let pages = DirtyPages::new();
         let (mut slot, mut plain) = (HoldSlot::default(), BTreeSet::new());
         let (mut overflow_most, mut most) = (0, 0);

@@ -184,13 +184,8 @@ mod tests {
 
     #[test]
     fn entries_are_found_until_they_are_removed_however_their_hashes_crowd() {
-        let mut state = 0x9e37_79b9_7f4a_7c15_u64;
-        let mut random = move |below: u64| {
-            state ^= state << 13;
-            state ^= state >> 7;
-            state ^= state << 17;
-            state % below
-        };
+        let mut source = crate::ledger::tests::Random(0x9e37_79b9_7f4a_7c15);
+        let mut random = |bound| source.below(bound);
         let (mut table, mut plain) = (ProbeTable::default(), Vec::new());
         for step in 1..40_000_u32 {
             let shrinks = step / 4_000 % 2 == 1;
