@@ -101,14 +101,14 @@ pub(crate) trait Enveloped: Handler + Serialize + DeserializeOwned + 'static {
 type ErasedPlan = (Demand, Box<dyn FnOnce(&mut Ledger) -> Answer>);
 
 /// An entry in the list of enveloped commands.
-pub(crate) struct Registration {
+pub(crate) struct EnvelopeKind {
     pub(crate) kind: u16,
     check: fn(&str, &Ledger) -> Checked<ErasedPlan>,
 }
 
-impl Registration {
-    pub(crate) const fn of<C: Enveloped>() -> Registration {
-        Registration { kind: C::KIND, check: check_payload::<C> }
+impl EnvelopeKind {
+    pub(crate) const fn of<C: Enveloped>() -> EnvelopeKind {
+        EnvelopeKind { kind: C::KIND, check: check_payload::<C> }
     }
 }
 

@@ -65,16 +65,16 @@ use serde::{Deserialize, Serialize};
 use self::advance::Advance;
 use self::delete_abort::DeleteAbort;
 use self::delete_commit::DeleteCommit;
-use self::envelope::{Envelope, Registration};
+use self::envelope::{Envelope, EnvelopeKind};
 use self::lower_abort::LowerAbort;
 use self::move_stock::MoveStock;
 use super::validate::Checked;
 use super::{Answer, Demand, Ledger, Precheck, SchemaVersion};
 
 /// The commands that travel in envelopes.
-const ENVELOPED: &[Registration] = &[
+const ENVELOPED: &[EnvelopeKind] = &[
     #[cfg(test)]
-    Registration::of::<example::SetLabel>(),
+    EnvelopeKind::of::<example::SetLabel>(),
 ];
 
 /// Defines a command. `Args` differs from `Self` where commands share a struct.

@@ -146,20 +146,20 @@ pub(crate) fn optional_text(secret: &[u8; 16], text: Option<&str>) -> u64 {
 
 /// A record by its key's hash.
 #[derive(Debug, Clone, Copy)]
-struct IndexEntry {
+struct KeyIndexEntry {
     /// Never zero.
     fragment: u32,
     low: u32,
 }
 
-impl IndexEntry {
-    fn new(fragment: u32, sequence: u64) -> IndexEntry {
-        IndexEntry { fragment: fragment.max(1), low: sequence as u32 }
+impl KeyIndexEntry {
+    fn new(fragment: u32, sequence: u64) -> KeyIndexEntry {
+        KeyIndexEntry { fragment: fragment.max(1), low: sequence as u32 }
     }
 }
 
-impl TableEntry for IndexEntry {
-    const EMPTY: IndexEntry = IndexEntry { fragment: 0, low: 0 };
+impl TableEntry for KeyIndexEntry {
+    const EMPTY: KeyIndexEntry = KeyIndexEntry { fragment: 0, low: 0 };
 
     fn is_vacant(&self) -> bool {
         self.fragment == 0
@@ -173,7 +173,7 @@ impl TableEntry for IndexEntry {
 /// Maps key hashes to the sequences of a slot's records. Stores the low 32 bits of a sequence,
 /// which suffices because a slot never places 2^32 holds within the retention period.
 #[derive(Debug, Default)]
-pub(crate) struct KeyIndex(ProbeTable<IndexEntry>);
+pub(crate) struct KeyIndex(ProbeTable<KeyIndexEntry>);
 
 impl KeyIndex {
     /// Finds a sequence with this hash that satisfies `matches`.
@@ -185,7 +185,7 @@ impl KeyIndex {
         matches: impl Fn(u64) -> bool,
     ) -> Option<u64> {
         let fragment = fragment.max(1);
-        let is_match = |known: &IndexEntry| {
+        let is_match = |known: &KeyIndexEntry| {
             known.fragment == fragment && matches(full_sequence(known.low, next))
         };
         let place = self.0.find(fragment, is_match)?;
@@ -200,12 +200,13 @@ impl KeyIndex {
     /// Adds a record that is not yet indexed.
     #[inline]
     pub(crate) fn insert(&mut self, fragment: u32, sequence: u64) {
-        self.0.insert(IndexEntry::new(fragment, sequence));
+        self.0.insert(KeyIndexEntry::new(fragment, sequence));
     }
 
     pub(crate) fn remove(&mut self, fragment: u32, sequence: u64) {
-        let gone = IndexEntry::new(fragment, sequence);
-        let matches = |known: &IndexEntry| (known.fragment, known.low) == (gone.fragment, gone.low);
+        let gone = KeyIndexEntry::new(fragment, sequence);
+        let matches =
+            |known: &KeyIndexEntry| (known.fragment, known.low) == (gone.fragment, gone.low);
         if let Some(place) = self.0.find(gone.fragment, matches) {
             self.0.remove(place);
         }

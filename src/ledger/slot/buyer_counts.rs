@@ -14,11 +14,11 @@ use crate::ledger::bucket::shift;
 
 /// A buyer's hash, with the lowest bit reserved for a flag. Never zero.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct BuyerHash(u64);
+struct BuyerFingerprint(u64);
 
-impl BuyerHash {
-    fn of(hash: u64) -> BuyerHash {
-        BuyerHash((hash & !1).max(2))
+impl BuyerFingerprint {
+    fn of(hash: u64) -> BuyerFingerprint {
+        BuyerFingerprint((hash & !1).max(2))
     }
 
     /// Returns the hash that determines the position in the table.
@@ -38,7 +38,7 @@ struct BuyerCount {
 }
 
 impl BuyerCount {
-    fn is_of(&self, name: BuyerHash) -> bool {
+    fn is_of(&self, name: BuyerFingerprint) -> bool {
         self.name | 1 == name.0 | 1
     }
 }
@@ -51,7 +51,7 @@ impl TableEntry for BuyerCount {
     }
 
     fn hash(&self) -> u32 {
-        BuyerHash(self.name).bits()
+        BuyerFingerprint(self.name).bits()
     }
 }
 
@@ -84,15 +84,15 @@ const INLINE_HOLDS_MAX: usize = 8;
 #[derive(Debug, Default)]
 struct LiveHolds {
     inline: ProbeTable<LiveHold>,
-    overflow: BTreeSet<(BuyerHash, u32)>,
+    overflow: BTreeSet<(BuyerFingerprint, u32)>,
 }
 
 impl LiveHolds {
-    fn entry(name: BuyerHash, low: u32) -> LiveHold {
+    fn entry(name: BuyerFingerprint, low: u32) -> LiveHold {
         LiveHold { name: (name.bits(), name.0 as u32), low }
     }
 
-    fn insert(&mut self, name: BuyerHash, low: u32) {
+    fn insert(&mut self, name: BuyerFingerprint, low: u32) {
         let entry = Self::entry(name, low);
         let (mut count, mut exists) = (0_usize, false);
         for other in self.inline.candidates(entry.hash()).filter(|other| other.name == entry.name) {
@@ -109,7 +109,7 @@ impl LiveHolds {
         }
     }
 
-    fn remove(&mut self, name: BuyerHash, low: u32) {
+    fn remove(&mut self, name: BuyerFingerprint, low: u32) {
         let entry = Self::entry(name, low);
         match self.inline.find(entry.hash(), |other| *other == entry) {
             Some(place) => self.inline.remove(place),
@@ -120,7 +120,7 @@ impl LiveHolds {
     }
 
     /// Returns the low sequence bits of up to `most` of a buyer's listed holds, smallest first.
-    fn of(&self, name: BuyerHash, most: usize) -> SmallVec<[u32; 16]> {
+    fn of(&self, name: BuyerFingerprint, most: usize) -> SmallVec<[u32; 16]> {
         let half = Self::entry(name, 0).name;
         let inline = self
             .inline
@@ -167,14 +167,14 @@ pub(crate) struct BuyerShare {
 pub(crate) struct BuyerCounts {
     counts: ProbeTable<BuyerCount>,
     /// Counts beyond 32 bits.
-    large: BTreeMap<BuyerHash, (u64, u64)>,
+    large: BTreeMap<BuyerFingerprint, (u64, u64)>,
     /// The live holds of buyers who have counts.
     live: LiveHolds,
 }
 
 impl BuyerCounts {
     pub(crate) fn of(&self, hash: u64) -> BuyerUsage {
-        let name = BuyerHash::of(hash);
+        let name = BuyerFingerprint::of(hash);
         match self.counts.find(name.bits(), |count| count.is_of(name)) {
             Some(place) => {
                 let BuyerCount { name, held, sold } = self.counts.at(place);
@@ -192,13 +192,13 @@ impl BuyerCounts {
 
     #[inline]
     pub(crate) fn prefetch(&self, hash: Option<u64>) -> bool {
-        hash.is_some_and(|hash| self.counts.prefetch(BuyerHash::of(hash).bits()))
+        hash.is_some_and(|hash| self.counts.prefetch(BuyerFingerprint::of(hash).bits()))
     }
 
     /// The fast path for a buyer's first record, if that is a live hold. Returns whether it
     /// applied.
     pub(crate) fn insert_first(&mut self, hash: u64, low: u32, share: BuyerShare) -> bool {
-        let name = BuyerHash::of(hash);
+        let name = BuyerFingerprint::of(hash);
         let one = BuyerCount { name: name.0 | 1, held: low, sold: 0 };
         share.live
             && share.sold == 0
@@ -208,7 +208,7 @@ impl BuyerCounts {
 
     /// Returns the low sequence bits of up to `most` of a buyer's listed holds, smallest first.
     pub(crate) fn live(&self, hash: u64, most: usize) -> SmallVec<[u32; 16]> {
-        self.live.of(BuyerHash::of(hash), most)
+        self.live.of(BuyerFingerprint::of(hash), most)
     }
 
     /// Updates the counts for a changed record. For a new record, try [`BuyerCounts::insert_first`]
@@ -221,7 +221,7 @@ impl BuyerCounts {
         units: impl Fn(u32) -> u64,
         fault: &mut bool,
     ) {
-        let name = BuyerHash::of(hash);
+        let name = BuyerFingerprint::of(hash);
         let one = after.live && after.sold == 0;
         let (mut held, mut sold) = match self.of(hash) {
             BuyerUsage::One(known) if known == low && one && before.held == after.held => return,
@@ -242,7 +242,7 @@ impl BuyerCounts {
         self.set(name, held, sold);
     }
 
-    fn set(&mut self, name: BuyerHash, held: u64, sold: u64) {
+    fn set(&mut self, name: BuyerFingerprint, held: u64, sold: u64) {
         let place = self.counts.find(name.bits(), |count| count.is_of(name));
         let small = u32::try_from(held).ok().zip(u32::try_from(sold).ok());
         if let Some((held, sold)) = small.filter(|counts| *counts != (0, 0)) {
@@ -272,7 +272,7 @@ mod tests {
     #[test]
     fn a_crowd_of_one_buyers_holds_is_told_in_the_same_order_however_it_came() {
         let (mut up, mut down) = (LiveHolds::default(), LiveHolds::default());
-        let (name, other) = (BuyerHash::of(1 << 40), BuyerHash::of(1 << 40 | 2));
+        let (name, other) = (BuyerFingerprint::of(1 << 40), BuyerFingerprint::of(1 << 40 | 2));
         for low in 0..40 {
             up.insert(name, low);
             up.insert(name, low);

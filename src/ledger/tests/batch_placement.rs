@@ -42,7 +42,7 @@ fn command(random: &mut Random, holds: &[HoldId], limited: bool) -> Command {
 
 /// Two ledgers apply the same entries, one of them placement by placement.
 #[test]
-fn a_row_leaves_the_ledger_and_the_answers_of_its_placements_one_by_one() {
+fn batch_placement_equals_placing_one_by_one() {
     let (mut placed, mut refused) = (0, 0);
     for seed in 1..=12_u64 {
         let mut random = Random(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15));
@@ -58,7 +58,7 @@ fn a_row_leaves_the_ledger_and_the_answers_of_its_placements_one_by_one() {
             let commands: Vec<Command> =
                 (0..count).map(|_| command(&mut random, &holds, limited)).collect();
             let cuts = random.below(4) == 0;
-            let [in_rows, one_by_one] = pair.each_mut().map(|shard| {
+            let [batched, one_by_one] = pair.each_mut().map(|shard| {
                 if cuts {
                     shard.ledger.begin_cut(Turn::B, false);
                 }
@@ -68,8 +68,8 @@ fn a_row_leaves_the_ledger_and_the_answers_of_its_placements_one_by_one() {
                 let figures = format!("{:?}", shard.ledger.figures());
                 (answers, cut, shard.ledger.digest(), shard.ledger.next_due(), figures)
             });
-            assert_eq!(in_rows, one_by_one, "seed {seed} step {step}");
-            for answer in in_rows.0 {
+            assert_eq!(batched, one_by_one, "seed {seed} step {step}");
+            for answer in batched.0 {
                 match answer {
                     Answer::Hold { hold, replayed: false } => {
                         placed += 1;
@@ -79,8 +79,8 @@ fn a_row_leaves_the_ledger_and_the_answers_of_its_placements_one_by_one() {
                 }
             }
         }
-        let [in_rows, one_by_one] = pair.each_mut().map(|shard| whole(&mut shard.ledger));
-        assert_eq!(in_rows, one_by_one, "seed {seed}");
+        let [batched, one_by_one] = pair.each_mut().map(|shard| whole(&mut shard.ledger));
+        assert_eq!(batched, one_by_one, "seed {seed}");
     }
     assert!(placed > 10_000 && refused > 10_000, "{placed} placed, {refused} refused");
 }
