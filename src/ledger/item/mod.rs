@@ -89,7 +89,7 @@ impl RegionRecord {
 
 /// The state that only the home shard has.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct HomeRecord {
+pub(crate) struct HomeRecord {
     /// The total number of units.
     pub(super) total: u64,
     /// Quota, floor and bucket count by region name.
@@ -109,7 +109,7 @@ pub(super) struct HomeRecord {
 
 /// A lowering of the total in progress.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Lowering {
+pub(crate) struct Lowering {
     pub(super) begin: LowerBegin,
     /// Units to remove.
     pub(super) units: u64,
@@ -131,7 +131,7 @@ pub(super) struct AdjustmentRecord {
 
 /// An item's record, adjustments and derived state.
 #[derive(Debug)]
-pub(super) struct StoredItem {
+pub(crate) struct StoredItem {
     pub(super) record: ItemRecord,
     /// The rules of holds placed from now on.
     pub(super) rules: RuleSet,

@@ -44,7 +44,7 @@ pub(super) struct RuleSet {
 
 /// The receipt of an operation on a hold. Texts are kept as keyed hashes: they are only compared.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct OperationReceipt {
+pub(crate) struct OperationReceipt {
     /// Keyed hash of the idempotency key.
     pub(super) key: u128,
     pub(super) asked: HoldOperation,
