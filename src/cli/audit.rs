@@ -102,16 +102,15 @@ fn by_region(buckets: &[Value]) -> Vec<(String, usize, [u64; 4])> {
 }
 
 async fn show_all(client: &Client, console: Console) -> Result<(), Failure> {
-    let (mut names, mut audits) = (Vec::new(), Vec::new());
-    let path = format!("/v1/items?limit={PAGE_SIZE}");
-    for_each_listed(client, &path, |item| names.push(item.text("item").to_owned())).await?;
-    for name in names {
-        if name.is_empty() {
+    let mut audits = Vec::new();
+    let visit = async |item: &Value| {
+        let Some(name) = item["item"].as_str() else {
             return Err(Failure::Usage("an item in the list has no name".into()));
-        }
-        let audit = read(client, &name).await?;
-        audits.push((name, audit));
-    }
+        };
+        audits.push((name.to_owned(), read(client, name).await?));
+        Ok(())
+    };
+    for_each_listed(client, &format!("/v1/items?limit={PAGE_SIZE}"), visit).await?;
     let verdicts: Vec<_> =
         audits.iter().map(|(name, audit)| (name.clone(), is_conserved(audit))).collect();
     let whole = verdicts.iter().all(|(_, is_conserved)| *is_conserved);

@@ -70,12 +70,14 @@ pub(super) fn availability_path(item: &str) -> String {
 pub(super) async fn for_each_listed(
     client: &Client,
     path: &str,
-    mut visit: impl FnMut(&Value),
+    mut visit: impl AsyncFnMut(&Value) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
     let mut cursor = String::new();
     loop {
         let page = client.get(&format!("{path}{cursor}")).await?.body;
-        list_in(&page).iter().for_each(&mut visit);
+        for entry in list_in(&page) {
+            visit(entry).await?;
+        }
         let Some(next) = page["next_cursor"].as_str() else { return Ok(()) };
         cursor = format!("&cursor={}", path_segment(next));
     }

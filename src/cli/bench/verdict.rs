@@ -113,11 +113,12 @@ impl BenchVerdict {
         let shown = bar(tally.placed, "looking for acknowledged holds");
         let mut found = std::collections::BTreeSet::new();
         let path = format!("/v1/holds?item={}&limit=1000", path_segment(&testbed.item));
-        let note = |hold: &Value| {
+        let note = async |hold: &Value| {
             if matches!(hold.text("state"), "held" | "sold") {
                 found.insert(hold.text("id").to_owned());
                 shown.inc(1);
             }
+            Ok(())
         };
         for_each_listed(&testbed.client, &path, note).await?;
         self.looked_up += tally.ids.len() as u64;
