@@ -1,6 +1,6 @@
 //! The node's desk: it answers for whatever the node is now, empty, adopted or running.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,23 +8,23 @@ use parking_lot::Mutex;
 use tokio::sync::{Mutex as AsyncMutex, watch};
 
 use super::NodeError;
-use super::cluster::join;
 use super::cluster::roster;
-use super::files::adoption;
-use super::files::members;
-use super::files::schema;
-use super::health::full_disk::{floor_bytes, log_status, release_ballast_for_start};
-use super::health::monitor::{self, HealthLimits};
+use super::files::{self, adoption};
+use super::health::full_disk::release_ballast_for_start;
+use super::health::log_status::log_status;
+use super::health::monitor;
 use super::health::supervision;
+use super::limits;
 use super::parts::Parts;
-use super::running::{NodeStartup, Running, log_options};
+use super::running::RunningNode;
+use super::startup::NodeStartup;
 use crate::config::Config;
 use crate::ledger::{SchemaVersion, ShardId};
 use crate::membership::OrderError;
 use crate::peer::Spawner;
-use crate::routing::{MemberSpec, uuid_bytes, uuid_hex};
+use crate::routing::MemberSpec;
 use crate::runtime::{self, Instant};
-use crate::service::{Adopt, Adopted, LogStatus};
+use crate::service::LogStatus;
 use crate::shard::{Outcome, Reply};
 use crate::storage::{Disk, Identity, IdentityError, NodeLog, ShardLogState, create_dir_durably};
 
@@ -38,14 +38,14 @@ pub(super) enum NodePhase {
     /// It has an identity and a log, and waits for its members.
     Adopted { identity: Identity, log: Option<NodeLog>, is_new: bool },
     /// It takes part.
-    Running(Arc<Running>),
+    Running(Arc<RunningNode>),
     /// It takes no part any more.
-    Stopped(Box<Stopped>),
+    Stopped(Box<StoppedNode>),
 }
 
 /// A part that has ended.
 #[derive(Default)]
-pub(super) struct Stopped {
+pub(super) struct StoppedNode {
     pub(super) why: String,
     /// Whether it belongs to the cluster no more: also after a restart.
     pub(super) removed: bool,
@@ -54,9 +54,9 @@ pub(super) struct Stopped {
     pub(super) log: LogStatus,
 }
 
-impl Stopped {
+impl StoppedNode {
     fn because(why: impl Into<String>) -> NodePhase {
-        NodePhase::Stopped(Box::new(Stopped { why: why.into(), ..Stopped::default() }))
+        NodePhase::Stopped(Box::new(StoppedNode { why: why.into(), ..StoppedNode::default() }))
     }
 }
 
@@ -128,19 +128,20 @@ impl NodeController {
             Err(IdentityError::NotInitialised) => NodePhase::Empty,
             Err(error) => return Err(error.into()),
         };
-        let active = schema::read(parts.disk.as_ref(), &dir)
+        let active = files::read_schema(parts.disk.as_ref(), &dir)
             .map_err(|error| NodeError::io("the schema version of this directory", error))?;
-        let reads = schema::reads(&config);
+        let reads = limits::supported_schemas(&config);
         if !reads.has(active) {
             return Err(NodeError::Schema { active, reads });
         }
-        let removed = roster::read_removal(parts.disk.as_ref(), &dir)
+        let removed = files::REMOVAL
+            .read(parts.disk.as_ref(), &dir)
             .map_err(|error| NodeError::io("the removal of this node", error))?;
         let phase = match (removed, phase) {
             (Some(why), NodePhase::Adopted { identity, .. }) => {
                 tracing::error!(%why, "this node takes no part in the cluster any more");
                 let identity = Some(identity);
-                let end = Stopped { why, removed: true, identity, ..Stopped::default() };
+                let end = StoppedNode { why, removed: true, identity, ..StoppedNode::default() };
                 NodePhase::Stopped(Box::new(end))
             }
             (_, phase) => phase,
@@ -157,7 +158,8 @@ impl NodeController {
             ended: watch::Sender::new(None),
             failure: watch::Sender::new(None),
         });
-        let members = members::read(controller.parts.disk.as_ref(), &controller.dir())
+        let members = files::MEMBERS
+            .read(controller.disk(), controller.dir())
             .map_err(|error| NodeError::io("the members", error))?;
         let members = members.filter(|_| is_member);
         if members.is_none() {
@@ -167,8 +169,12 @@ impl NodeController {
         Ok((controller, members))
     }
 
-    pub(super) fn dir(&self) -> PathBuf {
-        self.config.node.data_dir.clone()
+    pub(super) fn dir(&self) -> &Path {
+        &self.config.node.data_dir
+    }
+
+    pub(super) fn disk(&self) -> &dyn Disk {
+        self.parts.disk.as_ref()
     }
 
     /// Opens the log of a node without members. One that has begun had some: it must not be taken
@@ -179,10 +185,10 @@ impl NodeController {
             && log.is_none()
         {
             let disk = Arc::clone(&self.parts.disk);
-            let options = log_options(&self.config);
+            let options = limits::log_options(&self.config);
             let opened = NodeLog::open(disk, &self.dir().join("log"), identity.log_uuid, options)?;
-            if has_participated(self.parts.disk.as_ref(), &self.dir(), identity, &opened)? {
-                return Err(NodeError::MembersLost { dir: self.dir() });
+            if has_participated(self.disk(), self.dir(), identity, &opened)? {
+                return Err(NodeError::MembersLost { dir: self.dir().to_owned() });
             }
             *log = Some(opened);
         }
@@ -190,7 +196,7 @@ impl NodeController {
     }
 
     /// Returns the node's part in the cluster, when it has one.
-    pub(super) fn running(&self) -> Option<Arc<Running>> {
+    pub(super) fn running(&self) -> Option<Arc<RunningNode>> {
         match &*self.phase.lock() {
             NodePhase::Running(running) => Some(Arc::clone(running)),
             NodePhase::Empty | NodePhase::Adopted { .. } | NodePhase::Stopped(_) => None,
@@ -200,11 +206,9 @@ impl NodeController {
     pub(super) async fn start(
         self: &Arc<NodeController>,
         members: Vec<MemberSpec>,
-    ) -> Result<Arc<Running>, NodeError> {
-        let taken = {
-            let mut phase = self.phase.lock();
-            std::mem::replace(&mut *phase, Stopped::because("it is starting"))
-        };
+    ) -> Result<Arc<RunningNode>, NodeError> {
+        let taken =
+            std::mem::replace(&mut *self.phase.lock(), StoppedNode::because("it is starting"));
         let (identity, log, is_new) = match taken {
             NodePhase::Adopted { identity, log, is_new } => (identity, log, is_new),
             NodePhase::Running(running) => {
@@ -229,13 +233,13 @@ impl NodeController {
             Ok(running) => {
                 let running = Arc::new(running);
                 *self.phase.lock() = NodePhase::Running(Arc::clone(&running));
-                monitor::start(self, &running, self.health_limits());
+                monitor::start(self, &running);
                 roster::start(self, &running);
                 supervision::start(self, &running);
                 Ok(running)
             }
             Err(error) => {
-                *self.phase.lock() = Stopped::because(error.to_string());
+                *self.phase.lock() = StoppedNode::because(error.to_string());
                 self.failure
                     .send_replace(Some(StopReason { why: error.to_string(), is_fatal: false }));
                 Err(error)
@@ -247,17 +251,6 @@ impl NodeController {
     pub async fn drain(&self) {
         if let Some(running) = self.running() {
             running.drain().await;
-        }
-    }
-
-    fn health_limits(&self) -> HealthLimits {
-        let log = &self.config.log;
-        HealthLimits {
-            hung: Duration::from_millis(log.hung_ms),
-            dead: Duration::from_millis(log.dead_ms),
-            floor_bytes: floor_bytes(&self.config),
-            ballast_bytes: log.ballast_bytes,
-            lease: Duration::from_millis(self.config.raft.lease_ms()),
         }
     }
 
@@ -299,8 +292,8 @@ impl NodeController {
             let mut phase = self.phase.lock();
             let NodePhase::Running(running) = &*phase else { return false };
             let running = Arc::clone(running);
-            monitor::bar_all(&running);
-            *phase = NodePhase::Stopped(Box::new(Stopped {
+            monitor::fence_shards(&running);
+            *phase = NodePhase::Stopped(Box::new(StoppedNode {
                 why: why.clone(),
                 removed,
                 identity: Some(running.identity.clone()),
@@ -318,7 +311,7 @@ impl NodeController {
 
     /// Ends the node's part because it belongs to the cluster no more: also after a restart.
     pub(super) async fn leave_cluster(&self, why: String) {
-        if let Err(error) = roster::write_removal(self.parts.disk.as_ref(), &self.dir(), &why) {
+        if let Err(error) = files::REMOVAL.write(self.disk(), self.dir(), &why) {
             tracing::error!(%error, "the removal could not be written down");
         }
         self.halt(why, false, true).await;
@@ -326,23 +319,21 @@ impl NodeController {
 
     /// Keeps the schema version for the next start.
     pub(super) fn save_schema(&self, active: SchemaVersion) {
-        if let Err(error) = schema::write(self.parts.disk.as_ref(), &self.dir(), active) {
+        if let Err(error) = files::SCHEMA.write(self.disk(), self.dir(), &active) {
             tracing::error!(%error, %active, "the schema version could not be written down");
         }
     }
 
     /// Keeps the members for the next start.
     pub(super) fn save_members(&self, members: &[MemberSpec]) -> std::io::Result<()> {
-        members::write(self.parts.disk.as_ref(), &self.dir(), members)
+        files::MEMBERS.write(self.disk(), self.dir(), &members.to_vec())
     }
 
     /// Stops the node's part in the cluster.
     pub async fn stop(&self) {
         let _one = self.changing.lock().await;
-        let phase = {
-            let mut phase = self.phase.lock();
-            std::mem::replace(&mut *phase, Stopped::because("it was told to stop"))
-        };
+        let phase =
+            std::mem::replace(&mut *self.phase.lock(), StoppedNode::because("it was told to stop"));
         match phase {
             NodePhase::Running(running) => {
                 // Requests under way hold the node's part for a moment; they end by their
@@ -358,114 +349,6 @@ impl NodeController {
             }
             NodePhase::Adopted { log: None, .. } | NodePhase::Empty | NodePhase::Stopped(_) => {}
         }
-    }
-
-    pub(super) async fn adopt(&self, offer: Adopt) -> Result<Adopted, String> {
-        let _one = self.changing.lock().await;
-        let cluster_id = uuid_bytes(&offer.cluster_id)
-            .ok_or("cluster_id must be 32 lower-case hexadecimal digits")?;
-        if offer.node.0 == 0 {
-            return Err("node ids begin at 1".to_owned());
-        }
-        let known = match &*self.phase.lock() {
-            NodePhase::Empty => None,
-            NodePhase::Adopted { identity, .. } => Some(identity.clone()),
-            NodePhase::Running(running) => Some(running.identity.clone()),
-            NodePhase::Stopped(end) => return Err(format!("this node takes no part: {}", end.why)),
-        };
-        if let Some(identity) = known {
-            let same = identity.cluster_id == cluster_id
-                && identity.node == offer.node
-                && identity.settings == offer.settings;
-            return if same {
-                Ok(self.adopted(&identity))
-            } else {
-                Err(format!(
-                    "this node is node {} of cluster {} already",
-                    identity.node,
-                    uuid_hex(&identity.cluster_id)
-                ))
-            };
-        }
-        if join::is_in_progress(self.parts.disk.as_ref(), &self.dir()) {
-            let message = "this machine was started with --join: the cluster that lets it in says \
-                         which node it is. To make it a node of a new cluster, stop it, empty its \
-                         data directory, and start it without --join";
-            return Err(message.to_owned());
-        }
-        self.create_identity(cluster_id, offer, (self.parts.random)())
-    }
-
-    pub(super) fn create_identity(
-        &self,
-        cluster_id: [u8; 16],
-        offer: Adopt,
-        log_uuid: [u8; 16],
-    ) -> Result<Adopted, String> {
-        let (disk, dir) = (Arc::clone(&self.parts.disk), self.dir());
-        let identity = Identity {
-            cluster_id,
-            node: offer.node,
-            log_uuid,
-            settings: offer.settings,
-            region: self.config.node.region.clone(),
-            created_at: self.parts.clock.now(),
-        };
-        let kept = |error: std::io::Error| format!("the identity cannot be kept: {error}");
-        adoption::begin(disk.as_ref(), &dir).map_err(kept)?;
-        // The log first: an identity never lists a log that was not there.
-        let options = log_options(&self.config);
-        let log = NodeLog::create(Arc::clone(&disk), &dir.join("log"), identity.log_uuid, options)
-            .map_err(|error| error.to_string())?;
-        identity.create(disk.as_ref(), &dir).map_err(|error| error.to_string())?;
-        adoption::end(disk.as_ref(), &dir).map_err(kept)?;
-        let adopted = self.adopted(&identity);
-        *self.phase.lock() = NodePhase::Adopted { identity, log: Some(log), is_new: true };
-        Ok(adopted)
-    }
-
-    fn adopted(&self, identity: &Identity) -> Adopted {
-        Adopted {
-            log_uuid: uuid_hex(&identity.log_uuid),
-            peer_addr: self.config.peer.advertised(),
-            http_addr: self.config.http.advertised(),
-            region: identity.region.clone(),
-        }
-    }
-
-    pub(super) async fn initialize(
-        self: &Arc<NodeController>,
-        mut members: Vec<MemberSpec>,
-    ) -> Result<(), String> {
-        let _one = self.changing.lock().await;
-        members.sort();
-        members.dedup_by_key(|member| member.node);
-        let identity = match &*self.phase.lock() {
-            NodePhase::Adopted { identity, .. } => identity.clone(),
-            NodePhase::Running(running) => running.identity.clone(),
-            NodePhase::Empty => {
-                return Err("this node was not adopted: ask /admin/v1/adopt".to_owned());
-            }
-            NodePhase::Stopped(end) => return Err(format!("this node takes no part: {}", end.why)),
-        };
-        let own = uuid_hex(&identity.log_uuid);
-        if !members.iter().any(|member| member.node == identity.node && member.log_uuid == own) {
-            return Err(format!("node {} with log {own} is not among the members", identity.node));
-        }
-        if let Some(wrong) = members.iter().find(|one| uuid_bytes(&one.log_uuid).is_none()) {
-            return Err(format!("node {}: log_uuid is 32 hexadecimal digits", wrong.node));
-        }
-        if let Some(running) = self.running() {
-            return if running.service.router.members() == members {
-                running.found(&members).await
-            } else {
-                Err("this node runs with other members".to_owned())
-            };
-        }
-        members::write(self.parts.disk.as_ref(), &self.dir(), &members)
-            .map_err(|error| format!("the members cannot be kept: {error}"))?;
-        let running = self.start(members.clone()).await.map_err(|error| error.to_string())?;
-        running.found(&members).await
     }
 
     /// Changes a shard's ledger in memory as no entry does. For tests of what follows.
@@ -520,7 +403,7 @@ fn has_participated(
 }
 
 /// Waits, for a bounded time, until nobody else holds the node's part.
-async fn into_exclusive(mut running: Arc<Running>) -> Option<Running> {
+async fn into_exclusive(mut running: Arc<RunningNode>) -> Option<RunningNode> {
     const TRIES: u32 = 400;
     const PAUSE: std::time::Duration = std::time::Duration::from_millis(5);
     for _ in 0..TRIES {

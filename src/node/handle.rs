@@ -5,7 +5,9 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 
 use super::controller::{NodeController, NodePhase};
-use super::health::full_disk::{floor_bytes, log_status, sync_seconds};
+use super::health::full_disk::floor_bytes;
+use super::health::log_status::{log_status, sync_seconds};
+use super::limits;
 use super::running::run_on;
 use crate::ledger::{Ledger, LogIndex, SchemaVersion, ShardId, UnixMs};
 use crate::membership::{ClusterView, JoinClaim, Order, OrderError, OrderOutcome};
@@ -81,7 +83,7 @@ impl NodeApi for NodeHandle {
                 pause_after: raft.pause_after_ms,
             },
             schema: SchemaStatus {
-                reads: super::files::schema::reads(&self.0.config),
+                reads: limits::supported_schemas(&self.0.config),
                 ..SchemaStatus::default()
             },
             ..NodeStatus::default()
@@ -104,16 +106,16 @@ impl NodeApi for NodeHandle {
                 status.members = running.service.router.members();
                 status.shards = running.shards.iter().map(|shard| shard.status()).collect();
                 status.clocks = running.clocks.status();
-                status.abstains = running.abstains();
+                status.abstains = running.abstains.lock().clone();
                 status.schema.active = running.service.coordinator.local_schema().0;
                 status.stock = running.service.exchange.traffic();
                 status.log = log_status(running);
             }
         }
         // The disk is there whatever the node is.
-        let (disk, dir) = (&self.0.parts.disk, self.0.dir());
-        status.log.disk_free_bytes = disk.free_bytes(&dir).unwrap_or(0);
-        status.log.disk_total_bytes = disk.total_bytes(&dir).unwrap_or(0);
+        let (disk, dir) = (self.0.disk(), self.0.dir());
+        status.log.disk_free_bytes = disk.free_bytes(dir).unwrap_or(0);
+        status.log.disk_total_bytes = disk.total_bytes(dir).unwrap_or(0);
         status.log.disk_floor_bytes = floor_bytes(&self.0.config);
         status
     }

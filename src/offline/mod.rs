@@ -2,4 +2,5 @@
 //! a new cluster from those that survive a lost quorum.
 
 pub mod doctor;
+mod pages;
 pub mod recover;

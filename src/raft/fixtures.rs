@@ -16,7 +16,7 @@ use super::entry::packed::packed;
 use super::entry::{Applied, Member, TypeConfig, log_id_of, to_log};
 use super::group::Group;
 use super::group::start::{LoadedState, StartError, StartOptions, prepare, start_group};
-use super::network::client::PeerDirectory;
+use super::network::directory::PeerDirectory;
 use super::replica::Replica;
 use super::replica::state_machine::StateMachine;
 use crate::ledger::{
@@ -273,14 +273,14 @@ pub(crate) fn entry(term: u64, index: u64) -> EntryOf<TypeConfig> {
 pub(crate) fn apply(replica: &Replica, entry: &EntryOf<TypeConfig>) {
     let at = super::entry::position_of(&entry.log_id);
     match &entry.payload {
-        EntryPayload::Blank => replica.apply_blank(at),
+        EntryPayload::Blank => replica.apply_control(at, None),
         EntryPayload::Normal(payload) => {
             replica.apply_batch(at, &payload.batch().expect("a batch"), payload.0.len(), true)
         }
         EntryPayload::Membership(membership) => {
             let id = Some(entry.log_id);
             let stored = StoredMembershipOf::<TypeConfig>::new(id, membership.clone());
-            replica.apply_membership(at, stored)
+            replica.apply_control(at, Some(stored))
         }
     };
     replica.announce(at);

@@ -24,7 +24,7 @@ pub use entry::{Applied, Member, Payload};
 pub use group::membership::{MemberChange, Membership};
 pub use group::start::{StartError, StartOptions, start_group};
 pub use group::{Group, GroupState, Leadership, Proposal, ProposeError, Role};
-pub use network::client::PeerDirectory;
+pub use network::directory::PeerDirectory;
 pub use network::server::{RaftConversation, SnapshotConversation};
 pub use recovery::{bootstrap_recovered, replay};
 #[cfg(feature = "sim")]

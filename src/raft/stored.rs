@@ -8,7 +8,7 @@ use openraft::type_config::alias::VoteOf;
 use serde::Serialize;
 
 use super::checkpoint::snapshot::membership_of;
-use super::entry::{Member, TypeConfig};
+use super::entry::{Member, TypeConfig, leader_of};
 use crate::codec::{self, CodecError};
 use crate::collect::CollectTree;
 use crate::ledger::{LeaderId, NodeId};
@@ -31,9 +31,7 @@ impl StoredVote {
     /// [`CodecError`] when it is not one that this build knows.
     pub fn read(bytes: &[u8]) -> Result<StoredVote, CodecError> {
         let vote: VoteOf<TypeConfig> = codec::decode(bytes)?;
-        let node = NodeId(vote.leader_id.node_id);
-        let leader = LeaderId { term: vote.leader_id.term, node };
-        Ok(StoredVote { leader, committed: vote.committed })
+        Ok(StoredVote { leader: leader_of(&vote.leader_id), committed: vote.committed })
     }
 }
 

@@ -13,19 +13,15 @@ use http::Method;
 use serde_json::json;
 
 use crate::client::{CallError, Client, ClientConfig};
-use crate::codec;
 use crate::ledger::{NodeId, Settings};
 use crate::node::controller::{NodeController, NodePhase};
+use crate::node::files;
+use crate::node::limits;
 use crate::routing::{MemberSpec, uuid_bytes, uuid_hex};
 use crate::runtime;
 use crate::service::Adopt;
-use crate::storage::{Disk, read_if_exists, write_durably};
+use crate::storage::Disk;
 
-const FILE: &str = "joining";
-const KIND: u16 = 0x0403;
-const VERSION: u16 = 1;
-/// The longest file that is read, in bytes.
-const BYTES_MAX: u64 = 1 << 10;
 /// How long a cluster that does not answer rests before it is asked again.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// How long one attempt may take.
@@ -37,19 +33,17 @@ fn pending_log_uuid(
     dir: &Path,
     draw: impl FnOnce() -> [u8; 16],
 ) -> std::io::Result<[u8; 16]> {
-    if let Some(bytes) = read_if_exists(disk, &dir.join(FILE), BYTES_MAX)? {
-        let read = codec::open(KIND, VERSION, &bytes).and_then(codec::decode);
-        return read.map_err(std::io::Error::other);
+    if let Some(uuid) = files::JOINING.read(disk, dir)? {
+        return Ok(uuid);
     }
     let uuid = draw();
-    let payload = codec::encode(&uuid).map_err(std::io::Error::other)?;
-    write_durably(disk, dir, FILE, &codec::seal(KIND, VERSION, &payload))?;
+    files::JOINING.write(disk, dir, &uuid)?;
     Ok(uuid)
 }
 
 /// Tells whether a join is under way: a machine with a token is told by nobody else who it is.
 pub(crate) fn is_in_progress(disk: &dyn Disk, dir: &Path) -> bool {
-    !matches!(read_if_exists(disk, &dir.join(FILE), BYTES_MAX), Ok(None))
+    !matches!(files::JOINING.read(disk, dir), Ok(None))
 }
 
 /// What the cluster answers.
@@ -152,7 +146,7 @@ impl NodeController {
             "peer_addr": self.config.peer.advertised(),
             "http_addr": self.config.http.advertised(),
             "region": self.config.node.region,
-            "schema_newest": crate::node::files::schema::reads(&self.config).newest.0,
+            "schema_newest": limits::supported_schemas(&self.config).newest.0,
         })))
     }
 
@@ -167,33 +161,6 @@ impl NodeController {
         let Some(log_uuid) = self.joining_log_uuid()? else { return Ok(()) };
         let (offer, members) = (admitted.adopt()?, admitted.members());
         let node = offer.node;
-        self.apply_admission(offer, log_uuid, members).await?;
-        tracing::info!(%node, "this node has joined the cluster: its shards take it in");
-        Ok(())
-    }
-
-    /// Returns the log uuid under which this node may ask to be let in; `None` when it belongs to
-    /// a cluster, or did.
-    fn joining_log_uuid(&self) -> Result<Option<[u8; 16]>, String> {
-        match &*self.phase.lock() {
-            NodePhase::Empty => {
-                let pending_log_uuid =
-                    pending_log_uuid(self.parts.disk.as_ref(), &self.dir(), || {
-                        (self.parts.random)()
-                    });
-                pending_log_uuid.map(Some).map_err(|error| format!("the file {FILE}: {error}"))
-            }
-            NodePhase::Adopted { identity, .. } => Ok(Some(identity.log_uuid)),
-            NodePhase::Running(_) | NodePhase::Stopped(_) => Ok(None),
-        }
-    }
-
-    async fn apply_admission(
-        self: Arc<NodeController>,
-        offer: Adopt,
-        log_uuid: [u8; 16],
-        members: Vec<MemberSpec>,
-    ) -> Result<(), String> {
         let _one = self.changing.lock().await;
         let cluster_id = uuid_bytes(&offer.cluster_id).ok_or("the answer has no cluster id")?;
         let adopted = match &*self.phase.lock() {
@@ -207,7 +174,21 @@ impl NodeController {
         self.save_members(&members)
             .map_err(|error| format!("the members cannot be kept: {error}"))?;
         self.start(members).await.map_err(|error| error.to_string())?;
+        tracing::info!(%node, "this node has joined the cluster: its shards take it in");
         Ok(())
+    }
+
+    /// Returns the log uuid under which this node may ask to be let in; `None` when it belongs to
+    /// a cluster, or did.
+    fn joining_log_uuid(&self) -> Result<Option<[u8; 16]>, String> {
+        match &*self.phase.lock() {
+            NodePhase::Empty => {
+                let uuid = pending_log_uuid(self.disk(), self.dir(), &*self.parts.random);
+                uuid.map(Some).map_err(|error| format!("cannot record the join: {error}"))
+            }
+            NodePhase::Adopted { identity, .. } => Ok(Some(identity.log_uuid)),
+            NodePhase::Running(_) | NodePhase::Stopped(_) => Ok(None),
+        }
     }
 }
 

@@ -1,5 +1,6 @@
 //! How a node enters a cluster, follows its membership and leaves it.
 
-pub(crate) mod duplicate;
-pub(crate) mod join;
-pub(crate) mod roster;
+pub(super) mod duplicate;
+mod init;
+mod join;
+pub(super) mod roster;

@@ -14,56 +14,26 @@
 //! after a restart too.
 
 use std::collections::BTreeMap;
-use std::path::Path;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use tokio::sync::Mutex;
 
 use super::duplicate;
-use crate::codec;
 use crate::collect::CollectTree;
 use crate::ledger::{NodeId, OperationKind, Roster, SchemaVersion, Seat, SeatRole};
 use crate::membership::member_spec;
 use crate::node::NodeError;
 use crate::node::controller::NodeController;
-use crate::node::running::Running;
-use crate::raft::Member;
+use crate::node::limits;
+use crate::node::running::{RunningNode, member_of};
 use crate::routing::{LeaderPreference, MemberSpec};
 use crate::runtime::{self, vital};
-use crate::storage::{Disk, read_if_exists, write_durably};
 
 /// How often the roster is looked at.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How often a node without a leader asks how it stands.
 const QUERY_INTERVAL: Duration = Duration::from_millis(500);
-
-const FILE: &str = "removed";
-const KIND: u16 = 0x0402;
-const VERSION: u16 = 1;
-/// The longest file that is read, in bytes.
-const BYTES_MAX: u64 = 64 << 10;
-
-/// Reads why this node was removed, if it was.
-///
-/// # Errors
-///
-/// When the file cannot be read or is damaged.
-pub(crate) fn read_removal(disk: &dyn Disk, dir: &Path) -> std::io::Result<Option<String>> {
-    let Some(bytes) = read_if_exists(disk, &dir.join(FILE), BYTES_MAX)? else { return Ok(None) };
-    let decoded = codec::open(KIND, VERSION, &bytes).and_then(codec::decode);
-    decoded.map(Some).map_err(std::io::Error::other)
-}
-
-/// Writes down why this node was removed.
-///
-/// # Errors
-///
-/// What the disk said.
-pub(crate) fn write_removal(disk: &dyn Disk, dir: &Path, why: &str) -> std::io::Result<()> {
-    let payload = codec::encode(&why).map_err(std::io::Error::other)?;
-    write_durably(disk, dir, FILE, &codec::seal(KIND, VERSION, &payload))
-}
 
 /// What a roster says to one node.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -71,7 +41,7 @@ struct RosterView {
     /// The members.
     members: Vec<MemberSpec>,
     /// Whose turn it is to lead.
-    turns: LeaderPreference,
+    preference: LeaderPreference,
     /// Why some of them are to lead nothing.
     ban: BTreeMap<NodeId, LeadershipBan>,
 }
@@ -105,20 +75,8 @@ fn ban(roster: &Roster, node: NodeId, seat: &Seat) -> Option<LeadershipBan> {
     Some(match kind {
         Some(OperationKind::Remove | OperationKind::Replace) => LeadershipBan::Removed,
         Some(OperationKind::Demote) => LeadershipBan::Demoted,
-        Some(
-            OperationKind::Add
-            | OperationKind::AddLearner
-            | OperationKind::Promote
-            | OperationKind::Drain
-            | OperationKind::Undrain,
-        )
-        | None => {
-            if leaves {
-                LeadershipBan::Removed
-            } else {
-                LeadershipBan::Drained
-            }
-        }
+        Some(_) | None if leaves => LeadershipBan::Removed,
+        Some(_) | None => LeadershipBan::Drained,
     })
 }
 
@@ -128,9 +86,9 @@ fn view(roster: &Roster) -> RosterView {
         match seat.role {
             SeatRole::Invited | SeatRole::Removed => continue,
             SeatRole::Voter => {
-                view.turns.voters.insert(*node);
+                view.preference.voters.insert(*node);
                 if seat.drained {
-                    view.turns.drained.insert(*node);
+                    view.preference.drained.insert(*node);
                 }
             }
             SeatRole::Learner | SeatRole::Leaving => {}
@@ -142,8 +100,8 @@ fn view(roster: &Roster) -> RosterView {
 }
 
 /// Starts following the roster. Ends when the node's part does.
-pub(crate) fn start(controller: &Arc<NodeController>, running: &Arc<Running>) {
-    let front = running.front();
+pub(crate) fn start(controller: &Arc<NodeController>, running: &Arc<RunningNode>) {
+    let front = &running.front;
     let applied_revision = Arc::new(Mutex::new(0));
     let (controller, running) = (Arc::downgrade(controller), Arc::downgrade(running));
     let following = follow(controller.clone(), running.clone(), Arc::clone(&applied_revision));
@@ -158,13 +116,13 @@ pub(crate) fn start(controller: &Arc<NodeController>, running: &Arc<Running>) {
 ///
 /// Only a process that is this node says where it is. Another address than the one that it was
 /// found to be gone from can only come from a twin (`twin.rs`): when that answers, this one ends.
-async fn publish_addresses(controller: Weak<NodeController>, running: Weak<Running>) {
+async fn publish_addresses(controller: Weak<NodeController>, running: Weak<RunningNode>) {
     let mut vacated_addr = running.upgrade().and_then(|live| live.vacated_addr.clone());
     loop {
         let (Some(controller), Some(live)) = (controller.upgrade(), running.upgrade()) else {
             return;
         };
-        let (_, network, members) = live.clock_parts();
+        let members = live.service.router.members();
         let (peer_addr, http_addr) =
             (controller.config.peer.advertised(), controller.config.http.advertised());
         let own = members.into_iter().find(|member| member.node == live.identity.node);
@@ -173,7 +131,7 @@ async fn publish_addresses(controller: Weak<NodeController>, running: Weak<Runni
             let is_here = addr == peer_addr;
             if !is_here
                 && vacated_addr.as_ref() != Some(&addr)
-                && duplicate::answers(&network, &addr).await
+                && duplicate::answers(&live.network, &addr).await
             {
                 drop(live);
                 let why = NodeError::Twin { node: own.node, addr };
@@ -204,58 +162,47 @@ async fn publish_addresses(controller: Weak<NodeController>, running: Weak<Runni
 /// `taken` is the revision of the roster that was taken last, from wherever.
 async fn follow(
     controller: Weak<NodeController>,
-    running: Weak<Running>,
+    running: Weak<RunningNode>,
     applied_revision: Arc<Mutex<u64>>,
 ) {
     let mut schema = SchemaVersion::FIRST;
     loop {
-        let Some(live) = running.upgrade() else { return };
+        let Some((controller, live)) = controller.upgrade().zip(running.upgrade()) else { return };
         let mut known = applied_revision.lock().await;
-        let read = live.service.coordinator.with_roster(|roster| {
-            (roster.revision > *known).then(|| (roster.revision, view(roster), roster.clone()))
-        });
-        if let Some((revision, view, roster)) = read
-            && let Some(controller) = controller.upgrade()
-        {
-            apply_roster(&controller, &live, view, &roster).await;
-            *known = revision;
+        let read = live
+            .service
+            .coordinator
+            .with_roster(|roster| (roster.revision > *known).then(|| roster.clone()));
+        if let Some(roster) = read {
+            apply_roster(&controller, &live, &roster);
+            *known = roster.revision;
         }
         drop(known);
         let (active, beyond) = live.service.coordinator.local_schema();
         live.shards.iter().for_each(|shard| shard.write_as(active));
-        if active.max(beyond.unwrap_or_default()) > schema
-            && let Some(controller) = controller.upgrade()
-        {
+        if active.max(beyond.unwrap_or_default()) > schema {
             schema = active.max(beyond.unwrap_or_default());
             tracing::info!(%schema, "the cluster's schema version");
             controller.save_schema(schema);
         }
-        if let Some(beyond) = beyond
-            && let Some(controller) = controller.upgrade()
-        {
-            let why = crate::node::files::schema::reads(&controller.config).beyond(beyond);
+        if let Some(beyond) = beyond {
+            let why = limits::supported_schemas(&controller.config).beyond(beyond);
             drop(live);
             return controller.end(why, false).await;
         }
         let reported = live.service.coordinator.dismissed().borrow().clone();
         drop(live);
-        if let Some(why) = reported
-            && let Some(controller) = controller.upgrade()
-        {
+        if let Some(why) = reported {
             controller.leave_cluster(why).await;
             return;
         }
+        drop(controller);
         runtime::sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Takes a roster: the members, who may lead, and how this node stands.
-async fn apply_roster(
-    controller: &Arc<NodeController>,
-    live: &Arc<Running>,
-    view: RosterView,
-    roster: &Roster,
-) {
+fn apply_roster(controller: &NodeController, live: &RunningNode, roster: &Roster) {
     let own = live.identity.node;
     match roster.nodes.get(&own).map(|seat| seat.role) {
         Some(SeatRole::Removed) => return live.service.coordinator.dismiss_self(),
@@ -263,11 +210,10 @@ async fn apply_roster(
         Some(SeatRole::Invited) | None => return,
         Some(SeatRole::Learner | SeatRole::Voter | SeatRole::Leaving) => {}
     }
-    let book: BTreeMap<NodeId, Member> =
-        view.members.iter().filter_map(crate::node::running::member_of).collect_tree();
-    live.book.replace(book);
-    live.service.router.follow_members(view.members.clone(), view.turns.clone());
-    live.set_drained(view.ban.get(&own).map(|why| why.message().to_owned()));
+    let view = view(roster);
+    live.directory.replace(view.members.iter().filter_map(member_of).collect_tree());
+    live.service.router.follow_members(view.members.clone(), view.preference.clone());
+    *live.drained.lock() = view.ban.get(&own).map(|why| why.message().to_owned());
     if let Err(error) = controller.save_members(&view.members) {
         tracing::error!(%error, "the members could not be kept: it is tried with the next change");
     }
@@ -279,7 +225,7 @@ async fn apply_roster(
 /// that was removed while it was away is told by nobody else.
 async fn poll_membership(
     controller: Weak<NodeController>,
-    running: Weak<Running>,
+    running: Weak<RunningNode>,
     applied_revision: Arc<Mutex<u64>>,
 ) {
     let mut first = true;
@@ -299,7 +245,7 @@ async fn poll_membership(
             if let Some(roster) = reported.filter(|roster| roster.revision > *known)
                 && let Some(controller) = controller.upgrade()
             {
-                apply_roster(&controller, &live, view(&roster), &roster).await;
+                apply_roster(&controller, &live, &roster);
                 *known = roster.revision;
             }
         }

@@ -81,11 +81,6 @@ pub(crate) fn agreement(others: &[Option<i64>], offset_ms_max: u64) -> ClockAgre
     ClockAgreement { agrees: agreeing >= majority, wild: differing >= majority }
 }
 
-#[derive(Debug, Default)]
-struct Seen {
-    others: BTreeMap<NodeId, VecDeque<ClockSample>>,
-}
-
 /// This node's wall clock beside those of the other members. One for all threads.
 pub(crate) struct Clocks {
     own: NodeId,
@@ -93,7 +88,7 @@ pub(crate) struct Clocks {
     /// How far apart clocks may be and still agree, in ms.
     offset_ms_max: u64,
     begun: Instant,
-    samples: Mutex<Seen>,
+    samples: Mutex<BTreeMap<NodeId, VecDeque<ClockSample>>>,
     links: Mutex<BTreeMap<NodeId, Link>>,
     wild: AtomicBool,
     /// How many answers in a row each member has failed to give.
@@ -119,7 +114,7 @@ impl Clocks {
             wall,
             offset_ms_max,
             begun: runtime::now(),
-            samples: Mutex::new(Seen { others }),
+            samples: Mutex::new(others),
             links: Mutex::default(),
             wild: AtomicBool::new(false),
             missed: Mutex::default(),
@@ -149,7 +144,7 @@ impl Clocks {
     pub(crate) fn status(&self) -> ClockStatus {
         let (wall, now) = (self.wall.now(), runtime::now());
         let offsets = self.offsets(wall, now);
-        let nodes: Vec<NodeId> = self.samples.lock().others.keys().copied().collect();
+        let nodes: Vec<NodeId> = self.samples.lock().keys().copied().collect();
         let known = nodes.into_iter().zip(&offsets).filter_map(|(node, ms)| Some((node, (*ms)?)));
         ClockStatus {
             offset_ms: known.collect(),
@@ -181,7 +176,6 @@ impl Clocks {
         };
         let samples = self.samples.lock();
         let best = samples
-            .others
             .values()
             .map(|samples| samples.iter().filter(fresh).min_by_key(|sample| sample.round_trip));
         best.map(|sample| Some(sample?.against_monotonic.saturating_sub(own))).collect()
@@ -252,9 +246,9 @@ impl Clocks {
     fn follow(&self, members: &[MemberSpec]) {
         let is_member = |node: &NodeId| members.iter().any(|member| member.node == *node);
         let mut samples = self.samples.lock();
-        samples.others.retain(|node, _| is_member(node));
+        samples.retain(|node, _| is_member(node));
         for member in members.iter().filter(|member| member.node != self.own) {
-            samples.others.entry(member.node).or_default();
+            samples.entry(member.node).or_default();
         }
         drop(samples);
         self.links.lock().retain(|node, _| is_member(node));
@@ -273,7 +267,7 @@ impl Clocks {
             signed(report.wall).saturating_sub(self.monotonic_ms(now).saturating_sub(half));
         let sample = ClockSample { against_monotonic, round_trip, at: now };
         let mut samples = self.samples.lock();
-        let Some(samples) = samples.others.get_mut(&node) else { return };
+        let Some(samples) = samples.get_mut(&node) else { return };
         // A clock that was set is another clock: what it said before says nothing of it.
         let jumped = |old: &ClockSample| {
             old.against_monotonic.abs_diff(against_monotonic) > self.offset_ms_max / 2

@@ -2,5 +2,6 @@
 
 pub(super) mod clocks;
 pub(super) mod full_disk;
+pub(super) mod log_status;
 pub(super) mod monitor;
 pub(super) mod supervision;

@@ -15,15 +15,16 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use super::clocks::{QUERY_INTERVAL, RETRY_INTERVAL};
+use super::full_disk::{SpaceLimits, floor_bytes, watch_space};
+use crate::config::Config;
 use crate::node::controller::NodeController;
-use crate::node::running::{Running, run_on};
+use crate::node::limits::ms;
+use crate::node::running::RunningNode;
 use crate::runtime::{self, Instant, vital};
 use crate::shard::FenceCause;
 
 /// How often log and clock are looked at.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// How often the room on the disk is looked at.
-const SPACE_EVERY: Duration = Duration::from_secs(1);
 /// How long a leadership that nobody took rests before it is offered again.
 const OFFER_AGAIN_AFTER: Duration = Duration::from_secs(1);
 /// The same on a node whose disk is full: it sheds placements, which others need not.
@@ -38,21 +39,6 @@ const DEAD_POLLS: u32 = 10;
 
 /// After so many leases without a leader a shard is led by whoever can.
 const VACANT_LEASES: u32 = 5;
-
-/// What the watch goes by.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct HealthLimits {
-    /// The age of the oldest unsynced append at which leaderships are handed over.
-    pub(crate) hung: Duration,
-    /// The age of the oldest unsynced append at which the node's part ends.
-    pub(crate) dead: Duration,
-    /// The room on the disk, the ballast not counted, below which new places are shed.
-    pub(crate) floor_bytes: u64,
-    /// The ballast.
-    pub(crate) ballast_bytes: u64,
-    /// How long a follower's promise to a leader holds.
-    pub(crate) lease: Duration,
-}
 
 /// Since when a shard has had no leader that this node hears.
 #[derive(Debug, Clone, Copy, Default)]
@@ -84,47 +70,22 @@ impl HangDetector {
     }
 }
 
-/// What the room on the disk asks for.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum DiskSpace {
-    /// Nothing.
-    Enough,
-    /// Shed, give up the ballast, purge.
-    Full,
-    /// There is room for the ballast and more: take it back and serve again.
-    Recovered,
-}
-
-/// Judges the room on the disk. `holds_ballast` tells whether the ballast is in place.
-fn classify_space(free: u64, full: bool, holds_ballast: bool, rules: &HealthLimits) -> DiskSpace {
-    let ballast = if holds_ballast { 0 } else { rules.ballast_bytes };
-    // Going back takes a quarter more than staying, so that it does not flutter.
-    let enough = rules.floor_bytes.saturating_add(rules.floor_bytes / 4);
-    // The ballast is only taken back when the disk has it twice over.
-    let back = enough.saturating_add(ballast.saturating_mul(2));
-    match (free < rules.floor_bytes, free >= back) {
-        (true, _) => DiskSpace::Full,
-        (false, true) if full || !holds_ballast => DiskSpace::Recovered,
-        (false, true | false) => DiskSpace::Enough,
-    }
-}
-
 /// Starts the watch of a node's part. It ends when the part does.
-pub(crate) fn start(controller: &Arc<NodeController>, running: &Arc<Running>, rules: HealthLimits) {
-    let front = running.front();
-    let live = Arc::downgrade(running);
-    front(Box::pin(vital::task(
-        "the health watch",
-        watch_health(Arc::downgrade(controller), live.clone(), rules),
-    )));
-    front(Box::pin(vital::task("the disk watch", watch_space(live.clone(), rules))));
+pub(crate) fn start(controller: &Arc<NodeController>, running: &Arc<RunningNode>) {
+    let (front, config, live) = (&running.front, &controller.config, Arc::downgrade(running));
+    let health = watch_health(Arc::downgrade(controller), live.clone(), config.clone());
+    front(Box::pin(vital::task("the health watch", health)));
+    let space =
+        SpaceLimits { floor_bytes: floor_bytes(config), ballast_bytes: config.log.ballast_bytes };
+    front(Box::pin(vital::task("the disk watch", watch_space(live.clone(), space))));
     front(Box::pin(vital::task("the clock watch", watch_clocks(live))));
 }
 
-async fn watch_clocks(running: Weak<Running>) {
+async fn watch_clocks(running: Weak<RunningNode>) {
     loop {
         let Some(live) = running.upgrade() else { return };
-        let (clocks, network, members) = live.clock_parts();
+        let (clocks, network) = (Arc::clone(&live.clocks), live.network.clone());
+        let members = live.service.router.members();
         drop(live);
         clocks.poll_members(members, &network).await;
         // After a restart of all, the first leaders wait for what a majority says.
@@ -135,8 +96,8 @@ async fn watch_clocks(running: Weak<Running>) {
 
 async fn watch_health(
     controller: Weak<NodeController>,
-    running: Weak<Running>,
-    rules: HealthLimits,
+    running: Weak<RunningNode>,
+    config: Config,
 ) {
     let mut hung_at: Option<Instant> = None;
     let mut offered_at: Option<Instant> = None;
@@ -148,7 +109,7 @@ async fn watch_health(
         let Some(live) = running.upgrade() else { return };
         let health = live.log.health();
         let age = health.oldest_unsynced.unwrap_or_default();
-        let too_old = age > rules.dead && health.waits_for_room.is_none();
+        let too_old = age > ms(config.log.dead_ms) && health.waits_for_room.is_none();
         let is_dead = hang.is_permanent(too_old, health.syncs);
         let end = if let Some(why) = health.failed {
             let message = format!(
@@ -171,7 +132,7 @@ async fn watch_health(
             return;
         }
         let now = runtime::now();
-        if age > rules.hung && health.waits_for_room.is_none() {
+        if age > ms(config.log.hung_ms) && health.waits_for_room.is_none() {
             hung_at = Some(now);
         }
         let is_hung = hung_at.is_some_and(|at| now - at < HEALTHY_FOR);
@@ -186,14 +147,14 @@ async fn watch_health(
                 "its clock is more than {offset_ms_max} ms from a majority of the members"
             ))
         } else {
-            live.drained()
+            live.drained.lock().clone()
         };
         let (abstains, full) = (reason.is_some(), live.disk_full.load(Ordering::Relaxed));
         live.abstain(reason);
         live.publish_electability();
         vacancies.resize(live.shards.len(), Vacancy::default());
         for (shard, vacancy) in live.shards.iter().zip(&mut vacancies) {
-            let is_long = vacancy.is_long(shard.is_leaderless(), now, rules.lease);
+            let is_long = vacancy.is_long(shard.is_leaderless(), now, ms(config.raft.lease_ms()));
             live.stand_as_last_resort(shard, is_long && is_able);
         }
         let rest = if abstains { OFFER_AGAIN_AFTER } else { OFFER_AGAIN_WHEN_FULL };
@@ -213,81 +174,8 @@ async fn watch_health(
     }
 }
 
-async fn watch_space(running: Weak<Running>, rules: HealthLimits) {
-    loop {
-        let Some(live) = running.upgrade() else { return };
-        let ballast = Arc::clone(&live.ballast);
-        let probed = live.desk.run(move || Ok((ballast.free_bytes()?, ballast.is_there()))).await;
-        let probed: std::io::Result<(u64, bool)> = probed.and_then(|probed| probed);
-        match probed {
-            Ok((free, held)) => {
-                let holds_ballast = rules.ballast_bytes == 0 || held;
-                live.ballast_released.store(!holds_ballast, Ordering::Relaxed);
-                let full = live.disk_full.load(Ordering::Relaxed);
-                match classify_space(free, full, holds_ballast, &rules) {
-                    DiskSpace::Enough => {}
-                    DiskSpace::Full => make_room(&live, free, full).await,
-                    DiskSpace::Recovered => recover(&live, full).await,
-                }
-            }
-            Err(error) => tracing::warn!(%error, "the room on the disk is not known"),
-        }
-        drop(live);
-        runtime::sleep(SPACE_EVERY).await;
-    }
-}
-
-/// Sheds new places; the first time, gives the ballast up and makes every shard purge its log.
-async fn make_room(live: &Running, free: u64, was_full: bool) {
-    for shard in &live.shards {
-        shard.shed_places(true);
-    }
-    live.disk_full.store(true, Ordering::Relaxed);
-    if was_full {
-        return;
-    }
-    tracing::error!(free, "the disk is full: new places are shed until there is room again");
-    let ballast = Arc::clone(&live.ballast);
-    match live.desk.run(move || ballast.release()).await.and_then(|released| released) {
-        Ok(true) => tracing::warn!("the ballast was given up, for one checkpoint of each shard"),
-        Ok(false) => {}
-        Err(error) => tracing::error!(%error, "the ballast could not be given up"),
-    }
-    for (shard, spawner) in live.shards.iter().zip(live.spawners()) {
-        let group = shard.group().clone();
-        match run_on(spawner, async move { group.checkpoint_to_make_room().await }).await {
-            Ok(Ok(position)) => {
-                let (shard, index) = (shard.shard(), position.index);
-                tracing::warn!(%shard, %index, "purged to make room");
-            }
-            Ok(Err(error)) | Err(error) => {
-                tracing::warn!(shard = %shard.shard(), %error, "no checkpoint on the full disk");
-            }
-        }
-    }
-}
-
-/// Takes the ballast back, and new places again.
-async fn recover(live: &Running, was_full: bool) {
-    let ballast = Arc::clone(&live.ballast);
-    match live.desk.run(move || ballast.restore()).await.and_then(|restored| restored) {
-        Ok(held) => live.ballast_released.store(!held, Ordering::Relaxed),
-        Err(error) => {
-            tracing::warn!(%error, "the ballast could not be taken back");
-            return;
-        }
-    }
-    if was_full {
-        tracing::warn!("there is room on the disk again: new places are taken");
-        live.disk_full.store(false, Ordering::Relaxed);
-        for shard in &live.shards {
-            shard.shed_places(false);
-        }
-    }
-}
-
 /// Bars every shard of a part that ends: nothing is answered from its memory any more.
-pub(crate) fn bar_all(running: &Running) {
+pub(crate) fn fence_shards(running: &RunningNode) {
     for shard in &running.shards {
         shard.bar(FenceCause::Node, Some(crate::ledger::PauseReason::Moving));
         shard.stand(FenceCause::Node, false);
@@ -338,31 +226,5 @@ mod tests {
             assert!(!look(true, 8));
         }
         assert!(look(true, 8), "nothing happens any more");
-    }
-
-    #[test]
-    fn a_full_disk_sheds_until_there_is_room_for_the_ballast_and_a_quarter_more() {
-        let rules = HealthLimits {
-            hung: Duration::from_millis(500),
-            dead: Duration::from_secs(10),
-            floor_bytes: 100,
-            ballast_bytes: 50,
-            lease: Duration::from_millis(400),
-        };
-        for (free, full, held, expected) in [
-            (1_000, false, true, DiskSpace::Enough),
-            (100, false, true, DiskSpace::Enough),
-            (99, false, true, DiskSpace::Full),
-            (149, true, false, DiskSpace::Enough),
-            (99, true, false, DiskSpace::Full),
-            (224, true, false, DiskSpace::Enough),
-            (225, true, false, DiskSpace::Recovered),
-            (225, false, false, DiskSpace::Recovered),
-            (124, true, true, DiskSpace::Enough),
-            (125, true, true, DiskSpace::Recovered),
-        ] {
-            let judged = classify_space(free, full, held, &rules);
-            assert_eq!(judged, expected, "{free} free, full: {full}, ballast: {held}");
-        }
     }
 }

@@ -7,7 +7,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use crate::node::controller::NodeController;
-use crate::node::running::Running;
+use crate::node::running::RunningNode;
 use crate::raft::Group;
 use crate::runtime::{self, vital};
 
@@ -18,14 +18,14 @@ const PROBE_EVERY: Duration = Duration::from_millis(500);
 const SILENT_PERIODS_MAX: u32 = 30;
 
 /// Starts probing the Raft core of every shard.
-pub(crate) fn start(controller: &Arc<NodeController>, running: &Arc<Running>) {
-    for (shard, spawner) in running.shards.iter().zip(running.spawners()) {
+pub(crate) fn start(controller: &Arc<NodeController>, running: &Arc<RunningNode>) {
+    for (shard, spawner) in running.shards.iter().zip(&running.spawners) {
         let (controller, running) = (Arc::downgrade(controller), Arc::downgrade(running));
         spawner(Box::pin(supervise(controller, running, shard.group().clone())));
     }
 }
 
-async fn supervise(controller: Weak<NodeController>, running: Weak<Running>, group: Group) {
+async fn supervise(controller: Weak<NodeController>, running: Weak<RunningNode>, group: Group) {
     let cause = loop {
         runtime::sleep(PROBE_EVERY).await;
         if running.strong_count() == 0 {

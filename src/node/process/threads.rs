@@ -26,13 +26,15 @@ use crate::ledger::ShardId;
 use crate::node::NodeError;
 use crate::node::controller::{NodeController, StopReason};
 use crate::node::handle::NodeHandle;
+use crate::node::health::full_disk;
+use crate::node::limits;
 use crate::node::parts::{NetworkOf, Parts, sled_pages};
-use crate::peer::{LaneBytes, Network, PeerLimits, Spawner};
+use crate::peer::{Network, PeerLimits, Spawner};
 #[cfg(feature = "sim")]
 use crate::peer::{SimDefaults, SimNetwork};
 use crate::runtime::{self, vital};
 use crate::storage::read_only::RETIRED_FILE;
-use crate::storage::{Ballast, DataDir, PageWorker, RealDisk};
+use crate::storage::{DataDir, Disk, PageWorker, RealDisk};
 
 /// A running node of this process.
 pub struct Node {
@@ -136,23 +138,18 @@ impl Node {
             return Err(NodeError::Retired { dir: data_dir.path().to_path_buf() });
         }
         let socket = addresses(&config)?;
-        let disk: Arc<RealDisk> = Arc::new(RealDisk);
-        let ballast = Ballast::new(
-            Arc::clone(&disk) as Arc<dyn crate::storage::Disk>,
-            config.node.data_dir.clone(),
-            config.log.ballast_bytes,
-        );
-        if let Err(error) = ballast.restore() {
+        let disk: Arc<dyn Disk> = Arc::new(RealDisk);
+        if let Err(error) = full_disk::ballast(&config, &disk).restore() {
             tracing::warn!(%error, "no ballast: a full disk will have no room for a checkpoint");
         }
-        let desk = PageWorker::start().map_err(|e| NodeError::io("the pages' thread", e))?;
-        let limits = peer_limits(&config);
+        let page_worker = PageWorker::start().map_err(|e| NodeError::io("the pages' thread", e))?;
+        let limits = limits::peer(&config);
         let warm_bytes = config.memory.warm_bytes / u64::from(threads);
         let shard_threads = ShardThreads { threads, warm_bytes, started: Mutex::default() };
         let parts = Parts {
             disk,
             pages: Arc::new(sled_pages),
-            desk,
+            desk: page_worker,
             network: network_factory(limits),
             clock: WallClock::system(),
             place: Arc::new(move |shard| shard_threads.of(shard)),
@@ -163,7 +160,7 @@ impl Node {
         let (controller, members) =
             NodeController::prepare(config.clone(), parts, Arc::clone(&control))?;
         let front =
-            http::Front::new(Arc::new(NodeHandle(Arc::clone(&controller))), http_limits(&config));
+            http::Front::new(Arc::new(NodeHandle(Arc::clone(&controller))), limits::http(&config));
         front.connections().set_ceiling(budget.clients());
         if members.is_some() {
             front.lifecycle.enter(ServiceStage::Loading);
@@ -250,7 +247,7 @@ fn serve_http(
     for at in 0..config.http.thread_count() {
         let socket = listener.try_clone().map_err(|e| NodeError::io("the HTTP socket", e))?;
         let router = http::router(front);
-        let (limits, connections) = (http_limits(config), connections.clone());
+        let (limits, connections) = (limits::http(config), connections.clone());
         let mut stopped = stopped.clone();
         let work = async move {
             let stop = async move {
@@ -308,71 +305,4 @@ fn bind_only(address: SocketAddr) -> std::io::Result<Socket> {
     socket.set_reuse_address(true)?;
     socket.bind(&address.into())?;
     Ok(socket)
-}
-
-fn peer_limits(config: &Config) -> PeerLimits {
-    let ms = Duration::from_millis;
-    let bytes = |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX);
-    let peer = &config.peer;
-    /// Room for what stands around the entries or pages of a message.
-    const FRAME_OVERHEAD: u64 = 64 << 10;
-    /// The longest entry that any node's `batch.entry_bytes_max` lets into the log.
-    const ENTRY_MAX: u64 = 4 << 20;
-    let lanes = PeerLimits::default().frame_bytes_max;
-    PeerLimits {
-        frame_bytes_max: LaneBytes {
-            // Less is no less to take: the others send pieces of their own size.
-            append: bytes(peer.append_bytes_max.max(ENTRY_MAX) + FRAME_OVERHEAD),
-            // This lane carries entries too, for a node that has lost its pages.
-            snapshot: bytes(peer.chunk_bytes_max.max(ENTRY_MAX) + FRAME_OVERHEAD),
-            forward: bytes(peer.frame_bytes_max),
-            ..lanes
-        },
-        chunk_bytes_max: bytes(peer.chunk_bytes_max),
-        connect_timeout: ms(peer.connect_timeout_ms),
-        handshake_timeout: ms(peer.handshake_timeout_ms),
-        tcp_user_timeout: ms(peer.tcp_user_timeout_ms),
-        in_flight_max: peer.in_flight_max,
-        queue_max: peer.queue_max,
-        queue_bytes_max: bytes(peer.queue_bytes_max),
-        accepted_max: peer.connections_max,
-        ..PeerLimits::default()
-    }
-}
-
-fn http_limits(config: &Config) -> http::Limits {
-    let ms = Duration::from_millis;
-    let http = &config.http;
-    http::Limits {
-        body_bytes_max: usize::try_from(http.body_bytes_max).unwrap_or(usize::MAX),
-        body_timeout: ms(http.body_timeout_ms),
-        header_timeout: ms(http.header_timeout_ms),
-        idle_timeout: ms(http.idle_timeout_ms),
-        connections_max: http.connections_max,
-        drain_max: ms(http.drain_ms),
-        ..http::Limits::default()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_node_that_sends_small_pieces_of_a_checkpoint_takes_the_large_ones_of_others() {
-        let mut config = Config::default();
-        config.peer.chunk_bytes_max = 16 << 10;
-        let (limits, usual) = (peer_limits(&config), PeerLimits::default());
-        assert_eq!(limits.chunk_bytes_max, 16 << 10);
-        assert_eq!(limits.frame_bytes_max.snapshot, (4 << 20) + (64 << 10));
-        assert!(limits.frame_bytes_max.snapshot > usual.frame_bytes_max.snapshot);
-    }
-
-    #[test]
-    fn a_node_that_writes_small_entries_takes_the_large_ones_of_others() {
-        let mut config = Config::default();
-        config.batch.entry_bytes_max = 4 << 10;
-        config.peer.append_bytes_max = 16 << 10;
-        assert!(peer_limits(&config).frame_bytes_max.append > 4 << 20);
-    }
 }

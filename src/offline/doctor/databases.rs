@@ -5,21 +5,21 @@ use std::path::Path;
 use serde::Serialize;
 
 use super::{InspectOptions, ShardFacts};
-use crate::ledger::{Ledger, ShardId, Turn};
+use crate::ledger::{ShardId, Turn};
+use crate::offline::pages::load_ledger;
 use crate::raft::StoredMembers;
 use crate::storage::pages::{AtRest, PageError, PageStore, SledPages};
-use crate::storage::{CheckpointHeader, Identity, ShardLogState};
+use crate::storage::{CheckpointHeader, Disk, Identity, ReadOnlyDisk, ShardLogState};
 
-/// How much is read from a database in one step, in bytes.
-const CHUNK_BYTES: usize = 4 << 20;
 /// Room that must be left beside a copy, in bytes: sled opens it for writing.
 const COPY_SLACK_BYTES: u64 = 32 << 20;
 
 /// How a database is.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum DatabaseState {
     /// There is nothing.
+    #[default]
     Empty,
     /// A whole checkpoint.
     Good,
@@ -32,7 +32,7 @@ pub enum DatabaseState {
 }
 
 /// One page database.
-#[derive(Debug, Clone, Serialize)]
+#[derive(Debug, Clone, Default, Serialize)]
 pub struct DatabaseFacts {
     /// `a` or `b`.
     pub name: &'static str,
@@ -72,7 +72,13 @@ pub(super) fn inspect(
 ) {
     let store = SledPages::to_look_at(dir.join(format!("shard-{}", facts.shard)), &options.scratch);
     for (turn, name) in [(Turn::A, "a"), (Turn::B, "b")] {
-        facts.databases.push(inspect_database(&store, turn, name, facts.shard, identity, options));
+        let file_bytes = store.bytes_on_disk(turn).unwrap_or(0);
+        let mut database = DatabaseFacts { name, file_bytes, ..DatabaseFacts::default() };
+        let checked = check(&mut database, &store, turn, facts.shard, identity, options);
+        if let Err((state, why)) = checked {
+            (database.state, database.why) = (state, Some(why));
+        }
+        facts.databases.push(database);
     }
     let purged = log.and_then(|log| log.purged).map(|at| at.index.0);
     let reaches = |database: &&DatabaseFacts| {
@@ -82,56 +88,25 @@ pub(super) fn inspect(
     facts.starts_from = good.max_by_key(|database| database.sequence).map(|database| database.name);
 }
 
-fn inspect_database(
+/// Fills in `facts` up to the first defect, which is returned with its description.
+fn check(
+    facts: &mut DatabaseFacts,
     store: &SledPages,
     turn: Turn,
-    name: &'static str,
     shard: ShardId,
     identity: &Identity,
     options: &InspectOptions,
-) -> DatabaseFacts {
-    let mut facts = DatabaseFacts {
-        name,
-        state: DatabaseState::Empty,
-        why: None,
-        sequence: None,
-        index: None,
-        ledger_now_ms: None,
-        digest: None,
-        digest_holds: None,
-        not_read: None,
-        pages: 0,
-        page_bytes: 0,
-        file_bytes: store.bytes_on_disk(turn).unwrap_or(0),
-        voters: Vec::new(),
+) -> Result<(), (DatabaseState, String)> {
+    let damaged = |why: String| (DatabaseState::Damaged, why);
+    let header = match store.look(turn).map_err(|error| damaged(error.to_string()))? {
+        AtRest::Empty => return Ok(()),
+        AtRest::Closed { header } => CheckpointHeader::open(&header),
+        AtRest::Damaged(why) if store.seal(turn).exists() => return Err(damaged(why)),
+        AtRest::Damaged(why) => return Err((DatabaseState::Unfinished, why)),
     };
-    let mut wrong = |state, why: String| {
-        facts.state = state;
-        facts.why = Some(why);
-    };
-    let sealed = match store.look(turn) {
-        Ok(AtRest::Empty) => return facts,
-        Ok(AtRest::Closed { header }) => header,
-        Ok(AtRest::Damaged(why)) => {
-            let sealed = store.seal(turn).exists();
-            wrong(if sealed { DatabaseState::Damaged } else { DatabaseState::Unfinished }, why);
-            return facts;
-        }
-        Err(error) => {
-            wrong(DatabaseState::Damaged, error.to_string());
-            return facts;
-        }
-    };
-    let header = match CheckpointHeader::open(&sealed) {
-        Ok(header) => header,
-        Err(error) => {
-            wrong(DatabaseState::Damaged, format!("its header: {error}"));
-            return facts;
-        }
-    };
+    let header = header.map_err(|error| damaged(format!("its header: {error}")))?;
     if let Some(why) = identity.origin(shard).differs(&header.origin) {
-        wrong(DatabaseState::Foreign, why);
-        return facts;
+        return Err((DatabaseState::Foreign, why));
     }
     facts.state = DatabaseState::Good;
     facts.sequence = Some(header.sequence);
@@ -139,76 +114,31 @@ fn inspect_database(
     facts.ledger_now_ms = Some(header.state.ledger_now.0);
     facts.digest = Some(format!("{:032x}", header.state.digest));
     (facts.pages, facts.page_bytes) = (header.page_count, header.page_bytes);
-    match StoredMembers::read(&header) {
-        Ok(stored) => facts.voters = stored.voters.iter().map(|node| node.0).collect(),
-        Err(error) => {
-            facts.state = DatabaseState::Damaged;
-            facts.why = Some(format!("its members: {error}"));
-            return facts;
-        }
+    let members =
+        StoredMembers::read(&header).map_err(|error| damaged(format!("its members: {error}")))?;
+    facts.voters = members.voters.iter().map(|node| node.0).collect();
+    if !options.reads_pages {
+        return Ok(());
     }
-    if options.reads_pages {
-        verify_pages(&mut facts, store, turn, shard, identity, &header, options);
-    }
-    facts
-}
 
-/// Compares every byte with the seal and recomputes the digest from a private copy.
-fn verify_pages(
-    facts: &mut DatabaseFacts,
-    store: &SledPages,
-    turn: Turn,
-    shard: ShardId,
-    identity: &Identity,
-    header: &CheckpointHeader,
-    options: &InspectOptions,
-) {
-    if let Err(error) = store.verify(turn) {
-        facts.state = DatabaseState::Damaged;
-        facts.why = Some(error.to_string());
-        return;
-    }
-    let free = crate::storage::Disk::free_bytes(&crate::storage::ReadOnlyDisk, &options.scratch);
+    store.verify(turn).map_err(|error| damaged(error.to_string()))?;
     let need = facts.file_bytes.saturating_add(COPY_SLACK_BYTES);
-    if free.as_ref().is_ok_and(|free| *free < need) {
+    if ReadOnlyDisk.free_bytes(&options.scratch).is_ok_and(|free| free < need) {
         let at = options.scratch.display();
         facts.not_read = Some(format!("{need} bytes are needed in {at} to copy it"));
-        return;
+        return Ok(());
     }
-    match recompute_digest(store, turn, shard, identity) {
-        Ok(digest) if digest == header.state.digest => facts.digest_holds = Some(true),
+    match load_ledger(store, turn, shard, identity) {
+        Ok(ledger) if ledger.digest() == header.state.digest => facts.digest_holds = Some(true),
         Ok(_) => {
             facts.digest_holds = Some(false);
-            facts.state = DatabaseState::Damaged;
-            facts.why = Some("its pages do not have the digest of its header".to_owned());
+            return Err(damaged("its pages do not have the digest of its header".to_owned()));
         }
-        Err(PageError::Damaged(why)) => {
-            facts.state = DatabaseState::Damaged;
-            facts.why = Some(why);
-        }
-        // The copy failed, not what was copied.
+        Err(PageError::Damaged(why)) => return Err(damaged(why)),
+        // Making the copy failed; the original may be sound.
         Err(error @ (PageError::Io(_) | PageError::Bound(_))) => {
             facts.not_read = Some(error.to_string());
         }
     }
-}
-
-fn recompute_digest(
-    store: &SledPages,
-    turn: Turn,
-    shard: ShardId,
-    identity: &Identity,
-) -> Result<u128, PageError> {
-    let mut reader = store.read(turn)?;
-    let mut pages = Vec::new();
-    loop {
-        let after = pages.last().map(|(key, _): &(crate::ledger::PageKey, _)| key.clone());
-        let chunk = reader.read(after.as_ref(), CHUNK_BYTES)?;
-        if chunk.is_empty() {
-            break;
-        }
-        pages.extend(chunk);
-    }
-    let ledger = Ledger::load(shard, identity.settings.clone(), pages.into_iter());
-    ledger.map(|ledger| ledger.digest()).map_err(|error| PageError::Damaged(error.to_string()))
+    Ok(())
 }

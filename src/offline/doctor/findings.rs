@@ -63,16 +63,14 @@ pub(super) fn diagnose(scan: &DirectoryScan, dir: &Path) -> Vec<Finding> {
 fn retired_or_removed(scan: &DirectoryScan) -> Vec<Finding> {
     let mut findings = Vec::new();
     if scan.is_retired {
-        findings.push(finding(
-            Severity::Broken,
+        findings.push(Severity::Broken.finding(
             "the directory was given up: its state went to a new cluster",
             "a node that started here would sell the same stock twice, and does not start",
             "run the new cluster; keep this directory for as long as sales may be questioned",
         ));
     }
     if let Some(why) = &scan.removed {
-        findings.push(finding(
-            Severity::Broken,
+        findings.push(Severity::Broken.finding(
             format!("the node was removed from its cluster: {why}"),
             "it takes no part any more, also after a restart; the others go on without it",
             "to bring this machine in again, under a new id: empty the directory, and run \
@@ -87,14 +85,12 @@ fn schema(scan: &DirectoryScan) -> Option<Finding> {
     let reads = SchemaRange::up_to(SchemaVersion::NEWEST);
     match &scan.schema {
         Ok(active) if reads.has(*active) => None,
-        Ok(active) => Some(finding(
-            Severity::Broken,
+        Ok(active) => Some(Severity::Broken.finding(
             format!("the cluster writes schema version {active}; this holdfast reads {reads}"),
             "a node that cannot read what the others write takes no part, and does not start",
             format!("install a holdfast that reads schema version {active}; nothing here is lost"),
         )),
-        Err(error) => Some(finding(
-            Severity::Broken,
+        Err(error) => Some(Severity::Broken.finding(
             format!("the file `schema` cannot be read: {error}"),
             "the node does not start without knowing which schema version its cluster writes",
             "if the disk is sound, remove this one file: the log says the same",
@@ -107,21 +103,21 @@ struct Diagnosis<'a> {
     dir: &'a Path,
 }
 
-fn finding(
-    severity: Severity,
-    what: impl Into<String>,
-    why: impl Into<String>,
-    act: impl Into<String>,
-) -> Finding {
-    Finding { severity, what: what.into(), why: why.into(), act: act.into() }
+impl Severity {
+    /// Builds a finding of this severity from the observation, its consequence and the remedy.
+    fn finding(self, what: impl ToString, why: impl ToString, act: impl ToString) -> Finding {
+        Finding {
+            severity: self,
+            what: what.to_string(),
+            why: why.to_string(),
+            act: act.to_string(),
+        }
+    }
 }
 
 impl Diagnosis<'_> {
     fn known_members(&self) -> &[MemberSpec] {
-        match &self.scan.members {
-            Ok(Some(members)) => members,
-            Ok(None) | Err(_) => &[],
-        }
+        if let Ok(Some(members)) = &self.scan.members { members } else { &[] }
     }
 
     /// The node whose directory this is, by its identity or by the log that lies in it.
@@ -163,25 +159,22 @@ impl Diagnosis<'_> {
             IdentityError::Lost(_) => "the file `identity` is missing",
             IdentityError::Damaged(_) => "the file `identity` is damaged",
             IdentityError::OtherFormat { .. } => {
-                return Some(finding(
-                    Severity::Broken,
-                    error.to_string(),
+                return Some(Severity::Broken.finding(
+                    error,
                     "another version of holdfast wrote it",
                     "run the version that wrote it, or a later one that reads it; \
                      docs/deploy/upgrade.md",
                 ));
             }
             IdentityError::Exists | IdentityError::Io(_) => {
-                return Some(finding(
-                    Severity::Broken,
-                    error.to_string(),
+                return Some(Severity::Broken.finding(
+                    error,
                     "the disk does not let it be read",
                     "mend the disk or the rights of the file, and look again",
                 ));
             }
         };
-        Some(finding(
-            Severity::Broken,
+        Some(Severity::Broken.finding(
             what,
             "without it nobody knows whose promises the log holds, so the node does not start",
             format!("put the very file back if you have it; else {}", self.replacement_advice()),
@@ -192,8 +185,7 @@ impl Diagnosis<'_> {
         let Some(log) = &self.scan.log else {
             let has_identity = matches!(&self.scan.identity, Some(Ok(_)));
             return (!has_identity).then(|| {
-                finding(
-                    Severity::Broken,
+                Severity::Broken.finding(
                     "the log is lost, or its first segment cannot be read",
                     "what this node promised to its peers is gone: it must not vote under its id \
                      again",
@@ -204,21 +196,18 @@ impl Diagnosis<'_> {
         let why = log.why.clone().unwrap_or_default();
         match log.verdict {
             LogVerdict::Whole => None,
-            LogVerdict::Torn => Some(finding(
-                Severity::Note,
+            LogVerdict::Torn => Some(Severity::Note.finding(
                 format!("the log ends in a torn tail of {} bytes", log.torn_bytes),
                 "it was never acknowledged: a power cut or a kill came in the middle of a write",
                 "nothing: the next start cuts it",
             )),
-            LogVerdict::Damaged | LogVerdict::Lost => Some(finding(
-                Severity::Broken,
+            LogVerdict::Damaged | LogVerdict::Lost => Some(Severity::Broken.finding(
                 why,
                 "what this node promised to its peers is gone: it must not vote under its id \
                  again. The cluster goes on with the others",
                 self.replacement_advice(),
             )),
-            LogVerdict::Foreign => Some(finding(
-                Severity::Broken,
+            LogVerdict::Foreign => Some(Severity::Broken.finding(
                 why,
                 "the log of another node lies here: directories or disks were mixed up",
                 format!(
@@ -226,8 +215,7 @@ impl Diagnosis<'_> {
                     self.replacement_advice()
                 ),
             )),
-            LogVerdict::Unreadable => Some(finding(
-                Severity::Broken,
+            LogVerdict::Unreadable => Some(Severity::Broken.finding(
                 why,
                 "the disk does not let the log be read",
                 "mend the disk or the rights of the files, and look again",
@@ -248,20 +236,17 @@ impl Diagnosis<'_> {
             self.dir.display()
         );
         match &self.scan.members {
-            Err(error) => Some(finding(
-                Severity::Broken,
-                error.to_string(),
+            Err(error) => Some(Severity::Broken.finding(
+                error,
                 "the node does not know whom to speak to",
                 copy,
             )),
-            Ok(None) if has_begun => Some(finding(
-                Severity::Broken,
+            Ok(None) if has_begun => Some(Severity::Broken.finding(
                 "the file `members` is missing",
                 "this node has taken part in its cluster, and must not be founded again",
                 copy,
             )),
-            Ok(None) => Some(finding(
-                Severity::Note,
+            Ok(None) => Some(Severity::Note.finding(
                 "the node was adopted and has not begun",
                 "a `cluster init` was cut short",
                 "start the nodes, and run the same `holdfast cluster init` again",
@@ -272,8 +257,7 @@ impl Diagnosis<'_> {
                     .iter()
                     .any(|member| member.node == identity.node && member.log_uuid == own);
                 (!listed).then(|| {
-                    finding(
-                        Severity::Warning,
+                    Severity::Warning.finding(
                         format!("node {} with log {own} is not in `members`", identity.node),
                         "the file is older than this node's part, or another cluster's",
                         copy,
@@ -291,15 +275,13 @@ impl Diagnosis<'_> {
             let why = database.why.clone().unwrap_or_default();
             match database.state {
                 DatabaseState::Empty | DatabaseState::Good => {}
-                DatabaseState::Unfinished => findings.push(finding(
-                    Severity::Note,
+                DatabaseState::Unfinished => findings.push(Severity::Note.finding(
                     format!("{which} holds a checkpoint that was not finished"),
                     "the node stopped while it wrote it; there are two so that one may be lost",
                     "nothing: the next start goes by the other, and the next checkpoint writes \
                      this one anew",
                 )),
-                DatabaseState::Foreign => findings.push(finding(
-                    Severity::Broken,
+                DatabaseState::Foreign => findings.push(Severity::Broken.finding(
                     format!("{which}: {why}"),
                     "somebody mixed up data directories: the node does not start",
                     format!(
@@ -308,8 +290,7 @@ impl Diagnosis<'_> {
                         dir = self.dir.display()
                     ),
                 )),
-                DatabaseState::Damaged => findings.push(finding(
-                    Severity::Warning,
+                DatabaseState::Damaged => findings.push(Severity::Warning.finding(
                     format!("{which} is damaged: {why}"),
                     "it is never used; there are two so that one may be lost",
                     "nothing: the next start goes by the other, and the next checkpoint writes it \
@@ -317,8 +298,7 @@ impl Diagnosis<'_> {
                 )),
             }
             if let Some(why) = &database.not_read {
-                findings.push(finding(
-                    Severity::Note,
+                findings.push(Severity::Note.finding(
                     format!("{which}: its digest was not recomputed: {why}"),
                     "its bytes are those that were closed; only the last proof is missing",
                     "name a directory with room: holdfast doctor --scratch DIR …",
@@ -350,8 +330,7 @@ impl Diagnosis<'_> {
         let what =
             format!("shard {name}: neither database reaches index {purged}, where its log begins");
         Some(if others.is_empty() {
-            finding(
-                Severity::Broken,
+            Severity::Broken.finding(
                 what,
                 "the state of this shard is gone, and there is no other node to fetch it from",
                 format!(
@@ -361,8 +340,8 @@ impl Diagnosis<'_> {
                 ),
             )
         } else {
-            finding(
-                if foreign { Severity::Broken } else { Severity::Warning },
+            let severity = if foreign { Severity::Broken } else { Severity::Warning };
+            severity.finding(
                 what,
                 "the log is whole, so this node keeps its id and its promises; it fetches a \
                  checkpoint from another member as it starts",
@@ -377,8 +356,7 @@ impl Diagnosis<'_> {
         let ballast = self.scan.disk.ballast_bytes.max(BALLAST_DEFAULT);
         let floor = log.segment_bytes.saturating_mul(SEGMENTS_FREE_MIN).saturating_add(ballast);
         (log.segment_bytes > 0 && free < floor).then(|| {
-            finding(
-                Severity::Warning,
+            Severity::Warning.finding(
                 format!("the disk has {} MiB free", free >> 20),
                 format!(
                     "below {} MiB (two segments and the ballast) the node sheds new holds",

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use serde::Serialize;
 
 use crate::ledger::{LeaderId, NodeId, SchemaVersion, ShardId};
-use crate::node::files::{members, schema};
+use crate::node::files;
 use crate::raft::StoredVote;
 use crate::routing::{MemberSpec, uuid_hex};
 use crate::storage::identity::{FORMAT, IDENTITY_FILE};
@@ -102,10 +102,11 @@ pub struct MemberFacts {
 }
 
 /// How a log is.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum LogVerdict {
     /// Everything that was written is there.
+    #[default]
     Whole,
     /// The end of what was never acknowledged was torn; the next start cuts it.
     Torn,
@@ -120,7 +121,7 @@ pub enum LogVerdict {
 }
 
 /// The write-ahead log.
-#[derive(Debug, Clone, Serialize)]
+#[derive(Debug, Clone, Default, Serialize)]
 pub struct LogFacts {
     /// How it is.
     pub verdict: LogVerdict,
@@ -214,16 +215,24 @@ pub fn inspect(dir: &Path, options: &InspectOptions) -> Result<Inspection, DataD
     let failed = |error| DataDirError::Io { dir: dir.to_path_buf(), error };
     let disk = visit.disk();
     let names = disk.list(dir).map_err(failed)?;
-    let mut scan = DirectoryScan { kind: kind_of(&names), ..DirectoryScan::default() };
-    scan.disk = DiskFacts {
-        free_bytes: disk.free_bytes(dir).ok(),
-        used_bytes: visit.bytes().map_err(failed)?,
-        ballast_bytes: length_of(disk.as_ref(), &dir.join("ballast")),
+    let mut scan = DirectoryScan {
+        kind: kind_of(&names),
+        disk: DiskFacts {
+            free_bytes: disk.free_bytes(dir).ok(),
+            used_bytes: visit.bytes().map_err(failed)?,
+            ballast_bytes: length_of(disk.as_ref(), &dir.join("ballast")),
+        },
+        removed: files::REMOVAL.read(disk.as_ref(), dir).unwrap_or_else(|error| {
+            Some(format!("the file that says why cannot be read: {error}"))
+        }),
+        schema: files::read_schema(disk.as_ref(), dir),
+        is_retired: names.iter().any(|name| name == crate::storage::read_only::RETIRED_FILE),
+        identity: None,
+        members: Ok(None),
+        uuid_found: None,
+        log: None,
+        shards: Vec::new(),
     };
-    scan.removed = crate::node::cluster::roster::read_removal(disk.as_ref(), dir)
-        .unwrap_or_else(|error| Some(format!("the file that says why cannot be read: {error}")));
-    scan.schema = schema::read(disk.as_ref(), dir);
-    scan.is_retired = names.iter().any(|name| name == crate::storage::read_only::RETIRED_FILE);
     if scan.kind == DirectoryKind::Node {
         inspect_node(&mut scan, disk.as_ref(), dir, options);
     }
@@ -247,23 +256,6 @@ struct DirectoryScan {
     removed: Option<String>,
     /// The schema version that the cluster had come to.
     schema: Result<SchemaVersion, io::Error>,
-}
-
-impl Default for DirectoryScan {
-    fn default() -> DirectoryScan {
-        DirectoryScan {
-            kind: DirectoryKind::Empty,
-            disk: DiskFacts::default(),
-            identity: None,
-            members: Ok(None),
-            uuid_found: None,
-            log: None,
-            shards: Vec::new(),
-            is_retired: false,
-            removed: None,
-            schema: Ok(SchemaVersion::FIRST),
-        }
-    }
 }
 
 impl DirectoryScan {
@@ -322,7 +314,7 @@ fn length_of(disk: &dyn Disk, path: &Path) -> u64 {
 fn inspect_node(scan: &mut DirectoryScan, disk: &dyn Disk, dir: &Path, options: &InspectOptions) {
     let log_dir = dir.join("log");
     let identity = Identity::read(disk, dir);
-    scan.members = members::read(disk, dir);
+    scan.members = files::MEMBERS.read(disk, dir);
     scan.uuid_found = ReadOnlyLog::uuid_in(disk, &log_dir);
     let uuid = identity.as_ref().ok().map(|identity| identity.log_uuid).or(scan.uuid_found);
     let read = uuid.map(|uuid| ReadOnlyLog::open(disk, &log_dir, uuid));
@@ -359,31 +351,20 @@ fn shard_facts(shard: ShardId, log: Option<&crate::storage::ShardLogState>) -> S
 
 fn log_facts(read: Result<&ReadOnlyLog, &LogError>, dir: &Path) -> LogFacts {
     let bytes = crate::storage::read_only::bytes_below(dir).unwrap_or(0);
-    let mut facts = LogFacts {
-        verdict: LogVerdict::Whole,
-        why: None,
-        segments: 0,
-        spares: 0,
-        bytes,
-        segment_bytes: 0,
-        frames: 0,
-        synced: 0,
-        torn_bytes: 0,
-    };
     match read {
-        Ok(log) => {
-            let torn = log.torn_bytes() > 0;
-            facts.verdict = if torn { LogVerdict::Torn } else { LogVerdict::Whole };
-            facts.segments = log.segments();
-            facts.spares = log.spares();
-            facts.segment_bytes = log.segment_bytes();
-            facts.frames = log.frames();
-            facts.synced = log.synced();
-            facts.torn_bytes = log.torn_bytes();
-        }
+        Ok(log) => LogFacts {
+            verdict: if log.torn_bytes() > 0 { LogVerdict::Torn } else { LogVerdict::Whole },
+            why: None,
+            segments: log.segments(),
+            spares: log.spares(),
+            bytes,
+            segment_bytes: log.segment_bytes(),
+            frames: log.frames(),
+            synced: log.synced(),
+            torn_bytes: log.torn_bytes(),
+        },
         Err(error) => {
-            facts.why = Some(error.to_string());
-            facts.verdict = match error {
+            let verdict = match error {
                 LogError::Lost { .. } => LogVerdict::Lost,
                 LogError::Foreign { .. } => LogVerdict::Foreign,
                 LogError::Damaged { .. } => LogVerdict::Damaged,
@@ -391,7 +372,7 @@ fn log_facts(read: Result<&ReadOnlyLog, &LogError>, dir: &Path) -> LogFacts {
                     LogVerdict::Unreadable
                 }
             };
+            LogFacts { verdict, why: Some(error.to_string()), bytes, ..LogFacts::default() }
         }
     }
-    facts
 }

@@ -8,7 +8,7 @@ use super::ClusterRecovery;
 use crate::collect::CollectTree;
 use crate::ledger::SeatRole;
 use crate::membership::{MEMBER_RPC_FRAME, MemberRequest, member_spec};
-use crate::node::files::members;
+use crate::node::files;
 use crate::node::process::threads;
 use crate::peer::{Address, Lane, LocalIdentity, PeerId, PeerLimits};
 use crate::routing::{MemberSpec, uuid_bytes};
@@ -22,7 +22,7 @@ use crate::{codec, runtime};
 /// When the list is missing or damaged.
 pub(crate) fn members_in(dir: &Path) -> std::io::Result<Vec<MemberSpec>> {
     let missing = || std::io::Error::other("no file `members`: this is no member's data directory");
-    members::read(&ReadOnlyDisk, dir)?.ok_or_else(missing)
+    files::MEMBERS.read(&ReadOnlyDisk, dir)?.ok_or_else(missing)
 }
 
 impl ClusterRecovery {

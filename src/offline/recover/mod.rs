@@ -19,6 +19,7 @@ mod majority;
 mod pause;
 mod retirement;
 mod roster;
+mod source;
 #[cfg(test)]
 mod tests;
 mod transfers;
@@ -33,26 +34,20 @@ use serde::Serialize;
 pub(crate) use self::addresses::members_in;
 pub use self::majority::Voters;
 pub use self::retirement::RetiredDirectory;
+use self::source::{SourceDirectory, recover_shard};
 use crate::clock::WallClock;
 use crate::collect::CollectTree;
 use crate::config::Config;
-use crate::ledger::{
-    ItemName, LeaderId, Ledger, LogIndex, NodeId, SchemaRange, SchemaVersion, Settings, ShardId,
-    Turn,
-};
-use crate::node::files::members;
-use crate::node::running::{log_options, member_of};
-use crate::raft::{StoredVote, bootstrap_recovered, replay};
+use crate::ledger::{ItemName, LeaderId, Ledger, LogIndex, NodeId, Settings, ShardId};
+use crate::node::files;
+use crate::node::limits;
+use crate::node::running::member_of;
+use crate::raft::{StoredVote, bootstrap_recovered};
 use crate::routing::{MemberSpec, uuid_hex};
-use crate::storage::pages::{AtRest, PageError, PageStore, SledPages};
-use crate::storage::read_only::RETIRED_FILE;
+use crate::storage::pages::SledPages;
 use crate::storage::{
-    CheckpointHeader, Checkpoints, DataDirError, Disk, Identity, LogError, LogPosition, NodeLog,
-    PageWorker, ReadOnlyDir, ReadOnlyLog, RealDisk,
+    Checkpoints, DataDirError, Disk, Identity, LogPosition, NodeLog, PageWorker, RealDisk,
 };
-
-/// How much is read from a log or a database in one step, in bytes.
-const READ_BYTES: usize = 4 << 20;
 
 /// Why nothing was salvaged.
 #[derive(Debug, thiserror::Error)]
@@ -159,18 +154,6 @@ pub struct RecoveredCluster {
     pub dir: String,
 }
 
-/// One directory that is left.
-struct SourceDirectory {
-    visit: ReadOnlyDir,
-    identity: Identity,
-    log: ReadOnlyLog,
-    /// What is missing in the log ends it, instead of making it useless.
-    stop_at_damage: bool,
-    members: Vec<MemberSpec>,
-    /// A node started here would take part with all that it ever promised.
-    can_start: bool,
-}
-
 /// The state of every shard, with every item paused, ready to be written.
 pub struct ClusterRecovery {
     left: RecoveryPlan,
@@ -201,10 +184,8 @@ impl ClusterRecovery {
         scratch: &Path,
         damaged_logs: bool,
     ) -> Result<ClusterRecovery, RecoverError> {
-        let mut sources = Vec::new();
-        for dir in dirs {
-            sources.push(SourceDirectory::open(dir, damaged_logs)?);
-        }
+        let sources = dirs.iter().map(|dir| SourceDirectory::open(dir, damaged_logs));
+        let sources = sources.collect::<Result<Vec<_>, _>>()?;
         let first = sources.first().ok_or_else(|| refusal("name a data directory"))?;
         let (cluster, settings) = (first.identity.cluster_id, first.identity.settings.clone());
         for other in &sources[1..] {
@@ -220,7 +201,7 @@ impl ClusterRecovery {
         }
         let (mut shards, mut ledgers, mut term) = (Vec::new(), Vec::new(), 0);
         for shard in (0..settings.shards).map(ShardId) {
-            let (left, ledger) = recover_shard(&sources, shard, &settings, scratch)?;
+            let (left, ledger) = recover_shard(&sources, shard, scratch)?;
             term = term.max(left.leader.term);
             shards.push(left);
             ledgers.push(ledger);
@@ -341,207 +322,6 @@ fn staging_dir(to: &Path) -> PathBuf {
     to.with_file_name(name)
 }
 
-impl SourceDirectory {
-    fn open(dir: &Path, damaged_logs: bool) -> Result<SourceDirectory, RecoverError> {
-        let visit = ReadOnlyDir::begin(dir)?;
-        let disk = visit.disk();
-        let in_dir = |what: String| refusal(format!("{}: {what}", dir.display()));
-        let identity =
-            Identity::read(disk.as_ref(), dir).map_err(|error| in_dir(error.to_string()))?;
-        let active = crate::node::files::schema::read(disk.as_ref(), dir);
-        let active = active.map_err(|error| in_dir(error.to_string()))?;
-        let reads = SchemaRange::up_to(SchemaVersion::NEWEST);
-        if !reads.has(active) {
-            return Err(in_dir(reads.beyond(active)));
-        }
-        let (at, uuid) = (dir.join("log"), identity.log_uuid);
-        let read = ReadOnlyLog::open(disk.as_ref(), &at, uuid);
-        let is_whole = read.is_ok();
-        let log = match read {
-            Err(LogError::Damaged { .. }) if damaged_logs => {
-                ReadOnlyLog::open_to_the_damage(disk.as_ref(), &at, uuid)
-            }
-            Err(error @ LogError::Damaged { .. }) => {
-                let words = "to take it up to the damage: --damaged-log";
-                return Err(in_dir(format!("{error}; {words}")));
-            }
-            read => read,
-        };
-        let log = log.map_err(|error| in_dir(error.to_string()))?;
-        let members = members::read(disk.as_ref(), dir);
-        let members = members.map_err(|error| in_dir(error.to_string()))?.unwrap_or_default();
-        let can_start = is_whole
-            && !members.is_empty()
-            && !dir.join(RETIRED_FILE).exists()
-            && matches!(crate::node::cluster::roster::read_removal(disk.as_ref(), dir), Ok(None));
-        Ok(SourceDirectory {
-            visit,
-            identity,
-            log,
-            stop_at_damage: damaged_logs,
-            members,
-            can_start,
-        })
-    }
-
-    fn pages(&self, shard: ShardId, scratch: &Path) -> SledPages {
-        SledPages::to_look_at(self.visit.path().join(format!("shard-{shard}")), scratch)
-    }
-
-    /// Returns the databases of a shard that say that they are good, with what they say.
-    fn databases(&self, store: &SledPages, shard: ShardId) -> Vec<(Turn, CheckpointHeader)> {
-        let mut databases = Vec::new();
-        for turn in [Turn::A, Turn::B] {
-            let Ok(AtRest::Closed { header }) = store.look(turn) else { continue };
-            let Ok(header) = CheckpointHeader::open(&header) else { continue };
-            if self.identity.origin(shard).differs(&header.origin).is_none() {
-                databases.push((turn, header));
-            }
-        }
-        databases
-    }
-
-    /// Returns how far a shard goes here, if all that is here is sound: to the end of its log or to
-    /// its newest database, which a damaged log may not reach.
-    fn last_position(&self, shard: ShardId, scratch: &Path) -> Option<LogPosition> {
-        let log = self.log.shards().get(&shard).and_then(|log| log.last);
-        let databases = self.databases(&self.pages(shard, scratch), shard);
-        let databases = databases.into_iter().filter_map(|(_, header)| header.state.position);
-        databases.chain(log).max()
-    }
-}
-
-/// Finds the directory in which a shard goes furthest, and brings its ledger to its end.
-fn recover_shard(
-    sources: &[SourceDirectory],
-    shard: ShardId,
-    settings: &Settings,
-    scratch: &Path,
-) -> Result<(RecoveredShard, Ledger), RecoverError> {
-    let last_position = sources.iter().map(|source| (source.last_position(shard, scratch), source));
-    let mut in_order: Vec<(Option<LogPosition>, &SourceDirectory)> = last_position.collect();
-    // Raft's order of logs: the later leadership, then the longer log.
-    in_order.sort_by_key(|(expected, _)| std::cmp::Reverse(*expected));
-    let mut best: Option<(RecoveredShard, Ledger)> = None;
-    let mut errors = Vec::new();
-    for (expected, source) in in_order {
-        let reached = best.as_ref().map(|(left, _)| left.end());
-        // The one before may have kept less than it promised.
-        if reached.is_some() && reached >= expected {
-            break;
-        }
-        match replay_shard(source, shard, settings, scratch) {
-            Ok(found) if Some(found.0.end()) > reached => best = Some(found),
-            Ok(_) => {}
-            Err(why) => errors.push(format!("{}: {why}", source.visit.path().display())),
-        }
-    }
-    best.ok_or_else(|| refusal(format!("nothing is left of shard {shard}: {}", errors.join("; "))))
-}
-
-fn replay_shard(
-    source: &SourceDirectory,
-    shard: ShardId,
-    settings: &Settings,
-    scratch: &Path,
-) -> Result<(RecoveredShard, Ledger), String> {
-    let state = source.log.shards().get(&shard).cloned().unwrap_or_default();
-    let purged = state.purged.map(|at| at.index.0);
-    let store = source.pages(shard, scratch);
-    let (mut ledger, begin) = match load_newest(&store, source, shard, purged)? {
-        Some((ledger, position)) => (ledger, Some(position)),
-        None if purged.is_none() => (Ledger::new(shard, settings.clone()), None),
-        None => return Err(format!("no good database reaches index {purged:?}")),
-    };
-    let mut end = begin;
-    let mut next = begin.map_or(0, |at| at.index.0 + 1);
-    let behind = state.last.map_or(0, |at| at.index.0 + 1);
-    while next < behind {
-        let entries = source.log.read(shard, next..behind, READ_BYTES);
-        let entries = entries.map_err(|error| error.to_string())?;
-        // A log that lacks a segment goes on behind it; what is there must not be applied.
-        let first = entries.first().map(|entry| entry.position.index.0);
-        if first != Some(next) {
-            if source.stop_at_damage && end.is_some() {
-                break;
-            }
-            return Err(format!("its log has no entry {next}"));
-        }
-        end = entries.last().map(|entry| entry.position);
-        replay(&mut ledger, entries).map_err(|error| error.to_string())?;
-        next = end.map_or(behind, |at| at.index.0 + 1);
-    }
-    let last = end.ok_or("its log is empty")?;
-    let (figures, roll) = (ledger.figures(), ledger.roll());
-    let left = RecoveredShard {
-        shard,
-        from: source.visit.path().display().to_string(),
-        checkpoint: begin.map(|at| at.index.0),
-        last: last.index.0,
-        leader: last.leader,
-        ledger_now_ms: ledger.now().0,
-        items: roll.iter().filter(|entry| entry.is_home).count(),
-        held: figures.units_held,
-        sold: figures.units_sold,
-    };
-    Ok((left, ledger))
-}
-
-/// Loads the newest good database that reaches the purge point.
-fn load_newest(
-    store: &SledPages,
-    source: &SourceDirectory,
-    shard: ShardId,
-    purged: Option<u64>,
-) -> Result<Option<(Ledger, LogPosition)>, String> {
-    let mut good = Vec::new();
-    for (turn, header) in source.databases(store, shard) {
-        if let Some(position) = header.state.position
-            && Some(position.index.0) >= purged
-        {
-            good.push((header.sequence, turn, position, header.state.digest));
-        }
-    }
-    good.sort_by_key(|(sequence, ..)| std::cmp::Reverse(*sequence));
-    for (_, turn, position, digest) in good {
-        match pages_of(store, turn) {
-            Ok(pages) => {
-                let settings = source.identity.settings.clone();
-                let ledger = Ledger::load(shard, settings, pages.into_iter());
-                if let Ok(ledger) = ledger
-                    && ledger.digest() == digest
-                {
-                    return Ok(Some((ledger, position)));
-                }
-            }
-            Err(PageError::Damaged(_)) => {}
-            // No room in the scratch directory is nothing against the database.
-            Err(error @ (PageError::Io(_) | PageError::Bound(_))) => return Err(error.to_string()),
-        }
-    }
-    Ok(None)
-}
-
-type Pages = Vec<(crate::ledger::PageKey, Vec<u8>)>;
-
-/// Reads a database whole, from a private copy.
-///
-/// # Errors
-///
-/// As [`PageStore::read`].
-pub(super) fn pages_of(store: &SledPages, turn: Turn) -> Result<Pages, PageError> {
-    let mut reader = store.read(turn)?;
-    let mut pages: Pages = Vec::new();
-    loop {
-        let after = pages.last().map(|(key, _)| key.clone());
-        let chunk = reader.read(after.as_ref(), READ_BYTES)?;
-        if chunk.is_empty() {
-            return Ok(pages);
-        }
-        pages.extend(chunk);
-    }
-}
-
 async fn write_new(
     dir: &Path,
     identity: &Identity,
@@ -551,7 +331,7 @@ async fn write_new(
 ) -> io::Result<()> {
     let disk: Arc<dyn Disk> = Arc::new(RealDisk);
     std::fs::create_dir_all(dir)?;
-    let options = log_options(&Config::default());
+    let options = limits::log_options(&Config::default());
     let log = NodeLog::create(Arc::clone(&disk), &dir.join("log"), identity.log_uuid, options)
         .map_err(io::Error::other)?;
     let desk = PageWorker::start()?;
@@ -570,6 +350,6 @@ async fn write_new(
         checkpoints.settle().await?;
     }
     log.close().await?;
-    members::write(disk.as_ref(), dir, std::slice::from_ref(spec))?;
+    files::MEMBERS.write(disk.as_ref(), dir, &vec![spec.clone()])?;
     identity.create(disk.as_ref(), dir).map_err(io::Error::other)
 }

@@ -20,7 +20,7 @@ struct LocatedBucket {
 }
 
 /// What a donor has not sent of what its receiver has accepted.
-struct Shortfall {
+struct UnsentStock {
     donor: BucketId,
     receiver: BucketId,
     units: u64,
@@ -106,8 +106,8 @@ fn reconcile_item(ledgers: &mut [Ledger], item: ItemRef) -> u64 {
 
 /// Lets a donor send what it lacks: of its own units, then of the receiver's, which has them twice,
 /// then of those of any other bucket.
-fn cover(ledgers: &mut [Ledger], item: ItemRef, shortfall: &Shortfall) {
-    let Shortfall { donor, receiver, units } = *shortfall;
+fn cover(ledgers: &mut [Ledger], item: ItemRef, shortfall: &UnsentStock) {
+    let UnsentStock { donor, receiver, units } = *shortfall;
     transfer(ledgers, item, (donor, receiver), units);
     let buckets = buckets_of(ledgers, item).into_iter().map(|located| located.level.bucket);
     let others = buckets.filter(|bucket| *bucket != donor && *bucket != receiver);
@@ -177,7 +177,7 @@ fn buckets_of(ledgers: &[Ledger], item: ItemRef) -> Vec<LocatedBucket> {
     buckets
 }
 
-fn shortfalls_of(buckets: &[LocatedBucket]) -> Vec<Shortfall> {
+fn shortfalls_of(buckets: &[LocatedBucket]) -> Vec<UnsentStock> {
     let sent = |donor: BucketId, receiver: BucketId| {
         let located = buckets.iter().find(|located| located.level.bucket == donor);
         located.map_or(0, |located| located.with(receiver).sent)
@@ -188,11 +188,11 @@ fn shortfalls_of(buckets: &[LocatedBucket]) -> Vec<Shortfall> {
     });
     let shortfalls = pairs.map(|(donor, receiver, accepted)| {
         let units = accepted.saturating_sub(sent(donor, receiver));
-        Shortfall { donor, receiver, units }
+        UnsentStock { donor, receiver, units }
     });
     shortfalls.filter(|shortfall| shortfall.units > 0).collect()
 }
 
-fn units_of(shortfalls: &[Shortfall]) -> u64 {
+fn units_of(shortfalls: &[UnsentStock]) -> u64 {
     shortfalls.iter().fold(0, |sum, shortfall| sum.saturating_add(shortfall.units))
 }

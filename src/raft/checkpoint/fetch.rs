@@ -10,13 +10,13 @@ use bytes::Bytes;
 use openraft::EntryPayload;
 use openraft::type_config::alias::{EntryOf, StoredMembershipOf};
 
-use super::snapshot::{DATABASE_TIMEOUT, IncomingSnapshot, Received, WireEntry, WirePage};
+use super::snapshot::{DATABASE_TIMEOUT, IncomingSnapshot, ReceivedSnapshot, WireEntry, WirePage};
 use crate::codec::{self, CodecError};
 use crate::ledger::LogIndex;
 use crate::peer::{Lane, Link, Network};
 use crate::raft::entry::{TypeConfig, from_log, position_of};
 use crate::raft::group::start::{LoadedState, StartError, StartOptions, checked_membership};
-use crate::raft::network::client::kind;
+use crate::raft::network::kind;
 use crate::runtime;
 use crate::storage::{CheckpointHeader, Checkpoints, LogEntry, LogPosition, PageWorker, is_full};
 
@@ -26,7 +26,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// Fetches a checkpoint from any member that has one at or past the purge point.
 pub(crate) async fn fetch(
     checkpoints: &Checkpoints,
-    desk: &PageWorker,
+    page_worker: &PageWorker,
     network: &Network,
     options: &StartOptions,
     purged: LogPosition,
@@ -37,7 +37,7 @@ pub(crate) async fn fetch(
         for peer in options.peers.others(options.node) {
             let node = peer.node;
             let link = network.link(peer, Some(shard), Lane::Snapshot);
-            match fetch_up_to(&link, checkpoints, desk, options, purged).await {
+            match fetch_up_to(&link, checkpoints, page_worker, options, purged).await {
                 Ok(loaded) => {
                     let at = loaded.position;
                     tracing::info!(%shard, from = %node, ?at, "a checkpoint was fetched");
@@ -59,7 +59,7 @@ pub(crate) async fn fetch(
 pub(crate) async fn fetch_from(
     link: &Link,
     checkpoints: &Checkpoints,
-    desk: &PageWorker,
+    page_worker: &PageWorker,
     options: &StartOptions,
     reach: LogIndex,
 ) -> io::Result<LoadedState> {
@@ -67,7 +67,7 @@ pub(crate) async fn fetch_from(
     if header.state.position.map(|at| at.index) < Some(reach) {
         return Err(io::Error::other("that member's checkpoint ends before this log begins"));
     }
-    download(link, checkpoints, desk, options, header).await
+    download(link, checkpoints, page_worker, options, header).await
 }
 
 /// As [`fetch_from`], for a log that was purged up to `purged`; a checkpoint that ends before is
@@ -79,7 +79,7 @@ pub(crate) async fn fetch_from(
 async fn fetch_up_to(
     link: &Link,
     checkpoints: &Checkpoints,
-    desk: &PageWorker,
+    page_worker: &PageWorker,
     options: &StartOptions,
     purged: LogPosition,
 ) -> io::Result<LoadedState> {
@@ -91,7 +91,7 @@ async fn fetch_up_to(
             return Err(io::Error::other(message));
         }
     }
-    let mut loaded = download(link, checkpoints, desk, options, header).await?;
+    let mut loaded = download(link, checkpoints, page_worker, options, header).await?;
     while loaded.position.map(|at| at.index) < Some(purged.index) {
         let mut next = loaded.position.map_or(0, |at| at.index.0.saturating_add(1));
         let entries = entries_from(link, LogIndex(next), purged.index).await?;
@@ -134,7 +134,7 @@ async fn entries_from(link: &Link, from: LogIndex, to: LogIndex) -> io::Result<V
 async fn download(
     link: &Link,
     checkpoints: &Checkpoints,
-    desk: &PageWorker,
+    page_worker: &PageWorker,
     options: &StartOptions,
     header: CheckpointHeader,
 ) -> io::Result<LoadedState> {
@@ -149,8 +149,8 @@ async fn download(
         incoming.write(pages).await?;
     }
     let (shard, settings) = (options.shard, options.settings.clone());
-    let verified = desk.run(move || incoming.finish(shard, settings)).await??;
-    let Received { checkpoint, ledger } = verified.close().await?;
+    let verified = page_worker.run(move || incoming.finish(shard, settings)).await??;
+    let ReceivedSnapshot { checkpoint, ledger } = verified.close().await?;
     let header = checkpoint.make_current();
     Ok(LoadedState { ledger, position: header.state.position, membership })
 }

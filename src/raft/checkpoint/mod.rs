@@ -11,10 +11,11 @@ pub(super) mod throttle;
 use std::io;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use openraft::type_config::alias::{SnapshotMetaOf, SnapshotOf};
+use openraft::type_config::alias::SnapshotMetaOf;
 
 use self::snapshot::{
-    CHUNK_BYTES, IncomingSnapshot, Received, SnapshotHandle, header_of, membership_of, meta_of,
+    CHUNK_BYTES, IncomingSnapshot, ReceivedSnapshot, Snapshot, SnapshotHandle, membership_of,
+    meta_of, to_wire,
 };
 use self::throttle::Throttle;
 use super::entry::{TypeConfig, position_of};
@@ -102,7 +103,7 @@ async fn try_checkpoint(
         return Err(suspect());
     }
     let (mut writer, whole) = begin(checkpoints).await?;
-    let cut = CutGuard::begin(replica, writer.turn(), whole)?;
+    let mut cut = CutGuard::begin(replica, writer.turn(), whole)?;
     let position = cut.state.position;
     let mut gathered = Vec::new();
     let mut step = throttle.map(Throttle::begin);
@@ -125,7 +126,8 @@ async fn try_checkpoint(
     writer.write(gathered).await?;
     let state = cut.state.clone();
     writer.finish(state).await?;
-    cut.durable();
+    cut.is_durable = true;
+    drop(cut);
     Ok(position)
 }
 
@@ -163,10 +165,6 @@ impl CutGuard<'_> {
         let taken = self.replica.take_cut(self.generation, pages).ok_or_else(replaced)?;
         Ok((!taken.is_empty()).then_some(taken))
     }
-
-    fn durable(mut self) {
-        self.is_durable = true;
-    }
 }
 
 impl Drop for CutGuard<'_> {
@@ -176,12 +174,10 @@ impl Drop for CutGuard<'_> {
 }
 
 /// Makes what openraft is shown of a checkpoint. Never encodes anything.
-pub(super) fn snapshot_of(
-    pinned: PinnedCheckpoint,
-) -> io::Result<SnapshotOf<TypeConfig, SnapshotHandle>> {
-    let meta = meta_of(&header_of(&pinned))?;
+pub(super) fn snapshot_of(pinned: PinnedCheckpoint) -> io::Result<Snapshot> {
+    let meta = meta_of(pinned.header())?;
     let snapshot = SnapshotHandle::Current(pinned);
-    Ok(SnapshotOf::<TypeConfig, SnapshotHandle> { meta, snapshot })
+    Ok(Snapshot { meta, snapshot })
 }
 
 /// Puts a checkpoint in the place of everything: pages, ledger, membership. One that a peer sent is
@@ -195,7 +191,7 @@ pub(super) async fn install(
     let received = match snapshot {
         SnapshotHandle::Received(received) => *received,
         SnapshotHandle::Current(pinned) => {
-            let header = header_of(&pinned);
+            let header = pinned.header();
             let mut incoming =
                 IncomingSnapshot::begin(checkpoints, header.as_ref().clone()).await?;
             let mut after = None;
@@ -203,9 +199,7 @@ pub(super) async fn install(
                 let pages = pinned.read_chunk(after, CHUNK_BYTES).await?;
                 let Some((last, _)) = pages.last() else { break };
                 after = Some(last.clone());
-                incoming
-                    .write(pages.into_iter().map(|(key, page)| (key.0, page)).collect())
-                    .await?;
+                incoming.write(to_wire(pages)).await?;
             }
             incoming.finish(replica.shard(), replica.settings())?.close().await?
         }
@@ -213,7 +207,7 @@ pub(super) async fn install(
             return Err(io::Error::other("there is no checkpoint in what is to be installed"));
         }
     };
-    let Received { checkpoint, ledger } = received;
+    let ReceivedSnapshot { checkpoint, ledger } = received;
     let header = checkpoint.header();
     let position = meta.last_log_id.as_ref().map(position_of);
     if header.state.position != position {

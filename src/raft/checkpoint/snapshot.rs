@@ -1,11 +1,10 @@
 //! What openraft calls a snapshot: a handle to a checkpoint, ours or one that a peer sent.
 
 use std::io;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use openraft::type_config::alias::{SnapshotMetaOf, StoredMembershipOf};
+use openraft::type_config::alias::{SnapshotMetaOf, SnapshotOf, StoredMembershipOf};
 
 use crate::codec;
 use crate::ledger::{Ledger, PageKey, Settings, ShardId};
@@ -35,7 +34,7 @@ pub(crate) enum SnapshotHandle {
     /// The current checkpoint of this node, pinned while it is sent.
     Current(PinnedCheckpoint),
     /// A checkpoint that a peer sent: closed and verified, not yet current.
-    Received(Box<Received>),
+    Received(Box<ReceivedSnapshot>),
     /// Only the name of a checkpoint: none is good now, or its pages are not needed. It is neither
     /// sent nor installed. openraft ends the core of a leader that has nothing at all to show.
     Absent,
@@ -52,15 +51,15 @@ pub(crate) struct VerifiedSnapshot {
 impl VerifiedSnapshot {
     /// Closes its database. Whatever fails on a disk has failed before openraft hears of it: an
     /// error in its hands ends the core.
-    pub(crate) async fn close(self) -> io::Result<Received> {
+    pub(crate) async fn close(self) -> io::Result<ReceivedSnapshot> {
         let checkpoint = self.receiver.close(&self.header).await?;
-        Ok(Received { checkpoint, ledger: self.ledger })
+        Ok(ReceivedSnapshot { checkpoint, ledger: self.ledger })
     }
 }
 
 /// A checkpoint that was received, and the ledger that takes the place of this node's with it.
 #[derive(Debug)]
-pub(crate) struct Received {
+pub(crate) struct ReceivedSnapshot {
     pub(crate) checkpoint: ReceivedCheckpoint,
     pub(crate) ledger: Ledger,
 }
@@ -126,10 +125,13 @@ pub(crate) fn membership_of(
     codec::decode(&header.state.membership).map_err(io::Error::other)
 }
 
-/// Shares a header's reading between those who only look.
-pub(crate) fn header_of(pinned: &PinnedCheckpoint) -> Arc<CheckpointHeader> {
-    Arc::clone(pinned.header())
+/// Converts pages to their wire form.
+pub(crate) fn to_wire(pages: Vec<(PageKey, Vec<u8>)>) -> Vec<WirePage> {
+    pages.into_iter().map(|(key, page)| (key.0, page)).collect()
 }
+
+/// openraft's snapshot type with our handle as its data.
+pub(crate) type Snapshot = SnapshotOf<TypeConfig, SnapshotHandle>;
 
 #[cfg(test)]
 mod tests {
@@ -152,7 +154,7 @@ mod tests {
             checkpoint(&opened, &replica).await;
             let pinned = opened.checkpoints.pin_current().expect("one was made");
             let pages = pinned.read_chunk(None, CHUNK_BYTES).await.expect("readable");
-            let header = header_of(&pinned).as_ref().clone();
+            let header = pinned.header().as_ref().clone();
             for lie in [0, 1] {
                 let mut header = header.clone();
                 header.state.digest = header.state.digest.wrapping_add(lie);

@@ -96,11 +96,7 @@ pub(super) const TAG_ROWS: u8 = 3;
 pub(super) const TAG_BUDGETED: u8 = 4;
 
 pub(crate) fn position_of(id: &LogIdOf<TypeConfig>) -> LogPosition {
-    let leader = id.committed_leader_id();
-    LogPosition {
-        leader: LeaderId { term: leader.term, node: NodeId(leader.node_id) },
-        index: LogIndex(id.index()),
-    }
+    LogPosition { leader: leader_of(id.committed_leader_id()), index: LogIndex(id.index()) }
 }
 
 pub(crate) fn raft_leader(leader: LeaderId) -> CommittedLeaderIdOf<TypeConfig> {
@@ -136,4 +132,13 @@ pub(crate) fn from_log(entry: LogEntry) -> Result<EntryOf<TypeConfig>, CodecErro
         Some(_) | None => return Err(CodecError::Envelope("not a kind of entry this build knows")),
     };
     Ok(EntryOf::<TypeConfig> { log_id: log_id_of(entry.position), payload })
+}
+
+pub(crate) fn leader_of(leader: &CommittedLeaderIdOf<TypeConfig>) -> LeaderId {
+    LeaderId { term: leader.term, node: NodeId(leader.node_id) }
+}
+
+/// Returns the index of `id`, or 0 without one.
+pub(crate) fn index_of(id: Option<LogIdOf<TypeConfig>>) -> LogIndex {
+    LogIndex(id.map_or(0, |id| id.index()))
 }

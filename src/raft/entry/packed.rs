@@ -13,13 +13,13 @@ use crate::ledger::{
 /// A placement among those that came with it.
 #[derive(Clone)]
 pub struct PackedPlace {
-    all: Arc<PlacementBuffer>,
+    all: Arc<Packer>,
     at: u32,
 }
 
-/// The placements of one request.
+/// Collects the placements of one request in a shared buffer.
 #[derive(Debug, Default)]
-struct PlacementBuffer {
+pub struct Packer {
     text: String,
     rows: Vec<PlacementSpan>,
 }
@@ -58,11 +58,11 @@ fn length(text: &str) -> u32 {
     u32::try_from(text.len()).expect("bounded by the request")
 }
 
-impl PlacementBuffer {
+impl Packer {
     /// # Panics
     ///
     /// When the texts have 4 GiB: no request is as large.
-    fn add(&mut self, place: PlaceRef<'_>) {
+    pub fn add(&mut self, place: PlaceRef<'_>) {
         let PlaceRef { name, region, buyer, key, quantity, ttl_ms, reference } = place;
         let shared = self.rows.last().copied().filter(|last| self.terms(last) == (name, region));
         let terms =
@@ -83,13 +83,28 @@ impl PlacementBuffer {
     }
 
     /// Adds a placement that says the same as the last one, but for its key and buyer.
-    fn add_like_last(&mut self, key: &str, buyer: &str) {
+    pub fn add_like_last(&mut self, key: &str, buyer: &str) {
         let Some(mut row) = self.rows.last().copied() else { return };
         let last = self.read(&row);
         let reference = last.reference.map(str::to_owned);
         row.own = self.write([buyer, key], reference.as_deref());
         (row.key, row.buyer) = (length(key), Some(length(buyer)));
         self.rows.push(row);
+    }
+
+    /// Returns how many were added.
+    pub fn len(&self) -> usize {
+        self.rows.len()
+    }
+
+    /// Tells whether none was added.
+    pub fn is_empty(&self) -> bool {
+        self.rows.is_empty()
+    }
+
+    /// Returns the placements.
+    pub fn finish(self) -> PackedPlaces {
+        PackedPlaces(Arc::new(self))
     }
 
     /// Appends texts and returns where they begin.
@@ -139,7 +154,7 @@ impl PackedPlace {
         /// Names, key and buyer rarely have more.
         const TEXT_BYTES: usize = 128;
         let text = String::with_capacity(TEXT_BYTES);
-        let mut rows = PlacementBuffer { text, rows: Vec::with_capacity(1) };
+        let mut rows = Packer { text, rows: Vec::with_capacity(1) };
         rows.add(place);
         PackedPlace { all: Arc::new(rows), at: 0 }
     }
@@ -177,40 +192,9 @@ impl<'de> Deserialize<'de> for PackedPlace {
     }
 }
 
-/// Packs the placements of one request.
-#[derive(Debug, Default)]
-pub struct Packer(PlacementBuffer);
-
-impl Packer {
-    /// Adds a placement.
-    pub fn add(&mut self, place: PlaceRef<'_>) {
-        self.0.add(place);
-    }
-
-    /// Adds a placement that says the same as the last one, but for its key and buyer.
-    pub fn add_like_last(&mut self, key: &str, buyer: &str) {
-        self.0.add_like_last(key, buyer);
-    }
-
-    /// Returns how many were added.
-    pub fn len(&self) -> usize {
-        self.0.rows.len()
-    }
-
-    /// Tells whether none was added.
-    pub fn is_empty(&self) -> bool {
-        self.0.rows.is_empty()
-    }
-
-    /// Returns the placements.
-    pub fn finish(self) -> PackedPlaces {
-        PackedPlaces(Arc::new(self.0))
-    }
-}
-
 /// The placements of one request, in the order in which they were added.
 #[derive(Debug, Clone)]
-pub struct PackedPlaces(Arc<PlacementBuffer>);
+pub struct PackedPlaces(Arc<Packer>);
 
 impl PackedPlaces {
     /// Returns each of them.

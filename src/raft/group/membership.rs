@@ -21,7 +21,7 @@ use openraft::{ChangeMembers, raft::Precondition};
 use super::Group;
 use crate::collect::CollectTree;
 use crate::ledger::{LeaderId, LogIndex, NodeId};
-use crate::raft::entry::{Member, TypeConfig, log_id_of, position_of, raft_leader};
+use crate::raft::entry::{Member, TypeConfig, index_of, log_id_of, position_of, raft_leader};
 use crate::runtime;
 use crate::storage::LogPosition;
 
@@ -63,6 +63,10 @@ pub enum MemberChange {
     Forget(BTreeSet<NodeId>),
 }
 
+pub(super) fn by_raft_id(members: BTreeMap<NodeId, Member>) -> BTreeMap<u64, Member> {
+    members.into_iter().map(|(node, member)| (node.0, member)).collect_tree()
+}
+
 fn ids(nodes: BTreeSet<NodeId>) -> BTreeSet<u64> {
     nodes.into_iter().map(|node| node.0).collect_tree()
 }
@@ -96,9 +100,7 @@ impl Group {
 
     /// Returns the last index that is known to be committed here.
     pub fn committed(&self) -> LogIndex {
-        let metrics = self.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        metrics.local_committed.as_ref().map(|id| position_of(id).index).unwrap_or_default()
+        index_of(self.raft.metrics().borrow_watched().local_committed)
     }
 
     /// Returns the time between two heartbeats.
@@ -120,17 +122,11 @@ impl Group {
         at: Option<LogPosition>,
         within: Duration,
     ) -> Result<(), String> {
-        let (change, retain) = match change {
-            MemberChange::Learners(members) => {
-                let members = members.into_iter().map(|(node, member)| (node.0, member));
-                (ChangeMembers::AddNodes(members.collect_tree()), true)
-            }
-            MemberChange::Addresses(members) => {
-                let members = members.into_iter().map(|(node, member)| (node.0, member));
-                (ChangeMembers::SetNodes(members.collect_tree()), true)
-            }
-            MemberChange::Voters(voters) => (ChangeMembers::ReplaceAllVoters(ids(voters)), true),
-            MemberChange::Forget(nodes) => (ChangeMembers::RemoveNodes(ids(nodes)), true),
+        let change = match change {
+            MemberChange::Learners(members) => ChangeMembers::AddNodes(by_raft_id(members)),
+            MemberChange::Addresses(members) => ChangeMembers::SetNodes(by_raft_id(members)),
+            MemberChange::Voters(voters) => ChangeMembers::ReplaceAllVoters(ids(voters)),
+            MemberChange::Forget(nodes) => ChangeMembers::RemoveNodes(ids(nodes)),
         };
         let guards: [Precondition<TypeConfig>; 2] = [
             Precondition::CommittedLeaderId { committed_leader_id: raft_leader(leader) },
@@ -147,7 +143,7 @@ impl Group {
         }
         let changed = Box::pin(async {
             let _guard = self.membership_lock.lock().await;
-            self.raft.change_membership_if(change, retain, guards).await
+            self.raft.change_membership_if(change, true, guards).await
         });
         match runtime::timeout_at(deadline, changed).await {
             Ok(Ok(_)) => Ok(()),

@@ -23,9 +23,8 @@ use serde::{Deserialize, Serialize};
 use self::start::StartOptions;
 use super::checkpoint::make_checkpoint;
 use super::checkpoint::throttle::Throttle;
-use super::entry::{Applied, Member, Payload, TypeConfig, position_of, raft_leader};
+use super::entry::{Applied, Member, Payload, TypeConfig, index_of, leader_of, raft_leader};
 use super::replica::Replica;
-use super::replica::leader_contact::LeaderContact;
 use super::replica::state_machine::StateMachine;
 use crate::collect::CollectTree;
 use crate::ledger::{LeaderId, LogIndex, NodeId, ShardId};
@@ -42,8 +41,6 @@ pub struct Group {
     pub(super) raft: Arc<Raft>,
     pub(super) replica: Arc<Replica>,
     pub(super) checkpoints: Arc<Checkpoints>,
-    pub(super) cut_pages: usize,
-    pub(super) leader_contact: Arc<LeaderContact>,
     pub(super) context: Arc<GroupContext>,
     pub(super) throttle: Throttle,
     /// Whoever changes the members, or hands leadership to one of them.
@@ -53,7 +50,7 @@ pub struct Group {
 /// What a group was started from, and needs again to compare and rebuild its state.
 pub(super) struct GroupContext {
     pub(super) log: ShardLog,
-    pub(super) desk: PageWorker,
+    pub(super) page_worker: PageWorker,
     pub(super) network: Network,
     pub(super) options: StartOptions,
     /// Connections on which replicas compare digests, by node.
@@ -94,10 +91,7 @@ impl Future for Proposal {
     type Output = Result<Applied, ProposeError>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        let Poll::Ready(answer) = Pin::new(&mut self.answer).poll(cx) else {
-            return Poll::Pending;
-        };
-        Poll::Ready(match answer {
+        Pin::new(&mut self.answer).poll(cx).map(|answer| match answer {
             Ok(Ok(response)) => Ok(response.data),
             Ok(Err(ClientWriteError::ForwardToLeader(to))) => {
                 Err(ProposeError::NotAppended { leader: to.leader_id.map(NodeId) })
@@ -189,7 +183,7 @@ impl Group {
         let is_alone = voters.iter().all(|some| some.len() == 1 && some.contains(&metrics.id));
         let acked = metrics.last_quorum_acked.map(|at| at.into_inner());
         Some(Leadership {
-            id: LeaderId { term: id.term, node: NodeId(id.node_id) },
+            id: leader_of(id),
             acked: if is_alone { Some(runtime::now()) } else { acked },
         })
     }
@@ -201,7 +195,7 @@ impl Group {
 
     /// Tells whether the leader that this node follows was heard within this time.
     pub fn heard_leader_within(&self, time: Duration) -> bool {
-        self.leader_contact.within(time)
+        self.replica.leader_contact.within(time)
     }
 
     /// Hands an entry to the log under this very leadership and no other: one that came between
@@ -284,9 +278,7 @@ impl Group {
     ///
     /// Words, when the members do not make a group or the core has stopped.
     pub async fn found(&self, members: BTreeMap<NodeId, Member>) -> Result<(), String> {
-        let members: BTreeMap<u64, Member> =
-            members.into_iter().map(|(node, member)| (node.0, member)).collect_tree();
-        match self.raft.initialize(members).await {
+        match self.raft.initialize(membership::by_raft_id(members)).await {
             Ok(()) => {
                 runtime::spawn(self.clone().retry_first_election());
                 Ok(())
@@ -332,10 +324,10 @@ impl Group {
 
     async fn checkpoint_at(&self, throttle: Option<&Throttle>) -> std::io::Result<LogPosition> {
         let nothing = || std::io::Error::other("nothing is applied yet that could be kept");
-        let made = make_checkpoint(&self.replica, &self.checkpoints, self.cut_pages, throttle);
+        let cut_pages = self.context.options.cut_pages;
+        let made = make_checkpoint(&self.replica, &self.checkpoints, cut_pages, throttle);
         let position = made.await?.ok_or_else(nothing)?;
-        let gone = |fatal: openraft::errors::Fatal<TypeConfig>| std::io::Error::other(fatal);
-        self.raft.trigger().snapshot().await.map_err(gone)?;
+        self.raft.trigger().snapshot().await.map_err(std::io::Error::other)?;
         self.purge().await.map_err(std::io::Error::other)?;
         Ok(position)
     }
@@ -404,33 +396,25 @@ impl Group {
             ServerState::Learner => Role::Learner,
             ServerState::Shutdown => Role::Stopped,
         };
-        let leader = vote.is_committed().then(|| LeaderId {
-            term: vote.leader_id().term,
-            node: NodeId(vote.leader_id().node_id),
-        });
-        let index = |id: &Option<openraft::type_config::alias::LogIdOf<TypeConfig>>| {
-            id.as_ref().map(|id| position_of(id).index).unwrap_or_default()
-        };
+        let leader = vote.is_committed().then(|| leader_of(vote.leader_id()));
+
         let matched = metrics.replication.iter().flatten();
-        let leader_contact = metrics.heartbeat.iter().flatten();
+        let age_ms = |at: Instant| u64::try_from(at.elapsed().as_millis()).unwrap_or(u64::MAX);
+        let heard = metrics.heartbeat.iter().flatten();
+        let heard =
+            heard.filter_map(|(node, at)| Some((NodeId(*node), age_ms((*at)?.into_inner()))));
         GroupState {
             term: metrics.current_term,
             role,
             leader,
             voters: membership.voter_ids().map(NodeId).collect(),
             learners: membership.learner_ids().map(NodeId).collect(),
-            matched: matched.map(|(node, id)| (NodeId(*node), index(id))).collect_tree(),
-            heard_ms: leader_contact
-                .filter_map(|(node, at)| {
-                    let age = at.as_ref()?.elapsed();
-                    Some((NodeId(*node), u64::try_from(age.as_millis()).unwrap_or(u64::MAX)))
-                })
-                .collect_tree(),
+            matched: matched.map(|(node, id)| (NodeId(*node), index_of(*id))).collect_tree(),
+            heard_ms: heard.collect_tree(),
             last_log: LogIndex(metrics.last_log_index.unwrap_or_default()),
-            applied: index(&metrics.last_applied),
-            purged: index(&metrics.purged),
-            quorum_age_ms: acked
-                .map(|at| u64::try_from(at.elapsed().as_millis()).unwrap_or(u64::MAX)),
+            applied: index_of(metrics.last_applied),
+            purged: index_of(metrics.purged),
+            quorum_age_ms: acked.map(age_ms),
             failed: metrics.running_state.as_ref().err().map(ToString::to_string),
         }
     }

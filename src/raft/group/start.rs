@@ -27,7 +27,8 @@ use crate::raft::checkpoint::snapshot::membership_of;
 use crate::raft::checkpoint::throttle::Throttle;
 use crate::raft::entry::TypeConfig;
 use crate::raft::log::store::LogStore;
-use crate::raft::network::client::{APPEND_ENTRIES_MAX, PeerDirectory, RaftClientFactory};
+use crate::raft::network::client::{APPEND_ENTRIES_MAX, RaftClientFactory};
+use crate::raft::network::directory::PeerDirectory;
 use crate::raft::replica::Replica;
 use crate::raft::replica::state_machine::StateMachine;
 use crate::storage::{
@@ -133,12 +134,12 @@ impl StartError {
 pub async fn start_group(
     log: ShardLog,
     checkpoints: Checkpoints,
-    desk: PageWorker,
+    page_worker: PageWorker,
     network: Network,
     options: StartOptions,
 ) -> Result<Group, StartError> {
     let shard = options.shard;
-    let loaded = prepare(&log, &checkpoints, &desk, &network, &options).await?;
+    let loaded = prepare(&log, &checkpoints, &page_worker, &network, &options).await?;
     let LoadedState { ledger, position, membership } = loaded;
     let settings = options.settings.clone();
     let replica = Arc::new(Replica::new(shard, settings, ledger, position, membership));
@@ -154,7 +155,7 @@ pub async fn start_group(
         StateMachine::new(Arc::clone(&replica), Arc::clone(&checkpoints), options.cut_pages);
     let context = GroupContext {
         log: log.clone(),
-        desk: desk.clone(),
+        page_worker: page_worker.clone(),
         network: network.clone(),
         options: options.clone(),
         links: Mutex::default(),
@@ -163,7 +164,7 @@ pub async fn start_group(
     let throttle = Throttle::new(Arc::clone(&replica), log.clone());
     let leader_contact = Arc::clone(&replica.leader_contact);
     let store = LogStore::new(log, options.append_bytes_max, options.node, leader_contact);
-    let peers = RaftClientFactory::new(network, shard, store.appended(), throttle.clone());
+    let peers = RaftClientFactory::new(network, shard, store.appended.clone(), throttle.clone());
     let config = config(&options).map_err(|error| StartError::Raft { shard, why: error })?;
     let ticks = store.ticks.clone();
     let raft = openraft::Raft::new(options.node.0, Arc::new(config), peers, store, machine)
@@ -171,18 +172,8 @@ pub async fn start_group(
         .map_err(|fatal| StartError::Raft { shard, why: fatal.to_string() })?;
     let raft = Arc::new(raft);
     ticks.connect(&raft);
-    let (leader_contact, cut_pages, context) =
-        (Arc::clone(&replica.leader_contact), options.cut_pages, Arc::new(context));
-    let group = Group {
-        raft,
-        replica,
-        checkpoints,
-        cut_pages,
-        leader_contact,
-        context,
-        throttle,
-        membership_lock: Arc::default(),
-    };
+    let (context, membership_lock) = (Arc::new(context), Arc::default());
+    let group = Group { raft, replica, checkpoints, context, throttle, membership_lock };
     group.set_electable(options.electable);
     Ok(group)
 }
@@ -228,12 +219,12 @@ pub(crate) struct LoadedState {
 pub(crate) async fn prepare(
     log: &ShardLog,
     checkpoints: &Checkpoints,
-    desk: &PageWorker,
+    page_worker: &PageWorker,
     network: &Network,
     options: &StartOptions,
 ) -> Result<LoadedState, StartError> {
     let shard = options.shard;
-    let loaded = load(log, checkpoints, desk, network, options).await?;
+    let loaded = load(log, checkpoints, page_worker, network, options).await?;
     let (active, reads) = (loaded.ledger.schema(), options.reads);
     if !reads.has(active) {
         return Err(StartError::Schema { active, reads });
@@ -247,7 +238,7 @@ pub(crate) async fn prepare(
 async fn load(
     log: &ShardLog,
     checkpoints: &Checkpoints,
-    desk: &PageWorker,
+    page_worker: &PageWorker,
     network: &Network,
     options: &StartOptions,
 ) -> Result<LoadedState, StartError> {
@@ -284,9 +275,7 @@ async fn load(
         };
         match load_verified(shard, &options.settings, &header, pages) {
             Ok(loaded) => return Ok(loaded),
-            Err(why) => {
-                checkpoints.mark_damaged(turn, &why).await.map_err(|e| io(e.into()))?;
-            }
+            Err(why) => checkpoints.mark_damaged(turn, &why).await.map_err(|e| io(e.into()))?,
         }
     }
     let Some(purged) = purged else {
@@ -295,7 +284,7 @@ async fn load(
         let membership = StoredMembershipOf::<TypeConfig>::default();
         return Ok(LoadedState { ledger, position: None, membership });
     };
-    fetch(checkpoints, desk, network, options, purged).await
+    fetch(checkpoints, page_worker, network, options, purged).await
 }
 
 /// Tells whether a device says that it cannot read what was written.

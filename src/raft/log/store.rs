@@ -21,7 +21,7 @@ use crate::storage::{LogEntry, LogPosition, ShardLog};
 #[derive(Clone, Debug)]
 pub(crate) struct LogStore {
     log: ShardLog,
-    appended: LogEnd,
+    pub(crate) appended: LogEnd,
     node: NodeId,
     leader_contact: Arc<LeaderContact>,
     /// The most bytes of entries that one read for replication returns.
@@ -47,11 +47,6 @@ impl LogStore {
         }
     }
 
-    /// Returns how far the log goes, for those who send it on.
-    pub(crate) fn appended(&self) -> LogEnd {
-        self.appended.clone()
-    }
-
     /// Notes when entries came. Those of an earlier leader, which the last one's leader only passes
     /// on, were stamped before it was elected.
     fn note_arrival(&self, entries: &[LogEntry]) {
@@ -64,11 +59,8 @@ impl LogStore {
     }
 
     fn read(&self, from: u64, to: u64, bytes: usize) -> io::Result<Vec<EntryOf<TypeConfig>>> {
-        self.log
-            .read(from..to, bytes)?
-            .into_iter()
-            .map(|entry| from_log(entry).map_err(io::Error::other))
-            .collect()
+        let entries = self.log.read(from..to, bytes)?.into_iter();
+        entries.map(|entry| from_log(entry).map_err(io::Error::other)).collect()
     }
 }
 
@@ -91,10 +83,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<VoteOf<TypeConfig>>> {
-        match self.log.vote() {
-            None => Ok(None),
-            Some(bytes) => codec::decode(&bytes).map(Some).map_err(io::Error::other),
-        }
+        self.log.vote().map(|bytes| codec::decode(&bytes)).transpose().map_err(io::Error::other)
     }
 
     async fn limited_get_log_entries(

@@ -1,10 +1,9 @@
 //! openraft's way to the peers: votes and heartbeats, appends and checkpoints on lanes of their
 //! own.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -18,40 +17,25 @@ use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
     TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
-use openraft::type_config::alias::{SnapshotOf, VoteOf};
+use openraft::type_config::alias::VoteOf;
 use openraft::{OptionalSend, RaftNetworkFactory};
-use parking_lot::RwLock;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::directory::address;
+use super::kind;
 use super::wire::{WireAppendResult, WireVoteRequest, WireVoteResponse};
 use crate::codec;
 use crate::ledger::{LogIndex, NodeId, ShardId};
-use crate::peer::{Address, Lane, Link, Network, PeerError, PeerId, Pending};
+use crate::peer::{Lane, Link, Network, PeerError, Pending};
 use crate::raft::checkpoint::snapshot::{
-    DATABASE_TIMEOUT, SnapshotHandle, WirePage, chunk_bytes, header_of,
+    DATABASE_TIMEOUT, Snapshot, SnapshotHandle, WirePage, chunk_bytes, to_wire,
 };
 use crate::raft::checkpoint::throttle::{CatchUpProgress, Throttle, ThrottledStep};
 use crate::raft::entry::{Member, TypeConfig};
 use crate::raft::log::end::LogEnd;
 use crate::runtime;
 use crate::storage::{CheckpointError, PinnedCheckpoint};
-
-/// Frame kinds of a Raft connection.
-pub(crate) mod kind {
-    pub(in crate::raft) const VOTE: u16 = 1;
-    pub(in crate::raft) const PRE_VOTE: u16 = 2;
-    pub(in crate::raft) const APPEND: u16 = 3;
-    pub(in crate::raft) const TRANSFER: u16 = 4;
-    pub(in crate::raft) const SNAPSHOT_BEGIN: u16 = 5;
-    pub(in crate::raft) const SNAPSHOT_PAGES: u16 = 6;
-    pub(in crate::raft) const SNAPSHOT_END: u16 = 7;
-    pub(in crate::raft) const FETCH_HEADER: u16 = 8;
-    pub(in crate::raft) const FETCH_PAGES: u16 = 9;
-    pub(in crate::raft) const DIGEST: u16 = 10;
-    pub(in crate::raft) const ACCUSE: u16 = 11;
-    pub(in crate::raft) const FETCH_ENTRIES: u16 = 12;
-}
 
 /// The most entries of one append. One with so many, or with so many bytes, is one of many that a
 /// peer is behind.
@@ -66,46 +50,6 @@ const APPENDS_IN_FLIGHT: usize = 16;
 /// With so many bytes under way on one connection no further append is asked for: what waits behind
 /// them would only grow old.
 const BYTES_IN_FLIGHT: usize = 4 << 20;
-
-/// Who the members are and where: (node id, log uuid) pairs from which votes and appends are taken.
-#[derive(Debug, Clone, Default)]
-pub struct PeerDirectory {
-    members: Arc<RwLock<BTreeMap<NodeId, Member>>>,
-}
-
-impl PeerDirectory {
-    /// Returns a book of these members.
-    pub fn new(members: BTreeMap<NodeId, Member>) -> PeerDirectory {
-        PeerDirectory { members: Arc::new(RwLock::new(members)) }
-    }
-
-    /// Puts these members in the place of all others.
-    pub fn replace(&self, members: BTreeMap<NodeId, Member>) {
-        *self.members.write() = members;
-    }
-
-    /// Tells whether this pair is a member's.
-    pub fn knows(&self, peer: &PeerId) -> bool {
-        let members = self.members.read();
-        members.get(&peer.node).is_some_and(|member| member.log_uuid == peer.log_uuid)
-    }
-
-    /// Returns everybody's addresses but this node's.
-    pub fn others(&self, own: NodeId) -> Vec<Address> {
-        let members = self.members.read();
-        let others = members.iter().filter(|(node, _)| **node != own);
-        others.map(|(node, member)| address(*node, member)).collect()
-    }
-
-    /// Returns the members.
-    pub fn members(&self) -> BTreeMap<NodeId, Member> {
-        self.members.read().clone()
-    }
-}
-
-fn address(node: NodeId, member: &Member) -> Address {
-    Address { node, log_uuid: member.log_uuid, addr: member.peer_addr.clone() }
-}
 
 /// Makes connections for one shard.
 #[derive(Clone)]
@@ -254,10 +198,8 @@ impl RaftNetworkV2<TypeConfig> for RaftClient {
             sent: VecDeque::new(),
             ended: false,
         };
-        Box::pin(async move {
-            let stream: BoxStream<'s, _> = Box::pin(appends);
-            Ok(stream)
-        })
+        let stream: BoxStream<'s, _> = Box::pin(appends);
+        Box::pin(std::future::ready(Ok(stream)))
     }
 
     async fn vote(
@@ -287,7 +229,7 @@ impl RaftNetworkV2<TypeConfig> for RaftClient {
     async fn full_snapshot(
         &mut self,
         vote: VoteOf<TypeConfig>,
-        snapshot: SnapshotOf<TypeConfig, SnapshotHandle>,
+        snapshot: Snapshot,
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
@@ -312,14 +254,11 @@ impl RaftNetworkV2<TypeConfig> for RaftClient {
         }
         self.in_flight = Some(pinned.clone());
         let send = self.send_checkpoint(vote, &pinned, option.hard_ttl());
-        let (mut send, mut cancel) = (std::pin::pin!(send), std::pin::pin!(cancel));
-        std::future::poll_fn(|cx| {
-            if let Poll::Ready(closed) = cancel.as_mut().poll(cx) {
-                return Poll::Ready(Err(StreamingError::Closed(closed)));
-            }
-            send.as_mut().poll(cx)
-        })
-        .await
+        tokio::select! {
+            biased;
+            closed = cancel => Err(StreamingError::Closed(closed)),
+            sent = send => sent,
+        }
     }
 }
 
@@ -346,7 +285,7 @@ impl RaftClient {
         // With a rest before the next attempt: each may copy the whole database.
         let unread =
             |error: CheckpointError| StreamingError::Unreachable(Unreachable::from_string(error));
-        let (link, header) = (&self.snapshots, header_of(pinned));
+        let (link, header) = (&self.snapshots, pinned.header());
         let end = header.state.position.map(|at| at.index).unwrap_or_default();
         let _pin = self.throttle.pin_log(link.to().node.0, end);
         let mut step = self.throttle.begin();
@@ -359,7 +298,7 @@ impl RaftClient {
             .map_err(streaming)?;
         while let Some((last, _)) = pages.last() {
             let after = Some(last.clone());
-            let wire: Vec<WirePage> = pages.into_iter().map(|(key, page)| (key.0, page)).collect();
+            let wire: Vec<WirePage> = to_wire(pages);
             let () = call(link, kind::SNAPSHOT_PAGES, &wire, limit).await.map_err(streaming)?;
             runtime::sleep(self.throttle.pause_after(step)).await;
             step = self.throttle.begin();
@@ -416,9 +355,7 @@ where
         if matches!(request.result, Some(Ok(_))) {
             continue;
         }
-        let Poll::Ready(answer) = Pin::new(&mut request.answer).poll(cx) else {
-            return Poll::Pending;
-        };
+        let answer = std::task::ready!(Pin::new(&mut request.answer).poll(cx));
         let result = answer.map_err(rpc_error).and_then(|bytes| decode(&bytes));
         match result.map(WireAppendResult::into_raft) {
             Ok(Ok(matching)) => request.result = Some(Ok(matching)),

@@ -6,28 +6,26 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesOrdered;
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, StreamAppendResult, TransferLeaderRequest,
-};
-use openraft::type_config::alias::{LogIdOf, SnapshotOf, VoteOf};
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest};
+use openraft::type_config::alias::VoteOf;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::mpsc;
 
-use super::client::kind;
+use super::kind;
 use super::wire::{WireAppendResult, WireVoteRequest, WireVoteResponse};
 use crate::codec;
 use crate::ledger::{LogIndex, PageKey};
 use crate::peer::{Conversation, ReplyTo};
 use crate::raft::checkpoint::snapshot::{
-    IncomingSnapshot, SnapshotHandle, WireEntry, WirePage, chunk_bytes, header_of, meta_of,
+    IncomingSnapshot, Snapshot, SnapshotHandle, WireEntry, WirePage, chunk_bytes, meta_of, to_wire,
 };
-use crate::raft::entry::{TypeConfig, position_of};
+use crate::raft::entry::{TypeConfig, index_of};
 use crate::raft::group::{Group, Raft};
 use crate::raft::replica::DigestMismatch;
 use crate::raft::replica::leader_contact::LeaderContact;
 use crate::runtime::{self, suspend};
-use crate::storage::{CheckpointHeader, LogPosition, PageWorker, PinnedCheckpoint};
+use crate::storage::{LogPosition, PageWorker, PinnedCheckpoint};
 
 /// Appends of one connection that wait for the Raft core.
 const APPENDS_WAITING_MAX: usize = 256;
@@ -46,6 +44,13 @@ fn answer<T: Serialize>(reply: ReplyTo, value: &T) {
     }
 }
 
+fn respond(reply: ReplyTo, result: Result<impl Serialize, impl ToString>) {
+    match result {
+        Ok(value) => answer(reply, &value),
+        Err(error) => reply.refuse(error.to_string()),
+    }
+}
+
 fn parsed<T: DeserializeOwned>(body: &[u8], reply: ReplyTo) -> Option<(T, ReplyTo)> {
     match codec::decode(body) {
         Ok(value) => Some((value, reply)),
@@ -59,24 +64,17 @@ fn parsed<T: DeserializeOwned>(body: &[u8], reply: ReplyTo) -> Option<(T, ReplyT
 /// A peer's votes, heartbeats or appends.
 pub struct RaftConversation {
     group: Group,
-    raft: Raft,
-    leader_contact: Arc<LeaderContact>,
     appends: Option<mpsc::Sender<(AppendEntriesRequest<TypeConfig>, ReplyTo)>>,
 }
 
 impl RaftConversation {
     /// Serves a peer of this group.
     pub fn new(group: &Group) -> RaftConversation {
-        RaftConversation {
-            group: group.clone(),
-            raft: Raft::clone(&group.raft),
-            leader_contact: Arc::clone(&group.leader_contact),
-            appends: None,
-        }
+        RaftConversation { group: group.clone(), appends: None }
     }
 
     fn append(&mut self, request: AppendEntriesRequest<TypeConfig>, reply: ReplyTo) {
-        let (raft, leader_contact) = (&self.raft, &self.leader_contact);
+        let (raft, leader_contact) = (&*self.group.raft, &self.group.replica.leader_contact);
         let appends = self.appends.get_or_insert_with(|| {
             let (sender, receiver) = mpsc::channel(APPENDS_WAITING_MAX);
             runtime::spawn(serve_appends(raft.clone(), Arc::clone(leader_contact), receiver));
@@ -99,43 +97,36 @@ async fn serve_appends(
         tokio::select! {
             biased;
             Some((result, reply)) = in_flight.next(), if !in_flight.is_empty() => {
-                let reply: ReplyTo = reply;
-                let result: Result<StreamAppendResult<TypeConfig>, String> = result;
-                match result {
-                    Ok(result) => answer(reply, &WireAppendResult::from(result)),
-                    Err(error) => reply.refuse(error),
-                }
+                respond(reply, result);
             }
             request = requests.recv() => {
                 let Some((request, reply)) = request else { return };
-                let (raft, leader_contact, arrived_at) = (raft.clone(), Arc::clone(&leader_contact), suspend::now());
-                in_flight.push_back(async move {
-                    let previous = request.prev_log_id;
-                    let last = request.entries.last().map(|entry| entry.log_id).or(previous);
-                    let index = |id: &Option<LogIdOf<TypeConfig>>| {
-                        id.as_ref().map(|id| position_of(id).index).unwrap_or_default()
-                    };
-                    let (sent, committed) = (index(&last), index(&request.leader_commit));
-                    let result = raft.append_entries(request).await;
-                    if matches!(&result, Ok(response) if !is_of_the_past(response)) {
-                        leader_contact.note(arrived_at, sent, committed);
-                    }
-                    let result = result.map(|response| response.into_stream_result(previous, last));
-                    (result.map_err(|error| error.to_string()), reply)
-                });
+                let result = append(&raft, &leader_contact, request, suspend::now());
+                in_flight.push_back(async move { (result.await, reply) });
             }
         }
     }
 }
 
-/// Whether an append was refused because its leader is not the leader any more.
-fn is_of_the_past(response: &AppendEntriesResponse<TypeConfig>) -> bool {
-    matches!(response, AppendEntriesResponse::HigherVote(_))
+async fn append(
+    raft: &Raft,
+    leader_contact: &LeaderContact,
+    request: AppendEntriesRequest<TypeConfig>,
+    arrived_at: runtime::Instant,
+) -> Result<WireAppendResult, String> {
+    let (previous, committed) = (request.prev_log_id, request.leader_commit);
+    let last = request.entries.last().map(|entry| entry.log_id).or(previous);
+    let response = raft.append_entries(request).await.map_err(|error| error.to_string())?;
+    // A message from a deposed leader does not count as contact.
+    if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
+        leader_contact.note(arrived_at, index_of(last), index_of(committed));
+    }
+    Ok(response.into_stream_result(previous, last).into())
 }
 
 impl Conversation for RaftConversation {
     fn frame(&mut self, kind: u16, body: Bytes, reply: ReplyTo) {
-        let raft = self.raft.clone();
+        let raft = Raft::clone(&self.group.raft);
         match kind {
             kind::APPEND => {
                 if let Some((request, reply)) = parsed(&body, reply) {
@@ -151,10 +142,7 @@ impl Conversation for RaftConversation {
                         kind::VOTE => raft.vote(request.into()).await,
                         _ => raft.pre_vote(request.into()).await,
                     };
-                    match response {
-                        Ok(response) => answer(reply, &WireVoteResponse::from(response)),
-                        Err(error) => reply.refuse(error.to_string()),
-                    }
+                    respond(reply, response.map(WireVoteResponse::from));
                 });
             }
             kind::TRANSFER => {
@@ -168,10 +156,7 @@ impl Conversation for RaftConversation {
                     return;
                 }
                 runtime::spawn(async move {
-                    match raft.handle_transfer_leader(request).await {
-                        Ok(response) => answer(reply, &response),
-                        Err(error) => reply.refuse(error.to_string()),
-                    }
+                    respond(reply, raft.handle_transfer_leader(request).await);
                 });
             }
             kind::DIGEST => {
@@ -195,14 +180,14 @@ type Message = (u16, Bytes, ReplyTo);
 /// A peer that sends its checkpoint, or fetches ours. Messages are served one after another.
 pub struct SnapshotConversation {
     group: Group,
-    desk: PageWorker,
+    page_worker: PageWorker,
     messages: Option<mpsc::Sender<Message>>,
 }
 
 impl SnapshotConversation {
     /// Serves a peer of this group.
-    pub fn new(group: &Group, desk: PageWorker) -> SnapshotConversation {
-        SnapshotConversation { group: group.clone(), desk, messages: None }
+    pub fn new(group: &Group, page_worker: PageWorker) -> SnapshotConversation {
+        SnapshotConversation { group: group.clone(), page_worker, messages: None }
     }
 }
 
@@ -210,9 +195,9 @@ impl Conversation for SnapshotConversation {
     fn frame(&mut self, kind: u16, body: Bytes, reply: ReplyTo) {
         let messages = self.messages.get_or_insert_with(|| {
             let (messages, receiver) = mpsc::channel(SNAPSHOT_WAITING_MAX);
-            let (group, desk) = (self.group.clone(), self.desk.clone());
+            let (group, page_worker) = (self.group.clone(), self.page_worker.clone());
             runtime::spawn(
-                SnapshotServer { group, desk, incoming: None, outgoing: None }.run(receiver),
+                SnapshotServer { group, page_worker, incoming: None, outgoing: None }.run(receiver),
             );
             messages
         });
@@ -224,9 +209,9 @@ impl Conversation for SnapshotConversation {
 
 struct SnapshotServer {
     group: Group,
-    desk: PageWorker,
+    page_worker: PageWorker,
     incoming: Option<(VoteOf<TypeConfig>, IncomingSnapshot)>,
-    outgoing: Option<Arc<PinnedCheckpoint>>,
+    outgoing: Option<PinnedCheckpoint>,
 }
 
 impl SnapshotServer {
@@ -268,8 +253,7 @@ impl SnapshotServer {
         let invalid = |error: codec::CodecError| std::io::Error::other(error);
         let encoded = match kind {
             kind::SNAPSHOT_BEGIN => {
-                let (vote, header) = codec::decode::<(VoteOf<TypeConfig>, CheckpointHeader)>(body)
-                    .map_err(invalid)?;
+                let (vote, header) = codec::decode(body).map_err(invalid)?;
                 self.incoming = None;
                 let incoming = IncomingSnapshot::begin(&self.group.checkpoints, header).await?;
                 self.incoming = Some((vote, incoming));
@@ -285,18 +269,16 @@ impl SnapshotServer {
             kind::FETCH_HEADER => {
                 let reach: LogIndex = codec::decode(body).map_err(invalid)?;
                 ensure_checkpoint(&self.group, reach).await;
-                self.outgoing = self.group.checkpoints.pin_current().map(Arc::new);
-                let header = self.outgoing.as_ref().map(|pinned| header_of(pinned));
-                codec::encode(&header.as_deref())
+                self.outgoing = self.group.checkpoints.pin_current();
+                let header = self.outgoing.as_ref().map(PinnedCheckpoint::header);
+                codec::encode(&header.map(Arc::as_ref))
             }
             kind::FETCH_PAGES => {
                 let after: Option<Vec<u8>> = codec::decode(body).map_err(invalid)?;
                 let outgoing = self.outgoing.clone().ok_or_else(out_of_order)?;
                 let bytes_max = chunk_bytes(self.group.context.network.limits());
                 let pages = outgoing.read_chunk(after.map(PageKey), bytes_max).await?;
-                let wire: Vec<WirePage> =
-                    pages.into_iter().map(|(key, page)| (key.0, page)).collect();
-                codec::encode(&wire)
+                codec::encode(&to_wire(pages))
             }
             kind::FETCH_ENTRIES => {
                 let (from, to): (LogIndex, LogIndex) = codec::decode(body).map_err(invalid)?;
@@ -320,7 +302,7 @@ impl SnapshotServer {
     async fn install(&mut self) -> std::io::Result<openraft::raft::SnapshotResponse<TypeConfig>> {
         let (vote, incoming) = self.incoming.take().ok_or_else(out_of_order)?;
         let (shard, settings) = (self.group.shard(), self.group.replica.settings());
-        let verified = self.desk.run(move || incoming.finish(shard, settings)).await??;
+        let verified = self.page_worker.run(move || incoming.finish(shard, settings)).await??;
         let meta = meta_of(&verified.header)?;
         let index = |at: Option<LogPosition>| at.map(|at| at.index);
         let applied = self.group.replica.read().applied;
@@ -330,7 +312,7 @@ impl SnapshotServer {
         } else {
             SnapshotHandle::Received(Box::new(verified.close().await?))
         };
-        let snapshot = SnapshotOf::<TypeConfig, SnapshotHandle> { meta, snapshot };
+        let snapshot = Snapshot { meta, snapshot };
         let installed = self.group.raft.install_full_snapshot(vote, snapshot).await;
         installed.map_err(std::io::Error::other)
     }
@@ -381,7 +363,7 @@ mod tests {
             let position = checkpoint(&there, &leader).await;
             let pinned = there.checkpoints.pin_current().expect("one was made");
             let pages = pinned.read_chunk(None, CHUNK_BYTES).await.expect("readable");
-            let pages: Vec<WirePage> = pages.into_iter().map(|(key, page)| (key.0, page)).collect();
+            let pages: Vec<WirePage> = to_wire(pages);
             let vote = VoteOf::<TypeConfig>::new_committed(7, 2);
             let begin = codec::encode(&(vote, pinned.header().as_ref())).expect("a header");
             let pages = codec::encode(&pages).expect("pages");
@@ -389,12 +371,17 @@ mod tests {
             let (node, disk) = (NodeId(1), SimPages::new(1));
             let here = Site::simulated(node, &SimDisk::new(), &disk);
             let here = here.open().await.expect("the site opens");
-            let (log, desk) = (here.shard_log(), here.desk.clone());
+            let (log, page_worker) = (here.shard_log(), here.desk.clone());
             let options = options(node, PeerDirectory::default());
-            let started = start_group(log, here.checkpoints, desk.clone(), network(node), options);
+            let started =
+                start_group(log, here.checkpoints, page_worker.clone(), network(node), options);
             let group = started.await.expect("it starts");
-            let mut serving =
-                SnapshotServer { group: group.clone(), desk, incoming: None, outgoing: None };
+            let mut serving = SnapshotServer {
+                group: group.clone(),
+                page_worker,
+                incoming: None,
+                outgoing: None,
+            };
             // What is sent once more after it was installed is taken for known.
             for is_full in [true, false, false] {
                 serving.serve(kind::SNAPSHOT_BEGIN, &begin).await.expect("a free place");

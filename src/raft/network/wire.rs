@@ -8,8 +8,8 @@ use openraft::raft::{StreamAppendError, StreamAppendResult, VoteRequest, VoteRes
 use openraft::type_config::alias::VoteOf;
 use serde::{Deserialize, Serialize};
 
-use crate::ledger::{LeaderId, NodeId};
-use crate::raft::entry::{TypeConfig, log_id_of, position_of, raft_leader};
+use crate::ledger::LeaderId;
+use crate::raft::entry::{TypeConfig, leader_of, log_id_of, position_of, raft_leader};
 use crate::storage::LogPosition;
 
 /// A vote for a leader.
@@ -21,8 +21,7 @@ pub(crate) struct WireVote {
 
 impl From<VoteOf<TypeConfig>> for WireVote {
     fn from(vote: VoteOf<TypeConfig>) -> Self {
-        let leader = LeaderId { term: vote.leader_id.term, node: NodeId(vote.leader_id.node_id) };
-        WireVote { leader, committed: vote.committed }
+        WireVote { leader: leader_of(&vote.leader_id), committed: vote.committed }
     }
 }
 

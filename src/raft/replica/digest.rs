@@ -14,7 +14,7 @@ use crate::collect::CollectTree;
 use crate::ledger::{LogIndex, NodeId};
 use crate::peer::{Address, Lane, Link};
 use crate::raft::group::Group;
-use crate::raft::network::client::kind;
+use crate::raft::network::kind;
 use crate::runtime::{self, Instant};
 
 /// How long a replica that is behind rests before it is asked again.

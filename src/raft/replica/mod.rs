@@ -344,7 +344,7 @@ impl Replica {
         self.schema.raise(state.ledger.schema());
         state.digest_marks.note(position.index, batch, &state.ledger);
         #[cfg(feature = "sim")]
-        self::observer::notify(self.shard, position, &state.ledger);
+        observer::notify(self.shard, position, &state.ledger);
         drop(guard);
         if let Some(timer) = self.timer.get() {
             timer(runtime::now() - began);
@@ -354,26 +354,20 @@ impl Replica {
         Applied { position, now, answers }
     }
 
-    pub(super) fn apply_blank(&self, position: LogPosition) -> Applied {
-        let mut state = self.state.write();
-        state.applied = Some(position);
-        state.changed = Some(position);
-        #[cfg(feature = "sim")]
-        self::observer::notify(self.shard, position, &state.ledger);
-        Applied { position, now: state.ledger.now(), answers: Vec::new() }
-    }
-
-    pub(super) fn apply_membership(
+    /// Applies an entry without commands: a blank one, or a new `membership`.
+    pub(super) fn apply_control(
         &self,
         position: LogPosition,
-        membership: StoredMembershipOf<TypeConfig>,
+        membership: Option<StoredMembershipOf<TypeConfig>>,
     ) -> Applied {
         let mut state = self.state.write();
         state.applied = Some(position);
         state.changed = Some(position);
-        state.membership = membership;
+        if let Some(membership) = membership {
+            state.membership = membership;
+        }
         #[cfg(feature = "sim")]
-        self::observer::notify(self.shard, position, &state.ledger);
+        observer::notify(self.shard, position, &state.ledger);
         Applied { position, now: state.ledger.now(), answers: Vec::new() }
     }
 
@@ -399,7 +393,7 @@ impl Replica {
         state.digest_marks = DigestMarks::default();
         #[cfg(feature = "sim")]
         if let Some(position) = applied {
-            self::observer::notify(self.shard, position, &state.ledger);
+            observer::notify(self.shard, position, &state.ledger);
         }
         drop(state);
         *self.checkpoint_made.lock() = Some(runtime::now());

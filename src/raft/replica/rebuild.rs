@@ -14,8 +14,7 @@ use std::time::Duration;
 use openraft::EntryPayload;
 
 use super::DigestMarks;
-use crate::ledger::Turn;
-use crate::ledger::{Ledger, LogIndex, NodeId};
+use crate::ledger::{Ledger, LogIndex, NodeId, Turn};
 use crate::peer::Lane;
 use crate::raft::checkpoint::fetch::fetch_from;
 use crate::raft::entry::from_log;
@@ -88,8 +87,8 @@ impl Group {
                 continue;
             }
             let link = self.context.network.link(peer, Some(self.shard()), Lane::Snapshot);
-            let desk = &self.context.desk;
-            match fetch_from(&link, &self.checkpoints, desk, options, purged.index).await {
+            let page_worker = &self.context.page_worker;
+            match fetch_from(&link, &self.checkpoints, page_worker, options, purged.index).await {
                 Ok(loaded) => return Ok((loaded.ledger, loaded.position)),
                 Err(error) => last = error,
             }

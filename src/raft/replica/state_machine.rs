@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use futures_util::{Stream, TryStreamExt};
 use openraft::storage::{EntryResponder, RaftStateMachine};
-use openraft::type_config::alias::{LogIdOf, SnapshotMetaOf, SnapshotOf, StoredMembershipOf};
-use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
+use openraft::type_config::alias::{LogIdOf, SnapshotMetaOf, StoredMembershipOf};
+use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder, StoredMembership};
 use parking_lot::Mutex;
 
 use super::Replica;
 use crate::ledger::{CommandOf, Commands, ROSTER_SHARD};
-use crate::raft::checkpoint::snapshot::SnapshotHandle;
+use crate::raft::checkpoint::snapshot::{Snapshot, SnapshotHandle};
 use crate::raft::checkpoint::{install, make_checkpoint, snapshot_of};
 use crate::raft::entry::{TypeConfig, log_id_of, position_of};
 use crate::runtime::{self, Instant};
@@ -68,10 +68,7 @@ impl StateMachine {
         if self.replica.is_suspect() { None } else { self.checkpoints.pin_current() }
     }
 
-    fn publish(
-        &self,
-        pinned: PinnedCheckpoint,
-    ) -> io::Result<SnapshotOf<TypeConfig, SnapshotHandle>> {
+    fn publish(&self, pinned: PinnedCheckpoint) -> io::Result<Snapshot> {
         let snapshot = snapshot_of(pinned)?;
         *self.published.lock() = Some(snapshot.meta.clone());
         Ok(snapshot)
@@ -97,7 +94,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         while let Some((entry, responder)) = entries.try_next().await? {
             let position = position_of(&entry.log_id);
             let applied = match &entry.payload {
-                EntryPayload::Blank => self.replica.apply_blank(position),
+                EntryPayload::Blank => self.replica.apply_control(position, None),
                 EntryPayload::Normal(payload) => {
                     let batch = payload.batch().map_err(io::Error::other)?;
                     self.require_schema(&batch)?;
@@ -105,11 +102,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                     self.replica.apply_batch(position, &batch, bytes, answered)
                 }
                 EntryPayload::Membership(membership) => {
-                    let stored = StoredMembershipOf::<TypeConfig>::new(
-                        Some(entry.log_id),
-                        membership.clone(),
-                    );
-                    self.replica.apply_membership(position, stored)
+                    let stored = StoredMembership::new(Some(entry.log_id), membership.clone());
+                    self.replica.apply_control(position, Some(stored))
                 }
             };
             if let Some(responder) = responder {
@@ -149,17 +143,12 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
 
     /// Returns the current checkpoint, or, when there was one and none is good now, its name with
     /// nothing behind it: openraft asks on behalf of a member, and ends the core for want of one.
-    async fn get_current_snapshot(
-        &mut self,
-    ) -> io::Result<Option<SnapshotOf<TypeConfig, SnapshotHandle>>> {
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
         if let Some(pinned) = self.pin_current() {
             return self.publish(pinned).map(Some);
         }
         let published = self.published.lock().clone();
-        Ok(published.map(|meta| SnapshotOf::<TypeConfig, SnapshotHandle> {
-            meta,
-            snapshot: SnapshotHandle::Absent,
-        }))
+        Ok(published.map(|meta| Snapshot { meta, snapshot: SnapshotHandle::Absent }))
     }
 }
 
@@ -169,7 +158,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
     /// Tells openraft of the checkpoint that the steward has made. When openraft insists, there is
     /// none that it does not know, and more is applied, one is made; that it cannot be made is no
     /// reason to stop while an older one stands.
-    async fn build_snapshot(&mut self) -> io::Result<SnapshotOf<TypeConfig, SnapshotHandle>> {
+    async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
         let StateMachine { replica, checkpoints, cut_pages, published } = &self.machine;
         if let Some(current) = self.current.take() {
             return self.machine.publish(current);
@@ -185,9 +174,8 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
                 Err(error) if current.is_some() => {
                     tracing::warn!(shard = %replica.shard(), %error, "no new checkpoint");
                 }
-                made @ (Ok(_) | Err(_)) => {
-                    made?;
-                }
+                Err(error) => return Err(error),
+                Ok(_) => {}
             }
         }
         let nothing = || io::Error::other("there is no checkpoint to show");

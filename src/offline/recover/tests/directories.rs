@@ -11,7 +11,7 @@ use crate::ledger::{
     Answer, Command, ItemName, LeaderId, Ledger, LogIndex, Mode, NodeId, Place, SetMode, ShardId,
     UnixMs,
 };
-use crate::node::files::members;
+use crate::node::files;
 use crate::offline::recover::pause::apply_command;
 use crate::offline::recover::retirement::retire;
 use crate::offline::recover::{ClusterRecovery, RecoverOverrides, RetiredDirectory, write_new};
@@ -162,7 +162,7 @@ fn majority_that_is_here_is_to_be_started_and_not_recovered() {
     run(async {
         for (dir, node) in dirs.iter().zip(1..) {
             write_node(dir, node, 10).await;
-            members::write(&RealDisk, dir, &[1, 2, 3].map(spec)).expect("written");
+            files::MEMBERS.write(&RealDisk, dir, &[1, 2, 3].map(spec).into()).expect("written");
         }
         let read =
             |dirs: &[PathBuf]| ClusterRecovery::read(dirs, files.path(), true).expect("it reads");

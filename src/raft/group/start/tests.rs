@@ -352,8 +352,8 @@ fn a_database_of_another_cluster_stops_the_start() {
         world.history(3, &[3]).await;
         let store = Arc::new(world.pages.clone());
         let origin = crate::storage::CheckpointOrigin::new([4; 16], &settings(), SHARD);
-        let desk = PageWorker::start().expect("a desk");
-        let error = Checkpoints::open(store, origin, desk).await.expect_err("it is foreign");
+        let page_worker = PageWorker::start().expect("a desk");
+        let error = Checkpoints::open(store, origin, page_worker).await.expect_err("it is foreign");
         assert!(matches!(error, CheckpointError::Foreign { .. }), "{error}");
     });
 }

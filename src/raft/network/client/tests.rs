@@ -100,6 +100,7 @@ fn a_refusal_is_given_out_in_its_turn() {
 #[cfg(not(feature = "sim"))]
 mod over_the_wire {
     use std::io;
+    use std::sync::Arc;
 
     use futures_util::{StreamExt, stream};
     use openraft::EntryPayload;
@@ -109,7 +110,7 @@ mod over_the_wire {
     use super::*;
     use crate::peer::{
         AcceptedConnection, ConnectionHandler, Conversation, Hello, Listener, LocalIdentity,
-        PeerLimits, ReplyTo,
+        PeerId, PeerLimits, ReplyTo,
     };
     use crate::raft::checkpoint::snapshot_of;
     use crate::raft::entry::Payload;
@@ -147,7 +148,7 @@ mod over_the_wire {
     }
 
     /// Node 1 with a checkpoint of some items, and node 2, which notes what it is sent.
-    struct Pair {
+    struct TwoNodes {
         opened: fixtures::Opened,
         pages: SimPages,
         peers: RaftClientFactory,
@@ -155,8 +156,8 @@ mod over_the_wire {
         seen: mpsc::Receiver<Seen>,
     }
 
-    impl Pair {
-        async fn start(limits: PeerLimits) -> Pair {
+    impl TwoNodes {
+        async fn start(limits: PeerLimits) -> TwoNodes {
             let pages = SimPages::new(3);
             let site = Site::simulated(NodeId(1), &SimDisk::new(), &pages);
             let opened = site.open().await.expect("the site opens");
@@ -173,7 +174,7 @@ mod over_the_wire {
             let other = fixtures::network(NodeId(2));
             let listening = other.listen("127.0.0.1:0", Arc::new(Recorder(sender)));
             let listener = listening.await.expect("the loopback binds");
-            Pair { opened, pages, peers, listener, seen }
+            TwoNodes { opened, pages, peers, listener, seen }
         }
 
         fn client(&self) -> RaftClient {
@@ -207,7 +208,7 @@ mod over_the_wire {
     #[test]
     fn checkpoint_is_offered_after_its_first_pages_and_copied_once() {
         run(async {
-            let mut pair = Pair::start(PeerLimits::default()).await;
+            let mut pair = TwoNodes::start(PeerLimits::default()).await;
             let mut client = pair.client();
             pair.pages.fail_after(0, io::ErrorKind::Other);
             let (error, kinds) = pair.send(&mut client).await;
@@ -230,7 +231,7 @@ mod over_the_wire {
     #[test]
     fn nothing_is_read_for_a_peer_that_is_down() {
         run(async {
-            let mut pair = Pair::start(PeerLimits::default()).await;
+            let mut pair = TwoNodes::start(PeerLimits::default()).await;
             let to = member(NodeId(2), "127.0.0.1:1");
             let mut client = pair.peers.client(2, &to, Lane::Append);
             pair.pages.fail_after(0, io::ErrorKind::Other);
@@ -247,7 +248,7 @@ mod over_the_wire {
     fn a_checkpoint_is_sent_in_pieces_of_the_configured_size() {
         run(async {
             let limits = PeerLimits { chunk_bytes_max: 1, ..PeerLimits::default() };
-            let mut pair = Pair::start(limits).await;
+            let mut pair = TwoNodes::start(limits).await;
             let (_, header) = pair.opened.checkpoints.current().expect("there is one");
             let mut client = pair.client();
             let (_, kinds) = pair.send(&mut client).await;
@@ -260,10 +261,9 @@ mod over_the_wire {
     #[test]
     fn a_checkpoint_that_is_not_there_now_is_asked_for_again_later() {
         run(async {
-            let mut pair = Pair::start(PeerLimits::default()).await;
+            let mut pair = TwoNodes::start(PeerLimits::default()).await;
             let (vote, meta) = (VoteOf::<TypeConfig>::new_committed(1, 1), Default::default());
-            let snapshot =
-                SnapshotOf::<TypeConfig, SnapshotHandle> { meta, snapshot: SnapshotHandle::Absent };
+            let snapshot = Snapshot { meta, snapshot: SnapshotHandle::Absent };
             let (never, option) = (std::future::pending(), RPCOption::new(TTL));
             let sent = pair.client().full_snapshot(vote, snapshot, never, option).await;
             assert!(matches!(sent, Err(StreamingError::Unreachable(_))), "{sent:?}");
@@ -288,7 +288,7 @@ mod over_the_wire {
     #[test]
     fn a_request_with_much_in_it_is_waited_for_longer_than_a_heartbeat() {
         run(async {
-            let mut pair = Pair::start(PeerLimits::default()).await;
+            let mut pair = TwoNodes::start(PeerLimits::default()).await;
             let (mut full, mut small) = (pair.client(), pair.client());
             let option = || RPCOption::new(TTL);
             let requests = stream::iter([request(1 << 20)]);

@@ -1,0 +1,245 @@
+//! Starts the components of a node that belongs to a cluster: log, shards and peer port.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::sync::watch;
+
+use super::NodeError;
+use super::cluster::duplicate;
+use super::health::clocks::Clocks;
+use super::health::full_disk;
+use super::limits::{self, ms};
+use super::parts::Parts;
+use super::peer_port::PeerService;
+use super::running::{RunningNode, member_of, run_on};
+use crate::collect::CollectTree;
+use crate::config::Config;
+use crate::ledger::ShardId;
+use crate::peer::{LocalIdentity, Network, PeerId, Spawner};
+use crate::planted::{Fault, planted};
+use crate::raft::{PeerDirectory, StartOptions, start_group};
+use crate::routing::MemberSpec;
+use crate::runtime::{self, Instant};
+use crate::service::Service;
+use crate::shard::{Abstaining, AgreedClock, FenceCause, ShardHandle, open_shard};
+use crate::storage::{Checkpoints, Identity, NodeLog};
+use crate::transfer::SalesRatePolicy;
+
+/// How long a start without a checkpoint asks the members for one.
+const FETCH_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// What the opening of a node's part needs to know.
+pub(crate) struct NodeStartup {
+    pub(super) config: Config,
+    pub(super) parts: Parts,
+    pub(super) identity: Identity,
+    pub(super) members: Vec<MemberSpec>,
+    /// Whether the log was made by this process: then it has promised nothing before.
+    pub(super) is_new: bool,
+    /// The log, when it is open already.
+    pub(super) log: Option<NodeLog>,
+    /// Where forwarded questions are answered.
+    pub(super) front: Spawner,
+}
+
+/// What the opening of a shard finds on its node.
+#[derive(Clone, Copy)]
+struct ShardContext<'a> {
+    log: &'a NodeLog,
+    network: &'a Network,
+    directory: &'a PeerDirectory,
+    clocks: &'a Arc<Clocks>,
+}
+
+impl NodeStartup {
+    /// Opens the log, starts every shard and lets the peers in.
+    pub(super) async fn open(mut self) -> Result<RunningNode, NodeError> {
+        let began = runtime::now();
+        let log = match self.log.take() {
+            Some(log) => log,
+            None => NodeLog::open(
+                Arc::clone(&self.parts.disk),
+                &self.dir().join("log"),
+                self.identity.log_uuid,
+                limits::log_options(&self.config),
+            )?,
+        };
+        let local = LocalIdentity {
+            cluster_id: self.identity.cluster_id,
+            id: PeerId { node: self.identity.node, log_uuid: self.identity.log_uuid },
+        };
+        let network = (self.parts.network)(local);
+        let directory =
+            PeerDirectory::new(self.members.iter().filter_map(member_of).collect_tree());
+        let abstaining = Abstaining::default();
+        let (node, wall) = (self.identity.node, self.parts.clock.clone());
+        let offset_ms_max = self.config.clock.offset_ms_max;
+        let clocks = Clocks::new(node, wall, offset_ms_max, &self.members, abstaining.clone());
+        let clocks = Arc::new(clocks);
+        let (mut shards, mut spawners) = (Vec::new(), Vec::new());
+        for shard in (0..self.identity.settings.shards).map(ShardId) {
+            let spawner = (self.parts.place)(shard)
+                .map_err(|error| NodeError::io(format!("the thread of shard {shard}"), error))?;
+            let context = ShardContext {
+                log: &log,
+                network: &network,
+                directory: &directory,
+                clocks: &clocks,
+            };
+            let opened = self.open_shard(shard, &spawner, context, abstaining.clone());
+            shards.push(opened.await?);
+            spawners.push(spawner);
+        }
+        let service = Service::open(
+            node,
+            &shards,
+            self.members.clone(),
+            network.clone(),
+            limits::transfer(&self.config),
+            Arc::new(SalesRatePolicy),
+        );
+        let (stop, stopped) = watch::channel(false);
+        for (shard, spawner) in shards.iter().zip(&spawners) {
+            for task in
+                service.background_tasks(shard, limits::maintenance(&self.config, node), &stopped)
+            {
+                spawner(task);
+            }
+        }
+        let vacated_addr = if self.has_granted_no_lease() {
+            None
+        } else {
+            self.wait_out_leases(&network, &service, began).await?
+        };
+        let peers = PeerService {
+            directory: directory.clone(),
+            groups: shards.iter().map(|shard| shard.group().clone()).collect(),
+            spawners: spawners.clone(),
+            service: Arc::clone(&service),
+            front: self.front.clone(),
+            page_worker: self.parts.desk.clone(),
+            clocks: Arc::clone(&clocks),
+        };
+        let addr = self.config.peer.listen.to_string();
+        let listener = network
+            .listen(&addr, Arc::new(peers))
+            .await
+            .map_err(|error| NodeError::io(format!("listening for peers on {addr}"), error))?;
+        for shard in &shards {
+            shard.stand(FenceCause::Node, true);
+        }
+        Ok(RunningNode {
+            ballast: Arc::new(full_disk::ballast(&self.config, &self.parts.disk)),
+            identity: self.identity,
+            service,
+            shards,
+            log,
+            clocks,
+            page_worker: self.parts.desk,
+            disk_full: AtomicBool::new(false),
+            ballast_released: AtomicBool::new(false),
+            vacated_addr,
+            abstains: Mutex::new(None),
+            drained: Mutex::new(None),
+            directory: directory.clone(),
+            stopping: AtomicBool::new(false),
+            network,
+            front: self.front,
+            listener,
+            spawners,
+            stop,
+        })
+    }
+
+    /// This node has forgotten whom it promised what: it opens its peer port, and stands for
+    /// election, only after every lease that it may have granted before it stopped has run out.
+    /// Until then it looks for a twin; returns the address at which there is none.
+    async fn wait_out_leases(
+        &self,
+        network: &Network,
+        service: &Arc<Service>,
+        began: Instant,
+    ) -> Result<Option<String>, NodeError> {
+        let node = self.identity.node;
+        // The others know best: what this directory tells may be from before the node moved last.
+        let reported = service.coordinator.poll_roster().await;
+        let reported =
+            reported.and_then(|mut roster| roster.nodes.remove(&node)).map(|seat| seat.peer_addr);
+        let stored = self.members.iter().find(|member| member.node == node);
+        let known = reported.or_else(|| stored.map(|member| member.peer_addr.clone()));
+        let known = known.filter(|addr| *addr != self.config.peer.advertised());
+        if let Some(addr) = &known
+            && duplicate::answers(network, addr).await
+        {
+            return Err(NodeError::Twin { node, addr: addr.clone() });
+        }
+        if duplicate::has_own_address(network, &self.config.peer).await {
+            return Err(NodeError::Twin { node, addr: self.config.peer.advertised() });
+        }
+        runtime::sleep_until(began + ms(self.config.raft.election_max_ms)).await;
+        Ok(known)
+    }
+
+    fn dir(&self) -> PathBuf {
+        self.config.node.data_dir.clone()
+    }
+
+    /// Tells whether no leader can count on this node yet: then it may vote and stand at once.
+    fn has_granted_no_lease(&self) -> bool {
+        self.is_new || planted(Fault::PortAtOnce)
+    }
+
+    async fn open_shard(
+        &self,
+        shard: ShardId,
+        spawner: &Spawner,
+        context: ShardContext<'_>,
+        abstaining: Abstaining,
+    ) -> Result<ShardHandle, NodeError> {
+        let ShardContext { log, network, directory, clocks } = context;
+        let dir = self.dir().join(format!("shard-{shard}"));
+        let store = (self.parts.pages)(shard, dir)
+            .map_err(|error| NodeError::io(format!("the pages of shard {shard}"), error))?;
+        let page_worker = self.parts.desk.clone();
+        let checkpoints =
+            Checkpoints::open(store, self.identity.origin(shard), page_worker.clone()).await?;
+        let options = self.start_options(shard, directory.clone());
+        let stands = options.electable;
+        let (log, network) = (log.shard(shard), network.clone());
+        let limits = limits::shard(&self.config);
+        let clocks = Arc::clone(clocks);
+        let agreed: AgreedClock = Arc::new(move || clocks.agreed());
+        let opened = run_on(spawner, async move {
+            let group = start_group(log, checkpoints, page_worker, network, options).await?;
+            let service = open_shard(group, limits, agreed, abstaining);
+            // A bar of its own: whoever lifts another one meanwhile does not let it stand.
+            service.stand(FenceCause::Node, stands);
+            Ok::<_, crate::raft::StartError>(service)
+        });
+        let gone = |error| NodeError::io(format!("the thread of shard {shard}"), error);
+        Ok(opened.await.map_err(gone)??)
+    }
+
+    fn start_options(&self, shard: ShardId, peers: PeerDirectory) -> StartOptions {
+        let raft = &self.config.raft;
+        StartOptions {
+            node: self.identity.node,
+            shard,
+            settings: self.identity.settings.clone(),
+            peers,
+            heartbeat: ms(raft.heartbeat_ms),
+            election_min: ms(raft.election_min_ms),
+            election_max: ms(raft.election_max_ms),
+            append_bytes_max: usize::try_from(self.config.peer.append_bytes_max).unwrap_or(1 << 20),
+            cut_pages: self.config.checkpoint.cut_pages,
+            chunk_timeout: ms(self.config.peer.chunk_timeout_ms),
+            electable: self.has_granted_no_lease(),
+            fetch_max: FETCH_TIMEOUT,
+            reads: limits::supported_schemas(&self.config),
+        }
+    }
+}

@@ -1,0 +1,201 @@
+//! Opens the surviving directories and reconstructs each shard from the most advanced one.
+
+use std::path::Path;
+
+use super::{RecoverError, RecoveredShard, refusal};
+use crate::ledger::{Ledger, SchemaRange, SchemaVersion, ShardId, Turn};
+use crate::node::files;
+use crate::offline::pages::load_ledger;
+use crate::raft::replay;
+use crate::routing::MemberSpec;
+use crate::storage::pages::{AtRest, PageError, PageStore, SledPages};
+use crate::storage::read_only::RETIRED_FILE;
+use crate::storage::{CheckpointHeader, Identity, LogError, LogPosition, ReadOnlyDir, ReadOnlyLog};
+
+/// How much is read from a log or a database in one step, in bytes.
+const READ_BYTES: usize = 4 << 20;
+
+/// One directory that is left.
+pub(super) struct SourceDirectory {
+    pub(super) visit: ReadOnlyDir,
+    pub(super) identity: Identity,
+    pub(super) log: ReadOnlyLog,
+    /// What is missing in the log ends it, instead of making it useless.
+    stop_at_damage: bool,
+    pub(super) members: Vec<MemberSpec>,
+    /// A node started here would take part with all that it ever promised.
+    pub(super) can_start: bool,
+}
+
+impl SourceDirectory {
+    pub(super) fn open(dir: &Path, damaged_logs: bool) -> Result<SourceDirectory, RecoverError> {
+        let visit = ReadOnlyDir::begin(dir)?;
+        let disk = visit.disk();
+        let in_dir = |what: String| refusal(format!("{}: {what}", dir.display()));
+        let identity =
+            Identity::read(disk.as_ref(), dir).map_err(|error| in_dir(error.to_string()))?;
+        let active = files::read_schema(disk.as_ref(), dir);
+        let active = active.map_err(|error| in_dir(error.to_string()))?;
+        let reads = SchemaRange::up_to(SchemaVersion::NEWEST);
+        if !reads.has(active) {
+            return Err(in_dir(reads.beyond(active)));
+        }
+        let (at, uuid) = (dir.join("log"), identity.log_uuid);
+        let read = ReadOnlyLog::open(disk.as_ref(), &at, uuid);
+        let is_whole = read.is_ok();
+        let log = match read {
+            Err(LogError::Damaged { .. }) if damaged_logs => {
+                ReadOnlyLog::open_to_the_damage(disk.as_ref(), &at, uuid)
+            }
+            Err(error @ LogError::Damaged { .. }) => {
+                let words = "to take it up to the damage: --damaged-log";
+                return Err(in_dir(format!("{error}; {words}")));
+            }
+            read => read,
+        };
+        let log = log.map_err(|error| in_dir(error.to_string()))?;
+        let members = files::MEMBERS.read(disk.as_ref(), dir);
+        let members = members.map_err(|error| in_dir(error.to_string()))?.unwrap_or_default();
+        let can_start = is_whole
+            && !members.is_empty()
+            && !dir.join(RETIRED_FILE).exists()
+            && matches!(files::REMOVAL.read(disk.as_ref(), dir), Ok(None));
+        Ok(SourceDirectory {
+            visit,
+            identity,
+            log,
+            stop_at_damage: damaged_logs,
+            members,
+            can_start,
+        })
+    }
+
+    fn pages(&self, shard: ShardId, scratch: &Path) -> SledPages {
+        SledPages::to_look_at(self.visit.path().join(format!("shard-{shard}")), scratch)
+    }
+
+    /// Returns the databases of a shard that say that they are good, with what they say.
+    fn databases(&self, store: &SledPages, shard: ShardId) -> Vec<(Turn, CheckpointHeader)> {
+        let mut databases = Vec::new();
+        for turn in [Turn::A, Turn::B] {
+            let Ok(AtRest::Closed { header }) = store.look(turn) else { continue };
+            let Ok(header) = CheckpointHeader::open(&header) else { continue };
+            if self.identity.origin(shard).differs(&header.origin).is_none() {
+                databases.push((turn, header));
+            }
+        }
+        databases
+    }
+
+    /// Returns how far a shard goes here, if all that is here is sound: to the end of its log or to
+    /// its newest database, which a damaged log may not reach.
+    fn last_position(&self, shard: ShardId, scratch: &Path) -> Option<LogPosition> {
+        let log = self.log.shards().get(&shard).and_then(|log| log.last);
+        let databases = self.databases(&self.pages(shard, scratch), shard);
+        let databases = databases.into_iter().filter_map(|(_, header)| header.state.position);
+        databases.chain(log).max()
+    }
+}
+
+/// Finds the directory in which a shard goes furthest, and brings its ledger to its end.
+pub(super) fn recover_shard(
+    sources: &[SourceDirectory],
+    shard: ShardId,
+
+    scratch: &Path,
+) -> Result<(RecoveredShard, Ledger), RecoverError> {
+    let last_position = sources.iter().map(|source| (source.last_position(shard, scratch), source));
+    let mut in_order: Vec<(Option<LogPosition>, &SourceDirectory)> = last_position.collect();
+    // Raft's order of logs: the later leadership, then the longer log.
+    in_order.sort_by_key(|(expected, _)| std::cmp::Reverse(*expected));
+    let mut best: Option<(RecoveredShard, Ledger)> = None;
+    let mut errors = Vec::new();
+    for (expected, source) in in_order {
+        let reached = best.as_ref().map(|(left, _)| left.end());
+        // The one before may have kept less than it promised.
+        if reached.is_some() && reached >= expected {
+            break;
+        }
+        match replay_shard(source, shard, scratch) {
+            Ok(found) if Some(found.0.end()) > reached => best = Some(found),
+            Ok(_) => {}
+            Err(why) => errors.push(format!("{}: {why}", source.visit.path().display())),
+        }
+    }
+    best.ok_or_else(|| refusal(format!("nothing is left of shard {shard}: {}", errors.join("; "))))
+}
+
+fn replay_shard(
+    source: &SourceDirectory,
+    shard: ShardId,
+
+    scratch: &Path,
+) -> Result<(RecoveredShard, Ledger), String> {
+    let state = source.log.shards().get(&shard).cloned().unwrap_or_default();
+    let purged = state.purged.map(|at| at.index.0);
+    let store = source.pages(shard, scratch);
+    let (mut ledger, begin) = match load_newest(&store, source, shard, purged)? {
+        Some((ledger, position)) => (ledger, Some(position)),
+        None if purged.is_none() => (Ledger::new(shard, source.identity.settings.clone()), None),
+        None => return Err(format!("no good database reaches index {purged:?}")),
+    };
+    let mut end = begin;
+    let mut next = begin.map_or(0, |at| at.index.0 + 1);
+    let behind = state.last.map_or(0, |at| at.index.0 + 1);
+    while next < behind {
+        let entries = source.log.read(shard, next..behind, READ_BYTES);
+        let entries = entries.map_err(|error| error.to_string())?;
+        // A log that lacks a segment goes on behind it; what is there must not be applied.
+        let first = entries.first().map(|entry| entry.position.index.0);
+        if first != Some(next) {
+            if source.stop_at_damage && end.is_some() {
+                break;
+            }
+            return Err(format!("its log has no entry {next}"));
+        }
+        end = entries.last().map(|entry| entry.position);
+        replay(&mut ledger, entries).map_err(|error| error.to_string())?;
+        next = end.map_or(behind, |at| at.index.0 + 1);
+    }
+    let last = end.ok_or("its log is empty")?;
+    let (figures, roll) = (ledger.figures(), ledger.roll());
+    let left = RecoveredShard {
+        shard,
+        from: source.visit.path().display().to_string(),
+        checkpoint: begin.map(|at| at.index.0),
+        last: last.index.0,
+        leader: last.leader,
+        ledger_now_ms: ledger.now().0,
+        items: roll.iter().filter(|entry| entry.is_home).count(),
+        held: figures.units_held,
+        sold: figures.units_sold,
+    };
+    Ok((left, ledger))
+}
+
+/// Loads the newest good database that reaches the purge point.
+fn load_newest(
+    store: &SledPages,
+    source: &SourceDirectory,
+    shard: ShardId,
+    purged: Option<u64>,
+) -> Result<Option<(Ledger, LogPosition)>, String> {
+    let mut good = Vec::new();
+    for (turn, header) in source.databases(store, shard) {
+        if let Some(position) = header.state.position
+            && Some(position.index.0) >= purged
+        {
+            good.push((header.sequence, turn, position, header.state.digest));
+        }
+    }
+    good.sort_by_key(|(sequence, ..)| std::cmp::Reverse(*sequence));
+    for (_, turn, position, digest) in good {
+        match load_ledger(store, turn, shard, &source.identity) {
+            Ok(ledger) if ledger.digest() == digest => return Ok(Some((ledger, position))),
+            Ok(_) | Err(PageError::Damaged(_)) => {}
+            // No room in the scratch directory is nothing against the database.
+            Err(error @ (PageError::Io(_) | PageError::Bound(_))) => return Err(error.to_string()),
+        }
+    }
+    Ok(None)
+}
