@@ -1,4 +1,4 @@
-//! The node's desk: it answers for whatever the node is now, empty, adopted or running.
+//! The life cycle of a node: empty, adopted, running, stopped.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -31,26 +31,26 @@ use crate::storage::{Disk, Identity, IdentityError, NodeLog, ShardLogState, crea
 /// How long a failed node stays up, so that `/readyz` and the metrics can show the reason.
 const REPORT_FAILURE_FOR: Duration = Duration::from_secs(2);
 
-/// What the node is now.
+/// The phase of a node's life cycle.
 pub(super) enum NodePhase {
-    /// It belongs to no cluster.
+    /// The node belongs to no cluster.
     Empty,
-    /// It has an identity and a log, and waits for its members.
+    /// The node has an identity and a log, and awaits its member list.
     Adopted { identity: Identity, log: Option<NodeLog>, is_new: bool },
-    /// It takes part.
+    /// The node takes part in its cluster.
     Running(Arc<RunningNode>),
-    /// It takes no part any more.
+    /// The node has stopped, or is still starting.
     Stopped(Box<StoppedNode>),
 }
 
-/// A part that has ended.
+/// The final state of a stopped node.
 #[derive(Default)]
 pub(super) struct StoppedNode {
     pub(super) why: String,
-    /// Whether it belongs to the cluster no more: also after a restart.
+    /// Whether the node was removed from its cluster, which a restart does not undo.
     pub(super) removed: bool,
     pub(super) identity: Option<Identity>,
-    /// The log as it was at the end.
+    /// The log's last status.
     pub(super) log: LogStatus,
 }
 
@@ -60,27 +60,27 @@ impl StoppedNode {
     }
 }
 
-/// Why a node's part in the cluster ended by itself.
+/// The reason a node stopped without being asked to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StopReason {
-    /// In words.
+    /// A message for the operator.
     pub why: String,
-    /// The process can do nothing any more and should end at once, as when its disk hangs.
-    /// [`NodeController::failed`] also reports the failures after which it should end a moment later.
+    /// Whether the process should exit immediately, as when its disk hangs.
+    /// [`NodeController::failed`] also reports failures after which it should exit with a delay.
     pub is_fatal: bool,
 }
 
-/// A node's desk. One for all threads.
+/// Owns a node's phase and performs its transitions. Shared by all threads.
 pub struct NodeController {
     pub(super) config: Config,
     pub(super) parts: Parts,
     pub(super) front: Spawner,
     pub(super) started: Instant,
     pub(super) phase: Mutex<NodePhase>,
-    /// One change of phase at a time.
+    /// Serialises phase changes.
     pub(super) changing: AsyncMutex<()>,
     ended: watch::Sender<Option<StopReason>>,
-    /// An end that a restart may mend.
+    /// A failure that a restart may repair.
     failure: watch::Sender<Option<StopReason>>,
 }
 
@@ -93,12 +93,11 @@ impl std::fmt::Debug for NodeController {
 }
 
 impl NodeController {
-    /// Opens the desk of a node: starts its part in the cluster when it has one. Forwarded
-    /// questions are answered on `front`.
+    /// Opens a node and starts it if it belongs to a cluster. Forwarded requests run on `front`.
     ///
     /// # Errors
     ///
-    /// [`NodeError`]; nothing was changed, and the words say what mends it.
+    /// [`NodeError`], whose message names the remedy. No data is changed.
     pub async fn open(
         config: Config,
         parts: Parts,
@@ -122,7 +121,7 @@ impl NodeController {
         create_dir_durably(parts.disk.as_ref(), &dir)
             .map_err(|error| NodeError::io(dir.display().to_string(), error))?;
         adoption::undo(parts.disk.as_ref(), &dir)
-            .map_err(|error| NodeError::io("undoing a `cluster init` cut short", error))?;
+            .map_err(|error| NodeError::io("rolling back an interrupted `cluster init`", error))?;
         let phase = match Identity::read(parts.disk.as_ref(), &dir) {
             Ok(identity) => NodePhase::Adopted { identity, log: None, is_new: false },
             Err(IdentityError::NotInitialised) => NodePhase::Empty,
@@ -163,7 +162,7 @@ impl NodeController {
             .map_err(|error| NodeError::io("the members", error))?;
         let members = members.filter(|_| is_member);
         if members.is_none() {
-            // Adopted and not begun: the log must be sound all the same, and empty.
+            // An adopted node without members must have a sound, empty log.
             controller.check_log()?;
         }
         Ok((controller, members))
@@ -177,8 +176,8 @@ impl NodeController {
         self.parts.disk.as_ref()
     }
 
-    /// Opens the log of a node without members. One that has begun had some: it must not be taken
-    /// for a new one, and founded again.
+    /// Opens the log of a node without a member list. A node that has already participated has lost
+    /// that list and must not be initialised again.
     fn check_log(&self) -> Result<(), NodeError> {
         let mut phase = self.phase.lock();
         if let NodePhase::Adopted { identity, log, .. } = &mut *phase
@@ -195,7 +194,7 @@ impl NodeController {
         Ok(())
     }
 
-    /// Returns the node's part in the cluster, when it has one.
+    /// Returns the running components, if the node is running.
     pub(super) fn running(&self) -> Option<Arc<RunningNode>> {
         match &*self.phase.lock() {
             NodePhase::Running(running) => Some(Arc::clone(running)),
@@ -247,21 +246,21 @@ impl NodeController {
         }
     }
 
-    /// Hands leaderships over. What is under way is answered; nothing new is granted here.
+    /// Transfers all leaderships. Requests in flight are answered; no new ones are granted here.
     pub async fn drain(&self) {
         if let Some(running) = self.running() {
             running.drain().await;
         }
     }
 
-    /// Lets the caller wait until the node's part ends by itself.
+    /// Returns a channel that reports when the node stops without being asked to.
     pub fn ended(&self) -> watch::Receiver<Option<StopReason>> {
         self.ended.subscribe()
     }
 
     /// Waits until the process should exit and be started again: the log, the disk or a replica has
     /// failed. Unless the disk hangs, this returns two seconds after the failure. It never returns
-    /// for an end that a restart cannot mend, such as the node's removal.
+    /// for an end that a restart cannot repair, such as the node's removal.
     pub async fn failed(&self) -> StopReason {
         let mut failure = self.failure.subscribe();
         let end = failure.wait_for(Option::is_some).await.ok().and_then(|end| end.clone());
@@ -273,20 +272,20 @@ impl NodeController {
         StopReason { is_fatal: true, ..end }
     }
 
-    /// Ends the node's part and asks the process to exit. Does nothing if the part has ended.
+    /// Stops the node and asks the process to exit. Does nothing unless the node is running.
     pub(super) async fn fail(&self, why: String, is_fatal: bool) {
         if self.halt(why.clone(), is_fatal, false).await {
             self.failure.send_replace(Some(StopReason { why, is_fatal }));
         }
     }
 
-    /// Ends the node's part, since it cannot keep its promises: nothing is answered any more, and
-    /// `/readyz` says why. Nothing that was acknowledged is lost by it.
+    /// Stops serving because the node cannot continue safely. The process stays up and `/readyz`
+    /// reports the reason. No acknowledged write is lost.
     pub(super) async fn end(&self, why: String, is_fatal: bool) {
         self.halt(why, is_fatal, false).await;
     }
 
-    /// Returns whether the part was running.
+    /// Stops the shards. Returns whether the node was running.
     async fn halt(&self, why: String, is_fatal: bool, removed: bool) -> bool {
         let running = {
             let mut phase = self.phase.lock();
@@ -303,55 +302,54 @@ impl NodeController {
         };
         tracing::error!(%why, "this node takes no part in the cluster any more");
         running.stop_shards().await;
-        // The log stays as it is until the process ends: closing a log that failed says nothing
-        // new.
+        // The log stays open until the process exits: closing a failed log would only repeat its
+        // error.
         self.ended.send_replace(Some(StopReason { why, is_fatal }));
         true
     }
 
-    /// Ends the node's part because it belongs to the cluster no more: also after a restart.
+    /// Records the node's removal durably and stops it.
     pub(super) async fn leave_cluster(&self, why: String) {
         if let Err(error) = files::REMOVAL.write(self.disk(), self.dir(), &why) {
-            tracing::error!(%error, "the removal could not be written down");
+            tracing::error!(%error, "the removal could not be stored");
         }
         self.halt(why, false, true).await;
     }
 
-    /// Keeps the schema version for the next start.
+    /// Stores the schema version for the next start.
     pub(super) fn save_schema(&self, active: SchemaVersion) {
         if let Err(error) = files::SCHEMA.write(self.disk(), self.dir(), &active) {
-            tracing::error!(%error, %active, "the schema version could not be written down");
+            tracing::error!(%error, %active, "the schema version could not be stored");
         }
     }
 
-    /// Keeps the members for the next start.
+    /// Stores the member list for the next start.
     pub(super) fn save_members(&self, members: &[MemberSpec]) -> std::io::Result<()> {
         files::MEMBERS.write(self.disk(), self.dir(), &members.to_vec())
     }
 
-    /// Stops the node's part in the cluster.
+    /// Stops the shards and closes the log.
     pub async fn stop(&self) {
         let _one = self.changing.lock().await;
         let phase =
-            std::mem::replace(&mut *self.phase.lock(), StoppedNode::because("it was told to stop"));
+            std::mem::replace(&mut *self.phase.lock(), StoppedNode::because("it was shut down"));
         match phase {
             NodePhase::Running(running) => {
-                // Requests under way hold the node's part for a moment; they end by their
-                // deadlines.
+                // Requests in flight hold references until their deadlines at the latest.
                 if let Some(running) = into_exclusive(running).await {
                     running.stop().await;
                 }
             }
             NodePhase::Adopted { log: Some(log), .. } => {
                 if let Err(error) = log.close().await {
-                    tracing::error!(%error, "the log did not close in order");
+                    tracing::error!(%error, "the log did not close cleanly");
                 }
             }
             NodePhase::Adopted { log: None, .. } | NodePhase::Empty | NodePhase::Stopped(_) => {}
         }
     }
 
-    /// Changes a shard's ledger in memory as no entry does. For tests of what follows.
+    /// Changes a shard's ledger outside the log, to test divergence handling.
     #[doc(hidden)]
     pub fn corrupt_for_test(&self, shard: usize, change: impl FnOnce(&mut crate::ledger::Ledger)) {
         if let Some(running) = self.running() {
@@ -387,7 +385,7 @@ impl NodeController {
     }
 }
 
-/// Tells whether a node has taken part in its cluster: it has voted, or kept something.
+/// Returns whether the node has ever voted or stored shard data.
 fn has_participated(
     disk: &dyn Disk,
     dir: &Path,
@@ -402,7 +400,7 @@ fn has_participated(
     Ok(shards.any(|shard| log.shard(shard).state() != ShardLogState::default()))
 }
 
-/// Waits, for a bounded time, until nobody else holds the node's part.
+/// Waits up to two seconds for all other references to be dropped.
 async fn into_exclusive(mut running: Arc<RunningNode>) -> Option<RunningNode> {
     const TRIES: u32 = 400;
     const PAUSE: std::time::Duration = std::time::Duration::from_millis(5);
@@ -413,6 +411,6 @@ async fn into_exclusive(mut running: Arc<RunningNode>) -> Option<RunningNode> {
         }
         runtime::sleep(PAUSE).await;
     }
-    tracing::error!("requests are still under way: the node stops without waiting for them");
+    tracing::error!("requests are still in flight: the node stops without waiting for them");
     None
 }

@@ -2,10 +2,10 @@
 
 use crate::storage::is_full;
 
-/// What an error adds that comes of a full disk.
+/// Advice appended to an error caused by a full disk.
 const FULL_DISK_ADVICE: &str = ". The disk is full: free space and start again; nothing is lost";
 
-/// Why a node does not start.
+/// The reason a node failed to start.
 #[derive(Debug, thiserror::Error)]
 pub enum NodeError {
     /// The data directory cannot be used.
@@ -17,18 +17,18 @@ pub enum NodeError {
     /// The log cannot be used: this node does not vote.
     #[error("{error}{}", log_advice(.error))]
     Log {
-        /// What was found.
+        /// The underlying error.
         #[from]
         error: crate::storage::LogError,
     },
     /// The page databases cannot be used.
     #[error("{error}{}", pages_advice(.error))]
     Pages {
-        /// What was found.
+        /// The underlying error.
         #[from]
         error: crate::storage::CheckpointError,
     },
-    /// The members were known here and are not any more.
+    /// The node has taken part in a cluster, but its `members` file is missing.
     #[error(
         "the file `members` is missing, but this node has taken part in its cluster: copy \
          `members` from the data directory of any other node of the cluster (it is the same on \
@@ -42,8 +42,8 @@ pub enum NodeError {
     },
     /// `holdfast recover` gave this directory's state to a new cluster.
     #[error(
-        "{} is given up: its state went to a new cluster (the file `{}` says which). Starting it \
-         again would sell the same stock twice",
+        "{} is given up: its state was recovered into the new cluster named in the file `{}`. \
+         Starting it again would sell the same stock twice",
         dir.display(),
         crate::storage::read_only::RETIRED_FILE
     )]
@@ -53,57 +53,57 @@ pub enum NodeError {
     },
     /// Another process runs with a copy of this node's data.
     #[error(
-        "node {node} runs already, at {addr}: this data directory is a copy of its own, or that \
-         one is. Two that vote as one node could sell the same stock twice. Stop the one that is \
-         not to be, for good, and remove its directory; for another machine of the cluster run \
-         `holdfast node add` and start in an empty directory"
+        "node {node} runs already, at {addr}: one of the two data directories is a copy. Two \
+         processes that vote as one node could sell the same stock twice. Stop the unwanted \
+         process and remove its directory. To add a machine, run `holdfast node add` and start in \
+         an empty directory"
     )]
     Twin {
-        /// The node that both are.
+        /// The id that both processes use.
         node: crate::ledger::NodeId,
-        /// Where the other one answers its peers.
+        /// The peer address of the other process.
         addr: String,
     },
-    /// A shard does not start.
+    /// A shard failed to start.
     #[error(transparent)]
     Shard(#[from] crate::raft::StartError),
     /// A listener, a thread or a file failed.
     #[error("{what}: {error}")]
     Io {
-        /// What was tried.
+        /// The operation that failed.
         what: String,
-        /// What the system said.
+        /// The underlying error.
         error: std::io::Error,
     },
-    /// The cluster writes what this node does not read.
+    /// This node does not support the cluster's schema version.
     #[error("{}", reads.beyond(*active))]
     Schema {
-        /// What the cluster writes.
+        /// The cluster's schema version.
         active: crate::ledger::SchemaVersion,
-        /// What this node reads.
+        /// The versions that this node supports.
         reads: crate::ledger::SchemaRange,
     },
-    /// The cluster's keys in the configuration are not those of the identity.
+    /// The configuration or the build does not match the node's state.
     #[error("{0}")]
     Mismatch(String),
 }
 
-/// Says what mends a log that cannot be trusted.
+/// Returns the operator's remedy for a log error, if any.
 fn log_advice(error: &crate::storage::LogError) -> &'static str {
     use crate::storage::LogError;
     match error {
         LogError::Lost { .. } | LogError::Foreign { .. } | LogError::Damaged { .. } => {
-            ". What this node promised to its peers is gone, so it must not vote under this id \
-             again. The cluster goes on with the others. Bring this machine back under a new id: \
-             run `holdfast node replace ID` on another node, move this directory away, and start \
-             with the token; see docs/operations.md"
+            ". This node has lost votes or entries that it acknowledged, so it must not vote \
+             under this id again. The other nodes keep the cluster running. Bring this machine \
+             back under a new id: run `holdfast node replace ID` on another node, move this \
+             directory away, and start with the token; see docs/operations.md"
         }
         LogError::Io { source, .. } if is_full(source) => FULL_DISK_ADVICE,
         LogError::Exists { .. } | LogError::Options(_) | LogError::Io { .. } => "",
     }
 }
 
-/// Says what mends page databases that cannot be opened.
+/// Returns the operator's remedy for a page database error, if any.
 fn pages_advice(error: &crate::storage::CheckpointError) -> &'static str {
     use crate::storage::CheckpointError;
     match error {

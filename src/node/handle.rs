@@ -1,4 +1,4 @@
-//! The node's desk as HTTP has it: what a caller asks goes to the node's part, when it has one.
+//! Implements the API that the HTTP layer calls, in every phase of the node.
 
 use std::sync::Arc;
 
@@ -16,13 +16,13 @@ use crate::runtime::{self, Instant};
 use crate::service::{Adopt, Adopted, JoinGrant, NodeApi, NodeStatus, SchemaStatus, Timers};
 use crate::shard::{Histogram, Reply, Request};
 
-/// A handle to a node's desk, as HTTP holds it.
+/// The HTTP layer's handle to a node.
 #[derive(Debug, Clone)]
 pub struct NodeHandle(pub Arc<NodeController>);
 
 impl NodeHandle {
-    /// Changes what the node is, to the end: a caller who goes away half-way must not leave it
-    /// neither here nor there.
+    /// Runs a phase change in its own task, so that a disconnecting client cannot cancel it
+    /// halfway.
     fn run_to_completion<T, F>(
         &self,
         change: impl FnOnce(Arc<NodeController>) -> F,
@@ -112,7 +112,7 @@ impl NodeApi for NodeHandle {
                 status.log = log_status(running);
             }
         }
-        // The disk is there whatever the node is.
+        // Disk figures are reported in every phase.
         let (disk, dir) = (self.0.disk(), self.0.dir());
         status.log.disk_free_bytes = disk.free_bytes(dir).unwrap_or(0);
         status.log.disk_total_bytes = disk.total_bytes(dir).unwrap_or(0);

@@ -11,14 +11,14 @@ use crate::shard::ShardLimits;
 use crate::storage::LogOptions;
 use crate::transfer::TransferLimits;
 
-/// How often replicas are compared while anything changes.
+/// Time between replica comparisons while the state changes.
 const COMPARE_EVERY: Duration = Duration::from_secs(5);
 
 pub(super) fn ms(milliseconds: u64) -> Duration {
     Duration::from_millis(milliseconds)
 }
 
-/// Returns the schema versions that a node of this configuration reads.
+/// Returns the schema versions that a node with this configuration supports.
 pub(crate) fn supported_schemas(config: &Config) -> SchemaRange {
     SchemaRange::up_to(SchemaVersion(config.node.schema_max).min(SchemaVersion::NEWEST))
 }
@@ -76,14 +76,14 @@ pub(super) fn maintenance(config: &Config, own: NodeId) -> MaintenanceConfig {
 pub(super) fn peer(config: &Config) -> PeerLimits {
     let bytes = |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX);
     let peer = &config.peer;
-    /// Room for what stands around the entries or pages of a message.
+    /// Bytes allowed for the framing around a message's entries or pages.
     const FRAME_OVERHEAD: u64 = 64 << 10;
     /// The longest entry that any node's `batch.entry_bytes_max` lets into the log.
     const ENTRY_MAX: u64 = 4 << 20;
     let lanes = PeerLimits::default().frame_bytes_max;
     PeerLimits {
         frame_bytes_max: LaneBytes {
-            // Less is no less to take: the others send pieces of their own size.
+            // A lower local limit must not reject the larger messages of other nodes.
             append: bytes(peer.append_bytes_max.max(ENTRY_MAX) + FRAME_OVERHEAD),
             // This lane carries entries too, for a node that has lost its pages.
             snapshot: bytes(peer.chunk_bytes_max.max(ENTRY_MAX) + FRAME_OVERHEAD),

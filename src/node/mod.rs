@@ -1,7 +1,8 @@
-//! The node: it owns everything, places it on threads, starts it and stops it.
+//! Assembles one node, places it on threads, monitors it and stops it.
 //!
-//! A node is empty until `cluster init` gives it an identity and its members; from then on it
-//! starts by itself. It never makes a cluster by itself: a wiped node must not found a second one.
+//! A node is empty until `cluster init` or `--join` gives it an identity and a member list. After
+//! that it starts unattended. It never creates a cluster implicitly, because a wiped node must not
+//! found a second one.
 
 mod cluster;
 mod compat;

@@ -1,5 +1,5 @@
-//! What a node is made of, so that the simulator can hand it a simulated disk, network and clock
-//! and run the rest as it ships.
+//! A node's injected dependencies. The simulator supplies its own disk, network and clock and runs
+//! everything else unchanged.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -10,20 +10,20 @@ use crate::peer::{LocalIdentity, Network, Spawner};
 use crate::storage::pages::{PageStore, SledPages};
 use crate::storage::{Disk, PageWorker};
 
-/// Where a shard's tasks run.
+/// Returns the spawner for a shard's tasks.
 pub type PlaceOf = Arc<dyn Fn(ShardId) -> std::io::Result<Spawner> + Send + Sync>;
 /// Opens the page store of a shard in this directory.
 pub type PagesOf =
     Arc<dyn Fn(ShardId, PathBuf) -> std::io::Result<Arc<dyn PageStore>> + Send + Sync>;
-/// Makes the network of an identity.
+/// Creates the network for an identity.
 pub type NetworkOf = Arc<dyn Fn(LocalIdentity) -> Network + Send + Sync>;
-/// Draws sixteen random bytes.
+/// Generates sixteen random bytes.
 pub type Random = Arc<dyn Fn() -> [u8; 16] + Send + Sync>;
 
 /// The replaceable parts of a node.
 #[derive(Clone)]
 pub struct Parts {
-    /// The disk under identity and log.
+    /// The disk that holds the identity and the log.
     pub disk: Arc<dyn Disk>,
     /// The page stores.
     pub pages: PagesOf,
@@ -49,7 +49,7 @@ impl std::fmt::Debug for Parts {
 ///
 /// # Errors
 ///
-/// When the directory cannot be made.
+/// Fails if the directory cannot be created.
 pub fn sled_pages(_shard: ShardId, dir: PathBuf) -> std::io::Result<Arc<dyn PageStore>> {
     let store = SledPages::new(dir).map_err(std::io::Error::other)?;
     Ok(Arc::new(store))

@@ -9,7 +9,7 @@ use crate::raft::{Group, PeerDirectory, RaftConversation, SnapshotConversation};
 use crate::service::{ForwardConversation, Lobby, Service};
 use crate::storage::PageWorker;
 
-/// Lets the members in, and nobody else.
+/// Admits members and dispatches their connections by lane.
 pub(super) struct PeerService {
     pub(super) directory: PeerDirectory,
     pub(super) groups: Vec<Group>,
@@ -23,7 +23,7 @@ pub(super) struct PeerService {
 impl ConnectionHandler for PeerService {
     fn open(&self, hello: &Hello) -> Result<AcceptedConnection, String> {
         if !self.directory.knows(&hello.from) && !planted(Fault::ForeignLog) {
-            // A stranger may ask how it stands, and nothing else, until it is none.
+            // Until it becomes a member, an unknown peer may only query its membership.
             let (service, peer) = (Arc::clone(&self.service), hello.from);
             if hello.lane != Lane::Forward {
                 return Err(service.coordinator.rejection_message(&peer));
@@ -56,7 +56,7 @@ impl ConnectionHandler for PeerService {
             }
             (Lane::Forward, Some(_)) => Err("the forward lane belongs to no shard".to_owned()),
             (Lane::Vote | Lane::Append | Lane::Snapshot, None) => {
-                Err("this lane belongs to a shard; none is named".to_owned())
+                Err("this lane requires a shard".to_owned())
             }
         }
     }

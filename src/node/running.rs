@@ -1,4 +1,4 @@
-//! A node that belongs to a cluster: its log, its shards, its peers.
+//! The components of a running node, and its control over elections and shutdown.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -20,7 +20,7 @@ use crate::service::Service;
 use crate::shard::{FenceCause, ShardHandle};
 use crate::storage::{Ballast, Identity, NodeLog, PageWorker};
 
-/// A node's part in its cluster.
+/// The log, shards and peer listener of a running node.
 pub(crate) struct RunningNode {
     pub(super) identity: Identity,
     pub(super) service: Arc<Service>,
@@ -29,19 +29,19 @@ pub(crate) struct RunningNode {
     pub(super) clocks: Arc<Clocks>,
     pub(super) ballast: Arc<Ballast>,
     pub(super) page_worker: PageWorker,
-    /// The disk is full: new places are shed.
+    /// Whether the disk is full and placements are shed.
     pub(super) disk_full: AtomicBool,
-    /// The ballast was given up and is not back.
+    /// Whether the ballast is currently released.
     pub(super) ballast_released: AtomicBool,
-    /// Where the cluster had it at its start, and where nobody answers as this node.
+    /// The node's previous peer address, at which no duplicate responded during startup.
     pub(super) vacated_addr: Option<String>,
-    /// Why this node does not stand for election, when it does not.
+    /// The reason this node does not stand for election, if any.
     pub(super) abstains: Mutex<Option<String>>,
-    /// Why the roster gives it nothing to lead, when it does not.
+    /// The reason the roster bars this node from leading, if any.
     pub(super) drained: Mutex<Option<String>>,
-    /// Whom it lets in.
+    /// The peers that may connect.
     pub(super) directory: PeerDirectory,
-    /// It stops: it does not stand again.
+    /// Whether the node is shutting down and will not stand for election again.
     pub(super) stopping: AtomicBool,
     pub(super) network: Network,
     pub(super) front: Spawner,
@@ -50,10 +50,10 @@ pub(crate) struct RunningNode {
     pub(super) stop: watch::Sender<bool>,
 }
 
-/// How long the end of one shard, or of the log, may take when the node stops.
+/// Time allowed for stopping one shard or closing the log.
 const STOP_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Runs a future where a shard lives and waits for what it returns.
+/// Runs a future on `spawner` and awaits its result.
 pub(crate) async fn run_on<T: Send + 'static>(
     spawner: &Spawner,
     work: impl Future<Output = T> + Send + 'static,
@@ -62,7 +62,7 @@ pub(crate) async fn run_on<T: Send + 'static>(
     spawner(Box::pin(async move {
         done.send(work.await).ok();
     }));
-    outcome.await.map_err(|_| std::io::Error::other("the shard's thread has gone"))
+    outcome.await.map_err(|_| std::io::Error::other("the shard's thread has stopped"))
 }
 
 /// Reads a member's record from its wire form.
@@ -77,7 +77,7 @@ pub(crate) fn member_of(spec: &MemberSpec) -> Option<(NodeId, Member)> {
     Some((spec.node, member))
 }
 
-/// Names the node that leads a shard when all is well.
+/// Returns the preferred leader of a shard.
 pub(crate) fn preferred(members: &[MemberSpec], shard: ShardId) -> NodeId {
     LeaderPreference::of(members.iter().map(|member| member.node))
         .preferred(shard)
@@ -85,7 +85,7 @@ pub(crate) fn preferred(members: &[MemberSpec], shard: ShardId) -> NodeId {
 }
 
 impl RunningNode {
-    /// Founds the shards whose preferred node this is. Founding them again changes nothing.
+    /// Initialises the shards whose preferred leader is this node. Idempotent.
     pub(super) async fn found(&self, members: &[MemberSpec]) -> Result<(), String> {
         let voters: BTreeMap<NodeId, Member> = members.iter().filter_map(member_of).collect_tree();
         for shard in &self.shards {
@@ -99,7 +99,7 @@ impl RunningNode {
         Ok(())
     }
 
-    /// Keeps this node from standing for election for this reason, or lets it stand again.
+    /// Keeps this node from standing for election for `reason`, or lifts that with `None`.
     pub(super) fn abstain(&self, reason: Option<String>) {
         let stopping = || "it is stopping".to_owned();
         let reason = if self.stopping.load(Ordering::Acquire) { Some(stopping()) } else { reason };
@@ -122,8 +122,8 @@ impl RunningNode {
         self.publish_electability();
     }
 
-    /// Lets this node stand for one shard although it abstains, or not any more. What it tells
-    /// the others stays: leadership is handed to whoever else can have it.
+    /// Sets whether an abstaining node stands for one shard anyway. It still reports itself as
+    /// unelectable, so leadership moves on to any other eligible node.
     pub(super) fn stand_as_last_resort(&self, shard: &ShardHandle, stands: bool) {
         let abstains = self.abstains.lock();
         if abstains.is_some() && !self.stopping.load(Ordering::Acquire) {
@@ -131,26 +131,26 @@ impl RunningNode {
         }
     }
 
-    /// Tells the others whether leadership may be handed to this node. One whose disk is full
-    /// stands for election, since perhaps nobody else can, but others are better.
+    /// Publishes whether this node accepts leadership transfers. A node with a full disk declines
+    /// them, but still stands for election in case no other node can.
     pub(super) fn publish_electability(&self) {
         let stands = self.abstains.lock().is_none() && !self.disk_full.load(Ordering::Relaxed);
         self.clocks.set_electable(stands);
     }
 
-    /// Tells whether some shard has no leader that this node hears.
+    /// Returns whether any shard lacks a reachable leader.
     pub(super) fn is_leaderless(&self) -> bool {
         self.shards.iter().any(ShardHandle::is_leaderless)
     }
 
-    /// Hands every leadership over for good, as far as there is somebody to take it.
+    /// Stops standing for election permanently and transfers all leaderships.
     pub(super) async fn drain(&self) {
         self.stopping.store(true, Ordering::Release);
         self.abstain(None);
         self.transfer_leaderships().await;
     }
 
-    /// Hands every leadership over, as far as there is somebody to take it.
+    /// Transfers every leadership for which another node is eligible.
     pub(super) async fn transfer_leaderships(&self) {
         let own = self.identity.node;
         if self.service.router.members().iter().all(|member| member.node == own) {
@@ -160,7 +160,7 @@ impl RunningNode {
             let preferred = self.service.router.preferred(shard.shard());
             match shard.hand_over_rather(own, preferred).await {
                 Ok(()) => {}
-                // The last of a cluster that stops has nobody left.
+                // Expected on the last node of a cluster that is shutting down.
                 Err(why) if self.stopping.load(Ordering::Acquire) => {
                     tracing::info!(shard = %shard.shard(), %why, "leadership was not handed over");
                 }
@@ -177,12 +177,12 @@ impl RunningNode {
         self.stop_shards().await;
         match runtime::timeout(STOP_TIMEOUT, self.log.close()).await {
             Ok(Ok(())) => {}
-            Ok(Err(error)) => tracing::error!(%error, "the log did not close in order"),
+            Ok(Err(error)) => tracing::error!(%error, "the log did not close cleanly"),
             Err(_) => tracing::error!("the log did not close in time: its disk hangs"),
         }
     }
 
-    /// Stops every shard, all at once, within bounds: a hung disk hangs nobody here.
+    /// Stops all shards concurrently, with a timeout in case the disk hangs.
     pub(super) async fn stop_shards(&self) {
         self.stop.send_replace(true);
         self.listener.close();
@@ -192,9 +192,9 @@ impl RunningNode {
             match runtime::timeout(STOP_TIMEOUT, ended).await {
                 Ok(Ok(())) => {}
                 Ok(Err(error)) => {
-                    tracing::warn!(shard = %shard.shard(), %error, "it did not stop in order");
+                    tracing::warn!(shard = %shard.shard(), %error, "a shard did not stop cleanly");
                 }
-                Err(_) => tracing::warn!(shard = %shard.shard(), "it did not stop in time"),
+                Err(_) => tracing::warn!(shard = %shard.shard(), "a shard did not stop in time"),
             }
         });
         futures_util::future::join_all(ends).await;

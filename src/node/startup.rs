@@ -32,21 +32,21 @@ use crate::transfer::SalesRatePolicy;
 /// How long a start without a checkpoint asks the members for one.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// What the opening of a node's part needs to know.
+/// The inputs for starting a node.
 pub(crate) struct NodeStartup {
     pub(super) config: Config,
     pub(super) parts: Parts,
     pub(super) identity: Identity,
     pub(super) members: Vec<MemberSpec>,
-    /// Whether the log was made by this process: then it has promised nothing before.
+    /// Whether this process created the log, in which case the node has never voted.
     pub(super) is_new: bool,
-    /// The log, when it is open already.
+    /// The log, if already open.
     pub(super) log: Option<NodeLog>,
-    /// Where forwarded questions are answered.
+    /// The runtime that serves forwarded requests.
     pub(super) front: Spawner,
 }
 
-/// What the opening of a shard finds on its node.
+/// The node-wide resources that a shard needs to open.
 #[derive(Clone, Copy)]
 struct ShardContext<'a> {
     log: &'a NodeLog,
@@ -56,7 +56,7 @@ struct ShardContext<'a> {
 }
 
 impl NodeStartup {
-    /// Opens the log, starts every shard and lets the peers in.
+    /// Opens the log, starts every shard and listens for peers.
     pub(super) async fn open(mut self) -> Result<RunningNode, NodeError> {
         let began = runtime::now();
         let log = match self.log.take() {
@@ -155,9 +155,9 @@ impl NodeStartup {
         })
     }
 
-    /// This node has forgotten whom it promised what: it opens its peer port, and stands for
-    /// election, only after every lease that it may have granted before it stopped has run out.
-    /// Until then it looks for a twin; returns the address at which there is none.
+    /// Waits until every lease granted before the restart has expired, because leases are not
+    /// persisted. Only then may the node open its peer port and stand for election. Meanwhile
+    /// checks for a duplicate, and returns the node's previous address if it has moved.
     async fn wait_out_leases(
         &self,
         network: &Network,
@@ -165,7 +165,7 @@ impl NodeStartup {
         began: Instant,
     ) -> Result<Option<String>, NodeError> {
         let node = self.identity.node;
-        // The others know best: what this directory tells may be from before the node moved last.
+        // Prefer the peers' roster: the local member list may predate the node's last move.
         let reported = service.coordinator.poll_roster().await;
         let reported =
             reported.and_then(|mut roster| roster.nodes.remove(&node)).map(|seat| seat.peer_addr);
@@ -188,7 +188,7 @@ impl NodeStartup {
         self.config.node.data_dir.clone()
     }
 
-    /// Tells whether no leader can count on this node yet: then it may vote and stand at once.
+    /// Returns whether no leader can hold a lease from this node, so it may vote and stand at once.
     fn has_granted_no_lease(&self) -> bool {
         self.is_new || planted(Fault::PortAtOnce)
     }
@@ -216,7 +216,7 @@ impl NodeStartup {
         let opened = run_on(spawner, async move {
             let group = start_group(log, checkpoints, page_worker, network, options).await?;
             let service = open_shard(group, limits, agreed, abstaining);
-            // A bar of its own: whoever lifts another one meanwhile does not let it stand.
+            // A separate cause, so that lifting another one does not make the node electable.
             service.stand(FenceCause::Node, stands);
             Ok::<_, crate::raft::StartError>(service)
         });

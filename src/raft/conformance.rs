@@ -1,5 +1,5 @@
-//! openraft's own suite for stores, on ours: the write-ahead log on a real disk and sled, or, in a
-//! simulated build, both on their models.
+//! Runs openraft's storage test suite against the real log and sled, or against their models in a
+//! simulated build.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use crate::storage::NodeLog;
 
 struct Builder;
 
-/// What must outlive the store: its place, and the log that the shard's log is a part of.
+/// Keeps the files and the node's log alive as long as the store.
 struct Guard {
     _log: NodeLog,
     _site: Site,

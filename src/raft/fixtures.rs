@@ -1,5 +1,5 @@
-//! What the tests of this room and of the shard stand on: a replica's storage at a site that
-//! survives the "process", and histories to put there.
+//! Fixtures for unit tests: storage that survives restarts, sample entries, and groups of one or
+//! three replicas.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
@@ -34,25 +34,25 @@ use crate::storage::{
 pub(crate) const CLUSTER: [u8; 16] = [3; 16];
 pub(crate) const SHARD: ShardId = ShardId(0);
 
-/// Runs a test's future on a thread of the runtime that this build's shards run on.
+/// Runs a future on the runtime that shards use in this build.
 #[cfg(not(feature = "sim"))]
 pub(crate) fn run<T>(future: impl Future<Output = T>) -> T {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.expect("a runtime").block_on(future)
 }
 
-/// Runs a test's future on a thread of the runtime that this build's shards run on.
+/// Runs a future on the runtime that shards use in this build.
 #[cfg(feature = "sim")]
 pub(crate) fn run<T>(future: impl Future<Output = T>) -> T {
     use openraft_rt::AsyncRuntime;
     crate::runtime::Rt::new(1).block_on(future)
 }
 
-/// Waits until something is so, for at most ten seconds.
+/// Waits up to ten seconds for a condition.
 pub(crate) async fn until(what: &str, is_so: impl Fn() -> bool) {
     let deadline = runtime::now() + Duration::from_secs(10);
     while !is_so() {
-        assert!(runtime::now() < deadline, "{what} did not come about in time");
+        assert!(runtime::now() < deadline, "{what} timed out");
         runtime::yield_now().await;
     }
 }
@@ -94,7 +94,7 @@ fn log_options() -> LogOptions {
     LogOptions { segment_bytes: 256 << 10, payload_bytes_max: 128 << 10, ..LogOptions::default() }
 }
 
-/// Where a replica's files are.
+/// A replica's storage.
 pub(crate) struct Site {
     pub(crate) node: NodeId,
     disk: Arc<dyn Disk>,
@@ -106,14 +106,14 @@ pub(crate) struct Site {
 }
 
 impl Site {
-    /// Makes a site on models that can be damaged.
+    /// Creates simulated storage, which can be damaged.
     pub(crate) fn simulated(node: NodeId, disk: &SimDisk, pages: &SimPages) -> Site {
         let (disk, model) = (disk.mount(), Some(pages.clone()));
         let pages = Arc::new(pages.clone());
         Site { node, disk, pages, model, dir: PathBuf::from("/n"), _files: None }
     }
 
-    /// Damages both databases of a site on models.
+    /// Damages both simulated databases.
     #[cfg(not(feature = "sim"))]
     pub(crate) fn damage(&self, damage: crate::storage::pages::sim_store::SimDamage) {
         let model = self.model.as_ref().expect("a site on models");
@@ -121,7 +121,7 @@ impl Site {
         model.damage(crate::ledger::Turn::B, damage);
     }
 
-    /// Makes a site on the real disk and sled.
+    /// Creates storage on the real disk and sled.
     #[cfg(not(feature = "sim"))]
     pub(crate) fn real(node: NodeId) -> Site {
         let files = tempfile::tempdir().expect("a temporary directory");
@@ -132,7 +132,7 @@ impl Site {
         Site { node, disk, pages, model: None, dir, _files: Some(files) }
     }
 
-    /// Makes a site on what this build's nodes stand on.
+    /// Creates the kind of storage that nodes use in this build.
     pub(crate) fn shipped() -> Site {
         #[cfg(not(feature = "sim"))]
         return Site::real(NodeId(1));
@@ -144,7 +144,7 @@ impl Site {
         self.dir.join("log")
     }
 
-    /// Opens the site as a new process would; makes the log when there is none.
+    /// Opens the storage as a new process would, creating the log if necessary.
     pub(crate) async fn open(&self) -> Result<Opened, LogError> {
         let (disk, uuid) = (Arc::clone(&self.disk), uuid(self.node));
         let made = NodeLog::create(Arc::clone(&disk), &self.log_dir(), uuid, log_options());
@@ -163,7 +163,7 @@ impl Site {
     }
 }
 
-/// A site that is open.
+/// A replica's open log and checkpoints.
 pub(crate) struct Opened {
     pub(crate) node: NodeId,
     pub(crate) log: NodeLog,
@@ -195,13 +195,13 @@ impl Opened {
         durable.await.expect("the log answers").expect("it is durable");
     }
 
-    /// Does what a start does before openraft sees anything.
+    /// Runs the start up to the point where openraft takes over.
     pub(super) async fn prepare(&self, options: &StartOptions) -> Result<LoadedState, StartError> {
         let network = network(self.node);
         prepare(&self.shard_log(), &self.checkpoints, &self.desk, &network, options).await
     }
 
-    /// Ends the "process" in order.
+    /// Closes the storage cleanly.
     pub(crate) async fn close(self) {
         self.checkpoints.settle().await.expect("the desk is there");
         self.log.close().await.expect("the log closes");
@@ -254,7 +254,7 @@ pub(crate) fn define(name: ItemName, total: u64) -> Command {
     })
 }
 
-/// Makes the entry of a history at `index`: the members first, then an item an entry.
+/// Returns a sample entry: the membership at index 0, otherwise an item definition.
 pub(crate) fn entry(term: u64, index: u64) -> EntryOf<TypeConfig> {
     let payload = if index == 0 {
         let voters = BTreeSet::from([1, 2, 3]);
@@ -292,14 +292,14 @@ pub(crate) async fn checkpoint(opened: &Opened, replica: &Replica) -> LogPositio
     made.expect("something is applied")
 }
 
-/// A group with one replica, on models.
+/// A single-replica group on simulated storage.
 pub(crate) struct Alone {
     pub(crate) group: Group,
     pub(crate) log: NodeLog,
 }
 
 impl Alone {
-    /// Starts and founds it, and waits until it leads.
+    /// Starts and initialises the group, and waits until it has a leader.
     pub(crate) async fn start() -> Alone {
         let node = NodeId(1);
         let site = Site::simulated(node, &SimDisk::new(), &SimPages::new(1));
@@ -318,7 +318,7 @@ impl Alone {
         Alone { group, log: opened.log }
     }
 
-    /// Puts commands into the log past every gate.
+    /// Proposes commands directly, bypassing the gate.
     pub(crate) async fn apply(&self, commands: &[Command]) -> Applied {
         let mut builder = EntryBuilder::new(64 << 10, SchemaVersion::NEWEST);
         for command in commands {
@@ -331,7 +331,7 @@ impl Alone {
     }
 }
 
-/// A member of a group of three that speak over the loopback.
+/// One replica of a three-member group on the loopback interface.
 #[cfg(not(feature = "sim"))]
 pub(crate) struct Seat {
     pub(crate) node: NodeId,
@@ -349,10 +349,10 @@ struct Peers {
     forward: Forward,
 }
 
-/// Opens conversations of the forward lane, for the room above.
+/// Opens conversations on the forward lane, for tests of higher layers.
 #[cfg(not(feature = "sim"))]
 pub(crate) type ForwardsOf = Box<dyn Fn() -> Box<dyn crate::peer::Conversation> + Send + Sync>;
-/// Where a seat finds how to answer forwarded questions.
+/// A replica's replaceable handler for forwarded requests.
 #[cfg(not(feature = "sim"))]
 pub(crate) type Forward = Arc<parking_lot::Mutex<Option<ForwardsOf>>>;
 
@@ -378,7 +378,7 @@ impl crate::peer::ConnectionHandler for Peers {
 #[cfg(not(feature = "sim"))]
 pub(crate) struct Three {
     pub(crate) seats: Vec<Seat>,
-    /// How each seat answers forwarded questions, by its place.
+    /// Each replica's handler for forwarded requests.
     pub(crate) forwards: Vec<Forward>,
     pub(crate) book: PeerDirectory,
 }
@@ -405,7 +405,7 @@ impl Three {
         three
     }
 
-    /// Stops the replica at this place, lets `change` see to its files, and starts it again.
+    /// Restarts the replica at `place`, running `change` on its storage in between.
     pub(crate) async fn restart(&mut self, place: usize, change: impl AsyncFnOnce(&Three, &Site)) {
         let seat = self.seats.remove(place);
         let addr = seat.listener.local_addr().to_owned();
@@ -416,8 +416,8 @@ impl Three {
         self.seats.insert(place, seat);
     }
 
-    /// Stops all three, lets `change` see to the files of the replica at this place, and starts it
-    /// with one of the others, both at once.
+    /// Stops all replicas, runs `change` on the storage at `place`, and starts that replica and one
+    /// other concurrently.
     pub(crate) async fn restart_two(&mut self, place: usize, change: impl FnOnce(&Site)) {
         let mut stopped = Vec::new();
         for (seat, forward) in self.seats.drain(..).zip(&self.forwards) {
@@ -434,7 +434,7 @@ impl Three {
         self.seats = vec![first, second];
     }
 
-    /// Waits until one leads with a fresh quorum and an entry of its own, and returns its place.
+    /// Waits for an acknowledged leader that has applied its own entry, and returns its index.
     pub(crate) async fn led(&self) -> usize {
         let place = || {
             self.seats.iter().position(|seat| {
@@ -447,7 +447,7 @@ impl Three {
         place().expect("just seen")
     }
 
-    /// Waits until everybody has applied what the leader has.
+    /// Waits until all replicas have the same applied position.
     pub(crate) async fn agreed(&self) {
         let applied = |seat: &Seat| seat.group.replica().read().applied;
         until("agreement", || {
@@ -475,7 +475,7 @@ impl Seat {
         Seat { node, group, network, listener, log: opened.log, site }
     }
 
-    /// Stops the replica and returns where its files are.
+    /// Stops the replica and returns its storage.
     pub(crate) async fn stop(self) -> Site {
         self.listener.close();
         self.listener.released().await;

@@ -1,7 +1,7 @@
-//! The only room that names openraft: log store, state machine, network, and the start of a shard.
+//! The adapter to openraft, which no other module names.
 //!
-//! Above this room a Raft group is a [`Group`]: something that can be proposed to, asked who leads
-//! it and how fresh that is, and told to make checkpoints. Below it are the log and the pages.
+//! Higher layers see a shard's Raft group as a [`Group`], which takes proposals, reports its
+//! leadership and creates checkpoints. Below it are the write-ahead log and the page databases.
 
 mod checkpoint;
 mod compat;

@@ -1,5 +1,5 @@
-//! The state of a group that lost its quorum, read from one replica's log and founded anew with one
-//! member: for `holdfast recover`. Never runs beside a node.
+//! Replays a log and bootstraps a single-member group, for `holdfast recover`. Never used by a
+//! running node.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -14,14 +14,14 @@ use crate::codec;
 use crate::ledger::{Ledger, NodeId, Settings, ShardId};
 use crate::storage::{Checkpoints, LogEntry, LogPosition, ShardLog};
 
-/// Pages that are encoded in one go.
+/// Pages encoded per slice.
 const CUT_PAGES: usize = 1024;
 
-/// Applies entries of a log to the ledger that stands right before them.
+/// Applies entries that directly follow the ledger's applied index.
 ///
 /// # Errors
 ///
-/// When an entry is not of a kind that this build knows.
+/// Fails if this build cannot decode an entry.
 pub fn replay(ledger: &mut Ledger, entries: Vec<LogEntry>) -> io::Result<()> {
     for entry in entries {
         let index = entry.position.index;
@@ -34,12 +34,12 @@ pub fn replay(ledger: &mut Ledger, entries: Vec<LogEntry>) -> io::Result<()> {
     Ok(())
 }
 
-/// Founds a shard's group with one member: both its databases have this ledger at this position,
-/// its log begins behind it, and its member has won the term of that position.
+/// Bootstraps a single-member group: both databases hold the ledger at `position`, the log starts
+/// after it, and the member holds a committed vote for its term.
 ///
 /// # Errors
 ///
-/// What the disk said.
+/// Any disk error.
 pub async fn bootstrap_recovered(
     log: &ShardLog,
     checkpoints: &Checkpoints,

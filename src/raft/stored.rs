@@ -1,5 +1,4 @@
-//! What the records of a stopped node say, for those who look at them: its vote, and the members
-//! that a checkpoint names.
+//! Decodes the vote and the membership that a stopped node has stored.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -14,42 +13,42 @@ use crate::collect::CollectTree;
 use crate::ledger::{LeaderId, NodeId};
 use crate::storage::CheckpointHeader;
 
-/// A vote as the log has it.
+/// A vote stored in the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub struct StoredVote {
-    /// For whom, in which term.
+    /// The candidate and its term.
     pub leader: LeaderId,
     /// Whether a quorum granted it.
     pub committed: bool,
 }
 
 impl StoredVote {
-    /// Reads a vote.
+    /// Decodes a vote.
     ///
     /// # Errors
     ///
-    /// [`CodecError`] when it is not one that this build knows.
+    /// [`CodecError`] if this build cannot decode it.
     pub fn read(bytes: &[u8]) -> Result<StoredVote, CodecError> {
         let vote: VoteOf<TypeConfig> = codec::decode(bytes)?;
         Ok(StoredVote { leader: leader_of(&vote.leader_id), committed: vote.committed })
     }
 }
 
-/// The members of a shard's group as a checkpoint has them.
+/// The membership stored in a checkpoint.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct StoredMembers {
-    /// Who votes.
+    /// The voters.
     pub voters: BTreeSet<NodeId>,
-    /// Everybody, with what is recorded of each.
+    /// All voters and learners.
     pub members: BTreeMap<NodeId, Member>,
 }
 
 impl StoredMembers {
-    /// Reads the members that a checkpoint names.
+    /// Decodes a checkpoint's membership.
     ///
     /// # Errors
     ///
-    /// When they are not in a form that this build knows.
+    /// Fails if this build cannot decode it.
     pub fn read(header: &CheckpointHeader) -> io::Result<StoredMembers> {
         let membership = membership_of(header)?;
         let members = membership.nodes().map(|(id, member)| (NodeId(*id), member.clone()));

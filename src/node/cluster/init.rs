@@ -30,9 +30,9 @@ impl NodeController {
             return Err(format!("this node is node {node} of cluster {cluster} already"));
         }
         if join::is_in_progress(self.disk(), self.dir()) {
-            let message = "this machine was started with --join: the cluster that lets it in says \
-                         which node it is. To make it a node of a new cluster, stop it, empty its \
-                         data directory, and start it without --join";
+            let message = "this machine was started with --join: the cluster that it joins \
+                           assigns its identity. To make it a node of a new cluster, stop it, \
+                           empty its data directory, and start it without --join";
             return Err(message.to_owned());
         }
         self.create_identity(cluster_id, offer, (self.parts.random)())
@@ -53,9 +53,9 @@ impl NodeController {
             region: self.config.node.region.clone(),
             created_at: self.parts.clock.now(),
         };
-        let kept = |error: std::io::Error| format!("the identity cannot be kept: {error}");
+        let kept = |error: std::io::Error| format!("the identity cannot be stored: {error}");
         adoption::begin(disk.as_ref(), dir).map_err(kept)?;
-        // The log first: an identity never lists a log that was not there.
+        // The log comes first, so that an identity never names a missing log.
         let options = limits::log_options(&self.config);
         let log = NodeLog::create(Arc::clone(&disk), &dir.join("log"), identity.log_uuid, options)
             .map_err(|error| error.to_string())?;
@@ -89,7 +89,7 @@ impl NodeController {
             return Err(format!("node {} with log {own} is not among the members", identity.node));
         }
         if let Some(wrong) = members.iter().find(|one| uuid_bytes(&one.log_uuid).is_none()) {
-            return Err(format!("node {}: log_uuid is 32 hexadecimal digits", wrong.node));
+            return Err(format!("node {}: log_uuid must be 32 hexadecimal digits", wrong.node));
         }
         if let Some(running) = self.running() {
             return if running.service.router.members() == members {
@@ -99,7 +99,7 @@ impl NodeController {
             };
         }
         self.save_members(&members)
-            .map_err(|error| format!("the members cannot be kept: {error}"))?;
+            .map_err(|error| format!("the members cannot be stored: {error}"))?;
         let running = self.start(members.clone()).await.map_err(|error| error.to_string())?;
         running.found(&members).await
     }

@@ -1,9 +1,8 @@
-//! `serve --join`: a new, empty machine becomes a node of a running cluster.
+//! `serve --join`: adds an empty machine to a running cluster.
 //!
-//! It draws the uuid of its log and writes it down before it asks, so that the same machine may ask
-//! again after a crash, with the token that it has used, and another one may not. Then it takes the
-//! id that it is given as it would at `cluster init`, keeps the members, and starts as a learner of
-//! nothing: the leaders of the shards take it in.
+//! The machine generates its log uuid and stores it before asking. After a crash it can therefore
+//! reuse its token, while no other machine can. It then adopts the assigned id as in `cluster
+//! init`, stores the member list and starts. The shard leaders add it as a learner.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -22,12 +21,12 @@ use crate::runtime;
 use crate::service::Adopt;
 use crate::storage::Disk;
 
-/// How long a cluster that does not answer rests before it is asked again.
+/// Delay before an unresponsive cluster is asked again.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// How long one attempt may take.
+/// Timeout of one attempt.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Reads the uuid that was drawn for the log of a join under way, or draws one and writes it down.
+/// Returns the log uuid of the join in progress, generating and storing it on first use.
 fn pending_log_uuid(
     disk: &dyn Disk,
     dir: &Path,
@@ -41,12 +40,12 @@ fn pending_log_uuid(
     Ok(uuid)
 }
 
-/// Tells whether a join is under way: a machine with a token is told by nobody else who it is.
+/// Returns whether a join is in progress. Such a machine refuses `cluster init`.
 pub(crate) fn is_in_progress(disk: &dyn Disk, dir: &Path) -> bool {
     !matches!(files::JOINING.read(disk, dir), Ok(None))
 }
 
-/// What the cluster answers.
+/// The response to `POST /admin/v1/join`.
 #[derive(Debug, serde::Deserialize)]
 struct JoinResponse {
     cluster_id: String,
@@ -58,7 +57,7 @@ struct JoinResponse {
 impl JoinResponse {
     fn adopt(&self) -> Result<Adopt, String> {
         let settings = &self.settings;
-        let tag_key = uuid_bytes(&settings.tag_key).ok_or("the answer has no tag key")?;
+        let tag_key = uuid_bytes(&settings.tag_key).ok_or("the join response has no tag key")?;
         Ok(Adopt {
             cluster_id: self.cluster_id.clone(),
             node: NodeId(self.node),
@@ -86,20 +85,19 @@ impl JoinResponse {
 }
 
 impl NodeController {
-    /// Joins the cluster that answers at one of these URLs, with a token of `holdfast node add`.
-    /// Asks until somebody answers; does nothing on a node that belongs to a cluster already, or
-    /// that was removed from one: it goes on saying why it serves nothing.
+    /// Joins the cluster at one of `urls`, with a token from `holdfast node add`, retrying until a
+    /// member responds. Does nothing on a node that belongs to a cluster or was removed from one.
     ///
     /// # Errors
     ///
-    /// Words: the cluster refused, or this machine is in no state to join.
+    /// A message if the cluster refuses or this machine cannot join.
     pub async fn join(
         self: &Arc<NodeController>,
         urls: &[String],
         token: &str,
     ) -> Result<(), String> {
         let Some(claim) = self.claim(token)? else {
-            tracing::info!("this node has come to a cluster before: --join does nothing");
+            tracing::info!("this node already has a cluster: --join does nothing");
             return Ok(());
         };
         let config = ClientConfig { operation_within: ATTEMPT_TIMEOUT, ..ClientConfig::new(urls) };
@@ -118,7 +116,7 @@ impl NodeController {
                     ));
                 }
                 Err(error) => {
-                    tracing::warn!(%error, "the cluster cannot be asked to let this node in yet");
+                    tracing::warn!(%error, "the join request failed; retrying");
                     runtime::sleep(RETRY_INTERVAL).await;
                 }
             }
@@ -132,12 +130,11 @@ impl NodeController {
         joined.await.map_err(|error| error.to_string())?
     }
 
-    /// Returns what this machine says of itself to be let in (the body of `POST /admin/v1/join`);
-    /// `None` on a node that belongs to a cluster already.
+    /// Returns the body for `POST /admin/v1/join`, or `None` if the node already has a cluster.
     ///
     /// # Errors
     ///
-    /// Words: this machine is in no state to join.
+    /// A message if the `joining` file cannot be read or written.
     pub fn claim(&self, token: &str) -> Result<Option<serde_json::Value>, String> {
         let Some(log_uuid) = self.joining_log_uuid()? else { return Ok(None) };
         Ok(Some(json!({
@@ -150,19 +147,20 @@ impl NodeController {
         })))
     }
 
-    /// Takes the answer to a claim: becomes the node that it names, and starts.
+    /// Adopts the identity assigned by a join response and starts the node.
     ///
     /// # Errors
     ///
-    /// Words: the answer is none, or the node does not start.
+    /// A message if the response is invalid or the node fails to start.
     pub async fn enter(self: Arc<NodeController>, answer: serde_json::Value) -> Result<(), String> {
         let admitted: JoinResponse = serde_json::from_value(answer)
-            .map_err(|error| format!("the answer is no admission: {error}"))?;
+            .map_err(|error| format!("invalid join response: {error}"))?;
         let Some(log_uuid) = self.joining_log_uuid()? else { return Ok(()) };
         let (offer, members) = (admitted.adopt()?, admitted.members());
         let node = offer.node;
         let _one = self.changing.lock().await;
-        let cluster_id = uuid_bytes(&offer.cluster_id).ok_or("the answer has no cluster id")?;
+        let cluster_id =
+            uuid_bytes(&offer.cluster_id).ok_or("the join response has no cluster id")?;
         let adopted = match &*self.phase.lock() {
             NodePhase::Adopted { identity, .. } => Some((identity.node, identity.cluster_id)),
             NodePhase::Empty | NodePhase::Running(_) | NodePhase::Stopped(_) => None,
@@ -172,14 +170,13 @@ impl NodeController {
             Some(own) => check_admission(own, (offer.node, cluster_id))?,
         }
         self.save_members(&members)
-            .map_err(|error| format!("the members cannot be kept: {error}"))?;
+            .map_err(|error| format!("the members cannot be stored: {error}"))?;
         self.start(members).await.map_err(|error| error.to_string())?;
-        tracing::info!(%node, "this node has joined the cluster: its shards take it in");
+        tracing::info!(%node, "this node has joined the cluster: the shard leaders will add it");
         Ok(())
     }
 
-    /// Returns the log uuid under which this node may ask to be let in; `None` when it belongs to
-    /// a cluster, or did.
+    /// Returns the log uuid to join with, or `None` if the node is or was a member of a cluster.
     fn joining_log_uuid(&self) -> Result<Option<[u8; 16]>, String> {
         match &*self.phase.lock() {
             NodePhase::Empty => {
@@ -192,7 +189,7 @@ impl NodeController {
     }
 }
 
-/// Compares what a machine was adopted as with what it is let in as.
+/// Checks that an admission matches the identity that the machine already has.
 fn check_admission(own: (NodeId, [u8; 16]), admitted: (NodeId, [u8; 16])) -> Result<(), String> {
     if own == admitted {
         return Ok(());
@@ -201,8 +198,8 @@ fn check_admission(own: (NodeId, [u8; 16]), admitted: (NodeId, [u8; 16])) -> Res
         format!("node {node} of cluster {}", uuid_hex(&cluster))
     };
     Err(format!(
-        "this machine was told to be {} and is let in as {}: empty its data directory, and start \
-         it again with a new token",
+        "this machine has the identity of {} but was admitted as {}: empty its data directory, \
+         and start it again with a new token",
         describe(own),
         describe(admitted)
     ))
@@ -213,7 +210,7 @@ mod tests {
     use super::*;
     use crate::storage::RealDisk;
 
-    /// Simulator seed 140179: it entered as the one and went on as the other.
+    /// Otherwise the machine would join under one identity and run under another.
     #[test]
     fn a_machine_that_was_told_to_be_another_node_does_not_enter() {
         let (mine, other) = ([1; 16], [2; 16]);

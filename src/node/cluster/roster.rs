@@ -1,17 +1,12 @@
-//! The node follows the roster: whom it lets in and speaks to, whether it may lead, and whether it
-//! still belongs to the cluster.
+//! Applies the roster to this node: its peers, its right to lead and its own membership.
 //!
-//! It writes down which schema version the cluster has come to, and ends its part when it does not
-//! read that one.
+//! The node also records the cluster's schema version, and stops if it does not support it.
 //!
-//! As long as some shard of its has no leader it asks the others for theirs: it may have been away
-//! while a machine came in that leads now, and would refuse as a stranger the only one from which
-//! it could hear of it.
+//! While any shard is leaderless, the node polls the other members for their roster. The current
+//! leader may have joined while this node was down, and would otherwise be rejected as unknown.
 //!
-//! It hears of its own removal in one of three ways: from the roster, while it still gets it; from
-//! the node that removed it; or, when it was away, from any member, which it asks as long as some
-//! shard of its has no leader. The removal is written down before its part ends, so that it is true
-//! after a restart too.
+//! A node learns of its removal from the replicated roster, from the node that removed it, or from
+//! that poll. The removal is stored before the node stops, so it survives a restart.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -30,23 +25,23 @@ use crate::node::running::{RunningNode, member_of};
 use crate::routing::{LeaderPreference, MemberSpec};
 use crate::runtime::{self, vital};
 
-/// How often the roster is looked at.
+/// Time between checks of the local roster.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// How often a node without a leader asks how it stands.
+/// Time between membership polls, and between address checks.
 const QUERY_INTERVAL: Duration = Duration::from_millis(500);
 
-/// What a roster says to one node.
+/// The parts of a roster that a node acts on.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct RosterView {
     /// The members.
     members: Vec<MemberSpec>,
-    /// Whose turn it is to lead.
+    /// The inputs for choosing preferred leaders.
     preference: LeaderPreference,
-    /// Why some of them are to lead nothing.
+    /// The members that must not lead.
     ban: BTreeMap<NodeId, LeadershipBan>,
 }
 
-/// Why a node is to lead nothing.
+/// The reason a node must not lead.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum LeadershipBan {
     Drained,
@@ -64,7 +59,7 @@ impl LeadershipBan {
     }
 }
 
-/// Says why a node that may not lead may not.
+/// Returns the reason `node` must not lead, if any.
 fn ban(roster: &Roster, node: NodeId, seat: &Seat) -> Option<LeadershipBan> {
     let leaves = seat.role == SeatRole::Leaving;
     if !seat.drained && !leaves {
@@ -99,7 +94,7 @@ fn view(roster: &Roster) -> RosterView {
     view
 }
 
-/// Starts following the roster. Ends when the node's part does.
+/// Starts the roster tasks, which end when the node stops.
 pub(crate) fn start(controller: &Arc<NodeController>, running: &Arc<RunningNode>) {
     let front = &running.front;
     let applied_revision = Arc::new(Mutex::new(0));
@@ -111,11 +106,11 @@ pub(crate) fn start(controller: &Arc<NodeController>, running: &Arc<RunningNode>
     front(Box::pin(vital::task("the address watch", publish_addresses(controller, running))));
 }
 
-/// Tells the cluster where this node is, when that is not where its roster or `cluster init` has
-/// it: its role stays.
+/// Reports this node's addresses to the cluster whenever they differ from the recorded ones.
 ///
-/// Only a process that is this node says where it is. Another address than the one that it was
-/// found to be gone from can only come from a twin (`twin.rs`): when that answers, this one ends.
+/// Only a process with this node's identity can change its address. A recorded address that is
+/// neither ours nor the one found vacant at startup therefore points to a duplicate. If the
+/// duplicate responds, this node stops.
 async fn publish_addresses(controller: Weak<NodeController>, running: Weak<RunningNode>) {
     let mut vacated_addr = running.upgrade().and_then(|live| live.vacated_addr.clone());
     loop {
@@ -147,9 +142,9 @@ async fn publish_addresses(controller: Weak<NodeController>, running: Weak<Runni
                     .announce_move(MemberSpec { peer_addr, http_addr, ..own })
                     .await
                 {
-                    Ok(()) => tracing::info!("the cluster was told of this node's new addresses"),
+                    Ok(()) => tracing::info!("reported this node's new addresses"),
                     Err(why) => {
-                        tracing::warn!(why, "the cluster does not know where this node is now");
+                        tracing::warn!(why, "could not report this node's new addresses");
                     }
                 }
             }
@@ -159,7 +154,7 @@ async fn publish_addresses(controller: Weak<NodeController>, running: Weak<Runni
     }
 }
 
-/// `taken` is the revision of the roster that was taken last, from wherever.
+/// Follows the local roster. `applied_revision` is the last revision applied from any source.
 async fn follow(
     controller: Weak<NodeController>,
     running: Weak<RunningNode>,
@@ -201,12 +196,12 @@ async fn follow(
     }
 }
 
-/// Takes a roster: the members, who may lead, and how this node stands.
+/// Applies a roster: the members, the leader preferences and this node's own role.
 fn apply_roster(controller: &NodeController, live: &RunningNode, roster: &Roster) {
     let own = live.identity.node;
     match roster.nodes.get(&own).map(|seat| seat.role) {
         Some(SeatRole::Removed) => return live.service.coordinator.dismiss_self(),
-        // A replica that lags may show a roster from before this node's time.
+        // A lagging replica may show a roster from before this node joined.
         Some(SeatRole::Invited) | None => return,
         Some(SeatRole::Learner | SeatRole::Voter | SeatRole::Leaving) => {}
     }
@@ -215,14 +210,14 @@ fn apply_roster(controller: &NodeController, live: &RunningNode, roster: &Roster
     live.service.router.follow_members(view.members.clone(), view.preference.clone());
     *live.drained.lock() = view.ban.get(&own).map(|why| why.message().to_owned());
     if let Err(error) = controller.save_members(&view.members) {
-        tracing::error!(%error, "the members could not be kept: it is tried with the next change");
+        tracing::error!(%error, "could not store the members; retrying at the next change");
     }
     let nodes = view.members.len();
     tracing::info!(revision = roster.revision, nodes, "the roster of nodes has changed");
 }
 
-/// Asks the others how this node stands, at the start and as long as some shard has no leader: one
-/// that was removed while it was away is told by nobody else.
+/// Polls the other members at startup and while any shard is leaderless. A node that was removed
+/// while it was down has no other way to find out.
 async fn poll_membership(
     controller: Weak<NodeController>,
     running: Weak<RunningNode>,
@@ -260,7 +255,7 @@ mod tests {
     use super::*;
     use crate::ledger::{NodeOperation, OperationState, OperationStep, UnixMs};
 
-    /// A node that was being removed said "it is drained", and how to let it lead again.
+    /// A node that is being removed must not advise the operator to undrain it.
     #[test]
     fn a_node_that_may_not_lead_says_which_operation_wants_it_so() {
         let roster = |kind: Option<OperationKind>, role| {

@@ -1,8 +1,7 @@
-//! The mark that an adoption is under way, so that a node killed in the middle of `cluster init` is
-//! empty again and not one that lost its identity.
+//! The `adopting` marker, which lets a node killed during `cluster init` restart as an empty node.
 //!
-//! The mark is durable before the log is made, and goes after the identity is durable. A log beside
-//! the mark and without an identity has never voted: nobody was ever told its uuid.
+//! The marker is durable before the log is created and is removed once the identity is durable. A
+//! log with a marker but no identity has never voted, because no peer has learned its uuid.
 
 use std::io;
 use std::path::Path;
@@ -12,38 +11,26 @@ use crate::storage::identity::IDENTITY_FILE;
 
 const MARKER: &str = "adopting";
 
-/// Sets the mark, durably.
-///
-/// # Errors
-///
-/// What the disk said.
+/// Creates the marker durably.
 pub(crate) fn begin(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     disk.create(&dir.join(MARKER))?.sync_data()?;
     disk.sync_dir(dir)
 }
 
-/// Takes the mark away.
-///
-/// # Errors
-///
-/// What the disk said.
+/// Removes the marker durably.
 pub(crate) fn end(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     disk.remove(&dir.join(MARKER))?;
     disk.sync_dir(dir)
 }
 
-/// Undoes an adoption that was cut short: removes the log that it made. Does nothing without a
-/// mark.
-///
-/// # Errors
-///
-/// What the disk said; the mark stays then.
+/// Rolls back an interrupted adoption by removing its log. Does nothing without a marker. On a disk
+/// error the marker stays.
 pub(crate) fn undo(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     if !has(disk, &dir.join(MARKER))? {
         return Ok(());
     }
     if !has(disk, &dir.join(IDENTITY_FILE))? {
-        tracing::warn!("`cluster init` was cut short on this node: it is empty again");
+        tracing::warn!("`cluster init` was interrupted: this node is empty again");
         let log = dir.join("log");
         let names = match disk.list(&log) {
             Ok(names) => names,
@@ -60,7 +47,7 @@ pub(crate) fn undo(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     end(disk, dir)
 }
 
-/// Tells whether a name is there.
+/// Returns whether `path` exists.
 fn has(disk: &dyn Disk, path: &Path) -> io::Result<bool> {
     let (Some(dir), Some(name)) = (path.parent(), path.file_name()) else { return Ok(false) };
     match disk.list(dir) {
@@ -94,7 +81,7 @@ mod tests {
         undo(disk.as_ref(), dir.path()).expect("undone");
         let read = Identity::read(disk.as_ref(), dir.path());
         assert!(matches!(read, Err(IdentityError::NotInitialised)), "{read:?}");
-        // And it can be adopted anew.
+        // The node can be adopted again.
         begin(disk.as_ref(), dir.path()).expect("the mark");
         let made = NodeLog::create(disk, &log, [8; 16], options);
         made.expect("another log").close().await.expect("closed");

@@ -1,14 +1,12 @@
-//! The members' wall clocks beside each other.
+//! Detects clock skew between members.
 //!
-//! Every half second each node asks every other for its time, on a connection of its own, and takes
-//! half of the round trip off. What it remembers is the other's wall clock *against this node's
-//! monotonic one*, so that a jump of its own wall clock shows at once, at the next stamp, and not
-//! only at the next question. From the offsets follows whether a majority of all members agrees
-//! with this node's wall clock (then ledger time may go by it) and whether a majority disagrees
-//! (then this node's clock is wild, and it does not lead).
+//! Twice a second each node asks every other member for its time, on a dedicated connection, and
+//! corrects for half the round trip. Samples are relative to the local *monotonic* clock, so a jump
+//! of the local wall clock is detected at the next stamp without another poll. Ledger time may
+//! follow the wall clock only while a majority of all members agrees with it. If a majority
+//! disagrees, the clock is skewed and the node does not lead.
 //!
-//! As it asks everybody all the time, it also says once when a member falls silent, and once when
-//! it is heard again.
+//! The poll also logs once when a member stops responding and once when it returns.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -29,49 +27,49 @@ use crate::runtime::{self, Instant, suspend};
 use crate::service::{ClockStatus, ForwardConversation};
 use crate::shard::Abstaining;
 
-/// The frame kind of the question for the time. The body is empty.
+/// The frame kind of a time request. The body is empty.
 pub(crate) const CLOCK_FRAME: u16 = 33;
-/// How often the others are asked.
+/// Time between polls.
 pub(crate) const QUERY_INTERVAL: Duration = Duration::from_millis(500);
-/// How soon they are asked again while no majority agrees.
+/// Time between polls while no majority agrees.
 pub(crate) const RETRY_INTERVAL: Duration = Duration::from_millis(50);
-/// How long an answer may take: half of it is the error of the offset, far below the tolerance.
+/// Timeout of a time request. Half of it bounds the offset's error, far below the tolerance.
 const RESPONSE_TIMEOUT: Duration = Duration::from_millis(400);
-/// Answers kept of each member; the one with the shortest round trip counts.
+/// Samples kept per member. The one with the shortest round trip is used.
 const SAMPLES_KEPT: usize = 4;
-/// So many answers in a row that did not come are said once.
+/// Consecutive missed responses after which a member is reported as silent.
 const SILENT_AFTER: u32 = 3;
-/// An answer older than this says nothing any more.
+/// Older samples are ignored.
 const SAMPLE_AGE_MAX: Duration = Duration::from_secs(5);
 
-/// What a member says when it is asked.
+/// The response to a time request.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 struct ClockReport {
     wall: UnixMs,
-    /// Whether it stands for election.
+    /// Whether the member stands for election.
     electable: bool,
 }
 
-/// One answer of a member.
+/// One measurement of a member's clock.
 #[derive(Debug, Clone, Copy)]
 struct ClockSample {
-    /// Its wall clock minus this node's monotonic clock, in ms.
+    /// The member's wall clock minus the local monotonic clock, in ms.
     against_monotonic: i64,
     round_trip: Duration,
     at: Instant,
 }
 
-/// What the offsets of the other members say.
+/// The result of comparing the local clock with the other members' clocks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ClockAgreement {
     /// A majority of all members, this one included, agrees with this clock.
     pub(crate) agrees: bool,
-    /// A majority of all members disagrees with it.
+    /// A majority of all members disagrees with this clock.
     pub(crate) wild: bool,
 }
 
-/// Judges this clock by the offsets of all other members to it, in ms; `None` for those not known.
-/// Clocks agree when they are no further apart than `offset_ms_max`.
+/// Compares the local clock with all other members, given their offsets in ms (`None` if unknown).
+/// Two clocks agree if they are at most `offset_ms_max` apart.
 pub(crate) fn agreement(others: &[Option<i64>], offset_ms_max: u64) -> ClockAgreement {
     let majority = others.len().div_ceil(2) + 1;
     let near = |offset: &i64| offset.unsigned_abs() <= offset_ms_max;
@@ -81,25 +79,26 @@ pub(crate) fn agreement(others: &[Option<i64>], offset_ms_max: u64) -> ClockAgre
     ClockAgreement { agrees: agreeing >= majority, wild: differing >= majority }
 }
 
-/// This node's wall clock beside those of the other members. One for all threads.
+/// The local wall clock and its offsets to the other members, shared by all threads.
 pub(crate) struct Clocks {
     own: NodeId,
     wall: WallClock,
-    /// How far apart clocks may be and still agree, in ms.
+    /// The largest offset at which two clocks agree, in ms.
     offset_ms_max: u64,
     begun: Instant,
     samples: Mutex<BTreeMap<NodeId, VecDeque<ClockSample>>>,
     links: Mutex<BTreeMap<NodeId, Link>>,
     wild: AtomicBool,
-    /// How many answers in a row each member has failed to give.
+    /// Consecutive missed responses, by member.
     missed: Mutex<BTreeMap<NodeId, u32>>,
-    /// Whether this node stands for election, for those who ask.
+    /// Whether this node reports itself as electable.
     electable: AtomicBool,
     abstaining: Abstaining,
 }
 
 impl Clocks {
-    /// Makes the clocks of a node among these members. `abstaining` learns who does not stand.
+    /// Creates the tracker. Members that report themselves unelectable are recorded in
+    /// `abstaining`.
     pub(crate) fn new(
         own: NodeId,
         wall: WallClock,
@@ -129,18 +128,18 @@ impl Clocks {
         agreement(&self.offsets(wall, suspend::now()), self.offset_ms_max).agrees.then_some(wall)
     }
 
-    /// Tells whether this node's clock is more than the tolerance from a majority of all members.
-    /// Once it was, it is until a majority agrees with it again.
+    /// Returns whether the local clock is skewed. The flag is set when a majority disagrees with
+    /// the clock, and cleared only when a majority agrees.
     pub(crate) fn is_skewed(&self) -> bool {
         self.wild.load(Ordering::Relaxed)
     }
 
-    /// Says whether this node stands for election, for those who ask.
+    /// Sets whether this node reports itself as electable.
     pub(crate) fn set_electable(&self, electable: bool) {
         self.electable.store(electable, Ordering::Relaxed);
     }
 
-    /// Returns how the clocks are.
+    /// Returns the offsets and the current verdict.
     pub(crate) fn status(&self) -> ClockStatus {
         let (wall, now) = (self.wall.now(), runtime::now());
         let offsets = self.offsets(wall, now);
@@ -181,7 +180,7 @@ impl Clocks {
         best.map(|sample| Some(sample?.against_monotonic.saturating_sub(own))).collect()
     }
 
-    /// Asks every other member once, all at the same time, and judges.
+    /// Polls all other members concurrently and updates the skew flag.
     pub(crate) async fn poll_members(&self, members: Vec<MemberSpec>, network: &Network) {
         self.follow(&members);
         let asked = members.iter().filter(|member| member.node != self.own).map(|member| async {
@@ -232,7 +231,7 @@ impl Clocks {
             tracing::error!(
                 ?offsets,
                 offset_ms_max = self.offset_ms_max,
-                "this node's clock is too far from those of a majority of the members: it does \
+                "this node's clock is too far from those of a majority of the members: it will \
                  not lead until they agree; set the clock right"
             );
             self.wild.store(true, Ordering::Relaxed);
@@ -242,7 +241,7 @@ impl Clocks {
         }
     }
 
-    /// Knows these members and no others.
+    /// Tracks exactly these members.
     fn follow(&self, members: &[MemberSpec]) {
         let is_member = |node: &NodeId| members.iter().any(|member| member.node == *node);
         let mut samples = self.samples.lock();
@@ -268,7 +267,7 @@ impl Clocks {
         let sample = ClockSample { against_monotonic, round_trip, at: now };
         let mut samples = self.samples.lock();
         let Some(samples) = samples.get_mut(&node) else { return };
-        // A clock that was set is another clock: what it said before says nothing of it.
+        // Samples from before a jump of the member's clock are obsolete.
         let jumped = |old: &ClockSample| {
             old.against_monotonic.abs_diff(against_monotonic) > self.offset_ms_max / 2
         };
@@ -302,8 +301,7 @@ fn signed(wall: UnixMs) -> i64 {
     i64::try_from(wall.0).unwrap_or(i64::MAX)
 }
 
-/// The serving side of the lane between nodes that belongs to no shard: forwarded questions, and
-/// the question for the time.
+/// Serves the node-level lane: forwarded requests and time requests.
 pub(crate) struct NodeConversation {
     clocks: Arc<Clocks>,
     forward: ForwardConversation,

@@ -1,4 +1,10 @@
-//! The log of a node and the room on the disk under it.
+//! The node's response to a full disk.
+//!
+//! Free space is checked once a second. Below [`floor_bytes`] the node sheds new placements,
+//! deletes its ballast file and checkpoints every shard so that the log can be purged. The health
+//! monitor meanwhile transfers leaderships to members with space, and a log that runs out of space
+//! waits instead of failing. When space returns, the node restores the ballast and accepts
+//! placements again.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
@@ -10,17 +16,17 @@ use crate::node::running::{RunningNode, run_on};
 use crate::runtime;
 use crate::storage::{Ballast, Disk};
 
-/// How often the room on the disk is looked at.
+/// Time between checks of free space.
 const SPACE_EVERY: Duration = Duration::from_secs(1);
 
-/// What the room on the disk asks for.
+/// The action that the free space calls for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum DiskSpace {
-    /// Nothing.
+    /// No change.
     Enough,
-    /// Shed, give up the ballast, purge.
+    /// Shed placements, release the ballast and purge the log.
     Full,
-    /// There is room for the ballast and more: take it back and serve again.
+    /// Restore the ballast and accept placements again.
     Recovered,
 }
 
@@ -36,18 +42,17 @@ pub(crate) fn ballast(config: &Config, disk: &Arc<dyn Disk>) -> Ballast {
     Ballast::new(Arc::clone(disk), config.node.data_dir.clone(), config.log.ballast_bytes)
 }
 
-/// The free bytes below which new places are shed: two segments and the ballast.
+/// Returns the free bytes below which placements are shed: two segments plus the ballast.
 pub(crate) fn floor_bytes(config: &Config) -> u64 {
     config.log.segment_bytes.saturating_mul(2).saturating_add(config.log.ballast_bytes)
 }
 
-/// Gives the ballast up when there may be too little room to load what is here. The watch takes it
-/// back when there is more.
+/// Releases the ballast if loading the data may need its space. The disk watch restores it later.
 pub(crate) fn release_ballast_for_start(config: &Config, parts: &Parts) {
     match ballast(config, &parts.disk).release_for_start() {
-        Ok(true) => tracing::warn!("the disk is nearly full: the ballast was given up to start"),
+        Ok(true) => tracing::warn!("the disk is nearly full: released the ballast to start"),
         Ok(false) => {}
-        Err(error) => tracing::warn!(%error, "the room on the disk is not known"),
+        Err(error) => tracing::warn!(%error, "could not read the free disk space"),
     }
 }
 
@@ -70,19 +75,19 @@ pub(super) async fn watch_space(running: Weak<RunningNode>, limits: SpaceLimits)
                     DiskSpace::Recovered => recover(&live, full).await,
                 }
             }
-            Err(error) => tracing::warn!(%error, "the room on the disk is not known"),
+            Err(error) => tracing::warn!(%error, "could not read the free disk space"),
         }
         drop(live);
         runtime::sleep(SPACE_EVERY).await;
     }
 }
 
-/// Judges the room on the disk. `holds_ballast` tells whether the ballast is in place.
+/// Classifies `free` bytes, given whether the disk was full and whether the ballast exists.
 fn classify_space(free: u64, full: bool, holds_ballast: bool, limits: &SpaceLimits) -> DiskSpace {
     let ballast = if holds_ballast { 0 } else { limits.ballast_bytes };
-    // Going back takes a quarter more than staying, so that it does not flutter.
+    // Recovery needs a quarter more than the floor, to prevent flapping.
     let enough = limits.floor_bytes.saturating_add(limits.floor_bytes / 4);
-    // The ballast is only taken back when the disk has it twice over.
+    // The ballast is restored only if twice its size is free.
     let back = enough.saturating_add(ballast.saturating_mul(2));
     match (free < limits.floor_bytes, free >= back) {
         (true, _) => DiskSpace::Full,
@@ -91,7 +96,7 @@ fn classify_space(free: u64, full: bool, holds_ballast: bool, limits: &SpaceLimi
     }
 }
 
-/// Sheds new places; the first time, gives the ballast up and makes every shard purge its log.
+/// Sheds placements. When the disk first fills, also releases the ballast and purges the log.
 async fn make_room(live: &RunningNode, free: u64, was_full: bool) {
     for shard in &live.shards {
         shard.shed_places(true);
@@ -100,12 +105,12 @@ async fn make_room(live: &RunningNode, free: u64, was_full: bool) {
     if was_full {
         return;
     }
-    tracing::error!(free, "the disk is full: new places are shed until there is room again");
+    tracing::error!(free, "the disk is full: new holds are refused until space is freed");
     let ballast = Arc::clone(&live.ballast);
     match live.page_worker.run(move || ballast.release()).await.flatten() {
-        Ok(true) => tracing::warn!("the ballast was given up, for one checkpoint of each shard"),
+        Ok(true) => tracing::warn!("released the ballast to checkpoint each shard"),
         Ok(false) => {}
-        Err(error) => tracing::error!(%error, "the ballast could not be given up"),
+        Err(error) => tracing::error!(%error, "the ballast could not be released"),
     }
     for (shard, spawner) in live.shards.iter().zip(&live.spawners) {
         let group = shard.group().clone();
@@ -115,24 +120,24 @@ async fn make_room(live: &RunningNode, free: u64, was_full: bool) {
                 tracing::warn!(%shard, %index, "purged to make room");
             }
             Ok(Err(error)) | Err(error) => {
-                tracing::warn!(shard = %shard.shard(), %error, "no checkpoint on the full disk");
+                tracing::warn!(shard = %shard.shard(), %error, "full-disk checkpoint failed");
             }
         }
     }
 }
 
-/// Takes the ballast back, and new places again.
+/// Restores the ballast and accepts placements again.
 async fn recover(live: &RunningNode, was_full: bool) {
     let ballast = Arc::clone(&live.ballast);
     match live.page_worker.run(move || ballast.restore()).await.flatten() {
         Ok(held) => live.ballast_released.store(!held, Ordering::Relaxed),
         Err(error) => {
-            tracing::warn!(%error, "the ballast could not be taken back");
+            tracing::warn!(%error, "the ballast could not be restored");
             return;
         }
     }
     if was_full {
-        tracing::warn!("there is room on the disk again: new places are taken");
+        tracing::warn!("there is room on the disk again: new holds are accepted");
         live.disk_full.store(false, Ordering::Relaxed);
         for shard in &live.shards {
             shard.shed_places(false);

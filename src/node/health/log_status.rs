@@ -8,7 +8,7 @@ use crate::service::LogStatus;
 use crate::shard::Histogram;
 use crate::storage::log::SyncBuckets;
 
-/// Says how the log is; the figures of its disk are left out.
+/// Returns the log's status, without the disk's capacity figures.
 pub(crate) fn log_status(running: &RunningNode) -> LogStatus {
     let health = running.log.health();
     let ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);

@@ -1,14 +1,11 @@
-//! The node's watch over itself: clocks, log and disk.
+//! Decides every 50 ms whether this node may lead.
 //!
-//! Every 50 ms it decides whether this node may lead: a disk that hangs or a wild clock hands every
-//! leadership over and keeps the node from standing, and so does a log that waits for room on a
-//! full disk, which goes on by itself. A log that failed, or hangs for too long, ends the
-//! process. A drained node, or one with a wild clock, stands all the same for a shard that nobody
-//! has led for long: perhaps it alone has all of the log. It hands over what it wins at once.
+//! A hung disk, a skewed clock or a log waiting for disk space makes the node transfer its
+//! leaderships and stop standing for election until the condition clears. A log that has failed or
+//! hangs too long ends the process.
 //!
-//! Once a second it looks at the room on the disk: when that runs out, the ballast is given up,
-//! every shard makes a checkpoint so that the log can be purged, new places are shed until there is
-//! room again, and leadership goes to whoever has room.
+//! A drained or skewed node still stands for a shard that has long been leaderless, because it may
+//! have the only complete log. It transfers that leadership immediately.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
@@ -23,29 +20,29 @@ use crate::node::running::RunningNode;
 use crate::runtime::{self, Instant, vital};
 use crate::shard::FenceCause;
 
-/// How often log and clock are looked at.
+/// Time between health checks.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// How long a leadership that nobody took rests before it is offered again.
+/// Delay before a failed leadership transfer is retried.
 const OFFER_AGAIN_AFTER: Duration = Duration::from_secs(1);
-/// The same on a node whose disk is full: it sheds placements, which others need not.
+/// The retry delay on a node with a full disk, which can still lead but sheds placements.
 const OFFER_AGAIN_WHEN_FULL: Duration = Duration::from_secs(10);
-/// How long a disk must be well before the node stands again.
+/// Time a disk must stay healthy before the node stands again.
 const HEALTHY_FOR: Duration = Duration::from_secs(2);
 
-/// After so many looks in a row at an append that is too old, with no sync between them, the disk
-/// hangs for good: half a second. One look proves nothing, since a process that was stopped finds
-/// that its appends are old before the disk could take them.
+/// Consecutive polls (half a second) with an overdue append and no sync, after which the disk is
+/// considered dead. One poll is not enough: a resumed process sees old appends before the disk has
+/// had a chance to sync them.
 const DEAD_POLLS: u32 = 10;
 
-/// After so many leases without a leader a shard is led by whoever can.
+/// Lease periods without a leader after which even an abstaining node stands.
 const VACANT_LEASES: u32 = 5;
 
-/// Since when a shard has had no leader that this node hears.
+/// The time since which a shard has had no reachable leader.
 #[derive(Debug, Clone, Copy, Default)]
 struct Vacancy(Option<Instant>);
 
 impl Vacancy {
-    /// Takes note of how it is now, and tells whether it has been so for long.
+    /// Records the current state and returns whether the shard has long been leaderless.
     fn is_long(&mut self, leaderless: bool, now: Instant, lease: Duration) -> bool {
         let since = self.0.filter(|_| leaderless).unwrap_or(now);
         self.0 = leaderless.then_some(since);
@@ -53,16 +50,16 @@ impl Vacancy {
     }
 }
 
-/// How often in a row an append was too old.
+/// Counts consecutive polls that found an overdue append.
 #[derive(Debug, Clone, Copy, Default)]
 struct HangDetector {
     polls: u32,
-    /// Syncs that the log had done by then.
+    /// The log's sync count at the last poll.
     syncs: u64,
 }
 
 impl HangDetector {
-    /// Takes note of a look, and tells whether the disk hangs for good.
+    /// Records a poll and returns whether the disk is dead.
     fn is_permanent(&mut self, too_old: bool, syncs: u64) -> bool {
         let before = if self.syncs == syncs { self.polls } else { 0 };
         *self = HangDetector { polls: if too_old { before + 1 } else { 0 }, syncs };
@@ -70,7 +67,7 @@ impl HangDetector {
     }
 }
 
-/// Starts the watch of a node's part. It ends when the part does.
+/// Starts the health, disk and clock tasks, which end when the node stops.
 pub(crate) fn start(controller: &Arc<NodeController>, running: &Arc<RunningNode>) {
     let (front, config, live) = (&running.front, &controller.config, Arc::downgrade(running));
     let health = watch_health(Arc::downgrade(controller), live.clone(), config.clone());
@@ -88,7 +85,8 @@ async fn watch_clocks(running: Weak<RunningNode>) {
         let members = live.service.router.members();
         drop(live);
         clocks.poll_members(members, &network).await;
-        // After a restart of all, the first leaders wait for what a majority says.
+        // After a full restart the first leaders wait for clock agreement, so poll faster until
+        // then.
         runtime::sleep(if clocks.agreed().is_some() { QUERY_INTERVAL } else { RETRY_INTERVAL })
             .await;
     }
@@ -113,7 +111,7 @@ async fn watch_health(
         let is_dead = hang.is_permanent(too_old, health.syncs);
         let end = if let Some(why) = health.failed {
             let message = format!(
-                "the write-ahead log takes nothing any more: {why}. The process exits: mend the \
+                "the write-ahead log takes nothing any more: {why}. The process exits: repair the \
                  disk and restart this node; nothing that was acknowledged is lost"
             );
             Some((message, false))
@@ -174,7 +172,7 @@ async fn watch_health(
     }
 }
 
-/// Bars every shard of a part that ends: nothing is answered from its memory any more.
+/// Fences every shard, so that no request is answered from its memory.
 pub(crate) fn fence_shards(running: &RunningNode) {
     for shard in &running.shards {
         shard.bar(FenceCause::Node, Some(crate::ledger::PauseReason::Moving));
@@ -207,8 +205,8 @@ mod tests {
         });
     }
 
-    /// A process that was stopped for longer than `dead_ms` with an append in flight ended itself
-    /// when it went on, before its disk could answer.
+    /// A process suspended for longer than `dead_ms` with an append in flight must not exit on
+    /// resuming.
     #[test]
     fn a_disk_is_given_up_only_when_many_looks_in_a_row_find_no_sync_between_them() {
         let mut hang = HangDetector::default();

@@ -1,7 +1,7 @@
-//! Detects parts of a node that have stopped for good, so that the process exits.
+//! Detects components that have stopped permanently, so that the process exits.
 //!
-//! A restart reads the log and the pages again and rebuilds everything else, so no part is
-//! restarted alone. A full disk is not such a failure: the node waits for room.
+//! A restart rebuilds everything from the log and the pages, so no component is restarted alone. A
+//! full disk is not such a failure: the node waits for space.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -13,7 +13,7 @@ use crate::runtime::{self, vital};
 
 /// Time between two probes of a Raft core.
 const PROBE_EVERY: Duration = Duration::from_millis(500);
-/// A core is stuck after so many periods without a response or a reason to wait. Periods are
+/// A core is stuck after this many periods without a response or a reason to wait. Periods are
 /// counted on the core's own thread, so a stopped or starved process does not use them up.
 const SILENT_PERIODS_MAX: u32 = 30;
 

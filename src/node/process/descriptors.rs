@@ -26,9 +26,9 @@ const PER_SHARD_AND_PEER: usize = 8;
 const PEERS_MIN: usize = 2;
 /// Peers that may join while the clients hold their whole share.
 const JOINING_PEERS: usize = 2;
-/// Clients keep one descriptor in so many even if the reserve, an upper estimate, wants them all.
+/// Clients keep at least 1/N of the descriptors, even if the estimated reserve would take them all.
 const CLIENT_SHARE_MIN: usize = 8;
-/// How often the reserve follows the shards, the members and the log.
+/// Time between updates of the reserve from the shard, member and segment counts.
 const REVIEW_EVERY: Duration = Duration::from_secs(1);
 
 /// The process's limit, and the counts that decide how much of it is reserved.

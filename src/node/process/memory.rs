@@ -1,16 +1,16 @@
-//! Memory that is touched before it is needed.
+//! Pre-faults memory at startup.
 //!
-//! The first touch of a page costs 2–12 µs in a virtual machine, in the middle of a sale. A shard's
-//! thread takes its part of the pool once, writes every byte of it, and gives it back to the
-//! allocator, which was told at the process's start to keep what it has.
+//! In a virtual machine the first touch of a page costs 2–12 µs, which should not happen during a
+//! sale. Each shard thread allocates its share of the pool, writes every byte and frees it. The
+//! allocator is configured at process start to retain freed memory.
 
-/// The size of a chunk in bytes: below the bound above which the allocator maps memory by itself.
+/// Bytes per allocation: below the allocator's `mmap` threshold.
 const CHUNK_BYTES: usize = 64 << 10;
 
-/// Touches `bytes` of memory for the thread that calls it.
+/// Touches `bytes` of memory on the calling thread.
 pub(crate) fn warm(bytes: u64) {
     let chunks = usize::try_from(bytes).unwrap_or(usize::MAX) / CHUNK_BYTES;
-    // Not zeros: those the system gives without touching anything.
+    // Zeroed memory would be mapped without being touched.
     let taken: Vec<Vec<u8>> = (0..chunks).map(|_| vec![1; CHUNK_BYTES]).collect();
     drop(std::hint::black_box(taken));
 }

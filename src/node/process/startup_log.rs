@@ -1,5 +1,4 @@
-//! What a node says about itself while it comes up: one line when it knows what it is, one when it
-//! serves.
+//! Logs the progress of a start: the node's identity, then its readiness.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -10,10 +9,10 @@ use crate::node::handle::NodeHandle;
 use crate::runtime;
 use crate::service::NodeApi;
 
-/// How often it is looked whether there is something new to say.
+/// Time between status checks.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Says what the node is, now and when that changes, and ends when it serves for the first time.
+/// Logs the node's identity whenever it changes, until the node is first ready.
 pub(crate) async fn log_startup(controller: Weak<NodeController>) {
     let mut logged = None;
     loop {
@@ -23,11 +22,11 @@ pub(crate) async fn log_startup(controller: Weak<NodeController>) {
         let line = match (&status.cluster_id, &status.stopped) {
             (Some(cluster), None) => Some(format!("node {} of cluster {cluster}", status.node)),
             (None, None) => {
-                let message = "empty: waiting to be let in (`--join`), or for `holdfast cluster init \
-                             --nodes URL,URL,URL`";
+                let message = "empty: waiting for `--join`, or for `holdfast cluster init --nodes \
+                               URL,URL,URL`";
                 Some(message.to_owned())
             }
-            // It starts, or whoever ended its part has said why.
+            // The node is starting, or the reason it stopped has already been logged.
             (_, Some(_)) => None,
         };
         if let Some(message) = &line

@@ -1,10 +1,9 @@
-//! A real node on its threads: some for the shards, one or more for HTTP, one that keeps the house.
+//! Runs a node on real threads: shard threads, HTTP threads and the caller's control thread.
 //!
-//! Each thread has a single-threaded runtime of its own, so a shard's Raft core, batcher and apply
-//! never wait for HTTP, and watchdogs never run on the thread that they watch. Shards share threads
-//! when there are fewer cores: then one turn of an event loop does the work of several, instead of
-//! several threads that wake each other for it. The log and the pages have threads of their own in
-//! `storage/`.
+//! Each thread has its own single-threaded runtime, so a shard's Raft core, batcher and apply never
+//! wait for HTTP, and watchdogs never run on the thread they watch. With fewer cores than shards,
+//! shards share threads, which saves cross-thread wake-ups. `storage` owns the threads for the log
+//! and the pages.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -40,7 +39,7 @@ use crate::storage::{DataDir, Disk, PageWorker, RealDisk};
 pub struct Node {
     controller: Arc<NodeController>,
     front: Arc<http::Front>,
-    /// Says that HTTP ends.
+    /// Signals the HTTP threads to stop.
     stop: watch::Sender<bool>,
     http: Vec<std::thread::JoinHandle<()>>,
     drain_max: Duration,
@@ -53,10 +52,9 @@ impl std::fmt::Debug for Node {
     }
 }
 
-/// How long each of the two ends of a shutdown may take: the handing over, and the stop of the
-/// shards.
+/// Time allowed for each of two shutdown steps: transferring leaderships and stopping the shards.
 const SHUTDOWN_STEP_TIMEOUT: Duration = Duration::from_millis(900);
-/// How much longer than they promise the HTTP threads may take.
+/// Time allowed for the HTTP threads beyond their drain timeout.
 const GRACE: Duration = Duration::from_millis(200);
 
 fn event_loop() -> std::io::Result<Runtime> {
@@ -80,8 +78,7 @@ fn thread(name: String, warm_bytes: u64) -> std::io::Result<Spawner> {
     Ok(spawner(handle))
 }
 
-/// How many threads carry so many shards: as many as are wanted, or as there are cores, and never
-/// more than shards.
+/// Returns the number of shard threads: `wanted`, or the core count if that is 0, at most `shards`.
 fn shard_thread_count(wanted: u16, shards: u16) -> u16 {
     let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     let cores = u16::try_from(cores).unwrap_or(u16::MAX);
@@ -89,10 +86,10 @@ fn shard_thread_count(wanted: u16, shards: u16) -> u16 {
     wanted.min(shards).max(1)
 }
 
-/// The threads of the shards, each started when its first shard is.
+/// The shard threads, each started on first use.
 struct ShardThreads {
     threads: u16,
-    /// Memory that each touches at its start.
+    /// Bytes that each thread pre-faults.
     warm_bytes: u64,
     started: Mutex<BTreeMap<u16, Spawner>>,
 }
@@ -117,15 +114,15 @@ fn spawner(handle: Handle) -> Spawner {
 }
 
 impl Node {
-    /// Starts a node on threads of its own. Must be called on a tokio runtime, which keeps the
-    /// node's house: the peer port, the changes of what the node is.
+    /// Starts a node on its own threads. Must be called on a tokio runtime, which then serves the
+    /// peer port and runs phase changes.
     ///
     /// Raises the process's soft limit of open files. Returns once the data is loaded; `/livez`
     /// answers before that.
     ///
     /// # Errors
     ///
-    /// [`NodeError`], in words that say what mends it.
+    /// [`NodeError`], whose message names the remedy.
     pub async fn start(config: Config) -> Result<Node, NodeError> {
         if cfg!(feature = "sim") {
             let message = "this binary was built for the simulator, which runs no real node";
@@ -142,7 +139,8 @@ impl Node {
         if let Err(error) = full_disk::ballast(&config, &disk).restore() {
             tracing::warn!(%error, "no ballast: a full disk will have no room for a checkpoint");
         }
-        let page_worker = PageWorker::start().map_err(|e| NodeError::io("the pages' thread", e))?;
+        let page_worker =
+            PageWorker::start().map_err(|e| NodeError::io("starting the page worker", e))?;
         let limits = limits::peer(&config);
         let warm_bytes = config.memory.warm_bytes / u64::from(threads);
         let shard_threads = ShardThreads { threads, warm_bytes, started: Mutex::default() };
@@ -190,12 +188,12 @@ impl Node {
         self.front.lifecycle.enter(ServiceStage::Stopping);
     }
 
-    /// Returns the node's desk.
+    /// Returns the node's controller.
     pub fn office(&self) -> &Arc<NodeController> {
         &self.controller
     }
 
-    /// Waits until the node can do nothing any more for its cluster and its process should end.
+    /// Waits until the node has failed and the process should exit.
     pub async fn failed(&self) -> StopReason {
         tokio::select! {
             end = self.controller.failed() => end,
@@ -203,8 +201,8 @@ impl Node {
         }
     }
 
-    /// Stops the node: hands leaderships over, answers what is under way, within `http.drain_ms`
-    /// and two seconds.
+    /// Transfers leaderships, answers requests in flight and stops the node, within `http.drain_ms`
+    /// plus two seconds.
     pub async fn shutdown(self) {
         if runtime::timeout(SHUTDOWN_STEP_TIMEOUT, self.controller.drain()).await.is_err() {
             tracing::warn!("a leadership was not handed over in time");
@@ -212,7 +210,7 @@ impl Node {
         self.stop.send_replace(true);
         let threads = self.http;
         let (done, joined) = tokio::sync::oneshot::channel();
-        // Ends with the process when a thread does not end in time.
+        // Detached, so that a stuck HTTP thread cannot block the exit.
         std::thread::spawn(move || {
             for thread in threads {
                 if thread.join().is_err() {
@@ -222,10 +220,10 @@ impl Node {
             done.send(()).ok();
         });
         if runtime::timeout(self.drain_max + GRACE, joined).await.is_err() {
-            tracing::warn!("requests were still under way when the node stopped");
+            tracing::warn!("requests were still in flight when the node stopped");
         }
         if runtime::timeout(SHUTDOWN_STEP_TIMEOUT, self.controller.stop()).await.is_err() {
-            tracing::warn!("the node's part did not stop in time");
+            tracing::warn!("the shards did not stop in time");
         }
     }
 }
@@ -240,7 +238,7 @@ fn serve_http(
     let listener =
         http::listen(socket).map_err(|e| listen_error("http.listen", config.http.listen, e))?;
     if let Ok(bound) = listener.local_addr() {
-        tracing::info!("HTTP on {bound}, told to others as {}", config.http.advertised());
+        tracing::info!("HTTP on {bound}, advertised as {}", config.http.advertised());
     }
     let mut threads = Vec::new();
     let connections = front.connections();
@@ -269,13 +267,13 @@ fn serve_http(
     Ok(threads)
 }
 
-/// The kernel's sockets.
+/// Returns a factory for TCP networks.
 #[cfg(not(feature = "sim"))]
 pub(crate) fn network_factory(limits: PeerLimits) -> NetworkOf {
     Arc::new(move |local| Network::tcp(local, limits.clone()))
 }
 
-/// A wire with nobody on it: [`Node::start`] refuses to run in a simulated build.
+/// Returns a factory for an empty network: [`Node::start`] refuses to run in a simulated build.
 #[cfg(feature = "sim")]
 pub(crate) fn network_factory(limits: PeerLimits) -> NetworkOf {
     let nobody = SimNetwork::new(0, SimDefaults::default());
@@ -283,23 +281,24 @@ pub(crate) fn network_factory(limits: PeerLimits) -> NetworkOf {
 }
 
 fn listen_error(key: &str, address: SocketAddr, error: std::io::Error) -> NodeError {
-    let message =
-        format!("cannot listen on {address}: stop what listens there, or change the key `{key}`");
+    let message = format!(
+        "cannot listen on {address}: stop the process that uses it, or change the key `{key}`"
+    );
     NodeError::io(message, error)
 }
 
-/// Takes the address for HTTP and makes sure that the peer port can be opened, which an empty node
-/// does only when it belongs to a cluster.
+/// Binds the HTTP address and checks that the peer address is free. An empty node opens its peer
+/// port only later, when it enters a cluster.
 fn addresses(config: &Config) -> Result<Socket, NodeError> {
     let (peer, http) = (config.peer.listen, config.http.listen);
     let tried = bind_only(peer).map_err(|error| listen_error("peer.listen", peer, error))?;
     let socket = http::bind(http).map_err(|error| listen_error("http.listen", http, error))?;
-    tracing::info!("peers on {peer}, told to others as {}", config.peer.advertised());
+    tracing::info!("peers on {peer}, advertised as {}", config.peer.advertised());
     drop(tried);
     Ok(socket)
 }
 
-/// Takes an address and does not listen there: a peer that came now would be let in and dropped.
+/// Binds without listening, so that no peer is accepted and then dropped.
 fn bind_only(address: SocketAddr) -> std::io::Result<Socket> {
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
     socket.set_reuse_address(true)?;

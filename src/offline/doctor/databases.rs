@@ -11,23 +11,23 @@ use crate::raft::StoredMembers;
 use crate::storage::pages::{AtRest, PageError, PageStore, SledPages};
 use crate::storage::{CheckpointHeader, Disk, Identity, ReadOnlyDisk, ShardLogState};
 
-/// Room that must be left beside a copy, in bytes: sled opens it for writing.
+/// Free bytes needed in addition to a copy, because sled opens the copy for writing.
 const COPY_SLACK_BYTES: u64 = 32 << 20;
 
-/// How a database is.
+/// The condition of a page database.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum DatabaseState {
-    /// There is nothing.
+    /// The database holds no checkpoint.
     #[default]
     Empty,
-    /// A whole checkpoint.
+    /// A complete checkpoint.
     Good,
-    /// A checkpoint that was not finished, or given up for damaged while the node ran.
+    /// A checkpoint that was interrupted, or marked as damaged by the running node.
     Unfinished,
-    /// Something that is never used.
+    /// A corrupt database, which is never loaded.
     Damaged,
-    /// A whole checkpoint of another cluster or shard.
+    /// A complete checkpoint of another cluster or shard.
     Foreign,
 }
 
@@ -36,33 +36,33 @@ pub enum DatabaseState {
 pub struct DatabaseFacts {
     /// `a` or `b`.
     pub name: &'static str,
-    /// How it is.
+    /// The condition.
     pub state: DatabaseState,
-    /// What is wrong, when something is.
+    /// A description of the problem, if any.
     pub why: Option<String>,
-    /// Its place in the row of checkpoints.
+    /// The checkpoint's sequence number.
     pub sequence: Option<u64>,
-    /// The index of the last entry in it.
+    /// The index of the last applied entry.
     pub index: Option<u64>,
-    /// Ledger time in it, ms since 1970.
+    /// The checkpoint's ledger time, in Unix ms.
     pub ledger_now_ms: Option<u64>,
-    /// Its digest, in hex.
+    /// The checkpoint's digest, in hex.
     pub digest: Option<String>,
-    /// Whether the digest was recomputed from the pages; `None` when that was not done.
+    /// Whether the recomputed digest matches the header; `None` if it was not recomputed.
     pub digest_holds: Option<bool>,
-    /// Why the digest was not recomputed, when it was to be.
+    /// The reason a requested digest check was skipped.
     pub not_read: Option<String>,
-    /// Pages in it.
+    /// The number of pages.
     pub pages: u64,
     /// Bytes of pages and keys.
     pub page_bytes: u64,
-    /// Bytes of its files.
+    /// The size on disk, in bytes.
     pub file_bytes: u64,
-    /// The nodes that vote, as it knows them.
+    /// The voters recorded in the checkpoint.
     pub voters: Vec<u64>,
 }
 
-/// Looks at both databases of a shard and says which of them a start would load.
+/// Inspects both databases of a shard and determines which one a start would load.
 pub(super) fn inspect(
     facts: &mut ShardFacts,
     dir: &Path,

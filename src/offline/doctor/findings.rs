@@ -1,4 +1,4 @@
-//! What is wrong with a data directory, what it means, and the next command.
+//! Turns a directory scan into findings, each with its consequence and its remedy.
 
 use std::path::Path;
 
@@ -9,37 +9,37 @@ use crate::ledger::{NodeId, SchemaRange, SchemaVersion};
 use crate::routing::{MemberSpec, uuid_hex};
 use crate::storage::IdentityError;
 
-/// How bad something is.
+/// The severity of a finding.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Severity {
-    /// Worth knowing; the next start deals with it.
+    /// Informational: the next start repairs it.
     Note,
-    /// The node starts, and somebody should act.
+    /// The node starts, but an operator should act.
     Warning,
-    /// This node cannot take part as it is.
+    /// The node cannot take part in its cluster.
     Broken,
 }
 
-/// One thing that was found.
+/// One problem in a data directory.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Finding {
-    /// How bad it is.
+    /// The severity.
     pub severity: Severity,
-    /// What was seen.
+    /// The observation.
     pub what: String,
-    /// What it means.
+    /// The consequence.
     pub why: String,
-    /// What to do: a command where there is one.
+    /// The remedy, as a command where possible.
     pub act: String,
 }
 
-/// What a start needs on a disk beside the ballast, in segments.
+/// Free space that a node needs in addition to the ballast, in segments.
 const SEGMENTS_FREE_MIN: u64 = 2;
-/// What a node keeps as ballast unless it is configured otherwise, in bytes.
+/// The default ballast size, in bytes.
 const BALLAST_DEFAULT: u64 = crate::storage::data_dir::BALLAST_BYTES_DEFAULT;
 
-/// Judges everything that was seen; the worst first.
+/// Returns all findings, most severe first.
 pub(super) fn diagnose(scan: &DirectoryScan, dir: &Path) -> Vec<Finding> {
     let mut findings = Vec::new();
     if scan.kind != DirectoryKind::Node {
@@ -59,41 +59,41 @@ pub(super) fn diagnose(scan: &DirectoryScan, dir: &Path) -> Vec<Finding> {
     findings
 }
 
-/// Whether the node has left its cluster, or the cluster it.
+/// Reports a directory that was retired by a recovery, or whose node was removed.
 fn retired_or_removed(scan: &DirectoryScan) -> Vec<Finding> {
     let mut findings = Vec::new();
     if scan.is_retired {
         findings.push(Severity::Broken.finding(
             "the directory was given up: its state went to a new cluster",
-            "a node that started here would sell the same stock twice, and does not start",
+            "a node refuses to start here, because it would sell the same stock twice",
             "run the new cluster; keep this directory for as long as sales may be questioned",
         ));
     }
     if let Some(why) = &scan.removed {
         findings.push(Severity::Broken.finding(
             format!("the node was removed from its cluster: {why}"),
-            "it takes no part any more, also after a restart; the others go on without it",
-            "to bring this machine in again, under a new id: empty the directory, and run \
-             `holdfast node add` on a node of the cluster",
+            "the removal is permanent; the cluster continues without this node",
+            "to add this machine again under a new id: empty the directory, and run `holdfast \
+             node add` on a node of the cluster",
         ));
     }
     findings
 }
 
-/// Whether this build reads what the cluster writes.
+/// Checks that this build supports the cluster's schema version.
 fn schema(scan: &DirectoryScan) -> Option<Finding> {
     let reads = SchemaRange::up_to(SchemaVersion::NEWEST);
     match &scan.schema {
         Ok(active) if reads.has(*active) => None,
         Ok(active) => Some(Severity::Broken.finding(
             format!("the cluster writes schema version {active}; this holdfast reads {reads}"),
-            "a node that cannot read what the others write takes no part, and does not start",
+            "a node does not start unless it supports its cluster's schema version",
             format!("install a holdfast that reads schema version {active}; nothing here is lost"),
         )),
         Err(error) => Some(Severity::Broken.finding(
             format!("the file `schema` cannot be read: {error}"),
             "the node does not start without knowing which schema version its cluster writes",
-            "if the disk is sound, remove this one file: the log says the same",
+            "if the disk is sound, remove this one file: the log also records the version",
         )),
     }
 }
@@ -120,7 +120,7 @@ impl Diagnosis<'_> {
         if let Ok(Some(members)) = &self.scan.members { members } else { &[] }
     }
 
-    /// The node whose directory this is, by its identity or by the log that lies in it.
+    /// Returns the directory's node id, from its identity or else from its log's uuid.
     fn node(&self) -> Option<NodeId> {
         if let Some(Ok(identity)) = &self.scan.identity {
             return Some(identity.node);
@@ -130,11 +130,11 @@ impl Diagnosis<'_> {
         own.map(|member| member.node)
     }
 
-    /// The way back for a node that may not vote under its id any more.
+    /// Returns the remedy for a node that must not vote under its id again.
     fn replacement_advice(&self) -> String {
         let own = self.node();
         let Some(node) = own else {
-            return "keep this directory as it is; on a node that runs, find this node's id with \
+            return "keep this directory as it is; on a running node, find this node's id with \
                     `holdfast status` and run `holdfast node replace ID`"
                 .to_owned();
         };
@@ -155,7 +155,7 @@ impl Diagnosis<'_> {
     fn identity(&self) -> Option<Finding> {
         let error = self.scan.identity.as_ref()?.as_ref().err()?;
         let what = match error {
-            IdentityError::NotInitialised => "there is no identity in here",
+            IdentityError::NotInitialised => "the directory has no identity",
             IdentityError::Lost(_) => "the file `identity` is missing",
             IdentityError::Damaged(_) => "the file `identity` is damaged",
             IdentityError::OtherFormat { .. } => {
@@ -169,15 +169,18 @@ impl Diagnosis<'_> {
             IdentityError::Exists | IdentityError::Io(_) => {
                 return Some(Severity::Broken.finding(
                     error,
-                    "the disk does not let it be read",
-                    "mend the disk or the rights of the file, and look again",
+                    "the file cannot be read",
+                    "repair the disk or the file permissions, and run doctor again",
                 ));
             }
         };
         Some(Severity::Broken.finding(
             what,
-            "without it nobody knows whose promises the log holds, so the node does not start",
-            format!("put the very file back if you have it; else {}", self.replacement_advice()),
+            "without it the log cannot be attributed to a node, so the node does not start",
+            format!(
+                "restore the original file if you have it; otherwise {}",
+                self.replacement_advice()
+            ),
         ))
     }
 
@@ -187,8 +190,8 @@ impl Diagnosis<'_> {
             return (!has_identity).then(|| {
                 Severity::Broken.finding(
                     "the log is lost, or its first segment cannot be read",
-                    "what this node promised to its peers is gone: it must not vote under its id \
-                     again",
+                    "this node has lost votes or entries that it acknowledged: it must not vote \
+                     under its id again",
                     self.replacement_advice(),
                 )
             });
@@ -198,18 +201,18 @@ impl Diagnosis<'_> {
             LogVerdict::Whole => None,
             LogVerdict::Torn => Some(Severity::Note.finding(
                 format!("the log ends in a torn tail of {} bytes", log.torn_bytes),
-                "it was never acknowledged: a power cut or a kill came in the middle of a write",
+                "it was never acknowledged: a power cut or a kill interrupted a write",
                 "nothing: the next start cuts it",
             )),
             LogVerdict::Damaged | LogVerdict::Lost => Some(Severity::Broken.finding(
                 why,
-                "what this node promised to its peers is gone: it must not vote under its id \
-                 again. The cluster goes on with the others",
+                "this node has lost votes or entries that it acknowledged: it must not vote under \
+                 its id again. The other nodes keep the cluster running",
                 self.replacement_advice(),
             )),
             LogVerdict::Foreign => Some(Severity::Broken.finding(
                 why,
-                "the log of another node lies here: directories or disks were mixed up",
+                "this is another node's log: directories or disks were mixed up",
                 format!(
                     "put this node's own log back; if it is gone, {}",
                     self.replacement_advice()
@@ -217,8 +220,8 @@ impl Diagnosis<'_> {
             )),
             LogVerdict::Unreadable => Some(Severity::Broken.finding(
                 why,
-                "the disk does not let the log be read",
-                "mend the disk or the rights of the files, and look again",
+                "the log cannot be read",
+                "repair the disk or the file permissions, and run doctor again",
             )),
         }
     }
@@ -236,19 +239,17 @@ impl Diagnosis<'_> {
             self.dir.display()
         );
         match &self.scan.members {
-            Err(error) => Some(Severity::Broken.finding(
-                error,
-                "the node does not know whom to speak to",
-                copy,
-            )),
+            Err(error) => {
+                Some(Severity::Broken.finding(error, "the node does not know its peers", copy))
+            }
             Ok(None) if has_begun => Some(Severity::Broken.finding(
                 "the file `members` is missing",
-                "this node has taken part in its cluster, and must not be founded again",
+                "this node has taken part in its cluster, and must not be initialised again",
                 copy,
             )),
             Ok(None) => Some(Severity::Note.finding(
-                "the node was adopted and has not begun",
-                "a `cluster init` was cut short",
+                "the node was adopted but has no member list",
+                "a `cluster init` was interrupted",
                 "start the nodes, and run the same `holdfast cluster init` again",
             )),
             Ok(Some(members)) => {
@@ -259,7 +260,7 @@ impl Diagnosis<'_> {
                 (!listed).then(|| {
                     Severity::Warning.finding(
                         format!("node {} with log {own} is not in `members`", identity.node),
-                        "the file is older than this node's part, or another cluster's",
+                        "the file predates this node or belongs to another cluster",
                         copy,
                     )
                 })
@@ -277,9 +278,10 @@ impl Diagnosis<'_> {
                 DatabaseState::Empty | DatabaseState::Good => {}
                 DatabaseState::Unfinished => findings.push(Severity::Note.finding(
                     format!("{which} holds a checkpoint that was not finished"),
-                    "the node stopped while it wrote it; there are two so that one may be lost",
-                    "nothing: the next start goes by the other, and the next checkpoint writes \
-                     this one anew",
+                    "the node stopped while writing it; a shard needs only one of its two \
+                     databases",
+                    "nothing: the next start uses the other database, and the next checkpoint \
+                     rewrites this one",
                 )),
                 DatabaseState::Foreign => findings.push(Severity::Broken.finding(
                     format!("{which}: {why}"),
@@ -292,16 +294,16 @@ impl Diagnosis<'_> {
                 )),
                 DatabaseState::Damaged => findings.push(Severity::Warning.finding(
                     format!("{which} is damaged: {why}"),
-                    "it is never used; there are two so that one may be lost",
-                    "nothing: the next start goes by the other, and the next checkpoint writes it \
-                     anew. If it happens again, test the disk",
+                    "it is never loaded; a shard needs only one of its two databases",
+                    "nothing: the next start uses the other database, and the next checkpoint \
+                     rewrites this one. If it happens again, test the disk",
                 )),
             }
             if let Some(why) = &database.not_read {
                 findings.push(Severity::Note.finding(
                     format!("{which}: its digest was not recomputed: {why}"),
-                    "its bytes are those that were closed; only the last proof is missing",
-                    "name a directory with room: holdfast doctor --scratch DIR …",
+                    "its files match their checksums; only the digest check was skipped",
+                    "name a directory with free space: holdfast doctor --scratch DIR …",
                 ));
             }
         }
@@ -309,7 +311,7 @@ impl Diagnosis<'_> {
         findings
     }
 
-    /// Whether the shard can start from what is here.
+    /// Checks that the shard can start from local data.
     fn start_of(&self, shard: &ShardFacts) -> Option<Finding> {
         let log_is_whole = self
             .scan
@@ -319,7 +321,7 @@ impl Diagnosis<'_> {
         if shard.starts_from.is_some() || !log_is_whole {
             return None;
         }
-        // Nothing was purged: the log has everything from its first entry on.
+        // A log that was never purged is complete.
         let purged = shard.purged?;
         let foreign = shard.databases.iter().any(|one| one.state == DatabaseState::Foreign);
         let name = shard.shard;
@@ -334,8 +336,8 @@ impl Diagnosis<'_> {
                 what,
                 "the state of this shard is gone, and there is no other node to fetch it from",
                 format!(
-                    "if you have this directory from before the damage, use that; else what the \
-                     log still holds of the other shards: holdfast recover {} --to NEW_DIR",
+                    "if you have this directory from before the damage, use that; otherwise, to \
+                     save the other shards: holdfast recover {} --to NEW_DIR",
                     self.dir.display()
                 ),
             )
@@ -343,9 +345,12 @@ impl Diagnosis<'_> {
             let severity = if foreign { Severity::Broken } else { Severity::Warning };
             severity.finding(
                 what,
-                "the log is whole, so this node keeps its id and its promises; it fetches a \
+                "the log is intact, so this node keeps its id and its votes; it fetches a \
                  checkpoint from another member as it starts",
-                format!("see that one of these runs, then start this node: {}", others.join(" ")),
+                format!(
+                    "make sure that one of these is running, then start this node: {}",
+                    others.join(" ")
+                ),
             )
         })
     }

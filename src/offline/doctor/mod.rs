@@ -1,8 +1,8 @@
-//! What a data directory holds, told without changing it and without a node: for `holdfast doctor`.
+//! Inspects the data directory of a stopped node, for `holdfast doctor`.
 //!
-//! Promises: nothing below the directory changes, whatever is found; the verdict on log and pages
-//! is the one that a start would come to; whatever is wrong comes with what it means and with the
-//! next command. It holds off any node that would start in the directory meanwhile.
+//! The inspection never changes the directory and keeps nodes from starting in it meanwhile. Its
+//! verdict on the log and the pages is the one a start would reach. Every finding comes with its
+//! consequence and its remedy.
 
 mod databases;
 mod findings;
@@ -23,45 +23,46 @@ use crate::storage::{
 pub use databases::{DatabaseFacts, DatabaseState};
 pub use findings::{Finding, Severity};
 
-/// How closely to look.
+/// Options for [`inspect`].
 #[derive(Debug, Clone)]
 pub struct InspectOptions {
-    /// Where page databases are copied to, one at a time, to recompute their digests.
+    /// The directory into which page databases are copied, one at a time, to recompute their
+    /// digests.
     pub scratch: PathBuf,
     /// Whether every byte of the page databases is read and their digests are recomputed.
     pub reads_pages: bool,
 }
 
-/// What a directory is.
+/// The kind of an inspected directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum DirectoryKind {
-    /// A node's, initialised or with something left of that.
+    /// The directory of an initialised node, or the remains of one.
     Node,
-    /// A node's that belongs to no cluster yet, or nothing at all.
+    /// An empty directory, or that of a node without a cluster.
     Empty,
-    /// Something else's.
+    /// Not a Holdfast data directory.
     NotOurs,
 }
 
-/// What was found in a data directory.
+/// The report on a data directory.
 #[derive(Debug, Clone, Serialize)]
 pub struct Inspection {
     /// The directory.
     pub dir: String,
-    /// What it is.
+    /// The kind of directory.
     pub kind: DirectoryKind,
-    /// The worst of the findings; `None` when there are none.
+    /// The highest severity among the findings, if any.
     pub worst: Option<Severity>,
-    /// What is wrong, what it means, what to do; the worst first.
+    /// The findings, most severe first.
     pub findings: Vec<Finding>,
-    /// Whose data it is.
+    /// The node's identity, if readable.
     pub identity: Option<IdentityFacts>,
-    /// The members that the node was told of.
+    /// The members listed in the `members` file.
     pub members: Vec<MemberFacts>,
     /// The write-ahead log.
     pub log: Option<LogFacts>,
-    /// The schema version that the cluster had come to, as far as the node has written it down.
+    /// The cluster's schema version as last recorded by the node.
     pub schema_version: u16,
     /// The shards, in order.
     pub shards: Vec<ShardFacts>,
@@ -69,16 +70,16 @@ pub struct Inspection {
     pub disk: DiskFacts,
 }
 
-/// Whose data a directory is.
+/// The identity stored in a data directory.
 #[derive(Debug, Clone, Serialize)]
 pub struct IdentityFacts {
-    /// The cluster, in hex.
+    /// The cluster id, in hex.
     pub cluster_id: String,
     /// The node.
     pub node: NodeId,
-    /// The log that may vote for it, in hex.
+    /// The uuid of the node's log, in hex.
     pub log_uuid: String,
-    /// Shards of the cluster.
+    /// The cluster's shard count.
     pub shards: u16,
     /// The node's region.
     pub region: String,
@@ -86,46 +87,46 @@ pub struct IdentityFacts {
     pub format: u16,
 }
 
-/// A member, as the file `members` has it.
+/// An entry of the `members` file.
 #[derive(Debug, Clone, Serialize)]
 pub struct MemberFacts {
-    /// Its id.
+    /// The node id.
     pub node: NodeId,
-    /// Its log, in hex.
+    /// The uuid of the member's log, in hex.
     pub log_uuid: String,
-    /// Where services reach it.
+    /// The HTTP address.
     pub http_addr: String,
-    /// Where its peers reach it.
+    /// The peer address.
     pub peer_addr: String,
-    /// Its region.
+    /// The member's region.
     pub region: String,
 }
 
-/// How a log is.
+/// The condition of a log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum LogVerdict {
-    /// Everything that was written is there.
+    /// The log is intact.
     #[default]
     Whole,
-    /// The end of what was never acknowledged was torn; the next start cuts it.
+    /// The unacknowledged tail is torn; the next start truncates it.
     Torn,
-    /// Something that was synced is not there, or not what was written.
+    /// Synced data is missing or corrupt.
     Damaged,
-    /// It is not there.
+    /// The log is missing.
     Lost,
-    /// It is another node's.
+    /// The log belongs to another node.
     Foreign,
-    /// The disk does not let it be read.
+    /// Reading the log failed.
     Unreadable,
 }
 
 /// The write-ahead log.
 #[derive(Debug, Clone, Default, Serialize)]
 pub struct LogFacts {
-    /// How it is.
+    /// The condition.
     pub verdict: LogVerdict,
-    /// What is wrong, when something is.
+    /// A description of the problem, if any.
     pub why: Option<String>,
     /// Segments in use.
     pub segments: usize,
@@ -133,11 +134,11 @@ pub struct LogFacts {
     pub spares: usize,
     /// Bytes of the directory `log`.
     pub bytes: u64,
-    /// The size of a segment.
+    /// The size of a segment, in bytes.
     pub segment_bytes: u64,
-    /// Frames written in its whole life.
+    /// Frames written since the log was created.
     pub frames: u64,
-    /// The frame up to which the side file says that it was synced.
+    /// The last synced frame according to the side file.
     pub synced: u64,
     /// Bytes of a torn tail.
     pub torn_bytes: u64,
@@ -146,9 +147,9 @@ pub struct LogFacts {
 /// One shard.
 #[derive(Debug, Clone, Serialize)]
 pub struct ShardFacts {
-    /// Its number.
+    /// The shard number.
     pub shard: ShardId,
-    /// Its vote.
+    /// The stored vote.
     pub vote: Option<VoteFacts>,
     /// The index up to which its log was purged.
     pub purged: Option<u64>,
@@ -158,7 +159,7 @@ pub struct ShardFacts {
     pub last_leader: Option<LeaderId>,
     /// The two page databases.
     pub databases: Vec<DatabaseFacts>,
-    /// Which of them a start would load; `None`: neither.
+    /// The database that a start would load, if any.
     pub starts_from: Option<&'static str>,
 }
 
@@ -167,7 +168,7 @@ pub struct ShardFacts {
 pub struct VoteFacts {
     /// The term.
     pub term: u64,
-    /// For whom.
+    /// The candidate.
     pub node: NodeId,
     /// Whether a quorum granted it.
     pub committed: bool,
@@ -176,15 +177,15 @@ pub struct VoteFacts {
 /// The disk that the directory is on.
 #[derive(Debug, Clone, Copy, Default, Serialize)]
 pub struct DiskFacts {
-    /// Bytes that may still be written.
+    /// Free space, in bytes.
     pub free_bytes: Option<u64>,
-    /// Bytes of everything in the directory.
+    /// The directory's total size, in bytes.
     pub used_bytes: u64,
     /// The size of the ballast file; zero when there is none.
     pub ballast_bytes: u64,
 }
 
-/// Names that a node makes in its directory.
+/// The files that a node creates in its directory.
 const KNOWN_FILES: [&str; 16] = [
     "schema",
     "schema.tmp",
@@ -204,12 +205,11 @@ const KNOWN_FILES: [&str; 16] = [
     "adopting",
 ];
 
-/// Looks at the data directory of a node that does not run.
+/// Inspects the data directory of a stopped node.
 ///
 /// # Errors
 ///
-/// [`DataDirError::InUse`] while a node runs in it; [`DataDirError::Io`] when it cannot be looked
-/// at.
+/// [`DataDirError::InUse`] if a node is running in it; [`DataDirError::Io`] if it cannot be read.
 pub fn inspect(dir: &Path, options: &InspectOptions) -> Result<Inspection, DataDirError> {
     let visit = ReadOnlyDir::begin(dir)?;
     let failed = |error| DataDirError::Io { dir: dir.to_path_buf(), error };
@@ -222,9 +222,9 @@ pub fn inspect(dir: &Path, options: &InspectOptions) -> Result<Inspection, DataD
             used_bytes: visit.bytes().map_err(failed)?,
             ballast_bytes: length_of(disk.as_ref(), &dir.join("ballast")),
         },
-        removed: files::REMOVAL.read(disk.as_ref(), dir).unwrap_or_else(|error| {
-            Some(format!("the file that says why cannot be read: {error}"))
-        }),
+        removed: files::REMOVAL
+            .read(disk.as_ref(), dir)
+            .unwrap_or_else(|error| Some(format!("the recorded reason cannot be read: {error}"))),
         schema: files::read_schema(disk.as_ref(), dir),
         is_retired: names.iter().any(|name| name == crate::storage::read_only::RETIRED_FILE),
         identity: None,
@@ -239,7 +239,7 @@ pub fn inspect(dir: &Path, options: &InspectOptions) -> Result<Inspection, DataD
     Ok(scan.into_report(dir))
 }
 
-/// What was seen, before it is judged.
+/// The raw observations from which findings are derived.
 #[derive(Debug)]
 struct DirectoryScan {
     kind: DirectoryKind,
@@ -250,11 +250,11 @@ struct DirectoryScan {
     uuid_found: Option<[u8; 16]>,
     log: Option<LogFacts>,
     shards: Vec<ShardFacts>,
-    /// Its state was given to a new cluster.
+    /// Whether a recovery moved the state to a new cluster.
     is_retired: bool,
-    /// Why the node was removed from its cluster, when it was.
+    /// The reason the node was removed from its cluster, if it was.
     removed: Option<String>,
-    /// The schema version that the cluster had come to.
+    /// The recorded schema version.
     schema: Result<SchemaVersion, io::Error>,
 }
 

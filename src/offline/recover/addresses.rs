@@ -21,7 +21,8 @@ use crate::{codec, runtime};
 ///
 /// When the list is missing or damaged.
 pub(crate) fn members_in(dir: &Path) -> std::io::Result<Vec<MemberSpec>> {
-    let missing = || std::io::Error::other("no file `members`: this is no member's data directory");
+    let missing =
+        || std::io::Error::other("no file `members`: this is not a member's data directory");
     files::MEMBERS.read(&ReadOnlyDisk, dir)?.ok_or_else(missing)
 }
 

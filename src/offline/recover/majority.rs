@@ -1,4 +1,4 @@
-//! Whether a majority is here after all: then nothing is lost, and no new cluster is needed.
+//! Determines whether a majority survives, in which case no recovery is needed.
 
 use std::collections::BTreeSet;
 
@@ -8,23 +8,24 @@ use super::SourceDirectory;
 use crate::collect::CollectTree;
 use crate::ledger::{NodeId, Roster, SeatRole};
 
-/// The nodes that decide, and those of them that are here and can be started as they are.
+/// The cluster's voters, and those that can be restarted as they are.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub struct Voters {
-    /// Who votes, as far as the directories tell.
+    /// All voters recorded in the directories.
     pub all: BTreeSet<NodeId>,
-    /// Those whose directories are here, with whole logs, and neither given up nor removed.
+    /// The voters whose directories were given, have intact logs and are neither retired nor
+    /// removed.
     pub sound: BTreeSet<NodeId>,
     /// Whether these are a majority in every shard.
     pub is_majority: bool,
 }
 
 impl Voters {
-    /// Counts the nodes whose directories are here.
+    /// Counts the voters among `sources`.
     pub(super) fn count(sources: &[SourceDirectory], roster: &Roster) -> Voters {
         let sound = sources.iter().filter(|source| source.can_start);
         let sound = sound.map(|source| source.identity.node).collect_tree();
-        // Nobody has changed the membership: all that `cluster init` named vote.
+        // If the membership never changed, all founding members vote.
         let founders = sources.iter().flat_map(|source| &source.members).map(|one| one.node);
         if roster.revision == 0 {
             return tally(founders.collect_tree(), &[], &sound);
@@ -36,8 +37,9 @@ impl Voters {
     }
 }
 
-/// Counts the votes. The operation that runs is about those who are `moving`: one of them votes,
-/// in one shard perhaps another than in the next. So they never help, and one may be missing.
+/// Counts the votes. Of the `moving` nodes, which the running operation affects, one votes, and
+/// possibly a different one in each shard. They never count as present, and at most one counts as
+/// missing.
 fn tally(all: BTreeSet<NodeId>, moving: &[NodeId], here: &BTreeSet<NodeId>) -> Voters {
     let sure = all.iter().filter(|node| !moving.contains(node));
     let (present, absent): (Vec<&NodeId>, Vec<&NodeId>) =
@@ -71,7 +73,7 @@ mod tests {
         }
     }
 
-    /// While node 3 is replaced by node 4, some shards have the one and some the other.
+    /// While node 4 replaces node 3, shards differ in which of them votes.
     #[test]
     fn node_that_is_being_replaced_does_not_make_a_majority() {
         let moving = [NodeId(4), NodeId(3)];

@@ -1,18 +1,17 @@
-//! A new cluster from what is left of one that lost its quorum: the work of `holdfast recover`.
+//! Builds a new cluster from the surviving directories of one that lost its quorum, for `holdfast
+//! recover`.
 //!
-//! A minority cannot know what was acknowledged without it. So this never happens by itself; it
-//! takes for each shard the longest log that is left, counts everything in it as done (whatever was
-//! acknowledged *and is here* is in it), and pauses every item, so that a human looks before
-//! anything is sold again. The new cluster has another id: what is left of the old one and the new
-//! one never speak to each other.
+//! A minority cannot know which writes were acknowledged without it, so recovery is never
+//! automatic. For each shard it takes the most advanced surviving log and treats all of it as
+//! committed, which preserves every acknowledged write that survives. It pauses every item for an
+//! operator's review. The new cluster has a new id, so old nodes cannot connect to it.
 //!
-//! Each shard ends where its own log does, so two shards may tell different ends of one story: a
-//! unit that one has accepted and the other has not sent, an item that only one of them knows.
-//! `pairs.rs` and `pausing.rs` bring them together again, and name what only a human can decide.
+//! Shards may end at different moments: one may have accepted stock that another has not sent, or
+//! know an item that another does not. `transfers.rs` and `pause.rs` reconcile them and report the
+//! cases that an operator must decide.
 //!
-//! Promises: the directories that it reads are not changed, but for the mark that keeps a node from
-//! starting in them again; the new directory is there whole or not at all, and only once all the
-//! old ones are marked.
+//! The only change to the old directories is a marker that keeps nodes from starting in them. The
+//! new directory appears atomically, after all old ones are marked.
 
 mod addresses;
 mod majority;
@@ -49,13 +48,13 @@ use crate::storage::{
     Checkpoints, DataDirError, Disk, Identity, LogPosition, NodeLog, PageWorker, RealDisk,
 };
 
-/// Why nothing was salvaged.
+/// The reason a recovery failed.
 #[derive(Debug, thiserror::Error)]
 pub enum RecoverError {
-    /// A directory cannot be looked at, or a node runs in it.
+    /// A directory cannot be read, or a node is running in it.
     #[error(transparent)]
     Dir(#[from] DataDirError),
-    /// What is wrong, and what would help.
+    /// A description of the problem and its remedy.
     #[error("{0}")]
     Words(String),
 }
@@ -64,22 +63,22 @@ fn refusal(what: impl Into<String>) -> RecoverError {
     RecoverError::Words(what.into())
 }
 
-/// What is left of one shard.
+/// The recovered state of one shard.
 #[derive(Debug, Clone, Serialize)]
 pub struct RecoveredShard {
     /// The shard.
     pub shard: ShardId,
-    /// The directory in which it goes furthest.
+    /// The directory with the most advanced state.
     pub from: String,
-    /// The checkpoint that it begins with.
+    /// The index of the checkpoint from which the log was replayed.
     pub checkpoint: Option<u64>,
-    /// The last index in that log. What other nodes had behind it is lost.
+    /// The last recovered index. Later entries on other nodes are lost.
     pub last: u64,
     /// The leadership that wrote it.
     pub leader: LeaderId,
-    /// Ledger time there, ms since 1970: what was acknowledged later may be missing.
+    /// Ledger time at that index, in Unix ms. Writes acknowledged later may be missing.
     pub ledger_now_ms: u64,
-    /// Items whose home the shard is.
+    /// The number of items whose home is this shard.
     pub items: usize,
     /// Units held.
     pub held: u64,
@@ -88,22 +87,22 @@ pub struct RecoveredShard {
 }
 
 impl RecoveredShard {
-    /// Where its log ends.
+    /// Returns the last recovered position.
     fn end(&self) -> LogPosition {
         LogPosition { leader: self.leader, index: LogIndex(self.last) }
     }
 }
 
-/// An item that a human has to decide about before it is resumed.
+/// An item that needs an operator's decision before it is resumed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct ItemWarning {
-    /// Whose it is.
+    /// The tenant.
     pub tenant: String,
-    /// What it is called.
+    /// The item id.
     pub item: String,
     /// Units that are held and sold beyond its total.
     pub units_over: u64,
-    /// What is wrong, and what to do.
+    /// The problem and its remedy.
     pub why: String,
 }
 
@@ -113,44 +112,44 @@ impl ItemWarning {
     }
 }
 
-/// What is left of a cluster.
+/// The state that a recovery would preserve.
 #[derive(Debug, Clone, Serialize)]
 pub struct RecoveryPlan {
-    /// The cluster, in hex.
+    /// The cluster id, in hex.
     pub cluster_id: String,
-    /// Its members, as the directories have them.
+    /// The members recorded in the directories.
     pub members: Vec<u64>,
     /// The nodes whose directories were given.
     pub given: Vec<u64>,
     /// The shards, in order.
     pub shards: Vec<RecoveredShard>,
-    /// Items that are paused by the recovery.
+    /// The number of items that the recovery pauses.
     pub paused: usize,
-    /// Those that need more than a look.
+    /// The items that need an operator's decision.
     pub doubts: Vec<ItemWarning>,
-    /// Directories that were given up for a new cluster before.
+    /// Directories retired by an earlier recovery.
     pub given_up: Vec<RetiredDirectory>,
-    /// Who votes, and whether a majority is here after all.
+    /// The voters, and whether a majority survives.
     pub voters: Voters,
 }
 
-/// What an operator has said of a new cluster that would otherwise be refused.
+/// Operator overrides for the safety checks of a recovery.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct RecoverOverrides {
-    /// The one that was made of the same directories before is gone for good.
+    /// The cluster previously recovered from these directories is permanently gone.
     pub again: bool,
-    /// It is wanted although a majority of the old one is here.
+    /// Recover even though a majority of the old cluster survives.
     pub despite_majority: bool,
 }
 
-/// What was made.
+/// The cluster that a recovery created.
 #[derive(Debug, Clone, Serialize)]
 pub struct RecoveredCluster {
-    /// The new cluster, in hex.
+    /// The new cluster id, in hex.
     pub cluster_id: String,
-    /// Its one node.
+    /// The cluster's only node.
     pub node: NodeId,
-    /// Where its data is.
+    /// The new data directory.
     pub dir: String,
 }
 
@@ -173,12 +172,12 @@ impl std::fmt::Debug for ClusterRecovery {
 }
 
 impl ClusterRecovery {
-    /// Reads the directories and works out the state of every shard. Writes only copies, in
-    /// `scratch`. With `damaged_logs` also logs that are damaged are read, up to the damage.
+    /// Reads the directories and reconstructs every shard, writing only temporary copies in
+    /// `scratch`. With `damaged_logs`, a damaged log is read up to the damage.
     ///
     /// # Errors
     ///
-    /// [`RecoverError`]: nothing was changed.
+    /// [`RecoverError`]; the directories are unchanged.
     pub fn read(
         dirs: &[PathBuf],
         scratch: &Path,
@@ -192,11 +191,11 @@ impl ClusterRecovery {
             if other.identity.cluster_id != cluster || other.identity.settings != settings {
                 let dir = other.visit.path().display();
                 return Err(refusal(format!(
-                    "{dir} is of another cluster than the first directory"
+                    "{dir} belongs to a different cluster than the first directory"
                 )));
             }
             if sources.iter().filter(|one| one.identity.node == other.identity.node).count() > 1 {
-                return Err(refusal("two of the directories are the same node's"));
+                return Err(refusal("two of the directories belong to the same node"));
             }
         }
         let (mut shards, mut ledgers, mut term) = (Vec::new(), Vec::new(), 0);
@@ -221,7 +220,7 @@ impl ClusterRecovery {
             members.map(|member| (member.node, member.clone())).collect_tree();
         let first = &sources[0];
         let given = sources.iter().map(|source| source.identity.node.0);
-        // Ids are never used again, also not by another cluster: it is easier to tell apart.
+        // Node ids are not reused even across clusters, to avoid confusion.
         let last = members.keys().copied().chain(sources.iter().map(|one| one.identity.node));
         let node = NodeId(last.map(|node| node.0 + 1).max().unwrap_or(1).max(roster.next_node));
         Ok(ClusterRecovery {
@@ -245,40 +244,40 @@ impl ClusterRecovery {
         })
     }
 
-    /// Returns what is left.
+    /// Returns the state that the recovery would preserve.
     pub fn left(&self) -> &RecoveryPlan {
         &self.left
     }
 
-    /// Writes the data directory of the one node of a new cluster, and marks the old directories so
-    /// that no node starts in them again. The marks come first: there are never two clusters of one
-    /// stock.
+    /// Writes the data directory of a new single-node cluster. The old directories are retired
+    /// before it appears, so two clusters never sell the same stock.
     ///
     /// # Errors
     ///
-    /// [`RecoverError`]: the new directory is not there then, and the same can be tried again. Also
-    /// when the directories were given up before, or a majority is here, without that [`RecoverOverrides`].
+    /// [`RecoverError`] if writing fails, in which case the call can be repeated. Also if the
+    /// directories are already retired or a majority survives, unless [`RecoverOverrides`] allows
+    /// it.
     pub async fn write(
         mut self,
         to: &Path,
         wall: &WallClock,
         overrides: RecoverOverrides,
     ) -> Result<RecoveredCluster, RecoverError> {
-        // A name without a folder has no parent that could be synced.
+        // A bare file name has no parent to sync.
         let to = &absolute(to).map_err(|error| refusal(format!("{}: {error}", to.display())))?;
         if !overrides.again {
             retirement::refuse_second_recovery(&self.left.given_up, to)?;
         }
         if self.left.voters.is_majority && !overrides.despite_majority {
             return Err(refusal(
-                "a majority of the nodes is here with whole logs, so no new cluster was made: \
-                 start these nodes as they are, and nothing is lost. For a new one all the same, \
-                 in which every item is paused: the same command with --despite-majority",
+                "a majority of the nodes survives with intact logs, so no new cluster was made: \
+                 start these nodes as they are, and nothing is lost. To create a new cluster \
+                 anyway, with every item paused, repeat the command with --despite-majority",
             ));
         }
         let failed = |error: io::Error| refusal(format!("{}: {error}", to.display()));
         if to.exists() && std::fs::read_dir(to).map_err(failed)?.next().is_some() {
-            return Err(refusal(format!("{} is there already, and not empty", to.display())));
+            return Err(refusal(format!("{} already exists and is not empty", to.display())));
         }
         let staging_dir = staging_dir(to);
         let identity = Identity {
@@ -302,7 +301,7 @@ impl ClusterRecovery {
         written.map_err(failed)?;
         let cluster_id = uuid_hex(&identity.cluster_id);
         if let Err(error) = retirement::retire(&self.sources, &cluster_id, to) {
-            // A whole directory beside the one that was asked for could be taken for it.
+            // A complete staging directory could be mistaken for the result.
             std::fs::remove_dir_all(&staging_dir).map_err(failed)?;
             return Err(error);
         }
@@ -341,7 +340,7 @@ async fn write_new(
         let store = SledPages::new(dir.join(format!("shard-{shard}"))).map_err(io::Error::other)?;
         let origin = identity.origin(shard);
         let checkpoints = Checkpoints::open(Arc::new(store), origin, desk.clone()).await?;
-        // The entry that names the only member stands behind everything else.
+        // The new membership entry follows all recovered entries.
         let index = LogIndex(ledger.applied().0 + 1);
         let position = LogPosition { leader, index };
         let state = (shard, identity.settings.clone(), ledger);

@@ -1,8 +1,8 @@
-//! Pauses every item of a cluster whose shards are all in memory: at home first, then every copy,
-//! by the very steps by which a running cluster does it.
+//! Pauses every item of the recovered ledgers with ordinary commands: first on its home shard, then
+//! in every copy.
 //!
-//! Each shard was taken to an end of its own, so a copy may know more than its home. No item keeps
-//! the others from being paused: a copy that its home cannot pause is paused by itself, and named.
+//! A copy may be ahead of its home shard. If the home shard cannot pause it, the copy is paused
+//! directly and reported, so one item never blocks the recovery.
 
 use std::collections::BTreeMap;
 
@@ -13,15 +13,15 @@ use crate::ledger::{
     RollEntry, SetMode, ShardId, home_shard,
 };
 
-/// Duties that one look takes on.
+/// The most duties fetched by one query.
 const DUTIES_PER_QUERY: u32 = 4_096;
 
-/// Pauses every item of these ledgers, one a shard, in order. Returns how many items there are that
-/// grant nothing now and did before, and those of which a copy had to be paused by itself.
+/// Pauses every item in `ledgers`, which is indexed by shard. Returns the number of items paused
+/// and a warning for each whose copy had to be paused directly.
 ///
 /// # Errors
 ///
-/// Words, when something is open still: that is a fault of ours.
+/// A message if an item is still open, which is a bug.
 pub(super) fn pause_all(ledgers: &mut [Ledger]) -> Result<(usize, Vec<ItemWarning>), String> {
     let open = |ledgers: &[Ledger]| -> Vec<RollEntry> {
         let all = ledgers.iter().flat_map(Ledger::roll);
@@ -46,7 +46,8 @@ pub(super) fn pause_all(ledgers: &mut [Ledger]) -> Result<(usize, Vec<ItemWarnin
     match open(ledgers).first() {
         None => Ok((homes.len(), doubts)),
         Some(entry) => Err(format!(
-            "item {} of tenant {} cannot be paused: report this, with what `holdfast doctor` says",
+            "item {} of tenant {} cannot be paused: report this, with the output of `holdfast \
+             doctor`",
             entry.name.item, entry.name.tenant
         )),
     }
@@ -57,8 +58,7 @@ fn set_mode(ledgers: &mut [Ledger], entry: &RollEntry, mode: Mode) {
     apply_command(ledgers, entry.item.home, command);
 }
 
-/// Brings every copy to the revision that its home wants, as far as that is a later one. Tells
-/// whether home has learned anything.
+/// Updates every copy that is behind its home shard. Returns whether a home shard changed.
 fn settle_copies(ledgers: &mut [Ledger]) -> bool {
     let mut progressed = false;
     for home in 0..ledgers.len() {
@@ -71,7 +71,7 @@ fn settle_copies(ledgers: &mut [Ledger]) -> bool {
                     (shard, configure.item, Command::Configure(configure))
                 }
                 Duty::Erase { shard, erase } => (shard, erase.item, Command::EraseCopy(erase)),
-                // Stock on its way, and what was begun, go on when the cluster runs.
+                // Transfers and pending operations resume once the cluster runs.
                 Duty::Deliver { .. } | Duty::Lower { .. } | Duty::Delete { .. } => continue,
             };
             if let Some(Answer::Copy(state)) = apply_command(ledgers, shard, command) {
@@ -86,8 +86,8 @@ fn settle_copies(ledgers: &mut [Ledger]) -> bool {
     progressed
 }
 
-/// Gives up the deletions that wait for holds, as the new cluster would at once: that brings back
-/// the mode before them, and nobody would have looked. Tells whether there were any.
+/// Aborts deletions that are blocked by holds, and pauses their items. The new cluster would abort
+/// them too, reopening the items without review. Returns whether there were any.
 fn abort_deletions(ledgers: &mut [Ledger]) -> bool {
     let going: Vec<RollEntry> =
         ledgers.iter().flat_map(Ledger::roll).filter(|entry| entry.is_going).collect();
@@ -105,21 +105,21 @@ fn abort_deletions(ledgers: &mut [Ledger]) -> bool {
     were_any
 }
 
-/// Returns the revision that an item's home wants of its copies; `None` when it has no such item.
+/// Returns the revision that the home shard requires of copies, or `None` if it lacks the item.
 fn home_revision(ledgers: &[Ledger], item: ItemRef) -> Option<u64> {
     let found = ledgers.get(usize::from(item.home.0))?.query(&Query::Levels(item));
     let Found::Levels(levels) = found else { return None };
     levels.layout_version
 }
 
-/// Returns the copies that are not what their home wants, and where they are.
+/// Returns the copies that disagree with their home shard.
 fn divergent_copies(ledgers: &[Ledger]) -> Vec<(ShardId, RollEntry)> {
     let copies = (0_u16..).map(ShardId).zip(ledgers).flat_map(|(shard, ledger)| {
         let copies = ledger.roll().into_iter().filter(|entry| !entry.is_home);
         copies.map(move |copy| (shard, copy))
     });
     let is_divergent = |copy: &RollEntry| match home_revision(ledgers, copy.item) {
-        // What is closed stays so.
+        // A closed copy stays closed.
         Some(revision) => {
             copy.mode == Mode::Open || (copy.mode == Mode::Paused && copy.revision != revision)
         }
@@ -128,12 +128,13 @@ fn divergent_copies(ledgers: &[Ledger]) -> Vec<(ShardId, RollEntry)> {
     copies.filter(|(_, copy)| is_divergent(copy)).collect()
 }
 
-/// Brings home to a later revision than that of a copy which knows more. Tells whether it went on.
+/// Advances the home shard's revision past that of `copy`. Returns whether it advanced.
 fn advance_home_past(ledgers: &mut [Ledger], copy: &RollEntry) -> bool {
     let mut progressed = false;
     while let Some(before) = home_revision(ledgers, copy.item).filter(|home| *home <= copy.revision)
     {
-        // The copy has outlived a deletion that home has under way; otherwise this does nothing.
+        // Has an effect only if the copy outlived a deletion that is still pending on the home
+        // shard.
         let delete = Delete { name: copy.name.clone(), item: copy.item.item };
         apply_command(ledgers, copy.item.home, Command::DeleteAbort(delete));
         set_mode(ledgers, copy, Mode::Open);
@@ -146,7 +147,7 @@ fn advance_home_past(ledgers: &mut [Ledger], copy: &RollEntry) -> bool {
     progressed
 }
 
-/// Pauses copies that their home does not know, or that do not take what it wants.
+/// Pauses copies that their home shard does not know or cannot update.
 fn pause_directly(
     ledgers: &mut [Ledger],
     divergent_copies: Vec<(ShardId, RollEntry)>,
@@ -188,8 +189,8 @@ fn pause_directly(
     doubts.into_values().collect()
 }
 
-/// Uses up the numbers of items that their home shard does not know. It would give them to other
-/// items, which would find the old ones' copies on other shards, with their counters.
+/// Consumes item numbers up to `last`. Otherwise the home shard would reuse them, and new items
+/// would inherit the orphaned copies and their counters.
 fn skip_item_numbers(ledgers: &mut [Ledger], home: ShardId, last: ItemNumber) {
     let Some(ledger) = ledgers.get(usize::from(home.0)) else { return };
     let shards = u16::try_from(ledgers.len()).unwrap_or(u16::MAX);

@@ -1,8 +1,8 @@
-//! The marks in directories that were given up: which cluster has their stock now, and where it is.
+//! The marker in a retired directory, which names the cluster that took over its stock.
 //!
-//! A mark is written twice: before the new cluster is there, so that there are never two of one
-//! stock, and once it is there. So a recovery that was interrupted can be told from one that was
-//! done, also when the new directory was moved since.
+//! The marker is written before the new cluster exists, so that two clusters never share stock, and
+//! again afterwards. This distinguishes an interrupted recovery from a completed one, even if the
+//! new directory has since been moved.
 
 use std::path::{Path, PathBuf, absolute};
 
@@ -15,21 +15,21 @@ use crate::storage::{RealDisk, write_durably};
 const MARKER_PREFIX: &str = "This directory was given up for the new cluster ";
 const COMPLETE: &str = "That cluster was made, and has the stock that was here.";
 
-/// A directory that was given up for a new cluster before.
+/// A directory retired by an earlier recovery.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct RetiredDirectory {
     /// The directory.
     pub dir: String,
-    /// The new cluster, in hex; absent when the mark cannot be read.
+    /// The new cluster id, in hex; `None` if the marker is unreadable.
     pub cluster_id: Option<String>,
-    /// Where it was made.
+    /// The new cluster's data directory.
     pub to: Option<PathBuf>,
-    /// Whether it is known to have been made; else that run may have been interrupted.
+    /// Whether the recovery is known to have completed.
     pub made: bool,
 }
 
 impl RetiredDirectory {
-    /// Reads the mark of a directory; `None` when it has none.
+    /// Reads a directory's marker, if it has one.
     pub(super) fn read(dir: &Path) -> Option<RetiredDirectory> {
         let file = dir.join(RETIRED_FILE);
         if !file.is_file() {
@@ -47,14 +47,14 @@ impl RetiredDirectory {
         })
     }
 
-    /// Tells whether `to` was to be made when this directory was given up, and was not.
+    /// Returns whether the earlier recovery targeted `to` and was interrupted.
     fn is_interrupted(&self, to: &Path) -> bool {
         let same =
             self.to.as_ref().is_some_and(|marked| absolute_path(marked) == absolute_path(to));
         same && !self.made && !has_files(to)
     }
 
-    /// Says what was made before, and where.
+    /// Describes the earlier recovery.
     pub fn words(&self) -> String {
         let RetiredDirectory { dir, cluster_id, to, made } = self;
         let (Some(cluster), Some(to)) = (cluster_id, to) else {
@@ -64,18 +64,15 @@ impl RetiredDirectory {
         };
         let to = to.display();
         let unsure = format!(
-            ". If nothing is there, that run was interrupted: run the same command with --to {to}"
+            ". If that directory is missing, that run was interrupted: run the same command with \
+             --to {to}"
         );
         let unsure = if *made { "" } else { &unsure };
         format!("{dir} was given up before, for the new cluster {cluster} in {to}{unsure}")
     }
 }
 
-/// Refuses a second cluster of one stock.
-///
-/// # Errors
-///
-/// When a directory was given up before, unless the same run was interrupted.
+/// Fails if a directory is already retired, unless this run resumes an interrupted recovery.
 pub(super) fn refuse_second_recovery(
     given_up: &[RetiredDirectory],
     to: &Path,
@@ -84,18 +81,14 @@ pub(super) fn refuse_second_recovery(
         None => Ok(()),
         Some(one) => Err(refusal(format!(
             "{}.\nA second new cluster would sell the same stock again, so none was made. Start \
-             the one that was made before. Only when that one is gone for good, wherever its \
-             directory may have been moved or copied to: the same command with --again",
+             the earlier one. Only if it is permanently gone, including every copy of its \
+             directory, repeat the command with --again",
             one.words()
         ))),
     }
 }
 
-/// Marks the old directories, before the new cluster is there.
-///
-/// # Errors
-///
-/// When one of them cannot be marked.
+/// Marks the old directories as retired. Must succeed before the new cluster appears.
 pub(super) fn retire(
     sources: &[SourceDirectory],
     cluster_id: &str,
@@ -108,7 +101,7 @@ pub(super) fn retire(
             refusal(format!(
                 "{} cannot be marked as given up ({error}), and a node that starts there would \
                  sell the same stock again. No new cluster was made. Make the directory writable \
-                 (mount its disk so) and run the same command again",
+                 (remount its disk read-write) and run the same command again",
                 dir.display()
             ))
         })?;
@@ -116,10 +109,10 @@ pub(super) fn retire(
     Ok(())
 }
 
-/// Writes into the marks that the new cluster is there.
+/// Records in the markers that the new cluster exists.
 pub(super) fn mark_complete(sources: &[SourceDirectory], cluster_id: &str, to: &Path) {
     for source in sources {
-        // The first mark stays when this fails: no node starts there, and `to` is looked at.
+        // On failure the first marker still blocks a start, and a later recovery checks `to`.
         let _ = mark(source.visit.path(), cluster_id, to, COMPLETE);
     }
 }
@@ -129,7 +122,7 @@ fn mark(dir: &Path, cluster_id: &str, to: &Path, more: &str) -> std::io::Result<
     write_durably(&RealDisk, dir, RETIRED_FILE, text.as_bytes())
 }
 
-/// The same path from wherever the command is run.
+/// Returns a path that does not depend on the working directory.
 fn absolute_path(path: &Path) -> PathBuf {
     absolute(path).unwrap_or_else(|_| path.to_owned())
 }

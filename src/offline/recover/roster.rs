@@ -1,7 +1,7 @@
-//! The roster of a cluster that begins anew with one node: the others are gone for good.
+//! Resets the roster to the single node of a recovered cluster.
 //!
-//! What the old cluster wanted of its nodes stands in the ledger of shard 0. Left as it is, it
-//! would make the new cluster take the old one's nodes in again.
+//! The roster is part of shard 0's ledger. Left unchanged, it would make the new cluster add the
+//! old nodes again.
 
 use super::pause::apply_command;
 use crate::ledger::{
@@ -9,12 +9,12 @@ use crate::ledger::{
 };
 use crate::routing::MemberSpec;
 
-/// Makes every node of the old cluster a removed one, ends its operations, and seats the new one.
-/// A roster that nobody ever changed says nothing, and stays as it is.
+/// Marks all old nodes as removed, cancels their operations and adds the new node. A roster at
+/// revision 0 is empty and stays so.
 ///
 /// # Errors
 ///
-/// Words, when the ledger does not take it.
+/// A message if the ledger refuses the roster.
 pub(super) fn reset(
     ledgers: &mut [Ledger],
     own: &MemberSpec,
@@ -49,6 +49,6 @@ pub(super) fn reset(
     let set = SetRoster { if_revision: known.revision, before: None, roster };
     match apply_command(ledgers, ROSTER_SHARD, Command::SetRoster(Box::new(set))) {
         Some(Answer::Noted) => Ok(()),
-        other => Err(format!("the roster of nodes cannot be begun anew: {other:?}")),
+        other => Err(format!("the roster of nodes cannot be reset: {other:?}")),
     }
 }

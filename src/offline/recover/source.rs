@@ -12,18 +12,18 @@ use crate::storage::pages::{AtRest, PageError, PageStore, SledPages};
 use crate::storage::read_only::RETIRED_FILE;
 use crate::storage::{CheckpointHeader, Identity, LogError, LogPosition, ReadOnlyDir, ReadOnlyLog};
 
-/// How much is read from a log or a database in one step, in bytes.
+/// Bytes read from a log in one step.
 const READ_BYTES: usize = 4 << 20;
 
-/// One directory that is left.
+/// A surviving data directory.
 pub(super) struct SourceDirectory {
     pub(super) visit: ReadOnlyDir,
     pub(super) identity: Identity,
     pub(super) log: ReadOnlyLog,
-    /// What is missing in the log ends it, instead of making it useless.
+    /// Whether a gap ends the log instead of invalidating it.
     stop_at_damage: bool,
     pub(super) members: Vec<MemberSpec>,
-    /// A node started here would take part with all that it ever promised.
+    /// Whether a node could start here with all its votes and entries intact.
     pub(super) can_start: bool,
 }
 
@@ -48,7 +48,7 @@ impl SourceDirectory {
                 ReadOnlyLog::open_to_the_damage(disk.as_ref(), &at, uuid)
             }
             Err(error @ LogError::Damaged { .. }) => {
-                let words = "to take it up to the damage: --damaged-log";
+                let words = "to read it up to the damage, pass --damaged-log";
                 return Err(in_dir(format!("{error}; {words}")));
             }
             read => read,
@@ -74,7 +74,7 @@ impl SourceDirectory {
         SledPages::to_look_at(self.visit.path().join(format!("shard-{shard}")), scratch)
     }
 
-    /// Returns the databases of a shard that say that they are good, with what they say.
+    /// Returns the shard's databases that have a valid header.
     fn databases(&self, store: &SledPages, shard: ShardId) -> Vec<(Turn, CheckpointHeader)> {
         let mut databases = Vec::new();
         for turn in [Turn::A, Turn::B] {
@@ -87,8 +87,8 @@ impl SourceDirectory {
         databases
     }
 
-    /// Returns how far a shard goes here, if all that is here is sound: to the end of its log or to
-    /// its newest database, which a damaged log may not reach.
+    /// Returns the position that a shard reaches if its data is sound: the end of the log or the
+    /// newest checkpoint, which a damaged log may not reach.
     fn last_position(&self, shard: ShardId, scratch: &Path) -> Option<LogPosition> {
         let log = self.log.shards().get(&shard).and_then(|log| log.last);
         let databases = self.databases(&self.pages(shard, scratch), shard);
@@ -97,7 +97,7 @@ impl SourceDirectory {
     }
 }
 
-/// Finds the directory in which a shard goes furthest, and brings its ledger to its end.
+/// Reconstructs a shard from the directory with its most advanced state.
 pub(super) fn recover_shard(
     sources: &[SourceDirectory],
     shard: ShardId,
@@ -112,7 +112,7 @@ pub(super) fn recover_shard(
     let mut errors = Vec::new();
     for (expected, source) in in_order {
         let reached = best.as_ref().map(|(left, _)| left.end());
-        // The one before may have kept less than it promised.
+        // An earlier candidate may have fallen short of its expected position.
         if reached.is_some() && reached >= expected {
             break;
         }
@@ -145,7 +145,7 @@ fn replay_shard(
     while next < behind {
         let entries = source.log.read(shard, next..behind, READ_BYTES);
         let entries = entries.map_err(|error| error.to_string())?;
-        // A log that lacks a segment goes on behind it; what is there must not be applied.
+        // Entries after a missing segment must not be applied.
         let first = entries.first().map(|entry| entry.position.index.0);
         if first != Some(next) {
             if source.stop_at_damage && end.is_some() {
@@ -193,7 +193,7 @@ fn load_newest(
         match load_ledger(store, turn, shard, &source.identity) {
             Ok(ledger) if ledger.digest() == digest => return Ok(Some((ledger, position))),
             Ok(_) | Err(PageError::Damaged(_)) => {}
-            // No room in the scratch directory is nothing against the database.
+            // A full scratch directory does not mean that the database is damaged.
             Err(error @ (PageError::Io(_) | PageError::Bound(_))) => return Err(error.to_string()),
         }
     }

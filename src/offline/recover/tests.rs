@@ -1,5 +1,4 @@
-//! Recoveries whose shards end at different moments of one story, and whose directories are worse
-//! than they look.
+//! Recovery from shards that end at different moments, and from damaged directories.
 
 #[cfg(not(feature = "sim"))]
 mod directories;
@@ -29,7 +28,7 @@ fn settings(shards: u16) -> Settings {
     }
 }
 
-/// Two shards, and all that was ever applied to them.
+/// Two shards and every command applied to them.
 struct Scenario {
     ledgers: Vec<Ledger>,
     logs: [Vec<Command>; 2],
@@ -76,7 +75,7 @@ impl Scenario {
         apply_command(&mut self.ledgers, shard, command).expect("there is such a shard")
     }
 
-    /// Brings the copy to what home wants, and tells home.
+    /// Updates the copy and reports that to the home shard.
     fn bring_copy(&mut self) {
         let query = Query::Copy { item: ITEM, shard: OTHER };
         let Found::Copy(configure) = self.ledgers[0].query(&query) else { panic!("no image") };
@@ -131,12 +130,12 @@ impl Scenario {
         assert!(matches!(answer, Answer::Hold { .. }), "{answer:?}");
     }
 
-    /// How much of the home shard's log there is.
+    /// Returns the length of the home shard's log.
     fn end_of_home(&self) -> usize {
         self.logs[0].len()
     }
 
-    /// The shards as a recovery finds them: the home shard's log ends early, the other's is whole.
+    /// Returns the ledgers with the home shard's log truncated and the other log complete.
     fn cut(&self, end_of_home: usize) -> Vec<Ledger> {
         let mut left: Vec<Ledger> =
             [HOME, OTHER].map(|shard| Ledger::new(shard, settings(2))).into();
@@ -172,8 +171,8 @@ fn modes(ledgers: &[Ledger]) -> Vec<Mode> {
     ledgers.iter().flat_map(Ledger::roll).map(|entry| entry.mode).collect()
 }
 
-/// The receiver's log has the acceptance, the donor's ends before the units were sent: they could
-/// be sold in both buckets, and the audit's sum was right all the same.
+/// The receiver logged the acceptance, but the donor's log ends before the send. Both buckets could
+/// sell the units although the audit's sum is correct.
 #[test]
 fn units_that_were_accepted_are_taken_from_a_donor_that_does_not_know_it() {
     let mut scenario = Scenario::begin();
@@ -190,8 +189,8 @@ fn units_that_were_accepted_are_taken_from_a_donor_that_does_not_know_it() {
     assert_eq!(levels[0].pairs[0].sent, levels[1].pairs[0].accepted);
 }
 
-/// The donor's units were held when its log ended, and released before they were sent. The receiver
-/// has them free: it gives them up.
+/// The donor's log ends while its units are held, before they were released and sent. The receiver
+/// must give up its free duplicates.
 #[test]
 fn donor_without_free_units_is_helped_by_the_bucket_that_has_them() {
     let mut scenario = Scenario::begin();
@@ -224,7 +223,7 @@ fn item_whose_units_are_taken_in_both_buckets_is_named() {
     assert_eq!(modes(&left), [Mode::Paused, Mode::Paused]);
 }
 
-/// One such item made the whole recovery impossible.
+/// An orphaned copy must not block the recovery.
 #[test]
 fn copy_that_its_home_does_not_know_is_paused_and_named() {
     let scenario = Scenario::begin();
@@ -235,7 +234,7 @@ fn copy_that_its_home_does_not_know_is_paused_and_named() {
     assert_eq!(doubts[0].item, scenario.name.item);
     assert_eq!(modes(&left), [Mode::Paused]);
     assert_eq!(reconcile(&mut left), []);
-    // Its number is never given again: another item would find its copy, with its counters.
+    // The number is not reused, or a new item would inherit the copy's counters.
     let created = apply_command(&mut left, HOME, scenario.definition());
     let Some(Answer::Item { item, created: true, .. }) = created else { panic!("{created:?}") };
     assert!(item.number > ITEM.item, "{item:?}");
@@ -260,8 +259,8 @@ fn copy_that_knows_a_later_revision_than_its_home_is_paused_by_it() {
     assert_eq!(revisions[0], revisions[1], "home and copy agree again");
 }
 
-/// A deletion that waits for holds is given up by the running cluster, which brings back the mode
-/// before it: the item would have been sold again without anybody's look.
+/// A running cluster aborts a deletion that is blocked by holds and restores the previous mode.
+/// That must not reopen the item.
 #[test]
 fn item_whose_deletion_waits_for_holds_is_paused_for_good() {
     let mut scenario = Scenario::begin();

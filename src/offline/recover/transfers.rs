@@ -1,8 +1,8 @@
-//! The counters between an item's buckets, after each shard was taken to an end of its own.
+//! Reconciles the transfer counters of buckets whose shards were recovered to different moments.
 //!
-//! The log of a receiver may go further than that of its donor: it has accepted units that the
-//! donor has not sent (R > S, `escrow.md`), and both can sell them. Here the donor sends what it
-//! lacks, by the very steps by which stock always travels. Never makes a unit, nor writes one off.
+//! If a receiver's log is ahead of its donor's, it has accepted units that the donor has not sent,
+//! and both could sell them. The donor is made to send the shortfall with ordinary transfer
+//! commands. No unit is created or written off.
 
 use std::collections::BTreeMap;
 
@@ -13,21 +13,21 @@ use crate::ledger::{
     PairLevel, Query, SendStock, SettleStock, ShardId,
 };
 
-/// A bucket, and where it is.
+/// A bucket and its shard.
 struct LocatedBucket {
     shard: ShardId,
     level: Level,
 }
 
-/// What a donor has not sent of what its receiver has accepted.
+/// Units that a receiver has accepted but its donor has not sent.
 struct UnsentStock {
     donor: BucketId,
     receiver: BucketId,
     units: u64,
 }
 
-/// Makes every donor send what was accepted from it. Returns the items of which more is held and
-/// sold than there is, so that no bucket has units to send.
+/// Makes every donor send its shortfall. Returns the items that are overcommitted, or whose
+/// transfers remain blocked.
 pub(super) fn reconcile(ledgers: &mut [Ledger]) -> Vec<ItemWarning> {
     let mut items: BTreeMap<ItemRef, (ItemName, Vec<ShardId>)> = BTreeMap::new();
     for (shard, ledger) in (0_u16..).map(ShardId).zip(&*ledgers) {
@@ -35,23 +35,24 @@ pub(super) fn reconcile(ledgers: &mut [Ledger]) -> Vec<ItemWarning> {
             items.entry(entry.item).or_insert((entry.name, Vec::new())).1.push(shard);
         }
     }
-    // Within one shard stock travels in one entry. Without its home an item sells nothing.
+    // Transfers within a shard are atomic, and an item without its home shard sells nothing.
     items.retain(|item, (_, shards)| shards.len() > 1 && shards.contains(&item.home));
     let mut doubts = Vec::new();
     for (item, (name, _)) in items {
         let units = reconcile_item(ledgers, item);
         if units > 0 {
             let why = format!(
-                "{units} more units are held and sold than it has: the log of a donor ends before \
-                 they were sent on, and they were taken in both buckets. Before you resume it, \
-                 release as many holds and lower its total by {units}, or find as many units more"
+                "{units} more units are held and sold than it has: a donor's log ends before \
+                 their transfer, and both buckets granted them. Before you resume the item, \
+                 release that many units and lower its total by {units}, or supply that many \
+                 more"
             );
             doubts.push(ItemWarning::new(&name, units, why));
         } else if let Some((from, to)) = blocked(&buckets_of(ledgers, item)) {
             let why = format!(
-                "bucket {to} knows of more floor than bucket {from} has sent it, and takes no \
-                 stock from it. It never sells too much, but some units may not be sold: create it \
-                 again under another name for them"
+                "bucket {to} has accepted more floor than bucket {from} has sent, and refuses its \
+                 stock. The item cannot oversell, but some units may be stranded: create a new \
+                 item for them"
             );
             doubts.push(ItemWarning::new(&name, 0, why));
         }
@@ -59,7 +60,7 @@ pub(super) fn reconcile(ledgers: &mut [Ledger]) -> Vec<ItemWarning> {
     doubts
 }
 
-/// Finds a donor and a receiver that refuses what it sends, because the floor's counter went back.
+/// Finds a donor whose floor counter went backwards, and the receiver that therefore refuses it.
 fn blocked(buckets: &[LocatedBucket]) -> Option<(BucketId, BucketId)> {
     buckets.iter().find_map(|located| {
         let to = located.level.bucket;
@@ -71,7 +72,7 @@ fn blocked(buckets: &[LocatedBucket]) -> Option<(BucketId, BucketId)> {
     })
 }
 
-/// Returns how many units are still lacking.
+/// Reconciles one item and returns the remaining shortfall.
 fn reconcile_item(ledgers: &mut [Ledger], item: ItemRef) -> u64 {
     let mut shortfalls = shortfalls_of(&buckets_of(ledgers, item));
     let mut before = units_of(&shortfalls);
@@ -79,12 +80,12 @@ fn reconcile_item(ledgers: &mut [Ledger], item: ItemRef) -> u64 {
         return 0;
     }
     for shard in (0_u16..).map(ShardId).take(ledgers.len()) {
-        // Due holds give their units back first.
+        // Expire due holds first, to free their units.
         while let Some(Answer::Advanced { swept: 1.. }) =
             apply_command(ledgers, shard, Command::Advance)
         {}
     }
-    // What is on its way may be just what a donor lacks.
+    // Stock in transit may cover a shortfall.
     let buckets = buckets_of(ledgers, item);
     for donor in &buckets {
         for pair in &donor.level.pairs {
@@ -104,8 +105,8 @@ fn reconcile_item(ledgers: &mut [Ledger], item: ItemRef) -> u64 {
     }
 }
 
-/// Lets a donor send what it lacks: of its own units, then of the receiver's, which has them twice,
-/// then of those of any other bucket.
+/// Covers a shortfall from the donor's own units, then from the receiver's duplicates, then from
+/// any other bucket.
 fn cover(ledgers: &mut [Ledger], item: ItemRef, shortfall: &UnsentStock) {
     let UnsentStock { donor, receiver, units } = *shortfall;
     transfer(ledgers, item, (donor, receiver), units);
@@ -123,8 +124,8 @@ fn cover(ledgers: &mut [Ledger], item: ItemRef, shortfall: &UnsentStock) {
     }
 }
 
-/// Sends up to so many units from one bucket to another, as far as the one may give them, and
-/// delivers all that was ever sent between them.
+/// Sends up to `units`, as far as the donor may give them, and settles all stock in transit from
+/// the donor to the receiver.
 fn transfer(ledgers: &mut [Ledger], item: ItemRef, pair: (BucketId, BucketId), units: u64) {
     let (from, to) = pair;
     let buckets = buckets_of(ledgers, item);
@@ -134,7 +135,7 @@ fn transfer(ledgers: &mut [Ledger], item: ItemRef, pair: (BucketId, BucketId), u
     let (known, taken) = (donor.with(to), receiver.with(from));
     let same_region = donor.level.region == receiver.level.region;
     let free = if same_region { donor.level.free } else { donor.level.lendable };
-    // Where the receiver knows of more floor than was sent, it takes nothing new.
+    // A receiver that has accepted more floor than was sent takes no new stock.
     let most = match known.floor_sent < taken.floor_accepted {
         true => taken.accepted.saturating_sub(known.sent),
         false => u64::MAX,
@@ -159,7 +160,7 @@ fn transfer(ledgers: &mut [Ledger], item: ItemRef, pair: (BucketId, BucketId), u
 }
 
 impl LocatedBucket {
-    /// Returns its counters with another bucket.
+    /// Returns the transfer counters for `peer`.
     fn with(&self, peer: BucketId) -> PairLevel {
         let found = self.level.pairs.iter().find(|pair| pair.peer == peer).copied();
         let (sent, floor_sent, acked, accepted, floor_accepted) = (0, 0, 0, 0, 0);

@@ -1,7 +1,7 @@
-//! Fetching a checkpoint from a member, when a starting replica has none that reaches its log.
+//! Fetches a checkpoint from another member when no local one reaches the start of the log.
 //!
-//! Whatever is fetched is written whole beside what is there, compared with its digest, and current
-//! before the caller touches its log. A fetch that ends in between leaves nothing behind.
+//! The checkpoint is written in full to the spare database, verified against its digest and made
+//! current before the caller touches the log. An interrupted fetch has no effect.
 
 use std::io;
 use std::time::Duration;
@@ -20,7 +20,7 @@ use crate::raft::network::kind;
 use crate::runtime;
 use crate::storage::{CheckpointHeader, Checkpoints, LogEntry, LogPosition, PageWorker, is_full};
 
-/// How long to wait before everybody is asked again.
+/// Delay between rounds over all members.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Fetches a checkpoint from any member that has one at or past the purge point.
@@ -43,9 +43,9 @@ pub(crate) async fn fetch(
                     tracing::info!(%shard, from = %node, ?at, "a checkpoint was fetched");
                     return Ok(loaded);
                 }
-                // Another member's would not fit either.
+                // Another member's checkpoint would not fit either.
                 Err(error) if is_full(&error) => return Err(StartError::io(shard, error)),
-                Err(error) => tracing::warn!(%shard, from = %node, %error, "no checkpoint there"),
+                Err(error) => tracing::warn!(%shard, from = %node, %error, "fetch failed"),
             }
         }
         if runtime::now() + RETRY_INTERVAL >= until {
@@ -55,7 +55,7 @@ pub(crate) async fn fetch(
     }
 }
 
-/// Fetches the checkpoint that this member has, or makes, at or past `reach`.
+/// Fetches a checkpoint at or past `reach`, which the member creates if necessary.
 pub(crate) async fn fetch_from(
     link: &Link,
     checkpoints: &Checkpoints,
@@ -70,12 +70,11 @@ pub(crate) async fn fetch_from(
     download(link, checkpoints, page_worker, options, header).await
 }
 
-/// As [`fetch_from`], for a log that was purged up to `purged`; a checkpoint that ends before is
-/// followed by that member's log.
+/// Like [`fetch_from`], but extends an older checkpoint up to `purged` from the member's log.
 ///
-/// That member may be unable to learn that these entries are committed, as it may need this node's
-/// vote for it. But what was purged here was committed, and a member that has the same entry there
-/// has the same ones before it.
+/// The member may need this node's vote to learn that those entries are committed. Applying them is
+/// still safe: the purged entry was committed, and a log that contains it matches on all earlier
+/// entries.
 async fn fetch_up_to(
     link: &Link,
     checkpoints: &Checkpoints,
@@ -97,11 +96,13 @@ async fn fetch_up_to(
         let entries = entries_from(link, LogIndex(next), purged.index).await?;
         let last = entries.last().map(|(at, _)| at.index.0);
         if last.is_none_or(|last| last < next || last > purged.index.0) {
-            return Err(io::Error::other("that member's log does not lead on from its checkpoint"));
+            return Err(io::Error::other(
+                "that member's log does not continue from its checkpoint",
+            ));
         }
         for (position, payload) in entries {
             if position.index.0 != next {
-                return Err(io::Error::other("that member's log has a hole"));
+                return Err(io::Error::other("that member's log has a gap"));
             }
             next = next.saturating_add(1);
             let entry = from_log(LogEntry { position, payload }).map_err(io::Error::other)?;
@@ -112,7 +113,7 @@ async fn fetch_up_to(
 }
 
 async fn request(link: &Link, kind: u16, body: Result<Vec<u8>, CodecError>) -> io::Result<Bytes> {
-    // The first may make a checkpoint there and the second copies it; any may wait for others.
+    // A request may create or copy a whole checkpoint, or queue behind such work.
     let deadline = runtime::now() + DATABASE_TIMEOUT;
     let body = body.map_err(io::Error::other)?;
     link.send(kind, body.into(), deadline).await.map_err(io::Error::other)
@@ -124,13 +125,13 @@ async fn header_from(link: &Link, reach: LogIndex) -> io::Result<CheckpointHeade
     header.ok_or_else(|| io::Error::other("that member has no checkpoint"))
 }
 
-/// The first of a member's entries from one index to another, both included: as many as fit.
+/// Fetches as many of the entries `from..=to` as fit in one message.
 async fn entries_from(link: &Link, from: LogIndex, to: LogIndex) -> io::Result<Vec<WireEntry>> {
     let entries = request(link, kind::FETCH_ENTRIES, codec::encode(&(from, to))).await?;
     codec::decode(&entries).map_err(io::Error::other)
 }
 
-/// Takes the pages behind a header over, and makes them current here.
+/// Downloads the pages of `header` and makes them the current checkpoint.
 async fn download(
     link: &Link,
     checkpoints: &Checkpoints,
@@ -156,7 +157,7 @@ async fn download(
 }
 
 impl LoadedState {
-    /// Applies the next entry, for nobody who waits.
+    /// Applies the next entry without producing answers.
     fn apply(&mut self, entry: &EntryOf<TypeConfig>) -> Result<(), CodecError> {
         let position = position_of(&entry.log_id);
         match &entry.payload {

@@ -1,8 +1,8 @@
-//! Between the ledger in memory and the page databases: making, showing and installing checkpoints.
+//! Creates and installs checkpoints, which connect the in-memory ledger to the page databases.
 //!
-//! A checkpoint is a copy-before-write cut at one index: dirty pages are encoded in slices between
-//! entries, and an entry that touches a page not yet encoded encodes it first. The writing happens
-//! elsewhere; this thread only encodes.
+//! A checkpoint is a copy-before-write cut at one index. Dirty pages are encoded in slices between
+//! entries, and an entry that touches a page not yet encoded encodes it first. The shard's thread
+//! only encodes; another thread writes.
 
 pub(super) mod fetch;
 pub(super) mod snapshot;
@@ -48,14 +48,15 @@ impl Group {
     }
 }
 
-/// Whose turn it is to write a replica's pages: one at a time, and nobody rests while others wait.
+/// Allows one checkpoint writer at a time, and counts waiters so that the writer can skip its
+/// pauses.
 #[derive(Debug, Default)]
 pub(super) struct CheckpointLock {
     writer: tokio::sync::Mutex<()>,
     waiting: AtomicU32,
 }
 
-/// Somebody waits until it is dropped.
+/// Counts as a waiter until dropped.
 struct WaiterGuard<'a>(&'a AtomicU32);
 
 impl Drop for WaiterGuard<'_> {
@@ -65,7 +66,7 @@ impl Drop for WaiterGuard<'_> {
 }
 
 impl CheckpointLock {
-    /// Waits for the checkpoint that is being made, if any, and keeps others from beginning one.
+    /// Waits for the checkpoint in progress, if any, and blocks new ones.
     pub(super) async fn take(&self) -> tokio::sync::MutexGuard<'_, ()> {
         self.waiting.fetch_add(1, Ordering::Relaxed);
         let _waits = WaiterGuard(&self.waiting);
@@ -77,8 +78,8 @@ impl CheckpointLock {
     }
 }
 
-/// Makes a checkpoint of what is applied now, at a `pace` unless somebody waits for it, and returns
-/// its position, `None` before the first entry. One that is being made is waited for.
+/// Checkpoints the applied state and returns its position, or `None` before the first entry. Waits
+/// for a checkpoint in progress. `throttle` applies only while no other caller is waiting.
 pub(super) async fn make_checkpoint(
     replica: &Replica,
     checkpoints: &Checkpoints,
@@ -98,7 +99,7 @@ async fn try_checkpoint(
     cut_pages: usize,
     throttle: Option<&Throttle>,
 ) -> io::Result<Option<LogPosition>> {
-    let suspect = || io::Error::other("the state in memory is being built anew: it is not kept");
+    let suspect = || io::Error::other("no checkpoint while the replica is being rebuilt");
     if replica.is_suspect() {
         return Err(suspect());
     }
@@ -131,8 +132,8 @@ async fn try_checkpoint(
     Ok(position)
 }
 
-/// Begins to write where the next checkpoint goes; whole when the database there is not what it
-/// was.
+/// Opens the next database for writing. Falls back to a full write if it cannot be updated
+/// incrementally.
 async fn begin(checkpoints: &Checkpoints) -> io::Result<(CheckpointWriter, bool)> {
     let (turn, whole) = checkpoints.next_turn();
     match checkpoints.begin(turn, whole).await {
@@ -144,7 +145,7 @@ async fn begin(checkpoints: &Checkpoints) -> io::Result<(CheckpointWriter, bool)
     }
 }
 
-/// A cut under way. Dropped before it is durable, its pages stay dirty.
+/// A cut in progress. If it is dropped before it is durable, its pages stay dirty.
 struct CutGuard<'a> {
     replica: &'a Replica,
     generation: u64,
@@ -173,15 +174,15 @@ impl Drop for CutGuard<'_> {
     }
 }
 
-/// Makes what openraft is shown of a checkpoint. Never encodes anything.
+/// Wraps a checkpoint as an openraft snapshot, without encoding pages.
 pub(super) fn snapshot_of(pinned: PinnedCheckpoint) -> io::Result<Snapshot> {
     let meta = meta_of(pinned.header())?;
     let snapshot = SnapshotHandle::Current(pinned);
     Ok(Snapshot { meta, snapshot })
 }
 
-/// Puts a checkpoint in the place of everything: pages, ledger, membership. One that a peer sent is
-/// on the disk already: an error in here ends the core.
+/// Replaces the pages, ledger and membership with a checkpoint. An error here stops the Raft core,
+/// so a received checkpoint has already been written to disk.
 pub(super) async fn install(
     replica: &Replica,
     checkpoints: &Checkpoints,
@@ -204,7 +205,7 @@ pub(super) async fn install(
             incoming.finish(replica.shard(), replica.settings())?.close().await?
         }
         SnapshotHandle::Absent => {
-            return Err(io::Error::other("there is no checkpoint in what is to be installed"));
+            return Err(io::Error::other("the snapshot to install has no data"));
         }
     };
     let ReceivedSnapshot { checkpoint, ledger } = received;
@@ -214,8 +215,8 @@ pub(super) async fn install(
         return Err(io::Error::other("the checkpoint received is not the one announced"));
     }
     replica.require_schema(ledger.schema())?;
-    // Everything that may fail comes before the checkpoint is current: a ledger that is behind the
-    // pages that count as its own would write the next ones upon the wrong base.
+    // Every fallible step precedes `make_current`. A ledger behind its current pages would write
+    // the next checkpoint on the wrong base.
     let membership = membership_of(header)?;
     checkpoint.make_current();
     replica.swap(ledger, position, membership);

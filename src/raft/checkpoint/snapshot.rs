@@ -1,4 +1,4 @@
-//! What openraft calls a snapshot: a handle to a checkpoint, ours or one that a peer sent.
+//! openraft's snapshots: handles to local or received checkpoints.
 
 use std::io;
 use std::time::Duration;
@@ -19,8 +19,8 @@ use crate::storage::{
 /// The most bytes of pages in one message, keys included.
 pub(crate) const CHUNK_BYTES: usize = 768 << 10;
 
-/// How long a message may take for which a member copies, writes or loads a whole database: twice
-/// what one such piece of work may take, as another shard's may come first.
+/// Timeout of a message that makes a member copy, write or load a whole database. Allows for two
+/// such jobs, because another shard's may run first.
 pub(crate) const DATABASE_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Returns how many bytes of pages a node with these limits puts into one message.
@@ -28,19 +28,19 @@ pub(crate) fn chunk_bytes(limits: &PeerLimits) -> usize {
     CHUNK_BYTES.min(limits.chunk_bytes_max)
 }
 
-/// A checkpoint on its way into or out of openraft.
+/// A checkpoint passed to or from openraft.
 #[derive(Debug)]
 pub(crate) enum SnapshotHandle {
     /// The current checkpoint of this node, pinned while it is sent.
     Current(PinnedCheckpoint),
     /// A checkpoint that a peer sent: closed and verified, not yet current.
     Received(Box<ReceivedSnapshot>),
-    /// Only the name of a checkpoint: none is good now, or its pages are not needed. It is neither
-    /// sent nor installed. openraft ends the core of a leader that has nothing at all to show.
+    /// Metadata only: no checkpoint is usable, or its pages are not needed. Never sent or
+    /// installed. It exists because openraft stops a leader that has no snapshot at all.
     Absent,
 }
 
-/// A checkpoint that came whole, and the ledger that its pages make.
+/// A fully received checkpoint whose ledger matches its digest.
 #[derive(Debug)]
 pub(crate) struct VerifiedSnapshot {
     receiver: CheckpointReceiver,
@@ -49,15 +49,15 @@ pub(crate) struct VerifiedSnapshot {
 }
 
 impl VerifiedSnapshot {
-    /// Closes its database. Whatever fails on a disk has failed before openraft hears of it: an
-    /// error in its hands ends the core.
+    /// Closes the database. Disk errors surface here, because inside openraft they would stop the
+    /// core.
     pub(crate) async fn close(self) -> io::Result<ReceivedSnapshot> {
         let checkpoint = self.receiver.close(&self.header).await?;
         Ok(ReceivedSnapshot { checkpoint, ledger: self.ledger })
     }
 }
 
-/// A checkpoint that was received, and the ledger that takes the place of this node's with it.
+/// A received checkpoint and its ledger, ready to install.
 #[derive(Debug)]
 pub(crate) struct ReceivedSnapshot {
     pub(crate) checkpoint: ReceivedCheckpoint,
@@ -67,10 +67,10 @@ pub(crate) struct ReceivedSnapshot {
 /// One page on the wire: its key and its bytes.
 pub(crate) type WirePage = (Vec<u8>, Vec<u8>);
 
-/// One entry of the log on the wire: where it stands and what it carries.
+/// One log entry on the wire: its position and payload.
 pub(crate) type WireEntry = (LogPosition, Bytes);
 
-/// Writes a checkpoint that comes in chunks and makes its ledger.
+/// Writes a checkpoint that arrives in chunks, and builds its ledger.
 #[derive(Debug)]
 pub(crate) struct IncomingSnapshot {
     receiver: CheckpointReceiver,
@@ -88,7 +88,7 @@ impl IncomingSnapshot {
         Ok(IncomingSnapshot { receiver, header, pages: Vec::new() })
     }
 
-    /// Takes the next pages, in the order of their keys.
+    /// Writes the next pages, in key order.
     pub(crate) async fn write(&mut self, pages: Vec<WirePage>) -> io::Result<()> {
         let pages: Vec<(PageKey, Vec<u8>)> =
             pages.into_iter().map(|(key, bytes)| (PageKey(key), bytes)).collect();
@@ -97,7 +97,7 @@ impl IncomingSnapshot {
         Ok(())
     }
 
-    /// Makes the ledger and compares its digest with the header's.
+    /// Builds the ledger and checks its digest against the header.
     pub(crate) fn finish(self, shard: ShardId, settings: Settings) -> io::Result<VerifiedSnapshot> {
         let ledger = Ledger::load(shard, settings, self.pages.into_iter())
             .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
@@ -110,7 +110,7 @@ impl IncomingSnapshot {
     }
 }
 
-/// Reads what openraft must know of a checkpoint from its header.
+/// Reads openraft's snapshot metadata from a checkpoint header.
 pub(crate) fn meta_of(header: &CheckpointHeader) -> io::Result<SnapshotMetaOf<TypeConfig>> {
     Ok(SnapshotMetaOf::<TypeConfig> {
         last_log_id: header.state.position.map(log_id_of),
@@ -141,7 +141,7 @@ mod tests {
     use crate::storage::SimDisk;
     use crate::storage::pages::SimPages;
 
-    /// Found by the ladder: with the comparison taken out, no rung saw a difference.
+    /// No other test fails if the digest check is removed.
     #[test]
     fn pages_that_do_not_make_the_ledger_that_their_header_promises_are_refused() {
         run(async {

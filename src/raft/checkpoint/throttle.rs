@@ -1,13 +1,12 @@
-//! The pace at which members are brought up to date, and regular checkpoints are made.
+//! Throttles checkpoint transfers, learner catch-up and regular checkpoints.
 //!
-//! Reading, sending and writing a checkpoint, or a learner's way through the log, take from the
-//! machine what buyers need of it, and nobody waits for them as buyers do. So the sender rests
-//! between its messages while its node is busy, in lengths of what the message took: that gives
-//! them a share of a busy machine, whatever that machine can do. A node with nothing to do makes no
-//! rests, and a voter that is behind is sent the log without any: a quorum may need it.
+//! This background work competes with buyers. While the node is busy, each step is followed by a
+//! pause proportional to its duration, which gives the work a fixed share of any machine. An idle
+//! node does not pause. Appends to a lagging voter are never throttled, because a quorum may need
+//! it.
 //!
-//! What takes longer must not miss its goal: the log behind a checkpoint on its way to a member is
-//! not purged, and a learner's sender rests only as often as it comes nearer to the end of the log.
+//! Throttled work must still finish: the log after a checkpoint in transit is not purged, and a
+//! learner's stream pauses only while its lag shrinks.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,35 +19,35 @@ use crate::raft::replica::Replica;
 use crate::runtime::{self, Instant};
 use crate::storage::ShardLog;
 
-/// The length of a rest, in lengths of what the message before it took.
+/// The length of a pause, as a multiple of the preceding step.
 const PAUSE_FACTOR: u32 = 6;
-/// The same for the steps of a node's own regular checkpoint. It must be done before the next one
-/// is due, however busy the node is: under batches its steps take a sixth of their processor.
+/// The pause factor for a regular checkpoint, which must finish before the next is due even under
+/// batch load, where its steps take a sixth of their processor.
 const CHECKPOINT_PAUSE_FACTOR: u32 = 2;
-/// The longest rest: well below what a receiver waits for the next message.
+/// The longest pause: well below the receiver's idle timeout.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// A node that writes a frame of its log less often than this is not busy.
 const FRAME_EVERY: Duration = Duration::from_millis(20);
 
-/// What the senders of one shard share. Clones are the same.
+/// The throttle of one shard. Clones share the state.
 #[derive(Clone)]
 pub(crate) struct Throttle {
     replica: Arc<Replica>,
     log: ShardLog,
-    /// The checkpoints on their way, by the node that they go to.
+    /// The indexes of the checkpoints in transit, by target node.
     in_flight: Arc<Mutex<BTreeMap<u64, LogIndex>>>,
 }
 
-/// A message that is being prepared, sent and answered.
+/// The start of one throttled step.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ThrottledStep {
     began: Instant,
-    /// Frames in the node's log when it began.
+    /// The node's log frame count at the start.
     frames: u64,
 }
 
-/// Keeps the log behind a checkpoint that is on its way, until it is dropped.
+/// Retains the log after a checkpoint in transit, until dropped.
 #[derive(Debug)]
 pub(crate) struct LogPin {
     in_flight: Arc<Mutex<BTreeMap<u64, LogIndex>>>,
@@ -66,42 +65,40 @@ impl Throttle {
         Throttle { replica, log, in_flight: Arc::default() }
     }
 
-    /// Begins a message.
+    /// Starts a step.
     pub(crate) fn begin(&self) -> ThrottledStep {
         ThrottledStep { began: runtime::now(), frames: self.log.frames_of_node() }
     }
 
-    /// Returns how long to rest after a message that has been answered: not at all when the node
-    /// had hardly anything else to do meanwhile.
+    /// Returns the pause after a step: zero if the node was nearly idle meanwhile.
     pub(crate) fn pause_after(&self, step: ThrottledStep) -> Duration {
         let frames = self.log.frames_of_node().saturating_sub(step.frames);
         pause(runtime::now() - step.began, frames)
     }
 
-    /// Returns how long to rest after a step of this node's own regular checkpoint.
+    /// Returns the pause after a step of a regular checkpoint.
     pub(crate) fn checkpoint_pause(&self, step: ThrottledStep) -> Duration {
         self.pause_after(step) * CHECKPOINT_PAUSE_FACTOR / PAUSE_FACTOR
     }
 
-    /// Tells whether this node follows without a vote.
+    /// Returns whether `target` has no vote.
     pub(crate) fn is_learner(&self, target: u64) -> bool {
         let stored = self.replica.membership();
         !stored.membership().voter_ids().any(|voter| voter == target)
     }
 
-    /// Keeps the log behind `index`, where a checkpoint ends that is sent to `target`.
+    /// Retains the log after `index`, the end of a checkpoint being sent to `target`.
     pub(crate) fn pin_log(&self, target: u64, index: LogIndex) -> LogPin {
         self.in_flight.lock().insert(target, index);
         LogPin { in_flight: Arc::clone(&self.in_flight), target }
     }
 
-    /// Returns the lowest index behind which the log is needed by a member that is sent a
-    /// checkpoint now.
+    /// Returns the lowest index after which the log is pinned.
     pub(crate) fn lowest_pin(&self) -> Option<LogIndex> {
         self.in_flight.lock().values().min().copied()
     }
 
-    /// Gives that log up: the disk has no room for it. The members will need another checkpoint.
+    /// Drops all pins to free disk space. The receivers will need another checkpoint.
     pub(crate) fn drop_pins(&self) {
         self.in_flight.lock().clear();
     }
@@ -116,7 +113,7 @@ fn pause(took: Duration, frames: u64) -> Duration {
     }
 }
 
-/// Rests of one stream of appends: as many as bring it nearer to the end of the log.
+/// The smallest lag that a learner's stream has reached.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct CatchUpProgress {
     nearest: u64,
@@ -129,7 +126,7 @@ impl Default for CatchUpProgress {
 }
 
 impl CatchUpProgress {
-    /// Takes note of how many entries are missing; true when it has never been so near.
+    /// Records the number of missing entries and returns whether it is a new minimum.
     pub(crate) fn has_improved(&mut self, missing: u64) -> bool {
         let nearer = missing < self.nearest;
         self.nearest = self.nearest.min(missing);
@@ -212,7 +209,7 @@ mod tests {
             }
             let purged = || alone.group.state().purged;
             until("a purge", || purged() >= sent).await;
-            // Whatever was asked of the core before this entry is done when it is applied.
+            // Once this entry is applied, the core has handled all earlier requests.
             alone.apply(&[define(item(6), 10)]).await;
             assert_eq!(purged(), sent, "its receiver needs what follows");
             alone.group.checkpoint_to_make_room().await.expect("a checkpoint");

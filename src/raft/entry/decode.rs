@@ -1,8 +1,7 @@
-//! Reads the commands of an entry, in either of the forms that `packing.rs` tells of.
+//! Decodes the entry formats described in `encode.rs`.
 //!
-//! An entry of a sale holds thousands of placements, which are read once and asked for a few times:
-//! each takes one line of memory, borrows its texts from the entry, and shares what the one before
-//! it said of item, region and lifetime.
+//! An entry may hold thousands of placements. Each decodes to one cache line, borrows its strings
+//! from the entry and shares its terms with its neighbours.
 
 use super::encode::{
     BUDGET_BYTES, BUYER, LONG, NUMBER_BYTES, PLACE, PLACE_NUMBER, QUANTITY, REFERENCE, REGION,
@@ -20,7 +19,7 @@ pub struct Unpacked<'a> {
     commands: Vec<DecodedCommand<'a>>,
 }
 
-/// What placements in a row have in common: item, region, lifetime.
+/// The fields that consecutive placements share: item, region and lifetime.
 type Terms<'a> = (NameRef<'a>, Option<&'a str>, Option<u64>);
 
 /// One command.
@@ -37,7 +36,7 @@ struct DecodedPlacement<'a> {
     buyer: Option<&'a str>,
     reference: Option<&'a str>,
     quantity: u64,
-    /// The place of its terms.
+    /// The index of the placement's terms.
     terms: u32,
 }
 
@@ -72,7 +71,7 @@ impl Commands for Unpacked<'_> {
 }
 
 impl<'a> Unpacked<'a> {
-    /// Returns the batch as the ledger's own types have it.
+    /// Converts the batch to the ledger's types.
     #[cfg(test)]
     pub(crate) fn whole(&self) -> crate::ledger::BatchRef<'_> {
         let other = |command: &Command| command.clone().map_place(|_| unreachable!("no placement"));
@@ -84,7 +83,7 @@ impl<'a> Unpacked<'a> {
         crate::ledger::BatchRef { stamp: self.stamp, commands }
     }
 
-    /// Adds a placement; its terms are mostly those of the last one, and then where those are.
+    /// Adds a placement, reusing the previous terms if they are equal.
     fn add(&mut self, place: PlaceRef<'a>) {
         let PlaceRef { name, region, buyer, key, quantity, ttl_ms, reference } = place;
         let terms = (name, region, ttl_ms);
@@ -93,7 +92,7 @@ impl<'a> Unpacked<'a> {
         if !self.terms.last().is_some_and(is_last) {
             self.terms.push(terms);
         }
-        // An entry has less than 4 GiB, and no more terms than bytes.
+        // An entry is smaller than 4 GiB and has fewer terms than bytes.
         let terms = self.terms.len() as u32 - 1;
         self.commands.push(DecodedCommand::Place(DecodedPlacement {
             key,
@@ -105,7 +104,7 @@ impl<'a> Unpacked<'a> {
     }
 }
 
-/// Reads what `write_texts` wrote of as many texts as are `there`.
+/// Reads the strings flagged in `present`, as written by `write_texts`.
 fn read_texts<'a>(rest: &mut &'a [u8], present: [bool; 3]) -> Option<[Option<&'a str>; 3]> {
     let mut lengths = [0_usize; 3];
     for (length, _) in lengths.iter_mut().zip(present).filter(|(_, present)| *present) {
@@ -127,8 +126,7 @@ fn read_texts<'a>(rest: &mut &'a [u8], present: [bool; 3]) -> Option<[Option<&'a
     Some([present[0].then_some(first), present[1].then_some(second), present[2].then_some(third)])
 }
 
-/// Reads a placement in the short form off the front, behind its marks; `before` are the terms of
-/// the one before it.
+/// Reads a compact placement after its flags. `before` holds the previous placement's terms.
 fn read_compact<'a>(
     flags: u8,
     before: Option<Terms<'a>>,
@@ -147,7 +145,7 @@ fn read_compact<'a>(
     Some(PlaceRef { name, region, buyer, key: key?, quantity, ttl_ms, reference })
 }
 
-/// Reads a placement in the long form off the front.
+/// Reads a placement in the long form.
 fn read_place<'a>(rest: &mut &'a [u8]) -> Option<PlaceRef<'a>> {
     let name = NameRef { tenant: read_text(rest)?, item: read_text(rest)? };
     Some(PlaceRef {
@@ -187,7 +185,7 @@ fn read_optional<'a, T>(
     }
 }
 
-/// Reads a command in the long form off the front; a placement borrows from the bytes.
+/// Reads a command in the long form; a placement borrows from the bytes.
 fn read_command<'a>(rest: &mut &'a [u8], into: &mut Unpacked<'a>) -> Result<(), CodecError> {
     let (number, tail) = rest.split_first_chunk::<NUMBER_BYTES>().ok_or_else(truncated)?;
     if u32::from_le_bytes(*number) == PLACE_NUMBER {
@@ -200,7 +198,7 @@ fn read_command<'a>(rest: &mut &'a [u8], into: &mut Unpacked<'a>) -> Result<(), 
 }
 
 fn truncated() -> CodecError {
-    CodecError::Envelope("a batch that is cut short")
+    CodecError::Envelope("truncated batch")
 }
 
 fn no_placement() -> CodecError {
@@ -212,9 +210,9 @@ pub(crate) fn read_batch(bytes: &[u8]) -> Result<Unpacked<'_>, CodecError> {
     read_all(bytes, NUMBER_BYTES, read_command)
 }
 
-/// Reads a batch in the short form.
+/// Reads a batch in the compact form.
 pub(crate) fn read_rows(bytes: &[u8]) -> Result<Unpacked<'_>, CodecError> {
-    // Marks and the length of a key.
+    // The flags and the key's length.
     const ROW_BYTES_MIN: usize = 2;
     let mut before = None;
     read_all(bytes, ROW_BYTES_MIN, |rest, into| {
@@ -231,13 +229,13 @@ pub(crate) fn read_rows(bytes: &[u8]) -> Result<Unpacked<'_>, CodecError> {
     })
 }
 
-/// Reads a batch in the short form that ends with its budget.
+/// Reads a batch in the compact form that ends with its budget.
 pub(crate) fn read_budgeted(bytes: &[u8]) -> Result<Unpacked<'_>, CodecError> {
     let (rows, budget) = bytes.split_last_chunk::<BUDGET_BYTES>().ok_or_else(truncated)?;
     Ok(Unpacked { budget: Some(codec::decode(budget)?), ..read_rows(rows)? })
 }
 
-/// Reads stamp, number and commands, each of which has so many bytes at least.
+/// Reads the stamp, the count and the commands, each at least `bytes_min` long.
 fn read_all<'a>(
     bytes: &'a [u8],
     bytes_min: usize,
@@ -246,7 +244,7 @@ fn read_all<'a>(
     let mut rest = bytes;
     let stamp = UnixMs(read_number(&mut rest).ok_or_else(truncated)?);
     let count = read_number(&mut rest).ok_or_else(truncated)?;
-    // A count that is a lie allocates no more than there is.
+    // The input's length bounds the allocation, even if the count is corrupt.
     let count = usize::try_from(count).ok().filter(|count| *count <= rest.len() / bytes_min);
     let count = count.ok_or_else(truncated)?;
     let mut into =
@@ -255,7 +253,7 @@ fn read_all<'a>(
         read(&mut rest, &mut into)?;
     }
     if !rest.is_empty() {
-        return Err(CodecError::Envelope("bytes behind the last command"));
+        return Err(CodecError::Envelope("bytes after the last command"));
     }
     Ok(into)
 }

@@ -1,11 +1,9 @@
-//! How commands stand in an entry.
+//! Encodes commands into a log entry.
 //!
-//! There are two forms, and the first byte of an entry tells which. The long one is the bincode of
-//! a [`BatchOf`]. The short one, which the cluster writes from schema version 3 on, has placements
-//! in rows: each says its buyer, key and quantity, and its item, region and lifetime only when they
-//! are not those of the placement before it. Promises: both are read to the same commands, from
-//! bytes that are bounded by what is there. From schema version 4 on, the short form ends with the
-//! [`EntryBudget`] and has a first byte of its own.
+//! The first byte names the format. The long form is the bincode of a [`BatchOf`]. In the compact
+//! form, written from schema version 3 on, a placement omits its *terms* (item, region and
+//! lifetime) if they equal the previous placement's. Both decode to the same commands. From schema
+//! version 4 on, the compact form has its own tag and ends with the [`EntryBudget`].
 //!
 //! [`BatchOf`]: crate::ledger::BatchOf
 
@@ -22,16 +20,16 @@ use crate::planted::{Fault, planted};
 pub struct EntryBuilder {
     bytes: Vec<u8>,
     count: u64,
-    /// Where the last command begins.
+    /// The offset of the last command.
     last: usize,
     bytes_max: usize,
-    /// The placement whose terms the next one may share, in the short form.
+    /// The placement whose terms the next one may share, in the compact form.
     terms: Option<PackedPlace>,
     is_compact: bool,
     has_budget: bool,
 }
 
-/// Whether a placement is of the same item, region and lifetime as another.
+/// Returns whether two placements have the same item, region and lifetime.
 fn share_terms(one: &PackedPlace, other: &PackedPlace) -> bool {
     fn terms(place: &PackedPlace) -> (NameRef<'_>, Option<&str>, Option<u64>) {
         let PlaceRef { name, region, ttl_ms, .. } = place.asked();
@@ -40,7 +38,7 @@ fn share_terms(one: &PackedPlace, other: &PackedPlace) -> bool {
     one.is_beside(other) || terms(one) == terms(other)
 }
 
-/// The number of [`crate::ledger::CommandOf::Place`] in its encoding.
+/// The bincode variant index of [`crate::ledger::CommandOf::Place`].
 pub(crate) const PLACE_NUMBER: u32 = 4;
 pub(crate) const NUMBER_BYTES: usize = 4;
 /// Tag, stamp and number of commands come before the first command.
@@ -48,23 +46,23 @@ const BATCH_HEADER_BYTES: usize = 1 + 8 + 8;
 /// The encoded size of an [`EntryBudget`].
 pub(crate) const BUDGET_BYTES: usize = 3 * 4;
 
-/// The first byte of a command in the short form: 0 when the long form follows, else a placement's
-/// marks.
+/// In the compact form a command starts with a placement's flags, or with 0 if the long form
+/// follows.
 pub(crate) const PLACE: u8 = 0x01;
-/// The placement says its terms.
+/// The placement carries its own terms.
 pub(crate) const TERMS: u8 = 0x02;
-/// Under [`TERMS`]: there is a region, and a lifetime.
+/// With [`TERMS`]: a region is present; a lifetime is present.
 pub(crate) const REGION: u8 = 0x04;
 pub(crate) const TTL: u8 = 0x08;
-/// There is a buyer, and a reference.
+/// A buyer is present; a reference is present.
 pub(crate) const BUYER: u8 = 0x10;
 pub(crate) const REFERENCE: u8 = 0x20;
-/// The quantity is told, because it is not one.
+/// A quantity other than 1 is present.
 pub(crate) const QUANTITY: u8 = 0x40;
-/// Of no meaning.
+/// Reserved; must be clear.
 pub(crate) const UNUSED: u8 = 0x80;
 
-/// A length that does not fit into its byte stands behind this one, in four.
+/// A length byte that announces a four-byte length.
 pub(crate) const LONG: u8 = u8::MAX;
 
 impl EntryBuilder {
@@ -88,7 +86,7 @@ impl EntryBuilder {
         }
     }
 
-    /// Adds a command, or says `false` when it does not fit any more.
+    /// Adds a command. Returns `false` if it does not fit.
     pub fn push(&mut self, command: &PackedCommand) -> bool {
         let before = self.bytes.len();
         let encoded = match command {
@@ -117,7 +115,7 @@ impl EntryBuilder {
         true
     }
 
-    /// Takes the command back that was added last. Only once after each [`EntryBuilder::push`].
+    /// Removes the last command. May be called only once after each [`EntryBuilder::push`].
     pub fn pop(&mut self) {
         self.truncate(self.last);
         self.count -= 1;
@@ -125,16 +123,16 @@ impl EntryBuilder {
 
     fn truncate(&mut self, from: usize) {
         self.bytes.truncate(from);
-        // They may have been those of what is gone.
+        // The cached terms may belong to the removed command.
         self.terms = None;
     }
 
-    /// Returns how many bytes the entry has.
+    /// Returns the entry's size in bytes.
     pub fn bytes(&self) -> usize {
         self.bytes.len()
     }
 
-    /// Returns how many commands are in.
+    /// Returns the number of commands.
     pub fn count(&self) -> u64 {
         self.count
     }
@@ -152,7 +150,7 @@ impl EntryBuilder {
         Payload(Bytes::from(self.bytes))
     }
 
-    /// Writes a placement in the short form.
+    /// Writes a placement in the compact form.
     fn write_compact(&mut self, packed: &PackedPlace) {
         let place = packed.asked();
         let PlaceRef { name, region, buyer, key, quantity, ttl_ms, reference } = place;
@@ -182,14 +180,14 @@ impl EntryBuilder {
     }
 }
 
-/// Writes texts in a row behind their lengths.
+/// Writes the lengths of the strings, then their bytes.
 fn write_texts(texts: [Option<&str>; 3], out: &mut Vec<u8>) {
     for text in texts.into_iter().flatten() {
         match u8::try_from(text.len()) {
             Ok(length) if length < LONG => out.push(length),
             Ok(_) | Err(_) => {
                 out.push(LONG);
-                // A command has less than 4 GiB.
+                // A command is smaller than 4 GiB.
                 out.extend_from_slice(&(text.len() as u32).to_le_bytes());
             }
         }
@@ -197,7 +195,7 @@ fn write_texts(texts: [Option<&str>; 3], out: &mut Vec<u8>) {
     texts.into_iter().flatten().for_each(|text| out.extend_from_slice(text.as_bytes()));
 }
 
-/// Writes a placement in the long form, behind its number.
+/// Writes a placement in the long form, without its variant index.
 fn write_place(place: &PlaceRef<'_>, out: &mut Vec<u8>) {
     let PlaceRef { name, region, buyer, key, quantity, ttl_ms, reference } = place;
     let text = |text: &str, out: &mut Vec<u8>| {
@@ -244,7 +242,7 @@ mod tests {
         }
     }
 
-    /// Placements that share their terms with the one before, or do not, and other commands.
+    /// Returns placements with and without shared terms, mixed with other commands.
     fn some_commands() -> Vec<Command> {
         let release = Command::Release(Release {
             hold: crate::ledger::HoldId::default(),
@@ -375,7 +373,7 @@ mod tests {
         }
         bytes.push(0);
         assert!(read_rows(&bytes).is_err());
-        // A first placement that shares the terms of one before it.
+        // The first placement has no earlier terms to share.
         let mut orphan = EntryBuilder::new(200, SchemaVersion::PLACES_IN_ROWS);
         orphan.terms = Some(PackedPlace::of(placing().asked()));
         assert!(orphan.push(&packed(Command::Place(placing()))));

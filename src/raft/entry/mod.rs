@@ -1,7 +1,7 @@
-//! What openraft carries for us: the entry's payload, the member's record, the answer of an entry.
+//! The application types of a Raft group: entry payloads, member records and apply results.
 //!
-//! A payload is opaque bytes from the batcher to the ledger: they are encoded once on the leader
-//! and decoded once on each replica, when the entry is applied. The log and the network copy them.
+//! A payload is encoded once on the leader and decoded once on each replica, when it is applied.
+//! The log and the network treat it as opaque bytes.
 
 pub(super) mod decode;
 pub(super) mod encode;
@@ -29,7 +29,7 @@ openraft::declare_raft_types!(
         AsyncRuntime = crate::runtime::Rt,
 );
 
-/// An entry's command batch, encoded: one tag byte, then the commands in the form that it names.
+/// An encoded command batch: a tag byte that names the format, then the commands.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Payload(pub Bytes);
 
@@ -46,12 +46,11 @@ impl fmt::Display for Payload {
 }
 
 impl Payload {
-    /// Decodes the batch; placements, of which there may be many, borrow from the bytes.
+    /// Decodes the batch. Placements borrow their strings from the payload.
     ///
     /// # Errors
     ///
-    /// [`CodecError`] when the bytes are not a batch that this build knows; the node must stop
-    /// then.
+    /// [`CodecError`] if this build cannot decode the bytes. The node must then stop.
     pub fn batch(&self) -> Result<Unpacked<'_>, CodecError> {
         match self.0.split_first() {
             Some((&TAG_BATCH, bytes)) => decode::read_batch(bytes),
@@ -62,37 +61,37 @@ impl Payload {
     }
 }
 
-/// A member of a group as its membership entries record it. Peers accept votes and appends from no
-/// other pair of (node id, log uuid).
+/// A member as recorded in membership entries. Peers accept votes and appends only from a recorded
+/// pair of node id and log uuid.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
-    /// The member's log.
+    /// The uuid of the member's log.
     pub log_uuid: [u8; 16],
-    /// Where its peers reach it.
+    /// The peer address.
     pub peer_addr: String,
-    /// Where services reach it.
+    /// The HTTP address.
     pub http_addr: String,
-    /// Its region.
+    /// The member's region.
     pub region: String,
 }
 
-/// What applying an entry answered.
+/// The result of applying an entry.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Applied {
-    /// Where the entry stands.
+    /// The entry's position.
     pub position: LogPosition,
-    /// Ledger time after it.
+    /// Ledger time after the entry.
     pub now: UnixMs,
-    /// One answer a command.
+    /// One answer per command.
     pub answers: Vec<Answer>,
 }
 
 const TAG_BLANK: u8 = 0;
 pub(super) const TAG_BATCH: u8 = 1;
 const TAG_MEMBERSHIP: u8 = 2;
-/// A batch in the short form.
+/// A batch in the compact form.
 pub(super) const TAG_ROWS: u8 = 3;
-/// A batch in the short form, followed by its budget.
+/// A batch in the compact form, followed by its budget.
 pub(super) const TAG_BUDGETED: u8 = 4;
 
 pub(crate) fn position_of(id: &LogIdOf<TypeConfig>) -> LogPosition {
@@ -129,7 +128,7 @@ pub(crate) fn from_log(entry: LogEntry) -> Result<EntryOf<TypeConfig>, CodecErro
             EntryPayload::Normal(Payload(entry.payload))
         }
         Some(&TAG_MEMBERSHIP) => EntryPayload::Membership(codec::decode(&entry.payload[1..])?),
-        Some(_) | None => return Err(CodecError::Envelope("not a kind of entry this build knows")),
+        Some(_) | None => return Err(CodecError::Envelope("unknown kind of entry")),
     };
     Ok(EntryOf::<TypeConfig> { log_id: log_id_of(entry.position), payload })
 }

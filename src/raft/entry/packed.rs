@@ -1,5 +1,5 @@
-//! Commands on their way to the log: placements, the many and small, share the texts of the request
-//! that brought them and are read where they stand, without a copy.
+//! Commands awaiting proposal. The placements of one request share a string buffer and are read
+//! from it without copying.
 
 use std::fmt;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use crate::ledger::{
     Command, CommandOf, Foreseen, Ledger, NameRef, PlaceRef, Placement, Scope, Seen,
 };
 
-/// A placement among those that came with it.
+/// One placement in a shared buffer.
 #[derive(Clone)]
 pub struct PackedPlace {
     all: Arc<Packer>,
@@ -24,8 +24,8 @@ pub struct Packer {
     rows: Vec<PlacementSpan>,
 }
 
-/// What one placement says. Its texts stand in a row: tenant, item and region, which the next
-/// placements may share, and elsewhere buyer, key and reference.
+/// The layout of one placement. Tenant, item and region are contiguous from offset `terms`, which
+/// later placements may share. Buyer, key and reference are contiguous from offset `own`.
 #[derive(Debug, Clone, Copy)]
 struct PlacementSpan {
     terms: u32,
@@ -40,7 +40,7 @@ struct PlacementSpan {
     ttl_ms: Option<u64>,
 }
 
-/// Reads texts that stand in a row.
+/// Reads consecutive strings.
 struct TextCursor<'a>(&'a str);
 
 impl<'a> TextCursor<'a> {
@@ -51,17 +51,13 @@ impl<'a> TextCursor<'a> {
     }
 }
 
-/// # Panics
-///
-/// When the text has 4 GiB: no request is as large.
+/// Returns the length of `text`. Panics at 4 GiB, which no request reaches.
 fn length(text: &str) -> u32 {
     u32::try_from(text.len()).expect("bounded by the request")
 }
 
 impl Packer {
-    /// # Panics
-    ///
-    /// When the texts have 4 GiB: no request is as large.
+    /// Adds a placement. Panics if the buffer reaches 4 GiB, which no request does.
     pub fn add(&mut self, place: PlaceRef<'_>) {
         let PlaceRef { name, region, buyer, key, quantity, ttl_ms, reference } = place;
         let shared = self.rows.last().copied().filter(|last| self.terms(last) == (name, region));
@@ -82,7 +78,7 @@ impl Packer {
         });
     }
 
-    /// Adds a placement that says the same as the last one, but for its key and buyer.
+    /// Adds a copy of the last placement with another key and buyer.
     pub fn add_like_last(&mut self, key: &str, buyer: &str) {
         let Some(mut row) = self.rows.last().copied() else { return };
         let last = self.read(&row);
@@ -92,12 +88,12 @@ impl Packer {
         self.rows.push(row);
     }
 
-    /// Returns how many were added.
+    /// Returns the number of placements.
     pub fn len(&self) -> usize {
         self.rows.len()
     }
 
-    /// Tells whether none was added.
+    /// Returns whether no placement was added.
     pub fn is_empty(&self) -> bool {
         self.rows.is_empty()
     }
@@ -107,14 +103,14 @@ impl Packer {
         PackedPlaces(Arc::new(self))
     }
 
-    /// Appends texts and returns where they begin.
+    /// Appends strings and returns their offset.
     fn write(&mut self, texts: [&str; 2], last: Option<&str>) -> u32 {
         let begin = length(&self.text);
         texts.into_iter().chain(last).for_each(|text| self.text.push_str(text));
         begin
     }
 
-    /// Item and region.
+    /// Returns the item and region.
     fn terms(&self, row: &PlacementSpan) -> (NameRef<'_>, Option<&str>) {
         let mut terms = TextCursor(&self.text[row.terms as usize..]);
         let name = NameRef { tenant: terms.next(row.tenant), item: terms.next(row.item) };
@@ -137,9 +133,8 @@ impl Packer {
 }
 
 impl PackedPlace {
-    /// Tells whether it came with another and is of the same item, region and lifetime, as
-    /// neighbours mostly are. Of some that are it says no: it asks where the texts stand, not what
-    /// they say.
+    /// Returns whether both placements share a buffer, item, region and lifetime. Compares offsets
+    /// instead of strings, so it may return `false` for equal terms.
     pub fn is_beside(&self, other: &PackedPlace) -> bool {
         let terms = |place: &PackedPlace| {
             let PlacementSpan { terms, tenant, item, region, ttl_ms, .. } =
@@ -151,7 +146,7 @@ impl PackedPlace {
 
     /// Packs one placement.
     pub fn of(place: PlaceRef<'_>) -> PackedPlace {
-        /// Names, key and buyer rarely have more.
+        /// Enough for the strings of most placements.
         const TEXT_BYTES: usize = 128;
         let text = String::with_capacity(TEXT_BYTES);
         let mut rows = Packer { text, rows: Vec::with_capacity(1) };
@@ -197,20 +192,19 @@ impl<'de> Deserialize<'de> for PackedPlace {
 pub struct PackedPlaces(Arc<Packer>);
 
 impl PackedPlaces {
-    /// Returns each of them.
+    /// Returns a shared handle to each placement.
     pub fn iter(&self) -> impl Iterator<Item = PackedPlace> {
         let count = u32::try_from(self.0.rows.len()).expect("bounded by the request");
         (0..count).map(|at| PackedPlace { all: Arc::clone(&self.0), at })
     }
 
-    /// Returns what each of them asks.
+    /// Returns a borrowed view of each placement.
     pub fn asked(&self) -> impl Iterator<Item = PlaceRef<'_>> {
         self.0.rows.iter().map(|row| self.0.read(row))
     }
 }
 
-/// A command on its way to the log. Placements come by the thousand, in rows: what is no placement,
-/// and larger, lies apart.
+/// A command awaiting proposal. Placements are numerous and small, so other commands are boxed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PackedCommand {
     /// A placement.
@@ -220,7 +214,7 @@ pub enum PackedCommand {
 }
 
 impl PackedCommand {
-    /// Returns what it asks when it is a placement.
+    /// Returns the placement, if the command is one.
     pub fn placing(&self) -> Option<PlaceRef<'_>> {
         match self {
             PackedCommand::Place(place) => Some(place.asked()),
@@ -228,7 +222,7 @@ impl PackedCommand {
         }
     }
 
-    /// Tells whether it is a placement.
+    /// Returns whether the command is a placement.
     pub fn is_place(&self) -> bool {
         matches!(self, PackedCommand::Place(_))
     }
@@ -263,7 +257,7 @@ impl From<CommandOf<PackedPlace>> for PackedCommand {
         if let CommandOf::Place(place) = command {
             return PackedCommand::Place(place);
         }
-        let other = command.map_place(|_| unreachable!("it is no placement"));
+        let other = command.map_place(|_| unreachable!("placements are handled above"));
         PackedCommand::Other(Box::new(other))
     }
 }

@@ -1,10 +1,8 @@
-//! The members of a group, and how its leader changes them.
+//! Reads and changes a group's membership.
 //!
-//! A change is guarded twice: it is proposed only while the membership is still the one that was
-//! read, and only under the leadership that read it. So a change that was decided long ago, by a
-//! leader that slept, is refused by openraft instead of undoing what others did meanwhile. A change
-//! of voters goes through a joint membership; one whose leader died in between stays joint until
-//! the next leader is asked for the same voters again.
+//! A change is proposed only if both the membership and the leadership are still those it was based
+//! on, so a stalled leader cannot undo later changes. Voters change through a joint membership. If
+//! the leader dies halfway, the membership stays joint until the next leader repeats the change.
 //!
 //! A change also waits until an entry of its leadership is applied. Before that, an uncommitted
 //! change of an earlier leader can still win, and the two memberships may have disjoint majorities.
@@ -25,26 +23,26 @@ use crate::raft::entry::{Member, TypeConfig, index_of, log_id_of, position_of, r
 use crate::runtime;
 use crate::storage::LogPosition;
 
-/// Who is in a group, as its last membership entry says, committed or not.
+/// A group's latest membership entry, committed or not.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Membership {
-    /// Where that entry stands.
+    /// The entry's position.
     pub at: Option<LogPosition>,
-    /// Whether it is committed.
+    /// Whether the entry is committed.
     pub committed: bool,
-    /// The sets of voters: two while a change of them is under way.
+    /// The voter sets: two in a joint membership.
     pub voters: Vec<BTreeSet<NodeId>>,
-    /// Everybody in it, voters or not.
+    /// All voters and learners.
     pub members: BTreeMap<NodeId, Member>,
 }
 
 impl Membership {
-    /// Tells whether a change of voters is under way, or was left half-way.
+    /// Returns whether a change of voters is in progress or was interrupted.
     pub fn is_joint(&self) -> bool {
         self.voters.len() > 1
     }
 
-    /// Returns those who vote in either set.
+    /// Returns the union of the voter sets.
     pub fn all_voters(&self) -> BTreeSet<NodeId> {
         self.voters.iter().flatten().copied().collect_tree()
     }
@@ -53,13 +51,13 @@ impl Membership {
 /// A change of a group's members.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum MemberChange {
-    /// Takes nodes in that follow without a vote.
+    /// Adds learners.
     Learners(BTreeMap<NodeId, Member>),
-    /// Gives members other addresses; what they are stays.
+    /// Changes members' addresses but not their roles.
     Addresses(BTreeMap<NodeId, Member>),
-    /// These vote from now on, all of them members; those who voted before stay as learners.
+    /// Makes exactly these members voters. Former voters become learners.
     Voters(BTreeSet<NodeId>),
-    /// Takes nodes out that do not vote.
+    /// Removes learners.
     Forget(BTreeSet<NodeId>),
 }
 
@@ -72,7 +70,7 @@ fn ids(nodes: BTreeSet<NodeId>) -> BTreeSet<u64> {
 }
 
 impl Group {
-    /// Returns the members as the last membership entry says.
+    /// Returns the latest membership.
     pub fn membership(&self) -> Membership {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -89,9 +87,9 @@ impl Group {
         }
     }
 
-    /// Keeps the members as they are until it is dropped; `None` while a change of them is under
-    /// way or was left half-way. Leadership is handed over under it only: handed to a voter that
-    /// is just becoming none, it would be nobody's.
+    /// Blocks membership changes until the guard is dropped. Returns `None` while a change is
+    /// incomplete. A leadership transfer needs the guard, so that its target is not demoted
+    /// meanwhile.
     pub fn keep_members(&self) -> Option<tokio::sync::OwnedMutexGuard<()>> {
         let membership_lock = Arc::clone(&self.membership_lock).try_lock_owned().ok()?;
         let membership = self.membership();
@@ -108,12 +106,12 @@ impl Group {
         self.context.options.heartbeat
     }
 
-    /// Changes the members, under this leadership and if the membership is still the one at `at`.
-    /// Done when the change is committed and applied here, within `within`.
+    /// Changes the membership if `leader` still leads and the latest membership entry is still
+    /// `at`. Waits up to `within` for the change to be committed and applied.
     ///
     /// # Errors
     ///
-    /// Words. Unless they say that it was refused, it may still come about: look at
+    /// A message. Unless it starts with `refused`, the change may still take effect; check
     /// [`Group::membership`].
     pub async fn change_members(
         &self,

@@ -1,4 +1,4 @@
-//! A Raft group as the rooms above see it.
+//! The interface of a Raft group to the rest of the node.
 
 pub(super) mod membership;
 pub(super) mod start;
@@ -43,11 +43,11 @@ pub struct Group {
     pub(super) checkpoints: Arc<Checkpoints>,
     pub(super) context: Arc<GroupContext>,
     pub(super) throttle: Throttle,
-    /// Whoever changes the members, or hands leadership to one of them.
+    /// Serialises membership changes and leadership transfers.
     pub(super) membership_lock: Arc<tokio::sync::Mutex<()>>,
 }
 
-/// What a group was started from, and needs again to compare and rebuild its state.
+/// The resources that a group keeps from its start, to compare and rebuild its state.
 pub(super) struct GroupContext {
     pub(super) log: ShardLog,
     pub(super) page_worker: PageWorker,
@@ -58,31 +58,31 @@ pub(super) struct GroupContext {
     pub(super) electable: AtomicBool,
 }
 
-/// This node leads, as far as it knows.
+/// A leadership that this node believes it holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Leadership {
     /// Term and node.
     pub id: LeaderId,
-    /// When a quorum last acknowledged it: the moment at which the acknowledged messages were sent.
+    /// The send time of the last messages that a quorum acknowledged.
     pub acked: Option<Instant>,
 }
 
-/// Why a proposal was not applied here.
+/// The reason a proposal was not applied on this node.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
-    /// It was certainly not appended.
+    /// The entry was definitely not appended.
     #[error("not appended: this node does not lead (the leader is {leader:?})")]
     NotAppended {
-        /// Who leads, as far as this node knows.
+        /// The current leader, if known.
         leader: Option<NodeId>,
     },
-    /// It may still commit.
+    /// The entry may still commit.
     #[error("outcome unknown: {0}")]
     Unknown(String),
 }
 
-/// A proposal under way. Resolves when its entry is applied here or its fate is known not to come
-/// this way; without a quorum it may never resolve.
+/// A pending proposal. Resolves when its entry is applied locally or openraft gives up on it.
+/// Without a quorum it may never resolve.
 pub struct Proposal {
     answer: OneshotReceiverOf<TypeConfig, ClientWriteResult<TypeConfig>>,
 }
@@ -97,28 +97,28 @@ impl Future for Proposal {
                 Err(ProposeError::NotAppended { leader: to.leader_id.map(NodeId) })
             }
             Ok(Err(error)) => Err(ProposeError::Unknown(error.to_string())),
-            Err(_) => Err(ProposeError::Unknown("the Raft core has gone".to_owned())),
+            Err(_) => Err(ProposeError::Unknown("the Raft core has stopped".to_owned())),
         })
     }
 }
 
-/// What part a replica plays.
+/// A replica's Raft role.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Role {
-    /// It leads.
+    /// Leads the group.
     Leader,
-    /// It follows and votes.
+    /// Replicates the log and votes.
     Follower,
-    /// It asks for votes.
+    /// Stands for election.
     Candidate,
-    /// It follows and does not vote.
+    /// Replicates the log without a vote.
     #[default]
     Learner,
-    /// It is stopped.
+    /// Has shut down.
     Stopped,
 }
 
-/// What a group's state is, for those who watch it.
+/// A group's state, for monitoring.
 #[derive(Debug, Clone, Default)]
 pub struct GroupState {
     /// The Raft term.
@@ -131,7 +131,7 @@ pub struct GroupState {
     pub voters: Vec<NodeId>,
     /// Learners.
     pub learners: Vec<NodeId>,
-    /// On the leader: how far each member has acknowledged.
+    /// On the leader: the last index that each member acknowledged.
     pub matched: BTreeMap<NodeId, LogIndex>,
     /// On the leader: ms since each member last answered a heartbeat.
     pub heard_ms: BTreeMap<NodeId, u64>,
@@ -143,7 +143,7 @@ pub struct GroupState {
     pub purged: LogIndex,
     /// On the leader: ms since a quorum last acknowledged it.
     pub quorum_age_ms: Option<u64>,
-    /// Why the group stopped, when it did.
+    /// The error that stopped the group, if any.
     pub failed: Option<String>,
 }
 
@@ -169,16 +169,16 @@ impl Group {
         &self.checkpoints
     }
 
-    /// Tells whether this node leads and when a quorum last acknowledged it.
+    /// Returns this node's leadership, if it leads.
     pub fn leadership(&self) -> Option<Leadership> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let id = metrics.vote.is_committed().then(|| metrics.vote.leader_id())?;
-        // A leader that was restarted finds its vote as it was, and leads nobody.
+        // A restarted leader still has its committed vote but no longer leads.
         if id.node_id != metrics.id || metrics.state != ServerState::Leader {
             return None;
         }
-        // A voter alone is its own quorum; nobody sends it acknowledgements.
+        // A sole voter is its own quorum and receives no acknowledgements.
         let voters = metrics.membership_config.membership().get_joint_config();
         let is_alone = voters.iter().all(|some| some.len() == 1 && some.contains(&metrics.id));
         let acked = metrics.last_quorum_acked.map(|at| at.into_inner());
@@ -188,23 +188,23 @@ impl Group {
         })
     }
 
-    /// Tells who leads, as far as this node knows.
+    /// Returns the current leader, if known.
     pub fn leader(&self) -> Option<NodeId> {
         self.raft.server_metrics().borrow_watched().current_leader.map(NodeId)
     }
 
-    /// Tells whether the leader that this node follows was heard within this time.
+    /// Returns whether a message from the leader arrived within `time`.
     pub fn heard_leader_within(&self, time: Duration) -> bool {
         self.replica.leader_contact.within(time)
     }
 
-    /// Hands an entry to the log under this very leadership and no other: one that came between
-    /// would make "decided" mean something else to the caller. From the moment of the call its
-    /// failure is unknown, unless the error says that it was not appended.
+    /// Proposes an entry, but only under the leadership `leader`: a change of leader would
+    /// invalidate the caller's view of the entries in flight. After this call a failure means an
+    /// unknown outcome, unless it is [`ProposeError::NotAppended`].
     ///
     /// # Errors
     ///
-    /// [`ProposeError::Unknown`] when the Raft core has stopped.
+    /// [`ProposeError::Unknown`] if the Raft core has stopped.
     pub async fn propose(
         &self,
         payload: Payload,
@@ -218,16 +218,17 @@ impl Group {
         }
     }
 
-    /// Waits until this replica has applied everything that was committed before the call, having
-    /// asked a quorum whether this node still leads.
+    /// Confirms leadership with a quorum, then waits until every entry committed before the call is
+    /// applied.
     ///
     /// # Errors
     ///
-    /// Words, when it does not lead, or no quorum answered by the deadline.
+    /// A message if this node does not lead or no quorum responds by `deadline`.
     pub async fn read_index(&self, deadline: Instant) -> Result<(), String> {
         let policy =
             if planted(Fault::LeaseRead) { ReadPolicy::LeaseRead } else { ReadPolicy::ReadIndex };
-        // Boxed: it is large, and a part of the future of every question, which seldom asks for it.
+        // Boxed because this large, rarely used future would otherwise enlarge every request's
+        // future.
         let asked = Box::pin(self.raft.ensure_linearizable(policy));
         match runtime::timeout_at(deadline, asked).await {
             Ok(Ok(_)) => Ok(()),
@@ -236,23 +237,24 @@ impl Group {
         }
     }
 
-    /// Asks openraft to hand leadership to `node`. The caller has closed the gate before.
+    /// Asks openraft to transfer leadership to `node`. The caller must close the gate first.
     ///
     /// # Errors
     ///
-    /// Words, when the Raft core has stopped.
+    /// A message if the Raft core has stopped.
     pub async fn transfer_to(&self, node: NodeId) -> Result<(), String> {
         self.raft.trigger().transfer_leader(node.0).await.map_err(|fatal| fatal.to_string())
     }
 
-    /// Ends this node's leadership of `term`, for whoever is elected next, also this node: gives
-    /// its vote in the next term to `to`, as if that stood for it. A leader that was asked to hand
-    /// over takes no entry any more, and cannot be elected again while it leads: if nobody else may
-    /// stand it would lead for ever and grant nothing.
+    /// Ends this node's leadership of `term` by voting for `to` in the next term. Any node,
+    /// including this one, may win the next election.
+    ///
+    /// After a failed transfer a leader accepts no entries and cannot be re-elected while it leads.
+    /// If no other node may stand, it would otherwise block the shard forever.
     ///
     /// # Errors
     ///
-    /// Words, when the Raft core has stopped.
+    /// A message if the Raft core has stopped.
     pub async fn step_down(&self, term: u64, to: NodeId) -> Result<(), String> {
         let known = self.raft.with_raft_state(|state| state.log_ids.last().cloned()).await;
         let last_log_id = known.map_err(|fatal| fatal.to_string())?;
@@ -261,22 +263,22 @@ impl Group {
         self.raft.vote(request).await.map(|_| ()).map_err(|error| error.to_string())
     }
 
-    /// Lets this node stand for election, or not.
+    /// Sets whether this node may stand for election.
     pub fn set_electable(&self, electable: bool) {
         self.context.electable.store(electable, Ordering::Release);
         self.raft.runtime_config().elect(electable);
     }
 
-    /// Tells whether this node may stand for election.
+    /// Returns whether this node may stand for election.
     pub fn is_electable(&self) -> bool {
         self.context.electable.load(Ordering::Acquire)
     }
 
-    /// Founds the group with these voters. Founding it again with the same is no error.
+    /// Initialises the group with these voters. Repeating the call is not an error.
     ///
     /// # Errors
     ///
-    /// Words, when the members do not make a group or the core has stopped.
+    /// A message if the membership is invalid or the Raft core has stopped.
     pub async fn found(&self, members: BTreeMap<NodeId, Member>) -> Result<(), String> {
         match self.raft.initialize(membership::by_raft_id(members)).await {
             Ok(()) => {
@@ -288,10 +290,9 @@ impl Group {
         }
     }
 
-    /// Stands for election again as soon as a majority of a new group's members would vote.
-    /// openraft stands at once, but the members begin one after the other: whom it asks too early
-    /// it would ask again only after an election timeout. Asks beforehand whether they would vote,
-    /// and less and less often, so that it does not overtake an election that is under way.
+    /// Retries a new group's first election. openraft stands immediately, possibly before the other
+    /// members have started, and would then wait a full election timeout. The retries use pre-votes
+    /// and back off, so they do not disturb an election in progress.
     async fn retry_first_election(self) {
         let mut every = self.context.options.heartbeat;
         while every < self.context.options.election_max {
@@ -303,17 +304,16 @@ impl Group {
         }
     }
 
-    /// Makes a checkpoint, tells openraft of it, and purges the log behind the older one.
+    /// Creates a checkpoint, reports it to openraft and purges the log up to the older checkpoint.
     ///
     /// # Errors
     ///
-    /// What the page store said; the checkpoint that was current stays current.
+    /// The page store's error. The previous checkpoint stays current.
     pub async fn checkpoint(&self) -> std::io::Result<LogPosition> {
         self.checkpoint_at(None).await
     }
 
-    /// Makes a checkpoint as [`Group::checkpoint`] does, with rests while its node is busy: nobody
-    /// waits for it.
+    /// Like [`Group::checkpoint`], but throttled while the node is busy.
     ///
     /// # Errors
     ///
@@ -323,7 +323,7 @@ impl Group {
     }
 
     async fn checkpoint_at(&self, throttle: Option<&Throttle>) -> std::io::Result<LogPosition> {
-        let nothing = || std::io::Error::other("nothing is applied yet that could be kept");
+        let nothing = || std::io::Error::other("no entry is applied yet");
         let cut_pages = self.context.options.cut_pages;
         let made = make_checkpoint(&self.replica, &self.checkpoints, cut_pages, throttle);
         let position = made.await?.ok_or_else(nothing)?;
@@ -332,12 +332,12 @@ impl Group {
         Ok(position)
     }
 
-    /// Purges the log up to the older of the two checkpoints, and not beyond one that is on its way
-    /// to a member: it needs what follows.
+    /// Purges the log up to the older checkpoint, keeping the entries after any checkpoint that is
+    /// being sent to a member.
     ///
     /// # Errors
     ///
-    /// Words, when the core has stopped.
+    /// A message if the Raft core has stopped.
     pub async fn purge(&self) -> Result<(), String> {
         if let Some(limit) = self.checkpoints.purge_limit() {
             let kept = self.throttle.lowest_pin();
@@ -348,15 +348,15 @@ impl Group {
         Ok(())
     }
 
-    /// Tells whether entries are applied that not both checkpoints cover. The log keeps them, and
-    /// with them everything that the node's other shards have written since.
+    /// Returns whether either checkpoint lacks applied entries. The shared log retains those
+    /// entries, and everything that other shards have written since.
     pub fn holds_log_back(&self) -> bool {
         let covered = self.checkpoints.purge_limit().map(|at| at.index);
         self.replica.read().applied.map(|at| at.index) > covered
     }
 
-    /// Makes a checkpoint and purges the log behind the older one, also when a member that is sent
-    /// a checkpoint needs that log: it will be sent another.
+    /// Like [`Group::checkpoint`], but also purges entries that the receiver of a checkpoint still
+    /// needs. That member will be sent a newer checkpoint.
     ///
     /// # Errors
     ///
@@ -378,11 +378,11 @@ impl Group {
     /// Stops the group.
     pub async fn shutdown(&self) {
         if let Err(error) = self.raft.shutdown().await {
-            tracing::warn!(shard = %self.shard(), %error, "the Raft core ended badly");
+            tracing::warn!(shard = %self.shard(), %error, "the Raft core did not stop cleanly");
         }
     }
 
-    /// Returns the group's state for those who watch it.
+    /// Returns the group's state, for monitoring.
     pub fn state(&self) -> GroupState {
         let acked = self.leadership().and_then(|leadership| leadership.acked);
         let metrics = self.raft.metrics();

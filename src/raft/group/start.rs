@@ -1,10 +1,9 @@
-//! The start of one shard's group, before openraft sees anything.
+//! Prepares a shard's state and starts its Raft group.
 //!
-//! openraft neither allows nor repairs a state machine behind the purged log: it would sit as a
-//! silent learner and panic at the first commit. So, idempotently and safe against crashes: (a)
-//! load the newer good database, else the older, else fetch one from any member, until one is at or
-//! past the purge point; (b) it is made current first; (c) reconcile the log with it; (d) the
-//! membership comes from the checkpoint, never empty when something was purged.
+//! openraft cannot repair a state machine that is behind the purged log: it would idle as a learner
+//! and panic at the first commit. The start therefore loads the newest good checkpoint at or past
+//! the purge point, or fetches one from a member. It makes that checkpoint current, reconciles the
+//! log with it and takes the membership from it. Every step is idempotent and crash-safe.
 
 use std::io;
 use std::sync::Arc;
@@ -35,16 +34,16 @@ use crate::storage::{
     CheckpointError, CheckpointHeader, Checkpoints, LogPosition, PageWorker, ShardLog, is_full,
 };
 
-/// What a shard's group needs to start.
+/// Options for [`start_group`].
 #[derive(Debug, Clone)]
 pub struct StartOptions {
     /// This node.
     pub node: NodeId,
     /// The shard.
     pub shard: ShardId,
-    /// What every replica agrees on.
+    /// The cluster-wide settings.
     pub settings: Settings,
-    /// The members, to fetch a checkpoint from when none is left here.
+    /// The members from which a missing checkpoint can be fetched.
     pub peers: PeerDirectory,
     /// Time between heartbeats.
     pub heartbeat: Duration,
@@ -56,29 +55,28 @@ pub struct StartOptions {
     pub append_bytes_max: usize,
     /// Pages encoded in one slice of a checkpoint.
     pub cut_pages: usize,
-    /// How long one message of a checkpoint may take.
+    /// Timeout of one checkpoint chunk.
     pub chunk_timeout: Duration,
     /// Whether this node may stand for election from the start.
     pub electable: bool,
-    /// How long the members are asked for a checkpoint when none is left here: they may be starting
-    /// too.
+    /// Time allowed for finding a member with a checkpoint. The others may be starting too.
     pub fetch_max: Duration,
     /// The schema versions that this node reads.
     pub reads: SchemaRange,
 }
 
-/// Why a shard does not start.
+/// The reason a shard failed to start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The files, or those of a peer, could not be used.
+    /// Local or fetched data could not be read or written.
     #[error("shard {shard}: {error}")]
     Io {
         /// The shard.
         shard: ShardId,
-        /// What happened.
+        /// The underlying error.
         error: io::Error,
     },
-    /// No checkpoint at or past the purge point is left here, and no member gave one.
+    /// Neither this node nor a reachable member has a checkpoint at or past the purge point.
     #[error(
         "shard {shard}: its log begins after {purged:?}, no good checkpoint reaches that far, and \
          no member gave one; start the others first"
@@ -89,20 +87,20 @@ pub enum StartError {
         /// The purge point.
         purged: LogPosition,
     },
-    /// There is no room to load a checkpoint. Nothing is known against any of them.
+    /// The disk is too full to load a checkpoint. The checkpoints may be sound.
     #[error("shard {shard}: {} ({error})", crate::storage::DISK_FULL)]
     DiskFull {
         /// The shard.
         shard: ShardId,
-        /// What the system said.
+        /// The underlying error.
         error: io::Error,
     },
-    /// The cluster writes what this node does not read.
+    /// This node does not support the cluster's schema version.
     #[error("{}", reads.beyond(*active))]
     Schema {
-        /// What the cluster writes.
+        /// The cluster's schema version.
         active: SchemaVersion,
-        /// What this node reads.
+        /// The versions that this node supports.
         reads: SchemaRange,
     },
     /// openraft did not start.
@@ -110,13 +108,13 @@ pub enum StartError {
     Raft {
         /// The shard.
         shard: ShardId,
-        /// Its words.
+        /// openraft's message.
         why: String,
     },
 }
 
 impl StartError {
-    /// Tells a disk that is full from everything else that fails.
+    /// Wraps an I/O error, distinguishing a full disk.
     pub(crate) fn io(shard: ShardId, error: io::Error) -> StartError {
         if is_full(&error) {
             StartError::DiskFull { shard, error }
@@ -130,7 +128,7 @@ impl StartError {
 ///
 /// # Errors
 ///
-/// [`StartError`]; nothing that was acknowledged is lost by any of them.
+/// [`StartError`]. A failed start loses no acknowledged write.
 pub async fn start_group(
     log: ShardLog,
     checkpoints: Checkpoints,
@@ -146,7 +144,8 @@ pub async fn start_group(
     replica.set_readable_schemas(options.reads);
     let kept = checkpoints.current().and_then(|(_, header)| header.state.position);
     if log.state().purged.map(|at| at.index) > kept.map(|at| at.index) {
-        // What was fetched went on from a checkpoint to there. openraft relies on one that does.
+        // The fetched checkpoint was extended from a peer's log, and openraft needs one that
+        // reaches the purge point.
         let made = make_checkpoint(&replica, &checkpoints, options.cut_pages, None).await;
         made.map_err(|error| StartError::io(shard, error))?;
     }
@@ -206,7 +205,7 @@ fn config(options: &StartOptions) -> Result<Config, String> {
     config.validate().map_err(|error| error.to_string())
 }
 
-/// What a shard's state machine begins with.
+/// The initial state of a shard's state machine.
 #[derive(Debug)]
 pub(crate) struct LoadedState {
     pub(crate) ledger: Ledger,
@@ -214,8 +213,7 @@ pub(crate) struct LoadedState {
     pub(crate) membership: StoredMembershipOf<TypeConfig>,
 }
 
-/// Loads the ledger and makes the log agree with it. Whatever ends it in between, it may be done
-/// again.
+/// Loads the ledger and reconciles the log with it. Safe to repeat after any interruption.
 pub(crate) async fn prepare(
     log: &ShardLog,
     checkpoints: &Checkpoints,
@@ -234,7 +232,7 @@ pub(crate) async fn prepare(
     Ok(loaded)
 }
 
-/// Loads the ledger from the best checkpoint there is.
+/// Loads the ledger from the best available checkpoint.
 async fn load(
     log: &ShardLog,
     checkpoints: &Checkpoints,
@@ -262,8 +260,8 @@ async fn load(
                 tracing::error!(%shard, ?turn, %error, "a checkpoint cannot be loaded");
                 continue;
             }
-            // No room, no file handle, a stuck thread: nothing is known against the checkpoint, and
-            // an older one must not be loaded while this one counts as current.
+            // A lack of space or descriptors, or a stuck thread, does not mean damage. An older
+            // checkpoint must not be loaded while this one is current.
             Err(
                 error @ (CheckpointError::Io(_)
                 | CheckpointError::Busy(_)
@@ -279,7 +277,7 @@ async fn load(
         }
     }
     let Some(purged) = purged else {
-        // Nothing was ever purged, so the log has everything from its first entry on.
+        // A log that was never purged is complete.
         let ledger = Ledger::new(shard, options.settings.clone());
         let membership = StoredMembershipOf::<TypeConfig>::default();
         return Ok(LoadedState { ledger, position: None, membership });
@@ -287,7 +285,7 @@ async fn load(
     fetch(checkpoints, page_worker, network, options, purged).await
 }
 
-/// Tells whether a device says that it cannot read what was written.
+/// Returns whether the error is a device failure.
 fn is_failing_device(error: &io::Error) -> bool {
     const EIO: i32 = 5;
     error.raw_os_error() == Some(EIO)
@@ -320,9 +318,8 @@ pub(crate) fn checked_membership(
     Ok(membership)
 }
 
-/// Makes the log agree with the checkpoint: keeps the tail behind it if the log has the
-/// checkpoint's entry, and otherwise drops everything after the purge point and begins at the
-/// checkpoint.
+/// Keeps the log if it contains the checkpoint's entry. Otherwise empties the log and restarts it
+/// at the checkpoint.
 async fn reconcile(log: &ShardLog, checkpoint: Option<LogPosition>) -> io::Result<()> {
     let Some(checkpoint) = checkpoint else { return Ok(()) };
     let state = log.state();

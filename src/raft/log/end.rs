@@ -1,9 +1,8 @@
-//! How far a shard's log goes here, for those who send it on.
+//! Tracks the end of a shard's log for the replication streams.
 //!
-//! openraft tells a follower each commit as soon as it happens, in a message without entries when
-//! none is at hand: for every entry two messages to every follower, and two answers. Whoever sends
-//! asks here first whether an entry is at hand: while earlier messages are unanswered, a commit can
-//! wait for the next entry or for their answers, whichever comes first.
+//! openraft announces each commit immediately, in an empty message if no entry is ready, which
+//! doubles the messages per entry. While earlier messages are unanswered, a stream therefore holds
+//! the commit back until the next entry or their responses arrive.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,19 +11,19 @@ use std::task::Waker;
 
 use parking_lot::Mutex;
 
-/// The last index of a shard's log, and who waits for a greater one. Clones share it.
+/// The last index of a shard's log and the streams waiting for more. Clones share the state.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct LogEnd(Arc<LogEndState>);
 
 #[derive(Debug, Default)]
 struct LogEndState {
     last: AtomicU64,
-    /// By the node that they send to.
+    /// Waiting streams, by target node.
     waiting: Mutex<BTreeMap<u64, Waker>>,
 }
 
 impl LogEnd {
-    /// Takes note of an append and wakes those who wait for it.
+    /// Records an append and wakes the waiting streams.
     pub(crate) fn note(&self, last: u64) {
         self.0.last.store(last, Ordering::Release);
         let waiting = std::mem::take(&mut *self.0.waiting.lock());
@@ -36,14 +35,14 @@ impl LogEnd {
         self.0.last.load(Ordering::Acquire).saturating_sub(sent)
     }
 
-    /// Tells whether the log goes beyond `sent`; if not, `waker` is woken when it does.
+    /// Returns whether the log goes beyond `sent`; if not, `waker` is woken when it does.
     pub(crate) fn is_beyond(&self, sent: u64, target: u64, waker: &Waker) -> bool {
         let is_beyond = || self.0.last.load(Ordering::Acquire) > sent;
         if is_beyond() {
             return true;
         }
         self.0.waiting.lock().insert(target, waker.clone());
-        // It may have been appended meanwhile, by another thread.
+        // Another thread may have appended in the meantime.
         is_beyond()
     }
 }

@@ -30,7 +30,7 @@ pub(crate) struct LogStore {
 }
 
 impl LogStore {
-    /// Makes the store of this node's log; `heard` learns when entries come.
+    /// Creates the store. Arrival times are recorded in `leader_contact`.
     pub(crate) fn new(
         log: ShardLog,
         read_bytes_max: usize,
@@ -47,8 +47,8 @@ impl LogStore {
         }
     }
 
-    /// Notes when entries came. Those of an earlier leader, which the last one's leader only passes
-    /// on, were stamped before it was elected.
+    /// Records the arrival of entries. Entries of earlier leaders are excluded, because they were
+    /// stamped before the election.
     fn note_arrival(&self, entries: &[LogEntry]) {
         let (Some(first), Some(last)) = (entries.first(), entries.last()) else { return };
         let (first, LogPosition { leader, index }) = (first.position.index, last.position);

@@ -1,5 +1,4 @@
-//! openraft's way to the peers: votes and heartbeats, appends and checkpoints on lanes of their
-//! own.
+//! Sends Raft messages. Votes and heartbeats, appends and checkpoints use three separate lanes.
 
 use std::collections::VecDeque;
 use std::future::Future;
@@ -37,21 +36,20 @@ use crate::raft::log::end::LogEnd;
 use crate::runtime;
 use crate::storage::{CheckpointError, PinnedCheckpoint};
 
-/// The most entries of one append. One with so many, or with so many bytes, is one of many that a
-/// peer is behind.
+/// The most entries in one append. An append of this many entries, or of [`FULL_BYTES`], shows that
+/// the peer is catching up.
 pub(crate) const APPEND_ENTRIES_MAX: u16 = 300;
 const FULL_BYTES: usize = 512 << 10;
 
-/// How long a member is waited for before a checkpoint is prepared for it.
+/// Timeout of the liveness probe that precedes a checkpoint transfer.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Appends under way on one connection.
+/// The most appends in flight on one connection.
 const APPENDS_IN_FLIGHT: usize = 16;
-/// With so many bytes under way on one connection no further append is asked for: what waits behind
-/// them would only grow old.
+/// Bytes in flight on one connection at which sending pauses: further appends would only queue.
 const BYTES_IN_FLIGHT: usize = 4 << 20;
 
-/// Makes connections for one shard.
+/// Creates the clients of one shard.
 #[derive(Clone)]
 pub(crate) struct RaftClientFactory {
     network: Network,
@@ -104,8 +102,7 @@ pub(crate) struct RaftClient {
     snapshots: Link,
     /// The most bytes of pages in one message.
     chunk_bytes: usize,
-    /// The checkpoint that is being sent. Its private copy stays while it is held here: the next
-    /// attempt need not make it again.
+    /// The checkpoint being sent. Holding it keeps its private copy for the next attempt.
     in_flight: Option<PinnedCheckpoint>,
     appended: LogEnd,
     throttle: Throttle,
@@ -146,9 +143,8 @@ fn decode<T: DeserializeOwned>(bytes: &[u8]) -> RpcResult<T> {
     codec::decode(bytes).map_err(invalid)
 }
 
-/// Returns how much longer a message may take for the bytes that go before its answer: a
-/// microsecond each, as on a line of 8 Mbit/s. With the time of a heartbeat alone a peer that is
-/// behind would be sent the same entries for ever, if its line does not carry them in that time.
+/// Returns the extra timeout for `bytes`: one microsecond each, as at 8 Mbit/s. Without it, a
+/// lagging peer on a slow link would time out on the same entries forever.
 fn transmission_time(bytes: usize) -> Duration {
     Duration::from_micros(u64::try_from(bytes).unwrap_or(u64::MAX))
 }
@@ -236,16 +232,16 @@ impl RaftNetworkV2<TypeConfig> for RaftClient {
         let pinned = match snapshot.snapshot {
             SnapshotHandle::Current(pinned) => pinned,
             SnapshotHandle::Received(_) => {
-                let message = "a received checkpoint is not sent on";
+                let message = "a received checkpoint cannot be forwarded";
                 return Err(StreamingError::Network(NetworkError::from_string(message)));
             }
             SnapshotHandle::Absent => {
                 self.in_flight = None;
-                let message = "no checkpoint is good now: the next one is sent";
+                let message = "no usable checkpoint: the next one will be sent";
                 return Err(StreamingError::Unreachable(Unreachable::from_string(message)));
             }
         };
-        // Nobody copies a database for a node that is down, nor keeps the copy for it.
+        // Probe first, to avoid making or keeping a database copy for a node that is down.
         let hello = encode(&LogIndex::default()).map_err(streaming)?;
         let answered = self.votes.send(kind::DIGEST, hello, runtime::now() + PROBE_TIMEOUT).await;
         if let Err(error) = answered {
@@ -274,23 +270,22 @@ impl RaftClient {
         Ok(response.into())
     }
 
-    /// Sends a checkpoint page by page, each message within the lane's bound, while it is pinned,
-    /// and rests in between. A message of pages may take as long as `limit`.
+    /// Sends a pinned checkpoint in throttled chunks. `limit` is the timeout of one chunk.
     async fn send_checkpoint(
         &self,
         vote: VoteOf<TypeConfig>,
         pinned: &PinnedCheckpoint,
         limit: Duration,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
-        // With a rest before the next attempt: each may copy the whole database.
+        // `Unreachable` makes openraft back off, as each attempt may copy the whole database.
         let unread =
             |error: CheckpointError| StreamingError::Unreachable(Unreachable::from_string(error));
         let (link, header) = (&self.snapshots, pinned.header());
         let end = header.state.position.map(|at| at.index).unwrap_or_default();
         let _pin = self.throttle.pin_log(link.to().node.0, end);
         let mut step = self.throttle.begin();
-        // The first reading copies the whole database. A receiver that was told before would have
-        // given up meanwhile.
+        // The first read copies the whole database. Do it before announcing the transfer, or the
+        // receiver may time out.
         let mut pages = pinned.read_chunk(None, self.chunk_bytes).await.map_err(unread)?;
         let begin = (vote, header.as_ref());
         let () = call(link, kind::SNAPSHOT_BEGIN, &begin, limit.max(DATABASE_TIMEOUT))
@@ -304,25 +299,24 @@ impl RaftClient {
             step = self.throttle.begin();
             pages = pinned.read_chunk(after, self.chunk_bytes).await.map_err(unread)?;
         }
-        // It loads the ledger, closes the database and installs both before it answers.
+        // The receiver loads, closes and installs the checkpoint before it responds.
         call(link, kind::SNAPSHOT_END, &(), limit.max(DATABASE_TIMEOUT)).await.map_err(streaming)
     }
 }
 
-/// The pipelined stream of appends to one peer: requests go out in order as they come, and results
-/// come back in the same order. While some are unanswered the next one is asked for only when it
-/// brings entries: what else it would tell, a commit, can wait for them.
+/// The pipelined stream of appends to one peer. Results are returned in request order. While
+/// requests are in flight, another is sent only if it carries entries; a bare commit can wait.
 ///
-/// A result waits until every request up to the same index is answered. openraft dates an
-/// acknowledgement by the last such request that it made, also when an earlier one was answered,
-/// and trusts that date when it answers from memory: it must be a date that the peer has seen.
+/// A result is held until every request up to the same index is answered. openraft dates an
+/// acknowledgement by the last such request, even if only an earlier one was answered. The lease
+/// relies on that date, so the peer must have seen that request.
 ///
-/// A learner that is far behind is sent one full request at a time, at the shard's pace.
+/// A learner that is far behind gets one full request at a time, throttled.
 struct AppendStream<S> {
     link: Link,
     appended: LogEnd,
     throttle: Throttle,
-    /// The full request to a learner that is under way, and the index that it goes up to.
+    /// The full request in flight to a learner, and its last index.
     step: Option<(ThrottledStep, u64)>,
     catch_up: CatchUpProgress,
     pause: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
@@ -332,17 +326,17 @@ struct AppendStream<S> {
     ended: bool,
 }
 
-/// A request under way, or answered and waiting for those up to the same index.
+/// A request that is in flight, or answered and waiting for others up to the same index.
 struct SentAppend<A> {
-    /// The index that the request went up to.
+    /// The request's last index.
     last: u64,
     bytes: usize,
     answer: A,
     result: Option<StreamAppendResult<TypeConfig>>,
 }
 
-/// Takes the answers that have come, in order, and returns the first result that may be given out.
-/// After an error nothing is: what was answered before it is known again by the next stream.
+/// Polls the responses in order and returns the first result that may be released. An error
+/// discards held results; the next stream learns them again.
 fn poll_sent<A>(
     sent: &mut VecDeque<SentAppend<A>>,
     cx: &mut Context<'_>,
@@ -370,7 +364,7 @@ impl<S> AppendStream<S> {
     fn send(&mut self, request: &AppendEntriesRequest<TypeConfig>) -> RpcResult<()> {
         let body = encode(request)?;
         let bytes = body.len();
-        // Acknowledgements are dated by when their requests were made: a late one renews no lease.
+        // Acknowledgements are dated by their requests, so a late one cannot extend a lease.
         let deadline = runtime::now()
             + self.option.hard_ttl()
             + transmission_time(self.bytes_in_flight() + bytes);
@@ -390,7 +384,7 @@ impl<S> AppendStream<S> {
         self.sent.iter().map(|sent| sent.bytes).sum()
     }
 
-    /// Tells whether the next request may be asked for; if not, `cx` is woken when it may.
+    /// Returns whether another request may be sent. If not, `cx` is woken when that changes.
     fn takes_more(&mut self, cx: &mut Context<'_>) -> bool {
         if self.is_paused(cx) {
             return false;
@@ -403,8 +397,8 @@ impl<S> AppendStream<S> {
             && self.appended.is_beyond(newest.last, self.link.to().node.0, cx.waker())
     }
 
-    /// Tells whether a learner's full request is under way or its rest not over; if it rests, `cx`
-    /// is woken when that is over.
+    /// Returns whether a throttled request is in flight or its pause is running. `cx` is woken when
+    /// the pause ends.
     fn is_paused(&mut self, cx: &mut Context<'_>) -> bool {
         if let Some((step, reached)) = self.step {
             if !self.sent.is_empty() {
@@ -449,7 +443,7 @@ where
             }
         }
         if this.sent.is_empty() {
-            // Nothing is under way, so the input was asked.
+            // With nothing in flight, the input or the pause has registered the waker.
             return if this.input.is_none() { Poll::Ready(None) } else { Poll::Pending };
         }
         let Poll::Ready(result) = poll_sent(&mut this.sent, cx) else { return Poll::Pending };

@@ -9,30 +9,30 @@ use crate::ledger::NodeId;
 use crate::peer::{Address, PeerId};
 use crate::raft::entry::Member;
 
-/// Who the members are and where: (node id, log uuid) pairs from which votes and appends are taken.
+/// The members' addresses, and the (node id, log uuid) pairs whose votes and appends are accepted.
 #[derive(Debug, Clone, Default)]
 pub struct PeerDirectory {
     members: Arc<RwLock<BTreeMap<NodeId, Member>>>,
 }
 
 impl PeerDirectory {
-    /// Returns a book of these members.
+    /// Creates a directory of these members.
     pub fn new(members: BTreeMap<NodeId, Member>) -> PeerDirectory {
         PeerDirectory { members: Arc::new(RwLock::new(members)) }
     }
 
-    /// Puts these members in the place of all others.
+    /// Replaces all members.
     pub fn replace(&self, members: BTreeMap<NodeId, Member>) {
         *self.members.write() = members;
     }
 
-    /// Tells whether this pair is a member's.
+    /// Returns whether `peer` is a member with the recorded log uuid.
     pub fn knows(&self, peer: &PeerId) -> bool {
         let members = self.members.read();
         members.get(&peer.node).is_some_and(|member| member.log_uuid == peer.log_uuid)
     }
 
-    /// Returns everybody's addresses but this node's.
+    /// Returns the addresses of all members except `own`.
     pub fn others(&self, own: NodeId) -> Vec<Address> {
         let members = self.members.read();
         let others = members.iter().filter(|(node, _)| **node != own);

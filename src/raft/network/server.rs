@@ -1,4 +1,4 @@
-//! The answering side of a shard's Raft connections. Runs on the shard's own runtime.
+//! Serves a shard's Raft connections, on the shard's runtime.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,14 +27,13 @@ use crate::raft::replica::leader_contact::LeaderContact;
 use crate::runtime::{self, suspend};
 use crate::storage::{LogPosition, PageWorker, PinnedCheckpoint};
 
-/// Appends of one connection that wait for the Raft core.
+/// The most appends queued per connection.
 const APPENDS_WAITING_MAX: usize = 256;
-/// Messages of one snapshot connection that wait; the sender keeps one under way.
+/// The most messages queued per snapshot connection. The sender keeps one in flight.
 const SNAPSHOT_WAITING_MAX: usize = 4;
-/// How long a transfer may rest between two messages before it is given up: the other side may have
-/// to wait for another shard's work on its pages.
+/// The idle timeout of a transfer. The peer may have to wait for another shard's page work.
 const TRANSFER_IDLE_MAX: Duration = Duration::from_secs(60);
-/// How often it is looked whether a silent sender is still the leader.
+/// Time between checks that a silent sender is still the leader.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 fn answer<T: Serialize>(reply: ReplyTo, value: &T) {
@@ -61,7 +60,7 @@ fn parsed<T: DeserializeOwned>(body: &[u8], reply: ReplyTo) -> Option<(T, ReplyT
     }
 }
 
-/// A peer's votes, heartbeats or appends.
+/// Serves a peer's votes, heartbeats or appends.
 pub struct RaftConversation {
     group: Group,
     appends: Option<mpsc::Sender<(AppendEntriesRequest<TypeConfig>, ReplyTo)>>,
@@ -81,12 +80,12 @@ impl RaftConversation {
             sender
         });
         if let Err(error) = appends.try_send((request, reply)) {
-            error.into_inner().1.refuse("too many appends wait here");
+            error.into_inner().1.refuse("too many appends are queued");
         }
     }
 }
 
-/// Hands appends to the core in order and answers them in order; they are under way together.
+/// Pipelines appends to the Raft core and responds in order.
 async fn serve_appends(
     raft: Raft,
     leader_contact: Arc<LeaderContact>,
@@ -148,7 +147,7 @@ impl Conversation for RaftConversation {
             kind::TRANSFER => {
                 let parsed = parsed::<TransferLeaderRequest<TypeConfig>>(&body, reply);
                 let Some((request, reply)) = parsed else { return };
-                // openraft would stand at once, whatever it was told about elections.
+                // openraft would stand immediately, even with elections disabled.
                 if request.to_node_id() == &self.group.context.options.node.0
                     && !self.group.is_electable()
                 {
@@ -170,14 +169,14 @@ impl Conversation for RaftConversation {
                     answer(reply, &());
                 }
             }
-            unknown => reply.refuse(format!("frame kind {unknown} has no place on this lane")),
+            unknown => reply.refuse(format!("frame kind {unknown} is not valid on this lane")),
         }
     }
 }
 
 type Message = (u16, Bytes, ReplyTo);
 
-/// A peer that sends its checkpoint, or fetches ours. Messages are served one after another.
+/// Serves a peer that sends or fetches a checkpoint, one message at a time.
 pub struct SnapshotConversation {
     group: Group,
     page_worker: PageWorker,
@@ -227,8 +226,8 @@ impl SnapshotServer {
         }
     }
 
-    /// Waits for the next message. What a sender began and left lying is given up, or its place
-    /// would be taken for ever: the next leader, and this node's own checkpoints, need it.
+    /// Waits for the next message. Drops an abandoned transfer, because the next leader and local
+    /// checkpoints need its database.
     async fn next(&mut self, messages: &mut mpsc::Receiver<Message>) -> Option<Message> {
         let since = runtime::now();
         while runtime::now() - since < TRANSFER_IDLE_MAX && !self.is_sender_superseded() {
@@ -237,13 +236,13 @@ impl SnapshotServer {
             }
         }
         if self.incoming.take().is_some() {
-            tracing::warn!(shard = %self.group.shard(), "a checkpoint's sender fell silent");
+            tracing::warn!(shard = %self.group.shard(), "an incoming checkpoint was abandoned");
         }
         self.outgoing = None;
         messages.recv().await
     }
 
-    /// Tells whether a later leader than the sender is known: that one needs the place.
+    /// Returns whether a later term than the sender's is known.
     fn is_sender_superseded(&self) -> bool {
         let term = self.incoming.as_ref().map(|(vote, _)| vote.leader_id().term);
         term.is_some_and(|term| self.group.state().term > term)
@@ -290,15 +289,15 @@ impl SnapshotServer {
                 codec::encode(&wire)
             }
             unknown => {
-                let message = format!("frame kind {unknown} has no place on this lane");
+                let message = format!("frame kind {unknown} is not valid on this lane");
                 return Err(std::io::Error::other(message));
             }
         };
         encoded.map(Bytes::from).map_err(invalid)
     }
 
-    /// Installs what has come. Everything that needs a disk is done before openraft is asked, so
-    /// that a full one costs this transfer and not the shard.
+    /// Installs the received checkpoint. All disk work precedes the call to openraft, so a full
+    /// disk fails only the transfer and not the shard.
     async fn install(&mut self) -> std::io::Result<openraft::raft::SnapshotResponse<TypeConfig>> {
         let (vote, incoming) = self.incoming.take().ok_or_else(out_of_order)?;
         let (shard, settings) = (self.group.shard(), self.group.replica.settings());
@@ -307,7 +306,7 @@ impl SnapshotServer {
         let index = |at: Option<LogPosition>| at.map(|at| at.index);
         let applied = self.group.replica.read().applied;
         let snapshot = if index(verified.header.state.position) <= index(applied) {
-            // openraft finds that it has all of it, and lets the leader know.
+            // openraft sees that the snapshot is already applied and reports that to the leader.
             SnapshotHandle::Absent
         } else {
             SnapshotHandle::Received(Box::new(verified.close().await?))
@@ -318,13 +317,12 @@ impl SnapshotServer {
     }
 }
 
-/// Makes a checkpoint for a member that lost its own, when ours ends before its log begins and more
-/// than that is applied here.
+/// Creates a checkpoint if the current one ends before `wanted` and a new one would reach it.
 async fn ensure_checkpoint(group: &Group, wanted: LogIndex) {
     let current = group.checkpoints.current().and_then(|(_, header)| header.state.position);
     let applied = group.replica.read().applied;
     let reaches = |at: Option<LogPosition>| at.is_some_and(|at| at.index >= wanted);
-    // Any is better than none: the log leads on from it.
+    // Any checkpoint is better than none, because the log can extend it.
     if reaches(current) || (current.is_some() && !reaches(applied)) {
         return;
     }
@@ -334,7 +332,7 @@ async fn ensure_checkpoint(group: &Group, wanted: LogIndex) {
 }
 
 fn out_of_order() -> std::io::Error {
-    std::io::Error::other("a checkpoint's message came out of order: begin again")
+    std::io::Error::other("a checkpoint message arrived out of order: restart the transfer")
 }
 
 #[cfg(test)]
@@ -350,7 +348,7 @@ mod tests {
     use crate::storage::SimDisk;
     use crate::storage::pages::SimPages;
 
-    /// The last steps on the disk were taken in openraft's hands, which ends the core for an error.
+    /// A disk error inside openraft would stop the Raft core.
     #[test]
     fn full_disk_fails_a_checkpoint_transfer_and_not_the_shard() {
         run(async {
@@ -382,7 +380,7 @@ mod tests {
                 incoming: None,
                 outgoing: None,
             };
-            // What is sent once more after it was installed is taken for known.
+            // The third round resends a checkpoint that is already installed.
             for is_full in [true, false, false] {
                 serving.serve(kind::SNAPSHOT_BEGIN, &begin).await.expect("a free place");
                 serving.serve(kind::SNAPSHOT_PAGES, &pages).await.expect("room for pages");

@@ -1,7 +1,7 @@
-//! Comparing replicas: each tells its digest at an index that a log entry named.
+//! Exchanges replica digests at an index named by a log entry.
 //!
-//! The same ledger and the same entries make the same digest. A replica is asked on a connection of
-//! its own on the vote lane; one that has not applied the entry yet is asked again.
+//! Replicas that applied the same entries have the same digest. Requests use a dedicated connection
+//! on the vote lane and are retried while the replica lags.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,22 +17,22 @@ use crate::raft::group::Group;
 use crate::raft::network::kind;
 use crate::runtime::{self, Instant};
 
-/// How long a replica that is behind rests before it is asked again.
+/// Delay before a lagging replica is asked again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
-/// What a replica says of its digest at an index.
+/// The response to a digest request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum DigestResponse {
-    /// It was this.
+    /// The digest at the requested index.
     At(u128),
     /// The entry is not applied yet.
     NotYet,
-    /// The entry was applied and its digest is not remembered.
+    /// The entry was applied, but its digest is no longer kept.
     Forgotten,
 }
 
 impl Group {
-    /// Tells this replica's digest at an index.
+    /// Returns this replica's digest at `index`.
     pub(crate) fn digest_response(&self, index: LogIndex) -> DigestResponse {
         let state = self.replica.read();
         match state.digest_at(index) {
@@ -42,8 +42,8 @@ impl Group {
         }
     }
 
-    /// Asks every voter for its digest at an index, this node included, until `deadline`. Those
-    /// that do not know it are left out.
+    /// Collects the digest at `index` from every voter, including this node. Omits voters that
+    /// cannot supply it by `deadline`.
     pub async fn digests_at(&self, index: LogIndex, deadline: Instant) -> BTreeMap<NodeId, u128> {
         let own = self.context.options.node;
         let asked = self.state().voters.into_iter().map(|voter| async move {
@@ -74,11 +74,12 @@ impl Group {
         None
     }
 
-    /// Tells a replica that it differs from a majority. It looks into that itself.
+    /// Notifies a replica that its digest differs from the majority's. The replica verifies that
+    /// itself.
     ///
     /// # Errors
     ///
-    /// Words, when it could not be told.
+    /// A message if the notification was not delivered.
     pub async fn accuse(
         &self,
         node: NodeId,
@@ -89,13 +90,13 @@ impl Group {
             self.replica.accuse(accusation);
             return Ok(());
         }
-        let link = self.compare_link(node).ok_or("it is no member")?;
+        let link = self.compare_link(node).ok_or("the node is not a member")?;
         let body = codec::encode(&accusation).map_err(|error| error.to_string())?;
         let sent = link.send(kind::ACCUSE, body.into(), deadline).await;
         sent.map(|_| ()).map_err(|error| error.to_string())
     }
 
-    /// Returns the connection on which a member is asked.
+    /// Returns the connection for digest requests to `node`.
     fn compare_link(&self, node: NodeId) -> Option<Link> {
         let member = self.replica.read().member(node)?;
         let to = Address { node, log_uuid: member.log_uuid, addr: member.peer_addr };

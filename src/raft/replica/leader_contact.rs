@@ -1,11 +1,11 @@
-//! When a follower last heard from its leader, whether it keeps up with it, and when entries came.
+//! Tracks a follower's contact with its leader and the arrival times of entries.
 //!
-//! openraft keeps naming the last leader for as long as nobody else was elected; without this a
-//! follower that is cut off would send its callers after a leader that is silent, and call itself
-//! ready. And ledger time goes on from the last stamp and *when that came here*. When it was
-//! applied would not do: the last entries of a leader that died are applied after the election, and
-//! time would lose the length of it. Nor does it count when what was stamped at a moment that this
-//! node does not know comes after an absence.
+//! openraft reports the last leader until another is elected. Without the contact time, a
+//! partitioned follower would forward requests to a silent leader and report itself ready.
+//!
+//! Ledger time runs on from the last stamp and that entry's *arrival*. The apply time would not do:
+//! a dead leader's last entries are applied only after the election, whose duration would be lost.
+//! Entries received after a disconnection are ignored, because their stamps may be old.
 
 use std::collections::VecDeque;
 use std::ops::RangeInclusive;
@@ -16,15 +16,15 @@ use parking_lot::Mutex;
 use crate::ledger::LogIndex;
 use crate::runtime::{Instant, suspend};
 
-/// A silence that is longer begins a new contact.
+/// A longer silence counts as a disconnection.
 const SILENCE_MAX: Duration = Duration::from_secs(1);
-/// How long a contact is new: what could not be committed before it comes then.
+/// Time after reconnecting during which arriving entries may be an old, uncommitted backlog.
 const SETTLE_TIME: Duration = Duration::from_millis(200);
 
-/// Arrivals that are remembered until their entries are applied.
+/// The most arrivals kept for entries that are not yet applied.
 const ARRIVALS_MAX: usize = 256;
 
-/// What came from leaders.
+/// The timing of messages from leaders.
 #[derive(Debug, Default)]
 pub(crate) struct LeaderContact {
     contact: Mutex<ContactState>,
@@ -40,18 +40,18 @@ struct Arrival {
 
 #[derive(Debug, Default)]
 struct ContactState {
-    /// When the last append or heartbeat came that was taken.
+    /// The arrival of the last accepted append or heartbeat.
     last: Option<Instant>,
-    /// The greatest index that was sent here.
+    /// The highest index received.
     sent: LogIndex,
-    /// Since when everything committed has been here, with no break longer than a silence, and when
-    /// that was last so.
+    /// The first and last moment of the current unbroken period in which all committed entries were
+    /// present.
     caught_up: Option<(Instant, Instant)>,
 }
 
 impl LeaderContact {
-    /// Notes an append that came at this moment, with entries up to `sent`, of a leader that had
-    /// committed up to `committed`.
+    /// Records an append with entries up to `sent`, from a leader that had committed up to
+    /// `committed`.
     pub(crate) fn note(&self, arrived_at: Instant, sent: LogIndex, committed: LogIndex) {
         let mut contact = self.contact.lock();
         if contact.last.is_none_or(|known| known < arrived_at) {
@@ -66,21 +66,20 @@ impl LeaderContact {
         }
     }
 
-    /// Tells whether something came within this time.
+    /// Returns whether a message arrived within `time`.
     pub(crate) fn within(&self, time: Duration) -> bool {
         let last = self.contact.lock().last;
         last.is_some_and(|at| suspend::elapsed(at, suspend::now()) < time)
     }
 
-    /// Tells whether what is committed comes here as it happens.
+    /// Returns whether entries arrive as they are committed.
     pub(crate) fn is_caught_up(&self) -> bool {
         let (caught_up, now) = (self.contact.lock().caught_up, suspend::now());
         let age = |at: Instant| suspend::elapsed(at, now);
         caught_up.is_some_and(|(since, at)| age(since) >= SETTLE_TIME && age(at) <= SILENCE_MAX)
     }
 
-    /// Notes that the log goes on from `first` with entries that are appended now, in place of any
-    /// that it had there; `new` are those of them that were stamped just now.
+    /// Records an append that replaces the log from `first` on. `new` is the freshly stamped range.
     pub(crate) fn appended(&self, first: LogIndex, new: Option<RangeInclusive<LogIndex>>) {
         let mut arrivals = self.arrivals.lock();
         while arrivals.back().is_some_and(|arrival| *arrival.new.end() >= first) {
@@ -94,8 +93,7 @@ impl LeaderContact {
         }
     }
 
-    /// Returns when the entry at `index`, which is applied now, was appended here; `None` when it
-    /// had been stamped long before, or nobody knows when.
+    /// Returns the arrival time of the entry being applied, or `None` if its stamp may be old.
     pub(crate) fn arrived_at(&self, index: LogIndex) -> Option<Instant> {
         let mut arrivals = self.arrivals.lock();
         while arrivals.front().is_some_and(|arrival| *arrival.new.end() < index) {
@@ -125,7 +123,7 @@ mod tests {
         let (from, to) = (LogIndex, LogIndex);
         leader_contact.appended(from(1), Some(from(1)..=to(4)));
         let before = runtime::now();
-        // Another leader puts others in the place of the last two.
+        // A new leader overwrites the last two entries.
         leader_contact.appended(from(3), Some(from(3)..=to(5)));
         leader_contact.appended(from(6), None);
         assert!(leader_contact.arrived_at(LogIndex(3)).is_some_and(|at| at >= before));
@@ -142,7 +140,7 @@ mod tests {
         assert!(!leader_contact.is_caught_up(), "it is sent what happened long ago");
         leader_contact.note(ago(800), LogIndex(500), LogIndex(500));
         assert!(leader_contact.is_caught_up());
-        // A heartbeat that overtakes the entries is no backlog.
+        // A heartbeat that overtakes the entries does not indicate a backlog.
         leader_contact.note(ago(100), LogIndex(0), LogIndex(501));
         assert!(leader_contact.is_caught_up());
     }

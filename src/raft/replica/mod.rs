@@ -1,8 +1,8 @@
-//! One shard's replicated state in memory: the ledger and how far it has been applied, in one unit.
+//! One shard's in-memory state: the ledger and its applied position, under one lock.
 //!
-//! Apply writes it, under the lock, one entry at a time; the gate, the reads and the checkpoint
-//! read it. Whoever reads an answer from here must check afterwards that it may be given (design
-//! §5, "When memory may answer").
+//! Apply writes one entry at a time; the gate, queries and checkpoints read. A caller that answers
+//! from this state must check the leadership fence *after* reading, because the node may have lost
+//! its leadership in between.
 
 pub(super) mod active_schema;
 pub(super) mod digest;
@@ -43,25 +43,23 @@ pub struct AppliedState {
     pub ledger: Ledger,
     /// The last entry applied.
     pub applied: Option<LogPosition>,
-    /// The stamp that was applied last and when its entry came here: the base of ledger time.
-    /// Entries that were in the log before this node started leave none, nor do those that were
-    /// stamped long before they came.
+    /// The base of ledger time: the last applied stamp and its entry's arrival time. Entries from
+    /// before this node's start, or with possibly old stamps, do not set it.
     pub stamped: Option<(UnixMs, Instant)>,
     /// The last entry that did more than advance ledger time.
     pub(super) changed: Option<LogPosition>,
     digest_marks: DigestMarks,
     membership: StoredMembershipOf<TypeConfig>,
-    /// Counts the ledgers that were here: a received checkpoint brings another.
+    /// Incremented whenever the ledger is replaced.
     generation: u64,
 }
 
-/// Digests at entries that asked for time to advance: those name the index at which replicas are
-/// compared.
+/// The digests after recent `Advance` entries, at which replicas are compared.
 #[derive(Debug, Default)]
 pub(super) struct DigestMarks(VecDeque<(LogIndex, u128)>);
 
 impl DigestMarks {
-    /// Notes the digest after an entry, if the entry is one of those.
+    /// Records the digest if the entry contains an `Advance`.
     pub(super) fn note(&mut self, index: LogIndex, batch: &impl Commands, ledger: &Ledger) {
         let mut others = (0..batch.count()).filter_map(|at| batch.other(at));
         if others.any(|command| matches!(command, CommandOf::Advance)) {
@@ -73,19 +71,19 @@ impl DigestMarks {
     }
 }
 
-/// Is told how long the application of each entry took.
+/// A callback that receives the time taken to apply each entry.
 pub type EntryTimer = Box<dyn Fn(Duration) + Send + Sync>;
 
-/// A word that this replica's digest at an index is not a majority's.
+/// A notice that this replica's digest differs from the majority's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DigestMismatch {
     /// The index.
     pub index: LogIndex,
-    /// What a majority has there.
+    /// The majority's digest at that index.
     pub digest: u128,
 }
 
-/// Pages of a cut: `None` says that the page is gone.
+/// The pages of a cut. `None` marks a deleted page.
 pub(super) type CutPages = Vec<(PageKey, Option<Vec<u8>>)>;
 
 /// One shard's state on this node.
@@ -98,24 +96,24 @@ pub struct Replica {
     commands: AtomicU64,
     /// Bytes of entries applied since the start, for the same rule.
     bytes: AtomicU64,
-    /// What comes from the leader.
+    /// The timing of messages from the leader.
     pub(super) leader_contact: Arc<LeaderContact>,
     timer: OnceLock<EntryTimer>,
     /// The schema version in which new entries are written.
     pub(crate) schema: ActiveSchema,
     /// The schema versions that this node reads.
     reads: OnceLock<SchemaRange>,
-    /// The version that the cluster went on to, when this node does not read it.
+    /// The cluster's schema version, if this node does not support it.
     beyond: OnceLock<SchemaVersion>,
-    /// The state in memory is not what the log says: nothing of it is kept in pages.
+    /// Whether the state has diverged from the log. A suspect state is never checkpointed.
     suspect: AtomicBool,
-    /// Whose turn it is to write its pages.
+    /// Serialises checkpoints.
     pub(super) checkpoint_lock: CheckpointLock,
     accusation: Mutex<Option<DigestMismatch>>,
     checkpoint_failures: AtomicU64,
     /// When the last checkpoint was made or received.
     checkpoint_made: Mutex<Option<Instant>>,
-    /// Why the last checkpoint was not made, when it was not.
+    /// The error of the last checkpoint, if it failed.
     checkpoint_error: Mutex<Option<String>>,
 }
 
@@ -163,7 +161,7 @@ impl Replica {
         }
     }
 
-    /// Notes whether the last checkpoint was made.
+    /// Records the outcome of a checkpoint.
     pub(super) fn note_checkpoint(&self, failed: Option<String>) {
         if failed.is_some() {
             self.checkpoint_failures.fetch_add(1, Ordering::Relaxed);
@@ -173,7 +171,8 @@ impl Replica {
         *self.checkpoint_error.lock() = failed;
     }
 
-    /// Returns how many checkpoints failed since the start, and why the last one did, if it did.
+    /// Returns the number of failed checkpoints since the start, and the last checkpoint's error if
+    /// it failed.
     pub fn checkpoint_failures(&self) -> (u64, Option<String>) {
         let count = self.checkpoint_failures.load(Ordering::Relaxed);
         (count, self.checkpoint_error.lock().clone())
@@ -186,12 +185,12 @@ impl Replica {
         made.map(|at| runtime::now() - at)
     }
 
-    /// Lets `timer` know how long the application of each entry takes. Only the first is heard.
+    /// Reports each entry's apply time to `timer`. Only the first call has an effect.
     pub fn time_entries(&self, timer: EntryTimer) {
         self.timer.set(timer).ok();
     }
 
-    /// Says which schema versions this node reads. Only the first is heard.
+    /// Sets the supported schema versions. Only the first call has an effect.
     pub(super) fn set_readable_schemas(&self, reads: SchemaRange) {
         self.reads.set(reads).ok();
     }
@@ -202,13 +201,12 @@ impl Replica {
         self.reads.get().copied().unwrap_or(all)
     }
 
-    /// Returns the version that the cluster went on to, when this node does not read it: then
-    /// nothing more is applied here.
+    /// Returns the unsupported schema version that stopped this replica, if any.
     pub fn beyond(&self) -> Option<SchemaVersion> {
         self.beyond.get().copied()
     }
 
-    /// Fails, and remembers it, when this node does not read a version.
+    /// Fails, and records `active`, if this node does not support that version.
     pub(super) fn require_schema(&self, active: SchemaVersion) -> std::io::Result<()> {
         if self.reads().has(active) {
             return Ok(());
@@ -223,48 +221,48 @@ impl Replica {
         state.is_behind() || self.schema.is_ahead_of(&state.ledger)
     }
 
-    /// Says that the state in memory is not, or is again, what the log says.
+    /// Sets whether the state has diverged from the log.
     pub fn set_suspect(&self, suspect: bool) {
         self.suspect.store(suspect, Ordering::Release);
     }
 
-    /// Tells whether the state in memory is known not to be what the log says.
+    /// Returns whether the state is known to have diverged from the log.
     pub fn is_suspect(&self) -> bool {
         self.suspect.load(Ordering::Acquire)
     }
 
-    /// Takes note that another node found this replica different from a majority.
+    /// Records another node's report that this replica differs from the majority.
     pub fn accuse(&self, accusation: DigestMismatch) {
         *self.accusation.lock() = Some(accusation);
     }
 
-    /// Takes the last accusation, to be looked into.
+    /// Takes the last mismatch report, for verification.
     pub fn take_accusation(&self) -> Option<DigestMismatch> {
         self.accusation.lock().take()
     }
 
-    /// Changes the ledger in memory as no entry does. For tests of what follows.
+    /// Changes the ledger outside the log, to test divergence handling.
     #[doc(hidden)]
     pub fn corrupt_for_test(&self, change: impl FnOnce(&mut Ledger)) {
         change(&mut self.state.write().ledger);
     }
 
-    /// Returns which shard it is.
+    /// Returns the shard.
     pub fn shard(&self) -> ShardId {
         self.shard
     }
 
-    /// Borrows the state for reading. Hold it shortly: apply waits for it.
+    /// Locks the state for reading. Release it quickly: it blocks apply.
     pub fn read(&self) -> RwLockReadGuard<'_, AppliedState> {
         self.state.read()
     }
 
-    /// Borrows the state for reading if nobody is writing it now.
+    /// Locks the state for reading if that does not block.
     pub fn try_read(&self) -> Option<RwLockReadGuard<'_, AppliedState>> {
         self.state.try_read()
     }
 
-    /// Returns the position of the last entry applied, and lets the caller wait for the next.
+    /// Returns a channel that carries the last applied position.
     pub fn progress(&self) -> watch::Receiver<Option<LogPosition>> {
         self.progress.subscribe()
     }
@@ -274,12 +272,12 @@ impl Replica {
         (self.commands.load(Ordering::Relaxed), self.bytes.load(Ordering::Relaxed))
     }
 
-    /// Returns what every replica agrees on.
+    /// Returns the cluster-wide settings.
     pub(crate) fn settings(&self) -> Settings {
         self.settings.clone()
     }
 
-    /// Begins a cut and says what it is of, and of which ledger.
+    /// Begins a cut. Returns the ledger's generation and the state that the cut captures.
     pub(super) fn begin_cut(
         &self,
         turn: Turn,
@@ -297,7 +295,7 @@ impl Replica {
         (state.generation, cut)
     }
 
-    /// Encodes some more pages of the cut; `None` when the ledger it was of is not here any more.
+    /// Encodes more pages of the cut. Returns `None` if the ledger has been replaced.
     pub(super) fn take_cut(&self, generation: u64, pages: usize) -> Option<CutPages> {
         let mut state = self.state.write();
         (state.generation == generation).then(|| state.ledger.take_cut(pages))
@@ -371,12 +369,12 @@ impl Replica {
         Applied { position, now: state.ledger.now(), answers: Vec::new() }
     }
 
-    /// Tells those who wait that entries up to here are applied.
+    /// Publishes the applied position.
     pub(super) fn announce(&self, position: LogPosition) {
         self.progress.send_replace(Some(position));
     }
 
-    /// Puts a received checkpoint in the place of everything.
+    /// Replaces the state with a received checkpoint.
     pub(super) fn swap(
         &self,
         ledger: Ledger,
@@ -401,8 +399,7 @@ impl Replica {
         self.progress.send_replace(applied);
     }
 
-    /// Puts a ledger that was built anew in the place of this one, if it stands at the same entry;
-    /// gives it back if another was applied meanwhile.
+    /// Installs a rebuilt ledger if `position` is still the applied position. Otherwise returns it.
     pub(super) fn swap_rebuilt(
         &self,
         ledger: Ledger,
@@ -428,8 +425,8 @@ impl AppliedState {
         Some(UnixMs(base.0.saturating_add(u64::try_from(since).unwrap_or(u64::MAX))))
     }
 
-    /// Tells whether a deadline, or the beginning or end of a sale, may have passed of which the
-    /// ledger does not know yet: it would refuse what is there.
+    /// Returns whether a deadline or a sale's opening or closing time may have passed since the
+    /// last entry. A refusal from this state could then be wrong.
     pub fn is_behind(&self) -> bool {
         let known = self.ledger.now();
         let next = [self.ledger.next_due(), self.ledger.next_turn()];
@@ -473,7 +470,7 @@ mod tests {
     use crate::storage::SimDisk;
     use crate::storage::pages::SimPages;
 
-    /// Entries as a node appends them and applies them later.
+    /// A node that appends entries and applies them later.
     struct Follower {
         store: LogStore,
         replica: Arc<Replica>,
@@ -499,8 +496,8 @@ mod tests {
         }
     }
 
-    /// A node that came back after a night got the one entry of that night, took its stamp for the
-    /// time of day, and led hours late.
+    /// A node that takes an old stamp for the current time would later lead with a clock that is
+    /// hours late.
     #[test]
     fn what_is_sent_after_an_absence_does_not_tell_the_time() {
         run(async {
@@ -516,7 +513,7 @@ mod tests {
             follower.append(&entries[2..=2]).await;
             let told = follower.apply(&entries[2]).map(|(stamp, _)| stamp);
             assert_eq!(told, Some(UnixMs(2_000)), "it follows from moment to moment");
-            // What a new leader has from the one before it was stamped before the election.
+            // Entries inherited from the previous leader were stamped before the election.
             let next = entry(2, 4);
             follower.append(&[entries[3].clone(), next.clone()]).await;
             let told = follower.apply(&entries[3]).map(|(stamp, _)| stamp);
@@ -526,9 +523,8 @@ mod tests {
         });
     }
 
-    /// The last entries of a leader that died are applied after the election: ledger time lost the
-    /// length of each, and leapt when a restarted node led by its wall clock (seed 10702673 of the
-    /// partition suite).
+    /// A dead leader's last entries are applied after the election. Ledger time must not lose the
+    /// election's duration.
     #[test]
     fn entry_that_is_applied_late_is_as_old_as_it_is() {
         run(async {

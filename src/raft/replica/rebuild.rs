@@ -1,11 +1,10 @@
-//! Building a replica's state anew, from a peer's checkpoint and this node's own log.
+//! Rebuilds a diverged replica from a peer's checkpoint and the local log.
 //!
-//! The log is the authority: the state is a checkpoint that another replica made plus the entries
-//! behind it. Nothing of what is in memory or in the pages here is used. openraft notices nothing:
-//! the new ledger takes the old one's place at the very entry that is applied then.
+//! The local ledger and pages are not used. The new ledger replaces the old one at the same applied
+//! index, so openraft notices nothing.
 //!
-//! Safe against a crash at any step: the pages are condemned durably before anything else, so that
-//! the next start fetches a checkpoint as well, or replays a log that was never purged.
+//! A crash at any step is safe: the pages are durably invalidated first, so the next start also
+//! fetches a checkpoint or replays an unpurged log.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -23,23 +22,23 @@ use crate::runtime;
 use crate::storage::checkpoint::DatabaseState;
 use crate::storage::{CheckpointError, LogPosition};
 
-/// The most bytes of log that are read in one go.
+/// The most log bytes read at once.
 const READ_BYTES: usize = 1 << 20;
-/// Entries that are applied before others get a turn.
+/// Entries applied between yields.
 const SLICE: usize = 64;
-/// How long a checkpoint that is being written is waited for before it is condemned.
+/// Delay between attempts to invalidate a database that is being written.
 const WAIT_FOR_WRITER: Duration = Duration::from_millis(50);
-/// How often that is done: thirty seconds.
+/// The most such attempts: thirty seconds in total.
 const WAITS_MAX: u32 = 600;
 
 impl Group {
-    /// Builds the state anew: drops memory and pages, takes a checkpoint of one of `from` (or
-    /// begins with an empty ledger when the log has everything), and applies the log behind it.
-    /// While it runs nothing is kept in pages; the caller has barred this node from answering.
+    /// Discards the ledger and pages and replays the log onto a checkpoint from one of `from`, or
+    /// onto an empty ledger if the log is complete. No checkpoint is created meanwhile. The caller
+    /// must fence the shard first.
     ///
     /// # Errors
     ///
-    /// What could not be read, fetched or written; the state is suspect still, try again.
+    /// The read, fetch or write error. The replica stays suspect and the call can be retried.
     pub async fn rebuild(&self, from: &BTreeSet<NodeId>) -> io::Result<()> {
         self.replica.set_suspect(true);
         self.invalidate_pages().await?;
@@ -56,7 +55,7 @@ impl Group {
     }
 
     async fn invalidate_pages(&self) -> io::Result<()> {
-        // A checkpoint of the wrong state that is being made ends first: it would be a good one.
+        // Let a checkpoint in progress end first, or it would store the wrong state as valid.
         let _turn = self.replica.checkpoint_lock.take().await;
         for turn in [Turn::A, Turn::B] {
             let mut waits = 0;
@@ -96,7 +95,7 @@ impl Group {
         Err(last)
     }
 
-    /// Applies the log behind `position` until it stands where the replica does, and swaps.
+    /// Replays the log from `position` to the replica's applied index, then swaps the ledgers.
     async fn replay_and_swap(
         &self,
         mut ledger: Ledger,
@@ -108,8 +107,8 @@ impl Group {
             let applied = self.replica.read().applied;
             let (at, target) = (index(position), index(applied));
             if position.is_some() && at > target {
-                // The checkpoint is ahead of this replica, which goes on applying.
-                let gone = |_| io::Error::other("the replica has gone");
+                // The checkpoint is ahead of the replica: wait for apply to catch up.
+                let gone = |_| io::Error::other("the replica has stopped");
                 progress.changed().await.map_err(gone)?;
                 continue;
             }
@@ -122,7 +121,7 @@ impl Group {
             }
             let begin = if position.is_some() { at.0 + 1 } else { 0 };
             let entries = self.context.log.read(begin..target.0 + 1, READ_BYTES)?;
-            // What was purged meanwhile is missing at the beginning; the rest must not be applied.
+            // A concurrent purge leaves a gap, and entries after a gap must not be applied.
             if entries.first().is_none_or(|first| first.position.index.0 != begin) {
                 let message =
                     format!("the log has no entry {begin} any more, on the way to {target}");
@@ -154,8 +153,7 @@ mod tests {
     use super::*;
     use crate::raft::fixtures::{Alone, SHARD, define, item, run, settings};
 
-    /// A purge between the choice of a base and the end of the replay left a hole, which was passed
-    /// over in silence: the rebuilt state lacked what the purged entries had done.
+    /// Skipping entries purged during the rebuild would silently lose their effects.
     #[test]
     fn state_is_not_rebuilt_over_entries_that_were_purged_meanwhile() {
         run(async {

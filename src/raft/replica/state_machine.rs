@@ -1,4 +1,4 @@
-//! openraft's state machine: it carries entries to the ledger and answers back.
+//! openraft's state machine: applies entries to the ledger and returns their answers.
 
 use std::io;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use crate::raft::entry::{TypeConfig, log_id_of, position_of};
 use crate::runtime::{self, Instant};
 use crate::storage::{Checkpoints, LogPosition, PinnedCheckpoint};
 
-/// The longest that apply keeps its thread before others get a turn.
+/// The longest that apply runs without yielding.
 const TURN_MAX: Duration = Duration::from_micros(500);
 
 /// The state machine of one shard. Clones share the state.
@@ -27,16 +27,17 @@ pub(crate) struct StateMachine {
     replica: Arc<Replica>,
     checkpoints: Arc<Checkpoints>,
     cut_pages: usize,
-    /// The last checkpoint that openraft was shown.
+    /// The last checkpoint reported to openraft.
     published: Arc<Mutex<Option<SnapshotMetaOf<TypeConfig>>>>,
 }
 
-/// Builds what openraft calls a snapshot: shows a checkpoint.
+/// Presents a checkpoint to openraft as a snapshot.
 #[derive(Debug)]
 pub(crate) struct SnapshotBuilder {
     machine: StateMachine,
-    /// The one that was current when openraft asked for a builder. Held from then on, as an error
-    /// while building ends the core. `None`: openraft insists, and one is made if it must be.
+    /// The checkpoint that was current when the builder was requested. It is pinned because a build
+    /// error stops the Raft core. `None` for a forced build, which creates a checkpoint if
+    /// necessary.
     current: Option<PinnedCheckpoint>,
 }
 
@@ -49,8 +50,8 @@ impl StateMachine {
         StateMachine { replica, checkpoints, cut_pages, published: Arc::default() }
     }
 
-    /// Fails before an entry that takes the cluster to a schema version that this node does not
-    /// read: what comes after it may mean something else here than it does elsewhere.
+    /// Fails before an entry that activates an unsupported schema version, because this node could
+    /// misinterpret later entries.
     fn require_schema(&self, batch: &impl Commands) -> io::Result<()> {
         if self.replica.shard() != ROSTER_SHARD {
             return Ok(());
@@ -63,7 +64,7 @@ impl StateMachine {
         Ok(())
     }
 
-    /// Pins the checkpoint that may be shown: none while the state that it is of may be wrong.
+    /// Pins the current checkpoint, unless the replica is suspect.
     fn pin_current(&self) -> Option<PinnedCheckpoint> {
         if self.replica.is_suspect() { None } else { self.checkpoints.pin_current() }
     }
@@ -118,7 +119,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         Ok(())
     }
 
-    /// Puts openraft off while there is no checkpoint to show: it is told again of the next one.
+    /// Declines while no checkpoint is available. The next checkpoint triggers another request.
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<SnapshotBuilder> {
         if force {
             return Some(self.get_snapshot_builder().await);
@@ -141,8 +142,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         Ok(())
     }
 
-    /// Returns the current checkpoint, or, when there was one and none is good now, its name with
-    /// nothing behind it: openraft asks on behalf of a member, and ends the core for want of one.
+    /// Returns the current checkpoint. If none is usable any more, returns the last one's metadata
+    /// without data, because openraft stops the core when a snapshot disappears.
     async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
         if let Some(pinned) = self.pin_current() {
             return self.publish(pinned).map(Some);
@@ -155,9 +156,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
 impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
     type SnapshotData = SnapshotHandle;
 
-    /// Tells openraft of the checkpoint that the steward has made. When openraft insists, there is
-    /// none that it does not know, and more is applied, one is made; that it cannot be made is no
-    /// reason to stop while an older one stands.
+    /// Reports the latest checkpoint. A forced build first creates one if entries were applied
+    /// since the last report. A failure to create it is tolerated while an older checkpoint exists.
     async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
         let StateMachine { replica, checkpoints, cut_pages, published } = &self.machine;
         if let Some(current) = self.current.take() {
@@ -178,7 +178,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
                 Ok(_) => {}
             }
         }
-        let nothing = || io::Error::other("there is no checkpoint to show");
+        let nothing = || io::Error::other("no checkpoint is available");
         self.machine.publish(checkpoints.pin_current().ok_or_else(nothing)?)
     }
 }

@@ -21,10 +21,10 @@ use crate::storage::read_only::RETIRED_FILE;
 use crate::storage::{Identity, LogEntry, LogOptions, LogPosition, NodeLog, RealDisk};
 
 const SHARD: ShardId = ShardId(0);
-/// These directories are of clusters of one node, which is a majority.
+/// A single-node cluster's directory is always a majority.
 const OVERRIDES: RecoverOverrides = RecoverOverrides { again: false, despite_majority: true };
 
-/// Writes the directory of a node whose shard stands at `last`, in a database and not in its log.
+/// Writes a node's directory with a checkpoint at `last` and an empty log.
 async fn write_node(dir: &Path, node: u8, last: u64) {
     let mut ledgers = vec![Ledger::new(SHARD, settings(1))];
     // The entry that names the only member comes last.
@@ -52,7 +52,7 @@ fn position(index: u64) -> LogPosition {
     LogPosition { leader: LeaderId { term: 1, node: NodeId(1) }, index: LogIndex(index) }
 }
 
-/// Puts a log in the place of a node's own, with empty entries of these indexes.
+/// Replaces a node's log with blank entries at these indexes.
 async fn replace_log(dir: &Path, node: u8, entries: std::ops::RangeInclusive<u64>) {
     let at = dir.join("log");
     std::fs::remove_dir_all(&at).expect("it has a log");
@@ -69,8 +69,7 @@ async fn replace_log(dir: &Path, node: u8, entries: std::ops::RangeInclusive<u64
     log.close().await.expect("it closes");
 }
 
-/// With old disks mounted read-only everything went well up to the marks, which came last: the new
-/// cluster was there, the command failed, and the next try made another.
+/// If the old disks are read-only, each failed attempt must not leave another cluster behind.
 #[test]
 fn no_new_cluster_is_made_before_the_old_directories_are_marked() {
     let files = tempfile::tempdir().expect("a directory");
@@ -78,7 +77,7 @@ fn no_new_cluster_is_made_before_the_old_directories_are_marked() {
     run(async {
         write_node(&old, 1, 10).await;
         let read = || ClusterRecovery::read(std::slice::from_ref(&old), files.path(), false);
-        // Nothing can be written under that name.
+        // A directory of that name makes writing the marker fail.
         std::fs::create_dir(old.join(RETIRED_FILE)).expect("made");
         let refused = read().expect("it reads").write(&new, &WallClock::system(), OVERRIDES).await;
         let words = refused.expect_err("it cannot be marked").to_string();
@@ -94,8 +93,7 @@ fn no_new_cluster_is_made_before_the_old_directories_are_marked() {
     });
 }
 
-/// The second run made another cluster of the same stock, and said in the middle of its words that
-/// nobody should do that.
+/// A second cluster would sell the same stock again.
 #[test]
 fn directory_that_was_given_up_makes_no_second_cluster() {
     let files = tempfile::tempdir().expect("a directory");
@@ -119,7 +117,7 @@ fn directory_that_was_given_up_makes_no_second_cluster() {
             }
             assert!(!other.exists());
         }
-        // Moved to its place, it is still there.
+        // Moving the new directory does not allow a second recovery.
         std::fs::rename(&new, at("moved")).expect("moved");
         recover(&new, false).await.expect_err("the same command once more");
         let again = recover(&other, true).await.expect("the operator says that it is gone");
@@ -135,7 +133,7 @@ fn recovery_that_was_interrupted_is_done_by_the_same_command_and_by_no_other() {
     run(async {
         write_node(&old, 1, 10).await;
         let read = || ClusterRecovery::read(std::slice::from_ref(&old), files.path(), false);
-        // It ended between the marks and the new directory.
+        // Simulate an interruption between the markers and the new directory.
         retire(&read().expect("it reads").sources, "c1", &new).expect("marked");
         let recovery = read().expect("it reads again");
         assert!(!recovery.left().voters.is_majority, "no node starts there any more");
@@ -149,7 +147,7 @@ fn recovery_that_was_interrupted_is_done_by_the_same_command_and_by_no_other() {
     });
 }
 
-/// With two of three directories it spoke of loss, where starting the two nodes was enough.
+/// With two of three directories, restarting those nodes loses nothing.
 #[test]
 fn majority_that_is_here_is_to_be_started_and_not_recovered() {
     let files = tempfile::tempdir().expect("a directory");
@@ -178,7 +176,7 @@ fn majority_that_is_here_is_to_be_started_and_not_recovered() {
     });
 }
 
-/// What was placed after the end that is left is lost, but not forgotten by those who paid for it.
+/// Buyers still have the ids of holds that were lost with the end of the log.
 #[test]
 fn hold_of_the_new_cluster_never_has_the_id_of_a_lost_one() {
     let files = tempfile::tempdir().expect("a directory");
@@ -214,8 +212,7 @@ fn hold_of_the_new_cluster_never_has_the_id_of_a_lost_one() {
     });
 }
 
-/// Directories were ranked by the ends of their logs alone: one whose damaged log ends early lost
-/// against a shorter state, though its database goes further.
+/// A directory whose damaged log ends early may still have the newest checkpoint.
 #[test]
 fn database_that_goes_further_than_every_log_is_taken() {
     let files = tempfile::tempdir().expect("a directory");
@@ -231,7 +228,7 @@ fn database_that_goes_further_than_every_log_is_taken() {
     });
 }
 
-/// A segment in the middle is missing: reading went on behind it, and skipped what was in it.
+/// Reading past a missing segment would silently skip its entries.
 #[test]
 fn entries_behind_a_missing_segment_are_not_applied() {
     let files = tempfile::tempdir().expect("a directory");

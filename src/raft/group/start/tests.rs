@@ -1,4 +1,4 @@
-//! The start of a shard, branch by branch, before openraft sees anything.
+//! Every branch of preparing a shard's state.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::storage::{LogError, SimDisk};
 
 const NODE: NodeId = NodeId(1);
 
-/// A replica's models, which survive its "process".
+/// Simulated storage that survives restarts.
 #[derive(Clone)]
 struct World {
     disk: SimDisk,
@@ -34,8 +34,7 @@ impl World {
         self.site().open().await.expect("the site opens")
     }
 
-    /// Writes entries 0 to `last` of term 1 and checkpoints at `cuts`, into one database after the
-    /// other; returns what is applied at the end.
+    /// Writes entries 0 to `last` in term 1, with checkpoints at `cuts`. Returns the final replica.
     async fn history(&self, last: u64, cuts: &[u64]) -> Arc<Replica> {
         let opened = self.open().await;
         let replica = opened.empty_replica();
@@ -57,8 +56,7 @@ impl World {
         opened.close().await;
     }
 
-    /// Starts, replays what the log has behind the checkpoint, and returns where it began and the
-    /// digest at the end.
+    /// Starts and replays the log. Returns the checkpoint's position and the final digest.
     async fn start(&self) -> Result<(Option<LogPosition>, u128), StartError> {
         let opened = self.open().await;
         let loaded = opened.prepare(&options(NODE, PeerDirectory::default())).await;
@@ -74,7 +72,7 @@ impl World {
     }
 }
 
-/// Applies what the log has behind the loaded checkpoint.
+/// Applies the entries after the loaded checkpoint.
 fn replay(opened: &Opened, loaded: LoadedState) -> Arc<Replica> {
     let LoadedState { ledger, position, membership } = loaded;
     let from = position.map_or(0, |at| at.index.0 + 1);
@@ -110,7 +108,7 @@ fn with_the_newer_database_damaged_the_older_is_loaded_and_made_current() {
             world.pages.damage(Turn::B, damage);
             let started = world.start().await.expect("starts");
             assert_eq!(started, (Some(position(1, 3)), digest(&whole)), "{damage:?}");
-            // The newer one never comes back, not by another start either.
+            // A second start does not revive the damaged database.
             let opened = world.open().await;
             opened.prepare(&options(NODE, PeerDirectory::default())).await.expect("starts");
             let current = opened.checkpoints.current().expect("one is current");
@@ -154,7 +152,7 @@ fn purged_log_without_checkpoint_or_member_does_not_start() {
             let error = world.start().await.expect_err("nothing leads to the log's begin");
             assert!(matches!(&error, StartError::NoCheckpoint { .. }), "{error}");
             assert!(error.to_string().contains("start the others first"), "{error}");
-            // And nothing was lost by trying.
+            // The failed start left the log unchanged.
             let opened = world.open().await;
             let state = opened.shard_log().state();
             assert_eq!((state.purged, state.last), (Some(position(1, 3)), Some(position(1, 9))));
@@ -188,7 +186,7 @@ fn a_checkpoint_at_the_purge_point_keeps_the_tail() {
     });
 }
 
-/// Leaves a log that has, from entry `from` on, entries of an older leader than the checkpoints.
+/// Replaces the entries from `from` on with those of an older leader.
 async fn with_another_tail(world: &World, from: u64, last: u64) {
     let opened = world.open().await;
     let log = opened.shard_log();
@@ -231,7 +229,7 @@ fn a_checkpoint_beyond_the_logs_end_leaves_an_empty_log_behind_it() {
         let opened = world.open().await;
         let state = opened.shard_log().state();
         assert_eq!((state.purged, state.last), (Some(position(1, 6)), Some(position(1, 6))));
-        // What comes next continues the log.
+        // The next append continues the log.
         opened.append(&entry(2, 7)).await;
         opened.close().await;
     });
@@ -269,7 +267,7 @@ fn a_checkpoint_that_cannot_be_read_for_want_of_means_is_not_passed_over() {
         assert!(message.contains("the disk is full: free space and start again"), "{message}");
         assert!(!message.contains("replace"), "{message}");
         opened.close().await;
-        // With room again the newer one is loaded: nothing was condemned.
+        // With space available the newer checkpoint loads, so it was not invalidated.
         assert_eq!(world.start().await.expect("starts"), (Some(position(1, 6)), digest(&whole)));
     });
 }
@@ -295,8 +293,7 @@ fn a_start_may_be_killed_between_any_two_steps_and_done_again() {
     run(async {
         let mut kills = 0;
         for at in 0.. {
-            // The log conflicts with the newer checkpoint, the newer checkpoint is silently wrong
-            // in one half of the cases: all steps but the fetch are taken.
+            // The log conflicts with the newer checkpoint, so the start must truncate and purge.
             let world = World::new();
             let whole = world.history(6, &[3, 6]).await;
             world.purge(3).await;
@@ -363,7 +360,7 @@ mod with_members {
     use super::*;
     use crate::raft::fixtures::{Three, apply_on, define, item, until};
 
-    /// Two checkpoints everywhere, and a log that is purged behind the older.
+    /// Starts a group whose replicas each have two checkpoints and a purged log.
     async fn purged() -> Three {
         let three = Three::start().await;
         let leader = three.led().await;
@@ -380,7 +377,7 @@ mod with_members {
         three
     }
 
-    /// Lets only the replica at this place keep and purge what comes now.
+    /// Adds entries that only the replica at `place` checkpoints and purges.
     async fn purge_at(three: &Three, leader: usize, place: usize) {
         for number in 200..203 {
             apply_on(&three.seats[leader].group, &define(item(number), 10)).await;
@@ -432,8 +429,8 @@ mod with_members {
         });
     }
 
-    /// Seed 31530 of the simulator: the one that lags learns what is committed only with the vote
-    /// of the other, which cannot start before it has a state that reaches its log.
+    /// The lagging member needs the other's vote to learn the commit index, and the other cannot
+    /// start without state.
     #[test]
     fn member_without_state_starts_from_a_lagging_one_and_its_log() {
         run(async {

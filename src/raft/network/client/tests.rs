@@ -1,4 +1,4 @@
-//! Results of appends in their order, and what goes over the wire to a peer that is behind.
+//! The order of append results, and the messages sent to a lagging peer.
 
 use futures_util::task::noop_waker;
 use openraft::raft::StreamAppendError;
@@ -12,7 +12,7 @@ use crate::storage::LogPosition;
 type Answer = Result<Bytes, PeerError>;
 type Under = Pin<Box<dyn Future<Output = Answer>>>;
 
-/// Requests up to these indices, and who answers them.
+/// Returns requests up to these indexes and the senders for their responses.
 fn in_flight(to: &[u64]) -> (VecDeque<SentAppend<Under>>, Vec<Option<oneshot::Sender<Answer>>>) {
     let mut answers = Vec::new();
     let sent = to.iter().map(|last| {
@@ -36,7 +36,7 @@ fn accepted(index: u64) -> Answer {
     Ok(encode(&result).expect("a result"))
 }
 
-/// The index of the result that may be given out now.
+/// Returns the index of the next released result.
 fn given(sent: &mut VecDeque<SentAppend<Under>>) -> Option<u64> {
     let waker = noop_waker();
     match poll_sent(sent, &mut Context::from_waker(&waker)) {
@@ -50,7 +50,7 @@ fn given(sent: &mut VecDeque<SentAppend<Under>>) -> Option<u64> {
 
 #[test]
 fn a_result_is_given_out_when_all_requests_up_to_its_index_are_answered() {
-    // Entries up to 7, then a commit told without entries, then entries up to 9.
+    // Entries up to 7, then a bare commit, then entries up to 9.
     let (mut sent, mut answers) = in_flight(&[7, 7, 9]);
     assert_eq!(given(&mut sent), None);
     answer(&mut answers, 0, accepted(7));
@@ -96,7 +96,7 @@ fn a_refusal_is_given_out_in_its_turn() {
     assert!(matches!(ended, Poll::Ready(Ok(Err(StreamAppendError::HigherVote(_))))));
 }
 
-/// What goes over a wire, to a peer that notes it and answers as the test wants.
+/// Tests against a peer that records messages and responds as scripted.
 #[cfg(not(feature = "sim"))]
 mod over_the_wire {
     use std::io;
@@ -122,7 +122,7 @@ mod over_the_wire {
 
     const TTL: Duration = Duration::from_millis(50);
 
-    /// A message's kind, and the way to answer it if that is left to the test.
+    /// A message's kind, and its reply handle if the test must respond.
     type Seen = (u16, Option<ReplyTo>);
 
     struct Recorder(mpsc::Sender<Seen>);
@@ -147,7 +147,7 @@ mod over_the_wire {
         }
     }
 
-    /// Node 1 with a checkpoint of some items, and node 2, which notes what it is sent.
+    /// Node 1 with a checkpoint, and node 2, which records the messages it receives.
     struct TwoNodes {
         opened: fixtures::Opened,
         pages: SimPages,
@@ -182,8 +182,8 @@ mod over_the_wire {
             self.peers.client(2, &to, Lane::Append)
         }
 
-        /// Sends the current checkpoint as openraft does, and returns why that ended and the kinds
-        /// of the messages that came.
+        /// Sends the current checkpoint. Returns the final error and the kinds of the messages
+        /// received.
         async fn send(
             &mut self,
             client: &mut RaftClient,
@@ -197,14 +197,14 @@ mod over_the_wire {
             while let Ok((kind, _)) = self.seen.try_recv() {
                 kinds.push(kind);
             }
-            // Whether it answers at all is asked first.
+            // Ignore the liveness probe.
             kinds.retain(|kind| *kind != kind::DIGEST);
             (sent.expect_err("the peer never installs it"), kinds)
         }
     }
 
-    /// The copy that the first reading makes took longer than the receiver waits, and was made
-    /// again for every attempt: a large checkpoint never arrived.
+    /// Copying a large checkpoint can outlast the receiver's timeout, so it must happen first and
+    /// only once.
     #[test]
     fn checkpoint_is_offered_after_its_first_pages_and_copied_once() {
         run(async {
@@ -220,14 +220,14 @@ mod over_the_wire {
             assert_eq!(kinds.first(), Some(&kind::SNAPSHOT_BEGIN));
             assert_eq!(kinds.last(), Some(&kind::SNAPSHOT_END));
 
-            // The next attempt reads its first pages without opening the database before.
+            // The next attempt reads its first pages without reopening the database.
             pair.pages.fail_after(1, io::ErrorKind::Other);
             let (_, kinds) = pair.send(&mut client).await;
             assert_eq!(kinds, [kind::SNAPSHOT_BEGIN, kind::SNAPSHOT_PAGES]);
         });
     }
 
-    /// While a node was down, the leader copied whole databases for it, one after the other.
+    /// The leader must not keep copying databases for an unreachable node.
     #[test]
     fn nothing_is_read_for_a_peer_that_is_down() {
         run(async {
@@ -283,8 +283,8 @@ mod over_the_wire {
         }
     }
 
-    /// A full request had the time of a heartbeat. Where its bytes take longer than that, a peer
-    /// that was behind was sent the same entries for ever.
+    /// With only a heartbeat's timeout, a peer on a slow link would be sent the same entries
+    /// forever.
     #[test]
     fn a_request_with_much_in_it_is_waited_for_longer_than_a_heartbeat() {
         run(async {
@@ -295,7 +295,7 @@ mod over_the_wire {
             let mut answers = full.stream_append(requests, option()).await.expect("a stream");
             let others = async {
                 let (_, reply) = pair.seen.recv().await.expect("the full request comes");
-                // What is sent now has its time, and that is over when it fails.
+                // The failure of this later request proves that the plain timeout has passed.
                 let requests = stream::iter([request(1)]);
                 let mut answers = small.stream_append(requests, option()).await.expect("a stream");
                 let late = answers.next().await.expect("a result");
