@@ -7,8 +7,8 @@ use super::order::{ATTEMPTS_MAX, OrderError, RuleViolation, violation};
 use super::progress::enter_step;
 use super::token::{read_token, token_fingerprint};
 use crate::ledger::{
-    NodeId, NodeOperation, OperationKind, OperationState, OperationStep, Roster, SchemaRange,
-    SchemaVersion, Seat, SeatRole, UnixMs,
+    NodeId, NodeOperation, OperationKind, OperationState, OperationStep, Roster, RosterNode,
+    RosterRole, SchemaRange, SchemaVersion, UnixMs,
 };
 use crate::routing::MemberSpec;
 use crate::runtime::Instant;
@@ -65,7 +65,7 @@ pub(crate) fn admit(
     let seat = roster.nodes.get(&known.node);
     // This is a retry: the response was lost, or the machine restarted.
     if let Some(seat) = seat.filter(|seat| seat.log_uuid == claim.log_uuid)
-        && matches!(seat.role, SeatRole::Learner | SeatRole::Voter)
+        && matches!(seat.role, RosterRole::Learner | RosterRole::Voter)
     {
         return Ok((known.node, None));
     }
@@ -99,7 +99,7 @@ pub(crate) fn admit(
     let idle = next.running().is_none();
     let (node, expires_at) = (known.node, ticket.expires_at);
     if let Some(seat) = next.nodes.get_mut(&node) {
-        seat.role = SeatRole::Learner;
+        seat.role = RosterRole::Learner;
         seat.since = now;
         seat.log_uuid = claim.log_uuid;
         seat.peer_addr.clone_from(&claim.peer_addr);
@@ -119,7 +119,7 @@ pub(crate) fn drop_stale_replacement(roster: &mut Roster, id: u64) {
     let Roster { operations, nodes, .. } = roster;
     let Some(operation) = operations.get_mut(&id) else { return };
     let Some(replaced) = operation.replaces else { return };
-    let stays = |seat: &Seat| matches!(seat.role, SeatRole::Voter | SeatRole::Learner);
+    let stays = |seat: &RosterNode| matches!(seat.role, RosterRole::Voter | RosterRole::Learner);
     if operation.step <= OperationStep::CatchUp && !nodes.get(&replaced).is_some_and(stays) {
         operation.kind = OperationKind::Add;
         operation.replaces = None;
@@ -202,12 +202,12 @@ mod tests {
             begun_at: UnixMs(1),
             changed_at: UnixMs(1),
         };
-        let seat = |log: u8, at: &str| Seat {
-            role: if log == 0 { SeatRole::Invited } else { SeatRole::Voter },
+        let seat = |log: u8, at: &str| RosterNode {
+            role: if log == 0 { RosterRole::Invited } else { RosterRole::Voter },
             log_uuid: [log; 16],
             peer_addr: format!("{at}:1"),
             http_addr: format!("{at}:2"),
-            ..Seat::default()
+            ..RosterNode::default()
         };
         Roster {
             revision: 5,
@@ -235,7 +235,7 @@ mod tests {
         let seen = (&before, FIRST);
         let (node, change) = admit(seen, &claim(4, "d"), (2, PRINT), UnixMs(10)).expect("in");
         let (after, _) = change.expect("a change");
-        assert_eq!((node, after.nodes[&node].role), (NodeId(4), SeatRole::Learner));
+        assert_eq!((node, after.nodes[&node].role), (NodeId(4), RosterRole::Learner));
         assert_eq!(after.operations[&2].state, OperationState::Running);
         assert_eq!(after.operations[&2].step, OperationStep::Learn);
         let seen = (&after, FIRST);
@@ -301,7 +301,7 @@ mod tests {
         let operation = before.operations.get_mut(&2).expect("waits");
         operation.kind = OperationKind::Replace;
         operation.replaces = Some(NodeId(1));
-        before.nodes.get_mut(&NodeId(1)).expect("there").role = SeatRole::Removed;
+        before.nodes.get_mut(&NodeId(1)).expect("there").role = RosterRole::Removed;
         let seen = (&before, FIRST);
         let (_, change) = admit(seen, &claim(4, "d"), (2, PRINT), UnixMs(10)).expect("in");
         let (after, _) = change.expect("a change");

@@ -12,7 +12,7 @@ use super::removal::{MemberStatus, removal_message};
 use super::report::{ClusterView, NodeReport, ReplicaReport};
 use crate::codec;
 use crate::collect::CollectTree;
-use crate::ledger::{NodeId, Roster, SchemaRange, Seat, ShardId};
+use crate::ledger::{NodeId, Roster, RosterNode, SchemaRange, ShardId};
 use crate::routing::{MemberSpec, uuid_hex};
 use crate::runtime::{self, Instant};
 use crate::shard::ShardHandle;
@@ -243,7 +243,7 @@ fn present(roster: &Roster) -> impl Iterator<Item = MemberSpec> + '_ {
 }
 
 /// Converts a roster entry to a [`MemberSpec`].
-pub fn member_spec(node: NodeId, seat: &Seat) -> MemberSpec {
+pub fn member_spec(node: NodeId, seat: &RosterNode) -> MemberSpec {
     MemberSpec {
         node,
         log_uuid: uuid_hex(&seat.log_uuid),

@@ -7,16 +7,16 @@ use super::report::ClusterView;
 use super::token::token_fingerprint;
 use crate::collect::CollectTree;
 use crate::ledger::{
-    NodeId, NodeOperation, OperationKind, OperationState, OperationStep, Roster, Seat, SeatRole,
-    Ticket, UnixMs,
+    NodeId, NodeOperation, OperationKind, OperationState, OperationStep, Roster, RosterNode,
+    RosterRole, Ticket, UnixMs,
 };
 use crate::routing::{MemberSpec, uuid_bytes};
 use crate::shard::millis;
 
 /// Makes the roster of a cluster whose membership was never changed.
 pub(crate) fn first_roster(members: &[MemberSpec], now: UnixMs) -> Roster {
-    let seat = |member: &MemberSpec| Seat {
-        role: SeatRole::Voter,
+    let seat = |member: &MemberSpec| RosterNode {
+        role: RosterRole::Voter,
         drained: false,
         log_uuid: uuid_bytes(&member.log_uuid).unwrap_or_default(),
         peer_addr: member.peer_addr.clone(),
@@ -82,7 +82,7 @@ pub(crate) fn begin(
     };
     roster.operations.insert(id, operation);
     // An invited node that never joined is in no Raft group.
-    let never_came = roster.nodes.get(&node).is_some_and(|seat| seat.role == SeatRole::Invited);
+    let never_came = roster.nodes.get(&node).is_some_and(|seat| seat.role == RosterRole::Invited);
     if kind == OperationKind::Remove && never_came {
         let invitations = roster.operations.values_mut();
         for other in invitations.filter(|one| one.node == node && one.ticket.is_some()) {
@@ -102,7 +102,7 @@ fn invite(roster: &mut Roster, region: Option<&str>, now: UnixMs) -> NodeId {
     let node = NodeId(roster.next_node);
     roster.next_node = roster.next_node.saturating_add(1);
     let region = region.unwrap_or_default().to_owned();
-    roster.nodes.insert(node, Seat { since: now, region, ..Seat::default() });
+    roster.nodes.insert(node, RosterNode { since: now, region, ..RosterNode::default() });
     node
 }
 
@@ -129,7 +129,7 @@ pub(crate) fn cancel(roster: &mut Roster, id: u64, now: UnixMs) -> Result<(), Or
     operation.ticket = None;
     operation.changed_at = now;
     let node = operation.node;
-    if roster.nodes.get(&node).is_some_and(|seat| seat.role == SeatRole::Invited) {
+    if roster.nodes.get(&node).is_some_and(|seat| seat.role == RosterRole::Invited) {
         roster.nodes.remove(&node);
     }
     roster.forget_old();

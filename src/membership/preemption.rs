@@ -12,7 +12,7 @@ use super::order::{Order, RuleViolation, violation};
 use super::progress::{enter_step, votes};
 use super::report::{ClusterView, quorum};
 use crate::ledger::{
-    NodeId, NodeOperation, OperationKind, OperationState, OperationStep, Roster, SeatRole, UnixMs,
+    NodeId, NodeOperation, OperationKind, OperationState, OperationStep, Roster, RosterRole, UnixMs,
 };
 
 impl Order {
@@ -82,7 +82,7 @@ pub(crate) fn preempt(roster: &mut Roster, id: u64, by: u64, view: &ClusterView,
         None => {}
         Some(leaver) if can_keep_vote(leaver, view) => {
             if let Some(seat) = roster.nodes.get_mut(&leaver) {
-                (seat.role, seat.drained, seat.since) = (SeatRole::Voter, false, now);
+                (seat.role, seat.drained, seat.since) = (RosterRole::Voter, false, now);
             }
             note = format!("{note}: node {leaver} votes as before");
         }
@@ -148,7 +148,7 @@ impl RuleViolation {
 /// Refuses to replace a learner, or a dead node that is still being added. The replacement would
 /// stay queued behind it for ever.
 pub(crate) fn may_be_replaced(node: NodeId, view: &ClusterView) -> Result<(), RuleViolation> {
-    let learns = view.roster.nodes.get(&node).is_some_and(|seat| seat.role == SeatRole::Learner);
+    let learns = view.roster.nodes.get(&node).is_some_and(|seat| seat.role == RosterRole::Learner);
     if learns {
         let words = format!(
             "node {node} does not vote: `holdfast node remove {node}` takes it out, and `holdfast \
@@ -172,7 +172,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
-    use crate::ledger::{LeaderId, Seat, ShardId};
+    use crate::ledger::{LeaderId, RosterNode, ShardId};
     use crate::membership::operation::begin;
     use crate::membership::preflight::plan;
     use crate::membership::report::{NodeReport, ReplicaReport};
@@ -182,7 +182,7 @@ mod tests {
     /// Builds a view with a running operation, each shard's voters and the live nodes. Node 1 leads
     /// every shard.
     fn view(
-        seats: &[(u64, SeatRole)],
+        seats: &[(u64, RosterRole)],
         (kind, step, node, replaces): (OperationKind, OperationStep, u64, Option<u64>),
         shards: &[&[u64]],
         alive: &[u64],
@@ -198,11 +198,11 @@ mod tests {
             begun_at: UnixMs(1),
             changed_at: UnixMs(1),
         };
-        let seat = |role| Seat {
+        let seat = |role| RosterNode {
             role,
-            drained: role == SeatRole::Leaving,
+            drained: role == RosterRole::Leaving,
             log_uuid: [1; 16],
-            ..Seat::default()
+            ..RosterNode::default()
         };
         let roster = Roster {
             revision: 3,
@@ -243,13 +243,13 @@ mod tests {
         roster
     }
 
-    fn role(roster: &Roster, node: u64) -> (SeatRole, bool) {
+    fn role(roster: &Roster, node: u64) -> (RosterRole, bool) {
         let seat = &roster.nodes[&NodeId(node)];
         (seat.role, seat.drained)
     }
 
-    const REMOVAL: [(u64, SeatRole); 3] =
-        [(1, SeatRole::Voter), (2, SeatRole::Voter), (3, SeatRole::Leaving)];
+    const REMOVAL: [(u64, RosterRole); 3] =
+        [(1, RosterRole::Voter), (2, RosterRole::Voter), (3, RosterRole::Leaving)];
 
     /// Node 2 dies while node 3 is being removed, so the remaining voters have no quorum.
     #[test]
@@ -260,8 +260,8 @@ mod tests {
         assert_eq!(refused.name, "three-voters", "{refused:?}");
         let after = take(&remove(2, true), &seen);
         assert_eq!(after.operations[&RUNNING].state, OperationState::Cancelled);
-        assert_eq!(role(&after, 3), (SeatRole::Voter, false));
-        assert_eq!(role(&after, 2), (SeatRole::Leaving, true));
+        assert_eq!(role(&after, 3), (RosterRole::Voter, false));
+        assert_eq!(role(&after, 2), (RosterRole::Leaving, true));
     }
 
     #[test]
@@ -269,7 +269,7 @@ mod tests {
         let runs = (OperationKind::Remove, OperationStep::Forget, 3, None);
         let all_alive = view(&REMOVAL, runs, &[&[1, 2, 3]], &[1, 2, 3]);
         let mut five = REMOVAL.to_vec();
-        five.extend([(4, SeatRole::Voter), (5, SeatRole::Voter)]);
+        five.extend([(4, RosterRole::Voter), (5, RosterRole::Voter)]);
         let can_spare_it = view(&five, runs, &[&[1, 2, 3, 4, 5]], &[1, 3, 4, 5]);
         for seen in [all_alive, can_spare_it] {
             let refused = plan(&remove(2, true), &seen).expect_err("it goes on");
@@ -282,16 +282,16 @@ mod tests {
     fn node_that_is_being_brought_in_and_died_is_removed_and_not_replaced() {
         let replace = Order::Replace { node: NodeId(4), valid: std::time::Duration::from_secs(60) };
         let mut seats = REMOVAL.to_vec();
-        seats.push((4, SeatRole::Voter));
+        seats.push((4, RosterRole::Voter));
         let runs = (OperationKind::Replace, OperationStep::Promote, 4, Some(3));
-        let refused = |alive: &[u64], seats: &[(u64, SeatRole)]| {
+        let refused = |alive: &[u64], seats: &[(u64, RosterRole)]| {
             let seen = view(seats, runs, &[&[1, 2, 3], &[1, 2, 4]], alive);
             plan(&replace, &seen).err()
         };
         let dead = refused(&[1, 2], &seats).expect("it would wait for ever");
         assert!(dead.words.contains("`holdfast node remove 4` ends both"), "{dead:?}");
         assert_eq!(refused(&[1, 2, 4], &seats), None, "it comes, and may be replaced then");
-        let learner = [REMOVAL.as_slice(), &[(4, SeatRole::Learner)]].concat();
+        let learner = [REMOVAL.as_slice(), &[(4, RosterRole::Learner)]].concat();
         let learns = refused(&[1, 2], &learner).expect("it has no vote to hand on");
         assert!(learns.words.contains("`holdfast node remove 4` takes it out"), "{learns:?}");
     }
@@ -300,18 +300,18 @@ mod tests {
     #[test]
     fn removing_a_dead_replacement_accounts_for_the_replaced_node() {
         let mut seats = REMOVAL.to_vec();
-        seats.push((4, SeatRole::Voter));
+        seats.push((4, RosterRole::Voter));
         let runs = (OperationKind::Replace, OperationStep::Promote, 4, Some(3));
         let (before, changed): (&[u64], &[u64]) = (&[1, 2, 3], &[1, 2, 4]);
         // Node 3 is dead too, but still votes in every shard.
         let seen = view(&seats, runs, &[before, before], &[1, 2]);
         let after = take(&remove(4, false), &seen);
-        assert_eq!(role(&after, 3), (SeatRole::Voter, false));
-        assert_eq!(role(&after, 4), (SeatRole::Leaving, true));
+        assert_eq!(role(&after, 3), (RosterRole::Voter, false));
+        assert_eq!(role(&after, 4), (RosterRole::Leaving, true));
         // Node 3 is alive and can catch up where it has lost its vote.
         let seen = view(&seats, runs, &[before, changed], &[1, 2, 3]);
         let after = take(&remove(4, false), &seen);
-        assert_eq!(role(&after, 3), (SeatRole::Voter, false));
+        assert_eq!(role(&after, 3), (RosterRole::Voter, false));
         // Node 3 is dead and has lost a vote, so it is removed afterwards.
         let seen = view(&seats, runs, &[before, changed], &[1, 2]);
         let refused = plan(&remove(4, false), &seen).expect_err("two are left");
@@ -322,7 +322,7 @@ mod tests {
         let planned = plan(&remove(4, true), &seen).expect("it was insisted on");
         assert!(planned.warnings.iter().any(|one| one.contains(side_effect)), "{planned:?}");
         let after = take(&remove(4, true), &seen);
-        assert_eq!(role(&after, 3), (SeatRole::Leaving, true));
+        assert_eq!(role(&after, 3), (RosterRole::Leaving, true));
         let left = &after.operations[&RUNNING];
         assert_eq!((left.kind, left.node), (OperationKind::Remove, NodeId(3)));
         assert_eq!((left.state, left.step), (OperationState::Queued, OperationStep::Forget));

@@ -10,7 +10,7 @@ use super::preemption::{after_preemption, collateral_removal, may_be_replaced};
 use super::progress::{describe_step, steps_of};
 use super::report::{ClusterView, quorum};
 use crate::ledger::{
-    NodeId, NodeOperation, OperationKind, OperationState, SchemaVersion, SeatRole,
+    NodeId, NodeOperation, OperationKind, OperationState, RosterRole, SchemaVersion,
 };
 
 /// The smallest number of voters that survives one failure.
@@ -97,7 +97,7 @@ pub fn operation_name(kind: OperationKind) -> &'static str {
     }
 }
 
-fn role_of(node: NodeId, view: &ClusterView) -> Result<SeatRole, RuleViolation> {
+fn role_of(node: NodeId, view: &ClusterView) -> Result<RosterRole, RuleViolation> {
     match view.roster.nodes.get(&node) {
         Some(seat) => Ok(seat.role),
         None => {
@@ -109,11 +109,11 @@ fn role_of(node: NodeId, view: &ClusterView) -> Result<SeatRole, RuleViolation> 
 
 fn require_voter(node: NodeId, view: &ClusterView) -> Checked {
     match role_of(node, view)? {
-        SeatRole::Voter => Ok(()),
-        SeatRole::Learner => violation("node-votes", format!("node {node} does not vote")),
-        SeatRole::Invited => violation("node-votes", format!("node {node} has not joined yet")),
-        SeatRole::Leaving => violation("node-votes", format!("node {node} is being removed")),
-        SeatRole::Removed => violation("node-votes", format!("node {node} was removed")),
+        RosterRole::Voter => Ok(()),
+        RosterRole::Learner => violation("node-votes", format!("node {node} does not vote")),
+        RosterRole::Invited => violation("node-votes", format!("node {node} has not joined yet")),
+        RosterRole::Leaving => violation("node-votes", format!("node {node} is being removed")),
+        RosterRole::Removed => violation("node-votes", format!("node {node} was removed")),
     }
 }
 
@@ -144,12 +144,12 @@ fn add(region: Option<&str>, view: &ClusterView, warnings: &mut Vec<String>) -> 
 
 fn promote(node: NodeId, view: &ClusterView, warnings: &mut Vec<String>) -> Checked {
     match role_of(node, view)? {
-        SeatRole::Learner => {}
-        SeatRole::Voter => return violation("node-learns", format!("node {node} votes already")),
-        SeatRole::Invited => {
+        RosterRole::Learner => {}
+        RosterRole::Voter => return violation("node-learns", format!("node {node} votes already")),
+        RosterRole::Invited => {
             return violation("node-learns", format!("node {node} has not joined yet"));
         }
-        SeatRole::Leaving | SeatRole::Removed => {
+        RosterRole::Leaving | RosterRole::Removed => {
             return violation("node-learns", format!("node {node} was removed"));
         }
     }
@@ -292,12 +292,12 @@ fn undrain(node: NodeId, view: &ClusterView) -> Checked {
 
 fn remove(node: NodeId, fewer: bool, view: &ClusterView, warnings: &mut Vec<String>) -> Checked {
     match role_of(node, view)? {
-        SeatRole::Voter => warnings.push(check_vote_loss("removing", node, fewer, view)?),
-        SeatRole::Invited | SeatRole::Learner => {}
-        SeatRole::Leaving => {
+        RosterRole::Voter => warnings.push(check_vote_loss("removing", node, fewer, view)?),
+        RosterRole::Invited | RosterRole::Learner => {}
+        RosterRole::Leaving => {
             return violation("node-is-there", format!("node {node} is already being removed"));
         }
-        SeatRole::Removed => {
+        RosterRole::Removed => {
             return violation("node-is-there", format!("node {node} was removed already"));
         }
     }
@@ -342,15 +342,15 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::ledger::{LeaderId, Roster, Seat, ShardId, UnixMs};
+    use crate::ledger::{LeaderId, Roster, RosterNode, ShardId, UnixMs};
     use crate::membership::report::{NodeReport, ReplicaReport};
 
-    fn seat(role: SeatRole) -> Seat {
-        Seat { role, log_uuid: [1; 16], since: UnixMs(1), ..Seat::default() }
+    fn seat(role: RosterRole) -> RosterNode {
+        RosterNode { role, log_uuid: [1; 16], since: UnixMs(1), ..RosterNode::default() }
     }
 
     /// Builds a view from roles and live nodes. The first live node leads both shards.
-    fn view(seats: &[(u64, SeatRole)], alive: &[u64]) -> ClusterView {
+    fn view(seats: &[(u64, RosterRole)], alive: &[u64]) -> ClusterView {
         let nodes = seats.iter().map(|(node, role)| (NodeId(*node), seat(*role))).collect();
         let roster = Roster {
             revision: 3,
@@ -373,12 +373,12 @@ mod tests {
         ClusterView { roster, shards: 2, told, ..ClusterView::default() }
     }
 
-    const VOTERS: [(u64, SeatRole); 5] = [
-        (1, SeatRole::Voter),
-        (2, SeatRole::Voter),
-        (3, SeatRole::Voter),
-        (4, SeatRole::Voter),
-        (5, SeatRole::Voter),
+    const VOTERS: [(u64, RosterRole); 5] = [
+        (1, RosterRole::Voter),
+        (2, RosterRole::Voter),
+        (3, RosterRole::Voter),
+        (4, RosterRole::Voter),
+        (5, RosterRole::Voter),
     ];
 
     fn remove(node: u64) -> Order {
@@ -403,7 +403,7 @@ mod tests {
     fn order_is_judged_by_the_figures_that_it_would_leave() {
         let learner = |voters: usize| {
             let mut seats = VOTERS[..voters].to_vec();
-            seats.push((6, SeatRole::Learner));
+            seats.push((6, RosterRole::Learner));
             seats
         };
         let three = &VOTERS[..3];
@@ -481,7 +481,7 @@ mod tests {
     #[test]
     fn transfer_to_a_node_that_cannot_lead_is_refused_for_the_reason_that_it_has() {
         let mut seats = VOTERS[..3].to_vec();
-        seats.push((4, SeatRole::Learner));
+        seats.push((4, RosterRole::Learner));
         let mut seen = view(&seats, &[1, 2]);
         let message =
             |node, seen: &ClusterView| may_lead(NodeId(node), seen).expect_err("refused").words;

@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 
 use super::report::{ClusterView, ReplicaReport};
 use crate::ledger::{
-    NodeId, NodeOperation, OperationKind, OperationState, OperationStep, Roster, SeatRole, ShardId,
-    UnixMs,
+    NodeId, NodeOperation, OperationKind, OperationState, OperationStep, Roster, RosterRole,
+    ShardId, UnixMs,
 };
 
 /// The maximum lag, in entries, of a node that counts as caught up. Each leader repeats the check
@@ -87,7 +87,7 @@ pub fn enter_step(roster: &mut Roster, id: u64, step: OperationStep, note: &str,
         operation.ticket = None;
     }
     let (node, kind, leaver) = (operation.node, operation.kind, leaver(operation));
-    let mut set = |node: NodeId, role: Option<SeatRole>, drained: Option<bool>| {
+    let mut set = |node: NodeId, role: Option<RosterRole>, drained: Option<bool>| {
         let Some(seat) = roster.nodes.get_mut(&node) else { return };
         if let Some(role) = role.filter(|role| *role != seat.role) {
             seat.role = role;
@@ -98,15 +98,15 @@ pub fn enter_step(roster: &mut Roster, id: u64, step: OperationStep, note: &str,
     match step {
         OperationStep::AwaitMachine | OperationStep::Learn | OperationStep::CatchUp => {}
         OperationStep::Promote => {
-            set(node, Some(SeatRole::Voter), None);
+            set(node, Some(RosterRole::Voter), None);
             if kind == OperationKind::Replace {
-                set(leaver, Some(SeatRole::Leaving), Some(true));
+                set(leaver, Some(RosterRole::Leaving), Some(true));
             }
         }
         OperationStep::HandOver => set(node, None, Some(true)),
-        OperationStep::Demote => set(node, Some(SeatRole::Learner), Some(false)),
-        OperationStep::Forget => set(leaver, Some(SeatRole::Leaving), Some(true)),
-        OperationStep::Tell => set(leaver, Some(SeatRole::Removed), Some(false)),
+        OperationStep::Demote => set(node, Some(RosterRole::Learner), Some(false)),
+        OperationStep::Forget => set(leaver, Some(RosterRole::Leaving), Some(true)),
+        OperationStep::Tell => set(leaver, Some(RosterRole::Removed), Some(false)),
         OperationStep::End if kind == OperationKind::Undrain => set(node, None, Some(false)),
         OperationStep::End => {}
     }

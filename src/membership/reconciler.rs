@@ -23,7 +23,8 @@ use super::progress::{enter_step, leaver, next_step, step_status};
 use super::report::{ClusterView, quorum};
 use crate::collect::CollectTree;
 use crate::ledger::{
-    LeaderId, NodeId, OperationState, OperationStep, ROSTER_SHARD, Roster, Seat, SeatRole, UnixMs,
+    LeaderId, NodeId, OperationState, OperationStep, ROSTER_SHARD, Roster, RosterNode, RosterRole,
+    UnixMs,
 };
 use crate::raft::{Member, MemberChange, Membership};
 use crate::runtime::{self, Instant};
@@ -90,7 +91,7 @@ impl ReplicationTargets {
 }
 
 /// Converts a roster entry to a Raft member.
-fn member(seat: &Seat) -> Member {
+fn member(seat: &RosterNode) -> Member {
     Member {
         log_uuid: seat.log_uuid,
         peer_addr: seat.peer_addr.clone(),
@@ -105,7 +106,7 @@ fn due(roster: &Roster, now: &Membership) -> Option<MemberChange> {
     if roster.revision == 0 || !now.committed {
         return None;
     }
-    let mut voters: BTreeSet<NodeId> = roster.seated(SeatRole::Voter).collect_tree();
+    let mut voters: BTreeSet<NodeId> = roster.seated(RosterRole::Voter).collect_tree();
     if now.is_joint() {
         // Voters that are not in the group yet are added afterwards.
         voters.retain(|node| now.members.contains_key(node));
@@ -113,7 +114,7 @@ fn due(roster: &Roster, now: &Membership) -> Option<MemberChange> {
     }
     let (mut missing, mut moved) = (BTreeMap::new(), BTreeMap::new());
     let mut gone: BTreeSet<NodeId> = now.members.keys().copied().collect_tree();
-    let stays = |seat: &Seat| matches!(seat.role, SeatRole::Learner | SeatRole::Voter);
+    let stays = |seat: &RosterNode| matches!(seat.role, RosterRole::Learner | RosterRole::Voter);
     for (node, seat) in roster.nodes.iter().filter(|(_, seat)| stays(seat)) {
         gone.remove(node);
         let wanted = member(seat);
@@ -421,11 +422,11 @@ mod tests {
     use super::*;
     use crate::storage::LogPosition;
 
-    fn seat(role: SeatRole) -> Seat {
-        Seat { role, log_uuid: [1; 16], ..Seat::default() }
+    fn seat(role: RosterRole) -> RosterNode {
+        RosterNode { role, log_uuid: [1; 16], ..RosterNode::default() }
     }
 
-    fn roster(seats: &[(u64, SeatRole)]) -> Roster {
+    fn roster(seats: &[(u64, RosterRole)]) -> Roster {
         let nodes = seats.iter().map(|(node, role)| (NodeId(*node), seat(*role))).collect();
         Roster { revision: 1, nodes, ..Roster::default() }
     }
@@ -435,7 +436,7 @@ mod tests {
     }
 
     fn group(voters: &[&[u64]], members: &[u64]) -> Membership {
-        let record = member(&seat(SeatRole::Voter));
+        let record = member(&seat(RosterRole::Voter));
         Membership {
             at: None::<LogPosition>,
             committed: true,
@@ -458,7 +459,7 @@ mod tests {
     #[test]
     fn the_only_voter_makes_its_replacement_the_voter_and_hands_over_then() {
         let (one, two) = (NodeId(1), set(&[2]));
-        let replaced = roster(&[(1, SeatRole::Leaving), (2, SeatRole::Voter)]);
+        let replaced = roster(&[(1, RosterRole::Leaving), (2, RosterRole::Voter)]);
         let before = group(&[&[1]], &[1, 2]);
         let votes = MemberChange::Voters(two);
         assert_eq!(due(&replaced, &before), Some(votes.clone()));
@@ -508,9 +509,9 @@ mod tests {
 
     #[test]
     fn a_membership_is_brought_to_what_the_roster_wants_one_change_at_a_time() {
-        use SeatRole::{Invited, Learner, Leaving, Removed, Voter};
+        use RosterRole::{Invited, Learner, Leaving, Removed, Voter};
         let three = [(1, Voter), (2, Voter), (3, Voter)];
-        let with = |more: &[(u64, SeatRole)]| roster(&[&three[..], more].concat());
+        let with = |more: &[(u64, RosterRole)]| roster(&[&three[..], more].concat());
         let voters = |nodes: &[u64]| Some(MemberChange::Voters(set(nodes)));
         let forget = |nodes: &[u64]| Some(MemberChange::Forget(set(nodes)));
         let learn = Some(MemberChange::Learners(group(&[], &[4]).members));

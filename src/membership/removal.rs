@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::ledger::{NodeId, Roster, SeatRole};
+use crate::ledger::{NodeId, Roster, RosterRole};
 use crate::peer::PeerId;
 
 /// A node's membership, as another node knows it.
@@ -18,7 +18,9 @@ pub enum MemberStatus {
 pub fn member_status(roster: &Roster, peer: &PeerId) -> MemberStatus {
     let node = peer.node;
     match roster.nodes.get(&node) {
-        Some(seat) if seat.role == SeatRole::Removed => MemberStatus::Ended(removal_message(node)),
+        Some(seat) if seat.role == RosterRole::Removed => {
+            MemberStatus::Ended(removal_message(node))
+        }
         Some(seat) if seat.log_uuid != peer.log_uuid && seat.log_uuid != [0; 16] => {
             MemberStatus::Ended(format!(
                 "the cluster has another log on record for node {node}: this log was wiped or \

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::collect::CollectTree;
 use crate::ledger::{
-    LeaderId, LogIndex, NodeId, Roster, SchemaRange, SchemaVersion, SeatRole, ShardId,
+    LeaderId, LogIndex, NodeId, Roster, RosterRole, SchemaRange, SchemaVersion, ShardId,
 };
 
 /// One node's report on its replicas.
@@ -84,7 +84,7 @@ impl ClusterView {
 
     /// Returns the voters according to the roster.
     pub fn voters(&self) -> BTreeSet<NodeId> {
-        self.roster.seated(SeatRole::Voter).collect_tree()
+        self.roster.seated(RosterRole::Voter).collect_tree()
     }
 
     /// Returns the number of committed entries that a node has not applied, or `None` if the node

@@ -94,13 +94,14 @@ impl Coordinator {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ledger::{LeaderId, Roster, SchemaRange, Seat, SeatRole, ShardId};
+    use crate::ledger::{LeaderId, Roster, RosterNode, RosterRole, SchemaRange, ShardId};
     use crate::membership::report::{NodeReport, ReplicaReport};
 
     const TWO: SchemaVersion = SchemaVersion(2);
 
     fn view(newest: &[(u64, Option<u16>)]) -> ClusterView {
-        let voter = Seat { role: SeatRole::Voter, log_uuid: [1; 16], ..Seat::default() };
+        let voter =
+            RosterNode { role: RosterRole::Voter, log_uuid: [1; 16], ..RosterNode::default() };
         let nodes = newest.iter().map(|(node, _)| (NodeId(*node), voter.clone())).collect();
         let members: BTreeSet<NodeId> = newest.iter().map(|(node, _)| NodeId(*node)).collect();
         let report = |node: u64| NodeReport {

@@ -5,7 +5,7 @@ use super::deadline::{is_expired, late_or_paused};
 use super::gate::{fenced_reply, flight_key, reply_at};
 use super::handle::ShardHandle;
 use super::question::{Consistency, Outcome, Question, Reply};
-use crate::ledger::{Foreseen, PauseReason, Query};
+use crate::ledger::{PauseReason, Precheck, Query};
 use crate::planted::{Fault, planted};
 use crate::runtime::Instant;
 
@@ -29,7 +29,7 @@ impl ShardHandle {
         if self.filter.may_hold(key) {
             return None;
         }
-        let Foreseen::Answer(answer) = command.foreseen_by(&state.ledger) else { return None };
+        let Precheck::Answer(answer) = command.foreseen_by(&state.ledger) else { return None };
         if self.replica.is_outdated(&state) {
             return None;
         }

@@ -20,8 +20,8 @@ use super::limits::ShardLimits;
 use super::meter::Meter;
 use super::question::{Consistency, Outcome, Question, Reply};
 use crate::ledger::{
-    Answer, CommitPoint, Demand, Foreseen, Found, LOOKED_AT_MAX, LeaderId, Ledger, PauseReason,
-    Query, Receipt, Refusal, Scope, Seen, ShardId,
+    Answer, CommitPoint, Demand, Found, LeaderId, Ledger, PREFETCH_MAX, PauseReason, Precheck,
+    Prefetched, Query, Receipt, Refusal, Scope, ShardId,
 };
 use crate::planted::{Fault, planted};
 use crate::raft::{AppliedState, Group, PackedCommand, Replica};
@@ -38,16 +38,16 @@ pub(crate) struct AdmittedCommand {
 #[derive(Debug, Default)]
 pub(crate) struct Intake {
     asks: Vec<QueuedQuestion>,
-    seen: Vec<Seen>,
+    seen: Vec<Prefetched>,
     keys: Vec<Option<FlightKey>>,
-    foreseen: Vec<Option<Foreseen>>,
+    foreseen: Vec<Option<Precheck>>,
 }
 
 impl Intake {
     /// Looks up all placements of the chunk in the ledger.
     fn prefetch(&mut self, ledger: &Ledger) {
         let Intake { asks, seen, keys, foreseen } = self;
-        let places: SmallVec<[_; LOOKED_AT_MAX]> =
+        let places: SmallVec<[_; PREFETCH_MAX]> =
             asks.iter().map(QueuedQuestion::placing).collect();
         let places = || places.iter().copied();
         ledger.look_at(places(), seen);
@@ -121,7 +121,7 @@ impl Gate {
         let mut asks = asks.into_iter();
         let mut intake = std::mem::take(&mut self.intake);
         loop {
-            intake.asks.extend(asks.by_ref().take(LOOKED_AT_MAX));
+            intake.asks.extend(asks.by_ref().take(PREFETCH_MAX));
             if intake.asks.is_empty() {
                 break;
             }
@@ -138,7 +138,7 @@ impl Gate {
     fn dispatch(
         &mut self,
         ask: QueuedQuestion,
-        placing: Option<(FlightKey, Foreseen)>,
+        placing: Option<(FlightKey, Precheck)>,
         state: &AppliedState,
         may_propose: Result<LeaderId, PauseReason>,
     ) {
@@ -212,7 +212,7 @@ impl Gate {
     fn judge_command(
         &self,
         command: &PackedCommand,
-        placing: Option<(FlightKey, Foreseen)>,
+        placing: Option<(FlightKey, Precheck)>,
         state: &AppliedState,
         may_propose: Result<LeaderId, PauseReason>,
     ) -> GateDecision {
@@ -233,22 +233,22 @@ impl Gate {
         };
         match foreseen.unwrap_or_else(|| command.foreseen_by(&state.ledger)) {
             // The next entry applies the current time or rules, and answers the command.
-            Foreseen::Answer(_) if self.replica.is_outdated(state) => admit(&Demand::default()),
-            Foreseen::Answer(answer) => match self.fence.may_answer(applied) {
+            Precheck::Answer(_) if self.replica.is_outdated(state) => admit(&Demand::default()),
+            Precheck::Answer(answer) => match self.fence.may_answer(applied) {
                 Ok(_) => {
                     self.meter.answered(&answer, true);
                     GateDecision::Reply(reply_at(Outcome::Answered(answer), self.shard, applied))
                 }
                 Err(reason) => GateDecision::Reply(Reply::paused(reason)),
             },
-            Foreseen::Admit(demand) if self.in_flight.has_room_for(&demand) => admit(&demand),
-            Foreseen::Admit(_)
+            Precheck::Admit(demand) if self.in_flight.has_room_for(&demand) => admit(&demand),
+            Precheck::Admit(_)
                 if refuses_in_flight(key.is_some_and(|key| self.in_flight.holds(key))) =>
             {
                 let answer = Answer::Refused(Refusal::SoldOut { may_return: false });
                 GateDecision::Reply(reply_at(Outcome::Answered(answer), self.shard, applied))
             }
-            Foreseen::Admit(_) => GateDecision::Park,
+            Precheck::Admit(_) => GateDecision::Park,
         }
     }
 
@@ -366,7 +366,7 @@ pub(crate) fn receipt_of(
 ) -> Option<(Answer, LogPosition)> {
     let state = replica.read();
     let applied = state.applied?;
-    let Foreseen::Answer(foreseen) = command.foreseen_by(&state.ledger) else { return None };
+    let Precheck::Answer(foreseen) = command.foreseen_by(&state.ledger) else { return None };
     if shows_receipt(&foreseen) {
         return Some((foreseen, applied));
     }

@@ -13,7 +13,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::call::QueuedQuestion;
 use crate::ledger::{
-    BucketId, BucketRef, Demand, HoldId, ItemNumber, KeyNames, NameRef, Scope, Seen, ShardId,
+    BucketId, BucketRef, Demand, HoldId, ItemNumber, KeyHasher, NameRef, Prefetched, Scope, ShardId,
 };
 
 /// The hash of a command's idempotency scope. Only one command per hash may be in flight. Another
@@ -89,9 +89,9 @@ impl FlightKey {
 
     /// Hashes a scope. Returns `None` for commands whose duplicates the ledger detects from its
     /// state.
-    pub(crate) fn of<'s>(scope: Scope<'s>, names: &mut KeyNames<'_, 's>) -> Option<FlightKey> {
+    pub(crate) fn of<'s>(scope: Scope<'s>, names: &mut KeyHasher<'_, 's>) -> Option<FlightKey> {
         Some(match scope {
-            Scope::Placing(scope) => FlightKey::placing(names.of(scope, Seen::default())),
+            Scope::Placing(scope) => FlightKey::placing(names.of(scope, Prefetched::default())),
             Scope::Hold { hold, key } => ScopeBytes::new(1).hold(hold).part(key).key(),
             Scope::Adjustment { name, key } => ScopeBytes::new(2).item(name).part(key).key(),
             Scope::Item(name) => ScopeBytes::new(3).item(name).key(),

@@ -14,7 +14,8 @@ use crate::http::request::HttpCall;
 use crate::http::request::fields::Fields;
 use crate::http::response::{self, HandlerResult};
 use crate::ledger::{
-    NodeId, NodeOperation, OperationKind, OperationState, OperationStep, Seat, SeatRole, ShardId,
+    NodeId, NodeOperation, OperationKind, OperationState, OperationStep, RosterNode, RosterRole,
+    ShardId,
 };
 use crate::membership::{
     ClusterView, Order, OrderError, OrderOutcome, OrderPlan, describe_step, progress,
@@ -191,7 +192,7 @@ async fn submit(front: &Front, call: &HttpCall, order: Order, dry_run: bool) -> 
     }
 }
 
-fn node_of(node: NodeId, seat: &Seat, cluster: &ClusterView) -> api::NodeSeat {
+fn node_of(node: NodeId, seat: &RosterNode, cluster: &ClusterView) -> api::NodeSeat {
     let leader_is = |shard: &ShardId| cluster.leader(*shard).is_some_and(|(lead, _)| lead == node);
     let votes_in = |shard: &ShardId| {
         let leader = cluster.leader(*shard).map(|(_, replica)| replica);
@@ -203,15 +204,15 @@ fn node_of(node: NodeId, seat: &Seat, cluster: &ClusterView) -> api::NodeSeat {
     let leads: Vec<u16> = cluster.all_shards().filter(leader_is).map(|shard| shard.0).collect();
     let votes: Vec<u16> = cluster.all_shards().filter(votes_in).map(|shard| shard.0).collect();
     let state = match seat.role {
-        SeatRole::Invited => "invited",
-        SeatRole::Learner if !cluster.all_shards().all(|shard| is_in(&shard)) => "joining",
-        SeatRole::Learner => "learner",
-        SeatRole::Voter if votes.len() < usize::from(cluster.shards) => "promoting",
-        SeatRole::Voter if seat.drained && !leads.is_empty() => "draining",
-        SeatRole::Voter if seat.drained => "drained",
-        SeatRole::Voter => "voter",
-        SeatRole::Leaving => "leaving",
-        SeatRole::Removed => "removed",
+        RosterRole::Invited => "invited",
+        RosterRole::Learner if !cluster.all_shards().all(|shard| is_in(&shard)) => "joining",
+        RosterRole::Learner => "learner",
+        RosterRole::Voter if votes.len() < usize::from(cluster.shards) => "promoting",
+        RosterRole::Voter if seat.drained && !leads.is_empty() => "draining",
+        RosterRole::Voter if seat.drained => "drained",
+        RosterRole::Voter => "voter",
+        RosterRole::Leaving => "leaving",
+        RosterRole::Removed => "removed",
     };
     api::NodeSeat {
         id: node.0,

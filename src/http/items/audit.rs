@@ -10,7 +10,7 @@ use crate::http::front::Front;
 use crate::http::problem::{HttpError, Origin, not_found};
 use crate::http::request::HttpCall;
 use crate::http::response::{self, HandlerResult};
-use crate::ledger::{Astray, BucketId, Found, ItemName, ItemNumber, Query, ShardId, UnixMs};
+use crate::ledger::{BucketId, CountMismatch, Found, ItemName, ItemNumber, Query, ShardId, UnixMs};
 use crate::shard::Consistency;
 
 /// The most attempts at an audit while the layout keeps changing.
@@ -45,7 +45,7 @@ async fn recount(
     name: &ItemName,
     shard: ShardId,
     consistency: Consistency,
-    astray: &mut Vec<(ItemNumber, Astray)>,
+    astray: &mut Vec<(ItemNumber, CountMismatch)>,
 ) -> Result<(), HttpError> {
     let mut from = None;
     loop {
@@ -65,7 +65,7 @@ fn sum_audit(
     item: String,
     shards: &[ShardId],
     read: Vec<(Found, Origin)>,
-    astray: &[(ItemNumber, Astray)],
+    astray: &[(ItemNumber, CountMismatch)],
 ) -> HandlerResult {
     let Some((Found::Audit(home), origin)) = read.first() else {
         return Err(not_found("item").into());
@@ -83,7 +83,7 @@ fn sum_audit(
             if audit.number == number {
                 as_of = as_of.min(audit.as_of);
                 for mut bucket in audit.buckets {
-                    let of = |one: &&(ItemNumber, Astray)| {
+                    let of = |one: &&(ItemNumber, CountMismatch)| {
                         one.0 == number && one.1.bucket == bucket.bucket
                     };
                     for (_, one) in astray.iter().filter(of) {

@@ -16,7 +16,7 @@ use tokio::sync::Mutex;
 
 use super::duplicate;
 use crate::collect::CollectTree;
-use crate::ledger::{NodeId, OperationKind, Roster, SchemaVersion, Seat, SeatRole};
+use crate::ledger::{NodeId, OperationKind, Roster, RosterNode, RosterRole, SchemaVersion};
 use crate::membership::member_spec;
 use crate::node::NodeError;
 use crate::node::controller::NodeController;
@@ -60,8 +60,8 @@ impl LeadershipBan {
 }
 
 /// Returns the reason `node` must not lead, if any.
-fn ban(roster: &Roster, node: NodeId, seat: &Seat) -> Option<LeadershipBan> {
-    let leaves = seat.role == SeatRole::Leaving;
+fn ban(roster: &Roster, node: NodeId, seat: &RosterNode) -> Option<LeadershipBan> {
+    let leaves = seat.role == RosterRole::Leaving;
     if !seat.drained && !leaves {
         return None;
     }
@@ -79,14 +79,14 @@ fn view(roster: &Roster) -> RosterView {
     let mut view = RosterView::default();
     for (node, seat) in &roster.nodes {
         match seat.role {
-            SeatRole::Invited | SeatRole::Removed => continue,
-            SeatRole::Voter => {
+            RosterRole::Invited | RosterRole::Removed => continue,
+            RosterRole::Voter => {
                 view.preference.voters.insert(*node);
                 if seat.drained {
                     view.preference.drained.insert(*node);
                 }
             }
-            SeatRole::Learner | SeatRole::Leaving => {}
+            RosterRole::Learner | RosterRole::Leaving => {}
         }
         view.ban.extend(ban(roster, *node, seat).map(|why| (*node, why)));
         view.members.push(member_spec(*node, seat));
@@ -200,10 +200,10 @@ async fn follow(
 fn apply_roster(controller: &NodeController, live: &RunningNode, roster: &Roster) {
     let own = live.identity.node;
     match roster.nodes.get(&own).map(|seat| seat.role) {
-        Some(SeatRole::Removed) => return live.service.coordinator.dismiss_self(),
+        Some(RosterRole::Removed) => return live.service.coordinator.dismiss_self(),
         // A lagging replica may show a roster from before this node joined.
-        Some(SeatRole::Invited) | None => return,
-        Some(SeatRole::Learner | SeatRole::Voter | SeatRole::Leaving) => {}
+        Some(RosterRole::Invited) | None => return,
+        Some(RosterRole::Learner | RosterRole::Voter | RosterRole::Leaving) => {}
     }
     let view = view(roster);
     live.directory.replace(view.members.iter().filter_map(member_of).collect_tree());
@@ -259,7 +259,7 @@ mod tests {
     #[test]
     fn a_node_that_may_not_lead_says_which_operation_wants_it_so() {
         let roster = |kind: Option<OperationKind>, role| {
-            let seat = Seat { role, drained: true, ..Seat::default() };
+            let seat = RosterNode { role, drained: true, ..RosterNode::default() };
             let running = kind.map(|kind| NodeOperation {
                 kind,
                 node: NodeId(2),
@@ -275,11 +275,11 @@ mod tests {
             Roster { nodes: [(NodeId(2), seat)].into(), operations, ..Roster::default() }
         };
         for (kind, role, expected) in [
-            (None, SeatRole::Voter, LeadershipBan::Drained),
-            (Some(OperationKind::Drain), SeatRole::Voter, LeadershipBan::Drained),
-            (Some(OperationKind::Demote), SeatRole::Voter, LeadershipBan::Demoted),
-            (Some(OperationKind::Remove), SeatRole::Voter, LeadershipBan::Removed),
-            (None, SeatRole::Leaving, LeadershipBan::Removed),
+            (None, RosterRole::Voter, LeadershipBan::Drained),
+            (Some(OperationKind::Drain), RosterRole::Voter, LeadershipBan::Drained),
+            (Some(OperationKind::Demote), RosterRole::Voter, LeadershipBan::Demoted),
+            (Some(OperationKind::Remove), RosterRole::Voter, LeadershipBan::Removed),
+            (None, RosterRole::Leaving, LeadershipBan::Removed),
         ] {
             let reported = view(&roster(kind, role)).ban.get(&NodeId(2)).copied();
             assert_eq!(reported, Some(expected), "{kind:?} {role:?}");

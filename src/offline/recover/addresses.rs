@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::ClusterRecovery;
 use crate::collect::CollectTree;
-use crate::ledger::SeatRole;
+use crate::ledger::RosterRole;
 use crate::membership::{MEMBER_RPC_FRAME, MemberRequest, member_spec};
 use crate::node::files;
 use crate::node::process::threads;
@@ -31,8 +31,8 @@ impl ClusterRecovery {
     pub(crate) fn members(&self) -> BTreeSet<MemberSpec> {
         let listed = self.sources.iter().flat_map(|source| source.members.iter().cloned());
         let seats = self.ledgers.first().into_iter().flat_map(|ledger| &ledger.roster().nodes);
-        let seats =
-            seats.filter(|(_, seat)| !matches!(seat.role, SeatRole::Invited | SeatRole::Removed));
+        let seats = seats
+            .filter(|(_, seat)| !matches!(seat.role, RosterRole::Invited | RosterRole::Removed));
         listed.chain(seats.map(|(node, seat)| member_spec(*node, seat))).collect_tree()
     }
 

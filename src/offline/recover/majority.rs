@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use super::SourceDirectory;
 use crate::collect::CollectTree;
-use crate::ledger::{NodeId, Roster, SeatRole};
+use crate::ledger::{NodeId, Roster, RosterRole};
 
 /// The cluster's voters, and those that can be restarted as they are.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
@@ -33,7 +33,7 @@ impl Voters {
         let running = roster.running().map(|(_, one)| one);
         let moving = running.into_iter().flat_map(|one| [Some(one.node), one.replaces]);
         let moving: Vec<NodeId> = moving.flatten().collect();
-        tally(roster.seated(SeatRole::Voter).collect_tree(), &moving, &sound)
+        tally(roster.seated(RosterRole::Voter).collect_tree(), &moving, &sound)
     }
 }
 

@@ -8,9 +8,9 @@ use std::collections::BTreeMap;
 
 use super::ItemWarning;
 use crate::ledger::{
-    Answer, Batch, Command, CopyAnswered, Define, Definition, Delete, Duty, Foreseen, Found,
-    HoldRules, ItemName, ItemNumber, ItemRef, Ledger, LogIndex, Mode, Query, Refusal, Retire,
-    RollEntry, SetMode, ShardId, home_shard,
+    Answer, Batch, Command, CopyAnswered, Define, Definition, Delete, Duty, Found, HoldRules,
+    ItemName, ItemNumber, ItemRef, ItemSummary, Ledger, LogIndex, Mode, Precheck, Query, Refusal,
+    Retire, SetMode, ShardId, home_shard,
 };
 
 /// The most duties fetched by one query.
@@ -23,11 +23,11 @@ const DUTIES_PER_QUERY: u32 = 4_096;
 ///
 /// A message if an item is still open, which is a bug.
 pub(super) fn pause_all(ledgers: &mut [Ledger]) -> Result<(usize, Vec<ItemWarning>), String> {
-    let open = |ledgers: &[Ledger]| -> Vec<RollEntry> {
+    let open = |ledgers: &[Ledger]| -> Vec<ItemSummary> {
         let all = ledgers.iter().flat_map(Ledger::roll);
         all.filter(|entry| entry.mode == Mode::Open && !entry.is_going).collect()
     };
-    let homes: Vec<RollEntry> = open(ledgers).into_iter().filter(|one| one.is_home).collect();
+    let homes: Vec<ItemSummary> = open(ledgers).into_iter().filter(|one| one.is_home).collect();
     for entry in &homes {
         set_mode(ledgers, entry, Mode::Paused);
     }
@@ -53,7 +53,7 @@ pub(super) fn pause_all(ledgers: &mut [Ledger]) -> Result<(usize, Vec<ItemWarnin
     }
 }
 
-fn set_mode(ledgers: &mut [Ledger], entry: &RollEntry, mode: Mode) {
+fn set_mode(ledgers: &mut [Ledger], entry: &ItemSummary, mode: Mode) {
     let command = Command::SetMode(SetMode { name: entry.name.clone(), mode });
     apply_command(ledgers, entry.item.home, command);
 }
@@ -76,7 +76,7 @@ fn settle_copies(ledgers: &mut [Ledger]) -> bool {
             };
             if let Some(Answer::Copy(state)) = apply_command(ledgers, shard, command) {
                 let answered = Command::CopyAnswered(CopyAnswered { item, shard, state });
-                if matches!(ledgers[home].foresee(&answered), Foreseen::Admit(_)) {
+                if matches!(ledgers[home].foresee(&answered), Precheck::Admit(_)) {
                     apply_command(ledgers, home_shard, answered);
                     progressed = true;
                 }
@@ -89,14 +89,14 @@ fn settle_copies(ledgers: &mut [Ledger]) -> bool {
 /// Aborts deletions that are blocked by holds, and pauses their items. The new cluster would abort
 /// them too, reopening the items without review. Returns whether there were any.
 fn abort_deletions(ledgers: &mut [Ledger]) -> bool {
-    let going: Vec<RollEntry> =
+    let going: Vec<ItemSummary> =
         ledgers.iter().flat_map(Ledger::roll).filter(|entry| entry.is_going).collect();
     let mut were_any = false;
     for entry in going {
         let delete = Delete { name: entry.name.clone(), item: entry.item.item };
         let Some(home) = ledgers.get(usize::from(entry.item.home.0)) else { continue };
         let foreseen = home.foresee(&Command::DeleteCommit(delete.clone()));
-        if let Foreseen::Answer(Answer::Refused(Refusal::OpenHolds { .. })) = foreseen {
+        if let Precheck::Answer(Answer::Refused(Refusal::OpenHolds { .. })) = foreseen {
             apply_command(ledgers, entry.item.home, Command::DeleteAbort(delete));
             set_mode(ledgers, &entry, Mode::Paused);
             were_any = true;
@@ -113,12 +113,12 @@ fn home_revision(ledgers: &[Ledger], item: ItemRef) -> Option<u64> {
 }
 
 /// Returns the copies that disagree with their home shard.
-fn divergent_copies(ledgers: &[Ledger]) -> Vec<(ShardId, RollEntry)> {
+fn divergent_copies(ledgers: &[Ledger]) -> Vec<(ShardId, ItemSummary)> {
     let copies = (0_u16..).map(ShardId).zip(ledgers).flat_map(|(shard, ledger)| {
         let copies = ledger.roll().into_iter().filter(|entry| !entry.is_home);
         copies.map(move |copy| (shard, copy))
     });
-    let is_divergent = |copy: &RollEntry| match home_revision(ledgers, copy.item) {
+    let is_divergent = |copy: &ItemSummary| match home_revision(ledgers, copy.item) {
         // A closed copy stays closed.
         Some(revision) => {
             copy.mode == Mode::Open || (copy.mode == Mode::Paused && copy.revision != revision)
@@ -129,7 +129,7 @@ fn divergent_copies(ledgers: &[Ledger]) -> Vec<(ShardId, RollEntry)> {
 }
 
 /// Advances the home shard's revision past that of `copy`. Returns whether it advanced.
-fn advance_home_past(ledgers: &mut [Ledger], copy: &RollEntry) -> bool {
+fn advance_home_past(ledgers: &mut [Ledger], copy: &ItemSummary) -> bool {
     let mut progressed = false;
     while let Some(before) = home_revision(ledgers, copy.item).filter(|home| *home <= copy.revision)
     {
@@ -150,7 +150,7 @@ fn advance_home_past(ledgers: &mut [Ledger], copy: &RollEntry) -> bool {
 /// Pauses copies that their home shard does not know or cannot update.
 fn pause_directly(
     ledgers: &mut [Ledger],
-    divergent_copies: Vec<(ShardId, RollEntry)>,
+    divergent_copies: Vec<(ShardId, ItemSummary)>,
 ) -> Vec<ItemWarning> {
     let mut doubts: BTreeMap<ItemRef, ItemWarning> = BTreeMap::new();
     let mut unknown: BTreeMap<ShardId, ItemNumber> = BTreeMap::new();

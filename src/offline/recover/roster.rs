@@ -5,7 +5,7 @@
 
 use super::pause::apply_command;
 use crate::ledger::{
-    Answer, Command, Ledger, OperationState, ROSTER_SHARD, Seat, SeatRole, SetRoster,
+    Answer, Command, Ledger, OperationState, ROSTER_SHARD, RosterNode, RosterRole, SetRoster,
 };
 use crate::routing::MemberSpec;
 
@@ -26,8 +26,8 @@ pub(super) fn reset(
         return Ok(());
     }
     let mut roster = known.clone();
-    for seat in roster.nodes.values_mut().filter(|seat| seat.role != SeatRole::Removed) {
-        (seat.role, seat.drained, seat.since) = (SeatRole::Removed, false, now);
+    for seat in roster.nodes.values_mut().filter(|seat| seat.role != RosterRole::Removed) {
+        (seat.role, seat.drained, seat.since) = (RosterRole::Removed, false, now);
     }
     let open = roster.operations.values_mut().filter(|operation| !operation.state.has_ended());
     for operation in open {
@@ -35,8 +35,8 @@ pub(super) fn reset(
         operation.note = "its cluster lost its quorum; this one was made of what was left".into();
         (operation.ticket, operation.changed_at) = (None, now);
     }
-    let seat = Seat {
-        role: SeatRole::Voter,
+    let seat = RosterNode {
+        role: RosterRole::Voter,
         drained: false,
         log_uuid,
         peer_addr: own.peer_addr.clone(),

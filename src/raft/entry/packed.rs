@@ -7,7 +7,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::ledger::{
-    Command, CommandOf, Foreseen, Ledger, NameRef, PlaceRef, Placement, Scope, Seen,
+    Command, CommandOf, Ledger, NameRef, PlaceRef, Placement, Precheck, Prefetched, Scope,
 };
 
 /// One placement in a shared buffer.
@@ -244,9 +244,11 @@ impl PackedCommand {
     }
 
     /// As [`Ledger::foresee`].
-    pub fn foreseen_by(&self, ledger: &Ledger) -> Foreseen {
+    pub fn foreseen_by(&self, ledger: &Ledger) -> Precheck {
         match self {
-            PackedCommand::Place(place) => ledger.foresee_place(place.asked(), Seen::default()),
+            PackedCommand::Place(place) => {
+                ledger.foresee_place(place.asked(), Prefetched::default())
+            }
             PackedCommand::Other(command) => ledger.foresee(command),
         }
     }
