@@ -12,15 +12,8 @@ use crate::ledger::UnixMs;
 /// A wall clock: the machine's, or one that a test moves.
 #[derive(Clone, Debug, Default)]
 pub struct WallClock {
-    source: Source,
-}
-
-#[derive(Clone, Debug, Default)]
-enum Source {
-    #[default]
-    System,
-    /// The machine's clock (virtual monotonic time in the simulator) plus an offset in ms.
-    Offset { offset_ms: Arc<AtomicI64> },
+    /// Added to the system clock, or to virtual time in the simulator.
+    offset_ms: Option<Arc<AtomicI64>>,
 }
 
 impl WallClock {
@@ -32,17 +25,13 @@ impl WallClock {
     /// Returns a clock that shows the machine's time plus `offset_ms` milliseconds, which the
     /// caller may change while it runs.
     pub fn with_offset(offset_ms: Arc<AtomicI64>) -> WallClock {
-        WallClock { source: Source::Offset { offset_ms } }
+        WallClock { offset_ms: Some(offset_ms) }
     }
 
     /// Returns milliseconds since 1970, UTC; zero for a clock set before 1970.
     pub fn now(&self) -> UnixMs {
-        match &self.source {
-            Source::System => UnixMs(base_ms()),
-            Source::Offset { offset_ms } => {
-                UnixMs(base_ms().saturating_add_signed(offset_ms.load(Ordering::Relaxed)))
-            }
-        }
+        let offset_ms = self.offset_ms.as_ref().map_or(0, |offset| offset.load(Ordering::Relaxed));
+        UnixMs(base_ms().saturating_add_signed(offset_ms))
     }
 }
 

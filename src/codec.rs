@@ -6,6 +6,7 @@
 //! length, CRC32. A published struct is never edited: a new version gets a new struct.
 
 use bincode::Options;
+use bytes::Buf;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -108,26 +109,23 @@ pub fn seal(kind: u16, version: u16, payload: &[u8]) -> Vec<u8> {
 ///
 /// [`CodecError`] naming the first thing that is wrong.
 pub fn open(kind: u16, version: u16, bytes: &[u8]) -> Result<&[u8], CodecError> {
-    let Some((header, payload)) = bytes.split_at_checked(ENVELOPE_HEADER_BYTES) else {
+    let Some((mut header, payload)) = bytes.split_at_checked(ENVELOPE_HEADER_BYTES) else {
         return Err(CodecError::Envelope("shorter than its header"));
     };
-    let u16_at = |at: usize| u16::from_le_bytes([header[at], header[at + 1]]);
-    let u32_at = |at: usize| {
-        u32::from_le_bytes([header[at], header[at + 1], header[at + 2], header[at + 3]])
-    };
-    if header[..4] != MAGIC {
+    if header.get_u32().to_be_bytes() != MAGIC {
         return Err(CodecError::Envelope("wrong magic"));
     }
-    if u16_at(4) != kind {
+    if header.get_u16_le() != kind {
         return Err(CodecError::Envelope("another kind of record"));
     }
-    if u16_at(6) != version {
-        return Err(CodecError::Version { kind, found: u16_at(6) });
+    let found = header.get_u16_le();
+    if found != version {
+        return Err(CodecError::Version { kind, found });
     }
-    if u32_at(8) as usize != payload.len() {
+    if header.get_u32_le() as usize != payload.len() {
         return Err(CodecError::Envelope("its length does not match"));
     }
-    if u32_at(12) != crc32fast::hash(payload) {
+    if header.get_u32_le() != crc32fast::hash(payload) {
         return Err(CodecError::Checksum);
     }
     Ok(payload)

@@ -5,7 +5,6 @@
 //! call is the tokio call of the same name. Channels are `tokio::sync` ones in both: they need no
 //! tokio runtime and wake in order of arrival.
 
-use std::future::Future;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -13,6 +12,7 @@ use openraft_rt::{AsyncRuntime, Instant as _};
 
 #[cfg(feature = "sim")]
 pub mod life;
+pub(crate) mod random;
 pub(crate) mod suspend;
 pub(crate) mod vital;
 

@@ -3,30 +3,21 @@
 //! Promises: a pause is spread evenly over 0 … min(first × 2^n, max), so that a thousand clients
 //! that met one failure do not come back together. With a seed everything repeats.
 
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use crate::runtime::random::SplitMix64;
+
 pub(super) struct ClientRng {
-    state: Option<AtomicU64>,
+    state: Option<SplitMix64>,
 }
 
 impl ClientRng {
     pub(super) fn new(seed: Option<u64>) -> ClientRng {
-        ClientRng { state: seed.map(AtomicU64::new) }
+        ClientRng { state: seed.map(SplitMix64::new) }
     }
 
     fn next_u64(&self) -> u64 {
-        match &self.state {
-            None => rand::random(),
-            // SplitMix64 (Steele, Lea, Flood 2014).
-            Some(state) => {
-                let step = 0x9E37_79B9_7F4A_7C15_u64;
-                let mut z = state.fetch_add(step, Ordering::Relaxed).wrapping_add(step);
-                z = (z ^ (z >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-                z = (z ^ (z >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
-                z ^ (z >> 31)
-            }
-        }
+        self.state.as_ref().map_or_else(rand::random, SplitMix64::next_u64)
     }
 
     /// 128 bits in hex.

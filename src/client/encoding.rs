@@ -1,5 +1,6 @@
 //! The words of placing as the client writes and reads them.
 
+use bytes::Bytes;
 use serde::Serialize;
 
 use super::{CallError, NewHold};
@@ -25,8 +26,9 @@ pub fn path_segment(text: &str) -> String {
     if encoded == "." || encoded == ".." { encoded.replace('.', "%2E") } else { encoded }
 }
 
-pub(super) fn to_json<T: Serialize + ?Sized>(body: &T) -> Result<Vec<u8>, CallError> {
-    serde_json::to_vec(body).map_err(|e| CallError::Invalid(format!("cannot be sent as JSON: {e}")))
+pub(super) fn to_json<T: Serialize + ?Sized>(body: &T) -> Result<Bytes, CallError> {
+    let json = serde_json::to_vec(body).map(Bytes::from);
+    json.map_err(|e| CallError::Invalid(format!("cannot be sent as JSON: {e}")))
 }
 
 #[cfg(test)]

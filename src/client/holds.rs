@@ -7,14 +7,13 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use http::Method;
 use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::retry::{ClientRequest, RetryEnd};
 use super::{
-    CallError, Client, Hold, HoldState, Incoming, NewHold, Problem, encoding, path_segment,
+    CallError, Client, Hold, HoldState, Incoming, NewHold, Problem, path_segment, to_json,
 };
 use crate::planted::{Fault, planted};
 use crate::runtime::{Instant, now};
@@ -203,8 +202,8 @@ impl Client {
         key_was_used: bool,
     ) -> Placing {
         let path = format!("/v1/items/{}/holds", path_segment(item));
-        let body = match encoding::to_json(new) {
-            Ok(body) => Bytes::from(body),
+        let body = match to_json(new) {
+            Ok(body) => body,
             Err(e) => return Placing::Invalid(e.to_string()),
         };
         let started = now();
@@ -298,12 +297,7 @@ impl Client {
     ) -> Result<Voiding, CallError> {
         let path = format!("/v1/receipts/{}/void", path_segment(key));
         let body = VoidBody { item, buyer, region };
-        let request = ClientRequest::new(
-            Method::POST,
-            &path,
-            Some(key),
-            Bytes::from(encoding::to_json(&body)?),
-        );
+        let request = ClientRequest::new(Method::POST, &path, Some(key), to_json(&body)?);
         // A void is the same whichever copy of it arrives: the first answer is the truth.
         match self.retry(&request, deadline).await.end {
             RetryEnd::Answered(answer) => read_void(&answer),
@@ -319,8 +313,8 @@ impl Client {
     /// Changes a hold under `key`, retrying with the same key until the deadline.
     pub async fn change(&self, hold: &str, step: &Step, key: &str, deadline: Instant) -> Changed {
         let path = format!("/v1/holds/{}/{}", path_segment(hold), step.verb());
-        let body = match encoding::to_json(&step.body()) {
-            Ok(body) => Bytes::from(body),
+        let body = match to_json(&step.body()) {
+            Ok(body) => body,
             Err(e) => return Changed::Invalid(e.to_string()),
         };
         let outcome =
@@ -360,8 +354,5 @@ fn read_void(answer: &Incoming) -> Result<Voiding, CallError> {
     if let Some(hold) = body.get("hold").filter(|hold| !hold.is_null()) {
         return serde_json::from_value(hold.clone()).map(Voiding::Made).map_err(|_| invalid());
     }
-    match body.get("state").and_then(Value::as_str) {
-        Some("voided") => Ok(Voiding::Voided),
-        Some(_) | None => Err(invalid()),
-    }
+    if body["state"] == "voided" { Ok(Voiding::Voided) } else { Err(invalid()) }
 }

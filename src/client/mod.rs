@@ -36,6 +36,7 @@ use crate::clock::WallClock;
 use crate::runtime::{Instant, now};
 use addresses::NodeAddresses;
 use backoff::ClientRng;
+use encoding::to_json;
 use retry::{ClientRequest, RetryEnd};
 
 /// How a client reaches its cluster and how patient it is.
@@ -242,9 +243,8 @@ impl Client {
         body: Option<&T>,
         deadline: Instant,
     ) -> Result<Answered, CallError> {
-        let mut request = ClientRequest::new(method, path, None, bytes_of(body)?);
-        request.at_most_once = true;
-        self.execute(request, deadline).await
+        let request = ClientRequest::new(method, path, None, bytes_of(body)?);
+        self.execute(ClientRequest { at_most_once: true, ..request }, deadline).await
     }
 
     /// Sends a change that holds only for one revision of its resource (`If-Match`).
@@ -260,14 +260,8 @@ impl Client {
         revision: u64,
         deadline: Instant,
     ) -> Result<Answered, CallError> {
-        let mut request = ClientRequest::new(
-            Method::POST,
-            path,
-            Some(key),
-            Bytes::from(encoding::to_json(body)?),
-        );
-        request.if_match = Some(revision);
-        self.execute(request, deadline).await
+        let request = ClientRequest::new(Method::POST, path, Some(key), to_json(body)?);
+        self.execute(ClientRequest { if_match: Some(revision), ..request }, deadline).await
     }
 
     /// Puts something in the place of what the caller has read at this revision.
@@ -282,10 +276,8 @@ impl Client {
         revision: u64,
         deadline: Instant,
     ) -> Result<Answered, CallError> {
-        let mut request =
-            ClientRequest::new(Method::PUT, path, None, Bytes::from(encoding::to_json(body)?));
-        request.if_match = Some(revision);
-        self.execute(request, deadline).await
+        let request = ClientRequest::new(Method::PUT, path, None, to_json(body)?);
+        self.execute(ClientRequest { if_match: Some(revision), ..request }, deadline).await
     }
 
     /// Deletes a resource only if it still has this revision (`If-Match`).
@@ -299,9 +291,8 @@ impl Client {
         revision: u64,
         deadline: Instant,
     ) -> Result<Answered, CallError> {
-        let mut request = ClientRequest::new(Method::DELETE, path, None, Bytes::new());
-        request.if_match = Some(revision);
-        self.execute(request, deadline).await
+        let request = ClientRequest::new(Method::DELETE, path, None, Bytes::new());
+        self.execute(ClientRequest { if_match: Some(revision), ..request }, deadline).await
     }
 
     async fn execute(
@@ -329,10 +320,7 @@ impl Client {
 }
 
 fn bytes_of<T: Serialize + ?Sized>(body: Option<&T>) -> Result<Bytes, CallError> {
-    Ok(match body {
-        Some(body) => Bytes::from(encoding::to_json(body)?),
-        None => Bytes::new(),
-    })
+    body.map_or(Ok(Bytes::new()), to_json)
 }
 
 /// Reads a 2xx answer.

@@ -31,10 +31,7 @@ pub struct Problem {
 impl Problem {
     /// Reads an answer that is not 2xx.
     pub fn read(answer: &Incoming) -> Problem {
-        let members = match serde_json::from_slice::<Value>(&answer.body) {
-            Ok(Value::Object(members)) => members,
-            Ok(_) | Err(_) => Map::new(),
-        };
+        let members = serde_json::from_slice(&answer.body).unwrap_or_default();
         let retry_after_s = answer.header("retry-after").and_then(|text| text.parse().ok());
         Problem::from_members(answer.status.as_u16(), members, retry_after_s)
     }

@@ -100,16 +100,16 @@ impl Client {
         let mut last = "the deadline left no time for an attempt".to_owned();
         let (started, mut reached) = (now(), false);
         let mut wrong_endpoints = BTreeSet::new();
-        loop {
+        let end = loop {
             let at = now();
             if at + ATTEMPT_FLOOR > until {
-                return RetryOutcome { end: RetryEnd::OutOfTime(last), unanswered };
+                break RetryEnd::OutOfTime(last);
             }
             let attempt_until = until.min(at + config.attempt_within);
             match self.attempt(request, &node, attempt_until, until).await {
-                Attempt::Done(end) => return RetryOutcome { end, unanswered },
+                Attempt::Done(end) => break end,
                 Attempt::Unreachable(reason) if !reached && now() - started >= patience => {
-                    return RetryOutcome { end: RetryEnd::OutOfTime(reason), unanswered };
+                    break RetryEnd::OutOfTime(reason);
                 }
                 Attempt::Unreachable(reason) => {
                     last = reason;
@@ -121,7 +121,7 @@ impl Client {
                     wrong_endpoints.insert(node.clone());
                     // Waiting does not help when nobody else is known.
                     if self.shared.addresses.are_all_in(&wrong_endpoints) {
-                        return RetryOutcome { end: RetryEnd::OutOfTime(last), unanswered };
+                        break RetryEnd::OutOfTime(last);
                     }
                     node = self.shared.addresses.after_failure_of(&node);
                 }
@@ -142,7 +142,7 @@ impl Client {
                     unanswered |= this_one;
                     last = reason;
                     if unanswered && request.at_most_once {
-                        return RetryOutcome { end: RetryEnd::OutOfTime(last), unanswered };
+                        break RetryEnd::OutOfTime(last);
                     }
                     node = self.shared.addresses.after_failure_of(&node);
                     if let Some(pause) = pause {
@@ -154,7 +154,8 @@ impl Client {
             let (first, max) = (config.backoff_first, config.backoff_max);
             self.wait(self.shared.rng.pause(failures, first, max), until).await;
             failures += 1;
-        }
+        };
+        RetryOutcome { end, unanswered }
     }
 
     async fn wait(&self, pause: Duration, until: Instant) {

@@ -112,10 +112,8 @@ impl Transport for Tcp {
         let pool = self.pool.clone();
         Box::pin(async move {
             let built = build(request)?;
-            match timeout_at(deadline, exchange(pool, built)).await {
-                Ok(done) => done,
-                Err(elapsed) => Err(Failure::Unanswered(elapsed.to_string())),
-            }
+            let response = timeout_at(deadline, exchange(pool, built)).await;
+            response.map_err(|elapsed| Failure::Unanswered(elapsed.to_string()))?
         })
     }
 }
@@ -149,15 +147,9 @@ async fn exchange(
 }
 
 /// An error with its causes, in one line.
-fn chain(error: &dyn std::error::Error) -> String {
-    let mut reason = error.to_string();
-    let mut cause = error.source();
-    while let Some(inner) = cause {
-        reason.push_str(": ");
-        reason.push_str(&inner.to_string());
-        cause = inner.source();
-    }
-    reason
+fn chain(error: &(dyn std::error::Error + 'static)) -> String {
+    let causes = std::iter::successors(Some(error), |error| (*error).source());
+    causes.map(ToString::to_string).collect::<Vec<_>>().join(": ")
 }
 
 /// Makes a header value of a caller's string.

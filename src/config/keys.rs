@@ -80,12 +80,8 @@ macro_rules! keys {
                 name: stringify!($name),
                 docs: &[$($doc),+],
                 rule: $rule,
-                set: |config, value| match <$kind>::from_value(value) {
-                    Some(value) => {
-                        config.$section.$name = value;
-                        true
-                    }
-                    None => false,
+                set: |config, value| {
+                    <$kind>::from_value(value).map(|value| config.$section.$name = value).is_some()
                 },
                 get: |config| config.$section.$name.to_value(),
             },

@@ -13,16 +13,19 @@
 //! Nothing in here reads a clock, opens a socket or writes a file; only [`Config::load`] reads one.
 
 mod compat;
+mod constraints;
+mod error;
 mod keys;
 mod rule;
 
 use crate::collect::CollectTree;
 use std::collections::BTreeMap;
-use std::fmt::{self, Write as _};
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 
 pub use compat::*;
+use constraints::contradictions;
+pub use error::{ConfigError, ConfigFault, ConfigSource};
 pub use keys::{
     Batch, Checkpoint, Cluster, Config, Http, Log, LogOutput, Memory, Node, Peer, Raft,
 };
@@ -54,100 +57,6 @@ pub fn environment() -> Vec<(String, String)> {
     all.map(|(name, value)| (text(name), text(value))).collect()
 }
 
-/// Where a value came from.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ConfigSource {
-    /// The TOML file.
-    File,
-    /// A variable of the environment.
-    Environment,
-    /// A flag of the command line.
-    Flag,
-}
-
-impl fmt::Display for ConfigSource {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            ConfigSource::File => "the file",
-            ConfigSource::Environment => "the environment",
-            ConfigSource::Flag => "a flag",
-        })
-    }
-}
-
-/// One thing that is wrong with a configuration.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum ConfigFault {
-    /// The file cannot be read.
-    #[error("cannot read {path}: {why}")]
-    Unreadable {
-        /// The file as it was named.
-        path: PathBuf,
-        /// What the system said.
-        why: String,
-    },
-    /// The file is not TOML.
-    #[error("the file is not valid TOML: {0}")]
-    Syntax(String),
-    /// No such key.
-    #[error("{origin} sets `{key}`, which is not a key; the nearest is `{nearest}`")]
-    Unknown {
-        /// Who set it.
-        origin: ConfigSource,
-        /// The key as it was written.
-        key: String,
-        /// The known key, section or variable with the nearest spelling.
-        nearest: String,
-    },
-    /// The value has the wrong type or lies outside the key's bounds.
-    #[error("{origin} sets `{key}` to {found}; it must be {rule}")]
-    Invalid {
-        /// Who set it.
-        origin: ConfigSource,
-        /// The key.
-        key: String,
-        /// The value as it was written.
-        found: String,
-        /// The rule it broke.
-        rule: String,
-    },
-    /// The same key is named twice by one source.
-    #[error("{origin} sets `{key}` twice")]
-    Twice {
-        /// Who set it.
-        origin: ConfigSource,
-        /// The key.
-        key: String,
-    },
-    /// Values that are each right do not fit together.
-    #[error("{rule} ({found})")]
-    Contradiction {
-        /// The rule they broke.
-        rule: &'static str,
-        /// The values.
-        found: String,
-    },
-}
-
-/// Everything that is wrong with a configuration, in the order of its sources.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ConfigError {
-    /// The faults; at least one.
-    pub faults: Vec<ConfigFault>,
-}
-
-impl fmt::Display for ConfigError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("the configuration is not valid")?;
-        for fault in &self.faults {
-            write!(f, "\n  - {fault}")?;
-        }
-        Ok(())
-    }
-}
-
-impl std::error::Error for ConfigError {}
-
 impl Config {
     /// Builds a configuration from the text of a TOML file, the environment and flags
     /// (`section.key`, value), in rising priority over the defaults. Variables that do not begin
@@ -169,7 +78,12 @@ impl Config {
         read_environment(&mut config, env, &mut faults);
         for (name, text) in flags {
             match KEYS.iter().find(|key| key.path() == name) {
-                Some(key) => key.set_text(&mut config, &text, ConfigSource::Flag, &mut faults),
+                Some(key) => key.set_value(
+                    &mut config,
+                    key.rule.parse(&text),
+                    ConfigSource::Flag,
+                    &mut faults,
+                ),
                 None => faults.push(unknown(ConfigSource::Flag, &name)),
             }
         }
@@ -219,14 +133,9 @@ impl Config {
         let mut faults = Vec::new();
         for key in KEYS {
             let value = (key.get)(self);
-            if let Err(rule) = key.rule.check(&value) {
-                let key = key.path();
-                faults.push(ConfigFault::Invalid {
-                    origin: ConfigSource::Flag,
-                    key,
-                    found: value.to_string(),
-                    rule,
-                });
+            if !key.rule.allows(&value) {
+                let (key, found, rule) = (key.path(), value.to_string(), key.rule.to_string());
+                faults.push(ConfigFault::Invalid { origin: ConfigSource::Flag, key, found, rule });
             }
         }
         faults.extend(contradictions(self));
@@ -239,22 +148,11 @@ impl Config {
         let defaults = Config::default();
         let mut text = String::from(FILE_HEAD);
         for (section, docs) in SECTIONS {
-            text.push('\n');
-            for line in *docs {
-                push_comment(&mut text, line);
-            }
-            writeln!(text, "[{section}]").expect("a String takes every write");
+            text += &format!("\n{}[{section}]\n", comment(docs));
             for key in KEYS.iter().filter(|key| key.section == *section) {
-                text.push('\n');
-                for line in key.docs {
-                    push_comment(&mut text, line);
-                }
-                let default = (key.get)(&defaults);
-                let rule = &key.rule;
-                writeln!(text, "# {rule}{} · default {default}", key.unit())
-                    .and_then(|()| writeln!(text, "# {}", key.variable()))
-                    .and_then(|()| writeln!(text, "{} = {}", key.name, (key.get)(self)))
-                    .expect("a String takes every write");
+                let (rule, unit, default) = (key.rule, key.unit(), (key.get)(&defaults));
+                text += &format!("\n{}# {rule}{unit} · default {default}\n", comment(key.docs));
+                text += &format!("# {}\n{} = {}\n", key.variable(), key.name, (key.get)(self));
             }
         }
         text
@@ -271,10 +169,8 @@ const FILE_HEAD: &str = "\
 # changes.
 ";
 
-fn push_comment(text: &mut String, line: &str) {
-    text.push('#');
-    text.push_str(line.trim_end());
-    text.push('\n');
+fn comment(lines: &[&str]) -> String {
+    lines.iter().flat_map(|line| ["#", line.trim_end(), "\n"]).collect()
 }
 
 impl Http {
@@ -342,16 +238,6 @@ impl ConfigKey {
         }
     }
 
-    fn set_text(
-        &self,
-        config: &mut Config,
-        text: &str,
-        origin: ConfigSource,
-        faults: &mut Vec<ConfigFault>,
-    ) {
-        self.set_value(config, self.rule.parse(text), origin, faults);
-    }
-
     fn set_value(
         &self,
         config: &mut Config,
@@ -359,20 +245,13 @@ impl ConfigKey {
         origin: ConfigSource,
         faults: &mut Vec<ConfigFault>,
     ) {
-        let invalid = |found: String, rule: String| ConfigFault::Invalid {
-            origin,
-            key: self.path(),
-            found,
-            rule: format!("{rule}{}", self.unit()),
+        let found = match value {
+            Ok(value) if self.rule.allows(&value) && (self.set)(config, &value) => return,
+            Ok(value) => value.to_string(),
+            Err(found) => found,
         };
-        match value {
-            Err(found) => faults.push(invalid(found, self.rule.to_string())),
-            Ok(value) => match self.rule.check(&value) {
-                Err(rule) => faults.push(invalid(value.to_string(), rule)),
-                Ok(()) if (self.set)(config, &value) => {}
-                Ok(()) => faults.push(invalid(value.to_string(), self.rule.to_string())),
-            },
-        }
+        let rule = format!("{}{}", self.rule, self.unit());
+        faults.push(ConfigFault::Invalid { origin, key: self.path(), found, rule });
     }
 }
 
@@ -384,18 +263,15 @@ fn read_file(config: &mut Config, text: &str, faults: &mut Vec<ConfigFault>) {
         }
     };
     for (section, content) in table {
-        let toml::Value::Table(keys) = content else {
+        let is_known = SECTIONS.iter().any(|(name, _)| *name == section);
+        let Some(keys) = content.as_table().filter(|_| is_known) else {
             faults.push(unknown(ConfigSource::File, &section));
             continue;
         };
-        if !SECTIONS.iter().any(|(name, _)| *name == section) {
-            faults.push(unknown(ConfigSource::File, &section));
-            continue;
-        }
         for (name, value) in keys {
             match KEYS.iter().find(|key| key.section == section && key.name == name) {
                 Some(key) => {
-                    key.set_value(config, Value::from_toml(&value), ConfigSource::File, faults)
+                    key.set_value(config, Value::from_toml(value), ConfigSource::File, faults)
                 }
                 None => faults.push(unknown(ConfigSource::File, &format!("{section}.{name}"))),
             }
@@ -422,7 +298,7 @@ fn read_environment(
             faults.push(ConfigFault::Twice { origin: ConfigSource::Environment, key: key.path() });
         }
         seen.push(key.path());
-        key.set_text(config, &text, ConfigSource::Environment, faults);
+        key.set_value(config, key.rule.parse(&text), ConfigSource::Environment, faults);
     }
 }
 
@@ -444,115 +320,11 @@ fn unknown(origin: ConfigSource, key: &str) -> ConfigFault {
         }
         ConfigSource::File | ConfigSource::Flag => KEYS.iter().map(ConfigKey::path).collect(),
     };
+    // Bounds the cost of a very long key.
+    let prefix: String = key.chars().take(100).collect();
     let nearest = known
         .into_iter()
-        .min_by_key(|candidate| edit_distance(candidate, key))
+        .min_by_key(|candidate| strsim::levenshtein(candidate, &prefix))
         .expect("the table of keys is not empty");
     ConfigFault::Unknown { origin, key: key.to_owned(), nearest }
-}
-
-/// Returns how many single-letter edits turn `a` into `b`. Long input is cut at 100 letters.
-fn edit_distance(a: &str, b: &str) -> usize {
-    let b: Vec<char> = b.chars().take(100).collect();
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    for (i, from) in a.chars().take(100).enumerate() {
-        let mut diagonal = row[0];
-        row[0] = i + 1;
-        for (j, to) in b.iter().enumerate() {
-            let replaced = diagonal + usize::from(from != *to);
-            diagonal = row[j + 1];
-            row[j + 1] = replaced.min(row[j] + 1).min(diagonal + 1);
-        }
-    }
-    row[b.len()]
-}
-
-/// Returns the rules between keys that do not hold.
-fn contradictions(config: &Config) -> Vec<ConfigFault> {
-    let Config { cluster, http, peer, raft, batch, log, .. } = config;
-    let segment_need = 4 * batch.entry_bytes_max.max(peer.append_bytes_max);
-    let rules: [(bool, &'static str, String); 15] = [
-        (
-            cluster.sold_retention_ms >= cluster.receipt_retention_ms,
-            "cluster.sold_retention_ms must be at least cluster.receipt_retention_ms",
-            format!("{} < {}", cluster.sold_retention_ms, cluster.receipt_retention_ms),
-        ),
-        (
-            raft.heartbeat_ms * 2 < raft.pause_after_ms,
-            "raft.pause_after_ms must be more than two heartbeats, or one late one pauses a shard",
-            format!("2 × {} ≥ {}", raft.heartbeat_ms, raft.pause_after_ms),
-        ),
-        (
-            raft.heartbeat_ms * 2 <= raft.election_min_ms,
-            "raft.election_min_ms must be at least two heartbeats",
-            format!("{} < 2 × {}", raft.election_min_ms, raft.heartbeat_ms),
-        ),
-        (
-            raft.election_min_ms < raft.election_max_ms,
-            "raft.election_min_ms must be less than raft.election_max_ms",
-            format!("{} ≥ {}", raft.election_min_ms, raft.election_max_ms),
-        ),
-        (
-            raft.pause_after_ms < raft.lease_ms(),
-            "raft.pause_after_ms must be shorter than the lease, which is raft.election_max_ms: \
-             memory may answer only while no other node can lead",
-            format!("{} ≥ {}", raft.pause_after_ms, raft.lease_ms()),
-        ),
-        (
-            batch.entry_bytes_max <= peer.append_bytes_max,
-            "batch.entry_bytes_max must fit in peer.append_bytes_max",
-            format!("{} > {}", batch.entry_bytes_max, peer.append_bytes_max),
-        ),
-        (
-            peer.append_bytes_max < peer.frame_bytes_max,
-            "peer.append_bytes_max must be less than peer.frame_bytes_max",
-            format!("{} ≥ {}", peer.append_bytes_max, peer.frame_bytes_max),
-        ),
-        (
-            peer.chunk_bytes_max < peer.frame_bytes_max,
-            "peer.chunk_bytes_max must be less than peer.frame_bytes_max",
-            format!("{} ≥ {}", peer.chunk_bytes_max, peer.frame_bytes_max),
-        ),
-        (
-            http.body_bytes_max < peer.frame_bytes_max,
-            "http.body_bytes_max must be less than peer.frame_bytes_max, as a body is forwarded \
-             in one frame",
-            format!("{} ≥ {}", http.body_bytes_max, peer.frame_bytes_max),
-        ),
-        (
-            peer.frame_bytes_max <= peer.queue_bytes_max,
-            "peer.frame_bytes_max must fit in peer.queue_bytes_max",
-            format!("{} > {}", peer.frame_bytes_max, peer.queue_bytes_max),
-        ),
-        (
-            log.segment_bytes >= segment_need,
-            "log.segment_bytes must be at least four of the largest appends",
-            format!("{} < {segment_need}", log.segment_bytes),
-        ),
-        (
-            log.hung_ms < log.dead_ms,
-            "log.hung_ms must be less than log.dead_ms",
-            format!("{} ≥ {}", log.hung_ms, log.dead_ms),
-        ),
-        (
-            http.listen != peer.listen || http.listen.port() == 0,
-            "http.listen and peer.listen must differ",
-            http.listen.to_string(),
-        ),
-        (
-            !peer.listen.ip().is_unspecified() || peer.advertise.is_some(),
-            "peer.advertise must be set when peer.listen is every address, as peers cannot dial it",
-            peer.listen.to_string(),
-        ),
-        (
-            !http.listen.ip().is_unspecified() || http.advertise.is_some(),
-            "http.advertise must be set when http.listen is every address, as clients are told it",
-            http.listen.to_string(),
-        ),
-    ];
-    rules
-        .into_iter()
-        .filter(|(holds, _, _)| !holds)
-        .map(|(_, rule, found)| ConfigFault::Contradiction { rule, found })
-        .collect()
 }

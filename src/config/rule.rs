@@ -97,23 +97,16 @@ impl Rule {
     ///
     /// The text, when it is not of the rule's type.
     pub(super) fn parse(&self, text: &str) -> Result<Value, String> {
-        match self {
-            Rule::Integer { .. } => {
-                let clean = text.trim();
-                let digits = clean.replace('_', "");
-                let plain = clean.starts_with(|c: char| c.is_ascii_digit())
-                    && clean.chars().all(|c| c.is_ascii_digit() || c == '_');
-                match digits.parse() {
-                    Ok(number) if plain => Ok(Value::Integer(number)),
-                    Ok(_) | Err(_) => Err(Value::Text(text.to_owned()).to_string()),
-                }
+        let as_text = Value::Text(text.to_owned());
+        if !matches!(self, Rule::Integer { .. }) {
+            return Ok(as_text);
+        }
+        let text = text.trim();
+        match text.replace('_', "").parse() {
+            Ok(number) if text.starts_with(|c: char| c.is_ascii_digit()) => {
+                Ok(Value::Integer(number))
             }
-            Rule::Name
-            | Rule::OptionalName
-            | Rule::Listen
-            | Rule::OptionalAuthority
-            | Rule::Path
-            | Rule::OneOf(_) => Ok(Value::Text(text.to_owned())),
+            Ok(_) | Err(_) => Err(as_text.to_string()),
         }
     }
 
@@ -122,8 +115,8 @@ impl Rule {
     /// # Errors
     ///
     /// The rule in words.
-    pub(super) fn check(&self, value: &Value) -> Result<(), String> {
-        let holds = match (self, value) {
+    pub(super) fn allows(&self, value: &Value) -> bool {
+        match (self, value) {
             (Rule::Integer { min, max }, Value::Integer(number)) => (min..=max).contains(&number),
             (Rule::Name, Value::Text(text)) => is_name(text),
             (Rule::OptionalName, Value::Text(text)) => text.is_empty() || is_name(text),
@@ -133,18 +126,8 @@ impl Rule {
                 !text.is_empty() && text.len() <= 1024 && !text.contains('\0')
             }
             (Rule::OneOf(words), Value::Text(text)) => words.contains(&text.as_str()),
-            (Rule::Integer { .. }, Value::Text(_))
-            | (
-                Rule::Name
-                | Rule::OptionalName
-                | Rule::Listen
-                | Rule::OptionalAuthority
-                | Rule::Path
-                | Rule::OneOf(_),
-                Value::Integer(_),
-            ) => false,
-        };
-        if holds { Ok(()) } else { Err(self.to_string()) }
+            (Rule::Integer { .. }, Value::Text(_)) | (_, Value::Integer(_)) => false,
+        }
     }
 }
 

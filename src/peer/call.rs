@@ -1,6 +1,5 @@
 //! A call and what can come of it.
 
-use std::future::Future;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 

@@ -9,8 +9,8 @@
 //! buffer, not copied. A frame with anything wrong ends its connection; nothing is resynchronised.
 
 use std::io;
-use std::pin::{Pin, pin};
-use std::task::{Context, Poll};
+use std::pin::pin;
+use std::task::{Context, Poll, ready};
 
 use bytes::{Buf, Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt};
@@ -30,46 +30,26 @@ const READ_BYTES_MIN: usize = 4 << 10;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum FrameRole {
     /// The caller's first frame.
-    Hello,
+    Hello = 1,
     /// The answering side accepts.
-    Welcome,
+    Welcome = 2,
     /// The answering side does not; the body is the reason. The connection ends.
-    Refused,
+    Refused = 3,
     /// A call.
-    Call,
+    Call = 4,
     /// The service's answer to a call.
-    Answer,
+    Answer = 5,
     /// The service did nothing; the body is the reason.
-    Refusal,
+    Refusal = 6,
     /// The service may have acted and has no answer; the body is the reason.
-    Lost,
+    Lost = 7,
 }
 
 impl FrameRole {
-    fn code(self) -> u8 {
-        match self {
-            FrameRole::Hello => 1,
-            FrameRole::Welcome => 2,
-            FrameRole::Refused => 3,
-            FrameRole::Call => 4,
-            FrameRole::Answer => 5,
-            FrameRole::Refusal => 6,
-            FrameRole::Lost => 7,
-        }
-    }
-
     fn from_code(code: u8) -> Option<FrameRole> {
-        [
-            FrameRole::Hello,
-            FrameRole::Welcome,
-            FrameRole::Refused,
-            FrameRole::Call,
-            FrameRole::Answer,
-            FrameRole::Refusal,
-            FrameRole::Lost,
-        ]
-        .into_iter()
-        .find(|role| role.code() == code)
+        use FrameRole::{Answer, Call, Hello, Lost, Refusal, Refused, Welcome};
+        let roles = [Hello, Welcome, Refused, Call, Answer, Refusal, Lost];
+        roles.into_iter().find(|role| *role as u8 == code)
     }
 }
 
@@ -113,17 +93,7 @@ pub(super) enum FrameError {
 impl FrameError {
     /// Whether the peer sent something that no peer sends, rather than going away.
     pub(super) fn is_bad_input(&self) -> bool {
-        match self {
-            FrameError::Magic
-            | FrameError::Http
-            | FrameError::HeaderChecksum
-            | FrameError::FrameRole(_)
-            | FrameError::UnexpectedRole(_)
-            | FrameError::TooLong { .. }
-            | FrameError::Checksum
-            | FrameError::Stalled => true,
-            FrameError::Truncated | FrameError::Ended | FrameError::Io(_) => false,
-        }
+        !matches!(self, FrameError::Truncated | FrameError::Ended | FrameError::Io(_))
     }
 }
 
@@ -133,7 +103,7 @@ impl FrameHeader {
         let mut bytes = [0; HEADER_BYTES];
         bytes[..4].copy_from_slice(&MAGIC);
         bytes[4..6].copy_from_slice(&self.kind.to_le_bytes());
-        bytes[6] = self.role.code();
+        bytes[6] = self.role as u8;
         bytes[8..16].copy_from_slice(&self.correlation.to_le_bytes());
         bytes[16..20].copy_from_slice(&self.length.to_le_bytes());
         let checksum = crc32fast::hash(&bytes[..20]);
@@ -150,11 +120,10 @@ impl FrameHeader {
         bytes: &[u8; HEADER_BYTES],
         limit: usize,
     ) -> Result<FrameHeader, FrameError> {
-        let (fields, checksum) = bytes.split_at(HEADER_BYTES - 4);
+        let (fields, mut checksum) = bytes.split_at(HEADER_BYTES - 4);
         if fields[..4] != MAGIC {
             return Err(FrameError::Magic);
         }
-        let mut checksum = checksum;
         if checksum.get_u32_le() != crc32fast::hash(fields) {
             return Err(FrameError::HeaderChecksum);
         }
@@ -259,34 +228,22 @@ impl FrameReader {
     /// # Errors
     ///
     /// [`FrameError::Ended`] or [`FrameError::Truncated`] at the end of the stream, [`FrameError::Io`].
-    pub(super) fn poll_fill<S>(
+    pub(super) fn poll_fill<S: AsyncRead + Unpin>(
         &mut self,
         cx: &mut Context<'_>,
         socket: &mut S,
-    ) -> Poll<Result<usize, FrameError>>
-    where
-        S: AsyncRead + Unpin,
-    {
-        let missing = match &self.header {
-            Some(header) => header.frame_bytes().saturating_sub(self.buffer.len()),
-            None => 0,
-        };
+    ) -> Poll<Result<usize, FrameError>> {
+        let frame_bytes = self.header.map_or(0, |header| header.frame_bytes());
+        let missing = frame_bytes.saturating_sub(self.buffer.len());
         if self.buffer.capacity() - self.buffer.len() < missing.max(READ_BYTES_MIN) {
             self.buffer.reserve(missing.max(READ_BYTES));
         }
-        let read = {
-            let mut reading = pin!(socket.read_buf(&mut self.buffer));
-            Pin::as_mut(&mut reading).poll(cx)
-        };
-        match read {
-            Poll::Pending => Poll::Pending,
-            Poll::Ready(Err(error)) => Poll::Ready(Err(FrameError::Io(error))),
-            Poll::Ready(Ok(0)) if self.has_partial_frame() => {
-                Poll::Ready(Err(FrameError::Truncated))
-            }
-            Poll::Ready(Ok(0)) => Poll::Ready(Err(FrameError::Ended)),
-            Poll::Ready(Ok(bytes)) => Poll::Ready(Ok(bytes)),
-        }
+        let read = ready!(pin!(socket.read_buf(&mut self.buffer)).poll(cx))?;
+        Poll::Ready(match read {
+            0 if self.has_partial_frame() => Err(FrameError::Truncated),
+            0 => Err(FrameError::Ended),
+            bytes => Ok(bytes),
+        })
     }
 }
 
@@ -302,7 +259,7 @@ mod tests {
     }
 
     fn bytes_of(role: FrameRole, kind: u16, correlation: u64, body: &'static [u8]) -> Vec<u8> {
-        let mut outbox = Outbox::new();
+        let mut outbox = Outbox::default();
         outbox.push(role, kind, correlation, Bytes::from_static(body));
         outbox.into_bytes()
     }

@@ -9,7 +9,9 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use super::frame::{
     FrameError, FrameHeader, FrameRole, HEADER_BYTES, TRAILER_BYTES, body_checksum,
 };
-use super::hello::{HELLO_BYTES_MAX, HELLO_VERSION, Hello, Welcome, reason_bytes, reason_text};
+use super::hello::{
+    HELLO_BYTES_MAX, HELLO_VERSION, Hello, Welcome, decode, encode, reason_bytes, reason_text,
+};
 use super::link::LinkShared;
 use super::transport::Socket;
 use super::{NetworkShared, transport};
@@ -52,11 +54,11 @@ pub(super) async fn dial(link: &LinkShared) -> Result<Socket, DialError> {
         shard: link.shard,
         lane: link.lane,
     };
-    write_frame(&mut socket, FrameRole::Hello, hello.encode()).await?;
+    write_frame(&mut socket, FrameRole::Hello, encode(&hello)).await?;
     let (role, body) = read_frame(&mut socket).await?;
     match role {
         FrameRole::Welcome => {
-            let welcome = Welcome::decode(&body).map_err(DialError::Failed)?;
+            let welcome = decode::<Welcome>("welcome", &body).map_err(DialError::Failed)?;
             welcome.check(&network.local, link.to.id()).map_err(DialError::Refused)?;
             Ok(socket)
         }
@@ -69,14 +71,6 @@ pub(super) async fn dial(link: &LinkShared) -> Result<Socket, DialError> {
     }
 }
 
-/// What a stranger's first bytes came to.
-pub(super) enum Greeted {
-    /// A hello that belongs here.
-    Hello(Hello),
-    /// A frame, but not one that belongs here; the words are for the peer.
-    Stranger(String),
-}
-
 /// Reads the hello of an accepted connection and decides whether it belongs here.
 ///
 /// # Errors
@@ -85,19 +79,13 @@ pub(super) enum Greeted {
 pub(super) async fn receive(
     socket: &mut Socket,
     network: &NetworkShared,
-) -> Result<Greeted, FrameError> {
+) -> Result<Result<Hello, String>, FrameError> {
     let (role, body) = read_frame(socket).await?;
     if role != FrameRole::Hello {
         return Err(FrameError::UnexpectedRole(role));
     }
-    let checked = Hello::decode(&body).and_then(|hello| {
-        hello.check(&network.local)?;
-        Ok(hello)
-    });
-    Ok(match checked {
-        Ok(hello) => Greeted::Hello(hello),
-        Err(reason) => Greeted::Stranger(reason),
-    })
+    Ok(decode::<Hello>("hello", &body)
+        .and_then(|hello| hello.check(&network.local).map(|()| hello)))
 }
 
 /// Tells an accepted connection that it is not wanted, and ends it.
@@ -138,12 +126,8 @@ pub(super) async fn redirect_http(socket: &mut Socket) -> Result<(), FrameError>
 
 /// Returns the body of this node's welcome.
 pub(super) fn welcome(network: &NetworkShared) -> Bytes {
-    let welcome = Welcome {
-        version: HELLO_VERSION,
-        cluster_id: network.local.cluster_id,
-        from: network.local.id,
-    };
-    welcome.encode().into()
+    let local = network.local;
+    encode(&Welcome { version: HELLO_VERSION, cluster_id: local.cluster_id, from: local.id }).into()
 }
 
 async fn write_frame(

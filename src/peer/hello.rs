@@ -6,6 +6,7 @@
 
 use std::fmt;
 
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::codec;
@@ -93,30 +94,13 @@ pub struct Hello {
 }
 
 impl Hello {
-    /// Returns the bytes of the frame's body.
-    pub(super) fn encode(&self) -> Vec<u8> {
-        codec::encode(self).expect("a hello is far below the record limit")
-    }
-
-    /// Reads a hello, its version first.
-    ///
-    /// # Errors
-    ///
-    /// In words, when the version is another or the bytes are no hello.
-    pub(super) fn decode(body: &[u8]) -> Result<Hello, String> {
-        check_version(body)?;
-        codec::decode(body).map_err(|error| format!("not a hello: {error}"))
-    }
-
     /// Decides whether the caller belongs to this cluster and means this node.
     ///
     /// # Errors
     ///
     /// In words, naming the first thing that does not fit.
     pub(super) fn check(&self, local: &LocalIdentity) -> Result<(), String> {
-        if self.cluster_id != local.cluster_id {
-            return Err(foreign(local.cluster_id, self.cluster_id));
-        }
+        check_cluster(local.cluster_id, self.cluster_id)?;
         if self.to != local.id.node {
             return Err(format!("this is node {}, not node {}", local.id.node, self.to));
         }
@@ -139,30 +123,13 @@ pub(super) struct Welcome {
 }
 
 impl Welcome {
-    /// Returns the bytes of the frame's body.
-    pub(super) fn encode(&self) -> Vec<u8> {
-        codec::encode(self).expect("a welcome is far below the record limit")
-    }
-
-    /// Reads a welcome, its version first.
-    ///
-    /// # Errors
-    ///
-    /// In words, when the version is another or the bytes are no welcome.
-    pub(super) fn decode(body: &[u8]) -> Result<Welcome, String> {
-        check_version(body)?;
-        codec::decode(body).map_err(|error| format!("not a welcome: {error}"))
-    }
-
     /// Decides whether the right node, with the right log, answered.
     ///
     /// # Errors
     ///
     /// In words, naming the first thing that does not fit.
     pub(super) fn check(&self, local: &LocalIdentity, expected: PeerId) -> Result<(), String> {
-        if self.cluster_id != local.cluster_id {
-            return Err(foreign(local.cluster_id, self.cluster_id));
-        }
+        check_cluster(local.cluster_id, self.cluster_id)?;
         if self.from != expected {
             return Err(format!("{} answered where {expected} was meant", self.from));
         }
@@ -170,7 +137,13 @@ impl Welcome {
     }
 }
 
-fn check_version(body: &[u8]) -> Result<(), String> {
+/// Encodes a hello or a welcome.
+pub(super) fn encode(message: &impl Serialize) -> Vec<u8> {
+    codec::encode(message).expect("a handshake is far below the record limit")
+}
+
+/// Decodes a hello or a welcome after checking its version. `name` appears in the error.
+pub(super) fn decode<T: DeserializeOwned>(name: &str, body: &[u8]) -> Result<T, String> {
     let Some(found) = body.first_chunk::<2>().map(|bytes| u16::from_le_bytes(*bytes)) else {
         return Err("a first frame without a version".to_owned());
     };
@@ -179,12 +152,15 @@ fn check_version(body: &[u8]) -> Result<(), String> {
             "peer protocol {found} is not known; this build speaks {HELLO_VERSION}"
         ));
     }
-    Ok(())
+    codec::decode(body).map_err(|error| format!("not a {name}: {error}"))
 }
 
-fn foreign(ours: [u8; 16], theirs: [u8; 16]) -> String {
+fn check_cluster(ours: [u8; 16], theirs: [u8; 16]) -> Result<(), String> {
+    if ours == theirs {
+        return Ok(());
+    }
     let (ours, theirs) = (u128::from_be_bytes(ours), u128::from_be_bytes(theirs));
-    format!("foreign cluster {theirs:032x}; this is cluster {ours:032x}")
+    Err(format!("foreign cluster {theirs:032x}; this is cluster {ours:032x}"))
 }
 
 /// Cuts a reason to what travels, at a character's edge.

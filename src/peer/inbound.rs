@@ -5,7 +5,7 @@
 
 use std::future::poll_fn;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use super::NetworkShared;
 use super::counters::add;
@@ -50,7 +50,7 @@ impl InboundConnection {
             registration,
             conversation,
             reader: FrameReader::new(limit),
-            outbox: Outbox::new(),
+            outbox: Outbox::default(),
             in_flight: 0,
             partial_since: None,
             timer: DeadlineTimer::default(),
@@ -76,7 +76,7 @@ impl InboundConnection {
     }
 
     fn poll(&mut self, cx: &mut Context<'_>, socket: &mut Socket) -> Poll<Result<(), FrameError>> {
-        let replies = Arc::clone(self.registration.replies());
+        let replies = Arc::clone(&self.registration.replies);
         replies.waker.register(cx.waker());
         loop {
             if replies.is_closed() {
@@ -161,9 +161,7 @@ impl InboundConnection {
     fn poll_frame_limit(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), FrameError>> {
         loop {
             let limit = self.partial_since.map(|since| since + self.network.limits.frame_timeout);
-            if self.timer.poll_due(cx, limit).is_pending() {
-                return Poll::Pending;
-            }
+            ready!(self.timer.poll_due(cx, limit));
             if limit.is_some_and(|limit| limit <= runtime::now()) {
                 return Poll::Ready(Err(FrameError::Stalled));
             }
@@ -174,7 +172,7 @@ impl InboundConnection {
 impl Drop for InboundConnection {
     /// Also when the chosen runtime is torn down or never took the connection.
     fn drop(&mut self) {
-        self.registration.replies().close();
+        self.registration.replies.close();
         self.conversation.closed();
     }
 }

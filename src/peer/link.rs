@@ -6,10 +6,10 @@
 
 use std::collections::VecDeque;
 use std::fmt;
-use std::future::{Future, poll_fn};
+use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -208,24 +208,16 @@ impl LinkShared {
 
     /// Fails every waiting call whose deadline has come.
     pub(super) fn expire_queue(&self, now: Instant) {
-        let mut due = Vec::new();
-        {
-            let mut queue = self.queue.lock();
-            if queue.earliest.is_none_or(|earliest| earliest > now) {
-                return;
-            }
-            let mut kept = VecDeque::with_capacity(queue.calls.len());
-            for call in std::mem::take(&mut queue.calls) {
-                if call.deadline <= now {
-                    queue.bytes -= call.body.len();
-                    due.push(call);
-                } else {
-                    kept.push_back(call);
-                }
-            }
-            queue.earliest = kept.iter().map(|call| call.deadline).min();
-            queue.calls = kept;
+        let mut queue = self.queue.lock();
+        if queue.earliest.is_none_or(|earliest| earliest > now) {
+            return;
         }
+        let (due, kept): (VecDeque<_>, _) =
+            queue.calls.drain(..).partition(|call| call.deadline <= now);
+        queue.bytes -= due.iter().map(|call| call.body.len()).sum::<usize>();
+        queue.earliest = kept.iter().map(|call| call.deadline).min();
+        queue.calls = kept;
+        drop(queue);
         add(&self.network.counters.deadlines, due.len() as u64);
         for call in due {
             call.complete(Err(PeerError::Deadline { sent: false }));
@@ -357,15 +349,11 @@ impl LinkDriver {
             if self.shared.is_closed() {
                 return Poll::Ready(None);
             }
-            self.poll_deadlines(cx);
+            while self.timer.poll_due(cx, self.shared.earliest()).is_ready() {
+                self.shared.expire_queue(runtime::now());
+            }
             future.as_mut().poll(cx).map(Some)
         })
         .await
-    }
-
-    fn poll_deadlines(&mut self, cx: &mut Context<'_>) {
-        while self.timer.poll_due(cx, self.shared.earliest()).is_ready() {
-            self.shared.expire_queue(runtime::now());
-        }
     }
 }

@@ -7,17 +7,16 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::sync::Notify;
+use tokio::sync::watch;
 
 use super::NetworkShared;
 use super::cancel::CancelToken;
 use super::counters::add;
 use super::frame::FrameError;
-use super::handshake::{self, Greeted};
+use super::handshake;
 use super::hello::Hello;
 use super::inbound::InboundConnection;
 use super::service::{AcceptedConnection, ConnectionHandler, ReplyQueue};
@@ -31,6 +30,8 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 pub struct Listener {
     shared: Arc<ListenerShared>,
     local: String,
+    /// The accept task holds the receiver for as long as the address is bound.
+    bound: watch::Sender<()>,
 }
 
 /// What a listener, its accepting task and its connections share.
@@ -39,8 +40,6 @@ struct ListenerShared {
     service: Arc<dyn ConnectionHandler>,
     stop: CancelToken,
     connections: Mutex<ConnectionTable>,
-    released: AtomicBool,
-    release: Notify,
     /// Why the last connection was refused: said once, not at every attempt.
     refused: Mutex<Option<String>>,
 }
@@ -71,15 +70,12 @@ impl Listener {
             service,
             stop: CancelToken::default(),
             connections: Mutex::default(),
-            released: AtomicBool::new(false),
-            release: Notify::new(),
             refused: Mutex::default(),
         });
-        drop(runtime::spawn(runtime::vital::task(
-            "the peer listener",
-            accept(Arc::clone(&shared), acceptor),
-        )));
-        Ok(Listener { shared, local })
+        let (bound, guard) = watch::channel(());
+        let accepting = accept(Arc::clone(&shared), acceptor, guard);
+        drop(runtime::spawn(runtime::vital::task("the peer listener", accepting)));
+        Ok(Listener { shared, local, bound })
     }
 
     /// Returns the address that was bound, with the port that the system chose for port 0.
@@ -103,10 +99,7 @@ impl Listener {
 
     /// Waits until the address is free again after [`close`](Listener::close).
     pub async fn released(&self) {
-        let waiting = self.shared.release.notified();
-        if !self.shared.released.load(Ordering::Acquire) {
-            waiting.await;
-        }
+        self.bound.closed().await;
     }
 
     /// Returns how many accepted connections are open, those without a hello not counted.
@@ -121,19 +114,9 @@ impl Drop for Listener {
     }
 }
 
-/// Tells that the address is free, however the accepting task ends.
-struct ReleaseGuard(Arc<ListenerShared>);
-
-impl Drop for ReleaseGuard {
-    fn drop(&mut self) {
-        self.0.released.store(true, Ordering::Release);
-        self.0.release.notify_waiters();
-    }
-}
-
-async fn accept(shared: Arc<ListenerShared>, acceptor: Acceptor) {
+async fn accept(shared: Arc<ListenerShared>, acceptor: Acceptor, bound: watch::Receiver<()>) {
     // Dropped in this order: the acceptor first, then the word that it is gone.
-    let _release = ReleaseGuard(Arc::clone(&shared));
+    let _bound = bound;
     let mut acceptor = acceptor;
     while let Some(accepted) = shared.stop.run(acceptor.accept()).await {
         match accepted {
@@ -199,14 +182,7 @@ impl ListenerShared {
 pub(super) struct Registration {
     shared: Arc<ListenerShared>,
     number: u64,
-    replies: Arc<ReplyQueue>,
-}
-
-impl Registration {
-    /// Returns the connection's answers.
-    pub(super) fn replies(&self) -> &Arc<ReplyQueue> {
-        &self.replies
-    }
+    pub(super) replies: Arc<ReplyQueue>,
 }
 
 impl Drop for Registration {
@@ -218,12 +194,9 @@ impl Drop for Registration {
 async fn shake_hands(shared: &Arc<ListenerShared>, number: u64, mut socket: Socket) {
     let network = &shared.network;
     let limit = network.limits.handshake_timeout;
-    let received = match runtime::timeout(limit, handshake::receive(&mut socket, network)).await {
-        Err(_) => {
-            add(&network.counters.silent, 1);
-            return;
-        }
-        Ok(received) => received,
+    let Ok(received) = runtime::timeout(limit, handshake::receive(&mut socket, network)).await
+    else {
+        return add(&network.counters.silent, 1);
     };
     let opened = match received {
         Err(error) => {
@@ -235,8 +208,8 @@ async fn shake_hands(shared: &Arc<ListenerShared>, number: u64, mut socket: Sock
             }
             return;
         }
-        Ok(Greeted::Stranger(reason)) => Err(reason),
-        Ok(Greeted::Hello(hello)) => shared.service.open(&hello).map(|opened| (hello, opened)),
+        Ok(Err(reason)) => Err(reason),
+        Ok(Ok(hello)) => shared.service.open(&hello).map(|opened| (hello, opened)),
     };
     match opened {
         Ok((hello, opened)) => {
@@ -277,9 +250,9 @@ fn hand_over(
 ) {
     let AcceptedConnection { conversation, spawner } = opened;
     let connection = InboundConnection::new(Arc::clone(network), hello, registration, conversation);
-    match socket.park() {
-        Ok(parked) => spawner(Box::pin(async move {
-            match parked.unpark() {
+    match transport::detach(socket) {
+        Ok(detached) => spawner(Box::pin(async move {
+            match transport::attach(detached) {
                 Ok(socket) => connection.run(socket).await,
                 Err(error) => tracing::warn!(%error, "a connection could not change its runtime"),
             }

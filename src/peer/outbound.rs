@@ -70,7 +70,7 @@ impl<'a> OutboundConnection<'a> {
             link,
             socket,
             reader: FrameReader::new(limit),
-            outbox: Outbox::new(),
+            outbox: Outbox::default(),
             in_flight: BTreeMap::new(),
             next_correlation: 1,
             timer: DeadlineTimer::default(),

@@ -17,33 +17,27 @@ const COPY_BYTES_MAX: usize = 8 << 10;
 /// Slices handed to one write.
 const SLICES_MAX: usize = 32;
 /// Above this many waiting bytes nothing more is added.
-const FULL_BYTES: usize = 256 << 10;
+const FULL_BYTES: u64 = 256 << 10;
 
 /// The frames that wait to be written on one connection.
 #[derive(Debug, Default)]
 pub(super) struct Outbox {
     tail: BytesMut,
     segments: VecDeque<Bytes>,
-    waiting: usize,
     /// Bytes ever put in, and bytes ever taken by the socket.
     pushed: u64,
     written: u64,
 }
 
 impl Outbox {
-    /// Makes an empty one.
-    pub(super) fn new() -> Outbox {
-        Outbox::default()
-    }
-
     /// Whether nothing waits.
     pub(super) fn is_empty(&self) -> bool {
-        self.waiting == 0
+        self.pushed == self.written
     }
 
     /// Whether so much waits that nothing should be added.
     pub(super) fn is_full(&self) -> bool {
-        self.waiting >= FULL_BYTES
+        self.pushed - self.written >= FULL_BYTES
     }
 
     /// Returns how many bytes the socket has taken since the connection began.
@@ -76,7 +70,6 @@ impl Outbox {
             self.segments.push_back(body);
         }
         self.tail.put_u32_le(checksum);
-        self.waiting += bytes;
         self.pushed += bytes as u64;
         self.pushed
     }
@@ -92,22 +85,18 @@ impl Outbox {
     /// # Errors
     ///
     /// The socket's.
-    pub(super) fn poll_write<S>(
+    pub(super) fn poll_write<S: AsyncWrite + Unpin>(
         &mut self,
         cx: &mut Context<'_>,
         socket: &mut S,
         counters: &Counters,
-    ) -> Poll<io::Result<()>>
-    where
-        S: AsyncWrite + Unpin,
-    {
+    ) -> Poll<io::Result<()>> {
         self.seal();
         while !self.segments.is_empty() {
             let mut slices = [IoSlice::new(&[]); SLICES_MAX];
-            let mut count = 0;
+            let count = self.segments.len().min(SLICES_MAX);
             for (slot, segment) in slices.iter_mut().zip(&self.segments) {
                 *slot = IoSlice::new(segment);
-                count += 1;
             }
             let taken = ready!(Pin::new(&mut *socket).poll_write_vectored(cx, &slices[..count]))?;
             if taken == 0 {
@@ -122,7 +111,6 @@ impl Outbox {
 
     fn advance(&mut self, taken: usize) {
         self.written += taken as u64;
-        self.waiting -= taken;
         let mut rest = taken;
         while rest > 0 {
             let front = self.segments.front_mut().expect("no more is taken than was waiting");

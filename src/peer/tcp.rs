@@ -2,12 +2,9 @@
 //! alive, and a bound on how long written bytes may stay unacknowledged.
 
 use std::io;
-use std::pin::Pin;
-use std::task::{Context, Poll};
 use std::time::Duration;
 
 use socket2::{SockRef, TcpKeepalive};
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 
 use super::limits::PeerLimits;
@@ -17,6 +14,7 @@ use crate::ledger::NodeId;
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The options of this node's connections.
+#[derive(Clone, Copy)]
 pub(super) struct Transport {
     tcp_user_timeout: Duration,
     keepalive_idle: Duration,
@@ -39,7 +37,7 @@ impl Transport {
         socket.set_tcp_keepalive(&keepalive)?;
         #[cfg(target_os = "linux")]
         socket.set_tcp_user_timeout(Some(self.tcp_user_timeout))?;
-        Ok(Socket { stream })
+        Ok(stream)
     }
 }
 
@@ -58,9 +56,7 @@ pub(super) async fn dial(transport: &Transport, _to: NodeId, addr: &str) -> io::
 ///
 /// When it cannot be bound.
 pub(super) async fn bind(transport: &Transport, addr: &str) -> io::Result<Acceptor> {
-    let Transport { tcp_user_timeout, keepalive_idle } = *transport;
-    let listener = TcpListener::bind(addr).await?;
-    Ok(Acceptor { listener, transport: Transport { tcp_user_timeout, keepalive_idle } })
+    Ok(Acceptor { listener: TcpListener::bind(addr).await?, transport: *transport })
 }
 
 /// A bound address.
@@ -97,75 +93,16 @@ impl Acceptor {
 }
 
 /// A connected socket, registered with one runtime.
-pub(super) struct Socket {
-    stream: TcpStream,
+pub(super) type Socket = TcpStream;
+
+/// Deregisters a socket from this thread's runtime, so that it can move to another.
+pub(super) fn detach(socket: Socket) -> io::Result<std::net::TcpStream> {
+    socket.into_std()
 }
 
-/// A connected socket between two runtimes.
-pub(super) struct Parked {
-    stream: std::net::TcpStream,
-}
-
-impl Socket {
-    /// Takes the socket off this thread's runtime.
-    ///
-    /// # Errors
-    ///
-    /// The system's.
-    pub(super) fn park(self) -> io::Result<Parked> {
-        Ok(Parked { stream: self.stream.into_std()? })
-    }
-}
-
-impl Parked {
-    /// Registers the socket with this thread's runtime.
-    ///
-    /// # Errors
-    ///
-    /// The system's.
-    pub(super) fn unpark(self) -> io::Result<Socket> {
-        Ok(Socket { stream: TcpStream::from_std(self.stream)? })
-    }
-}
-
-impl AsyncRead for Socket {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        buffer: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_read(cx, buffer)
-    }
-}
-
-impl AsyncWrite for Socket {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write(cx, bytes)
-    }
-
-    fn poll_write_vectored(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        slices: &[io::IoSlice<'_>],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write_vectored(cx, slices)
-    }
-
-    fn is_write_vectored(&self) -> bool {
-        self.stream.is_write_vectored()
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(cx)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(cx)
-    }
+/// Registers a detached socket with this thread's runtime.
+pub(super) fn attach(socket: std::net::TcpStream) -> io::Result<Socket> {
+    TcpStream::from_std(socket)
 }
 
 #[cfg(test)]
@@ -181,7 +118,7 @@ mod tests {
         let (dialled, accepted) =
             tokio::join!(dial(&transport, NodeId(1), &addr), acceptor.accept());
         for socket in [dialled.expect("dialled"), accepted.expect("accepted")] {
-            let socket = SockRef::from(&socket.stream);
+            let socket = SockRef::from(&socket);
             assert!(socket.tcp_nodelay().expect("readable"));
             assert!(socket.keepalive().expect("readable"));
             assert_eq!(socket.tcp_keepalive_time().expect("readable"), limits.keepalive_idle);

@@ -28,21 +28,11 @@ impl DeadlineTimer {
             self.armed = Some((earliest, runtime::sleep_until(earliest).boxed()));
         }
         let (_, sleep) = self.armed.as_mut().expect("armed just above");
-        match sleep.poll_unpin(cx) {
-            Poll::Ready(()) => {
-                self.armed = None;
-                Poll::Ready(())
-            }
-            Poll::Pending => Poll::Pending,
-        }
+        sleep.poll_unpin(cx).map(|()| self.armed = None)
     }
 }
 
 /// Returns the earlier of two moments that may not be.
 pub(super) fn earlier(one: Option<Instant>, other: Option<Instant>) -> Option<Instant> {
-    match (one, other) {
-        (Some(one), Some(other)) => Some(one.min(other)),
-        (one, None) => one,
-        (None, other) => other,
-    }
+    one.into_iter().chain(other).min()
 }

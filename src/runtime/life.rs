@@ -12,9 +12,8 @@
 //! It promises that a task of a life that is over or stopped never runs. It never ends another
 //! life's task.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -25,50 +24,26 @@ use openraft_rt::{AsyncRuntime, OptionalSend};
 use openraft_rt_sim::SimRuntime;
 use parking_lot::Mutex;
 
+use super::random::SplitMix64;
+
 thread_local! {
     /// Whose task is running.
     static CURRENT: RefCell<Option<Life>> = const { RefCell::new(None) };
     /// What tasks of this thread panicked with.
     static PANICS: RefCell<Vec<String>> = const { RefCell::new(Vec::new()) };
     /// How often a task that could run lets all others go first.
-    static JITTER: Cell<Jitter> = const { Cell::new(Jitter { random: 0, per_thousand: 0 }) };
-}
-
-/// A seeded disorder of the executor's turns.
-#[derive(Clone, Copy)]
-struct Jitter {
-    random: u64,
-    per_thousand: u64,
-}
-
-impl Jitter {
-    /// Draws whether the next turn is put off.
-    fn puts_off(&mut self) -> bool {
-        // SplitMix64.
-        self.random = self.random.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.random;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (z ^ (z >> 31)) % 1_000 < self.per_thousand
-    }
+    static JITTER: RefCell<(SplitMix64, u64)> = const { RefCell::new((SplitMix64::new(0), 0)) };
 }
 
 /// From now on, on this thread, so many of a thousand turns of tasks of lives are put off until
 /// every other task that can run has had its turn; `seed` decides which.
 pub fn unrest(seed: u64, per_thousand: u32) {
-    let per_thousand = u64::from(per_thousand.min(900));
-    JITTER.set(Jitter { random: seed, per_thousand });
+    JITTER.set((SplitMix64::new(seed), u64::from(per_thousand.min(900))));
 }
 
 /// Draws whether the turn of the task that runs is put off.
 fn should_defer() -> bool {
-    let mut unrest = JITTER.get();
-    if unrest.per_thousand == 0 {
-        return false;
-    }
-    let puts_off = unrest.puts_off();
-    JITTER.set(unrest);
-    puts_off
+    JITTER.with_borrow(|(random, per_thousand)| random.next_u64() % 1_000 < *per_thousand)
 }
 
 /// One life of a simulated process. Clones are the same life.
@@ -188,11 +163,7 @@ impl Life {
     pub fn end(&self) {
         self.shared.over.store(true, Ordering::Release);
         let tasks = std::mem::take(&mut *self.shared.tasks.lock());
-        self.within(|| {
-            for task in tasks.values() {
-                task.abort();
-            }
-        });
+        self.within(|| tasks.values().for_each(|task| task.abort()));
     }
 }
 
@@ -217,15 +188,13 @@ struct CurrentGuard(Option<Life>);
 
 impl CurrentGuard {
     fn enter(life: Option<Life>) -> CurrentGuard {
-        CurrentGuard(CURRENT.with_borrow_mut(|present| std::mem::replace(present, life)))
+        CurrentGuard(CURRENT.replace(life))
     }
 }
 
 impl Drop for CurrentGuard {
     fn drop(&mut self) {
-        let before = self.0.take();
-        let own = CURRENT.with_borrow_mut(|present| std::mem::replace(present, before));
-        drop(own);
+        drop(CURRENT.replace(self.0.take()));
     }
 }
 

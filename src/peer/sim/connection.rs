@@ -49,7 +49,7 @@ pub(super) struct SimStream {
     pub(super) ended: bool,
     pub(super) end_arrived: bool,
     unread: usize,
-    pub(super) last_due: Option<Instant>,
+    last_due: Option<Instant>,
     /// Since when bytes have arrived whose acknowledgement cannot come back.
     pub(super) unacknowledged_since: Option<Instant>,
     pub(super) reader: Option<Waker>,
@@ -68,6 +68,7 @@ impl SimStream {
 
     /// Puts bytes on their way.
     pub(super) fn send(&mut self, due: Instant, bytes: Bytes) {
+        let due = self.last_due.map_or(due, |last| last.max(due));
         self.unread += bytes.len();
         self.last_due = Some(due);
         self.in_transit.push_back(Packet { due, bytes });
@@ -114,7 +115,7 @@ impl SimStream {
 }
 
 /// Wakes whoever waits, once.
-fn wake(waker: &mut Option<Waker>) {
+pub(super) fn wake(waker: &mut Option<Waker>) {
     if let Some(waker) = waker.take() {
         waker.wake();
     }
@@ -123,10 +124,8 @@ fn wake(waker: &mut Option<Waker>) {
 /// One simulated connection.
 #[derive(Debug)]
 pub(super) struct SimConnection {
-    caller: NodeId,
-    server: NodeId,
-    from_caller: SimStream,
-    from_server: SimStream,
+    nodes: [NodeId; 2],
+    streams: [SimStream; 2],
     broken: Option<(io::ErrorKind, &'static str)>,
     /// The side whose machine lost its power; the other has not been told.
     powered_off: Option<Side>,
@@ -138,10 +137,8 @@ impl SimConnection {
     /// Makes a fresh one.
     pub(super) fn new(caller: NodeId, server: NodeId) -> SimConnection {
         SimConnection {
-            caller,
-            server,
-            from_caller: SimStream::default(),
-            from_server: SimStream::default(),
+            nodes: [caller, server],
+            streams: Default::default(),
             broken: None,
             powered_off: None,
             closed: [false; 2],
@@ -150,23 +147,17 @@ impl SimConnection {
 
     /// Returns the node on one side.
     pub(super) fn node(&self, side: Side) -> NodeId {
-        match side {
-            Side::Caller => self.caller,
-            Side::Server => self.server,
-        }
+        self.nodes[side as usize]
     }
 
     /// Whether a node is on either side.
     pub(super) fn has(&self, node: NodeId) -> bool {
-        self.caller == node || self.server == node
+        self.nodes.contains(&node)
     }
 
     /// Returns what one side sends.
     pub(super) fn stream(&mut self, from: Side) -> &mut SimStream {
-        match from {
-            Side::Caller => &mut self.from_caller,
-            Side::Server => &mut self.from_server,
-        }
+        &mut self.streams[from as usize]
     }
 
     /// Whether it broke or both sides let go of it.
@@ -176,7 +167,7 @@ impl SimConnection {
 
     /// Whether nobody will ask for it again.
     pub(super) fn is_unused(&self) -> bool {
-        self.closed == [true; 2] && self.from_caller.carried && self.from_server.carried
+        self.closed == [true; 2] && self.streams.iter().all(|stream| stream.carried)
     }
 
     /// Returns the error that reading and writing give on one side, once there is one.
@@ -203,12 +194,11 @@ impl SimConnection {
     /// Takes the power from a node's side; the other side is not told. Returns how many packets
     /// that dropped.
     pub(super) fn power_off(&mut self, node: NodeId) -> u64 {
-        let side = if self.caller == node { Side::Caller } else { Side::Server };
+        let side = if self.node(Side::Caller) == node { Side::Caller } else { Side::Server };
         self.powered_off = Some(side);
         // What had left the machine still arrives; what had come to it is lost with it.
         let dropped = self.stream(side.other()).discard();
-        self.from_caller.wake_all();
-        self.from_server.wake_all();
+        self.streams.iter_mut().for_each(SimStream::wake_all);
         dropped
     }
 
@@ -221,7 +211,7 @@ impl SimConnection {
         let was_over = self.is_over();
         self.broken = Some((kind, reason));
         let mut dropped = 0;
-        for stream in [&mut self.from_caller, &mut self.from_server] {
+        for stream in &mut self.streams {
             dropped += stream.in_transit.drain(..).len() as u64;
             stream.wake_all();
         }
@@ -231,20 +221,13 @@ impl SimConnection {
     /// Notes that one side's socket is gone: the other side reads to the end and no further, and
     /// what it writes breaks the connection.
     pub(super) fn close(&mut self, side: Side) {
-        match side {
-            Side::Caller => self.closed[0] = true,
-            Side::Server => self.closed[1] = true,
-        }
-        self.from_caller.wake_all();
-        self.from_server.wake_all();
+        self.closed[side as usize] = true;
+        self.streams.iter_mut().for_each(SimStream::wake_all);
     }
 
     /// Whether one side's socket is gone.
     pub(super) fn is_closed(&self, side: Side) -> bool {
-        match side {
-            Side::Caller => self.closed[0],
-            Side::Server => self.closed[1],
-        }
+        self.closed[side as usize]
     }
 
     /// Lets everything that one side has sent arrive; returns packets and bytes.

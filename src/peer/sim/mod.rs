@@ -10,6 +10,7 @@
 //! It promises the same run for the same seed and the same calls. It never reads a real clock,
 //! spawns a thread or iterates a map in random order.
 
+mod carrier;
 mod connection;
 mod socket;
 
@@ -24,10 +25,10 @@ use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
 use crate::ledger::NodeId;
-use crate::runtime::{self, Instant};
+use crate::runtime;
 use connection::{Side, SimConnection};
 
-pub(super) use socket::{Acceptor, Socket, Transport, bind, dial};
+pub(super) use socket::{Acceptor, Socket, Transport, attach, attach as detach, bind, dial};
 
 /// How a simulated network behaves when nobody asked for a fault.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -280,12 +281,8 @@ impl SimState {
         chosen: impl Fn(&SimConnection) -> bool,
         down: Option<NodeId>,
     ) {
-        let numbers: Vec<u64> = self
-            .connections
-            .iter()
-            .filter(|(_, connection)| chosen(connection))
-            .map(|(number, _)| *number)
-            .collect();
+        let picked = self.connections.iter().filter(|(_, connection)| chosen(connection));
+        let numbers: Vec<u64> = picked.map(|(number, _)| *number).collect();
         for number in numbers {
             for side in [Side::Caller, Side::Server] {
                 let arrives = self.rng.random_range(0..2_u32) == 0;
@@ -340,11 +337,6 @@ impl SimState {
             connection.acknowledge(|from, to| !cuts.contains(&(from, to)));
         }
     }
-}
-
-/// Returns the present moment.
-fn present() -> Instant {
-    runtime::now()
 }
 
 fn micros(duration: Duration) -> u64 {
