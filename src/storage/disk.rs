@@ -156,6 +156,14 @@ pub fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
+/// Turns a `NotFound` error into `None`.
+pub(super) fn if_exists<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        other => other.map(Some),
+    }
+}
+
 /// Creates a directory and its missing parents so that a power cut does not take them away again,
 /// whoever made them: a directory's own name lives in its parent.
 ///
@@ -194,11 +202,7 @@ pub fn write_durably(disk: &dyn Disk, dir: &Path, name: &str, bytes: &[u8]) -> i
 ///
 /// What the disk said.
 pub fn read_if_exists(disk: &dyn Disk, path: &Path, bytes_max: u64) -> io::Result<Option<Vec<u8>>> {
-    let file = match disk.open(path) {
-        Ok(file) => file,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(error),
-    };
+    let Some(file) = if_exists(disk.open(path))? else { return Ok(None) };
     let mut bytes = vec![0; usize::try_from(file.length()?.min(bytes_max)).unwrap_or(0)];
     let mut read = 0;
     while read < bytes.len() {
@@ -216,7 +220,7 @@ pub fn read_if_exists(disk: &dyn Disk, path: &Path, bytes_max: u64) -> io::Resul
 pub struct RealDisk;
 
 #[derive(Debug)]
-struct RealFile(fs::File);
+pub(super) struct RealFile(pub(super) fs::File);
 
 impl Disk for RealDisk {
     fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {

@@ -15,7 +15,7 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 
 use super::checkpoint::CheckpointOrigin;
-use super::{Disk, write_durably};
+use super::{Disk, read_if_exists, write_durably};
 use crate::codec::{self, CodecError};
 use crate::ledger::{NodeId, Settings, ShardId, UnixMs};
 
@@ -86,26 +86,16 @@ impl Identity {
     ///
     /// [`IdentityError`]: only [`IdentityError::NotInitialised`] says that a node may be made here.
     pub fn read(disk: &dyn Disk, dir: &Path) -> Result<Identity, IdentityError> {
-        let file = match disk.open(&dir.join(IDENTITY_FILE)) {
-            Ok(file) => file,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                return Err(missing(disk, dir));
-            }
-            Err(error) => return Err(error.into()),
-        };
-        let length = file.length()?;
-        if length > IDENTITY_BYTES_MAX {
+        let bytes = read_if_exists(disk, &dir.join(IDENTITY_FILE), IDENTITY_BYTES_MAX + 1)?;
+        let bytes = bytes.ok_or_else(|| missing(disk, dir))?;
+        if bytes.len() as u64 > IDENTITY_BYTES_MAX {
             return Err(IdentityError::Damaged(CodecError::Envelope("far too long")));
         }
-        let mut bytes = vec![0; usize::try_from(length).unwrap_or(0)];
-        file.read_exact_at(0, &mut bytes)?;
         let opened = codec::open(IDENTITY_KIND, FORMAT, &bytes);
         match opened.and_then(codec::decode) {
             Ok(identity) => Ok(identity),
             Err(CodecError::Version { found, .. }) => Err(IdentityError::OtherFormat { found }),
-            Err(
-                error @ (CodecError::Bincode(_) | CodecError::Envelope(_) | CodecError::Checksum),
-            ) => Err(IdentityError::Damaged(error)),
+            Err(error) => Err(IdentityError::Damaged(error)),
         }
     }
 

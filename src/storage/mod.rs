@@ -4,6 +4,7 @@
 //! shard, written in turn, keep the ledger's pages; the identity file says whose data this is.
 //! `sled::` is named in here and nowhere else.
 
+mod ballast;
 pub mod checkpoint;
 mod compat;
 pub mod data_dir;

@@ -6,11 +6,11 @@
 
 use std::fs::{self, File, TryLockError};
 use std::io;
-use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::data_dir::{DataDirError, LOCK_FILE, holder_of};
+use super::disk::{RealFile, if_exists};
 use super::{Disk, DiskFile, RealDisk};
 
 /// A file that keeps nodes from starting in a directory: its state was given to a new cluster.
@@ -34,14 +34,9 @@ impl ReadOnlyDir {
     pub fn begin(path: impl Into<PathBuf>) -> Result<ReadOnlyDir, DataDirError> {
         let path = path.into();
         let failed = |error| DataDirError::Io { dir: path.clone(), error };
-        let listed = fs::read_dir(&path);
-        listed.map_err(failed)?;
-        let lock = match File::open(path.join(LOCK_FILE)) {
-            Ok(lock) => lock,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                return Ok(ReadOnlyDir { path, _lock: None });
-            }
-            Err(error) => return Err(failed(error)),
+        fs::read_dir(&path).map_err(failed)?;
+        let Some(lock) = if_exists(File::open(path.join(LOCK_FILE))).map_err(failed)? else {
+            return Ok(ReadOnlyDir { path, _lock: None });
         };
         match lock.try_lock_shared() {
             Ok(()) => Ok(ReadOnlyDir { path, _lock: Some(lock) }),
@@ -78,11 +73,7 @@ impl ReadOnlyDir {
 ///
 /// What the file system says.
 pub fn bytes_below(dir: &Path) -> io::Result<u64> {
-    let entries = match fs::read_dir(dir) {
-        Ok(entries) => entries,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(0),
-        Err(error) => return Err(error),
-    };
+    let Some(entries) = if_exists(fs::read_dir(dir))? else { return Ok(0) };
     let mut bytes = 0_u64;
     for entry in entries {
         let entry = entry?;
@@ -101,7 +92,7 @@ pub fn bytes_below(dir: &Path) -> io::Result<u64> {
 pub struct ReadOnlyDisk;
 
 #[derive(Debug)]
-struct ReadOnlyFile(File);
+struct ReadOnlyFile(RealFile);
 
 fn refused<T>() -> io::Result<T> {
     Err(io::Error::new(io::ErrorKind::ReadOnlyFilesystem, "this look changes nothing"))
@@ -113,7 +104,7 @@ impl Disk for ReadOnlyDisk {
     }
 
     fn open(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
-        Ok(Arc::new(ReadOnlyFile(File::open(path)?)))
+        Ok(Arc::new(ReadOnlyFile(RealFile(File::open(path)?))))
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
@@ -147,12 +138,7 @@ impl Disk for ReadOnlyDisk {
 
 impl DiskFile for ReadOnlyFile {
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize> {
-        loop {
-            match self.0.read_at(buffer, offset) {
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                outcome => return outcome,
-            }
-        }
+        self.0.read_at(offset, buffer)
     }
 
     fn write_at(&self, _offset: u64, _bytes: &[u8]) -> io::Result<()> {
@@ -168,6 +154,6 @@ impl DiskFile for ReadOnlyFile {
     }
 
     fn length(&self) -> io::Result<u64> {
-        Ok(self.0.metadata()?.len())
+        self.0.length()
     }
 }

@@ -126,7 +126,7 @@ impl DatabaseState {
 }
 
 /// The two page databases of one shard. Clones are handles to the same.
-#[derive(Clone)]
+#[derive(Debug, Clone)]
 pub struct Checkpoints {
     shared: Arc<CheckpointsShared>,
 }
@@ -153,13 +153,6 @@ struct PairState {
     generation: u64,
 }
 
-fn index_of(turn: Turn) -> usize {
-    match turn {
-        Turn::A => 0,
-        Turn::B => 1,
-    }
-}
-
 fn other(turn: Turn) -> Turn {
     match turn {
         Turn::A => Turn::B,
@@ -171,8 +164,13 @@ impl PairState {
     /// Of the good databases the one with the greatest sequence.
     fn current(&self) -> Option<(Turn, &Arc<CheckpointHeader>)> {
         let good = [Turn::A, Turn::B].into_iter();
-        let good = good.filter_map(|turn| Some((turn, self.databases[index_of(turn)].header()?)));
+        let good = good.filter_map(|turn| Some((turn, self.databases[turn as usize].header()?)));
         good.max_by_key(|(_, header)| header.sequence)
+    }
+
+    /// Returns the checkpoint in `turn` if the next one can be written as changes to it.
+    fn delta_base(&self, turn: Turn) -> Option<&Arc<CheckpointHeader>> {
+        self.databases[turn as usize].header().filter(|_| self.is_delta_base[turn as usize])
     }
 
     fn replace_ledger(&mut self) {
@@ -184,22 +182,55 @@ impl PairState {
         if let DatabaseState::Good(header) = &place {
             self.sequence = self.sequence.max(header.sequence);
         } else {
-            self.is_delta_base[index_of(turn)] = false;
+            self.is_delta_base[turn as usize] = false;
         }
-        self.databases[index_of(turn)] = place;
+        self.databases[turn as usize] = place;
     }
 }
 
-impl fmt::Debug for Checkpoints {
+impl fmt::Debug for CheckpointsShared {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Checkpoints")
-            .field("shard", &self.shared.origin.shard)
-            .field("state", &self.shared.state.lock())
+        f.debug_struct("CheckpointsShared")
+            .field("shard", &self.origin.shard)
+            .field("state", &self.state)
             .finish_non_exhaustive()
     }
 }
 
 impl CheckpointsShared {
+    /// Runs a job for the database `turn` on the worker. Records any damage that the job finds.
+    async fn run<T: Send + 'static>(
+        &self,
+        turn: Turn,
+        job: impl FnOnce(&dyn PageStore) -> Result<T, PageError> + Send + 'static,
+    ) -> Result<T, CheckpointError> {
+        let store = Arc::clone(&self.store);
+        self.worker.run(move || job(&*store)).await?.map_err(|error| self.failed(turn, error))
+    }
+
+    fn damaged(&self, turn: Turn, reason: &str) -> CheckpointError {
+        CheckpointError::Damaged { shard: self.origin.shard.0, turn, reason: reason.to_owned() }
+    }
+
+    /// Decides what a database at rest is for this shard.
+    fn classify(&self, turn: Turn, found: AtRest) -> Result<DatabaseState, CheckpointError> {
+        let bytes = match found {
+            AtRest::Empty => return Ok(DatabaseState::Empty),
+            AtRest::Damaged(reason) => return Ok(DatabaseState::Damaged(reason)),
+            AtRest::Closed { header } => header,
+        };
+        let header = match CheckpointHeader::open(&bytes) {
+            Ok(header) => header,
+            Err(error) => return Ok(DatabaseState::Damaged(format!("its header: {error}"))),
+        };
+        match self.origin.differs(&header.origin) {
+            Some(reason) => {
+                Err(CheckpointError::Foreign { shard: self.origin.shard.0, turn, reason })
+            }
+            None => Ok(DatabaseState::Good(Arc::new(header))),
+        }
+    }
+
     /// Translates an error of the page store in `turn`; damage is remembered.
     fn failed(&self, turn: Turn, error: PageError) -> CheckpointError {
         match error {
@@ -227,11 +258,6 @@ impl Checkpoints {
         origin: CheckpointOrigin,
         worker: PageWorker,
     ) -> Result<Checkpoints, CheckpointError> {
-        let inspected = Arc::clone(&store);
-        let found = worker.run(move || -> Result<_, PageError> {
-            inspected.tidy()?;
-            Ok([inspected.look(Turn::A)?, inspected.look(Turn::B)?])
-        });
         let state = PairState {
             databases: [DatabaseState::Empty, DatabaseState::Empty],
             is_delta_base: [false; 2],
@@ -241,9 +267,12 @@ impl Checkpoints {
             sequence: 0,
             generation: 0,
         };
-        let found = found.await?;
         let shared = CheckpointsShared { store, origin, worker, state: Mutex::new(state) };
-        let found = found.map_err(|error| shared.failed(Turn::A, error))?;
+        let found = shared.run(Turn::A, |store| {
+            store.tidy()?;
+            Ok([store.look(Turn::A)?, store.look(Turn::B)?])
+        });
+        let found = found.await?;
         for (turn, found) in [Turn::A, Turn::B].into_iter().zip(found) {
             let place = shared.classify(turn, found)?;
             if let DatabaseState::Damaged(reason) = &place {
@@ -261,7 +290,7 @@ impl Checkpoints {
 
     /// Returns what a place holds.
     pub fn place(&self, turn: Turn) -> DatabaseState {
-        self.shared.state.lock().databases[index_of(turn)].clone()
+        self.shared.state.lock().databases[turn as usize].clone()
     }
 
     /// Returns the newest good checkpoint and where it is.
@@ -296,10 +325,8 @@ impl Checkpoints {
         let (turn, live) = {
             let state = self.shared.state.lock();
             let turn = state.current().map_or(Turn::A, |(turn, _)| other(turn));
-            match state.databases[index_of(turn)].header() {
-                Some(header) if state.is_delta_base[index_of(turn)] => (turn, header.page_bytes),
-                Some(_) | None => return (turn, true),
-            }
+            let Some(base) = state.delta_base(turn) else { return (turn, true) };
+            (turn, base.page_bytes)
         };
         let bytes = self.shared.store.bytes_on_disk(turn).unwrap_or(u64::MAX);
         let bound = live.saturating_mul(BLOAT_RATIO).saturating_add(BLOAT_BYTES_MIN);
@@ -315,20 +342,15 @@ impl Checkpoints {
     /// [`CheckpointError::Damaged`] (it counts as such from now on), [`CheckpointError::Io`].
     pub async fn reader(&self, turn: Turn) -> Result<CheckpointReader, CheckpointError> {
         let shared = &self.shared;
-        let header = {
-            let state = shared.state.lock();
-            match &state.databases[index_of(turn)] {
-                DatabaseState::Good(header) => Arc::clone(header),
-                DatabaseState::Empty => return Err(shared.damaged(turn, "it is empty")),
-                DatabaseState::Damaged(reason) => return Err(shared.damaged(turn, reason)),
-            }
+        let header = match self.place(turn) {
+            DatabaseState::Good(header) => header,
+            DatabaseState::Empty => return Err(shared.damaged(turn, "it is empty")),
+            DatabaseState::Damaged(reason) => return Err(shared.damaged(turn, &reason)),
         };
-        let store = Arc::clone(&shared.store);
-        let reader = shared.worker.run(move || store.read(turn)).await?;
-        let reader = reader.map_err(|error| shared.failed(turn, error))?;
+        let reader = shared.run(turn, move |store| store.read(turn)).await?;
         let mut state = shared.state.lock();
         state.replace_ledger();
-        state.is_delta_base[index_of(turn)] = true;
+        state.is_delta_base[turn as usize] = true;
         drop(state);
         Ok(CheckpointReader::new(Arc::clone(shared), turn, header, reader))
     }
@@ -371,9 +393,7 @@ impl Checkpoints {
         if !matches!(self.place(turn), DatabaseState::Good(_)) {
             return Err(self.shared.damaged(turn, "it is not good"));
         }
-        let store = Arc::clone(&self.shared.store);
-        let verified = self.shared.worker.run(move || store.verify(turn)).await?;
-        verified.map_err(|error| self.shared.failed(turn, error))
+        self.shared.run(turn, move |store| store.verify(turn)).await
     }
 
     /// Says that a database is not what its header says (its digest differs). It is never used
@@ -396,9 +416,7 @@ impl Checkpoints {
         }
         let shard = shared.origin.shard.0;
         tracing::error!(shard, ?turn, reason, "a page database was found damaged");
-        let store = Arc::clone(&shared.store);
-        let condemned = shared.worker.run(move || store.condemn(turn)).await?;
-        condemned.map_err(|error| shared.failed(turn, error))
+        shared.run(turn, move |store| store.condemn(turn)).await
     }
 
     /// Returns how far the checkpoint is that is being written or received now.
@@ -427,30 +445,5 @@ impl Checkpoints {
             bytes.map_err(|error| self.shared.failed(turn, error))
         };
         Ok([bytes(Turn::A)?, bytes(Turn::B)?])
-    }
-}
-
-impl CheckpointsShared {
-    fn damaged(&self, turn: Turn, reason: &str) -> CheckpointError {
-        CheckpointError::Damaged { shard: self.origin.shard.0, turn, reason: reason.to_owned() }
-    }
-
-    /// Decides what a database at rest is for this shard.
-    fn classify(&self, turn: Turn, found: AtRest) -> Result<DatabaseState, CheckpointError> {
-        let bytes = match found {
-            AtRest::Empty => return Ok(DatabaseState::Empty),
-            AtRest::Damaged(reason) => return Ok(DatabaseState::Damaged(reason)),
-            AtRest::Closed { header } => header,
-        };
-        let header = match CheckpointHeader::open(&bytes) {
-            Ok(header) => header,
-            Err(error) => return Ok(DatabaseState::Damaged(format!("its header: {error}"))),
-        };
-        match self.origin.differs(&header.origin) {
-            Some(reason) => {
-                Err(CheckpointError::Foreign { shard: self.origin.shard.0, turn, reason })
-            }
-            None => Ok(DatabaseState::Good(Arc::new(header))),
-        }
     }
 }

@@ -10,9 +10,9 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use super::{CheckpointError, CheckpointHeader, Checkpoints, CheckpointsShared, index_of};
+use super::{CheckpointError, CheckpointHeader, Checkpoints, CheckpointsShared};
 use crate::ledger::{PageKey, Turn};
-use crate::storage::pages::{PageError, PageReader, StoredPage};
+use crate::storage::pages::{AtRest, PageError, PageReader, StoredPage};
 
 /// The most that is read at once, in bytes.
 const CHUNK_BYTES_MAX: usize = 8 << 20;
@@ -25,14 +25,14 @@ impl Checkpoints {
     pub fn pin_current(&self) -> Option<PinnedCheckpoint> {
         let mut state = self.shared.state.lock();
         let (turn, header) = state.current().map(|(turn, header)| (turn, Arc::clone(header)))?;
-        if let Some(pin) = state.pins[index_of(turn)].upgrade()
+        if let Some(pin) = state.pins[turn as usize].upgrade()
             && pin.header.sequence == header.sequence
         {
             return Some(PinnedCheckpoint { pin });
         }
         let shared = Arc::clone(&self.shared);
         let pin = Arc::new(CheckpointPin { shared, turn, header, slot: SharedReader::default() });
-        state.pins[index_of(turn)] = Arc::downgrade(&pin);
+        state.pins[turn as usize] = Arc::downgrade(&pin);
         Some(PinnedCheckpoint { pin })
     }
 }
@@ -63,28 +63,19 @@ impl CheckpointPin {
         work: impl FnOnce(&mut dyn PageReader) -> Result<T, PageError> + Send + 'static,
     ) -> Result<T, CheckpointError> {
         let (slot, turn) = (Arc::clone(&self.slot), self.turn);
-        let (store, header) = (Arc::clone(&self.shared.store), Arc::clone(&self.header));
-        let done = self.shared.worker.run(move || {
+        let header = Arc::clone(&self.header);
+        let done = self.shared.run(turn, move |store| {
             let mut slot = slot.lock();
-            if slot.is_none() {
-                match store.look(turn)? {
-                    super::AtRest::Closed { header: found }
-                        if CheckpointHeader::open(&found).ok().as_ref() == Some(&header) => {}
-                    super::AtRest::Closed { .. }
-                    | super::AtRest::Empty
-                    | super::AtRest::Damaged(_) => {
-                        return Ok(None);
-                    }
-                }
+            if slot.is_none()
+                && let AtRest::Closed { header: found } = store.look(turn)?
+                && CheckpointHeader::open(&found).is_ok_and(|found| found == *header)
+            {
                 *slot = Some(store.read(turn)?);
             }
             let Some(reader) = slot.as_mut() else { return Ok(None) };
             work(reader.as_mut()).map(Some)
         });
-        match done.await?.map_err(|error| self.shared.failed(turn, error))? {
-            Some(done) => Ok(done),
-            None => Err(self.shared.damaged(turn, "the pinned checkpoint is not there any more")),
-        }
+        done.await?.ok_or_else(|| self.shared.damaged(turn, "the pinned checkpoint is gone"))
     }
 }
 
@@ -124,17 +115,9 @@ impl PinnedCheckpoint {
 }
 
 /// A verified private copy of one database, to load the ledger from.
+#[derive(Debug)]
 pub struct CheckpointReader {
-    shared: Arc<CheckpointsShared>,
-    turn: Turn,
-    header: Arc<CheckpointHeader>,
-    slot: SharedReader,
-}
-
-impl fmt::Debug for CheckpointReader {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("CheckpointReader").field("turn", &self.turn).finish_non_exhaustive()
-    }
+    copy: PinnedCheckpoint,
 }
 
 impl CheckpointReader {
@@ -144,12 +127,13 @@ impl CheckpointReader {
         header: Arc<CheckpointHeader>,
         reader: Box<dyn PageReader>,
     ) -> CheckpointReader {
-        CheckpointReader { shared, turn, header, slot: Arc::new(Mutex::new(Some(reader))) }
+        let pin = CheckpointPin { shared, turn, header, slot: Arc::new(Mutex::new(Some(reader))) };
+        CheckpointReader { copy: PinnedCheckpoint { pin: Arc::new(pin) } }
     }
 
     /// Returns its header.
     pub fn header(&self) -> &Arc<CheckpointHeader> {
-        &self.header
+        self.copy.header()
     }
 
     /// Returns pages as [`PinnedCheckpoint::read_chunk`] does.
@@ -163,19 +147,6 @@ impl CheckpointReader {
         after: Option<PageKey>,
         bytes_max: usize,
     ) -> Result<Vec<StoredPage>, CheckpointError> {
-        let slot = Arc::clone(&self.slot);
-        let bytes_max = bytes_max.min(CHUNK_BYTES_MAX);
-        let chunk = self.shared.worker.run(move || match slot.lock().as_mut() {
-            Some(reader) => reader.read(after.as_ref(), bytes_max),
-            None => Err(PageError::Damaged("its copy is gone".into())),
-        });
-        chunk.await?.map_err(|error| self.shared.failed(self.turn, error))
-    }
-}
-
-impl Drop for CheckpointReader {
-    fn drop(&mut self) {
-        let slot = Arc::clone(&self.slot);
-        self.shared.worker.post(move || drop(slot.lock().take()));
+        self.copy.read_chunk(after, bytes_max).await
     }
 }

@@ -93,11 +93,9 @@ mod real {
         /// Does `job` in its turn; nobody waits for it.
         pub fn post(&self, job: impl FnOnce() + Send + 'static) {
             let jobs = self.thread.lock().jobs.clone();
-            if let Err(
-                mpsc::error::TrySendError::Full(job) | mpsc::error::TrySendError::Closed(job),
-            ) = jobs.try_send(Box::new(job))
-            {
+            if let Err(rejected) = jobs.try_send(Box::new(job)) {
                 // What is posted is clean-up: it may come out of turn, but not be lost.
+                let job = rejected.into_inner();
                 let spawned = std::thread::Builder::new().name("pages-late".into()).spawn(job);
                 if let Err(error) = spawned {
                     tracing::warn!(%error, "clean-up of a page database is left to the next start");
@@ -151,13 +149,12 @@ mod real {
 #[cfg(feature = "sim")]
 mod sim {
     use std::sync::Arc;
-    use std::sync::atomic::{AtomicU64, Ordering};
     use std::time::Duration;
 
     use tokio::sync::Semaphore;
 
     use super::{WAITING_MAX, io};
-    use crate::runtime;
+    use crate::runtime::{self, random::SplitMix64};
 
     /// The longest that one job takes, in microseconds of virtual time.
     const JOB_US_MAX: u64 = 4_000;
@@ -167,7 +164,7 @@ mod sim {
     pub struct PageWorker {
         turn: Arc<Semaphore>,
         waiting: Arc<Semaphore>,
-        random: Arc<AtomicU64>,
+        random: Arc<SplitMix64>,
     }
 
     impl PageWorker {
@@ -185,7 +182,7 @@ mod sim {
             PageWorker {
                 turn: Arc::new(Semaphore::new(1)),
                 waiting: Arc::new(Semaphore::new(WAITING_MAX)),
-                random: Arc::new(AtomicU64::new(seed)),
+                random: Arc::new(SplitMix64::new(seed)),
             }
         }
 
@@ -201,7 +198,7 @@ mod sim {
             let closed = |_| io::Error::other("the desk is closed");
             let _waiting = self.waiting.acquire().await.map_err(closed)?;
             let _turn = self.turn.acquire().await.map_err(closed)?;
-            let random = self.next_random();
+            let random = self.random.next_u64();
             let delay = Duration::from_micros((random >> 1) % JOB_US_MAX);
             if random & 1 == 0 {
                 runtime::sleep(delay).await;
@@ -215,15 +212,6 @@ mod sim {
         /// Does `job` at once.
         pub fn post(&self, job: impl FnOnce() + Send + 'static) {
             job();
-        }
-
-        /// SplitMix64.
-        fn next_random(&self) -> u64 {
-            const STEP: u64 = 0x9e37_79b9_7f4a_7c15;
-            let mut z = self.random.fetch_add(STEP, Ordering::Relaxed).wrapping_add(STEP);
-            z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-            z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-            z ^ (z >> 31)
         }
     }
 }

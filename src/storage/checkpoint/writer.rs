@@ -8,13 +8,11 @@ use std::sync::Arc;
 
 use super::{
     CheckpointError, CheckpointHeader, CheckpointState, Checkpoints, CheckpointsShared,
-    DatabaseState, PairState, Weak, index_of,
+    DatabaseState, PairState, Weak,
 };
 use crate::ledger::Turn;
 use crate::runtime::{self, Instant};
-use crate::storage::pages::{
-    PageChange, PageError, PageWriter, STEP_PAGES_MAX, StepSum, check_changes,
-};
+use crate::storage::pages::{PageChange, PageWriter, STEP_PAGES_MAX, StepSum, check_changes};
 
 /// How far a checkpoint is.
 #[derive(Debug, Clone, Copy)]
@@ -45,14 +43,7 @@ impl Checkpoints {
         turn: Turn,
         whole: bool,
     ) -> Result<CheckpointWriter, CheckpointError> {
-        let base = {
-            let state = self.shared.state.lock();
-            match state.databases[index_of(turn)].header() {
-                Some(header) if state.is_delta_base[index_of(turn)] => Some(Arc::clone(header)),
-                Some(_) | None => None,
-            }
-        };
-        let base = if whole { None } else { base };
+        let base = self.shared.state.lock().delta_base(turn).filter(|_| !whole).cloned();
         if !whole && base.is_none() {
             return Err(CheckpointError::NeedsWhole(turn));
         }
@@ -101,18 +92,20 @@ impl CheckpointWriter {
     /// [`CheckpointError::Refused`] when the position is behind the current checkpoint's. Whatever
     /// the error, the database is damaged and the current one stays current.
     pub async fn finish(
-        self,
+        mut self,
         state: CheckpointState,
     ) -> Result<Arc<CheckpointHeader>, CheckpointError> {
         let (pages, bytes) = (u64::try_from(self.pages), u64::try_from(self.bytes));
         let (Ok(page_count), Ok(page_bytes)) = (pages, bytes) else {
             return Err(CheckpointError::Refused("more pages went than there were"));
         };
-        self.open.finish(state, page_count, page_bytes).await
+        let header = self.open.close(state, page_count, page_bytes).await?;
+        Ok(self.open.make_current(header, false))
     }
 }
 
 /// A database that is open for writing, by a checkpoint or by a receiver.
+#[derive(Debug)]
 pub(super) struct OpenDatabase {
     shared: Arc<CheckpointsShared>,
     pub(super) turn: Turn,
@@ -126,12 +119,6 @@ pub(super) struct OpenDatabase {
     is_current: bool,
     /// Which ledger in memory it is of: see [`super::PairState::ledger`].
     generation: u64,
-}
-
-impl std::fmt::Debug for OpenDatabase {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Open").field("turn", &self.turn).finish_non_exhaustive()
-    }
 }
 
 impl OpenDatabase {
@@ -165,7 +152,7 @@ impl OpenDatabase {
             is_current: false,
             generation,
         };
-        let pin = shared.state.lock().pins[index_of(turn)].upgrade();
+        let pin = shared.state.lock().pins[turn as usize].upgrade();
         if let Some(pin) = pin {
             // A pin that cannot have its copy says so to whoever reads it.
             let _ = pin.copy().await;
@@ -178,7 +165,7 @@ impl OpenDatabase {
                 return Err(CheckpointError::IsCurrent(turn));
             }
             open.modified = true;
-            state.pins[index_of(turn)] = Weak::new();
+            state.pins[turn as usize] = Weak::new();
             state.set(turn, DatabaseState::Damaged("a checkpoint into it was not finished".into()));
             state.progress = Some(CheckpointProgress {
                 turn,
@@ -188,9 +175,7 @@ impl OpenDatabase {
                 began: runtime::now(),
             });
         }
-        let store = Arc::clone(&shared.store);
-        let writer = shared.worker.run(move || store.begin(turn, whole)).await?;
-        open.writer = Some(writer.map_err(|error| shared.failed(turn, error))?);
+        open.writer = Some(shared.run(turn, move |store| store.begin(turn, whole)).await?);
         Ok(open)
     }
 
@@ -211,12 +196,8 @@ impl OpenDatabase {
                 .map(|(key, value)| (key.0.len() + value.as_ref().map_or(0, Vec::len)) as u64);
             let (count, bytes) = (step.len() as u64, written.sum::<u64>());
             let mut writer = self.take_writer()?;
-            let done = self.shared.worker.run(move || {
-                let done = writer.write(&step)?;
-                Ok::<_, PageError>((writer, done))
-            });
-            let (writer, done) =
-                done.await?.map_err(|error| self.shared.failed(self.turn, error))?;
+            let write = self.shared.run(self.turn, move |_| Ok((writer.write(&step)?, writer)));
+            let (done, writer) = write.await?;
             self.writer = Some(writer);
             sum.pages += done.pages;
             sum.bytes += done.bytes;
@@ -226,17 +207,6 @@ impl OpenDatabase {
             }
         }
         Ok(sum)
-    }
-
-    /// Closes the database under its header and makes it current.
-    async fn finish(
-        mut self,
-        state: CheckpointState,
-        page_count: u64,
-        page_bytes: u64,
-    ) -> Result<Arc<CheckpointHeader>, CheckpointError> {
-        let header = self.close(state, page_count, page_bytes).await?;
-        Ok(self.make_current(header, false))
     }
 
     /// Closes the database under its header. Until it is made current a drop gives it up.
@@ -259,8 +229,7 @@ impl OpenDatabase {
         let sealed = header.seal();
         let sealed = sealed.map_err(|_| CheckpointError::Refused("the header is too large"))?;
         let writer = self.take_writer()?;
-        let closed = self.shared.worker.run(move || writer.close(&sealed)).await?;
-        closed.map_err(|error| self.shared.failed(self.turn, error))?;
+        self.shared.run(self.turn, move |_| writer.close(&sealed)).await?;
         Ok(Arc::new(header))
     }
 
@@ -276,7 +245,7 @@ impl OpenDatabase {
             state.replace_ledger();
             self.generation = state.generation;
         }
-        state.is_delta_base[index_of(self.turn)] = self.generation == state.generation;
+        state.is_delta_base[self.turn as usize] = self.generation == state.generation;
         drop(state);
         self.is_current = true;
         header

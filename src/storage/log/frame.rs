@@ -18,32 +18,22 @@ const FORMAT: u8 = 1;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum FrameKind {
     /// The first frame of a segment; its payload is a `SegmentStart`.
-    Start,
+    Start = 1,
     /// One entry; its payload is the entry's.
-    Entry,
+    Entry = 2,
     /// A vote; its payload is the vote.
-    Vote,
+    Vote = 3,
     /// Entries at and behind the position's index are gone.
-    Truncate,
+    Truncate = 4,
     /// Entries up to the position are gone, it included.
-    Purge,
+    Purge = 5,
 }
 
 impl FrameKind {
-    fn code(self) -> u8 {
-        match self {
-            FrameKind::Start => 1,
-            FrameKind::Entry => 2,
-            FrameKind::Vote => 3,
-            FrameKind::Truncate => 4,
-            FrameKind::Purge => 5,
-        }
-    }
-
     fn from_code(code: u8) -> Option<FrameKind> {
         [FrameKind::Start, FrameKind::Entry, FrameKind::Vote, FrameKind::Truncate, FrameKind::Purge]
             .into_iter()
-            .find(|kind| kind.code() == code)
+            .find(|kind| *kind as u8 == code)
     }
 }
 
@@ -102,7 +92,7 @@ impl LogFrameHeader {
         let mut bytes = [0; HEADER_BYTES];
         bytes[0..4].copy_from_slice(&MAGIC);
         bytes[4] = FORMAT;
-        bytes[5] = self.kind.code();
+        bytes[5] = self.kind as u8;
         bytes[6..8].copy_from_slice(&self.shard.0.to_le_bytes());
         bytes[8..12].copy_from_slice(&self.payload_bytes.to_le_bytes());
         bytes[12..16].copy_from_slice(&self.payload_crc.to_le_bytes());

@@ -10,11 +10,11 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use super::driver::{self, LogRequest, LogShared, ShardCell, SubmitError, SyncCallback};
-use super::index::ShardIndex;
+use super::driver::{self, LogShared, ShardCell};
+use super::index::{ShardIndex, invalid};
+use super::queue::{LogQueue, LogRequest, SubmitError, SyncCallback};
 use super::segment::ShardMark;
 use super::stream::first_removed;
 use super::{
@@ -70,30 +70,18 @@ impl NodeLog {
         options: LogOptions,
     ) -> Result<NodeLog, LogError> {
         let (log, shards) = Log::open(&disk, dir, uuid, &options)?;
+        let queue = LogQueue::new(options.queue_bytes_max, options.queue_requests_max);
         let (shared, end) =
-            driver::start(log, shards, options.queue_bytes_max, options.queue_requests_max)
-                .map_err(|error| LogError::io(dir, error))?;
+            driver::start(log, shards, queue).map_err(|error| LogError::io(dir, error))?;
         Ok(NodeLog { shared, end, options })
     }
 
     /// Returns one shard's view. A shard that has never said anything is empty.
     pub fn shard(&self, shard: ShardId) -> ShardLog {
-        let index = self
-            .shared
-            .shards
-            .lock()
-            .entry(shard)
-            .or_insert_with(|| {
-                let empty = ShardMark::new(shard);
-                Arc::new(Mutex::new(ShardIndex::new(&empty, self.options.tail_bytes_max)))
-            })
-            .clone();
-        ShardLog {
-            shard,
-            shared: self.shared.clone(),
-            index,
-            payload_bytes_max: self.options.payload_bytes_max,
-        }
+        let LogOptions { tail_bytes_max, payload_bytes_max, .. } = self.options;
+        let empty = || Arc::new(ShardIndex::new(&ShardMark::new(shard), tail_bytes_max).into());
+        let index = self.shared.shards.lock().entry(shard).or_insert_with(empty).clone();
+        ShardLog { shard, shared: self.shared.clone(), index, payload_bytes_max }
     }
 
     /// Returns how the log is. Never waits for the disk.
@@ -103,7 +91,7 @@ impl NodeLog {
 
     /// Returns the syncs since the start, counted by duration.
     pub(crate) fn sync_buckets(&self) -> super::SyncBuckets {
-        self.shared.sync_buckets()
+        self.shared.stats.lock().sync_us.buckets
     }
 
     /// Takes nothing more, completes what was asked, and ends the driver. A hung disk hangs it:
@@ -140,10 +128,6 @@ impl fmt::Debug for ShardLog {
     }
 }
 
-fn invalid(what: String) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidInput, what)
-}
-
 impl ShardLog {
     /// Returns vote, purge mark and last position, as asked for so far; each is durable once the
     /// call that made it so has completed.
@@ -153,7 +137,7 @@ impl ShardLog {
 
     /// Returns how many frames were written in the life of the node's log, by all shards.
     pub fn frames_of_node(&self) -> u64 {
-        self.shared.frames()
+        self.shared.stats.lock().frames
     }
 
     /// Returns the number of segments in the node's log, which all shards share.

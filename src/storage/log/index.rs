@@ -60,7 +60,7 @@ pub(super) struct ReadPlan {
     wanted: Vec<(LogPosition, PayloadSource)>,
 }
 
-fn invalid(what: String) -> io::Error {
+pub(super) fn invalid(what: String) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidInput, what)
 }
 

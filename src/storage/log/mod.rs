@@ -54,10 +54,15 @@
 
 mod driver;
 mod frame;
+mod full_disk;
 mod handles;
+mod health;
+mod housekeeping;
 mod index;
+mod queue;
 mod read_only;
 mod recovery;
+mod repair;
 mod segment;
 mod stream;
 mod sync_times;
@@ -65,15 +70,15 @@ mod synced;
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 pub use super::compat::in_log::*;
-pub use driver::SyncCallback;
 pub use handles::{NodeLog, ShardLog};
+pub use health::LogHealth;
 pub use index::ShardIndex;
+pub use queue::SyncCallback;
 pub use read_only::ReadOnlyLog;
 pub use stream::{Log, LogRecord};
 pub(crate) use sync_times::SyncBuckets;
@@ -212,46 +217,19 @@ impl LogError {
         LogError::Damaged { file: file.into(), offset, what: what.into() }
     }
 
+    /// Maps a failure to open a part of the log. A missing part means that the log is lost.
+    fn opening(path: &Path, source: io::Error) -> LogError {
+        if source.kind() == io::ErrorKind::NotFound {
+            return LogError::Lost { what: format!("{} is missing", path.display()) };
+        }
+        LogError::io(path, source)
+    }
+
     fn io(path: &Path, source: io::Error) -> LogError {
         LogError::Io { path: path.into(), source }
     }
 }
 
 fn hex(bytes: &[u8; 16]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
-/// How the log is.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct LogHealth {
-    /// How long the oldest request has been waiting for its sync; `None` when none does.
-    pub oldest_unsynced: Option<Duration>,
-    /// Requests that wait for the next drain; those being synced are not among them.
-    pub queued: usize,
-    /// Why the log accepts nothing any more; `None` while it does.
-    pub failed: Option<String>,
-    /// How long it has been waiting for room on a full disk to begin its next segment; `None` when
-    /// it does not. It goes on by itself when there is room.
-    pub waits_for_room: Option<Duration>,
-    /// Why the next segment could not be prepared, or a dead one removed; `None` when all is well.
-    /// The log fails when it needs that segment.
-    pub housekeeping: Option<String>,
-    /// Segments in use.
-    pub segments: usize,
-    /// Segments that are ready for use.
-    pub spares: usize,
-    /// Segments that were not ready when they were needed.
-    pub prepared_in_place: u64,
-    /// The size of the segments in use, in bytes.
-    pub bytes: u64,
-    /// Syncs since the log was opened: one for each drain of the queue.
-    pub syncs: u64,
-    /// Frames written in the log's whole life.
-    pub frames: u64,
-    /// The median time of a sync, in µs.
-    pub sync_p50_us: u64,
-    /// The 99th percentile of the time of a sync, in µs.
-    pub sync_p99_us: u64,
-    /// The longest sync, in µs.
-    pub sync_max_us: u64,
+    format!("{:032x}", u128::from_be_bytes(*bytes))
 }

@@ -8,14 +8,12 @@ use std::io;
 use std::ops::Range;
 use std::path::Path;
 
-use super::frame::{FrameKind, LogFrameHeader};
-use super::recovery::{ScannedLog, scan, scan_to_the_damage};
-use super::segment::{SegmentFiles, SegmentStart, segment_number, segment_path};
+use super::recovery::{OnDamage, ScannedLog, scan, segment_uuid};
+use super::segment::{SegmentFiles, for_each_chunk, segment_number};
 use super::{LogEntry, LogError, LogOptions, ShardLogState};
-use crate::codec;
 use crate::collect::CollectTree;
 use crate::ledger::ShardId;
-use crate::storage::disk::{Disk, DiskFile, ZERO_CHUNK_BYTES};
+use crate::storage::disk::{Disk, DiskFile};
 
 /// A log at rest, read to its end.
 #[derive(Debug)]
@@ -42,7 +40,7 @@ impl ReadOnlyLog {
     /// [`LogError::Lost`], [`LogError::Foreign`], [`LogError::Damaged`] as an open would, and
     /// [`LogError::Io`].
     pub fn open(disk: &dyn Disk, dir: &Path, uuid: [u8; 16]) -> Result<ReadOnlyLog, LogError> {
-        ReadOnlyLog::of(dir, scan(disk, dir, uuid, &READ_ONLY_OPTIONS)?)
+        ReadOnlyLog::of(dir, scan(disk, dir, uuid, &READ_ONLY_OPTIONS, OnDamage::Refuse)?)
     }
 
     /// Reads a log as far as it is whole, though more was synced: for those who know that what it
@@ -56,14 +54,11 @@ impl ReadOnlyLog {
         dir: &Path,
         uuid: [u8; 16],
     ) -> Result<ReadOnlyLog, LogError> {
-        ReadOnlyLog::of(dir, scan_to_the_damage(disk, dir, uuid, &READ_ONLY_OPTIONS)?)
+        ReadOnlyLog::of(dir, scan(disk, dir, uuid, &READ_ONLY_OPTIONS, OnDamage::KeepPrefix)?)
     }
 
     fn of(dir: &Path, scanned: ScannedLog) -> Result<ReadOnlyLog, LogError> {
-        let files = SegmentFiles::default();
-        for (number, segment) in &scanned.segments {
-            files.insert(*number, segment.file.clone());
-        }
+        let files = scanned.files();
         let torn_bytes = torn(&scanned).map_err(|error| LogError::io(dir, error))?;
         Ok(ReadOnlyLog { scanned, files, torn_bytes })
     }
@@ -73,15 +68,7 @@ impl ReadOnlyLog {
         let names = disk.list(dir).ok()?;
         let mut numbers: Vec<u64> = names.iter().filter_map(|name| segment_number(name)).collect();
         numbers.sort_unstable();
-        numbers.into_iter().find_map(|number| {
-            let file = disk.open(&segment_path(dir, number)).ok()?;
-            let head = usize::try_from(file.length().ok()?.min(ZERO_CHUNK_BYTES as u64)).ok()?;
-            let mut bytes = vec![0; head];
-            file.read_exact_at(0, &mut bytes).ok()?;
-            let (header, payload) = LogFrameHeader::read_frame(&bytes).ok()?;
-            let start: SegmentStart = codec::decode(payload).ok()?;
-            (header.kind == FrameKind::Start).then_some(start.uuid)
-        })
+        numbers.into_iter().find_map(|number| segment_uuid(disk, dir, number))
     }
 
     /// Returns how many segments frames lie in.
@@ -151,14 +138,10 @@ fn torn(scanned: &ScannedLog) -> io::Result<u64> {
 }
 
 fn count_nonzero(file: &dyn DiskFile, from: u64) -> io::Result<u64> {
-    let length = file.length()?;
-    let mut chunk = vec![0; ZERO_CHUNK_BYTES];
-    let (mut at, mut bytes) = (from, 0);
-    while at < length {
-        let step = usize::try_from((length - at).min(ZERO_CHUNK_BYTES as u64)).expect("a chunk");
-        file.read_exact_at(at, &mut chunk[..step])?;
-        bytes += (step - memchr::memchr_iter(0, &chunk[..step]).count()) as u64;
-        at += step as u64;
-    }
+    let mut bytes = 0;
+    for_each_chunk(file, from..file.length()?, |_, chunk| {
+        bytes += (chunk.len() - memchr::memchr_iter(0, chunk).count()) as u64;
+        Ok(())
+    })?;
     Ok(bytes)
 }

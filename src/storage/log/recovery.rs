@@ -12,14 +12,16 @@ use bytes::Bytes;
 
 use super::frame::{ALIGN, FrameKind, HEADER_BYTES, LogFrameHeader, uuid_tag};
 use super::index::ShardIndex;
-use super::segment::{FrameLocation, SegmentStart, ShardMark, segment_number, segment_path};
+use super::segment::{
+    FrameLocation, SegmentFiles, SegmentStart, ShardMark, segment_number, segment_path,
+};
 use super::synced::{FILE_NAME, SyncedFile, SyncedMark};
 use super::{LogEntry, LogError, LogOptions};
 use crate::codec;
 use crate::collect::CollectTree;
 use crate::ledger::ShardId;
 use crate::planted::{Fault, planted};
-use crate::storage::disk::{Disk, DiskFile};
+use crate::storage::disk::{Disk, DiskFile, ZERO_CHUNK_BYTES, read_if_exists};
 
 /// A segment that frames lie in.
 #[derive(Debug)]
@@ -64,13 +66,22 @@ pub(super) struct ScannedLog {
     pub(super) unusable: Vec<PathBuf>,
 }
 
+impl ScannedLog {
+    pub(super) fn files(&self) -> SegmentFiles {
+        let files = SegmentFiles::default();
+        for (number, segment) in &self.segments {
+            files.insert(*number, segment.file.clone());
+        }
+        files
+    }
+}
+
 struct LogScanner<'a> {
     disk: &'a dyn Disk,
     dir: &'a Path,
     uuid: [u8; 16],
     options: &'a LogOptions,
-    /// Whether damage and gaps are refused.
-    must_be_whole: bool,
+    on_damage: OnDamage,
     sequence: u64,
     /// The greatest sequence that anything says was synced.
     known_synced: u64,
@@ -87,51 +98,31 @@ struct ScanEnd {
     why: &'static str,
 }
 
+/// The response of a scan to synced frames that are damaged or missing.
+#[derive(PartialEq)]
+pub(super) enum OnDamage {
+    Refuse,
+    /// Returns the intact prefix. Only for disaster recovery: acknowledged writes may be missing.
+    KeepPrefix,
+}
+
 /// Reads the log in `dir` without changing anything.
 pub(super) fn scan(
     disk: &dyn Disk,
     dir: &Path,
     uuid: [u8; 16],
     options: &LogOptions,
+    on_damage: OnDamage,
 ) -> Result<ScannedLog, LogError> {
-    scan_as(disk, dir, uuid, options, true)
-}
-
-/// Reads the log in `dir` as far as it is whole, whatever is missing behind that. Only for those
-/// who know that what the log promised is gone.
-pub(super) fn scan_to_the_damage(
-    disk: &dyn Disk,
-    dir: &Path,
-    uuid: [u8; 16],
-    options: &LogOptions,
-) -> Result<ScannedLog, LogError> {
-    scan_as(disk, dir, uuid, options, false)
-}
-
-fn scan_as(
-    disk: &dyn Disk,
-    dir: &Path,
-    uuid: [u8; 16],
-    options: &LogOptions,
-    must_be_whole: bool,
-) -> Result<ScannedLog, LogError> {
-    let names = match disk.list(dir) {
-        Ok(names) => names,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            return Err(LogError::Lost { what: format!("{} is missing", dir.display()) });
-        }
-        Err(error) => return Err(LogError::io(dir, error)),
-    };
+    let names = disk.list(dir).map_err(|error| LogError::opening(dir, error))?;
     let numbers: Vec<u64> = names.iter().filter_map(|name| segment_number(name)).collect();
     let Some((leftovers, run)) = newest_run(&numbers) else {
         return Err(LogError::Lost { what: format!("{} has no segment", dir.display()) });
     };
     let (synced_file, mark) = match SyncedFile::open(disk, &dir.join(FILE_NAME), uuid) {
-        Err(LogError::Damaged { .. } | LogError::Lost { .. })
-            if foreign_start(disk, dir, run[0], &uuid).is_some() =>
-        {
-            let found = foreign_start(disk, dir, run[0], &uuid).unwrap_or_default();
-            return Err(LogError::Foreign { expected: uuid, found });
+        Err(error @ (LogError::Damaged { .. } | LogError::Lost { .. })) => {
+            let foreign = segment_uuid(disk, dir, run[0]).filter(|found| *found != uuid);
+            return Err(foreign.map_or(error, |found| LogError::Foreign { expected: uuid, found }));
         }
         outcome => outcome?,
     };
@@ -140,7 +131,7 @@ fn scan_as(
         dir,
         uuid,
         options,
-        must_be_whole,
+        on_damage,
         sequence: 0,
         known_synced: if planted(Fault::TailLost) { 0 } else { mark.sequence },
         mark,
@@ -188,12 +179,12 @@ fn newest_run(numbers: &[u64]) -> Option<(&[u64], &[u64])> {
 }
 
 /// Returns the uuid in the first frame of a segment if it is a whole one of another log.
-fn foreign_start(disk: &dyn Disk, dir: &Path, number: u64, uuid: &[u8; 16]) -> Option<[u8; 16]> {
-    let file = disk.open(&segment_path(dir, number)).ok()?;
-    let bytes = read_whole(&*file).ok()?;
+pub(super) fn segment_uuid(disk: &dyn Disk, dir: &Path, number: u64) -> Option<[u8; 16]> {
+    let bytes =
+        read_if_exists(disk, &segment_path(dir, number), ZERO_CHUNK_BYTES as u64).ok()??;
     let (header, payload) = LogFrameHeader::read_frame(&bytes).ok()?;
     let start: SegmentStart = codec::decode(payload).ok()?;
-    (header.kind == FrameKind::Start && start.uuid != *uuid).then_some(start.uuid)
+    (header.kind == FrameKind::Start).then_some(start.uuid)
 }
 
 pub(super) fn read_whole(file: &dyn DiskFile) -> io::Result<Vec<u8>> {
@@ -229,7 +220,7 @@ impl LogScanner<'_> {
             }
         }
         let stop = stop.expect("the first segment of the run has begun, or was refused");
-        if self.must_be_whole {
+        if self.on_damage == OnDamage::Refuse {
             self.check_complete(&stop)?;
         }
         Ok((stop.offset, trailing))

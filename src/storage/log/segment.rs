@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -16,7 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use super::LogPosition;
 use crate::ledger::ShardId;
-use crate::storage::disk::{Disk, DiskFile, create_zeroed};
+use crate::storage::disk::{Disk, DiskFile, ZERO_CHUNK_BYTES, create_zeroed};
 
 /// Where a frame lies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -112,18 +113,11 @@ pub(super) fn prepare(
         }
         Ok(file)
     });
-    match made {
-        Ok(file) => {
-            disk.rename(&temporary, &segment_path(dir, number))?;
-            disk.sync_dir(dir)?;
-            Ok(file)
-        }
-        Err(error) => {
-            // The error that matters is the first; the next attempt empties the file anyway.
-            let _ = disk.remove(&temporary);
-            Err(error)
-        }
-    }
+    // A failed removal is ignored: the next attempt truncates the file.
+    let file = made.inspect_err(|_| drop(disk.remove(&temporary)))?;
+    disk.rename(&temporary, &segment_path(dir, number))?;
+    disk.sync_dir(dir)?;
+    Ok(file)
 }
 
 /// The segments that are ready for use, and the way to make more.
@@ -220,17 +214,8 @@ impl Spares {
         let made = prepare(&*self.disk, &self.dir, number, self.segment_bytes, &[]);
         let mut state = self.state.lock();
         state.preparing = None;
-        let outcome = match made {
-            Ok(file) => {
-                state.ready.insert(number, file);
-                state.error = None;
-                Ok(())
-            }
-            Err(error) => {
-                state.error = Some(error.to_string());
-                Err(error)
-            }
-        };
+        state.error = made.as_ref().err().map(ToString::to_string);
+        let outcome = made.map(|file| drop(state.ready.insert(number, file)));
         drop(state);
         self.settled.notify_all();
         outcome
@@ -284,4 +269,19 @@ impl SegmentFiles {
     pub(super) fn count(&self) -> usize {
         self.0.lock().len()
     }
+}
+
+/// Reads a range of a file in chunks, and passes each to `visit` with its offset.
+pub(super) fn for_each_chunk(
+    file: &dyn DiskFile,
+    range: Range<u64>,
+    mut visit: impl FnMut(u64, &[u8]) -> io::Result<()>,
+) -> io::Result<()> {
+    let mut buffer = vec![0; ZERO_CHUNK_BYTES];
+    for at in range.clone().step_by(ZERO_CHUNK_BYTES) {
+        let chunk = &mut buffer[..(range.end - at).min(ZERO_CHUNK_BYTES as u64) as usize];
+        file.read_exact_at(at, chunk)?;
+        visit(at, chunk)?;
+    }
+    Ok(())
 }

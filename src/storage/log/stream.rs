@@ -12,8 +12,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::frame::{FrameKind, LogFrameHeader, frame_bytes, push_frame, uuid_tag};
-use super::index::ShardIndex;
-use super::recovery::{ScannedLog, Segment, read_whole, scan};
+use super::index::{ShardIndex, invalid};
+use super::queue::log_failed;
+use super::recovery::{OnDamage, Segment, read_whole, scan};
+use super::repair::repair;
 use super::segment::{
     FrameLocation, SegmentFiles, SegmentStart, ShardMark, Spares, prepare, segment_number,
     segment_path,
@@ -22,9 +24,9 @@ use super::synced::{FILE_NAME, SyncedFile, SyncedMark};
 use super::{LogEntry, LogError, LogOptions, LogPosition};
 use crate::codec;
 use crate::collect::CollectTree;
-use crate::ledger::{LeaderId, LogIndex, ShardId};
+use crate::ledger::{LogIndex, ShardId};
 use crate::planted::{Fault, planted};
-use crate::storage::disk::{Disk, DiskFile, ZERO_CHUNK_BYTES};
+use crate::storage::disk::Disk;
 
 /// Something to be remembered of one shard.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,6 +41,19 @@ pub enum LogRecord {
     Purge(LogPosition),
 }
 
+impl LogRecord {
+    /// Returns the size of each of the record's frames, in bytes.
+    fn frame_sizes(&self) -> impl Iterator<Item = u64> {
+        let (entries, other) = match self {
+            LogRecord::Entries(entries) => (&entries[..], None),
+            LogRecord::Vote(vote) => (&[][..], Some(vote.len())),
+            LogRecord::TruncateAfter(_) | LogRecord::Purge(_) => (&[][..], Some(0)),
+        };
+        let payloads = entries.iter().map(|entry| entry.payload.len()).chain(other);
+        payloads.map(|bytes| frame_bytes(bytes) as u64)
+    }
+}
+
 /// The first index that a truncation removes.
 pub(super) fn first_removed(after: Option<LogIndex>) -> u64 {
     after.map_or(0, |index| index.0.saturating_add(1))
@@ -47,11 +62,11 @@ pub(super) fn first_removed(after: Option<LogIndex>) -> u64 {
 /// A node's log, open for appending. One owner; no threads; no clock.
 #[derive(Debug)]
 pub struct Log {
-    disk: Arc<dyn Disk>,
-    dir: PathBuf,
+    pub(super) disk: Arc<dyn Disk>,
+    pub(super) dir: PathBuf,
     uuid: [u8; 16],
-    spares: Arc<Spares>,
-    files: Arc<SegmentFiles>,
+    pub(super) spares: Arc<Spares>,
+    pub(super) files: Arc<SegmentFiles>,
     segments: BTreeMap<u64, Segment>,
     /// The number of the segment that frames go to now.
     active: u64,
@@ -122,13 +137,10 @@ impl Log {
         options: &LogOptions,
     ) -> Result<(Log, BTreeMap<ShardId, ShardIndex>), LogError> {
         options.check()?;
-        let mut scanned = scan(&**disk, dir, uuid, options)?;
-        repair(&**disk, dir, &mut scanned)?;
+        let mut scanned = scan(&**disk, dir, uuid, options, OnDamage::Refuse)?;
+        repair(&**disk, dir, &mut scanned).map_err(|error| LogError::io(dir, error))?;
         let active = *scanned.segments.keys().next_back().expect("a scan finds a segment");
-        let files = SegmentFiles::default();
-        for (number, segment) in &scanned.segments {
-            files.insert(*number, segment.file.clone());
-        }
+        let files = scanned.files();
         let shards =
             scanned.shards.iter().map(|(shard, index)| (*shard, index.mark(*shard))).collect_tree();
         let spares =
@@ -169,7 +181,6 @@ impl Log {
         record: &LogRecord,
     ) -> io::Result<Vec<FrameLocation>> {
         self.or_poison(|log| {
-            let no_position = LogPosition { leader: LeaderId::default(), index: LogIndex(0) };
             let mut locations = Vec::new();
             match record {
                 LogRecord::Entries(entries) => {
@@ -184,12 +195,16 @@ impl Log {
                     }
                 }
                 LogRecord::Vote(vote) => {
-                    log.push(LogFrameHeader::new(FrameKind::Vote, shard, no_position), vote)?;
+                    log.push(
+                        LogFrameHeader::new(FrameKind::Vote, shard, LogPosition::default()),
+                        vote,
+                    )?;
                     log.mark(shard).vote = Some(vote.clone());
                 }
                 LogRecord::TruncateAfter(after) => {
                     let first_removed = first_removed(*after);
-                    let position = LogPosition { index: LogIndex(first_removed), ..no_position };
+                    let position =
+                        LogPosition { index: LogIndex(first_removed), ..LogPosition::default() };
                     log.push(LogFrameHeader::new(FrameKind::Truncate, shard, position), &[])?;
                     log.mark(shard).truncate(first_removed);
                     for segment in log.segments.values_mut() {
@@ -212,21 +227,13 @@ impl Log {
     ///
     /// What the disk says.
     pub fn prepare_for(&self, record: &LogRecord) -> io::Result<()> {
-        let begun = self.segments_begun_by(record)?;
-        if begun == 0 { Ok(()) } else { self.spares.ensure(begun) }
+        self.spares.ensure(self.segments_needed(record)?)
     }
 
     /// Tells whether a record lies wholly in the segment that frames go to now. Costs next to
     /// nothing: it is asked before every record.
     pub(super) fn fits(&self, record: &LogRecord) -> bool {
-        let bytes = match record {
-            LogRecord::Entries(entries) => {
-                entries.iter().map(|entry| frame_bytes(entry.payload.len())).sum()
-            }
-            LogRecord::Vote(vote) => frame_bytes(vote.len()),
-            LogRecord::TruncateAfter(_) | LogRecord::Purge(_) => frame_bytes(0),
-        };
-        bytes as u64 <= self.left()
+        record.frame_sizes().sum::<u64>() <= self.left()
     }
 
     /// Returns the bytes left in the segment that frames go to now.
@@ -236,29 +243,22 @@ impl Log {
     }
 
     /// Counts the segments that a record begins.
-    fn segments_begun_by(&self, record: &LogRecord) -> io::Result<u64> {
+    fn segments_needed(&self, record: &LogRecord) -> io::Result<u64> {
         if self.fits(record) {
             return Ok(0);
         }
-        let payloads: Vec<usize> = match record {
-            LogRecord::Entries(entries) => {
-                entries.iter().map(|entry| entry.payload.len()).collect()
-            }
-            LogRecord::Vote(vote) => vec![vote.len()],
-            LogRecord::TruncateAfter(_) | LogRecord::Purge(_) => vec![0],
-        };
         let size = self.spares.segment_bytes();
         let start = codec::encode(&self.start_of(size)).map_err(io::Error::other)?;
         let start = frame_bytes(start.len()) as u64;
-        let (mut begun, mut left) = (0, self.left());
-        for frame in payloads.iter().map(|payload| frame_bytes(*payload) as u64) {
+        let (mut needed, mut left) = (0, self.left());
+        for frame in record.frame_sizes() {
             if frame > left {
-                begun += 1;
+                needed += 1;
                 left = size.saturating_sub(start);
             }
             left = left.saturating_sub(frame);
         }
-        Ok(begun)
+        Ok(needed)
     }
 
     /// What the start of a segment of this size says now.
@@ -385,24 +385,8 @@ impl Log {
         self.failed.as_deref()
     }
 
-    pub(super) fn spares(&self) -> &Arc<Spares> {
-        &self.spares
-    }
-
-    pub(super) fn segment_files(&self) -> &Arc<SegmentFiles> {
-        &self.files
-    }
-
     pub(super) fn bytes(&self) -> u64 {
         self.segments.values().map(|segment| segment.bytes).sum()
-    }
-
-    pub(super) fn disk(&self) -> &Arc<dyn Disk> {
-        &self.disk
-    }
-
-    pub(super) fn dir(&self) -> &Path {
-        &self.dir
     }
 
     fn mark(&mut self, shard: ShardId) -> &mut ShardMark {
@@ -412,7 +396,7 @@ impl Log {
     /// Runs a step that poisons the log when it fails.
     fn or_poison<T>(&mut self, step: impl FnOnce(&mut Log) -> io::Result<T>) -> io::Result<T> {
         if let Some(why) = &self.failed {
-            return Err(io::Error::other(format!("the log has failed: {why}")));
+            return Err(log_failed(why));
         }
         step(self).inspect_err(|error| self.failed = Some(error.to_string()))
     }
@@ -420,8 +404,7 @@ impl Log {
     /// Encodes one frame, in the next segment when it does not fit into this one.
     fn push(&mut self, header: LogFrameHeader, payload: &[u8]) -> io::Result<FrameLocation> {
         let bytes = frame_bytes(payload.len()) as u64;
-        let room = self.segments.get(&self.active).map_or(0, |segment| segment.bytes);
-        if self.append_at + self.pending.len() as u64 + bytes > room {
+        if bytes > self.left() {
             self.roll(bytes)?;
         }
         let location = FrameLocation {
@@ -451,10 +434,9 @@ impl Log {
         let begin = self.sequence + 1;
         push_start(&mut self.pending, &start, number, begin, self.synced.sequence)?;
         if self.pending.len() as u64 + bytes > size {
-            return Err(io::Error::new(
-                io::ErrorKind::InvalidInput,
-                format!("a frame of {bytes} bytes does not fit into a segment of {size}"),
-            ));
+            return Err(invalid(format!(
+                "a frame of {bytes} bytes does not fit into a segment of {size}"
+            )));
         }
         self.sequence = begin;
         self.files.insert(number, file.clone());
@@ -492,13 +474,12 @@ fn push_start(
     synced_upto: u64,
 ) -> io::Result<()> {
     let payload = codec::encode(start).map_err(io::Error::other)?;
-    let no_position = LogPosition { leader: LeaderId::default(), index: LogIndex(0) };
     let header = LogFrameHeader {
         tag: uuid_tag(&start.uuid),
         sequence,
         synced_upto,
         segment: number,
-        ..LogFrameHeader::new(FrameKind::Start, ShardId(0), no_position)
+        ..LogFrameHeader::new(FrameKind::Start, ShardId(0), LogPosition::default())
     };
     push_frame(buffer, header, &payload);
     Ok(())
@@ -525,70 +506,4 @@ fn is_in_use(disk: &dyn Disk, dir: &Path) -> io::Result<bool> {
         }
     }
     Ok(false)
-}
-
-/// Cuts the torn tail that a scan found and makes what it read durable. Writes in place only.
-fn repair(disk: &dyn Disk, dir: &Path, scanned: &mut ScannedLog) -> Result<(), LogError> {
-    let io_error = |error| LogError::io(dir, error);
-    for file in scanned.spares.values() {
-        if write_zeros_from(&**file, 0).map_err(io_error)? {
-            file.sync_data().map_err(io_error)?;
-        }
-    }
-    let active = *scanned.segments.keys().next_back().expect("a scan finds a segment");
-    let tail = &scanned.segments.get(&active).expect("it is there").file;
-    let cut = write_zeros_from(&**tail, scanned.append_at).map_err(io_error)?;
-    let unsynced_from = scanned.unsynced_from.take();
-    if let Some((number, offset)) = unsynced_from {
-        for (other, segment) in scanned.segments.range(number..) {
-            let from = if *other == number { offset } else { 0 };
-            let upto = if *other == active { scanned.append_at } else { segment.bytes };
-            rewrite(&*segment.file, from, upto).map_err(io_error)?;
-            segment.file.sync_data().map_err(io_error)?;
-        }
-    } else if cut {
-        tail.sync_data().map_err(io_error)?;
-    }
-    let mark = SyncedMark { sequence: scanned.sequence, segment: active };
-    if mark != scanned.mark {
-        scanned.synced_file.write(mark).map_err(io_error)?;
-    }
-    scanned.synced_file.sync().map_err(io_error)?;
-    for path in &scanned.unusable {
-        Log::remove(disk, dir, std::slice::from_ref(path)).map_err(io_error)?;
-    }
-    Log::remove(disk, dir, &scanned.leftovers).map_err(io_error)
-}
-
-/// Overwrites with zeros whatever is not zero at and behind `from`; tells whether anything was.
-fn write_zeros_from(file: &dyn DiskFile, from: u64) -> io::Result<bool> {
-    let length = file.length()?;
-    let mut chunk = vec![0; ZERO_CHUNK_BYTES];
-    let zeros = vec![0; ZERO_CHUNK_BYTES];
-    let mut at = from;
-    let mut wrote = false;
-    while at < length {
-        let step = usize::try_from((length - at).min(ZERO_CHUNK_BYTES as u64)).expect("a chunk");
-        file.read_exact_at(at, &mut chunk[..step])?;
-        if chunk[..step] != zeros[..step] {
-            file.write_at(at, &zeros[..step])?;
-            wrote = true;
-        }
-        at += step as u64;
-    }
-    Ok(wrote)
-}
-
-/// Writes what the file holds once more. After a failed sync the kernel may show pages that never
-/// reached the disk and call them clean; a sync alone would not write them.
-fn rewrite(file: &dyn DiskFile, from: u64, upto: u64) -> io::Result<()> {
-    let mut chunk = vec![0; ZERO_CHUNK_BYTES];
-    let mut at = from;
-    while at < upto {
-        let step = usize::try_from((upto - at).min(ZERO_CHUNK_BYTES as u64)).expect("a chunk");
-        file.read_exact_at(at, &mut chunk[..step])?;
-        file.write_at(at, &chunk[..step])?;
-        at += step as u64;
-    }
-    Ok(())
 }

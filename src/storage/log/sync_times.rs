@@ -1,7 +1,5 @@
 //! Durations of the log's syncs since the start: quantiles, and exact counts in fixed buckets.
 
-use std::io;
-
 use hdrhistogram::Histogram;
 
 /// The longest sync that the quantiles distinguish from longer ones, in µs: a minute.
@@ -30,12 +28,14 @@ pub(super) struct SyncTimes {
     pub(super) buckets: SyncBuckets,
 }
 
-impl SyncTimes {
-    pub(super) fn new() -> io::Result<SyncTimes> {
-        let quantiles = Histogram::new_with_bounds(1, SYNC_US_MAX, 2).map_err(io::Error::other)?;
-        Ok(SyncTimes { quantiles, buckets: SyncBuckets::default() })
+impl Default for SyncTimes {
+    fn default() -> SyncTimes {
+        let quantiles = Histogram::new_with_bounds(1, SYNC_US_MAX, 2).expect("valid bounds");
+        SyncTimes { quantiles, buckets: SyncBuckets::default() }
     }
+}
 
+impl SyncTimes {
     pub(super) fn record(&mut self, took_us: u64) {
         self.quantiles.saturating_record(took_us.max(1));
         let bucket = SyncBuckets::BOUNDS_US.partition_point(|bound| *bound < took_us);
@@ -50,7 +50,7 @@ mod tests {
 
     #[test]
     fn bounds_are_inclusive_and_the_last_bucket_has_none() {
-        let mut times = SyncTimes::new().expect("valid bounds");
+        let mut times = SyncTimes::default();
         for took_us in [0, 100, 101, 99_000_000] {
             times.record(took_us);
         }

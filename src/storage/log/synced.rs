@@ -87,13 +87,7 @@ impl SyncedFile {
         uuid: [u8; 16],
     ) -> Result<(SyncedFile, SyncedMark), LogError> {
         let damaged = |offset: u64, what: &str| LogError::damaged(path, offset, what);
-        let file = match disk.open(path) {
-            Ok(file) => file,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                return Err(LogError::Lost { what: format!("{} is missing", path.display()) });
-            }
-            Err(error) => return Err(LogError::io(path, error)),
-        };
+        let file = disk.open(path).map_err(|error| LogError::opening(path, error))?;
         let length = file.length().map_err(|error| LogError::io(path, error))?;
         if length != FILE_BYTES {
             return Err(damaged(length, "the side file has another length than it was made with"));

@@ -10,13 +10,14 @@
 
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::Xxh3;
 
 use super::PageError;
 use crate::codec;
+use crate::storage::disk::{Disk, RealDisk, if_exists};
 
 /// The envelope kind of a seal.
 pub const SEAL_KIND: u16 = 0x0311;
@@ -81,11 +82,7 @@ impl Seal {
     ///
     /// [`PageError::Damaged`] when it is not a whole seal, [`PageError::Io`].
     pub fn read(path: &Path) -> Result<Option<Seal>, PageError> {
-        let file = match File::open(path) {
-            Ok(file) => file,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            Err(error) => return Err(error.into()),
-        };
+        let Some(file) = if_exists(File::open(path))? else { return Ok(None) };
         if !file.metadata()?.is_file() {
             return Err(PageError::Damaged("its seal is not a file".into()));
         }
@@ -212,7 +209,5 @@ pub fn sync_all(dir: &Path) -> Result<(), PageError> {
 ///
 /// [`PageError::Io`].
 pub fn sync_parent(path: &Path) -> Result<(), PageError> {
-    let parent = path.parent().map_or_else(|| PathBuf::from("/"), Path::to_path_buf);
-    let parent = if parent.as_os_str().is_empty() { PathBuf::from(".") } else { parent };
-    Ok(File::open(parent)?.sync_all()?)
+    Ok(RealDisk.sync_dir(path.parent().unwrap_or(Path::new("/")))?)
 }

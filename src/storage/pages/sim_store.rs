@@ -20,6 +20,7 @@ use super::{
     StepSum, StoredPage, check_changes, count_change,
 };
 use crate::ledger::{PageKey, Turn};
+use crate::runtime::random::SplitMix64;
 
 type Pages = BTreeMap<PageKey, Vec<u8>>;
 
@@ -33,7 +34,7 @@ pub struct SimPages {
 #[derive(Debug)]
 struct SimPagesState {
     databases: [SimDatabase; 2],
-    random: u64,
+    random: SplitMix64,
     /// Counts writers, so that one of a node that has crashed cannot close anything.
     writers: u64,
     /// Calls until one fails, and how.
@@ -66,14 +67,15 @@ impl SimPages {
     /// Returns two empty databases; `seed` decides what crashes leave.
     pub fn new(seed: u64) -> SimPages {
         let databases = [SimDatabase::Empty, SimDatabase::Empty];
-        let state = SimPagesState { databases, random: seed, writers: 0, fault: None };
+        let state =
+            SimPagesState { databases, random: SplitMix64::new(seed), writers: 0, fault: None };
         SimPages { state: Arc::new(Mutex::new(state)) }
     }
 
     /// Damages a database. It must not be open for writing.
     pub fn damage(&self, turn: Turn, damage: SimDamage) {
         let mut state = self.state.lock();
-        let random = state.next_random();
+        let random = state.random.next_u64();
         let database = state.database(turn);
         match damage {
             SimDamage::Deleted => *database = SimDatabase::Empty,
@@ -131,34 +133,15 @@ pub struct SimKept(SimDatabase);
 
 impl SimPagesState {
     fn database(&mut self, turn: Turn) -> &mut SimDatabase {
-        match turn {
-            Turn::A => &mut self.databases[0],
-            Turn::B => &mut self.databases[1],
-        }
-    }
-
-    /// SplitMix64.
-    fn next_random(&mut self) -> u64 {
-        self.random = self.random.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.random;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
+        &mut self.databases[turn as usize]
     }
 
     fn step(&mut self) -> Result<(), PageError> {
-        match &mut self.fault {
-            Some((0, kind)) => {
-                let kind = *kind;
-                self.fault = None;
-                Err(PageError::Io(kind.into()))
-            }
-            Some((calls, _)) => {
-                *calls -= 1;
-                Ok(())
-            }
-            None => Ok(()),
+        match self.fault.take() {
+            Some((0, kind)) => return Err(PageError::Io(kind.into())),
+            later => self.fault = later.map(|(calls, kind)| (calls - 1, kind)),
         }
+        Ok(())
     }
 
     fn closed(&mut self, turn: Turn) -> Result<(Vec<u8>, Arc<Pages>), PageError> {
@@ -212,7 +195,7 @@ impl PageStore for SimPages {
         state.writers += 1;
         let writer = state.writers;
         // What a crash leaves is decided here, so that it does not depend on when it comes.
-        let after_crash = match state.next_random() % 4 {
+        let after_crash = match state.random.next_u64() % 4 {
             0 if whole => None,
             1 => Some("its seal: checksum mismatch"),
             2 => Some("its directory is missing"),

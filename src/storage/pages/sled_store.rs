@@ -32,7 +32,7 @@ use super::{
 };
 use crate::ledger::{PageKey, Turn};
 use crate::planted::{Fault, planted};
-use crate::storage::{Disk, RealDisk};
+use crate::storage::disk::{Disk, RealDisk, if_exists};
 
 /// sled's segment size, in bytes. It is in the files: it can never change.
 const SEGMENT_BYTES: usize = 8 << 20;
@@ -118,18 +118,9 @@ fn name(turn: Turn) -> &'static str {
 
 /// Removes a directory with all that is in it, or whatever else has that name.
 fn remove_all(path: &Path) -> Result<(), PageError> {
-    match fs::symlink_metadata(path) {
-        Ok(meta) if meta.is_dir() => ignore_missing(fs::remove_dir_all(path)),
-        Ok(_) => ignore_missing(fs::remove_file(path)),
-        Err(error) => ignore_missing(Err(error)),
-    }
-}
-
-fn ignore_missing(removed: io::Result<()>) -> Result<(), PageError> {
-    match removed {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error.into()),
-        Ok(()) | Err(_) => Ok(()),
-    }
+    let Some(meta) = if_exists(fs::symlink_metadata(path))? else { return Ok(()) };
+    if_exists(if meta.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) })?;
+    Ok(())
 }
 
 impl PageStore for SledPages {
@@ -211,10 +202,8 @@ impl PageStore for SledPages {
         // The seal goes first: a database half removed must not look like a closed one.
         self.unseal(turn)?;
         let gone = self.temporary_path("gone");
-        match fs::rename(self.database(turn), &gone) {
-            Ok(()) => sync_parent(&gone)?,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-            Err(error) => return Err(error.into()),
+        if if_exists(fs::rename(self.database(turn), &gone))?.is_some() {
+            sync_parent(&gone)?;
         }
         remove_all(&gone)
     }
@@ -228,13 +217,9 @@ impl PageStore for SledPages {
         };
         let mut bytes = 0;
         for entry in entries {
-            match entry?.metadata() {
-                Ok(meta) if meta.is_file() => bytes += meta.len(),
-                Ok(_) => {}
-                // sled removes old snapshots while it is open.
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                Err(error) => return Err(error.into()),
-            }
+            // sled removes old snapshots while it is open.
+            let file = if_exists(entry?.metadata())?.filter(fs::Metadata::is_file);
+            bytes += file.map_or(0, |file| file.len());
         }
         Ok(bytes)
     }

@@ -16,9 +16,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-#[cfg(not(feature = "sim"))]
-use parking_lot::Condvar;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
@@ -65,16 +63,16 @@ pub enum UnsyncedChange {
 /// A simulated disk, in the hand of whoever runs the test. Clones are handles to the same disk. It
 /// is a [`Disk`] itself, one that outlives crashes; a node that shall die in them gets a
 /// [`SimDisk::mount`].
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub struct SimDisk {
     shared: Arc<SimDiskShared>,
     /// The only epoch in which this handle works; any, for the test's own.
     epoch: Option<u64>,
 }
 
+#[derive(Default)]
 struct SimDiskShared {
     state: Mutex<SimDiskState>,
-    #[cfg(not(feature = "sim"))]
     resumed: Condvar,
 }
 
@@ -134,25 +132,15 @@ impl NameChange {
     }
 }
 
-impl Default for SimDisk {
-    fn default() -> SimDisk {
-        SimDisk::new()
-    }
-}
-
 impl SimDisk {
     /// Returns an empty disk without faults, with instant syncs and no limit.
     pub fn new() -> SimDisk {
-        SimDisk::with_state(SimDiskState::default())
+        SimDisk::default()
     }
 
     fn with_state(state: SimDiskState) -> SimDisk {
         SimDisk {
-            shared: Arc::new(SimDiskShared {
-                state: Mutex::new(state),
-                #[cfg(not(feature = "sim"))]
-                resumed: Condvar::new(),
-            }),
+            shared: Arc::new(SimDiskShared { state: Mutex::new(state), resumed: Condvar::new() }),
             epoch: None,
         }
     }
@@ -191,7 +179,6 @@ impl SimDisk {
         let next = after.shared.state.lock().clone();
         *state = SimDiskState { epoch, ..next };
         drop(state);
-        #[cfg(not(feature = "sim"))]
         self.shared.resumed.notify_all();
     }
 
@@ -202,7 +189,6 @@ impl SimDisk {
         state.epoch += 1;
         state.clear_faults();
         drop(state);
-        #[cfg(not(feature = "sim"))]
         self.shared.resumed.notify_all();
     }
 
@@ -220,13 +206,7 @@ impl SimDisk {
             }
         }
         let names = state.durable_names.clone();
-        let rooted = |path: &Path| {
-            path.ancestors().skip(1).all(|dir| {
-                dir.as_os_str().is_empty()
-                    || dir == Path::new("/")
-                    || names.get(dir) == Some(&Inode::Dir)
-            })
-        };
+        let rooted = |path: &Path| path.ancestors().skip(1).all(|dir| is_dir(&names, dir));
         state.durable_names.retain(|path, _| rooted(path));
         state.names = state.durable_names.clone();
         let mut survivors = BTreeMap::new();
@@ -291,7 +271,6 @@ impl SimDisk {
     /// Makes syncs hang from now on, or lets them through again.
     pub fn set_hung(&self, hung: bool) {
         self.shared.state.lock().hung = hung;
-        #[cfg(not(feature = "sim"))]
         self.shared.resumed.notify_all();
     }
 
@@ -301,7 +280,6 @@ impl SimDisk {
         let (epoch, sync_delay) = (state.epoch + 1, state.sync_delay);
         *state = SimDiskState { epoch, sync_delay, ..SimDiskState::default() };
         drop(state);
-        #[cfg(not(feature = "sim"))]
         self.shared.resumed.notify_all();
     }
 
@@ -381,6 +359,10 @@ impl SimDisk {
     }
 }
 
+fn is_dir(names: &BTreeMap<PathBuf, Inode>, path: &Path) -> bool {
+    path.as_os_str().is_empty() || path == Path::new("/") || names.get(path) == Some(&Inode::Dir)
+}
+
 fn apply_change(names: &mut BTreeMap<PathBuf, Inode>, change: &NameChange) {
     match change {
         NameChange::Created { path, node } => {
@@ -441,13 +423,5 @@ impl SimDiskState {
     fn change_name(&mut self, change: NameChange) {
         apply_change(&mut self.names, &change);
         self.pending.push(change);
-    }
-
-    fn parent_exists(&self, path: &Path) -> bool {
-        path.parent().is_none_or(|dir| {
-            dir.as_os_str().is_empty()
-                || dir == Path::new("/")
-                || self.names.get(dir) == Some(&Inode::Dir)
-        })
     }
 }

@@ -11,7 +11,7 @@ impl Disk for SimDisk {
     fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
         let (mut state, epoch) = self.alive()?;
         state.count_operation(epoch)?;
-        if !state.parent_exists(path) {
+        if path.parent().is_some_and(|dir| !is_dir(&state.names, dir)) {
             return Err(io::ErrorKind::NotFound.into());
         }
         let id = match state.names.get(path) {

@@ -1,0 +1,79 @@
+//! The log's statistics and health report.
+
+use std::time::Duration;
+
+use super::driver::LogShared;
+use super::sync_times::SyncTimes;
+use crate::runtime::{self, Instant};
+
+/// How the log is.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct LogHealth {
+    /// How long the oldest request has been waiting for its sync; `None` when none does.
+    pub oldest_unsynced: Option<Duration>,
+    /// Requests that wait for the next drain; those being synced are not among them.
+    pub queued: usize,
+    /// Why the log accepts nothing any more; `None` while it does.
+    pub failed: Option<String>,
+    /// How long it has been waiting for room on a full disk to begin its next segment; `None` when
+    /// it does not. It goes on by itself when there is room.
+    pub waits_for_room: Option<Duration>,
+    /// Why the next segment could not be prepared, or a dead one removed; `None` when all is well.
+    /// The log fails when it needs that segment.
+    pub housekeeping: Option<String>,
+    /// Segments in use.
+    pub segments: usize,
+    /// Segments that are ready for use.
+    pub spares: usize,
+    /// Segments that were not ready when they were needed.
+    pub prepared_in_place: u64,
+    /// The size of the segments in use, in bytes.
+    pub bytes: u64,
+    /// Syncs since the log was opened: one for each drain of the queue.
+    pub syncs: u64,
+    /// Frames written in the log's whole life.
+    pub frames: u64,
+    /// The median time of a sync, in µs.
+    pub sync_p50_us: u64,
+    /// The 99th percentile of the time of a sync, in µs.
+    pub sync_p99_us: u64,
+    /// The longest sync, in µs.
+    pub sync_max_us: u64,
+}
+
+#[derive(Default)]
+pub(super) struct LogStats {
+    pub(super) bytes: u64,
+    pub(super) frames: u64,
+    pub(super) syncs: u64,
+    pub(super) sync_us: SyncTimes,
+    /// Since when the driver has been waiting for room on the disk.
+    pub(super) full_since: Option<Instant>,
+    /// When the last such wait was over. What waited with the driver was not late before.
+    pub(super) resumed_at: Option<Instant>,
+    pub(super) removal_error: Option<String>,
+}
+
+impl LogShared {
+    pub(super) fn health(&self) -> LogHealth {
+        let (oldest, queued, failed) = self.queue.status();
+        let stats = self.stats.lock();
+        LogHealth {
+            oldest_unsynced: oldest
+                .map(|since| runtime::now() - stats.resumed_at.map_or(since, |at| at.max(since))),
+            queued,
+            failed,
+            waits_for_room: stats.full_since.map(|since| runtime::now() - since),
+            housekeeping: self.spares.error().or_else(|| stats.removal_error.clone()),
+            segments: self.files.count(),
+            spares: self.spares.count(),
+            prepared_in_place: self.spares.in_place(),
+            bytes: stats.bytes,
+            syncs: stats.syncs,
+            frames: stats.frames,
+            sync_p50_us: stats.sync_us.quantiles.value_at_quantile(0.5),
+            sync_p99_us: stats.sync_us.quantiles.value_at_quantile(0.99),
+            sync_max_us: stats.sync_us.quantiles.max(),
+        }
+    }
+}
