@@ -1,8 +1,8 @@
-//! Tells the build its commit, so that `holdfast --version` can.
+//! Embeds the source commit for `holdfast --version`.
 //!
-//! `SOURCE_COMMIT` in the environment goes before git, for whoever builds from an archive. Where
-//! neither knows it, it is empty. Only release builds ask git: others would be built again after
-//! each commit. It depends on nothing but the commit, so the same commit makes the same build.
+//! The variable `SOURCE_COMMIT` overrides git, for builds from an archive. Without either, the
+//! commit is empty. Only release builds ask git, so that other builds stay fresh after a commit.
+//! Nothing else is embedded, which keeps builds reproducible.
 
 use std::path::Path;
 use std::process::Command;
@@ -17,7 +17,7 @@ fn main() {
     println!("cargo::rustc-env=SOURCE_COMMIT={}", commit.unwrap_or_default());
 }
 
-/// The commit of this directory, if git is there and the repository is this one, not one around it.
+/// Returns the current commit if this directory is the root of a git repository.
 fn git_commit() -> Option<String> {
     let dir = std::env::var("CARGO_MANIFEST_DIR").ok()?;
     let top = git(&dir, &["rev-parse", "--show-toplevel"])?;
@@ -25,13 +25,13 @@ fn git_commit() -> Option<String> {
         return None;
     }
     let commit = git(&dir, &["rev-parse", "--short=12", "HEAD"])?;
-    // HEAD names a branch or a commit; a branch stands in a file of its own, or with all others,
-    // and moves from the one into the other. The log of HEAD tells of each.
+    // A branch moves between its own file and `packed-refs`. The reflog of HEAD changes in either
+    // case.
     let branch = git(&dir, &["symbolic-ref", "--quiet", "HEAD"]);
     let watched = ["HEAD", "logs/HEAD"].into_iter().chain(branch.as_deref());
     for name in watched {
         let path = git(&dir, &["rev-parse", "--git-path", name])?;
-        // One that does not exist would count as changed, always.
+        // Cargo always treats a missing file as changed.
         if Path::new(&dir).join(&path).exists() {
             println!("cargo::rerun-if-changed={path}");
         }

@@ -1,15 +1,14 @@
 //! The only reader of wall time.
 //!
-//! A node reads the wall clock through the [`WallClock`] it was given, so that a test or the
-//! simulator can lie about it. Ledger time is derived from it in `shard/`; nothing in the ledger
-//! ever sees it.
+//! A node reads the [`WallClock`] that it was given, so tests and the simulator can skew it.
+//! `shard` derives ledger time from this clock; the ledger never reads it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use crate::ledger::UnixMs;
 
-/// A wall clock: the machine's, or one that a test moves.
+/// The system's wall clock, with an optional offset for tests.
 #[derive(Clone, Debug, Default)]
 pub struct WallClock {
     /// Added to the system clock, or to virtual time in the simulator.
@@ -35,7 +34,7 @@ impl WallClock {
     }
 }
 
-/// Milliseconds of the machine's clock; in the simulator, of virtual time counted from a fixed day.
+/// Returns Unix time in ms. The simulator counts virtual time from a fixed date.
 fn base_ms() -> u64 {
     #[cfg(feature = "sim")]
     {

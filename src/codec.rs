@@ -1,25 +1,25 @@
-//! The one envelope and the one bincode setting for disk and wire.
+//! The bincode settings and the envelope for all disk and wire records.
 //!
-//! Every record that leaves memory is a little-endian, fixed-width bincode value; unknown lengths
-//! are bounded by the slice they come from, trailing bytes are an error. Records that stand alone
-//! (identity, checkpoint headers, peer frames) travel in an envelope: magic, kind, schema version,
-//! length, CRC32. A published struct is never edited: a new version gets a new struct.
+//! Records are little-endian, fixed-width bincode. The input slice bounds every length, and
+//! trailing bytes are an error. Standalone records, such as the identity and checkpoint headers,
+//! have an envelope: magic, kind, schema version, length and CRC32. A released struct never
+//! changes; a new version gets a new struct.
 
 use bincode::Options;
 use bytes::Buf;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-/// What was wrong with bytes that should have been a record.
+/// A failure to encode or decode a record.
 #[derive(Debug, thiserror::Error)]
 pub enum CodecError {
-    /// The value does not decode, is longer than its limit, or has bytes behind it.
+    /// The value is malformed, exceeds the size limit or has trailing bytes.
     #[error("not a valid record: {0}")]
     Bincode(#[from] bincode::Error),
     /// The envelope is too short, has the wrong magic or another kind.
     #[error("not a Holdfast envelope: {0}")]
     Envelope(&'static str),
-    /// The envelope's kind is right and its schema version is not one this build reads.
+    /// This build does not read the envelope's schema version.
     #[error("schema version {found} of kind {kind:#06x} is not known to this build")]
     Version {
         /// The envelope's kind.
@@ -52,38 +52,37 @@ pub fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, CodecError> {
     Ok(options().serialize(value)?)
 }
 
-/// Encodes a value behind the bytes that are there already.
+/// Appends an encoded value to `bytes`.
 ///
 /// # Errors
 ///
-/// [`CodecError::Bincode`] when it is larger than [`RECORD_BYTES_MAX`]; `bytes` may then end in a
-/// part of it.
+/// [`CodecError::Bincode`] if the value exceeds [`RECORD_BYTES_MAX`]. `bytes` may then end in a
+/// partial value.
 pub fn encode_into<T: Serialize>(bytes: &mut Vec<u8>, value: &T) -> Result<(), CodecError> {
     Ok(options().serialize_into(bytes, value)?)
 }
 
-/// Decodes a value from exactly these bytes.
+/// Decodes a value that fills `bytes` exactly.
 ///
 /// # Errors
 ///
-/// [`CodecError::Bincode`] when the bytes are not one such value and nothing else.
+/// [`CodecError::Bincode`] if the value is malformed or has trailing bytes.
 pub fn decode<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, CodecError> {
     Ok(options().deserialize(bytes)?)
 }
 
-/// Decodes a value that owns what it has from the front of these bytes, and leaves what is behind
-/// it.
+/// Decodes an owned value from the start of `bytes` and advances the slice past it.
 ///
 /// # Errors
 ///
-/// [`CodecError::Bincode`] when the bytes do not begin with such a value.
+/// [`CodecError::Bincode`] if the value is malformed.
 pub fn decode_front<T: DeserializeOwned>(bytes: &mut &[u8]) -> Result<T, CodecError> {
     Ok(options().allow_trailing_bytes().deserialize_from(bytes)?)
 }
 
 /// The first four bytes of every envelope.
 pub const MAGIC: [u8; 4] = *b"HLDF";
-/// Magic, kind, version, length and CRC32 of the payload.
+/// The size of the header: magic, kind, version, payload length and payload CRC32.
 pub const ENVELOPE_HEADER_BYTES: usize = 4 + 2 + 2 + 4 + 4;
 
 /// Wraps a payload in an envelope.
@@ -103,11 +102,11 @@ pub fn seal(kind: u16, version: u16, payload: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// Opens an envelope that must fill `bytes` exactly, and returns its payload.
+/// Opens an envelope that fills `bytes` exactly, and returns its payload.
 ///
 /// # Errors
 ///
-/// [`CodecError`] naming the first thing that is wrong.
+/// [`CodecError`] for the first check that fails.
 pub fn open(kind: u16, version: u16, bytes: &[u8]) -> Result<&[u8], CodecError> {
     let Some((mut header, payload)) = bytes.split_at_checked(ENVELOPE_HEADER_BYTES) else {
         return Err(CodecError::Envelope("shorter than its header"));

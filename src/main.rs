@@ -1,9 +1,9 @@
-//! The `holdfast` binary: reads the command line and runs one verb.
+//! The `holdfast` binary: parses the command line and runs one subcommand.
 
 use std::process::ExitCode;
 
-/// What a request allocates on one thread another one gives back, for which a system's allocator
-/// often takes a lock; and that of the GNU C library has huge pages for one thread only.
+/// Requests allocate on one thread and free on another, which often takes a lock in system
+/// allocators. glibc's allocator also uses huge pages for only one thread.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

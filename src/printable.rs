@@ -1,30 +1,30 @@
-//! Which bytes names are made of: asked of every key and buyer several times, at the edge and in
-//! the ledger, which know nothing of each other. So eight bytes are looked at at once.
+//! Checks the bytes of names. The HTTP layer and the ledger each check every key and buyer, so the
+//! check processes eight bytes at a time.
 
 const LOWEST: u64 = u64::from_le_bytes([0x01; 8]);
 const HIGHEST: u64 = u64::from_le_bytes([0x80; 8]);
 
-/// Marks, by its highest bit, each of eight bytes that is less than `bound` (at most 0x80). The
-/// first mark is right; a byte behind it may be marked and not be less.
+/// Sets the high bit of each byte of `word` that is below `bound` (at most 0x80). The lowest marked
+/// byte is exact; higher ones may be false positives.
 pub fn below(word: u64, bound: u8) -> u64 {
     word.wrapping_sub(u64::from_le_bytes([bound; 8])) & !word & HIGHEST
 }
 
-/// Marks, in the same way, each of eight bytes that is this one.
+/// Marks each byte of `word` that equals `byte`, in the same way as [`below`].
 pub fn equal(word: u64, byte: u8) -> u64 {
     below(word ^ u64::from_le_bytes([byte; 8]), 1)
 }
 
-/// Tells whether all bytes are printable ASCII and none is a slash.
+/// Returns whether all bytes are printable ASCII and none is a slash.
 pub fn is_printable(bytes: &[u8]) -> bool {
     let is_valid = |eight: &[u8; 8]| {
         let word = u64::from_le_bytes(*eight);
-        // A carry comes only from a byte that is wrong itself.
+        // Only an invalid byte can produce a carry.
         let above = (word.wrapping_add(LOWEST) | word) & HIGHEST;
         below(word, b' ') | equal(word, b'/') | above == 0
     };
     match bytes.last_chunk() {
-        // The last eight were looked at in part already, unless they are the first.
+        // The last eight bytes may overlap the previous chunk.
         Some(last) => bytes.as_chunks().0.iter().all(is_valid) && is_valid(last),
         None => {
             let shift_in = |word: u64, byte: &u8| word << 8 | u64::from(*byte);

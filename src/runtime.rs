@@ -1,9 +1,8 @@
-//! The one alias that picks the async runtime: tokio, or the simulator with the feature `sim`.
+//! Selects the async runtime: tokio, or the simulator with the `sim` feature.
 //!
-//! Code of a node spawns, sleeps and reads the monotonic clock only through this file. In a
-//! simulated build that makes the whole node deterministic in virtual time; in a real build each
-//! call is the tokio call of the same name. Channels are `tokio::sync` ones in both: they need no
-//! tokio runtime and wake in order of arrival.
+//! Node code spawns, sleeps and reads the monotonic clock only through this module, which makes a
+//! simulated node deterministic. In a real build each function calls its tokio namesake. Both
+//! builds use `tokio::sync` channels, which need no tokio runtime and wake waiters in order.
 
 use std::time::Duration;
 
@@ -23,17 +22,17 @@ pub type Rt = openraft_rt_tokio::TokioRuntime;
 #[cfg(feature = "sim")]
 pub type Rt = life::SimRt;
 
-/// A moment of the monotonic clock (virtual in the simulator).
+/// An instant of the monotonic clock (virtual in the simulator).
 pub type Instant = <Rt as AsyncRuntime>::Instant;
 /// A handle to a spawned task; dropping it detaches the task.
 pub type JoinHandle<T> = <Rt as AsyncRuntime>::JoinHandle<T>;
 
-/// Returned by [`timeout_at`] when the deadline came first.
+/// The error of [`timeout_at`] when the deadline passes first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the deadline has passed")]
 pub struct Elapsed;
 
-/// Returns the present moment of the monotonic clock.
+/// Returns the current monotonic time.
 pub fn now() -> Instant {
     Instant::now()
 }
@@ -59,11 +58,11 @@ pub async fn sleep_until(deadline: Instant) {
     <Rt as AsyncRuntime>::sleep_until(deadline).await;
 }
 
-/// Runs `future` until it is done or `deadline` has come.
+/// Runs `future` until it completes or `deadline` passes.
 ///
 /// # Errors
 ///
-/// [`Elapsed`] when the deadline came first; the future is dropped then.
+/// [`Elapsed`] on a timeout, which drops the future.
 pub async fn timeout_at<F>(deadline: Instant, future: F) -> Result<F::Output, Elapsed>
 where
     F: Future + Send,
@@ -75,7 +74,7 @@ where
 ///
 /// # Errors
 ///
-/// [`Elapsed`] when the limit came first; the future is dropped then.
+/// [`Elapsed`] on a timeout, which drops the future.
 pub async fn timeout<F>(limit: Duration, future: F) -> Result<F::Output, Elapsed>
 where
     F: Future + Send,
@@ -103,7 +102,7 @@ pub fn since_start_ms() -> u64 {
     u64::try_from(now().elapsed_since_start().as_millis()).unwrap_or(u64::MAX)
 }
 
-/// Tells whether this thread is inside the simulation; outside of it there is no time.
+/// Returns whether this thread is running a simulation. Virtual time is unavailable otherwise.
 #[cfg(feature = "sim")]
 pub fn is_running() -> bool {
     openraft_rt_sim::SimInstant::try_now().is_some()
@@ -111,19 +110,19 @@ pub fn is_running() -> bool {
 
 #[cfg(feature = "sim")]
 thread_local! {
-    /// What a command costs the thread of its shard, in ns of virtual time.
+    /// The processing time of one command, in ns of virtual time.
     static COMMAND_COST_NS: std::cell::Cell<u64> = const { std::cell::Cell::new(0) };
 }
 
-/// From now on, on this thread, every command keeps its shard's single writer busy for so long. A
-/// model for measurements: without it the simulator's threads do everything in no time.
+/// Sets the virtual time that a shard's writer spends on each command in this thread's simulation.
+/// The default is zero; throughput measurements need a cost.
 #[cfg(feature = "sim")]
 pub fn cost_of_a_command(cost: Duration) {
     COMMAND_COST_NS.set(u64::try_from(cost.as_nanos()).unwrap_or(u64::MAX));
 }
 
-/// Takes the time that so many commands take the thread of their shard: in the simulator what
-/// `cost_of_a_command` said, nothing otherwise, since there the work itself takes it.
+/// Simulates the processing time of `commands`, as set by `cost_of_a_command`. Does nothing in a
+/// real build.
 pub async fn work(commands: usize) {
     #[cfg(feature = "sim")]
     {

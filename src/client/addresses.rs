@@ -1,7 +1,7 @@
-//! Where the cluster is: the nodes that were given, and who was last heard to lead what.
+//! The configured nodes, and a bounded cache of leader hints.
 //!
-//! Promises: a hint is only ever a first guess; when a node does not answer, its hints are
-//! forgotten and the next node in turn is asked. Bounded.
+//! A hint only selects the first node to try. When a node fails, the client drops its hints and
+//! tries the next node.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use super::CallError;
 use crate::collect::CollectTree;
 
-/// How many routes (items) are remembered; all are forgotten when one more comes.
+/// The most routes (items) with a hint. One more clears the cache.
 const HINTS_MAX: usize = 4_096;
 
 pub(super) struct NodeAddresses {
@@ -35,7 +35,7 @@ impl NodeAddresses {
         })
     }
 
-    /// Returns the node to ask first: the route's last known leader, else the one whose turn it is.
+    /// Returns the route's last known leader, or else the current node of the rotation.
     pub(super) fn first(&self, route: Option<&str>) -> String {
         let hint = route.and_then(|route| self.hints.lock().get(route).cloned());
         hint.unwrap_or_else(|| {
@@ -43,7 +43,7 @@ impl NodeAddresses {
         })
     }
 
-    /// Forgets what pointed to a node that did not answer, and returns another where there is one.
+    /// Drops the hints for a failed node and returns the next node to try.
     pub(super) fn after_failure_of(&self, node: &str) -> String {
         self.hints.lock().retain(|_, hinted| hinted != node);
         let turn = self.turn.load(Ordering::Relaxed);
@@ -55,18 +55,18 @@ impl NodeAddresses {
         self.nodes[next].clone()
     }
 
-    /// Whether these are all the nodes that were given.
+    /// Returns whether `nodes` contains every configured node.
     pub(super) fn are_all_in(&self, nodes: &BTreeSet<String>) -> bool {
         self.nodes.iter().all(|node| nodes.contains(node))
     }
 
-    /// Remembers where each node of the cluster is, so that a hint may be a node id.
+    /// Records each node's address, so that a hint can be a node id.
     pub(super) fn learn_nodes(&self, nodes: impl IntoIterator<Item = (u64, String)>) {
         let known = nodes.into_iter().filter_map(|(id, at)| Some((id, base_url(&at).ok()?)));
         *self.by_id.lock() = known.collect_tree();
     }
 
-    /// Remembers who leads a route, by address or by node id. An id that is not known is ignored.
+    /// Records a route's leader, given as an address or a node id. Ignores unknown ids.
     pub(super) fn learn(&self, route: Option<&str>, leader: &str) {
         let Some(route) = route else { return };
         let leader = match leader.parse::<u64>() {
@@ -82,11 +82,11 @@ impl NodeAddresses {
     }
 }
 
-/// Reads `http://host:port` or `host:port` and returns `http://host:port` without a path.
+/// Normalises `http://host:port` or `host:port` to `http://host:port` without a path.
 ///
 /// # Errors
 ///
-/// [`CallError::Invalid`] when it is neither.
+/// [`CallError::Invalid`] for any other form.
 pub(super) fn base_url(text: &str) -> Result<String, CallError> {
     let invalid =
         || CallError::Invalid(format!("{text:?} is not a URL like http://127.0.0.1:7101"));

@@ -1,7 +1,7 @@
-//! Randomness of a client: keys, and pauses between attempts.
+//! Random idempotency keys and backoff with full jitter.
 //!
-//! Promises: a pause is spread evenly over 0 … min(first × 2^n, max), so that a thousand clients
-//! that met one failure do not come back together. With a seed everything repeats.
+//! A pause is uniform in 0 … min(first × 2^n, max), so that clients do not retry in step after a
+//! shared failure. A seed makes keys and pauses repeatable.
 
 use std::time::Duration;
 
@@ -20,12 +20,12 @@ impl ClientRng {
         self.state.as_ref().map_or_else(rand::random, SplitMix64::next_u64)
     }
 
-    /// 128 bits in hex.
+    /// Returns 128 random bits in hex.
     pub(super) fn key(&self) -> String {
         format!("{:016x}{:016x}", self.next_u64(), self.next_u64())
     }
 
-    /// The pause before attempt `n`, counted from 0.
+    /// Returns the pause before retry `n`, counted from 0.
     pub(super) fn pause(&self, n: u32, first: Duration, max: Duration) -> Duration {
         let ceiling = first.saturating_mul(1 << n.min(16)).min(max);
         let ceiling_us = u64::try_from(ceiling.as_micros()).unwrap_or(u64::MAX - 1);

@@ -1,4 +1,4 @@
-//! The words of placing as the client writes and reads them.
+//! Builds request paths and bodies.
 
 use bytes::Bytes;
 use serde::Serialize;
@@ -22,7 +22,7 @@ pub fn path_segment(text: &str) -> String {
             encoded.push_str(&format!("%{byte:02X}"));
         }
     }
-    // A segment that is only dots would be taken for a step in the path.
+    // URL normalisation would treat `.` and `..` as relative path steps.
     if encoded == "." || encoded == ".." { encoded.replace('.', "%2E") } else { encoded }
 }
 

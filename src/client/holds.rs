@@ -1,9 +1,9 @@
-//! Placing, changing and voiding: what the attempts add up to.
+//! Placing, changing and voiding holds.
 //!
-//! Design law 6 and the last trap of the escrow protocol: attempt 1 times out, attempt 2 is told
-//! `sold-out`, a unit returns, attempt 1 arrives. So a refusal ends an operation only when no
-//! earlier attempt is unanswered; otherwise the key is voided first, and the void says what is
-//! true: it returns the hold that the key made, or makes sure that it never makes one.
+//! A refusal is final only if no earlier attempt is unanswered. For example: attempt 1 times out,
+//! attempt 2 gets `sold-out`, a unit is released, and attempt 1 arrives and takes it. After an
+//! unanswered placement the client therefore voids the key. The void either returns the key's hold
+//! or guarantees that the key never creates one.
 
 use std::time::Duration;
 
@@ -18,79 +18,78 @@ use super::{
 use crate::planted::{Fault, planted};
 use crate::runtime::{Instant, now};
 
-/// The part of an operation's time that is kept for the void, at most.
+/// The most time that a placement reserves for its void.
 const VOID_RESERVE_MAX: Duration = Duration::from_secs(1);
 
-/// What became of a placement.
+/// The outcome of a placement.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Placing {
-    /// There is a hold.
+    /// The hold exists.
     Placed {
         /// The hold.
         hold: Hold,
-        /// Whether an earlier copy had made it (a retry, or the void found it).
+        /// Whether an earlier attempt created the hold, and a retry or the void found it.
         replayed: bool,
     },
-    /// A definite no, and no copy of the key can make a hold any more. (`hold-confirmed`,
-    /// `hold-released` and `hold-expired` say that it had made one, which has ended.)
+    /// A definite refusal: no attempt of this call can still create a hold. `hold-confirmed`,
+    /// `hold-released` and `hold-expired` mean that the key's hold has ended.
     Refused(Problem),
-    /// Time ran out. There is certainly no live hold: nothing was ever taken, or the key is
-    /// void, or what it had made has ended.
+    /// Time ran out and no live hold exists: no attempt took effect, the key is void, or its hold
+    /// has ended.
     GaveUp {
         /// The key.
         key: String,
-        /// What the last attempt met.
+        /// The failure of the last attempt.
         last: String,
     },
-    /// Time ran out and not even the void was answered: there may be a hold. Retry with this key,
-    /// or void it.
+    /// Time ran out and the void failed too, so a hold may exist. Retry with this key, or void it.
     Unresolved {
         /// The key.
         key: String,
-        /// Whether this call may have made it. Otherwise it took nothing, and only an earlier one
-        /// with the key can have.
+        /// Whether this call may have created the hold. If not, only an earlier call with the same
+        /// key can have.
         by_this_call: bool,
-        /// What the last attempt met.
+        /// The failure of the last attempt.
         last: String,
     },
-    /// The request cannot be sent, or the answer cannot be read.
+    /// The request cannot be encoded, or the response cannot be parsed.
     Invalid(String),
 }
 
-/// What became of a void.
+/// The outcome of a void.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Voiding {
-    /// No copy of the key makes a hold from now on.
+    /// The key can no longer create a hold.
     Voided,
-    /// The key had made this hold, which stands.
+    /// The key had already created this hold. The void leaves it unchanged.
     Made(Hold),
 }
 
-/// A change of a hold.
+/// A change to a hold.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Step {
-    /// Moves its deadline.
+    /// Extends the hold's deadline.
     Extend {
-        /// Lifetime from now in ms; the hold's own when absent.
+        /// The lifetime from now, in ms. Defaults to the hold's own.
         ttl_ms: Option<u64>,
     },
-    /// Sells it.
+    /// Sells the held units.
     Confirm {
-        /// Fewer units than held (the rest is released).
+        /// The units to sell, if fewer than are held. The rest are released.
         quantity: Option<u64>,
-        /// Takes stock again when it has expired.
+        /// Whether to take stock again if the hold has expired.
         reacquire: bool,
         /// The caller's reference.
         reference: Option<String>,
     },
-    /// Gives it back.
+    /// Releases the held units.
     Release {
-        /// Why, for the record.
+        /// The reason to record.
         reason: Option<String>,
     },
-    /// Brings sold units back to stock.
+    /// Returns sold units to stock.
     Return {
-        /// How many; all when absent.
+        /// The number of units. Defaults to all.
         quantity: Option<u64>,
     },
 }
@@ -122,45 +121,45 @@ impl Step {
         body
     }
 
-    /// Whether a refusal of a retry also settles the earlier copies. An expired hold never sells
-    /// later without `reacquire`; with it, it may.
+    /// Returns whether the refusal of a retry also applies to earlier attempts. An expired hold can
+    /// still be sold, but only with `reacquire`.
     fn settled_by(&self, problem: &Problem) -> bool {
         let expired = problem.slug == "hold-expired";
         problem.settles() || (expired && !matches!(self, Step::Confirm { reacquire: true, .. }))
     }
 }
 
-/// What became of a change.
+/// The outcome of a change.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Changed {
-    /// The hold as it is now.
+    /// The change succeeded.
     Done {
         /// The hold.
         hold: Hold,
-        /// Whether it had been answered before.
+        /// Whether the response replays an earlier one.
         replayed: bool,
     },
-    /// A definite no: no copy will change the hold.
+    /// A definite refusal: no attempt will change the hold.
     Refused(Problem),
-    /// No node could act in time: nothing was changed.
+    /// No node could serve the request in time. The hold is unchanged.
     Unavailable(String),
     /// A copy may still take effect. Retry with this key until the change is done or refused. A
     /// void does not stop it: after a confirm the hold may be sold, so refund nothing yet.
     Unresolved {
         /// The key.
         key: String,
-        /// What the last attempt met.
+        /// The failure of the last attempt.
         last: String,
     },
-    /// The request cannot be sent, or the answer cannot be read.
+    /// The request cannot be encoded, or the response cannot be parsed.
     Invalid(String),
 }
 
-/// Why a placing key has to be voided before it is given up.
+/// An attempt that may still create a hold, so that its key must be voided.
 struct OpenAttempt {
-    /// Whether an attempt of this call was not answered; else only an earlier call may count.
+    /// Whether the attempt belongs to this call rather than an earlier one.
     by_this_call: bool,
-    /// What the last attempt met.
+    /// The failure of the last attempt.
     last: String,
 }
 
@@ -174,15 +173,18 @@ struct VoidBody<'a> {
 }
 
 impl Client {
-    /// Places a hold under `key`, retrying with the same key and voiding it before giving up. All
-    /// of it, the void too, ends by `deadline` (plus what the last answer needs to travel).
+    /// Places a hold under `key`. Retries with the same key, and voids it before giving up on an
+    /// unanswered attempt. The whole call ends by `deadline`, plus the transit time of the last
+    /// response.
     pub async fn place(&self, item: &str, new: &NewHold, key: &str, deadline: Instant) -> Placing {
         self.place_with_key(item, new, key, deadline, false).await
     }
 
-    /// Places a hold under a key that an earlier call may have left unresolved. Also when no node
-    /// could act now, the key is void before it is said that there is no hold. A refusal is of this
-    /// moment: an earlier copy may still come while the key is not void.
+    /// Places a hold under a key that an earlier call may have left unresolved.
+    ///
+    /// Voids the key before returning [`Placing::GaveUp`], even if no attempt of this call took
+    /// effect. A refusal covers only this call: an earlier call's attempt can still arrive until
+    /// the key is void.
     pub async fn place_again(
         &self,
         item: &str,
@@ -242,7 +244,7 @@ impl Client {
         }
     }
 
-    /// Voids the key of a placement with an unanswered attempt; `voided` is what is then true.
+    /// Voids the key after an unanswered attempt. Returns `voided` if the key created no hold.
     async fn resolve(
         &self,
         item: &str,
@@ -268,7 +270,7 @@ impl Client {
             Err(CallError::Refused(problem)) if settles_placement(&problem) => {
                 Placing::Refused(problem)
             }
-            // Nothing was taken and nothing voided, for one reason: it is told once.
+            // The placement and the void failed for the same reason, so report it once.
             Err(_) if !by_this_call => {
                 Placing::Unresolved { key: key.to_owned(), by_this_call, last }
             }
@@ -280,13 +282,13 @@ impl Client {
         }
     }
 
-    /// Gives up on a placing key for good, retrying until the deadline. A void neither stops nor
+    /// Voids a placement key permanently, retrying until the deadline. A void neither stops nor
     /// undoes a [`Client::change`].
     ///
     /// # Errors
     ///
-    /// [`CallError`]; while it is `Unavailable` or `Unknown` the key may still make a hold.
-    /// `Refused` with the reason `not-a-placing-key` if another operation was done under the key.
+    /// After `Unavailable` or `Unknown`, the key may still create a hold. The error is `Refused`
+    /// with the reason `not-a-placing-key` if another operation used the key.
     pub async fn void(
         &self,
         item: &str,
@@ -298,7 +300,7 @@ impl Client {
         let path = format!("/v1/receipts/{}/void", path_segment(key));
         let body = VoidBody { item, buyer, region };
         let request = ClientRequest::new(Method::POST, &path, Some(key), to_json(&body)?);
-        // A void is the same whichever copy of it arrives: the first answer is the truth.
+        // A void is idempotent, so the first response is final.
         match self.retry(&request, deadline).await.end {
             RetryEnd::Answered(answer) => read_void(&answer),
             RetryEnd::Refused(problem) if problem.slug == "key-voided" => Ok(Voiding::Voided),
@@ -336,8 +338,8 @@ impl Client {
     }
 }
 
-/// Whether a refusal of a *placing* key settles every copy of it: the key is void, another
-/// request's, or its hold has ended.
+/// Returns whether a refusal applies to every attempt with this placement key: the key is void,
+/// belongs to another request, or its hold has ended.
 fn settles_placement(problem: &Problem) -> bool {
     problem.settles() || problem.slug == "hold-expired"
 }

@@ -1,13 +1,11 @@
-//! The typed client: keys, retry of unknown outcomes, void before giving up, leader hints,
-//! deadlines.
+//! The Holdfast client: idempotency keys, retries, leader hints and deadlines.
 //!
-//! Promises: every copy of one operation carries one key; a write that was sent and not answered
-//! is never reported as "no" (law 6); [`Client::place`] voids a key before it gives up on it, and
-//! also when a retry is refused after an unanswered attempt, because that refusal says nothing
-//! about the copy that may still sit in some socket. Every call ends by its deadline.
-//! Never retries with another key, and never trusts a deadline to have killed an attempt.
+//! Every attempt of an operation carries the same key, and every call ends by its deadline. A write
+//! that was sent but not answered is never reported as refused, because it may still arrive, even
+//! after its deadline. [`Client::place`] therefore voids the key before it gives up, and also when
+//! a retry is refused after an unanswered attempt.
 //!
-//! It runs over a [`Transport`]: TCP ([`Tcp`]), or whatever a test puts in its place.
+//! Requests go through a [`Transport`]: [`Tcp`], or a substitute in tests.
 
 mod addresses;
 mod backoff;
@@ -39,31 +37,31 @@ use backoff::ClientRng;
 use encoding::to_json;
 use retry::{ClientRequest, RetryEnd};
 
-/// How a client reaches its cluster and how patient it is.
+/// The addresses, timeouts and backoff of a client.
 #[derive(Debug, Clone)]
 pub struct ClientConfig {
     /// Base URLs of the nodes, `http://host:port`; at least one.
     pub nodes: Vec<String>,
     /// The tenant, sent as `Holdfast-Tenant`; the server's default when absent.
     pub tenant: Option<String>,
-    /// How long an operation may take in all when its call names no deadline.
+    /// The total time for an operation without an explicit deadline.
     pub operation_within: Duration,
-    /// How long one attempt may take before the next node is asked.
+    /// The time for one attempt before the client tries the next node.
     pub attempt_within: Duration,
-    /// How long nodes that cannot even be connected to are tried while none could be; the whole
-    /// operation's time when it is longer.
+    /// How long to keep trying while no node has accepted a connection. The operation's deadline
+    /// still applies.
     pub unreachable_within: Duration,
-    /// The first pause between attempts goes up to this; it doubles from attempt to attempt.
+    /// The upper bound of the first pause between attempts. It doubles with each attempt.
     pub backoff_first: Duration,
-    /// No pause between attempts is longer.
+    /// The upper bound of every pause between attempts.
     pub backoff_max: Duration,
     /// Makes keys and pauses repeatable (simulator, tests); random when absent.
     pub seed: Option<u64>,
 }
 
 impl ClientConfig {
-    /// Returns the defaults for these nodes: 10 s an operation, 2 s an attempt, pauses of up to
-    /// 10 ms at first and 500 ms at most.
+    /// Returns the defaults for these nodes: 10 s per operation, 2 s per attempt, and a backoff
+    /// that grows from 10 ms to 500 ms.
     pub fn new<I, S>(nodes: I) -> ClientConfig
     where
         I: IntoIterator<Item = S>,
@@ -82,40 +80,40 @@ impl ClientConfig {
     }
 }
 
-/// Why a call did not succeed.
+/// A failed call.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum CallError {
-    /// The cluster said no: definite, nothing of this call will happen.
+    /// The cluster refused the call. It will have no effect.
     #[error("{0}")]
     Refused(Problem),
-    /// No attempt reached a node that could act: nothing was taken.
+    /// No attempt reached a node that could serve it. The call had no effect.
     #[error("no node could act in time: {0}")]
     Unavailable(String),
     /// An attempt was sent and not answered: it may still take effect.
     #[error("the outcome is unknown: {last}")]
     Unknown {
-        /// The key to retry with, where the call had one.
+        /// The key to retry with, if the call had one.
         key: Option<String>,
-        /// What the last attempt met.
+        /// The failure of the last attempt.
         last: String,
     },
-    /// The caller's own input cannot be sent, or the answer cannot be read.
+    /// The request cannot be encoded, or the response cannot be parsed.
     #[error("{0}")]
     Invalid(String),
 }
 
-/// An answer with status 2xx.
+/// A response with a 2xx status.
 #[derive(Debug, Clone)]
 pub struct Answered {
     /// The HTTP status.
     pub status: u16,
     /// The JSON body; null when empty.
     pub body: Value,
-    /// Whether it is a replay of an answer given before.
+    /// Whether the response replays an earlier one.
     pub replayed: bool,
-    /// `shard:term.node:index`, where a shard answered.
+    /// The commit position as `shard:term.node:index`, if a shard responded.
     pub commit: Option<String>,
-    /// Whether an earlier attempt was sent and not answered: another copy may still come.
+    /// Whether an earlier attempt went unanswered and may still arrive.
     pub after_unanswered: bool,
 }
 
@@ -140,11 +138,11 @@ impl std::fmt::Debug for Client {
 }
 
 impl Client {
-    /// Makes a client that talks TCP. No connection is opened before the first call.
+    /// Creates a TCP client. It connects on the first call.
     ///
     /// # Errors
     ///
-    /// [`CallError::Invalid`] when there is no node or one is not `http://host:port`.
+    /// [`CallError::Invalid`] if the list of nodes is empty, or a URL or the tenant is invalid.
     pub fn new(config: ClientConfig) -> Result<Client, CallError> {
         Client::over(Arc::new(Tcp::new()), config)
     }
@@ -169,17 +167,17 @@ impl Client {
         self.shared.rng.key()
     }
 
-    /// Returns the moment by which an operation that begins now must end.
+    /// Returns the default deadline for an operation that starts now.
     pub fn deadline(&self) -> Instant {
         now() + self.shared.config.operation_within
     }
 
-    /// Learns where the nodes of the cluster are, so that the leader hints in answers, which name
-    /// nodes by their ids, lead straight to the leader. Without it, nodes forward.
+    /// Fetches the nodes' addresses, so that the client can follow leader hints, which contain node
+    /// ids. Without the addresses, nodes forward requests to the leader.
     ///
     /// # Errors
     ///
-    /// [`CallError`] as [`Client::get`]; what was known before stays known.
+    /// As [`Client::get`]. A failure keeps the known addresses.
     pub async fn learn_nodes(&self) -> Result<(), CallError> {
         let text = self.get("/admin/v1/cluster").await?.body;
         let cluster: crate::api::Cluster = serde_json::from_value(text)
@@ -230,12 +228,12 @@ impl Client {
         self.execute(ClientRequest::new(method, path, key, bytes_of(body)?), deadline).await
     }
 
-    /// Sends a change that has no key and would act again in a second copy: it is repeated only
-    /// while nothing was taken.
+    /// Sends a change that is not idempotent. Retries only after attempts that certainly had no
+    /// effect.
     ///
     /// # Errors
     ///
-    /// [`CallError`]; `Unknown` as soon as an attempt is not answered.
+    /// [`CallError`]; `Unknown` as soon as an attempt goes unanswered.
     pub async fn send_once<T: Serialize + ?Sized>(
         &self,
         method: Method,
@@ -247,11 +245,11 @@ impl Client {
         self.execute(ClientRequest { at_most_once: true, ..request }, deadline).await
     }
 
-    /// Sends a change that holds only for one revision of its resource (`If-Match`).
+    /// Posts a change that applies only if the resource has this revision (`If-Match`).
     ///
     /// # Errors
     ///
-    /// [`CallError`] as [`Client::send`].
+    /// As [`Client::send`].
     pub async fn send_if_match<T: Serialize + ?Sized>(
         &self,
         path: &str,
@@ -264,11 +262,11 @@ impl Client {
         self.execute(ClientRequest { if_match: Some(revision), ..request }, deadline).await
     }
 
-    /// Puts something in the place of what the caller has read at this revision.
+    /// Replaces a resource only if it still has this revision (`If-Match`).
     ///
     /// # Errors
     ///
-    /// [`CallError`] as [`Client::send`].
+    /// As [`Client::send`].
     pub async fn put_if_match<T: Serialize + ?Sized>(
         &self,
         path: &str,
@@ -323,7 +321,7 @@ fn bytes_of<T: Serialize + ?Sized>(body: Option<&T>) -> Result<Bytes, CallError>
     body.map_or(Ok(Bytes::new()), to_json)
 }
 
-/// Reads a 2xx answer.
+/// Parses a 2xx response.
 fn answered(answer: &Incoming, after_unanswered: bool) -> Result<Answered, CallError> {
     let body = if answer.body.is_empty() {
         Value::Null

@@ -1,4 +1,4 @@
-//! A problem as a client reads it (RFC 9457), and what it says about the attempt.
+//! Parses problem responses (RFC 9457) and classifies them for retries.
 
 use std::fmt;
 
@@ -6,37 +6,37 @@ use serde_json::{Map, Value};
 
 use super::Incoming;
 
-/// What a node that was removed says of itself, behind `node 3 `.
+/// The phrase that follows `node 3 ` in the problem detail of a removed node.
 pub const WAS_REMOVED: &str = "was removed from the cluster";
-/// Where the cluster's words go over to what a caller should do, or has lost. A client that goes on
-/// by itself leaves that out: what it says in the end speaks of all attempts, not of the last one.
+/// Phrases that start the retry advice in a problem's detail. The client removes the advice, which
+/// covers only the last attempt.
 const ADVICE: [&str; 3] = ["; nothing was taken", " Nothing was taken", " Retry with"];
 
-/// The cluster's words for "no", "not now" or "not known".
+/// An error response: a refusal, a temporary failure or an unknown outcome.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Problem {
     /// The HTTP status.
     pub status: u16,
-    /// The last part of `type`: `sold-out`, `outcome-unknown`, …; `about:blank` when the answer
-    /// was not one of Holdfast's (a proxy's page).
+    /// The last segment of `type`, such as `sold-out`. It is `about:blank` if the response did not
+    /// come from Holdfast, such as a proxy's error page.
     pub slug: String,
-    /// What went wrong, in words.
+    /// A readable description of the failure.
     pub detail: String,
-    /// Seconds after which to come again, where the answer says so.
+    /// The `Retry-After` header, in seconds.
     pub retry_after_s: Option<u64>,
-    /// All members, with the numbers that explain it.
+    /// All members of the problem's JSON object.
     pub members: Map<String, Value>,
 }
 
 impl Problem {
-    /// Reads an answer that is not 2xx.
+    /// Parses a response whose status is not 2xx.
     pub fn read(answer: &Incoming) -> Problem {
         let members = serde_json::from_slice(&answer.body).unwrap_or_default();
         let retry_after_s = answer.header("retry-after").and_then(|text| text.parse().ok());
         Problem::from_members(answer.status.as_u16(), members, retry_after_s)
     }
 
-    /// Makes a problem of its members (one result of a batch).
+    /// Builds a problem from its JSON members, such as one result of a batch.
     pub fn from_members(
         status: u16,
         members: Map<String, Value>,
@@ -49,7 +49,7 @@ impl Problem {
             .to_owned();
         let detail = text("detail").or_else(|| text("title")).unwrap_or_default().to_owned();
         let mut problem = Problem { status, slug, detail, retry_after_s, members };
-        // The answer says of several fields only how many they are, and where to look for them.
+        // For several invalid fields, the server's detail gives only their number.
         let rules = problem.broken_rules();
         if rules.len() > 1 {
             problem.detail = format!("{} fields break a rule: {}", rules.len(), rules.join("; "));
@@ -67,41 +67,41 @@ impl Problem {
         text.collect()
     }
 
-    /// Whether the attempt that it answers may still take effect. Only Holdfast's own words can
-    /// say that nothing was taken: a proxy's 502 or 503 says nothing about what lies behind it.
+    /// Returns whether the attempt may still take effect. Only Holdfast itself can rule that out; a
+    /// proxy's 502 or 503 cannot.
     pub fn outcome_unknown(&self) -> bool {
         self.slug == "outcome-unknown"
             || (self.status >= 500 && !matches!(self.status, 501 | 503))
             || (self.status == 503 && self.slug == "about:blank")
     }
 
-    /// Whether nothing was taken and the same request may succeed soon under the same key.
+    /// Returns whether the attempt had no effect and a retry with the same key may soon succeed.
     pub fn nothing_taken_yet(&self) -> bool {
         let soon = matches!(self.status, 425 | 429 | 503) && !self.waits_for_an_operator();
         soon && !self.outcome_unknown()
     }
 
-    /// Whether it comes from where nothing will ever be served: a node that was removed from its
-    /// cluster, or the port where nodes speak to each other.
+    /// Returns whether the response came from a removed node or a peer port. Neither will ever
+    /// serve the request.
     pub fn comes_from_the_wrong_place(&self) -> bool {
         (self.slug == "not-serving" && self.detail.contains(WAS_REMOVED)) || self.status == 421
     }
 
-    /// Says why an attempt came to nothing, without what the cluster advises about its key.
+    /// Describes the failure without the server's retry advice.
     pub(super) fn reason(&self) -> String {
         let cut = ADVICE.iter().filter_map(|reason| self.detail.find(reason)).min();
         let why = self.detail.get(..cut.unwrap_or(self.detail.len())).unwrap_or(&self.detail);
         Problem { detail: why.to_owned(), ..self.clone() }.to_string()
     }
 
-    /// Whether the item stays paused until an operator resumes it: waiting does not help.
+    /// Returns whether the item stays paused until an operator resumes it.
     pub fn waits_for_an_operator(&self) -> bool {
         let reason = self.members.get("reason").and_then(Value::as_str);
         self.slug == "item-paused" && matches!(reason, Some("operator" | "invariant"))
     }
 
-    /// Whether it settles the fate of *every* copy of the key, not only of this attempt: the key
-    /// is void, it belongs to another request, or it made a hold that has ended for good.
+    /// Returns whether the refusal applies to every attempt with this key: the key is void, belongs
+    /// to another request, or its hold has ended permanently.
     pub fn settles(&self) -> bool {
         matches!(
             self.slug.as_str(),

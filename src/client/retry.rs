@@ -1,8 +1,7 @@
-//! Attempts of one request until it is answered, refused, or out of time.
+//! The retry loop: repeats a request until it succeeds, is refused or reaches its deadline.
 //!
-//! Promises: every attempt is the same request under the same key; what each attempt left unknown
-//! is remembered ([`RetryOutcome::unanswered`]); it ends by its deadline. Never decides what an unknown
-//! outcome means: that is its caller's.
+//! Every attempt has the same body and key. The loop records whether any attempt went unanswered
+//! ([`RetryOutcome::unanswered`]) and leaves the consequences to its caller.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -17,9 +16,9 @@ use super::{CallError, Client, Failure, Incoming, Outgoing, Problem};
 use crate::api;
 use crate::runtime::{Instant, now, sleep};
 
-/// Redirects in a row that are followed at once; further ones wait like a failure.
+/// The most consecutive redirects that are followed without a backoff.
 const REDIRECTS_MAX: u32 = 3;
-/// Less time than this is not worth another attempt.
+/// The least remaining time that justifies another attempt.
 const ATTEMPT_FLOOR: Duration = Duration::from_millis(2);
 
 /// One request, the same in every attempt.
@@ -29,11 +28,11 @@ pub(super) struct ClientRequest {
     pub(super) path: String,
     pub(super) key: Option<String>,
     pub(super) body: Bytes,
-    /// Under what its leader is remembered (the item).
+    /// The key of the leader hint: the item.
     pub(super) route: Option<String>,
-    /// The revision that it holds for.
+    /// The revision to send in `If-Match`.
     pub(super) if_match: Option<u64>,
-    /// Whether a second copy would act again: it is not repeated once an attempt was not answered.
+    /// Set if the request is not idempotent. An unanswered attempt then ends the retries.
     pub(super) at_most_once: bool,
 }
 
@@ -55,27 +54,27 @@ impl ClientRequest {
     }
 }
 
-/// How the attempts ended.
+/// The result of the last attempt.
 #[derive(Debug)]
 pub(super) enum RetryEnd {
-    /// 2xx.
+    /// A 2xx response.
     Answered(Incoming),
-    /// A definite no about the last attempt.
+    /// A definite refusal of the last attempt.
     Refused(Problem),
-    /// The deadline came, or no node that was given will ever act; what the last attempt met.
+    /// The deadline passed, or further attempts cannot help. Holds the last failure.
     OutOfTime(String),
     /// The request cannot be sent at all.
     Invalid(String),
 }
 
-/// How the attempts ended, and whether an earlier one may still take effect.
+/// The final result, and whether an earlier attempt may still take effect.
 #[derive(Debug)]
 pub(super) struct RetryOutcome {
     pub(super) end: RetryEnd,
     pub(super) unanswered: bool,
 }
 
-/// What one attempt came to.
+/// The result of one attempt.
 enum Attempt {
     Done(RetryEnd),
     Redirect(String),
@@ -84,14 +83,14 @@ enum Attempt {
         pause: Option<Duration>,
         unanswered: bool,
     },
-    /// Nobody listens there.
+    /// The connection could not be opened.
     Unreachable(String),
-    /// Nothing will ever be served there.
+    /// The address belongs to a removed node or a peer port.
     WrongEndpoint(String),
 }
 
 impl Client {
-    /// Repeats `ask` until it is answered or refused, or `until` has come.
+    /// Repeats `request` until it succeeds, is refused or `until` passes.
     pub(super) async fn retry(&self, request: &ClientRequest, until: Instant) -> RetryOutcome {
         let config = &self.shared.config;
         let patience = config.unreachable_within;
@@ -119,7 +118,7 @@ impl Client {
                     reached = true;
                     last = reason;
                     wrong_endpoints.insert(node.clone());
-                    // Waiting does not help when nobody else is known.
+                    // No configured address can ever serve the request.
                     if self.shared.addresses.are_all_in(&wrong_endpoints) {
                         break RetryEnd::OutOfTime(last);
                     }
@@ -183,7 +182,7 @@ impl Client {
             headers,
             body: request.body.clone(),
         };
-        // The server answers by the deadline that it was told; its answer needs time to travel.
+        // The server may respond right at the deadline, so allow time for transit.
         match self.shared.transport.send(outgoing, until + GRACE).await {
             Err(Failure::NotSent(reason)) => Attempt::Unreachable(format!("{node}: {reason}")),
             Err(Failure::Unanswered(reason)) => {
@@ -217,8 +216,8 @@ impl Client {
         }
         let unanswered = problem.outcome_unknown();
         if unanswered || problem.nothing_taken_yet() {
-            // A shard that has lost its leader has another within the second that `Retry-After`
-            // can say at least; the backoff is the better guess.
+            // An election usually takes less than the one-second minimum of `Retry-After`, so a
+            // paused item uses the backoff instead.
             let waits = problem.slug != "item-paused";
             let pause = problem.retry_after_s.filter(|_| waits).map(Duration::from_secs);
             let last = format!("{node}: {}", problem.reason());
@@ -240,8 +239,8 @@ impl Client {
             u64::try_from(left.as_millis()).unwrap_or(u64::MAX).clamp(1, api::DEADLINE_MS_MAX)
         };
         headers.insert(DEADLINE_MS, HeaderValue::from(left_ms(until)));
-        // The operation's one deadline, the same in every copy. A server that knows this header
-        // proposes no copy that arrives after it; the client's safety does not rest on that.
+        // The absolute deadline is the same in every attempt. A server that supports this header
+        // proposes no copy after it. The client's safety does not depend on that.
         let at_ms = self.shared.wall.now().0.saturating_add(left_ms(overall));
         headers.insert(DEADLINE_AT, HeaderValue::from(at_ms));
         if !request.body.is_empty() {

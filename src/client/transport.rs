@@ -1,7 +1,7 @@
-//! One HTTP exchange with one node, and what can be known when it fails.
+//! One HTTP exchange with one node.
 //!
-//! Promises: a [`Failure`] is `NotSent` only when no byte of the request can have reached a node;
-//! everything else is `Unanswered`. Never repeats a request that may have been sent.
+//! A [`Failure`] is `NotSent` only if no byte of the request can have reached the node. The
+//! transport never repeats a request that may have been sent.
 
 use std::time::Duration;
 
@@ -16,9 +16,9 @@ use hyper_util::rt::{TokioExecutor, TokioTimer};
 use super::CallError;
 use crate::runtime::{Instant, timeout_at};
 
-/// The largest answer that is read, in bytes.
+/// The largest response body, in bytes.
 const ANSWER_BYTES_MAX: usize = 16 << 20;
-/// How long a connection may take to open; below an attempt's time, so that it fails as `NotSent`.
+/// Shorter than the default attempt timeout, so that a slow connect fails as `NotSent`.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_000);
 /// How long an unused connection is kept.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -32,13 +32,13 @@ pub struct Outgoing {
     pub node: String,
     /// Path and query, beginning with `/`.
     pub path: String,
-    /// Its headers.
+    /// The headers.
     pub headers: HeaderMap,
-    /// Its body, JSON or empty.
+    /// The body: JSON, or empty.
     pub body: Bytes,
 }
 
-/// A node's answer.
+/// A node's response.
 #[derive(Debug, Clone)]
 pub struct Incoming {
     /// The status.
@@ -50,13 +50,13 @@ pub struct Incoming {
 }
 
 impl Incoming {
-    /// Returns a header when it is there and is text.
+    /// Returns a header's value if it is present and is text.
     pub fn header(&self, name: &str) -> Option<&str> {
         self.headers.get(name).and_then(|value| value.to_str().ok())
     }
 }
 
-/// Why there is no answer.
+/// The reason that a request got no response.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Failure {
     /// No byte of the request reached a node.
@@ -69,7 +69,7 @@ pub enum Failure {
 
 /// Carries one request to one node.
 pub trait Transport: Send + Sync + 'static {
-    /// Sends one request, once, and returns its answer or what is known, by the deadline.
+    /// Sends a request once. Returns the response or a failure by the deadline.
     fn send(
         &self,
         request: Outgoing,
@@ -77,7 +77,7 @@ pub trait Transport: Send + Sync + 'static {
     ) -> BoxFuture<'static, Result<Incoming, Failure>>;
 }
 
-/// HTTP/1.1 over TCP with kept connections.
+/// HTTP/1.1 over TCP, with a connection pool.
 #[derive(Debug, Clone)]
 pub struct Tcp {
     pool: Pool<HttpConnector, Full<Bytes>>,
@@ -90,7 +90,7 @@ impl Default for Tcp {
 }
 
 impl Tcp {
-    /// Makes a transport without connections.
+    /// Creates a transport with an empty pool.
     pub fn new() -> Tcp {
         let mut connector = HttpConnector::new();
         connector.set_nodelay(true);
@@ -146,13 +146,13 @@ async fn exchange(
     Ok(Incoming { status: head.status, headers: head.headers, body })
 }
 
-/// An error with its causes, in one line.
+/// Formats an error and its causes on one line.
 fn chain(error: &(dyn std::error::Error + 'static)) -> String {
     let causes = std::iter::successors(Some(error), |error| (*error).source());
     causes.map(ToString::to_string).collect::<Vec<_>>().join(": ")
 }
 
-/// Makes a header value of a caller's string.
+/// Converts the caller's text to a header value.
 pub(super) fn header(text: &str) -> Result<HeaderValue, CallError> {
     HeaderValue::from_str(text)
         .map_err(|_| CallError::Invalid(format!("{text:?} cannot stand in an HTTP header")))

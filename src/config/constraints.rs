@@ -2,7 +2,7 @@
 
 use super::{Config, ConfigFault};
 
-/// Returns the rules between keys that do not hold.
+/// Returns the constraints that `config` violates.
 pub(super) fn contradictions(config: &Config) -> Vec<ConfigFault> {
     let Config { cluster, http, peer, raft, batch, log, .. } = config;
     let segment_min = 4 * batch.entry_bytes_max.max(peer.append_bytes_max);

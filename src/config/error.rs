@@ -3,14 +3,14 @@
 use std::fmt;
 use std::path::PathBuf;
 
-/// Where a value came from.
+/// The source of a configuration value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ConfigSource {
     /// The TOML file.
     File,
-    /// A variable of the environment.
+    /// An environment variable.
     Environment,
-    /// A flag of the command line.
+    /// A command-line flag.
     Flag,
 }
 
@@ -24,15 +24,15 @@ impl fmt::Display for ConfigSource {
     }
 }
 
-/// One thing that is wrong with a configuration.
+/// One error in a configuration.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigFault {
     /// The file cannot be read.
     #[error("cannot read {path}: {why}")]
     Unreadable {
-        /// The file as it was named.
+        /// The path as given.
         path: PathBuf,
-        /// What the system said.
+        /// The operating system's error.
         why: String,
     },
     /// The file is not TOML.
@@ -41,7 +41,7 @@ pub enum ConfigFault {
     /// No such key.
     #[error("{origin} sets `{key}`, which is not a key; the nearest is `{nearest}`")]
     Unknown {
-        /// Who set it.
+        /// The source that set the key.
         origin: ConfigSource,
         /// The key as it was written.
         key: String,
@@ -51,7 +51,7 @@ pub enum ConfigFault {
     /// The value has the wrong type or lies outside the key's bounds.
     #[error("{origin} sets `{key}` to {found}; it must be {rule}")]
     Invalid {
-        /// Who set it.
+        /// The source that set the key.
         origin: ConfigSource,
         /// The key.
         key: String,
@@ -60,15 +60,15 @@ pub enum ConfigFault {
         /// The rule it broke.
         rule: String,
     },
-    /// The same key is named twice by one source.
+    /// One source sets the same key twice.
     #[error("{origin} sets `{key}` twice")]
     Twice {
-        /// Who set it.
+        /// The source that set the key.
         origin: ConfigSource,
         /// The key.
         key: String,
     },
-    /// Values that are each right do not fit together.
+    /// Individually valid values conflict.
     #[error("{rule} ({found})")]
     Contradiction {
         /// The rule they broke.
@@ -78,7 +78,7 @@ pub enum ConfigFault {
     },
 }
 
-/// Everything that is wrong with a configuration, in the order of its sources.
+/// All errors in a configuration, in the order of their sources.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConfigError {
     /// The faults; at least one.

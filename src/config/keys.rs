@@ -1,27 +1,22 @@
-//! The table of keys: section, name, type, default, rule, and what it is for.
+//! The table of configuration keys: section, name, type, default, rule and description.
 //!
-//! A doc comment in here is both the field's documentation and the comment in
-//! `config/holdfast.toml`. The unit is the end of the name: `_ms` milliseconds, `_bytes` bytes,
-//! `_percent` percent, nothing for counts.
+//! Each doc comment in the table also appears in `config/holdfast.toml`. A key's name gives its
+//! unit: `_ms`, `_bytes` or `_percent`. Counts have no suffix.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 
 use super::rule::{LogFormat, LogLevel, Rule, Setting, Switch, Value};
 
-/// One key: how it is called, what it may be, and where it lives in a [`Config`].
+/// A key's name, rule and accessors.
 pub(super) struct ConfigKey {
-    /// Its section.
     pub(super) section: &'static str,
-    /// Its name in the section.
     pub(super) name: &'static str,
-    /// Its doc comment, a line each.
+    /// The lines of the key's doc comment.
     pub(super) docs: &'static [&'static str],
-    /// Its type and bounds.
     pub(super) rule: Rule,
-    /// Sets it; `false` when the value does not fit the field's type.
+    /// Sets the field. Returns `false` if the value does not fit its type.
     pub(super) set: fn(&mut Config, &Value) -> bool,
-    /// Reads it.
     pub(super) get: fn(&Config) -> Value,
 }
 
@@ -49,7 +44,7 @@ macro_rules! keys {
             )+
         }
     )+) => {
-        /// A node's configuration: every value within its bounds, all of them fitting together.
+        /// A node's configuration. Loading checks every bound and every constraint between keys.
         #[derive(Debug, Clone, Default, PartialEq, Eq)]
         pub struct Config {
             $($(#[doc = $section_doc])+ pub $section: $Section,)+
@@ -90,205 +85,210 @@ macro_rules! keys {
 }
 
 keys! {
-    /// What all nodes agree on for the life of the cluster. `holdfast cluster init --config FILE`
-    /// proposes these, once; without a file it proposes the defaults. From then on the cluster's
-    /// identity counts, and what a node's own file says in this section is passed over.
+    /// Settings that are fixed for the life of the cluster. Only `holdfast cluster init --config
+    /// FILE` applies them; without a file it uses the defaults. Afterwards each node reads them
+    /// from its identity file and ignores this section.
     cluster: Cluster {
-        /// Raft groups that the items are spread over. Each has its own leader, so more than one
-        /// lets several machines share the work; on one machine they only cost.
+        /// The number of Raft groups that items are spread over. Each has its own leader, so
+        /// several machines can share the work. On one machine, extra shards only add overhead.
         shards: u16 = 4, integer(1, 64);
-        /// Partitions of a bucket's holds, so that no map and no page grows large.
+        /// The number of partitions of a bucket's holds, which keep maps and pages small.
         slots: u16 = 256, integer(1, 1024);
-        /// Due holds that one log entry expires, beyond what its own commands need. Bounds the
-        /// stall when a million holds fall due in one second.
+        /// The most due holds that one log entry expires, beyond those that its commands need.
+        /// Limits the stall when a million holds expire in one second.
         sweep_max: u32 = 512, integer(1, 65_536);
-        /// How long the answer to an idempotency key outlives the greatest lifetime that its hold
-        /// could have had. A client that retries later than this may buy twice.
+        /// How long an idempotency key is remembered after the longest possible lifetime of its
+        /// hold. A client that retries later may buy twice.
         receipt_retention_ms: u64 = DAY_MS, integer(MINUTE_MS, 366 * DAY_MS);
-        /// How long a sold hold keeps a record that can be returned. At least the receipts' time.
+        /// How long a sold hold is kept and can be returned. At least `receipt_retention_ms`.
         sold_retention_ms: u64 = 90 * DAY_MS, integer(MINUTE_MS, 3660 * DAY_MS);
     }
 
     /// This node.
     node: Node {
-        /// Where the log, the pages and the identity live. One node, one directory, and a disk that
-        /// means it when it says "synced".
+        /// The directory for the log, the pages and the identity file. Each node needs its own, on
+        /// a disk that honours fsync.
         data_dir: PathBuf = PathBuf::from("data"), Rule::Path;
-        /// The region that this node stands in; leaders of a region's buckets prefer its nodes.
+        /// This node's region. Shards with a region's buckets prefer leaders in that region.
         region: String = "default".to_owned(), Rule::Name;
-        /// What people call this node in logs and tables; its number when empty.
+        /// This node's name in logs and tables. If empty, its id is used.
         name: Option<String> = None, Rule::OptionalName;
-        /// Threads that carry the shards, each with its own event loop; with fewer than shards they
-        /// share them. 0 takes as many as there are cores: more threads than those only wake each
-        /// other.
+        /// The number of threads that run shards, each with its own event loop. Shards share
+        /// threads if there are fewer threads than shards. 0 uses the number of cores; more threads
+        /// only add context switches.
         shard_threads: u16 = 0, integer(0, 256);
-        /// The newest schema version that this node reads and writes. Below this build's own it is,
-        /// in this respect, the older build: to keep the way back open for as long as it is set
-        /// anywhere (`holdfast cluster upgrade` is refused), and for drills.
+        /// The newest schema version that this node reads and writes. A lower value makes the node
+        /// act like an older build, for drills or to keep a rollback possible: `holdfast cluster
+        /// upgrade` is refused while any node sets one.
         schema_max: u16 = 4, integer(1, 4);
     }
 
     /// The listener for services and operators.
     http: Http {
-        /// Where it listens.
+        /// The address to listen on.
         listen: SocketAddr = loopback(7101), Rule::Listen;
-        /// Where clients reach it, for redirects and leader hints; the listening address when
-        /// empty.
+        /// The address for clients, used in redirects and leader hints. If empty, `listen` is used.
         advertise: Option<String> = None, Rule::OptionalAuthority;
-        /// Threads that serve HTTP, each with its own event loop. 0 takes half of the cores, at
-        /// least 1: the shards need the other half.
+        /// The number of HTTP threads, each with its own event loop. 0 uses half of the cores, at
+        /// least 1, and leaves the rest to the shards.
         threads: u16 = 0, integer(0, 256);
-        /// The largest body of a request; more is answered 413.
+        /// The largest request body. A larger one gets 413.
         body_bytes_max: u64 = MIB, integer(KIB, 16 * MIB);
-        /// How long a client may take to send a request's head.
+        /// How long a client may take to send a request's headers.
         header_timeout_ms: u64 = 5_000, integer(100, 10 * MINUTE_MS);
         /// How long a client may take to send a request's body.
         body_timeout_ms: u64 = 10_000, integer(100, 10 * MINUTE_MS);
-        /// How long a connection may stay silent between two requests. Keep it above the idle
-        /// time of balancers and client pools, which is commonly 60 s.
+        /// How long a connection may be idle between requests. Keep it above the idle timeout of
+        /// load balancers and client pools, which is commonly 60 s.
         idle_timeout_ms: u64 = 75_000, integer(100, 60 * MINUTE_MS);
-        /// Connections at once; more are answered 503 and closed. The node takes fewer if its
-        /// limit of open files is too low, and warns of that at its start.
+        /// The most open connections. Further ones get 503 and are closed. If the open-file limit
+        /// is too low, the node accepts fewer and warns at startup.
         connections_max: usize = 10_000, integer(1, 1_000_000);
-        /// How long a stopping node waits for requests that it has begun.
+        /// How long a stopping node waits for requests in progress.
         drain_ms: u64 = 5_000, integer(0, 10 * MINUTE_MS);
     }
 
     /// The listener for the other nodes, and the connections to them.
     peer: Peer {
-        /// Where it listens.
+        /// The address to listen on.
         listen: SocketAddr = loopback(7201), Rule::Listen;
-        /// Where the other nodes reach it; the listening address when empty.
+        /// The address for other nodes. If empty, `listen` is used.
         advertise: Option<String> = None, Rule::OptionalAuthority;
         /// The largest frame between two nodes; a longer one closes the connection.
         frame_bytes_max: u64 = 4 * MIB, integer(64 * KIB, 64 * MIB);
-        /// Log entries in one append message.
+        /// The most bytes of log entries in one append message.
         append_bytes_max: u64 = MIB, integer(16 * KIB, 16 * MIB);
-        /// Pages in one message of a checkpoint that is being sent.
+        /// The most bytes of pages in one message of a checkpoint transfer.
         chunk_bytes_max: u64 = MIB, integer(16 * KIB, 16 * MIB);
-        /// Connections from other nodes at once.
+        /// The most open connections from other nodes.
         connections_max: usize = 1_024, integer(1, 65_536);
-        /// Requests of one connection that are sent and not answered.
+        /// The most unanswered requests on one connection.
         in_flight_max: usize = 1_024, integer(1, 1_000_000);
-        /// Requests that may wait to be sent on one connection; more are refused at once.
+        /// The most requests queued for one connection. Further ones are refused immediately.
         queue_max: usize = 8_192, integer(1, 1_000_000);
-        /// Bytes that may wait to be sent on one connection; more are refused at once.
+        /// The most bytes queued for one connection. Further requests are refused immediately.
         queue_bytes_max: u64 = 16 * MIB, integer(MIB, GIB);
-        /// How long connecting to a node and shaking hands with it may take.
+        /// The timeout for connecting to a node, including the handshake.
         connect_timeout_ms: u64 = 1_000, integer(10, MINUTE_MS);
-        /// How long an accepted connection may take to say who it is.
+        /// How long an accepted connection may take to identify itself.
         handshake_timeout_ms: u64 = 2_000, integer(10, MINUTE_MS);
-        /// How long one message of a checkpoint may take: the receiver writes it to its disk.
+        /// The timeout for one message of a checkpoint transfer, including the receiver's disk
+        /// write.
         chunk_timeout_ms: u64 = 10_000, integer(100, 10 * MINUTE_MS);
-        /// How long sent bytes may stay unacknowledged before the system gives up the connection.
-        /// Without it a connection hangs for tens of seconds after a partition has healed.
+        /// How long sent bytes may stay unacknowledged before the kernel closes the connection.
+        /// Without this limit a connection can hang for tens of seconds after a partition heals.
         tcp_user_timeout_ms: u64 = 2_000, integer(100, 10 * MINUTE_MS);
     }
 
-    /// Elections and the lease. Must be the same on every node: a follower's promise not to vote is
-    /// what the leader's freshness stands on.
+    /// Elections and the leader lease. Must be the same on every node, because the lease relies on
+    /// how long followers refuse to vote.
     raft: Raft {
-        /// How often a leader tells its followers that it lives.
+        /// The interval between a leader's heartbeats.
         heartbeat_ms: u64 = 50, integer(5, 10_000);
-        /// The least time without a leader after which a node stands for election.
+        /// The minimum election timeout: the time without a leader before a node starts an
+        /// election.
         election_min_ms: u64 = 200, integer(20, MINUTE_MS);
-        /// The greatest such time. It is the lease as well, and a node with a log opens its peer
-        /// port no sooner than this after its start, as it has forgotten whom it promised.
+        /// The maximum election timeout, which is also the lease. A restarted node waits this long
+        /// before it opens its peer port, so that any lease it granted has expired.
         election_max_ms: u64 = 400, integer(40, MINUTE_MS);
-        /// The age of the last quorum acknowledgement at which a shard pauses and memory may not
-        /// answer any more. More than two heartbeats, less than the lease.
+        /// The age of the last quorum acknowledgement at which a shard pauses and stops answering
+        /// from memory. More than two heartbeats, and less than the lease.
         pause_after_ms: u64 = 300, integer(10, MINUTE_MS);
-        /// A shard's leadership goes back to the node that is meant to have it at most this often,
-        /// and only when that node lacks nothing.
+        /// The minimum interval between transfers of a shard's leadership to its preferred node.
+        /// That node must have caught up.
         prefer_every_ms: u64 = MINUTE_MS, integer(100, DAY_MS);
     }
 
-    /// From a request to a log entry: the queue and the batcher of one shard.
+    /// Each shard's request queue, and the batching of requests into log entries.
     batch: Batch {
-        /// The largest log entry. Commands beyond it wait for the next one.
+        /// The largest log entry. Commands that do not fit wait for the next one.
         entry_bytes_max: u64 = 256 * KIB, integer(4 * KIB, 4 * MIB);
-        /// Log entries proposed and not yet applied. Two keep the disk and the network both busy.
+        /// The most log entries proposed but not yet applied. Two keep both disk and network busy.
         entries_in_flight: usize = 2, integer(1, 16);
-        /// Requests in whose way only units in flight stand, and which wait for those to be
-        /// decided; more are answered `overloaded`.
+        /// The most requests that wait because their outcome depends on units in flight. Further
+        /// ones get `overloaded`.
         park_max: usize = 4_096, integer(0, 1_000_000);
-        /// Commands that may wait for the batcher; more are answered `overloaded`, nothing taken.
+        /// The most commands that wait for the batcher. Further ones get `overloaded` and have no
+        /// effect.
         queue_max: usize = 65_536, integer(16, 10_000_000);
-        /// How long a command may wait for the batcher; older ones are answered `overloaded`.
+        /// How long a command may wait for the batcher before it gets `overloaded`.
         queue_age_ms_max: u64 = 500, integer(1, MINUTE_MS);
-        /// The part of the queue that only confirm, release and extend may take, so that a rush of
-        /// placements can never keep a paid hold from being confirmed.
+        /// The share of the queue reserved for confirm, release and extend, so that a rush of
+        /// placements cannot block the confirmation of a paid hold.
         finish_lane_percent: u16 = 25, integer(1, 90);
     }
 
-    /// Stock between the buckets of an item that is spread over several.
+    /// Stock transfers between the buckets of an item.
     stock: Stock {
-        /// How long a placement waits at a dry bucket for stock from the others.
+        /// How long a placement waits at an empty bucket for stock from other buckets.
         wait_ms_max: u64 = 250, integer(0, 10_000);
-        /// Placements that wait so on this node at once; more are refused at once.
+        /// The most placements that wait for stock on this node. Further ones are refused
+        /// immediately.
         waiters_max: usize = 4_096, integer(0, 1_000_000);
-        /// How long ago the moment may be at which nothing was free anywhere, for `sold-out`.
+        /// The maximum age of a `sold-out` verdict: the time since every bucket was seen empty.
         sold_out_age_ms_max: u64 = 100, integer(1, 10_000);
-        /// The least time between two looks at all buckets of one item for such a verdict.
+        /// The minimum interval between polls of an item's buckets for a `sold-out` verdict.
         collect_every_ms: u64 = 50, integer(1, 10_000);
-        /// What a bucket may have under way, in percent of the item's total: what a partition can
-        /// strand. At least one unit, and what the largest request that waits asks for.
+        /// The share of an item's total that one bucket may have in transit, which a partition can
+        /// strand. The limit is never below one unit or the largest waiting request.
         transit_percent_max: u16 = 5, integer(1, 100);
     }
 
     /// The write-ahead log, one for all shards of the node.
     log: Log {
-        /// The size of one segment, written full of zeros before its use.
+        /// The size of a segment file. Segments are filled with zeros before use.
         segment_bytes: u64 = 64 * MIB, integer(MIB, 4 * GIB);
-        /// The latest entries of one shard that are kept in memory for followers and for apply.
+        /// The size of each shard's cache of recent entries, used to replicate and apply them.
         memory_tail_bytes: u64 = 64 * MIB, integer(MIB, 64 * GIB);
-        /// Writes that may wait for the disk thread; beyond it shards wait, and their queues shed.
+        /// The most writes queued for the disk thread. At the limit, shards wait and shed load.
         queue_max: usize = 4_096, integer(16, 1_000_000);
         /// The age of the oldest unsynced append at which the node hands its leaderships over.
         hung_ms: u64 = 500, integer(10, 10 * MINUTE_MS);
         /// The age of the oldest unsynced append at which the node stops.
         dead_ms: u64 = 10_000, integer(100, 60 * MINUTE_MS);
-        /// A file of zeros that is given up on a full disk, so that one checkpoint can be written
-        /// and the log purged. 0 keeps none.
+        /// Reserved disk space. The node releases it when the disk is full, to write a checkpoint
+        /// and purge the log. 0 disables the reserve.
         ballast_bytes: u64 = 64 * MIB, integer(0, 64 * GIB);
     }
 
     /// The wall clock. Must be the same on every node.
     clock: Clock {
-        /// How far this node's clock may be from those of a majority of all members. Beyond it the
-        /// node does not lead: it hands leadership over, does not stand for election, and says so.
+        /// The largest offset between this node's clock and those of a majority of members. Beyond
+        /// it, the node reports the offset, hands over its leaderships and starts no elections.
         offset_ms_max: u64 = 2_000, integer(100, MINUTE_MS);
     }
 
-    /// When a shard writes what has changed to its pages. The first that is reached counts.
+    /// Checkpoints, which write a shard's changes to its pages. The first threshold reached starts
+    /// one.
     checkpoint: Checkpoint {
-        /// Bytes of log since the last one.
+        /// Bytes of log since the last checkpoint.
         log_bytes: u64 = 128 * MIB, integer(64 * KIB, 64 * GIB);
-        /// Commands since the last one.
+        /// Commands since the last checkpoint.
         commands: u64 = 1_000_000, integer(100, 1_000_000_000);
-        /// Time since the last one, when anything has changed.
+        /// Time since the last checkpoint, if anything has changed.
         interval_ms: u64 = 30_000, integer(100, DAY_MS);
-        /// Pages that are encoded in one go between two log entries: at most a millisecond's work.
+        /// The number of pages encoded between two log entries. Keep it within a millisecond of
+        /// work.
         cut_pages: usize = 32, integer(1, 65_536);
     }
 
-    /// Memory that is touched before it is needed.
+    /// Memory preallocation.
     memory: Memory {
-        /// A pool that is touched at start, since the first touch of a page costs 2–12 µs in a
-        /// virtual machine. 0 is off; any other value also keeps the process from giving
-        /// memory back to the system.
+        /// Memory to touch at startup, since a first page fault costs 2–12 µs in a virtual machine.
+        /// 0 disables this. Any other value also stops the process from returning memory to the
+        /// system.
         warm_bytes: u64 = 0, integer(0, 1 << 40);
-        /// Whether memory is asked for in pages of 2 MiB where the system has them (Linux with
-        /// transparent huge pages): one first touch in place of 512, and fewer misses on the way to
-        /// a hold. The process starts itself once more for it.
+        /// Whether to use transparent huge pages of 2 MiB on Linux. They take one page fault
+        /// instead of 512 and cause fewer TLB misses. The process re-executes itself once to enable
+        /// them.
         huge_pages: Switch = Switch::On, Rule::OneOf(Switch::WORDS);
     }
 
-    /// What the node says on standard error.
+    /// Log messages on standard error.
     log_output: LogOutput {
-        /// How much.
+        /// The least severe level to print.
         level: LogLevel = LogLevel::Info, Rule::OneOf(LogLevel::WORDS);
-        /// For people or for programs.
+        /// Plain text, or one JSON object per line.
         format: LogFormat = LogFormat::Text, Rule::OneOf(LogFormat::WORDS);
     }
 }

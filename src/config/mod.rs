@@ -1,16 +1,15 @@
-//! The configuration of one node: TOML file, environment and flags into one validated [`Config`].
+//! A node's configuration: builds a validated [`Config`] from a TOML file, the environment and
+//! flags.
 //!
-//! Every key is one line of the table in `config/keys.rs`, from which the struct, the parser, the
-//! names of the environment and `config/holdfast.toml` are made; so they cannot disagree. A later
-//! source wins: defaults, then the file, then the environment, then flags. A key that is not known
-//! is an error that names the nearest one, a value out of bounds is an error that states the rule,
-//! and all faults are told at once.
+//! The table in `config/keys.rs` generates the structs, the parser, the variable names and
+//! `config/holdfast.toml`. Later sources override earlier ones: defaults, file, environment, flags.
+//! All errors are reported together. An unknown key's error names the nearest known key, and an
+//! invalid value's error states the rule.
 //!
-//! The environment names a key by its section and its name, in capitals behind `HOLDFAST_`, joined
-//! by two underscores or by one: `HOLDFAST_HTTP__BODY_BYTES_MAX` or `HOLDFAST_HTTP_BODY_BYTES_MAX`.
-//! A flag names it as `http.body_bytes_max`.
+//! The key `http.body_bytes_max` has the variable `HOLDFAST_HTTP__BODY_BYTES_MAX`, which may also
+//! be written `HOLDFAST_HTTP_BODY_BYTES_MAX`.
 //!
-//! Nothing in here reads a clock, opens a socket or writes a file; only [`Config::load`] reads one.
+//! Only [`Config::load`] touches a file.
 
 mod compat;
 mod constraints;
@@ -34,10 +33,10 @@ pub(crate) use rule::is_authority;
 pub use rule::{LogFormat, LogLevel, Switch};
 use rule::{Rule, Value};
 
-/// The prefix of every variable of the environment that Holdfast reads.
+/// The prefix of Holdfast's environment variables.
 pub const ENV_PREFIX: &str = "HOLDFAST_";
 
-/// Variables with our prefix that are not keys of a node: the command line's own.
+/// Variables with the prefix that belong to the command line and are not configuration keys.
 const CLI_VARIABLES: [&str; 6] = [
     "HOLDFAST_URL",
     "HOLDFAST_CONFIG",
@@ -47,9 +46,8 @@ const CLI_VARIABLES: [&str; 6] = [
     "HOLDFAST_STOP_DELAY_MS",
 ];
 
-/// Returns the process's variables that begin with [`ENV_PREFIX`], for [`Config::from_parts`]. What
-/// is not Unicode in them is replaced, so that its key is refused by its rule; variables of others
-/// are not looked at.
+/// Returns the environment variables that start with [`ENV_PREFIX`], for [`Config::from_parts`].
+/// Invalid Unicode is replaced, which leaves the refusal to the key's rule.
 pub fn environment() -> Vec<(String, String)> {
     let text = |os: std::ffi::OsString| os.to_string_lossy().into_owned();
     let ours = |name: &std::ffi::OsStr| name.to_string_lossy().starts_with(ENV_PREFIX);
@@ -58,13 +56,12 @@ pub fn environment() -> Vec<(String, String)> {
 }
 
 impl Config {
-    /// Builds a configuration from the text of a TOML file, the environment and flags
-    /// (`section.key`, value), in rising priority over the defaults. Variables that do not begin
-    /// with [`ENV_PREFIX`] are passed over.
+    /// Builds a configuration from TOML text, environment variables and flags (`section.key`,
+    /// value), in rising priority over the defaults. Ignores variables without [`ENV_PREFIX`].
     ///
     /// # Errors
     ///
-    /// [`ConfigError`] with every fault that was found.
+    /// [`ConfigError`] lists every fault.
     pub fn from_parts(
         toml: Option<&str>,
         env: impl IntoIterator<Item = (String, String)>,
@@ -124,11 +121,11 @@ impl Config {
         config
     }
 
-    /// Checks every bound and every rule between keys of a configuration that was changed by hand.
+    /// Checks the bounds and constraints of a configuration that was modified in code.
     ///
     /// # Errors
     ///
-    /// [`ConfigError`] with every rule that is broken.
+    /// [`ConfigError`] lists every broken rule.
     pub fn validate(&self) -> Result<(), ConfigError> {
         let mut faults = Vec::new();
         for key in KEYS {
@@ -142,8 +139,8 @@ impl Config {
         if faults.is_empty() { Ok(()) } else { Err(ConfigError { faults }) }
     }
 
-    /// Returns this configuration as a TOML file in which every key stands with its meaning, unit,
-    /// bounds, default and variable. `config/holdfast.toml` is this text for the defaults.
+    /// Renders this configuration as TOML, with each key's description, unit, bounds, default and
+    /// variable. `config/holdfast.toml` is the output for the defaults.
     pub fn to_toml_documented(&self) -> String {
         let defaults = Config::default();
         let mut text = String::from(FILE_HEAD);
@@ -160,13 +157,13 @@ impl Config {
 }
 
 const FILE_HEAD: &str = "\
-# Every key of a Holdfast node with its default. Made from the code by
-# `Config::default().to_toml_documented()`; a test keeps it equal.
+# Every configuration key of a Holdfast node, with its default. Generated by
+# `Config::default().to_toml_documented()`; a test keeps this file up to date.
 #
-# Each key may also be set by the variable named beneath it, and by the flag
-# `--set section.key=value`; a flag beats a variable, a variable beats this file. Durations are
-# whole milliseconds, sizes whole bytes. Unknown keys are errors. A file needs to name only what it
-# changes.
+# Each key can also be set by the environment variable in its comment, or by the flag
+# `--set section.key=value`. Flags override variables, and variables override the file. Durations
+# are whole milliseconds and sizes are whole bytes. Unknown keys are errors. A file needs only the
+# keys that it changes.
 ";
 
 fn comment(lines: &[&str]) -> String {
@@ -183,29 +180,29 @@ impl Http {
         (cores / 2).max(1)
     }
 
-    /// Returns the address that clients are told: `advertise`, or the listening address.
+    /// Returns the address for clients: `advertise`, or else the listening address.
     pub fn advertised(&self) -> String {
         self.advertise.clone().unwrap_or_else(|| self.listen.to_string())
     }
 }
 
 impl Peer {
-    /// Returns the address that peers are told: `advertise`, or the listening address.
+    /// Returns the address for peers: `advertise`, or else the listening address.
     pub fn advertised(&self) -> String {
         self.advertise.clone().unwrap_or_else(|| self.listen.to_string())
     }
 }
 
 impl Raft {
-    /// Returns the leader's lease in ms. openraft makes it as long as the greatest election
-    /// timeout: for that long after its last word a follower votes for nobody else.
+    /// Returns the leader lease in ms. In openraft it equals the maximum election timeout: a
+    /// follower refuses other candidates for that long after the leader's last message.
     pub fn lease_ms(&self) -> u64 {
         self.election_max_ms
     }
 }
 
 impl Batch {
-    /// Returns how many of the queue's places only confirm, release and extend may take.
+    /// Returns the queue capacity reserved for confirm, release and extend.
     pub fn finish_lane(&self) -> usize {
         self.queue_max * usize::from(self.finish_lane_percent) / 100
     }
@@ -217,7 +214,7 @@ impl ConfigKey {
         format!("{}.{}", self.section, self.name)
     }
 
-    /// Returns the variable of the environment, in the spelling that is documented.
+    /// Returns the documented spelling of the key's environment variable.
     fn variable(&self) -> String {
         format!("{ENV_PREFIX}{}__{}", self.section, self.name).to_uppercase()
     }
@@ -227,7 +224,7 @@ impl ConfigKey {
             || variable == format!("{ENV_PREFIX}{}_{}", self.section, self.name).to_uppercase()
     }
 
-    /// Returns the unit that the name ends with, for people.
+    /// Returns the unit implied by the key's name, for display.
     fn unit(&self) -> &'static str {
         match () {
             () if !matches!(self.rule, Rule::Integer { .. }) => "",
@@ -302,8 +299,8 @@ fn read_environment(
     }
 }
 
-/// Tells a variable that is not meant for a node: one of the command line's, or one of those that
-/// Kubernetes gives to every process beside a service called `holdfast…`.
+/// Returns whether a variable belongs to the command line, or is one that Kubernetes injects for a
+/// service named `holdfast…`.
 fn is_foreign_variable(name: &str, text: &str) -> bool {
     CLI_VARIABLES.contains(&name)
         || name.contains("_SERVICE_HOST")

@@ -1,26 +1,20 @@
-//! What a value of a key may be: its type and bounds, checked in one place for every source.
+//! The types and bounds of configuration values, checked in one place for every source.
 //!
-//! A rule prints itself as the words that an operator reads in an error and in the file.
+//! A rule's `Display` text appears in errors and in `config/holdfast.toml`.
 
 use std::fmt;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-/// A value as a source wrote it.
+/// A value before conversion to its field's type.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Value {
-    /// A whole number.
     Integer(u64),
-    /// A text.
     Text(String),
 }
 
 impl Value {
-    /// Takes a value of a TOML file.
-    ///
-    /// # Errors
-    ///
-    /// The value as it was written, when no key has such a value.
+    /// Converts a TOML value. If no key accepts its type, the error is the value as written.
     pub(super) fn from_toml(value: &toml::Value) -> Result<Value, String> {
         match value {
             toml::Value::Integer(number) => {
@@ -37,7 +31,7 @@ impl Value {
 }
 
 impl fmt::Display for Value {
-    /// Writes it as TOML: thousands apart, text in quotes.
+    /// Formats the value as TOML, with grouped digits or quotes.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Value::Integer(number) => f.write_str(&grouped(*number)),
@@ -46,14 +40,14 @@ impl fmt::Display for Value {
     }
 }
 
-/// Keeps an error readable when somebody configures a novel.
+/// Truncates a very long value for an error message.
 fn truncated(text: &str) -> String {
-    /// More than any valid text has.
+    /// Longer than any valid value.
     const CHARS_MAX: usize = 4096;
     text.chars().take(CHARS_MAX).collect()
 }
 
-/// Writes a number with its thousands apart, as TOML and Rust allow: `65_536`.
+/// Formats a number with grouped digits, as in `65_536`.
 fn grouped(number: u64) -> String {
     let digits = number.to_string();
     let mut text = String::new();
@@ -69,16 +63,11 @@ fn grouped(number: u64) -> String {
 /// The type and the bounds of one key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Rule {
-    /// A whole number, both ends included.
-    Integer {
-        /// The least.
-        min: u64,
-        /// The greatest.
-        max: u64,
-    },
+    /// An integer within inclusive bounds.
+    Integer { min: u64, max: u64 },
     /// 1–128 bytes of printable ASCII without `/` and spaces.
     Name,
-    /// The same, or empty for none.
+    /// A name, or empty for none.
     OptionalName,
     /// An IP address and a port; port 0 lets the system choose.
     Listen,
@@ -91,11 +80,7 @@ pub(super) enum Rule {
 }
 
 impl Rule {
-    /// Takes a text of the environment or of a flag.
-    ///
-    /// # Errors
-    ///
-    /// The text, when it is not of the rule's type.
+    /// Parses an environment variable or flag. If the type is wrong, the error is the quoted text.
     pub(super) fn parse(&self, text: &str) -> Result<Value, String> {
         let as_text = Value::Text(text.to_owned());
         if !matches!(self, Rule::Integer { .. }) {
@@ -110,11 +95,7 @@ impl Rule {
         }
     }
 
-    /// Checks a value.
-    ///
-    /// # Errors
-    ///
-    /// The rule in words.
+    /// Returns whether the value satisfies this rule.
     pub(super) fn allows(&self, value: &Value) -> bool {
         match (self, value) {
             (Rule::Integer { min, max }, Value::Integer(number)) => (min..=max).contains(&number),
@@ -135,7 +116,7 @@ fn is_name(text: &str) -> bool {
     (1..=128).contains(&text.len()) && text.bytes().all(|b| b.is_ascii_graphic() && b != b'/')
 }
 
-/// Tells whether a text is an address that others can reach: `host:port`.
+/// Returns whether `text` is a `host:port` address with a nonzero port.
 pub(crate) fn is_authority(text: &str) -> bool {
     text.parse::<SocketAddr>().is_ok_and(|address| address.port() > 0)
         || text.rsplit_once(':').is_some_and(|(host, port)| {
@@ -168,10 +149,10 @@ impl fmt::Display for Rule {
 
 /// A type that a key can have.
 pub(super) trait Setting: Sized {
-    /// Takes a value that the key's rule has passed; `None` when the type is narrower than that.
+    /// Converts a value that has passed the key's rule. Returns `None` if it does not fit the type.
     fn from_value(value: &Value) -> Option<Self>;
 
-    /// Returns the value that reads back as this.
+    /// The inverse of [`Setting::from_value`].
     fn to_value(&self) -> Value;
 }
 
@@ -252,10 +233,10 @@ macro_rules! keyword_enum {
         }
 
         impl $name {
-            /// Every word, in order.
+            /// All keywords, in order.
             pub const WORDS: &'static [&'static str] = &[$($word),+];
 
-            /// Returns the word that names it in a file.
+            /// Returns the keyword used in configuration files.
             pub fn as_str(self) -> &'static str {
                 match self {
                     $($name::$variant => $word),+
@@ -279,37 +260,37 @@ macro_rules! keyword_enum {
 }
 
 keyword_enum! {
-    /// How much a node says.
+    /// The verbosity of a node's log. Each level includes those before it.
     LogLevel {
-        /// Only what stops it.
+        /// Failures.
         Error = "error",
-        /// And what a person should look at.
+        /// Conditions that an operator should check.
         Warn = "warn",
-        /// And the turns of its life: leaders, checkpoints, peers.
+        /// Lifecycle events: leaders, checkpoints and peers.
         Info = "info",
-        /// And each batch.
+        /// Every batch.
         Debug = "debug",
-        /// And everything.
+        /// Every event.
         Trace = "trace"
     }
 }
 
 keyword_enum! {
-    /// Whether something is done.
+    /// An option that is on or off.
     Switch {
-        /// It is.
+        /// Enabled.
         On = "on",
-        /// It is not.
+        /// Disabled.
         Off = "off"
     }
 }
 
 keyword_enum! {
-    /// How a node says it.
+    /// The format of log messages.
     LogFormat {
-        /// Lines for people.
+        /// Plain text.
         Text = "text",
-        /// One JSON object a line.
+        /// One JSON object per line.
         Json = "json"
     }
 }

@@ -1,4 +1,4 @@
-//! A call and what can come of it.
+//! A call to a peer and its possible results.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -8,30 +8,30 @@ use tokio::sync::oneshot;
 
 use crate::runtime::Instant;
 
-/// Why a call has no answer, and whether the peer may have acted on it.
+/// The reason that a call has no answer. The variant shows whether the peer may have acted.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum PeerError {
-    /// It certainly never reached the peer's service.
+    /// The call never reached the peer's service.
     #[error("not sent: {0}")]
     NotSent(String),
-    /// It may have reached the peer's service, which may have acted.
+    /// The call may have reached the peer's service, which may have acted.
     #[error("outcome unknown: {0}")]
     Unknown(String),
-    /// The handshake or the service said no; nothing was done.
+    /// The handshake or the service refused the call. It had no effect.
     #[error("refused: {0}")]
     Refused(String),
-    /// The body is larger than the lane allows; it was not sent.
+    /// The body exceeds the lane's limit and was not sent.
     #[error("a message of {bytes} bytes where {limit} are allowed")]
     TooLarge {
         /// The body's size, in bytes.
         bytes: usize,
-        /// The lane's bound, in bytes.
+        /// The lane's limit, in bytes.
         limit: usize,
     },
-    /// Its deadline came first.
+    /// The deadline passed.
     #[error("{}", if *.sent { "no answer by the deadline" } else { "not sent by the deadline" })]
     Deadline {
-        /// Whether it was sent before: then the outcome is unknown.
+        /// Whether the call had been sent. If so, its outcome is unknown.
         sent: bool,
     },
 }
@@ -47,7 +47,6 @@ impl PeerError {
     }
 }
 
-/// What a call comes to.
 pub(super) type CallResult = Result<Bytes, PeerError>;
 
 /// A call that waits to be sent.
@@ -60,13 +59,13 @@ pub(super) struct Call {
 }
 
 impl Call {
-    /// Gives the caller its outcome; a caller that went away does not care.
+    /// Delivers the result, if the caller still waits for it.
     pub(super) fn complete(self, outcome: CallResult) {
         let _ = self.answer.send(outcome);
     }
 }
 
-/// The answer to a call, to be awaited. Dropping it does not take the call back.
+/// The future answer to a call. Dropping it does not cancel the call.
 #[derive(Debug)]
 #[must_use = "a call without its answer has an unknown outcome"]
 pub struct Pending {
@@ -74,13 +73,13 @@ pub struct Pending {
 }
 
 impl Pending {
-    /// Makes the two ends of a call.
+    /// Creates the two ends of a call.
     pub(super) fn new() -> (oneshot::Sender<CallResult>, Pending) {
         let (sender, answer) = oneshot::channel();
         (sender, Pending { answer })
     }
 
-    /// Makes a call that has failed already.
+    /// Creates a call that has already failed.
     pub(super) fn failed(error: PeerError) -> Pending {
         let (sender, pending) = Pending::new();
         let _ = sender.send(Err(error));

@@ -1,4 +1,4 @@
-//! A word to a task that it should end. One task waits for it.
+//! Cancellation of a single task.
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -7,7 +7,7 @@ use std::task::Poll;
 
 use futures_util::task::AtomicWaker;
 
-/// A word to one task that it should end.
+/// A cancellation signal. At most one task may wait on it.
 #[derive(Debug, Default)]
 pub(super) struct CancelToken {
     cancelled: AtomicBool,
@@ -15,18 +15,17 @@ pub(super) struct CancelToken {
 }
 
 impl CancelToken {
-    /// Says it. Saying it again changes nothing.
+    /// Cancels the task. Idempotent.
     pub(super) fn cancel(&self) {
         self.cancelled.store(true, Ordering::Release);
         self.waker.wake();
     }
 
-    /// Whether it was said.
     pub(super) fn is_cancelled(&self) -> bool {
         self.cancelled.load(Ordering::Acquire)
     }
 
-    /// Runs `future` until it is done (`Some`) or the word is said (`None`).
+    /// Runs `future` to completion, or returns `None` on cancellation.
     pub(super) async fn run<F: Future>(&self, future: F) -> Option<F::Output> {
         let mut future = pin!(future);
         poll_fn(|cx| {

@@ -1,23 +1,23 @@
-//! What a node's connections count, for metrics and for tests.
+//! Connection counters, for metrics and tests.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
 macro_rules! counters {
     ($($(#[$doc:meta])* $name:ident),+ $(,)?) => {
-        /// The counters as they count.
+        /// The live counters.
         #[derive(Debug, Default)]
         pub(super) struct Counters {
             $(pub(super) $name: AtomicU64,)+
         }
 
-        /// What a node's connections have counted since its [`Network`](super::Network) was made.
+        /// A snapshot of the counters of one [`Network`](super::Network) since its creation.
         #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
         pub struct PeerCounters {
             $($(#[$doc])* pub $name: u64,)+
         }
 
         impl Counters {
-            /// Returns what was counted so far.
+            /// Returns the current values.
             pub(super) fn read(&self) -> PeerCounters {
                 PeerCounters { $($name: self.$name.load(Ordering::Relaxed),)+ }
             }
@@ -26,31 +26,31 @@ macro_rules! counters {
 }
 
 counters! {
-    /// Connections dialled and welcomed.
+    /// Outbound connections that completed the handshake.
     dialled,
-    /// Dials that failed: nobody there, too slow, or not a peer.
+    /// Dials that failed: no listener, a timeout, or another protocol.
     dial_failures,
-    /// Dials that the peer refused, or whose peer was another than the one meant.
+    /// Dials that the peer refused, or that reached the wrong peer.
     dial_refusals,
-    /// Connections accepted and welcomed.
+    /// Inbound connections that completed the handshake.
     accepted,
-    /// Connections whose hello was refused, by this room or by the service.
+    /// Connections whose hello the listener or the service refused.
     refused,
-    /// Connections dropped at the door because too many were open.
+    /// Connections dropped on accept because too many were open.
     crowded_out,
-    /// Connections closed because of bytes that are not a frame: magic, checksum, length, role.
+    /// Connections closed for an invalid frame: magic, checksum, length or role.
     bad_frames,
-    /// Connections whose hello did not come in time.
+    /// Connections whose hello timed out.
     silent,
-    /// Calls whose deadline came.
+    /// Calls that timed out.
     deadlines,
-    /// Answers that came after their call was forgotten.
+    /// Answers that arrived after their call timed out.
     late_answers,
-    /// Connections closed because a call timed out and nothing came back.
+    /// Connections closed because the peer stayed silent after a call timed out.
     given_up,
-    /// Frames written, of calls and of answers.
+    /// Call and answer frames written.
     frames_out,
-    /// Frames read, of calls and of answers.
+    /// Call and answer frames read.
     frames_in,
     /// Writes handed to the socket.
     writes,

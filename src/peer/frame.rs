@@ -1,12 +1,12 @@
-//! The frame: what one message looks like on the wire, and how it is read back.
+//! The wire format of a message, and its reader.
 //!
-//! Header (24 bytes, little endian): magic `HLDP`, kind `u16`, role `u8`, zero `u8`, correlation
-//! `u64`, length `u32`, CRC32 of those 20 bytes. Then the body, then the CRC32 of header checksum
-//! and body together, so that no body passes under another header.
+//! The header has 24 bytes, little endian: magic `HLDP`, kind `u16`, role `u8`, zero `u8`,
+//! correlation `u64`, length `u32`, and the CRC32 of those 20 bytes. The body follows. The trailer
+//! is the CRC32 of the header checksum and the body, which binds the body to its header.
 //!
-//! A length is used only after the header's checksum held and it is within the lane's bound;
-//! nothing is allocated for a frame before that. Bodies are handed out as slices of the read
-//! buffer, not copied. A frame with anything wrong ends its connection; nothing is resynchronised.
+//! The reader allocates for a frame only after it has checked the header's checksum and the lane's
+//! size limit. Bodies are slices of the read buffer, not copies. An invalid frame ends the
+//! connection; the reader never resynchronises.
 
 use std::io;
 use std::pin::pin;
@@ -19,21 +19,21 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 pub(super) const MAGIC: [u8; 4] = *b"HLDP";
 /// Bytes before the body.
 pub(super) const HEADER_BYTES: usize = 24;
-/// Bytes behind the body.
+/// Bytes after the body.
 pub(super) const TRAILER_BYTES: usize = 4;
-/// How much room a read is given, in bytes.
+/// The buffer space reserved for a read, in bytes.
 const READ_BYTES: usize = 64 << 10;
-/// The least room that a read is still started with, in bytes.
+/// The buffer grows before a read if it has fewer free bytes than this.
 const READ_BYTES_MIN: usize = 4 << 10;
 
-/// What a frame is for.
+/// The purpose of a frame. The discriminant is its code on the wire.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum FrameRole {
     /// The caller's first frame.
     Hello = 1,
-    /// The answering side accepts.
+    /// The listener accepts the hello.
     Welcome = 2,
-    /// The answering side does not; the body is the reason. The connection ends.
+    /// The listener refuses the hello and closes the connection. The body is the reason.
     Refused = 3,
     /// A call.
     Call = 4,
@@ -53,7 +53,6 @@ impl FrameRole {
     }
 }
 
-/// What stands before the body.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct FrameHeader {
     pub(super) role: FrameRole,
@@ -63,7 +62,7 @@ pub(super) struct FrameHeader {
     pub(super) length: u32,
 }
 
-/// Why bytes are not a frame.
+/// A failure to read a frame.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum FrameError {
     #[error("wrong magic")]
@@ -91,7 +90,7 @@ pub(super) enum FrameError {
 }
 
 impl FrameError {
-    /// Whether the peer sent something that no peer sends, rather than going away.
+    /// Returns whether the peer broke the protocol, as opposed to disconnecting.
     pub(super) fn is_bad_input(&self) -> bool {
         !matches!(self, FrameError::Truncated | FrameError::Ended | FrameError::Io(_))
     }
@@ -111,11 +110,7 @@ impl FrameHeader {
         bytes
     }
 
-    /// Reads a header and checks everything in it, the length last.
-    ///
-    /// # Errors
-    ///
-    /// [`FrameError`] naming the first thing that is wrong.
+    /// Decodes and validates a header. Checks the length against `limit` last.
     pub(super) fn decode(
         bytes: &[u8; HEADER_BYTES],
         limit: usize,
@@ -150,7 +145,7 @@ impl FrameHeader {
     }
 }
 
-/// Returns the checksum that stands behind a body.
+/// Returns the trailer's checksum.
 pub(super) fn body_checksum(header: &[u8], body: &[u8]) -> u32 {
     let mut hasher = crc32fast::Hasher::new();
     hasher.update(&header[HEADER_BYTES - 4..]);
@@ -167,12 +162,12 @@ pub(super) struct Frame {
     pub(super) body: Bytes,
 }
 
-/// Cuts a stream of bytes into frames.
+/// Splits a byte stream into frames.
 #[derive(Debug)]
 pub(super) struct FrameReader {
     buffer: BytesMut,
     limit: usize,
-    /// The header of the frame at the front, once it is known to be good.
+    /// The validated header of the first frame in the buffer.
     header: Option<FrameHeader>,
 }
 
@@ -182,16 +177,12 @@ impl FrameReader {
         FrameReader { buffer: BytesMut::new(), limit, header: None }
     }
 
-    /// Whether the first bytes of a frame are here and its last are not.
+    /// Returns whether the buffer holds the start of a frame.
     pub(super) fn has_partial_frame(&self) -> bool {
         !self.buffer.is_empty()
     }
 
-    /// Returns the next frame that is here as a whole.
-    ///
-    /// # Errors
-    ///
-    /// [`FrameError`]: the stream is of no use from here on.
+    /// Returns the next complete frame. After an error the stream is unusable.
     pub(super) fn next_frame(&mut self) -> Result<Option<Frame>, FrameError> {
         let header = match self.header {
             Some(header) => header,
@@ -217,17 +208,18 @@ impl FrameReader {
         Ok(Some(Frame { role, kind, correlation, body: frame.slice(HEADER_BYTES..end) }))
     }
 
-    /// Refuses a stranger at its first wrong byte instead of waiting for a whole header.
+    /// Rejects another protocol at its first wrong byte, without waiting for a full header.
     fn check_magic(&self) -> Result<Option<Frame>, FrameError> {
         let known = self.buffer.len().min(MAGIC.len());
         if self.buffer[..known] == MAGIC[..known] { Ok(None) } else { Err(FrameError::Magic) }
     }
 
-    /// Reads once from `socket` and returns how many bytes came, at least one.
+    /// Reads once from `socket` and returns the number of bytes, at least one.
     ///
     /// # Errors
     ///
-    /// [`FrameError::Ended`] or [`FrameError::Truncated`] at the end of the stream, [`FrameError::Io`].
+    /// [`FrameError::Ended`] or [`FrameError::Truncated`] at the end of the stream, or
+    /// [`FrameError::Io`].
     pub(super) fn poll_fill<S: AsyncRead + Unpin>(
         &mut self,
         cx: &mut Context<'_>,

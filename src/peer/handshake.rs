@@ -1,7 +1,7 @@
-//! The first frame each way: reading and writing it, on both sides, before a connection is one.
+//! The handshake: the first frame in each direction.
 //!
-//! A greeting is read to its exact last byte and never further, so that the connection can move to
-//! another runtime behind it. Deadlines are the caller's.
+//! Reads stop at the frame's last byte, so that the socket can move to another runtime without a
+//! buffer. The caller enforces the timeouts.
 
 use bytes::Bytes;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -16,17 +16,17 @@ use super::link::LinkShared;
 use super::transport::Socket;
 use super::{NetworkShared, transport};
 
-/// How HTTP requests begin: methods, and the preface of HTTP/2.
+/// The first four bytes of the HTTP methods and of the HTTP/2 preface.
 const HTTP_PREFIXES: [&[u8]; 8] =
     [b"GET ", b"PUT ", b"POST", b"HEAD", b"DELE", b"PATC", b"OPTI", b"PRI "];
-/// How much of an HTTP request is read after it was answered, in bytes.
+/// The most bytes of a misdirected HTTP request that are drained after the response.
 const UNREAD_MAX: usize = 64 << 10;
 
-/// Why a dial came to nothing.
+/// A failed dial. No call was sent.
 pub(super) enum DialError {
-    /// The peer said no, or it is not the peer that was meant. A definite answer.
+    /// The peer refused, or is not the expected peer.
     Refused(String),
-    /// Nobody there, or nobody who speaks this protocol.
+    /// The connection failed, or the other side speaks another protocol.
     Failed(String),
 }
 
@@ -36,11 +36,7 @@ impl From<FrameError> for DialError {
     }
 }
 
-/// Dials a peer, says hello and waits for the welcome.
-///
-/// # Errors
-///
-/// [`DialError`]; no call was sent in either case.
+/// Connects to a peer, sends the hello and checks the welcome.
 pub(super) async fn dial(link: &LinkShared) -> Result<Socket, DialError> {
     let network = &link.network;
     let mut socket = transport::dial(&network.transport, link.to.node, &link.to.addr)
@@ -71,11 +67,10 @@ pub(super) async fn dial(link: &LinkShared) -> Result<Socket, DialError> {
     }
 }
 
-/// Reads the hello of an accepted connection and decides whether it belongs here.
+/// Reads and checks the hello of an accepted connection.
 ///
-/// # Errors
-///
-/// [`FrameError`] when the bytes are no frame.
+/// The outer error means that no hello frame arrived. The inner error is the reason for a refusal,
+/// to be sent to the peer.
 pub(super) async fn receive(
     socket: &mut Socket,
     network: &NetworkShared,
@@ -88,21 +83,13 @@ pub(super) async fn receive(
         .and_then(|hello| hello.check(&network.local).map(|()| hello)))
 }
 
-/// Tells an accepted connection that it is not wanted, and ends it.
-///
-/// # Errors
-///
-/// The socket's.
+/// Sends a refusal and closes the connection.
 pub(super) async fn refuse(socket: &mut Socket, reason: &str) -> Result<(), FrameError> {
     write_frame(socket, FrameRole::Refused, reason_bytes(reason)).await?;
     Ok(socket.shutdown().await?)
 }
 
-/// Tells a caller that took this for the port of the API where that is, and ends the connection.
-///
-/// # Errors
-///
-/// The socket's.
+/// Answers a misdirected HTTP request with 421 and closes the connection.
 pub(super) async fn redirect_http(socket: &mut Socket) -> Result<(), FrameError> {
     const BODY: &str = concat!(
         r#"{"status":421,"title":"Misdirected Request","detail":"this is the port where the "#,
@@ -114,7 +101,7 @@ pub(super) async fn redirect_http(socket: &mut Socket) -> Result<(), FrameError>
     socket.write_all(format!("{head} {}\r\n\r\n{BODY}", BODY.len()).as_bytes()).await?;
     socket.flush().await?;
     socket.shutdown().await?;
-    // A connection that is closed with bytes unread is reset, and the answer lost with it.
+    // Closing with unread bytes resets the connection, which could discard the response.
     let mut unread = [0; 4_096];
     for _ in 0..UNREAD_MAX / unread.len() {
         if socket.read(&mut unread).await? == 0 {
@@ -145,7 +132,7 @@ async fn write_frame(
 
 async fn read_frame(socket: &mut Socket) -> Result<(FrameRole, Vec<u8>), FrameError> {
     let mut bytes = [0; HEADER_BYTES];
-    // The magic first: a stranger that speaks another protocol may never send a whole header.
+    // Check the magic first: a client of another protocol may never send a full header.
     socket.read_exact(&mut bytes[..4]).await?;
     if bytes[..4] != super::frame::MAGIC {
         let is_http = HTTP_PREFIXES.contains(&&bytes[..4]);

@@ -1,8 +1,8 @@
-//! Who speaks to whom about what: the first frame each way of every connection.
+//! The handshake messages, and the identities that they carry.
 //!
-//! A hello names the cluster, the (node id, log uuid) pair that speaks, the node that it means, and
-//! the shard and lane that the connection belongs to. The welcome names the pair that answers, and
-//! the caller checks it: a vote granted by a node with another log than the member's is no vote.
+//! A hello names the cluster, the caller's node id and log uuid, the target node, the shard and the
+//! lane. The welcome names the listener's node id and log uuid. The caller checks both, because a
+//! vote counts only if it comes from the member's own log.
 
 use std::fmt;
 
@@ -16,30 +16,30 @@ use crate::ledger::{NodeId, ShardId};
 pub const HELLO_VERSION: u16 = 1;
 /// The largest body of a handshake frame, in bytes.
 pub(super) const HELLO_BYTES_MAX: usize = 1024;
-/// The longest reason of a refusal that travels, in bytes.
+/// The longest refusal reason on the wire, in bytes.
 const REASON_BYTES_MAX: usize = 512;
 
-/// What a connection carries. Lanes never share a connection, so that a long append or a snapshot
-/// cannot stand in front of a heartbeat.
+/// The class of traffic on a connection. Lanes never share a connection, so a long append or a
+/// snapshot cannot delay a heartbeat.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Lane {
     /// Votes and heartbeats.
     Vote,
     /// Appends.
     Append,
-    /// Pieces of a checkpoint.
+    /// Checkpoint chunks.
     Snapshot,
-    /// Questions that another node answers; the only lane that belongs to no shard.
+    /// Forwarded requests. This is the only lane without a shard.
     Forward,
 }
 
-/// A node together with the log that it keeps its promises in. A node id with another log is
-/// somebody else (law 10).
+/// A node and its write-ahead log. The same node id with another log is a different peer, so that a
+/// wiped node never votes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct PeerId {
     /// The node.
     pub node: NodeId,
-    /// Its log.
+    /// The uuid of the node's log.
     pub log_uuid: [u8; 16],
 }
 
@@ -49,7 +49,7 @@ impl fmt::Display for PeerId {
     }
 }
 
-/// Who this node says it is.
+/// The identity that this node presents to its peers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LocalIdentity {
     /// The cluster.
@@ -58,19 +58,19 @@ pub struct LocalIdentity {
     pub id: PeerId,
 }
 
-/// Where a peer is, and which one is meant.
+/// The address and expected identity of a peer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Address {
-    /// The node meant.
+    /// The expected node id.
     pub node: NodeId,
-    /// The log that it must have.
+    /// The expected log uuid.
     pub log_uuid: [u8; 16],
     /// `host:port`; in the simulator any string.
     pub addr: String,
 }
 
 impl Address {
-    /// Returns the pair that must answer there.
+    /// Returns the identity that the peer must present.
     pub fn id(&self) -> PeerId {
         PeerId { node: self.node, log_uuid: self.log_uuid }
     }
@@ -79,26 +79,22 @@ impl Address {
 /// The caller's first frame.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hello {
-    /// The protocol version. Always the first two bytes, whatever follows.
+    /// The protocol version. It occupies the first two bytes in every version.
     pub version: u16,
     /// The cluster that the caller belongs to.
     pub cluster_id: [u8; 16],
     /// The caller.
     pub from: PeerId,
-    /// The node that the caller means to reach.
+    /// The target node.
     pub to: NodeId,
     /// The shard that the connection belongs to; `None` on the forward lane only.
     pub shard: Option<ShardId>,
-    /// What the connection carries.
+    /// The connection's lane.
     pub lane: Lane,
 }
 
 impl Hello {
-    /// Decides whether the caller belongs to this cluster and means this node.
-    ///
-    /// # Errors
-    ///
-    /// In words, naming the first thing that does not fit.
+    /// Checks the cluster, the target node and the lane. The error describes the first mismatch.
     pub(super) fn check(&self, local: &LocalIdentity) -> Result<(), String> {
         check_cluster(local.cluster_id, self.cluster_id)?;
         if self.to != local.id.node {
@@ -111,7 +107,7 @@ impl Hello {
     }
 }
 
-/// The answering side's first frame when it accepts.
+/// The listener's response to an accepted hello.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Welcome {
     /// The protocol version. Always the first two bytes.
@@ -123,11 +119,7 @@ pub(super) struct Welcome {
 }
 
 impl Welcome {
-    /// Decides whether the right node, with the right log, answered.
-    ///
-    /// # Errors
-    ///
-    /// In words, naming the first thing that does not fit.
+    /// Checks the cluster, the node id and the log uuid. The error describes the first mismatch.
     pub(super) fn check(&self, local: &LocalIdentity, expected: PeerId) -> Result<(), String> {
         check_cluster(local.cluster_id, self.cluster_id)?;
         if self.from != expected {
@@ -163,13 +155,13 @@ fn check_cluster(ours: [u8; 16], theirs: [u8; 16]) -> Result<(), String> {
     Err(format!("foreign cluster {theirs:032x}; this is cluster {ours:032x}"))
 }
 
-/// Cuts a reason to what travels, at a character's edge.
+/// Truncates a reason to the wire limit, at a character boundary.
 pub(super) fn reason_bytes(reason: &str) -> Vec<u8> {
     let end = reason.floor_char_boundary(REASON_BYTES_MAX);
     reason.as_bytes()[..end].to_vec()
 }
 
-/// Reads a reason that travelled.
+/// Decodes a received reason.
 pub(super) fn reason_text(body: &[u8]) -> String {
     String::from_utf8_lossy(&body[..body.len().min(REASON_BYTES_MAX)]).into_owned()
 }

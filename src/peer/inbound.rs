@@ -1,7 +1,7 @@
-//! One accepted connection: calls in, answers out, on the runtime that the service chose.
+//! An inbound connection: reads calls and writes answers on the runtime that the service chose.
 //!
-//! Calls reach the conversation in order of arrival. While as many of them are unanswered as the
-//! bound allows, or the caller does not take its answers, nothing more is read.
+//! Calls reach the conversation in order of arrival. Reading pauses while too many calls are
+//! unanswered or the caller is not reading its answers.
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -23,14 +23,13 @@ use crate::runtime::{self, Instant};
 pub(super) struct InboundConnection {
     network: Arc<NetworkShared>,
     hello: Hello,
-    /// Its place among the listener's connections, given back when this is dropped.
     registration: Registration,
     conversation: Box<dyn Conversation>,
     reader: FrameReader,
     outbox: Outbox,
     /// Calls handed to the conversation whose answers are not in the outbox yet.
     in_flight: usize,
-    /// Since when a frame has been half here.
+    /// The arrival time of the start of a frame that is still incomplete.
     partial_since: Option<Instant>,
     timer: DeadlineTimer,
 }
@@ -88,10 +87,10 @@ impl InboundConnection {
                 && let Poll::Ready(wrote) = self.outbox.poll_write(cx, socket, counters)
             {
                 wrote?;
-                // Room again: there may be more to load.
+                // The outbox is empty, so more answers may fit.
                 continue;
             }
-            // Calls that came before the bound was reached are still in the buffer.
+            // The buffer may hold calls that arrived before reading paused.
             let taken = self.take_calls(&replies)?;
             if self.has_capacity() {
                 match self.reader.poll_fill(cx, socket) {
@@ -128,8 +127,7 @@ impl InboundConnection {
         add(&self.network.counters.frames_out, loaded as u64);
     }
 
-    /// Hands the calls that are here as a whole to the conversation, within the bound; returns how
-    /// many.
+    /// Passes complete calls to the conversation, up to the limit. Returns their number.
     fn take_calls(&mut self, replies: &Arc<ReplyQueue>) -> Result<usize, FrameError> {
         let mut taken = 0;
         while self.has_capacity() {
@@ -148,7 +146,7 @@ impl InboundConnection {
             );
         }
         add(&self.network.counters.frames_in, taken as u64);
-        // A frame that waits because this side does not read is not the caller's fault.
+        // The frame timeout does not run while this side has paused reading.
         self.partial_since = match self.partial_since {
             _ if !self.reader.has_partial_frame() || !self.has_capacity() => None,
             Some(since) if taken == 0 => Some(since),
@@ -157,7 +155,7 @@ impl InboundConnection {
         Ok(taken)
     }
 
-    /// Ends the connection when a frame has been half here for too long.
+    /// Ends the connection if a frame stays incomplete for too long.
     fn poll_frame_limit(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), FrameError>> {
         loop {
             let limit = self.partial_since.map(|since| since + self.network.limits.frame_timeout);
@@ -170,7 +168,7 @@ impl InboundConnection {
 }
 
 impl Drop for InboundConnection {
-    /// Also when the chosen runtime is torn down or never took the connection.
+    /// Notifies the conversation, even if the runtime shut down or never ran the connection.
     fn drop(&mut self) {
         self.registration.replies.close();
         self.conversation.closed();

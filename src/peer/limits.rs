@@ -1,4 +1,4 @@
-//! The bounds that a node keeps on its connections: sizes, counts and times.
+//! Size, count and time limits for peer connections.
 
 use std::time::Duration;
 
@@ -9,16 +9,16 @@ use super::hello::Lane;
 pub struct LaneBytes {
     /// Votes and heartbeats.
     pub vote: usize,
-    /// Appends: 1 MiB of entries and room for what is around them.
+    /// Appends: 1 MiB of entries plus their envelope.
     pub append: usize,
-    /// Pieces of a checkpoint.
+    /// Checkpoint chunks.
     pub snapshot: usize,
-    /// Forwarded questions and their answers.
+    /// Forwarded requests and their responses.
     pub forward: usize,
 }
 
 impl LaneBytes {
-    /// Returns the bound of one lane.
+    /// Returns the limit of one lane.
     pub fn of(&self, lane: Lane) -> usize {
         match lane {
             Lane::Vote => self.vote,
@@ -29,39 +29,39 @@ impl LaneBytes {
     }
 }
 
-/// The bounds that a node keeps on its connections.
+/// The limits on a node's peer connections.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PeerLimits {
     /// The largest body of a frame, by lane. Below 4 GiB.
     pub frame_bytes_max: LaneBytes,
-    /// The most bytes of pages that this node puts into one message of a checkpoint. The snapshot
-    /// lane takes what other nodes send, which may be more.
+    /// The most page bytes in a checkpoint chunk that this node sends. The snapshot lane may accept
+    /// larger chunks from other nodes.
     pub chunk_bytes_max: usize,
     /// How long a dial may take, from the first packet to the peer's welcome.
     pub connect_timeout: Duration,
     /// How long the listener waits for the hello of a connection that it accepted.
     pub handshake_timeout: Duration,
-    /// How long written bytes may stay unacknowledged (TCP_USER_TIMEOUT), and how long a link whose
-    /// call timed out may hear nothing before it redials.
+    /// How long written bytes may stay unacknowledged (`TCP_USER_TIMEOUT`). A link also redials
+    /// after this much silence once a call has timed out.
     pub tcp_user_timeout: Duration,
-    /// How long a connection is idle before TCP asks whether the peer is still there.
+    /// The idle time before the first TCP keepalive probe.
     pub keepalive_idle: Duration,
     /// How long a frame may take from its first byte to its last.
     pub frame_timeout: Duration,
-    /// Calls of one connection that are sent and not answered. The caller holds the rest back; the
-    /// answering side stops reading.
+    /// The most unanswered calls on one connection. At the limit, the caller queues further calls
+    /// and the listener stops reading.
     pub in_flight_max: usize,
     /// Calls that wait to be sent on one link.
     pub queue_max: usize,
     /// Bytes of bodies that wait to be sent on one link.
     pub queue_bytes_max: usize,
-    /// From the beginning of a first failed dial to the next one; it doubles with each further one.
+    /// The delay from the start of a failed dial to the next dial. It doubles with each failure.
     pub redial_pause_min: Duration,
     /// The longest pause between dials.
     pub redial_pause_max: Duration,
-    /// Connections accepted by one listener and open at one time.
+    /// The most open connections of one listener.
     pub accepted_max: usize,
-    /// Accepted connections that have not said hello yet; a further one evicts the oldest.
+    /// The most connections that await a hello. One more evicts the oldest.
     pub handshakes_max: usize,
 }
 

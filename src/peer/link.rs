@@ -1,8 +1,8 @@
-//! The calling side of one (peer, shard, lane): a queue of calls, and the driver that dials, keeps
-//! one connection, and settles every call by its deadline.
+//! The calling side of one (peer, shard, lane): a queue of calls, and a driver that maintains one
+//! connection and enforces deadlines.
 //!
-//! Invariants of the queue: calls leave it in the order in which they came; each is settled exactly
-//! once; a call that is still in it was never sent.
+//! Calls leave the queue in order of arrival, and each completes exactly once. A call that is still
+//! queued has never been sent.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -51,7 +51,7 @@ impl Drop for LinkHandle {
     }
 }
 
-/// What a link and its driver share.
+/// State shared by a link and its driver.
 pub(super) struct LinkShared {
     pub(super) network: Arc<NetworkShared>,
     pub(super) to: Address,
@@ -70,7 +70,7 @@ struct CallQueue {
     /// Whether a driver runs.
     has_driver: bool,
     closed: bool,
-    /// Until when the driver rests after a dial that failed.
+    /// The end of the backoff after a failed dial.
     down_until: Option<Instant>,
 }
 
@@ -93,20 +93,19 @@ impl Link {
         Link { handle: Arc::new(LinkHandle { shared: Arc::new(shared) }) }
     }
 
-    /// Queues a call at once, behind those queued before, and returns its answer to be awaited.
+    /// Queues a call and returns its future answer.
     ///
-    /// The first call starts the link's I/O on the runtime of the thread that makes it; all later
-    /// I/O stays there. Everything that is queued in one turn of that runtime goes out in one
-    /// write. While the peer cannot be dialled, a call fails with the next failing dial, at the
-    /// latest by its deadline.
+    /// The first call starts the link's I/O on the current runtime, where it stays. Calls queued in
+    /// one turn of that runtime share one write. While the peer is unreachable, a call fails with
+    /// the next failed dial or at its deadline.
     ///
     /// # Errors
     ///
-    /// The answer's: [`PeerError`] says which are definite.
+    /// The future yields a [`PeerError`]; see [`PeerError::is_definite`].
     ///
     /// # Panics
     ///
-    /// Outside a runtime.
+    /// If called outside a runtime.
     pub fn send(&self, kind: u16, body: Bytes, deadline: Instant) -> Pending {
         let shared = &self.handle.shared;
         let limits = &shared.network.limits;
@@ -143,14 +142,13 @@ impl Link {
         pending
     }
 
-    /// Closes the link and its connection. Calls that were not sent fail as such, those that were
-    /// become unknown.
+    /// Closes the link. Queued calls fail as not sent, and sent calls as unknown.
     pub fn close(&self) {
         self.handle.shared.close();
     }
 
-    /// Tells whether the last dial failed and the next one is not due: a call that is made now
-    /// would wait for that one, most likely in vain.
+    /// Returns whether the link is backing off after a failed dial. A new call would wait for the
+    /// next dial and probably fail.
     pub fn is_down(&self) -> bool {
         let down_until = self.handle.shared.queue.lock().down_until;
         down_until.is_some_and(|until| runtime::now() < until)
@@ -187,7 +185,7 @@ impl LinkShared {
         }
     }
 
-    /// Takes the calls that wait, oldest first, while `take` wants more.
+    /// Passes queued calls to `take`, oldest first, until it returns `false`.
     pub(super) fn take_calls(&self, mut take: impl FnMut(Call) -> bool) {
         let mut queue = self.queue.lock();
         while let Some(call) = queue.calls.pop_front() {
@@ -201,12 +199,12 @@ impl LinkShared {
         }
     }
 
-    /// Returns a moment no later than the earliest deadline of a call that waits.
+    /// Returns a lower bound on the deadlines of the queued calls.
     pub(super) fn earliest(&self) -> Option<Instant> {
         self.queue.lock().earliest
     }
 
-    /// Fails every waiting call whose deadline has come.
+    /// Fails the queued calls whose deadline has passed.
     pub(super) fn expire_queue(&self, now: Instant) {
         let mut queue = self.queue.lock();
         if queue.earliest.is_none_or(|earliest| earliest > now) {
@@ -225,7 +223,7 @@ impl LinkShared {
     }
 }
 
-/// Dials when there is something to send, and runs one connection after another.
+/// Dials on demand and runs one connection at a time.
 struct LinkDriver {
     shared: Arc<LinkShared>,
     timer: DeadlineTimer,
@@ -233,12 +231,12 @@ struct LinkDriver {
     pause: Duration,
     /// When the next dial may be made, if the last one failed.
     not_before: Option<Instant>,
-    /// What the peer said when it last refused this node: said once, not at every attempt.
+    /// The last refusal reason, kept to avoid logging it at every attempt.
     refused: Option<String>,
 }
 
 impl Drop for LinkDriver {
-    /// Also when the runtime is torn down under it: nobody may wait for ever.
+    /// Fails the queued calls, even when the runtime shuts down.
     fn drop(&mut self) {
         self.shared.queue.lock().has_driver = false;
         self.shared.fail_queue(&PeerError::NotSent("the link's runtime has ended".to_owned()));
@@ -263,7 +261,7 @@ impl LinkDriver {
                 if self.with_deadlines(runtime::sleep_until(moment)).await.is_none() {
                     return;
                 }
-                // Those that waited may have run out of time meanwhile.
+                // The queued calls may have expired during the backoff.
                 continue;
             }
             let started = runtime::now();
@@ -289,7 +287,7 @@ impl LinkDriver {
             self.pause = Duration::ZERO;
             self.refused = None;
         } else {
-            // Welcomed and dropped at once: as good as a failed dial.
+            // A connection that never answered counts as a failed dial.
             self.back_off(runtime::now());
         }
     }
@@ -312,7 +310,7 @@ impl LinkDriver {
                 PeerError::Refused(reason)
             }
         };
-        // From the dial's beginning: one that ran into its own timeout has paused enough.
+        // Measure from the start of the dial: one that timed out has waited long enough.
         self.back_off(started);
         self.shared.fail_queue(&error);
     }
@@ -326,7 +324,7 @@ impl LinkDriver {
         self.shared.queue.lock().down_until = Some(next);
     }
 
-    /// Waits until a call waits; `false` when the link was closed.
+    /// Waits for a queued call. Returns `false` if the link closes.
     async fn wait_for_call(&mut self) -> bool {
         let shared = Arc::clone(&self.shared);
         poll_fn(|cx| {
@@ -340,8 +338,7 @@ impl LinkDriver {
         .await
     }
 
-    /// Runs `future` while the deadlines of waiting calls are kept; `None` when the link was
-    /// closed first.
+    /// Runs `future` while expiring queued calls. Returns `None` if the link closes first.
     async fn with_deadlines<F: Future>(&mut self, future: F) -> Option<F::Output> {
         let mut future = pin!(future);
         poll_fn(|cx| {

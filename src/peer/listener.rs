@@ -1,8 +1,7 @@
-//! The door: accepts connections, reads each one's hello with a bound and a deadline on a task of
-//! its own, and hands those that belong here to the runtime that the service chose.
+//! Accepts peer connections and hands each to the runtime that the service chooses.
 //!
-//! Silent, slow and foreign callers cost one bounded slot each and never stand in anybody's way:
-//! when too many have not said hello yet, the oldest of them goes.
+//! Every handshake has its own task, size limit and timeout, so a slow or foreign caller blocks no
+//! other. When too many handshakes are pending, the oldest is evicted.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -26,7 +25,7 @@ use crate::runtime;
 /// The pause after a failed accept, for instance when the process has no more descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
-/// A bound address. Dropping it closes it.
+/// A listening socket for peers. Dropping it calls [`Listener::close`].
 pub struct Listener {
     shared: Arc<ListenerShared>,
     local: String,
@@ -34,13 +33,13 @@ pub struct Listener {
     bound: watch::Sender<()>,
 }
 
-/// What a listener, its accepting task and its connections share.
+/// State shared by a listener, its accept task and its connections.
 struct ListenerShared {
     network: Arc<NetworkShared>,
     service: Arc<dyn ConnectionHandler>,
     stop: CancelToken,
     connections: Mutex<ConnectionTable>,
-    /// Why the last connection was refused: said once, not at every attempt.
+    /// The last refusal reason, kept to avoid a warning at every attempt.
     refused: Mutex<Option<String>>,
 }
 
@@ -53,11 +52,7 @@ struct ConnectionTable {
 }
 
 impl Listener {
-    /// Binds `addr` and begins to accept on this thread's runtime.
-    ///
-    /// # Errors
-    ///
-    /// When the address cannot be bound.
+    /// Binds `addr` and starts accepting on this thread's runtime.
     pub(super) async fn bind(
         network: Arc<NetworkShared>,
         addr: &str,
@@ -102,7 +97,7 @@ impl Listener {
         self.bound.closed().await;
     }
 
-    /// Returns how many accepted connections are open, those without a hello not counted.
+    /// Returns the number of open connections, excluding pending handshakes.
     pub fn connections(&self) -> usize {
         self.shared.connections.lock().open.len()
     }
@@ -115,7 +110,7 @@ impl Drop for Listener {
 }
 
 async fn accept(shared: Arc<ListenerShared>, acceptor: Acceptor, bound: watch::Receiver<()>) {
-    // Dropped in this order: the acceptor first, then the word that it is gone.
+    // Locals drop in reverse order, so the socket closes before `released` returns.
     let _bound = bound;
     let mut acceptor = acceptor;
     while let Some(accepted) = shared.stop.run(acceptor.accept()).await {
@@ -143,7 +138,7 @@ async fn accept(shared: Arc<ListenerShared>, acceptor: Acceptor, bound: watch::R
 }
 
 impl ListenerShared {
-    /// Finds a place for a new connection; `None` when there is none.
+    /// Records a pending handshake. Returns `None` if the listener is full or closed.
     fn admit(&self) -> Option<(u64, Arc<CancelToken>)> {
         let limits = &self.network.limits;
         let mut connections = self.connections.lock();
@@ -163,8 +158,7 @@ impl ListenerShared {
         Some((number, stop))
     }
 
-    /// Gives a connection whose hello was accepted its seat; `None` once the door is closed or
-    /// full.
+    /// Registers a connection after its hello. Returns `None` if the listener is full or closed.
     fn register(self: &Arc<Self>, number: u64, hello: &Hello) -> Option<Registration> {
         let limits = &self.network.limits;
         let replies = Arc::new(ReplyQueue::new(limits.frame_bytes_max.of(hello.lane)));
@@ -178,7 +172,7 @@ impl ListenerShared {
     }
 }
 
-/// A connection's place among those of its listener.
+/// A connection's entry in the listener's table, removed on drop.
 pub(super) struct Registration {
     shared: Arc<ListenerShared>,
     number: u64,
@@ -202,7 +196,7 @@ async fn shake_hands(shared: &Arc<ListenerShared>, number: u64, mut socket: Sock
         Err(error) => {
             report_bad_hello(network, &error);
             if matches!(error, FrameError::Http) {
-                // A courtesy, like the refusal below.
+                // Best effort: the connection closes either way.
                 let response = Box::pin(handshake::redirect_http(&mut socket));
                 let _ = runtime::timeout(limit, response).await;
             }
@@ -225,7 +219,7 @@ async fn shake_hands(shared: &Arc<ListenerShared>, number: u64, mut socket: Sock
             } else {
                 tracing::warn!(%reason, "connections are refused");
             }
-            // The refusal is a courtesy; a peer that does not take it is gone all the same.
+            // Best effort: the connection closes either way.
             let _ = runtime::timeout(limit, handshake::refuse(&mut socket, &reason)).await;
         }
     }

@@ -1,17 +1,14 @@
-//! Connections between nodes: framing, deadlines, the handshake, and the simulated network.
+//! Connections between nodes: framing, deadlines, the handshake and the simulated network.
 //!
-//! A [`Network`] is one node's end of the wire. It gives out [`Link`]s (calls go out in order and
-//! each is answered, refused, or failed by its deadline) and it listens for the links of others,
-//! whose calls it hands to a [`Conversation`] in order of arrival. One connection belongs to one
-//! (shard, lane), so that its I/O runs on that shard's own runtime without a hop between threads.
+//! A [`Network`] is one node's endpoint. Its [`Link`]s send calls in order, and each call completes
+//! by its deadline. Its [`Listener`] passes inbound calls to a [`Conversation`] in order of
+//! arrival. A connection serves one shard and lane, so its I/O can run on that shard's thread.
 //!
-//! It promises that a call's outcome is never flattered: only [`PeerError::NotSent`],
-//! [`PeerError::Refused`], [`PeerError::TooLarge`] and [`PeerError::Deadline`] with `sent: false`
-//! mean that the peer did nothing (law 6). It never retries a call, never looks into a body, and
-//! lets nobody above this room see a socket.
+//! Only [`PeerError::NotSent`], [`PeerError::Refused`], [`PeerError::TooLarge`] and
+//! [`PeerError::Deadline`] with `sent: false` guarantee that the peer did nothing. This module
+//! never retries a call, inspects a body or exposes a socket.
 //!
-//! In a simulated build the same frames, handshakes, queues and deadlines run over `SimNetwork`'s
-//! sockets instead of the kernel's; nothing else differs.
+//! A simulated build runs the same code over the sockets of `SimNetwork`.
 
 mod call;
 mod cancel;
@@ -55,13 +52,13 @@ pub use sim::{SimCounters, SimDefaults, SimNetwork};
 use crate::ledger::ShardId;
 use counters::Counters;
 
-/// One node's end of the wire. Clones share their counters.
+/// One node's network endpoint. Clones share their counters.
 #[derive(Clone)]
 pub struct Network {
     inner: Arc<NetworkShared>,
 }
 
-/// What every link, listener and connection of one node shares.
+/// State shared by all links, listeners and connections of one node.
 struct NetworkShared {
     transport: transport::Transport,
     local: LocalIdentity,
@@ -70,14 +67,14 @@ struct NetworkShared {
 }
 
 impl Network {
-    /// Makes the end of the wire of a node that talks TCP.
+    /// Creates a TCP endpoint.
     #[cfg(not(feature = "sim"))]
     pub fn tcp(local: LocalIdentity, limits: PeerLimits) -> Network {
         Network::new(tcp::Transport::new(&limits), local, limits)
     }
 
-    /// Makes the end of the wire of a simulated node. After [`SimNetwork::crash`] it is dead for
-    /// ever; the node that starts again makes another one.
+    /// Creates a simulated endpoint. [`SimNetwork::crash`] disables it permanently, so a restarted
+    /// node needs a new one.
     #[cfg(feature = "sim")]
     pub fn sim(network: &SimNetwork, local: LocalIdentity, limits: PeerLimits) -> Network {
         let transport = network.join(local.id.node, limits.tcp_user_timeout);
@@ -96,14 +93,12 @@ impl Network {
         Link::new(Arc::clone(&self.inner), to, shard, lane)
     }
 
-    /// Listens on `addr` (`host:port`; in the simulator any string) and opens a conversation with
-    /// the service for each connection whose hello passes.
-    ///
-    /// Connections are accepted, and greeted, on the runtime of the thread that calls this.
+    /// Listens on `addr` (`host:port`, or any string in the simulator) and passes each valid hello
+    /// to `service`. Accepts and handshakes run on the current runtime.
     ///
     /// # Errors
     ///
-    /// When the address cannot be bound.
+    /// Fails if the address cannot be bound.
     pub async fn listen(
         &self,
         addr: &str,
@@ -112,17 +107,17 @@ impl Network {
         Listener::bind(Arc::clone(&self.inner), addr, service).await
     }
 
-    /// Returns who this node says it is.
+    /// Returns this node's identity.
     pub fn local(&self) -> &LocalIdentity {
         &self.inner.local
     }
 
-    /// Returns the bounds that this node keeps.
+    /// Returns the connection limits.
     pub fn limits(&self) -> &PeerLimits {
         &self.inner.limits
     }
 
-    /// Returns what this node's connections have counted since it was made.
+    /// Returns the current counter values.
     pub fn counters(&self) -> PeerCounters {
         self.inner.counters.read()
     }

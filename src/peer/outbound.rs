@@ -1,8 +1,8 @@
-//! One connection of a link: calls out, answers in.
+//! An outbound connection: writes a link's calls and reads their answers.
 //!
-//! Everything that waits goes into one write. A call counts as sent from the moment its frame is
-//! handed to the outbox; when the connection breaks, it is unknown only if the socket took its last
-//! byte, for a peer never acts on half a frame.
+//! All queued calls go into one write. A call counts as sent once its frame is in the outbox. If
+//! the connection breaks, the outcome is unknown only if the socket accepted the frame's last byte,
+//! because a peer never acts on a partial frame.
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -32,38 +32,37 @@ pub(super) struct OutboundConnection<'a> {
     timer: DeadlineTimer,
     /// No later than the earliest deadline in `in_flight`.
     earliest: Option<Instant>,
-    /// Since when an answer has been owed without a byte coming back.
+    /// The start of the peer's current silence, while an answer is outstanding.
     quiet_since: Option<Instant>,
-    /// Whether a call timed out since the last byte came.
+    /// Whether a call has timed out since the last byte arrived.
     timed_out: bool,
-    /// Since when a frame has been half here.
+    /// The arrival time of the start of a frame that is still incomplete.
     partial_since: Option<Instant>,
-    /// Whether the peer ever answered anything.
+    /// Whether the peer has answered any call.
     answered: bool,
-    /// Why the connection ended, for the calls that end with it.
+    /// The error text for calls that are outstanding when the connection ends.
     close_reason: String,
 }
 
-/// A call on the wire.
+/// A call that awaits its answer.
 struct SentCall {
-    /// The position in the stream of the frame's end.
+    /// The stream offset of the frame's end.
     end: u64,
     deadline: Instant,
     answer: oneshot::Sender<CallResult>,
 }
 
-/// Why a connection ends.
 enum CloseCause {
-    /// The link was closed from above.
+    /// The link's owner closed it.
     Closed,
-    /// A call timed out and nothing has come back for too long.
+    /// A call timed out and the peer has been silent for too long.
     Unresponsive,
-    /// The peer or the network ended it, or sent what no peer sends.
+    /// The connection failed, or the peer broke the protocol.
     Broken(FrameError),
 }
 
 impl<'a> OutboundConnection<'a> {
-    /// Makes an exchange over a welcomed connection.
+    /// Wraps a socket that has completed the handshake.
     pub(super) fn new(link: &'a LinkShared, socket: Socket) -> OutboundConnection<'a> {
         let limit = link.network.limits.frame_bytes_max.of(link.lane);
         OutboundConnection {
@@ -83,8 +82,8 @@ impl<'a> OutboundConnection<'a> {
         }
     }
 
-    /// Exchanges calls and answers until the connection ends, and settles every call that ends with
-    /// it. Returns whether the peer ever answered.
+    /// Runs until the connection ends, then fails the remaining calls. Returns whether the peer
+    /// answered any call.
     pub(super) async fn run(mut self) -> bool {
         let close_reason = poll_fn(|cx| self.poll(cx)).await;
         let LinkShared { network, to, shard, lane, .. } = self.link;
@@ -121,12 +120,12 @@ impl<'a> OutboundConnection<'a> {
             if let Some(close_reason) = ready!(self.poll_deadlines(cx)) {
                 return Poll::Ready(close_reason);
             }
-            // Calls were forgotten: there may be room for those that wait.
+            // Expired calls may have freed capacity for queued ones.
         }
     }
 
-    /// Reads and writes until neither can go on. Reads first, so that the end of a connection is
-    /// found before another call is given to it.
+    /// Reads and writes until both would block. Reads first, to detect a closed connection before
+    /// sending it another call.
     fn poll_io(&mut self, cx: &mut Context<'_>) -> Result<(), FrameError> {
         loop {
             let mut progressed = false;
@@ -176,7 +175,7 @@ impl<'a> OutboundConnection<'a> {
         }
     }
 
-    /// Settles the calls whose answers are here as a whole.
+    /// Completes the calls whose answers have fully arrived.
     fn take_answers(&mut self) -> Result<(), FrameError> {
         let counters = &self.link.network.counters;
         let mut frames = 0;
@@ -197,7 +196,7 @@ impl<'a> OutboundConnection<'a> {
                 correlation
             };
             match self.in_flight.remove(&correlation) {
-                // A caller that went away does not care.
+                // The caller may have stopped waiting.
                 Some(sent) => drop(sent.answer.send(outcome)),
                 None => add(&counters.late_answers, 1),
             }
@@ -215,7 +214,7 @@ impl<'a> OutboundConnection<'a> {
         Ok(())
     }
 
-    /// Keeps the deadlines of calls and of this connection; ready when some had come.
+    /// Enforces call and connection deadlines. Ready when the timer has fired.
     fn poll_deadlines(&mut self, cx: &mut Context<'_>) -> Poll<Option<CloseCause>> {
         let calls = earlier(self.earliest, self.link.earliest());
         let next = earlier(calls, earlier(self.quiet_limit(), self.frame_limit()));
@@ -232,18 +231,18 @@ impl<'a> OutboundConnection<'a> {
         })
     }
 
-    /// When this connection is given up unless something comes back.
+    /// Returns the time at which a silent connection is abandoned.
     fn quiet_limit(&self) -> Option<Instant> {
         let since = self.quiet_since.filter(|_| self.timed_out)?;
         Some(since + self.link.network.limits.tcp_user_timeout)
     }
 
-    /// When the frame that is half here must be whole.
+    /// Returns the deadline for the rest of a partial frame.
     fn frame_limit(&self) -> Option<Instant> {
         Some(self.partial_since? + self.link.network.limits.frame_timeout)
     }
 
-    /// Forgets the calls whose deadline has come.
+    /// Fails the sent calls whose deadline has passed.
     fn expire(&mut self, now: Instant) {
         if self.earliest.is_none_or(|earliest| earliest > now) {
             return;
@@ -260,7 +259,7 @@ impl<'a> OutboundConnection<'a> {
 }
 
 impl Drop for OutboundConnection<'_> {
-    /// Also when the runtime is torn down: every call on the wire gets its word.
+    /// Fails every outstanding call, even when the runtime shuts down.
     fn drop(&mut self) {
         let written = self.outbox.written();
         for (_, sent) in std::mem::take(&mut self.in_flight) {

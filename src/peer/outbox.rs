@@ -1,5 +1,5 @@
-//! What waits to be written on one connection. Everything that is here goes out together: small
-//! frames are joined into one buffer, large bodies travel beside it without being copied.
+//! A connection's write buffer. Small frames are coalesced, and large bodies join the same vectored
+//! write without a copy.
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
@@ -14,9 +14,9 @@ use super::frame::{FrameHeader, FrameRole, HEADER_BYTES, TRAILER_BYTES, body_che
 
 /// A body above this many bytes is not copied into the common buffer.
 const COPY_BYTES_MAX: usize = 8 << 10;
-/// Slices handed to one write.
+/// The most slices in one vectored write.
 const SLICES_MAX: usize = 32;
-/// Above this many waiting bytes nothing more is added.
+/// The number of buffered bytes at which the outbox is full.
 const FULL_BYTES: u64 = 256 << 10;
 
 /// The frames that wait to be written on one connection.
@@ -24,18 +24,17 @@ const FULL_BYTES: u64 = 256 << 10;
 pub(super) struct Outbox {
     tail: BytesMut,
     segments: VecDeque<Bytes>,
-    /// Bytes ever put in, and bytes ever taken by the socket.
+    /// The total number of bytes queued since the connection opened.
     pushed: u64,
     written: u64,
 }
 
 impl Outbox {
-    /// Whether nothing waits.
     pub(super) fn is_empty(&self) -> bool {
         self.pushed == self.written
     }
 
-    /// Whether so much waits that nothing should be added.
+    /// Returns whether the caller should stop adding frames.
     pub(super) fn is_full(&self) -> bool {
         self.pushed - self.written >= FULL_BYTES
     }
@@ -45,12 +44,12 @@ impl Outbox {
         self.written
     }
 
-    /// Adds a frame and returns the position in the stream of its end: the peer can have the frame
-    /// only when [`written`](Outbox::written) has reached it.
+    /// Adds a frame and returns the stream offset of its end. The peer cannot have the frame before
+    /// [`Outbox::written`] reaches that offset.
     ///
     /// # Panics
     ///
-    /// When the body is 4 GiB or longer, which every lane's bound excludes.
+    /// If the body has 4 GiB or more, which every lane's limit excludes.
     pub(super) fn push(
         &mut self,
         role: FrameRole,
@@ -80,11 +79,7 @@ impl Outbox {
         }
     }
 
-    /// Writes until nothing waits.
-    ///
-    /// # Errors
-    ///
-    /// The socket's.
+    /// Writes until the outbox is empty.
     pub(super) fn poll_write<S: AsyncWrite + Unpin>(
         &mut self,
         cx: &mut Context<'_>,
@@ -123,7 +118,7 @@ impl Outbox {
         }
     }
 
-    /// Returns everything that waits as bytes.
+    /// Returns the buffered bytes.
     #[cfg(test)]
     pub(super) fn into_bytes(mut self) -> Vec<u8> {
         self.seal();

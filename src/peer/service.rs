@@ -1,5 +1,4 @@
-//! What the answering side asks of the rooms above: a service that opens conversations, and
-//! conversations that take calls in order and answer them in any order.
+//! The traits that serve inbound calls. Calls arrive in order and may be answered in any order.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -12,42 +11,41 @@ use parking_lot::Mutex;
 use super::frame::FrameRole;
 use super::hello::{Hello, reason_bytes};
 
-/// Where a connection's I/O runs: spawns a future on the runtime of, say, one shard.
+/// Spawns a connection's I/O on a chosen runtime, such as a shard's.
 pub type Spawner = Arc<dyn Fn(BoxFuture<'static, ()>) + Send + Sync>;
 
-/// Decides who may speak to this node.
+/// Accepts or refuses inbound connections.
 pub trait ConnectionHandler: Send + Sync + 'static {
-    /// Opens a conversation with a peer whose cluster, version and target node fit. The service
-    /// checks the pair (node id, log uuid) against its members.
+    /// Opens a conversation with a peer whose cluster, version and target node match. The
+    /// implementation checks the node id and log uuid against its members.
     ///
     /// Runs on the listener's runtime and must not block.
     ///
     /// # Errors
     ///
-    /// A reason for the peer, of which the first 512 bytes travel.
+    /// The reason for a refusal. The peer receives its first 512 bytes.
     fn open(&self, hello: &Hello) -> Result<AcceptedConnection, String>;
 }
 
-/// A conversation and the place where it is held.
+/// The handler and the runtime for an accepted connection.
 pub struct AcceptedConnection {
-    /// Takes the calls.
+    /// Handles the calls.
     pub conversation: Box<dyn Conversation>,
-    /// Where the connection's I/O, and with it the conversation, runs.
+    /// Selects the runtime for the connection's I/O and its conversation.
     pub spawner: Spawner,
 }
 
-/// One connection as its service sees it.
+/// Handles the calls of one connection.
 pub trait Conversation: Send {
-    /// Takes a call, in order of arrival. Must not block; the answer may come later, from any
-    /// thread and in any order.
+    /// Handles the next call. Must not block. The answer may be sent later, from any thread and in
+    /// any order.
     fn frame(&mut self, kind: u16, body: Bytes, reply: ReplyTo);
 
-    /// Learns that the connection is gone; answers still to come are thrown away.
+    /// Called when the connection closes. Later answers are discarded.
     fn closed(&mut self) {}
 }
 
-/// The way back to one call's caller. Dropping it unused tells the caller that the outcome is
-/// unknown.
+/// The handle for answering one call. Dropping it unused reports an unknown outcome to the caller.
 pub struct ReplyTo {
     replies: Arc<ReplyQueue>,
     correlation: u64,
@@ -56,12 +54,11 @@ pub struct ReplyTo {
 }
 
 impl ReplyTo {
-    /// Makes the way back to one call.
     pub(super) fn new(replies: Arc<ReplyQueue>, kind: u16, correlation: u64) -> ReplyTo {
         ReplyTo { replies, correlation, kind, used: false }
     }
 
-    /// Answers. A body above the lane's bound reaches the caller as an unknown outcome.
+    /// Sends the answer. If the body exceeds the lane's limit, the caller gets an unknown outcome.
     pub fn send(mut self, body: Bytes) {
         let limit = self.replies.limit;
         if body.len() > limit {
@@ -72,7 +69,7 @@ impl ReplyTo {
         }
     }
 
-    /// Says that nothing was done, and why (of which the first 512 bytes travel).
+    /// Reports that the call had no effect. The caller receives the first 512 bytes of `reason`.
     pub fn refuse(mut self, reason: impl AsRef<str>) {
         self.reply(FrameRole::Refusal, reason_bytes(reason.as_ref()).into());
     }
@@ -100,8 +97,7 @@ pub(super) struct QueuedReply {
     pub(super) body: Bytes,
 }
 
-/// The answers of one connection, between whoever gives them and the task that writes them. There
-/// are never more than the connection's bound on calls in flight.
+/// The answers that await a connection's writer. The limit on calls in flight bounds their number.
 pub(super) struct ReplyQueue {
     /// The largest answer, in bytes.
     limit: usize,
@@ -116,7 +112,7 @@ struct ReplyQueueState {
 }
 
 impl ReplyQueue {
-    /// Makes an empty one for answers of at most `limit` bytes.
+    /// Creates a queue for answers of at most `limit` bytes.
     pub(super) fn new(limit: usize) -> ReplyQueue {
         ReplyQueue { limit, state: Mutex::default(), waker: AtomicWaker::new() }
     }
@@ -131,7 +127,7 @@ impl ReplyQueue {
         self.waker.wake();
     }
 
-    /// Takes the answers that wait, oldest first, while `take` wants more.
+    /// Passes queued answers to `take`, oldest first, until it returns `false`.
     pub(super) fn drain(&self, mut take: impl FnMut(QueuedReply) -> bool) {
         let mut state = self.state.lock();
         while let Some(reply) = state.waiting.pop_front() {
@@ -141,7 +137,7 @@ impl ReplyQueue {
         }
     }
 
-    /// Ends the connection and throws away what waits.
+    /// Closes the connection and discards the queued answers.
     pub(super) fn close(&self) {
         let discarded = {
             let mut state = self.state.lock();
@@ -152,7 +148,6 @@ impl ReplyQueue {
         self.waker.wake();
     }
 
-    /// Whether the connection was ended from outside or is over.
     pub(super) fn is_closed(&self) -> bool {
         self.state.lock().closed
     }

@@ -1,5 +1,4 @@
-//! The kernel's sockets, with the options that every connection between nodes has: no delay, keep
-//! alive, and a bound on how long written bytes may stay unacknowledged.
+//! TCP sockets for peers. Every connection has `TCP_NODELAY`, keepalive and a user timeout.
 
 use std::io;
 use std::time::Duration;
@@ -10,7 +9,7 @@ use tokio::net::{TcpListener, TcpStream};
 use super::limits::PeerLimits;
 use crate::ledger::NodeId;
 
-/// Seconds between two keepalive probes.
+/// The time between keepalive probes.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The options of this node's connections.
@@ -41,20 +40,12 @@ impl Transport {
     }
 }
 
-/// Connects to a peer.
-///
-/// # Errors
-///
-/// When nobody listens there, the name does not resolve, or the socket refuses an option.
+/// Connects to a peer and sets the socket options.
 pub(super) async fn dial(transport: &Transport, _to: NodeId, addr: &str) -> io::Result<Socket> {
     transport.configure(TcpStream::connect(addr).await?)
 }
 
 /// Binds an address.
-///
-/// # Errors
-///
-/// When it cannot be bound.
 pub(super) async fn bind(transport: &Transport, addr: &str) -> io::Result<Acceptor> {
     Ok(Acceptor { listener: TcpListener::bind(addr).await?, transport: *transport })
 }
@@ -67,25 +58,17 @@ pub(super) struct Acceptor {
 
 impl Acceptor {
     /// Returns the bound address.
-    ///
-    /// # Errors
-    ///
-    /// The system's.
     pub(super) fn local_addr(&self) -> io::Result<String> {
         Ok(self.listener.local_addr()?.to_string())
     }
 
-    /// Waits for the next connection.
-    ///
-    /// # Errors
-    ///
-    /// The system's, for instance when the process has no more descriptors.
+    /// Waits for the next connection. Fails if, for example, the process is out of descriptors.
     pub(super) async fn accept(&mut self) -> io::Result<Socket> {
         loop {
             let (stream, from) = self.listener.accept().await?;
             match self.transport.configure(stream) {
                 Ok(socket) => return Ok(socket),
-                // A caller that is gone already is no trouble of the listener's.
+                // The caller has already disconnected, which is not a listener error.
                 Err(error) => tracing::debug!(%from, %error, "a connection died at the door"),
             }
         }

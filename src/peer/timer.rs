@@ -1,8 +1,8 @@
-//! One sleep for many deadlines.
+//! One timer for many deadlines.
 //!
-//! The sleep is for the earliest deadline known when it was set. When that one is met early, the
-//! sleep stays as it is, fires, finds nothing due and is set anew: so it is set about once per
-//! length of a deadline, not once per call.
+//! The timer is set for the earliest known deadline and is not reset when that call completes. It
+//! fires, finds nothing due and is set again. That costs about one timer per timeout period instead
+//! of one per call.
 
 use std::task::{Context, Poll};
 
@@ -11,15 +11,14 @@ use futures_util::future::BoxFuture;
 
 use crate::runtime::{self, Instant};
 
-/// One sleep for many deadlines.
 #[derive(Default)]
 pub(super) struct DeadlineTimer {
     armed: Option<(Instant, BoxFuture<'static, ()>)>,
 }
 
 impl DeadlineTimer {
-    /// Whether a look at the deadlines is due, given the earliest of them. When not, the task is
-    /// woken when it is.
+    /// Ready when the caller should check its deadlines, of which `earliest` is the first. May be
+    /// ready early.
     pub(super) fn poll_due(&mut self, cx: &mut Context<'_>, earliest: Option<Instant>) -> Poll<()> {
         let Some(earliest) = earliest else {
             return Poll::Pending;
@@ -32,7 +31,7 @@ impl DeadlineTimer {
     }
 }
 
-/// Returns the earlier of two moments that may not be.
+/// Returns the earlier of two optional instants.
 pub(super) fn earlier(one: Option<Instant>, other: Option<Instant>) -> Option<Instant> {
     one.into_iter().chain(other).min()
 }

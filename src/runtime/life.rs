@@ -1,16 +1,11 @@
-//! The life of a simulated process: its tasks, and the end of all of them at once.
+//! Simulated processes. A [`Life`] is one run of a process, from its start to its crash.
 //!
-//! The simulator's executor has one set of tasks. A node that crashes must take its own with it, in
-//! the middle of whatever they do, and nobody else's. So each task spawned by a task of a life
-//! belongs to that life, openraft's included, and [`Life::end`] drops them all: none of them is
-//! polled again, as none runs on after `kill -9`.
+//! The simulator has one executor for all nodes, but a crash must end only one node's tasks. Every
+//! task, including openraft's, therefore belongs to the life that spawned it. [`Life::end`] drops
+//! those tasks wherever they are suspended, like `kill -9`.
 //!
-//! A life can also be stopped and let go on, as by SIGSTOP and SIGCONT: none of its tasks runs in
-//! between, while time and the network go on. And since the executor polls in the order of waking,
-//! [`unrest`] sends tasks of lives to the end of that order now and then, by a seed.
-//!
-//! It promises that a task of a life that is over or stopped never runs. It never ends another
-//! life's task.
+//! A life can also be paused and resumed, like SIGSTOP and SIGCONT, while time and the network
+//! continue. The executor polls tasks in wake order; [`unrest`] perturbs that order from a seed.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -27,26 +22,26 @@ use parking_lot::Mutex;
 use super::random::SplitMix64;
 
 thread_local! {
-    /// Whose task is running.
+    /// The life of the running task.
     static CURRENT: RefCell<Option<Life>> = const { RefCell::new(None) };
-    /// What tasks of this thread panicked with.
+    /// The panic messages of this thread's tasks.
     static PANICS: RefCell<Vec<String>> = const { RefCell::new(Vec::new()) };
-    /// How often a task that could run lets all others go first.
+    /// The generator that defers polls, and its rate per thousand.
     static JITTER: RefCell<(SplitMix64, u64)> = const { RefCell::new((SplitMix64::new(0), 0)) };
 }
 
-/// From now on, on this thread, so many of a thousand turns of tasks of lives are put off until
-/// every other task that can run has had its turn; `seed` decides which.
+/// Defers `per_thousand` of this thread's polls (at most 900) until all other runnable tasks have
+/// run. `seed` selects the polls. Affects only tasks that belong to a life.
 pub fn unrest(seed: u64, per_thousand: u32) {
     JITTER.set((SplitMix64::new(seed), u64::from(per_thousand.min(900))));
 }
 
-/// Draws whether the turn of the task that runs is put off.
+/// Draws whether to defer the current poll.
 fn should_defer() -> bool {
     JITTER.with_borrow(|(random, per_thousand)| random.next_u64() % 1_000 < *per_thousand)
 }
 
-/// One life of a simulated process. Clones are the same life.
+/// One run of a simulated process. Clones refer to the same run.
 #[derive(Clone, Default)]
 pub struct Life {
     shared: Arc<LifeShared>,
@@ -54,12 +49,12 @@ pub struct Life {
 
 #[derive(Default)]
 struct LifeShared {
-    /// Whose life it is: the node's id, or 0.
+    /// The node's id, or 0.
     of: u64,
     over: AtomicBool,
     stopped: AtomicBool,
     stops: AtomicU64,
-    /// Tasks that were to run while it was stopped.
+    /// Tasks that were woken while the process was paused.
     paused_wakers: Mutex<Vec<Waker>>,
     next: AtomicU64,
     tasks: Mutex<BTreeMap<u64, Arc<dyn Abortable>>>,
@@ -88,45 +83,45 @@ impl std::fmt::Debug for Life {
 }
 
 impl Life {
-    /// Begins a life.
+    /// Starts a process without a node id.
     pub fn begin() -> Life {
         Life::default()
     }
 
-    /// Begins a life of this node.
+    /// Starts a process for this node.
     pub fn of(node: u64) -> Life {
         Life { shared: Arc::new(LifeShared { of: node, ..LifeShared::default() }) }
     }
 
-    /// Returns the node whose life it is, or 0.
+    /// Returns the node's id, or 0.
     pub fn node(&self) -> u64 {
         self.shared.of
     }
 
-    /// Stops it: none of its tasks runs until [`Life::go_on`].
+    /// Pauses all tasks of the process until [`Life::go_on`].
     pub fn stop(&self) {
         self.shared.stops.fetch_add(1, Ordering::Relaxed);
         self.shared.stopped.store(true, Ordering::Release);
     }
 
-    /// Tells whether it is stopped now.
+    /// Returns whether the process is paused.
     pub fn is_stopped(&self) -> bool {
         self.shared.stopped.load(Ordering::Acquire)
     }
 
-    /// Counts how often it was stopped.
+    /// Returns how often the process has been paused.
     pub fn stops(&self) -> u64 {
         self.shared.stops.load(Ordering::Relaxed)
     }
 
-    /// Lets a stopped life go on.
+    /// Resumes a paused process.
     pub fn go_on(&self) {
         self.shared.stopped.store(false, Ordering::Release);
         let paused_wakers = std::mem::take(&mut *self.shared.paused_wakers.lock());
         paused_wakers.into_iter().for_each(Waker::wake);
     }
 
-    /// Tells whether it was ended.
+    /// Returns whether the process has ended.
     pub fn is_over(&self) -> bool {
         self.shared.over.load(Ordering::Acquire)
     }
@@ -136,7 +131,7 @@ impl Life {
         CURRENT.with_borrow(Clone::clone)
     }
 
-    /// Spawns a task that belongs to this life, and so does what it spawns.
+    /// Spawns a task in this process. Tasks that it spawns belong to the same process.
     pub fn spawn<F>(&self, future: F) -> <SimRuntime as AsyncRuntime>::JoinHandle<F::Output>
     where
         F: Future + Send + 'static,
@@ -152,14 +147,13 @@ impl Life {
         SimRuntime::spawn(LifeTask { life: self.clone(), number, cell })
     }
 
-    /// Does something as this life would: what it spawns or drops belongs to it.
+    /// Runs `work` inside this process, which owns any tasks that `work` spawns.
     pub fn within<T>(&self, work: impl FnOnce() -> T) -> T {
         let _current = CurrentGuard::enter(Some(self.clone()));
         work()
     }
 
-    /// Ends it: every task of it is dropped now and never polled again. Must not be called from a
-    /// task of it.
+    /// Kills the process by dropping all its tasks. Must not be called from one of them.
     pub fn end(&self) {
         self.shared.over.store(true, Ordering::Release);
         let tasks = std::mem::take(&mut *self.shared.tasks.lock());
@@ -167,7 +161,7 @@ impl Life {
     }
 }
 
-/// Spawns a task that belongs to no life: the world's own.
+/// Spawns a task that belongs to no process and survives every crash.
 pub fn spawn_in_the_world<F>(future: F) -> <SimRuntime as AsyncRuntime>::JoinHandle<F::Output>
 where
     F: Future + Send + 'static,
@@ -177,13 +171,13 @@ where
     SimRuntime::spawn(future)
 }
 
-/// Takes what tasks of lives on this thread have panicked with: a panic in a node is a fault, even
-/// where its runtime would have swallowed it.
+/// Takes the panic messages of this thread's processes. A node's panic is a failure even if the
+/// runtime would have swallowed it.
 pub fn take_panics() -> Vec<String> {
     PANICS.take()
 }
 
-/// Restores who was present before.
+/// Restores the previous current life on drop.
 struct CurrentGuard(Option<Life>);
 
 impl CurrentGuard {
@@ -198,7 +192,7 @@ impl Drop for CurrentGuard {
     }
 }
 
-/// A task of a life, as the executor polls it.
+/// Wraps a task so that its process can pause or kill it.
 struct LifeTask<F: Future> {
     life: Life,
     number: u64,
@@ -218,7 +212,7 @@ impl<F: Future + Send> Future for LifeTask<F> {
             return Poll::Pending;
         }
         let taken = self.cell.future.lock().take();
-        // Its life is over: it neither goes on nor ends.
+        // The process was killed, so the task never completes.
         let Some(mut future) = taken else { return Poll::Pending };
         let _current = CurrentGuard::enter(Some(self.life.clone()));
         let work = std::panic::AssertUnwindSafe(|| future.as_mut().poll(cx));
@@ -243,7 +237,7 @@ impl<F: Future + Send> Future for LifeTask<F> {
     }
 }
 
-/// The simulator's runtime, with lives.
+/// The simulator's runtime, extended with processes.
 #[derive(Debug)]
 pub struct SimRt(SimRuntime);
 

@@ -12,9 +12,9 @@ use parking_lot::RwLock;
 
 use super::Instant;
 
-/// Smaller growth, in ns, may be the time between two readings. It counts once it adds up.
+/// Growth below this many ns may be measurement noise. It counts once it accumulates.
 const NOISE_NS: i64 = 1_000_000;
-/// Suspensions that are remembered.
+/// The most suspensions on record.
 const HISTORY_MAX: usize = 1_024;
 /// Readings at the start. The best one counts, as the thread may be preempted during any one.
 const CALIBRATIONS: usize = 8;

@@ -10,11 +10,11 @@ use super::{SimNetwork, SimState};
 use crate::ledger::NodeId;
 use crate::runtime::{self, Instant};
 
-/// The first and the longest pause before bytes that met a cut are sent again.
+/// The first retransmission delay during a partition. It doubles up to [`RETRANSMIT_MAX`].
 pub(super) const RETRANSMIT_MIN: Duration = Duration::from_millis(50);
 pub(super) const RETRANSMIT_MAX: Duration = Duration::from_millis(800);
 
-/// Carries one stream's packets, in order, each to its moment.
+/// Delivers one stream's packets in order, each when it is due.
 pub(super) struct Carrier {
     pub(super) network: SimNetwork,
     pub(super) number: u64,
@@ -22,21 +22,21 @@ pub(super) struct Carrier {
     pub(super) user_timeout: Duration,
 }
 
-/// What a carrier does next.
+/// The next action of a carrier.
 enum CarrierStep {
-    /// Wait until then and look again.
+    /// Sleep until this time.
     At(Instant),
-    /// A packet arrived; look at the next.
+    /// A packet was delivered; continue with the next.
     Again,
-    /// Nothing is under way, but acknowledgements are outstanding until then.
+    /// Wait for a packet, or until the acknowledgement deadline if one is set.
     Idle(Option<Instant>),
-    /// The stream is over.
+    /// The stream has ended.
     Over,
 }
 
 impl Carrier {
     pub(super) async fn run(self) {
-        // Since when, and with which pause next, the first packet has been held by a cut.
+        // The time at which a partition first blocked the next packet, and the next retry delay.
         let mut held: Option<(Instant, Duration)> = None;
         loop {
             match self.step(&mut held) {
@@ -53,7 +53,7 @@ impl Carrier {
         state.remove_if_unused(self.number);
     }
 
-    /// Waits until something is sent, the connection breaks, or the limit has come.
+    /// Waits until a packet is sent, the connection breaks or `limit` passes.
     async fn idle(&self, limit: Option<Instant>) {
         let mut polled = false;
         let mut wait = Box::pin(async {
@@ -67,7 +67,7 @@ impl Carrier {
             let Some(connection) = state.connections.get_mut(&self.number) else {
                 return Poll::Ready(());
             };
-            // Woken: whatever it was, the next step finds out.
+            // The next step determines the cause of the wake-up.
             if std::mem::replace(&mut polled, true) {
                 return Poll::Ready(());
             }
@@ -103,7 +103,7 @@ impl Carrier {
             return CarrierStep::At(limit.map_or(packet.due, |limit| limit.min(packet.due)));
         }
         if reader_off && state.is_up(to) && !state.is_cut(from, to) {
-            // The machine is back and knows nothing of this connection.
+            // The machine has restarted and lost this connection.
             state.break_connection(self.number, io::ErrorKind::ConnectionReset, "reset by peer");
             return CarrierStep::Over;
         }
@@ -119,7 +119,7 @@ impl Carrier {
         self.arrive(state, now, reader_gone, (from, to))
     }
 
-    /// The packet at the front meets a cut: it is sent again later, or the connection is given up.
+    /// Schedules the retransmission of a blocked packet, or times the connection out.
     fn hold(
         &self,
         state: &mut SimState,
@@ -163,7 +163,7 @@ impl Carrier {
         state.counters.delivered += 1;
         state.counters.bytes += length as u64;
         if reader_gone && length > 0 {
-            // Bytes for a socket that is gone are answered with a reset.
+            // Data for a closed socket causes a reset.
             state.break_connection(self.number, io::ErrorKind::ConnectionReset, "reset by peer");
             return CarrierStep::Over;
         }

@@ -1,5 +1,4 @@
-//! One simulated connection: two one-way streams of packets, what has arrived of them, and who
-//! waits for it. State only; time and faults are the network's.
+//! The state of a simulated connection: two one-way packet streams and their wakers.
 
 use std::collections::VecDeque;
 use std::io;
@@ -10,20 +9,20 @@ use bytes::Bytes;
 use crate::ledger::NodeId;
 use crate::runtime::Instant;
 
-/// Bytes that may be under way or unread in one direction before a writer waits.
+/// The most bytes in transit or unread in one direction before the writer blocks.
 const WINDOW_BYTES: usize = 512 << 10;
 
 /// One end of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Side {
-    /// The one that dialled.
+    /// The side that dialled.
     Caller,
-    /// The one that accepted.
+    /// The side that accepted.
     Server,
 }
 
 impl Side {
-    /// Returns the end across.
+    /// Returns the opposite side.
     pub(super) fn other(self) -> Side {
         match self {
             Side::Caller => Side::Server,
@@ -32,31 +31,31 @@ impl Side {
     }
 }
 
-/// A packet under way.
+/// A packet in transit.
 #[derive(Debug)]
 pub(super) struct Packet {
     pub(super) due: Instant,
-    /// Empty: the end of the stream.
+    /// An empty packet marks the end of the stream.
     pub(super) bytes: Bytes,
 }
 
-/// What one side sends.
+/// One direction of a connection.
 #[derive(Debug, Default)]
 pub(super) struct SimStream {
     pub(super) in_transit: VecDeque<Packet>,
     pub(super) arrived: VecDeque<Bytes>,
-    /// The end of the stream was sent; has arrived.
+    /// Whether the end of the stream has been sent.
     pub(super) ended: bool,
     pub(super) end_arrived: bool,
     unread: usize,
     last_due: Option<Instant>,
-    /// Since when bytes have arrived whose acknowledgement cannot come back.
+    /// The arrival time of the first bytes whose acknowledgement is blocked.
     pub(super) unacknowledged_since: Option<Instant>,
     pub(super) reader: Option<Waker>,
     pub(super) writer: Option<Waker>,
-    /// Wakes the task that moves packets.
+    /// Wakes the carrier task.
     pub(super) carrier: Option<Waker>,
-    /// Whether the task that moves packets is done.
+    /// Whether the carrier task has ended.
     pub(super) carried: bool,
 }
 
@@ -66,7 +65,7 @@ impl SimStream {
         WINDOW_BYTES.saturating_sub(self.unread)
     }
 
-    /// Puts bytes on their way.
+    /// Sends a packet. As in TCP, it never overtakes an earlier one.
     pub(super) fn send(&mut self, due: Instant, bytes: Bytes) {
         let due = self.last_due.map_or(due, |last| last.max(due));
         self.unread += bytes.len();
@@ -75,7 +74,7 @@ impl SimStream {
         wake(&mut self.carrier);
     }
 
-    /// Lets the first packet arrive and returns how many bytes it had.
+    /// Delivers the first packet and returns its length.
     pub(super) fn arrive(&mut self) -> usize {
         let Some(Packet { bytes, due: _ }) = self.in_transit.pop_front() else {
             return 0;
@@ -90,7 +89,7 @@ impl SimStream {
         length
     }
 
-    /// Takes at most `limit` bytes of what has arrived.
+    /// Reads at most `limit` delivered bytes.
     pub(super) fn read(&mut self, limit: usize) -> Option<Bytes> {
         let front = self.arrived.front_mut()?;
         let bytes = front.split_to(front.len().min(limit));
@@ -102,7 +101,7 @@ impl SimStream {
         Some(bytes)
     }
 
-    /// Throws away everything that was not read; returns how many packets.
+    /// Discards all unread packets and returns their number.
     pub(super) fn discard(&mut self) -> u64 {
         (self.in_transit.drain(..).len() + self.arrived.drain(..).len()) as u64
     }
@@ -114,27 +113,26 @@ impl SimStream {
     }
 }
 
-/// Wakes whoever waits, once.
+/// Takes the waker, if any, and wakes it.
 pub(super) fn wake(waker: &mut Option<Waker>) {
     if let Some(waker) = waker.take() {
         waker.wake();
     }
 }
 
-/// One simulated connection.
+/// One simulated connection. The arrays are indexed by [`Side`].
 #[derive(Debug)]
 pub(super) struct SimConnection {
     nodes: [NodeId; 2],
     streams: [SimStream; 2],
     broken: Option<(io::ErrorKind, &'static str)>,
-    /// The side whose machine lost its power; the other has not been told.
+    /// The side that lost power without notifying the other.
     powered_off: Option<Side>,
-    /// Whether the caller's, and the server's, socket was dropped.
+    /// Whether each side's socket has been dropped.
     closed: [bool; 2],
 }
 
 impl SimConnection {
-    /// Makes a fresh one.
     pub(super) fn new(caller: NodeId, server: NodeId) -> SimConnection {
         SimConnection {
             nodes: [caller, server],
@@ -155,22 +153,22 @@ impl SimConnection {
         self.nodes.contains(&node)
     }
 
-    /// Returns what one side sends.
+    /// Returns the stream that one side writes.
     pub(super) fn stream(&mut self, from: Side) -> &mut SimStream {
         &mut self.streams[from as usize]
     }
 
-    /// Whether it broke or both sides let go of it.
+    /// Returns whether the connection is broken or closed on both sides.
     pub(super) fn is_over(&self) -> bool {
         self.broken.is_some() || self.closed == [true; 2]
     }
 
-    /// Whether nobody will ask for it again.
+    /// Returns whether no socket or carrier refers to the connection.
     pub(super) fn is_unused(&self) -> bool {
         self.closed == [true; 2] && self.streams.iter().all(|stream| stream.carried)
     }
 
-    /// Returns the error that reading and writing give on one side, once there is one.
+    /// Returns the error, if any, for reads and writes on one side.
     pub(super) fn check(&self, side: Side) -> io::Result<()> {
         match self.broken {
             Some((kind, reason)) => Err(io::Error::new(kind, reason)),
@@ -181,29 +179,26 @@ impl SimConnection {
         }
     }
 
-    /// Whether it broke.
     pub(super) fn is_broken(&self) -> bool {
         self.broken.is_some()
     }
 
-    /// Whether one side's machine lost its power.
     pub(super) fn is_powered_off(&self, side: Side) -> bool {
         self.powered_off == Some(side)
     }
 
-    /// Takes the power from a node's side; the other side is not told. Returns how many packets
-    /// that dropped.
+    /// Powers off one side without notifying the other. Returns the number of dropped packets.
     pub(super) fn power_off(&mut self, node: NodeId) -> u64 {
         let side = if self.node(Side::Caller) == node { Side::Caller } else { Side::Server };
         self.powered_off = Some(side);
-        // What had left the machine still arrives; what had come to it is lost with it.
+        // Outbound packets still arrive. Inbound packets are lost.
         let dropped = self.stream(side.other()).discard();
         self.streams.iter_mut().for_each(SimStream::wake_all);
         dropped
     }
 
-    /// Breaks it on both sides; returns how many packets that dropped, `None` when it was broken
-    /// or over before.
+    /// Breaks both sides. Returns the number of dropped packets, or `None` if the connection had
+    /// already ended.
     pub(super) fn abort(&mut self, kind: io::ErrorKind, reason: &'static str) -> Option<u64> {
         if self.broken.is_some() {
             return None;
@@ -218,19 +213,17 @@ impl SimConnection {
         (!was_over).then_some(dropped)
     }
 
-    /// Notes that one side's socket is gone: the other side reads to the end and no further, and
-    /// what it writes breaks the connection.
+    /// Closes one side's socket. The other side can read to the end; a write breaks the connection.
     pub(super) fn close(&mut self, side: Side) {
         self.closed[side as usize] = true;
         self.streams.iter_mut().for_each(SimStream::wake_all);
     }
 
-    /// Whether one side's socket is gone.
     pub(super) fn is_closed(&self, side: Side) -> bool {
         self.closed[side as usize]
     }
 
-    /// Lets everything that one side has sent arrive; returns packets and bytes.
+    /// Delivers everything that one side has sent. Returns the numbers of packets and bytes.
     pub(super) fn arrive_all(&mut self, from: Side) -> (u64, u64) {
         let stream = self.stream(from);
         let (mut packets, mut bytes) = (0, 0);
@@ -241,10 +234,10 @@ impl SimConnection {
         (packets, bytes)
     }
 
-    /// Forgets what was unacknowledged where acknowledgements pass.
+    /// Clears the acknowledgement timers of the streams whose return direction is open.
     pub(super) fn acknowledge(&mut self, passes: impl Fn(NodeId, NodeId) -> bool) {
         for side in [Side::Caller, Side::Server] {
-            // The acknowledgement of what one side sent comes from the other.
+            // Acknowledgements travel in the opposite direction.
             if passes(self.node(side.other()), self.node(side)) {
                 self.stream(side).unacknowledged_since = None;
             }

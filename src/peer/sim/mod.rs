@@ -1,14 +1,12 @@
-//! The simulated network: what stands in for the kernel's sockets when a whole cluster runs in one
-//! thread of virtual time.
+//! The simulated network, which replaces TCP when a cluster runs on one thread in virtual time.
 //!
-//! It carries bytes, not messages, so the shipped framing, handshake and queues run on top of it.
-//! Like TCP it keeps the order of one connection and never duplicates; bytes that meet a cut are
-//! retransmitted with back-off until the cut heals or the user timeout breaks the connection, and
-//! the same happens to bytes that arrive and whose acknowledgement cannot come back. Connections
-//! reorder freely against each other. Every choice comes from one seed.
+//! It carries bytes, so the production framing, handshake and queues run on top of it. Like TCP, it
+//! preserves order within a connection and never duplicates. During a partition it retransmits with
+//! backoff until the partition heals or the user timeout breaks the connection. The timeout also
+//! applies when only the acknowledgements are blocked. Different connections reorder freely.
 //!
-//! It promises the same run for the same seed and the same calls. It never reads a real clock,
-//! spawns a thread or iterates a map in random order.
+//! The same seed and calls give the same run: the network uses no real clock, thread or randomly
+//! ordered map.
 
 mod carrier;
 mod connection;
@@ -30,18 +28,18 @@ use connection::{Side, SimConnection};
 
 pub(super) use socket::{Acceptor, Socket, Transport, attach, attach as detach, bind, dial};
 
-/// How a simulated network behaves when nobody asked for a fault.
+/// The delays and losses of a simulated network, apart from injected faults.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SimDefaults {
     /// The shortest delay of a packet.
     pub delay_min: Duration,
     /// The longest delay of an ordinary packet.
     pub delay_max: Duration,
-    /// How many of a million packets are delayed by up to `spike_max` instead.
+    /// Packets per million that are delayed by up to `spike_max` instead.
     pub spikes_per_million: u32,
-    /// The longest delay of such a packet.
+    /// The longest delay of a spike.
     pub spike_max: Duration,
-    /// How many of a million packets are lost for good: their connection breaks.
+    /// Packets per million that are lost permanently, which breaks their connection.
     pub losses_per_million: u32,
 }
 
@@ -57,28 +55,28 @@ impl Default for SimDefaults {
     }
 }
 
-/// What a simulated network has done: the proof that a fault had an effect.
+/// The counters of a simulated network. Tests use them to check that a fault took effect.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct SimCounters {
     /// Packets that arrived.
     pub delivered: u64,
     /// Bytes that arrived.
     pub bytes: u64,
-    /// Packets that met a cut and had to wait, each counted once.
+    /// Packets delayed by a partition, each counted once.
     pub held: u64,
-    /// Packets that never arrived: lost, given up behind a cut, or on a connection that broke.
+    /// Packets that never arrived because of loss, a timeout or a broken connection.
     pub dropped: u64,
     /// Connections that were established.
     pub connected: u64,
     /// Connections that broke: loss, crash, timeout or by request.
     pub broken: u64,
-    /// Dials that met a cut, each counted once.
+    /// Dials delayed by a partition, each counted once.
     pub dials_held: u64,
-    /// Dials that found nobody.
+    /// Dials that found no listener or a full backlog.
     pub dials_refused: u64,
 }
 
-/// After how long an idle connection finds out that the other machine has no power.
+/// The time until keepalive detects that the other machine has lost power.
 const KEEPALIVE: Duration = Duration::from_secs(7);
 
 /// A network for all the simulated nodes of one run. Clones are the same network.
@@ -87,13 +85,12 @@ pub struct SimNetwork {
     state: Arc<Mutex<SimState>>,
 }
 
-/// Everything that the network knows.
 struct SimState {
     rng: SmallRng,
     defaults: SimDefaults,
-    /// Directions in which nothing passes, by whom it was asked for.
+    /// The partitioned directions, as (from, to).
     cuts: BTreeSet<(NodeId, NodeId)>,
-    /// The ends of the wire that have not crashed.
+    /// The endpoints that have not crashed.
     alive: BTreeMap<u64, NodeId>,
     next: u64,
     listeners: BTreeMap<String, SimListener>,
@@ -103,15 +100,15 @@ struct SimState {
 
 /// A bound address.
 struct SimListener {
-    /// The end of the wire that bound it.
+    /// The endpoint that bound the address.
     endpoint: u64,
-    /// Connections (their server sides) that wait to be accepted.
+    /// The accept backlog.
     waiting: VecDeque<u64>,
     waker: Option<Waker>,
 }
 
 impl SimNetwork {
-    /// Makes a network without nodes, whose every choice comes from `seed`.
+    /// Creates an empty network whose random choices derive from `seed`.
     pub fn new(seed: u64, defaults: SimDefaults) -> SimNetwork {
         let state = SimState {
             rng: SmallRng::seed_from_u64(seed),
@@ -126,8 +123,8 @@ impl SimNetwork {
         SimNetwork { state: Arc::new(Mutex::new(state)) }
     }
 
-    /// Cuts (`on`) or mends the wire in the one direction `from` → `to`. Nothing breaks at once:
-    /// what is sent waits, and connections break when the user timeout has passed.
+    /// Blocks (`on`) or restores the direction `from` → `to`. Blocked packets wait, and their
+    /// connection breaks only after the user timeout.
     pub fn partition(&self, from: NodeId, to: NodeId, on: bool) {
         let mut state = self.lock();
         if on {
@@ -138,7 +135,7 @@ impl SimNetwork {
         }
     }
 
-    /// Mends every cut and stops losing packets.
+    /// Heals all partitions and stops packet loss.
     pub fn heal(&self) {
         let mut state = self.lock();
         state.cuts.clear();
@@ -146,18 +143,18 @@ impl SimNetwork {
         state.resume_acks();
     }
 
-    /// Loses so many of a million packets from now on; each loss breaks its connection.
+    /// Sets the packet loss rate. Each loss breaks its connection.
     pub fn lose(&self, losses_per_million: u32) {
         self.lock().defaults.losses_per_million = losses_per_million;
     }
 
-    /// Delays and loses as `defaults` say from now on.
+    /// Replaces the delay and loss settings.
     pub fn behave(&self, defaults: SimDefaults) {
         self.lock().defaults = defaults;
     }
 
-    /// Ends a node's part in the network: its addresses are free, its connections break, and its
-    /// [`Network`](super::Network)s never send again. Of what it had sent, some still arrives.
+    /// Crashes a node: frees its addresses, breaks its connections and disables its
+    /// [`Network`](super::Network)s. Some packets that it had sent still arrive.
     pub fn crash(&self, node: NodeId) {
         let mut state = self.lock();
         state.alive.retain(|_, of| *of != node);
@@ -167,10 +164,8 @@ impl SimNetwork {
         state.break_where(reason, |connection| connection.has(node), Some(node));
     }
 
-    /// Ends a node's part in the network like [`crash`](SimNetwork::crash), but tells nobody, as a
-    /// power cut does: the other ends of its connections find out when what they send is not
-    /// acknowledged within the user timeout, when the machine is back and knows nothing of them, or
-    /// by keepalive.
+    /// Like [`crash`](SimNetwork::crash), but sends no resets. Peers notice through the user
+    /// timeout, through keepalive, or through a reset after the machine restarts.
     pub fn power_off(&self, node: NodeId) {
         let mut state = self.lock();
         state.alive.retain(|_, of| *of != node);
@@ -193,13 +188,13 @@ impl SimNetwork {
         }));
     }
 
-    /// Breaks every connection between two nodes, as a router that forgets them does.
+    /// Resets every connection between two nodes, like a router that loses its state.
     pub fn break_connections(&self, one: NodeId, other: NodeId) {
         let chosen = |connection: &SimConnection| connection.has(one) && connection.has(other);
         self.lock().break_where("connection reset", chosen, None);
     }
 
-    /// Returns what the network has done so far.
+    /// Returns the current counter values.
     pub fn counters(&self) -> SimCounters {
         self.lock().counters
     }
@@ -209,7 +204,7 @@ impl SimNetwork {
         self.lock().connections.values().filter(|connection| !connection.is_over()).count()
     }
 
-    /// Adds an end of the wire.
+    /// Adds an endpoint.
     pub(super) fn join(&self, node: NodeId, user_timeout: Duration) -> Transport {
         let mut state = self.lock();
         let endpoint = state.number();
@@ -224,13 +219,13 @@ impl SimNetwork {
 }
 
 impl SimState {
-    /// Returns a number never returned before.
+    /// Returns a unique number.
     fn number(&mut self) -> u64 {
         self.next += 1;
         self.next
     }
 
-    /// Fails for an end of the wire whose node has crashed.
+    /// Fails if the endpoint's node has crashed.
     fn check_alive(&self, endpoint: u64) -> io::Result<()> {
         if self.alive.contains_key(&endpoint) {
             Ok(())
@@ -239,7 +234,7 @@ impl SimState {
         }
     }
 
-    /// Whether nothing passes from one node to another now.
+    /// Returns whether a partition blocks this direction.
     fn is_cut(&self, from: NodeId, to: NodeId) -> bool {
         self.cuts.contains(&(from, to))
     }
@@ -263,7 +258,7 @@ impl SimState {
         self.rng.random_range(0..1_000_000_u32) < per_million
     }
 
-    /// Whether a node has an end of the wire that is alive.
+    /// Returns whether the node has a live endpoint.
     fn is_up(&self, node: NodeId) -> bool {
         self.alive.values().any(|of| *of == node)
     }
@@ -273,8 +268,8 @@ impl SimState {
         self.alive.get(&self.listeners.get(addr)?.endpoint).copied()
     }
 
-    /// Breaks every connection that `chosen` picks. What was under way arrives or not, by lot;
-    /// nothing arrives at, or is still read by, the node that is `down`.
+    /// Breaks every connection that `chosen` selects. A random draw decides whether packets in
+    /// transit arrive. The node that is `down` loses all unread data.
     fn break_where(
         &mut self,
         reason: &'static str,
@@ -299,7 +294,7 @@ impl SimState {
         }
     }
 
-    /// Lets everything that one side has sent arrive at once, if it can arrive at all.
+    /// Delivers all packets from one side immediately, unless a partition blocks them.
     fn flush_now(&mut self, number: u64, side: Side) {
         let cuts = &self.cuts;
         if let Some(connection) = self.connections.get_mut(&number) {
@@ -312,7 +307,7 @@ impl SimState {
         }
     }
 
-    /// Breaks one connection on both sides. What has arrived can still be read.
+    /// Breaks a connection on both sides. Delivered bytes remain readable.
     fn break_connection(&mut self, number: u64, kind: io::ErrorKind, reason: &'static str) {
         if let Some(connection) = self.connections.get_mut(&number)
             && let Some(dropped) = connection.abort(kind, reason)
@@ -323,14 +318,14 @@ impl SimState {
         self.remove_if_unused(number);
     }
 
-    /// Forgets a connection that both sides have let go of and nothing is under way on.
+    /// Removes a connection once both sockets are closed and both carriers have ended.
     fn remove_if_unused(&mut self, number: u64) {
         if self.connections.get(&number).is_some_and(SimConnection::is_unused) {
             self.connections.remove(&number);
         }
     }
 
-    /// Acknowledgements pass again in every direction that is not cut.
+    /// Resumes acknowledgements in every direction that is not partitioned.
     fn resume_acks(&mut self) {
         let cuts = &self.cuts;
         for connection in self.connections.values_mut() {

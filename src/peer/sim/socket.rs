@@ -1,6 +1,4 @@
-//! The simulated network as a node's connections see it: dialling, accepting, reading, writing,
-//! with the same names as the kernel's side in `tcp.rs`; and the task that carries one stream's
-//! packets to their moment of arrival.
+//! Simulated sockets, with the same interface as `tcp.rs`.
 
 use std::future::poll_fn;
 use std::io;
@@ -17,10 +15,10 @@ use super::{SimListener, SimNetwork, SimState};
 use crate::ledger::NodeId;
 use crate::runtime;
 
-/// Connections that wait to be accepted at one address; further ones are refused.
+/// The accept backlog of one address. Further connections are refused.
 const BACKLOG: usize = 128;
 
-/// One node's end of the simulated wire.
+/// One node's simulated endpoint.
 pub(crate) struct Transport {
     pub(super) network: SimNetwork,
     pub(super) endpoint: u64,
@@ -28,11 +26,8 @@ pub(crate) struct Transport {
     pub(super) user_timeout: Duration,
 }
 
-/// Connects to a peer: a round trip, or for ever while the wire is cut.
-///
-/// # Errors
-///
-/// When nobody listens there, or this node has crashed.
+/// Connects in one round trip, retrying for as long as a partition lasts. Fails if the address has
+/// no listener or this node has crashed.
 pub(crate) async fn dial(transport: &Transport, to: NodeId, addr: &str) -> io::Result<Socket> {
     let Transport { network, endpoint, node, .. } = transport;
     let mut pause = RETRANSMIT_MIN;
@@ -83,17 +78,13 @@ fn connect(
     for side in [Side::Caller, Side::Server] {
         let carrier =
             Carrier { network: transport.network.clone(), number, from: side, user_timeout };
-        // The wire goes on carrying what a process sent before it died.
+        // Packets in transit outlive the process that sent them.
         drop(runtime::life::spawn_in_the_world(carrier.run()));
     }
     Ok(Socket { network: transport.network.clone(), number, side: Side::Caller })
 }
 
-/// Binds an address.
-///
-/// # Errors
-///
-/// When it is in use, or this node has crashed.
+/// Binds an address. Fails if the address is in use or this node has crashed.
 pub(crate) async fn bind(transport: &Transport, addr: &str) -> io::Result<Acceptor> {
     let Transport { network, endpoint, .. } = transport;
     let mut state = network.lock();
@@ -114,20 +105,12 @@ pub(crate) struct Acceptor {
 }
 
 impl Acceptor {
-    /// Returns the bound address.
-    ///
-    /// # Errors
-    ///
-    /// None here.
+    /// Returns the bound address. Never fails.
     pub(crate) fn local_addr(&self) -> io::Result<String> {
         Ok(self.addr.clone())
     }
 
-    /// Waits for the next connection; for ever once this node has crashed.
-    ///
-    /// # Errors
-    ///
-    /// None here.
+    /// Waits for the next connection. Never returns once this node has crashed.
     pub(crate) async fn accept(&mut self) -> io::Result<Socket> {
         let number = poll_fn(|cx| {
             let mut state = self.network.lock();
@@ -192,7 +175,7 @@ impl Socket {
 
 impl Drop for Socket {
     fn drop(&mut self) {
-        // Outside the runtime (it is being torn down) there is no time and nobody to tell.
+        // Virtual time is unavailable while the runtime shuts down.
         if crate::runtime::is_running() {
             self.end_stream();
         }
