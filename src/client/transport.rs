@@ -141,7 +141,7 @@ async fn exchange(
     let body = Limited::new(body, ANSWER_BYTES_MAX)
         .collect()
         .await
-        .map_err(|e| Failure::Unanswered(format!("the answer broke off: {e}")))?
+        .map_err(|e| Failure::Unanswered(format!("the response was cut short: {e}")))?
         .to_bytes();
     Ok(Incoming { status: head.status, headers: head.headers, body })
 }
@@ -155,5 +155,5 @@ fn chain(error: &(dyn std::error::Error + 'static)) -> String {
 /// Converts the caller's text to a header value.
 pub(super) fn header(text: &str) -> Result<HeaderValue, CallError> {
     HeaderValue::from_str(text)
-        .map_err(|_| CallError::Invalid(format!("{text:?} cannot stand in an HTTP header")))
+        .map_err(|_| CallError::Invalid(format!("{text:?} is not a valid HTTP header value")))
 }

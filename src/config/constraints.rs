@@ -17,7 +17,7 @@ pub(super) fn contradictions(config: &Config) -> Vec<ConfigFault> {
         ),
         (
             raft.heartbeat_ms * 2 < raft.pause_after_ms,
-            "raft.pause_after_ms must be more than two heartbeats, or one late one pauses a shard",
+            "raft.pause_after_ms must be more than two heartbeats, or a late one pauses a shard",
             format!("2 × {} ≥ {}", raft.heartbeat_ms, raft.pause_after_ms),
         ),
         (
@@ -34,7 +34,7 @@ pub(super) fn contradictions(config: &Config) -> Vec<ConfigFault> {
             raft.pause_after_ms,
             raft.lease_ms(),
             "raft.pause_after_ms must be shorter than the lease, which is raft.election_max_ms: \
-             memory may answer only while no other node can lead",
+             a leader may answer from memory only while no other node can lead",
         ),
         at_most(
             batch.entry_bytes_max,
@@ -80,7 +80,7 @@ pub(super) fn contradictions(config: &Config) -> Vec<ConfigFault> {
         ),
         (
             !http.listen.ip().is_unspecified() || http.advertise.is_some(),
-            "http.advertise must be set when http.listen is every address, as clients are told it",
+            "http.advertise must be set when http.listen is every address, as clients must dial it",
             http.listen.to_string(),
         ),
     ];

@@ -21,7 +21,7 @@ pub enum PeerError {
     #[error("refused: {0}")]
     Refused(String),
     /// The body exceeds the lane's limit and was not sent.
-    #[error("a message of {bytes} bytes where {limit} are allowed")]
+    #[error("a message of {bytes} bytes exceeds the limit of {limit}")]
     TooLarge {
         /// The body's size, in bytes.
         bytes: usize,
@@ -93,7 +93,7 @@ impl Future for Pending {
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<CallResult> {
         Pin::new(&mut self.answer).poll(cx).map(|received| {
             received.unwrap_or_else(|_| {
-                Err(PeerError::Unknown("the link went away without a word".to_owned()))
+                Err(PeerError::Unknown("the link was dropped before the call completed".to_owned()))
             })
         })
     }

@@ -73,13 +73,13 @@ pub(super) enum FrameError {
     HeaderChecksum,
     #[error("unknown role {0}")]
     FrameRole(u8),
-    #[error("a role that has no place here: {0:?}")]
+    #[error("unexpected frame role: {0:?}")]
     UnexpectedRole(FrameRole),
-    #[error("a body of {bytes} bytes where {limit} are allowed")]
+    #[error("a body of {bytes} bytes exceeds the limit of {limit}")]
     TooLong { bytes: usize, limit: usize },
     #[error("the body's checksum does not match")]
     Checksum,
-    #[error("a frame that was not finished in time")]
+    #[error("timed out inside a frame")]
     Stalled,
     #[error("the connection ended inside a frame")]
     Truncated,

@@ -122,7 +122,7 @@ async fn write_frame(
     role: FrameRole,
     body: Vec<u8>,
 ) -> Result<(), FrameError> {
-    let length = u32::try_from(body.len()).expect("a greeting is far below 4 GiB");
+    let length = u32::try_from(body.len()).expect("a handshake is far below 4 GiB");
     let header = FrameHeader { role, kind: 0, correlation: 0, length }.encode();
     let checksum = body_checksum(&header, &body);
     let bytes = [&header[..], &body[..], &checksum.to_le_bytes()].concat();

@@ -137,7 +137,7 @@ pub(super) fn encode(message: &impl Serialize) -> Vec<u8> {
 /// Decodes a hello or a welcome after checking its version. `name` appears in the error.
 pub(super) fn decode<T: DeserializeOwned>(name: &str, body: &[u8]) -> Result<T, String> {
     let Some(found) = body.first_chunk::<2>().map(|bytes| u16::from_le_bytes(*bytes)) else {
-        return Err("a first frame without a version".to_owned());
+        return Err("the handshake has no protocol version".to_owned());
     };
     if found != HELLO_VERSION {
         return Err(format!(

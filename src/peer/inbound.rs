@@ -66,7 +66,7 @@ impl InboundConnection {
             Ok(()) => (),
             Err(error) if error.is_bad_input() => {
                 add(&self.network.counters.bad_frames, 1);
-                tracing::warn!(peer = %from.node, ?shard, ?lane, %error, "a bad frame from a peer");
+                tracing::warn!(peer = %from.node, ?shard, ?lane, %error, "invalid peer frame");
             }
             Err(error) => {
                 tracing::debug!(peer = %from.node, ?shard, ?lane, %error, "a connection ended");

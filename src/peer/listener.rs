@@ -228,9 +228,9 @@ async fn shake_hands(shared: &Arc<ListenerShared>, number: u64, mut socket: Sock
 fn report_bad_hello(network: &NetworkShared, error: &FrameError) {
     if error.is_bad_input() {
         add(&network.counters.bad_frames, 1);
-        tracing::warn!(%error, "a connection that is no peer's");
+        tracing::warn!(%error, "closing a connection that does not speak the peer protocol");
     } else {
-        tracing::debug!(%error, "a connection left before its hello");
+        tracing::debug!(%error, "a connection closed before its hello");
     }
 }
 
@@ -248,9 +248,9 @@ fn hand_over(
         Ok(detached) => spawner(Box::pin(async move {
             match transport::attach(detached) {
                 Ok(socket) => connection.run(socket).await,
-                Err(error) => tracing::warn!(%error, "a connection could not change its runtime"),
+                Err(error) => tracing::warn!(%error, "cannot attach a socket to its runtime"),
             }
         })),
-        Err(error) => tracing::warn!(%error, "a connection could not leave its runtime"),
+        Err(error) => tracing::warn!(%error, "cannot detach a socket from its runtime"),
     }
 }

@@ -91,12 +91,12 @@ impl<'a> OutboundConnection<'a> {
             CloseCause::Closed => "the link was closed".to_owned(),
             CloseCause::Unresponsive => {
                 add(&network.counters.given_up, 1);
-                tracing::debug!(peer = %to.node, ?shard, ?lane, "a silent connection is given up");
+                tracing::debug!(peer = %to.node, ?shard, ?lane, "closing an unresponsive connection");
                 "the peer has gone silent".to_owned()
             }
             CloseCause::Broken(error) if error.is_bad_input() => {
                 add(&network.counters.bad_frames, 1);
-                tracing::warn!(peer = %to.node, ?shard, ?lane, %error, "a bad frame from a peer");
+                tracing::warn!(peer = %to.node, ?shard, ?lane, %error, "invalid peer frame");
                 format!("a bad frame: {error}")
             }
             CloseCause::Broken(error) => {

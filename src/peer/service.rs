@@ -62,7 +62,7 @@ impl ReplyTo {
     pub fn send(mut self, body: Bytes) {
         let limit = self.replies.limit;
         if body.len() > limit {
-            let reason = format!("an answer of {} bytes where {limit} are allowed", body.len());
+            let reason = format!("an answer of {} bytes exceeds the limit of {limit}", body.len());
             self.reply(FrameRole::Lost, reason_bytes(&reason).into());
         } else {
             self.reply(FrameRole::Answer, body);

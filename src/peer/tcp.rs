@@ -69,7 +69,7 @@ impl Acceptor {
             match self.transport.configure(stream) {
                 Ok(socket) => return Ok(socket),
                 // The caller has already disconnected, which is not a listener error.
-                Err(error) => tracing::debug!(%from, %error, "a connection died at the door"),
+                Err(error) => tracing::debug!(%from, %error, "cannot configure an accepted socket"),
             }
         }
     }

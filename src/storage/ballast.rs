@@ -13,13 +13,13 @@ const BALLAST_FILE: &str = "ballast";
 
 const BALLAST_TEMPORARY: &str = "ballast.tmp";
 
-/// What a page database may take beyond the bytes that are copied of it: it is opened for writing.
+/// The extra space that a copy of a page database needs, because opening it writes.
 const COPY_SLACK_BYTES: u64 = 16 << 20;
 
 const ZEROS_BYTES: usize = 1 << 20;
 
-/// A file of zeros that is given up when the disk is full, so that one more checkpoint fits and the
-/// log can be purged behind it.
+/// A file of zeros that is deleted when the disk is full, so that one more checkpoint fits and the
+/// log can be purged.
 #[derive(Debug)]
 pub struct Ballast {
     disk: Arc<dyn Disk>,
@@ -33,26 +33,26 @@ impl Ballast {
         Ballast { disk, dir: dir.into(), bytes }
     }
 
-    /// Tells whether it is there in its full size.
+    /// Returns whether the file exists at its full size.
     pub fn is_there(&self) -> bool {
         let file = self.disk.open(&self.dir.join(BALLAST_FILE));
         file.and_then(|file| file.length()).is_ok_and(|length| length == self.bytes)
     }
 
-    /// Returns how many bytes may still be written beside it.
+    /// Returns the free space on the ballast's disk, in bytes.
     ///
     /// # Errors
     ///
-    /// What the disk says.
+    /// Any disk error.
     pub fn free_bytes(&self) -> io::Result<u64> {
         self.disk.free_bytes(&self.dir)
     }
 
-    /// Gives the room back, durably. Returns whether there was any to give.
+    /// Deletes the file durably. Returns whether it existed.
     ///
     /// # Errors
     ///
-    /// What the disk says.
+    /// Any disk error.
     pub fn release(&self) -> io::Result<bool> {
         let existed = self.remove(BALLAST_FILE)?;
         self.remove(BALLAST_TEMPORARY)?;
@@ -60,12 +60,12 @@ impl Ballast {
         Ok(existed)
     }
 
-    /// Takes the room again if it is not held and the disk has it twice over: the ballast must not
-    /// be what fills the disk. Returns whether it is there now.
+    /// Recreates the file if twice its size is free, so that the ballast never fills the disk
+    /// itself. Returns whether the file now exists.
     ///
     /// # Errors
     ///
-    /// What the disk says; nothing of it stays then.
+    /// Any disk error. A partial file is removed.
     pub fn restore(&self) -> io::Result<bool> {
         if self.bytes == 0 {
             self.release()?;
@@ -85,13 +85,12 @@ impl Ballast {
         Ok(true)
     }
 
-    /// Gives the room back if a start could do with it: when less is free than loading the largest
-    /// page database takes, which is copied for it, or than the ballast itself. Returns whether it
-    /// did.
+    /// Releases the ballast if the free space is less than its size, or too small for the copy that
+    /// loading the largest page database needs. Returns whether space was released.
     ///
     /// # Errors
     ///
-    /// What the disk says.
+    /// Any disk error.
     pub fn release_for_start(&self) -> io::Result<bool> {
         let free = self.free_bytes()?;
         let copy = self.largest_database()?.saturating_add(COPY_SLACK_BYTES);
@@ -110,7 +109,7 @@ impl Ballast {
                 let dir = self.dir.join(shard).join(database);
                 let mut bytes = 0u64;
                 for name in list(&dir)? {
-                    // What is no file, or has just gone, takes nothing.
+                    // Directories and files that have just been removed count as zero.
                     let length = self.disk.open(&dir.join(name)).and_then(|file| file.length());
                     bytes = bytes.saturating_add(length.unwrap_or(0));
                 }

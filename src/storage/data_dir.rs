@@ -1,16 +1,15 @@
-//! The data directory of a node: its layout, its lock, and the ballast.
+//! The layout and the lock of a node's data directory.
 //!
 //! ```text
-//! identity      whose data this is
-//! members       who the cluster's members are; the same on each of them
-//! lock          held by the process that runs on it
-//! ballast       room for one checkpoint on a full disk
+//! identity      the cluster, node and log that own this data
+//! members       the cluster's members; the same on every node
+//! lock          held by the running process
+//! ballast       space for one checkpoint on a full disk
 //! log/          the write-ahead log of all shards
-//! shard-N/a, b  the two page databases of shard N, a.seal and b.seal beside them
+//! shard-N/a, b  the two page databases of shard N, with a.seal and b.seal
 //! ```
 //!
-//! Promises: no two processes are in one directory at once; the ballast is really allocated
-//! (written zeros, synced) or not there. It never touches what is in `log/` or `shard-N/`.
+//! The lock admits one node process at a time.
 
 use std::fs::{self, File, TryLockError};
 use std::io::{self, Read, Write};
@@ -19,32 +18,32 @@ use std::path::{Path, PathBuf};
 pub use super::ballast::Ballast;
 use crate::ledger::ShardId;
 
-/// The size of the ballast unless it is configured, in bytes.
+/// The default size of the ballast, in bytes.
 pub const BALLAST_BYTES_DEFAULT: u64 = 64 << 20;
 pub(super) const LOCK_FILE: &str = "lock";
 
-/// Why a process may not have a data directory.
+/// A failure to lock a data directory.
 #[derive(Debug, thiserror::Error)]
 pub enum DataDirError {
-    /// Another process is in it.
+    /// Another process holds the lock.
     #[error("another process{holder} runs on the data directory {}", dir.display())]
     InUse {
         /// The directory.
         dir: PathBuf,
-        /// ` (pid N)`, or nothing when it did not say.
+        /// ` (pid N)`, or empty if the holder is unknown.
         holder: String,
     },
-    /// It cannot be made or locked.
+    /// The directory cannot be created or locked.
     #[error("data directory {}: {error}", dir.display())]
     Io {
         /// The directory.
         dir: PathBuf,
-        /// What the file system says.
+        /// The file system's error.
         error: io::Error,
     },
 }
 
-/// Says who has the lock, as far as the file tells: the lock decides, the number is a courtesy.
+/// Formats the process id in a lock file for an error message.
 pub(super) fn holder_of(lock: File) -> String {
     let mut pid = String::new();
     let read = lock.take(20).read_to_string(&mut pid);
@@ -52,20 +51,20 @@ pub(super) fn holder_of(lock: File) -> String {
     if known { format!(" (pid {})", pid.trim()) } else { String::new() }
 }
 
-/// A data directory that this process has for itself until this is dropped.
+/// An exclusive lock on a data directory, released on drop.
 #[derive(Debug)]
 pub struct DataDir {
     path: PathBuf,
-    /// The kernel gives the lock back when the process ends, however it ends.
+    /// The kernel releases the lock when the process ends for any reason.
     _lock: File,
 }
 
 impl DataDir {
-    /// Makes the directory if it is not there, and locks it.
+    /// Creates the directory if needed, and locks it.
     ///
     /// # Errors
     ///
-    /// [`DataDirError::InUse`], [`DataDirError::Io`].
+    /// [`DataDirError::InUse`] or [`DataDirError::Io`].
     pub fn lock(path: impl Into<PathBuf>) -> Result<DataDir, DataDirError> {
         let path = path.into();
         let failed = |error| DataDirError::Io { dir: path.clone(), error };
@@ -85,10 +84,10 @@ impl DataDir {
             }
             Err(TryLockError::Error(error)) => return Err(failed(error)),
         }
-        // The number is a courtesy: a full disk has no room for it, which stops nobody.
+        // The process id is only informative, so a full disk must not prevent the start.
         if let Err(error) = lock.set_len(0).and_then(|()| writeln!(lock, "{}", std::process::id()))
         {
-            tracing::warn!(%error, "the lock file does not say whose it is");
+            tracing::warn!(%error, "cannot write the process id to the lock file");
         }
         Ok(DataDir { path, _lock: lock })
     }
@@ -98,12 +97,12 @@ impl DataDir {
         &self.path
     }
 
-    /// Returns where the write-ahead log is.
+    /// Returns the directory of the write-ahead log.
     pub fn log(&self) -> PathBuf {
         self.path.join("log")
     }
 
-    /// Returns where the page databases of one shard are.
+    /// Returns the directory of a shard's page databases.
     pub fn shard(&self, shard: ShardId) -> PathBuf {
         self.path.join(format!("shard-{shard}"))
     }

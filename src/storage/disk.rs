@@ -1,9 +1,9 @@
-//! The only door to the file system for the write-ahead log and everything that must be tested by
-//! power cuts: a [`Disk`] is the real one or [`SimDisk`](super::SimDisk).
+//! The file system interface for the write-ahead log and all other code that is tested with power
+//! cuts. A [`Disk`] is a [`RealDisk`] or a [`SimDisk`](super::SimDisk).
 //!
-//! A write is volatile until the file's [`DiskFile::sync_data`] returns; a name made, renamed or
-//! removed is volatile until [`Disk::sync_dir`] of its directory returns. Nothing here retries,
-//! and nothing here syncs without being asked.
+//! A write is volatile until [`DiskFile::sync_data`] returns. A creation, rename or removal is
+//! volatile until [`Disk::sync_dir`] returns for its directory. A disk never retries a failed write
+//! or syncs implicitly.
 
 use std::fmt::Debug;
 use std::fs;
@@ -15,127 +15,92 @@ use std::time::Duration;
 
 use crate::runtime;
 
-/// A place for files: the machine's file system, or a simulated disk.
+/// A real or simulated file system. Methods return the file system's errors unchanged.
 pub trait Disk: Debug + Send + Sync {
-    /// Creates an empty file for reading and writing, emptying one that is there.
-    ///
-    /// # Errors
-    ///
-    /// What the file system says.
+    /// Creates or truncates a file, and opens it for reading and writing.
     fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>>;
 
-    /// Opens a file that exists for reading and writing, leaving it as it is.
+    /// Opens an existing file for reading and writing.
     ///
     /// # Errors
     ///
-    /// `NotFound` when there is none, and what else the file system says.
+    /// `NotFound` if the file does not exist.
     fn open(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>>;
 
-    /// Returns the names in a directory, sorted; files and directories alike.
+    /// Returns the sorted names of the files and directories in `dir`.
     ///
     /// # Errors
     ///
-    /// `NotFound` when there is no such directory, and what else the file system says.
+    /// `NotFound` if the directory does not exist.
     fn list(&self, dir: &Path) -> io::Result<Vec<String>>;
 
-    /// Renames a file, replacing what has the new name. Volatile until [`Disk::sync_dir`].
-    ///
-    /// # Errors
-    ///
-    /// What the file system says.
+    /// Renames a file, replacing any file at `to`. Volatile until [`Disk::sync_dir`].
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
 
-    /// Removes a file. Handles to it go on reading. Volatile until [`Disk::sync_dir`].
-    ///
-    /// # Errors
-    ///
-    /// What the file system says.
+    /// Removes a file. Open handles can still read it. Volatile until [`Disk::sync_dir`].
     fn remove(&self, path: &Path) -> io::Result<()>;
 
-    /// Creates a directory and its missing parents. Volatile until [`Disk::sync_dir`] of each
-    /// directory that received a name.
-    ///
-    /// # Errors
-    ///
-    /// What the file system says.
+    /// Creates a directory and its missing parents. Each is volatile until [`Disk::sync_dir`] of
+    /// its parent.
     fn create_dir_all(&self, dir: &Path) -> io::Result<()>;
 
-    /// Makes the names in a directory durable.
+    /// Makes a directory's entries durable.
     ///
     /// # Errors
     ///
-    /// What the file system says; what is durable is unknown then.
+    /// After an error, their durability is unknown.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
 
-    /// Returns how many bytes this process may still write below `dir`.
-    ///
-    /// # Errors
-    ///
-    /// What the file system says.
+    /// Returns the space available to this process under `dir`, in bytes.
     fn free_bytes(&self, dir: &Path) -> io::Result<u64>;
 
-    /// Returns the size of the disk below `dir`, in bytes.
-    ///
-    /// # Errors
-    ///
-    /// What the file system says.
+    /// Returns the size of the file system that holds `dir`, in bytes.
     fn total_bytes(&self, dir: &Path) -> io::Result<u64>;
 
-    /// Returns how long a sync begun now takes in *virtual* time. The simulated driver sleeps it;
-    /// zero on a real disk, whose syncs take their own time.
+    /// Returns the virtual time that the simulated log driver sleeps for a sync. Zero on a real
+    /// disk.
     fn sync_delay(&self) -> Duration {
         Duration::ZERO
     }
 
-    /// Tells whether a sync begun now would hang. Only a simulated disk knows.
+    /// Returns whether a sync would hang now. Always `false` on a real disk.
     fn is_hung(&self) -> bool {
         false
     }
 }
 
-/// An open file. Offsets and lengths are in bytes. Shared: reads and writes carry their offset.
+/// An open file without a cursor, so that threads can share it. Offsets and lengths are in bytes.
+/// Methods return the file system's errors unchanged.
 pub trait DiskFile: Debug + Send + Sync {
-    /// Reads up to `buffer.len()` bytes at `offset`; zero at or behind the end.
-    ///
-    /// # Errors
-    ///
-    /// What the file system says.
+    /// Reads up to `buffer.len()` bytes at `offset`. Returns zero at or past the end.
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize>;
 
-    /// Writes all of `bytes` at `offset`, growing the file when needed.
+    /// Writes all of `bytes` at `offset`, growing the file if needed.
     ///
     /// # Errors
     ///
-    /// What the file system says; some of the bytes may have been written then.
+    /// A failed write may have written some of the bytes.
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()>;
 
-    /// Makes everything written so far, and the length, durable (fdatasync).
+    /// Makes all earlier writes and the length durable (fdatasync).
     ///
     /// # Errors
     ///
-    /// What the file system says. Never try again and believe the second answer: the kernel may
-    /// have dropped the pages that it failed to write.
+    /// Never trust a retry after a failure: the kernel may have dropped the pages that it could not
+    /// write.
     fn sync_data(&self) -> io::Result<()>;
 
-    /// Cuts or extends the file to `length`.
-    ///
-    /// # Errors
-    ///
-    /// What the file system says.
+    /// Truncates or extends the file to `length`.
     fn set_len(&self, length: u64) -> io::Result<()>;
 
     /// Returns the file's length.
-    ///
-    /// # Errors
-    ///
-    /// What the file system says.
     fn length(&self) -> io::Result<u64>;
 
-    /// Fills all of `buffer` from `offset`.
+    /// Fills `buffer` from `offset`.
     ///
     /// # Errors
     ///
-    /// `UnexpectedEof` when the file is shorter, and what [`DiskFile::read_at`] says.
+    /// `UnexpectedEof` if the file is too short.
     fn read_exact_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
         let mut done = 0;
         while done < buffer.len() {
@@ -148,10 +113,10 @@ pub trait DiskFile: Debug + Send + Sync {
     }
 }
 
-/// What to do about a disk that is full when a node starts.
+/// The operator's message for a full disk at startup.
 pub const DISK_FULL: &str = "the disk is full: free space and start again; nothing is lost";
 
-/// Tells whether an error says that the disk has no room, or none for this user.
+/// Returns whether the error means a full disk or an exceeded quota.
 pub fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
@@ -164,12 +129,13 @@ pub(super) fn if_exists<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     }
 }
 
-/// Creates a directory and its missing parents so that a power cut does not take them away again,
-/// whoever made them: a directory's own name lives in its parent.
+/// Creates a directory and syncs all its ancestors, so that it survives a power cut even if another
+/// process created them.
 ///
 /// # Errors
 ///
-/// What the disk said. A parent that this process may not open gave it no names either.
+/// Any disk error, except a denied permission to open an ancestor: this process added no entry to
+/// such a directory.
 pub fn create_dir_durably(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     disk.create_dir_all(dir)?;
     for parent in dir.ancestors().skip(1) {
@@ -181,12 +147,12 @@ pub fn create_dir_durably(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Writes a small file in the place of any other of that name, durably: beside it (`NAME.tmp`),
-/// synced, renamed, the directory synced.
+/// Replaces a small file atomically and durably: writes `NAME.tmp`, syncs it, renames it and syncs
+/// the directory.
 ///
 /// # Errors
 ///
-/// What the disk said: then the old file is there, or this one, whole.
+/// Any disk error. Either the old or the new file then exists in full.
 pub fn write_durably(disk: &dyn Disk, dir: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
     let temporary = dir.join(format!("{name}.tmp"));
     let file = disk.create(&temporary)?;
@@ -196,11 +162,11 @@ pub fn write_durably(disk: &dyn Disk, dir: &Path, name: &str, bytes: &[u8]) -> i
     disk.sync_dir(dir)
 }
 
-/// Reads a small file, its first `bytes_max` bytes; `None` when there is none.
+/// Reads up to `bytes_max` bytes of a small file. Returns `None` if the file does not exist.
 ///
 /// # Errors
 ///
-/// What the disk said.
+/// Any other disk error.
 pub fn read_if_exists(disk: &dyn Disk, path: &Path, bytes_max: u64) -> io::Result<Option<Vec<u8>>> {
     let Some(file) = if_exists(disk.open(path))? else { return Ok(None) };
     let mut bytes = vec![0; usize::try_from(file.length()?.min(bytes_max)).unwrap_or(0)];
@@ -236,7 +202,7 @@ impl Disk for RealDisk {
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
         let mut names = Vec::new();
         for entry in fs::read_dir(dir)? {
-            // A name that is not UTF-8 is none of ours; it is listed all the same, changed.
+            // Holdfast's own names are UTF-8, so a lossy conversion affects only foreign files.
             names.push(entry?.file_name().to_string_lossy().into_owned());
         }
         names.sort();
@@ -301,13 +267,10 @@ impl DiskFile for RealFile {
 /// The size of the chunks in which zeros are written, in bytes.
 pub(crate) const ZERO_CHUNK_BYTES: usize = 256 << 10;
 
-/// Creates a file of `bytes` *written* zeros and syncs it. Unwritten extents would cost a metadata
-/// commit at every fdatasync. It is synced every few MiB, so that the log, which shares the disk,
-/// never waits behind all of it. The name is the caller's to sync.
+/// Creates a file of written zeros and syncs it. The caller syncs the directory.
 ///
-/// # Errors
-///
-/// What the file system says.
+/// Unwritten extents would cost a metadata commit at every fdatasync. The file is synced every few
+/// MiB, so that the log's syncs never queue behind all of it.
 pub(crate) fn create_zeroed(
     disk: &dyn Disk,
     path: &Path,
@@ -330,17 +293,16 @@ pub(crate) fn create_zeroed(
     Ok(file)
 }
 
-/// Measures the disk as the log uses it: `count` times 4 KiB written behind each other into a
-/// preallocated file, each followed by an fdatasync. Returns how long each pair took, in order.
-/// The file is removed again.
+/// Times `count` sequential writes of 4 KiB to a preallocated temporary file, each with its
+/// fdatasync, as the log would write. Returns the durations in order.
 ///
 /// # Errors
 ///
-/// What the file system says.
+/// Any disk error.
 pub fn measure_sync(disk: &dyn Disk, dir: &Path, count: usize) -> io::Result<Vec<Duration>> {
-    /// What one write carries, in bytes: a small batch of reservations.
+    /// The size of one write, in bytes: a small batch of reservations.
     const WRITE_BYTES: usize = 4 << 10;
-    /// The size of the file, in bytes; writes go round in it.
+    /// The size of the file, in bytes. Writes wrap around.
     const FILE_BYTES: u64 = 4 << 20;
     let path = dir.join("measure-sync.tmp");
     let file = create_zeroed(disk, &path, FILE_BYTES)?;

@@ -1,13 +1,11 @@
-//! The identity of a node: whose data a directory is.
+//! The `identity` file, which names the cluster, node and log that own a data directory.
 //!
-//! One file, `identity`, in the data directory: a sealed envelope whose version is the format of
-//! everything in the directory. It is written by `cluster init` and `join` and by nothing else,
-//! before the first vote, and names the log that votes (design §7: a missing, empty or different
-//! log under a listed uuid stops the node).
+//! The file is one envelope, whose version is the format of the whole directory. `cluster init` and
+//! `join` write it before the first vote. A node refuses to start if the named log is missing,
+//! empty or different.
 //!
-//! Promises: the file is replaced atomically and durably or not at all; a directory that holds data
-//! but no identity is not taken for an empty one; a file that does not read stops the node rather
-//! than starting it under no name.
+//! The file is replaced atomically and durably. An unreadable file stops the node, and a directory
+//! with data but no identity is never treated as empty.
 
 use std::io;
 use std::path::Path;
@@ -25,53 +23,53 @@ pub const IDENTITY_FILE: &str = "identity";
 const IDENTITY_KIND: u16 = 0x0313;
 /// The format of a data directory that this build reads and writes.
 pub const FORMAT: u16 = 1;
-/// An identity is smaller than this, in bytes.
+/// The largest identity file, in bytes.
 const IDENTITY_BYTES_MAX: u64 = 16 << 10;
 
-/// Whose data a directory is.
+/// The owner of a data directory.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Identity {
-    /// The cluster, random, given at `cluster init`.
+    /// The cluster's random id, assigned by `cluster init`.
     pub cluster_id: [u8; 16],
-    /// The node, given by the cluster and never reused.
+    /// The node's id, assigned by the cluster and never reused.
     pub node: NodeId,
-    /// The write-ahead log that may vote for this node, random, never reused.
+    /// The random uuid of the only log with which this node may vote.
     pub log_uuid: [u8; 16],
-    /// What every replica agrees on for the life of the cluster.
+    /// The settings that all replicas share for the life of the cluster.
     pub settings: Settings,
-    /// The region that this node stands in, when it was made.
+    /// The node's region at its creation.
     pub region: String,
-    /// When it was made, by this node's wall clock; for people only.
+    /// The creation time by this node's wall clock. Informative only.
     pub created_at: UnixMs,
 }
 
-/// Why there is no identity to start under.
+/// A failure to read or write the identity.
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
-    /// There is no identity and nothing else: the node was never initialised.
+    /// The directory has neither an identity nor data.
     #[error("this node is not initialised: there is no identity in its data directory")]
     NotInitialised,
-    /// There is no identity, but there is data: it was lost, and nothing may start without it.
+    /// The directory has data but no identity, so the node must not start.
     #[error(
-        "the identity file is missing, but the data directory holds `{0}`: put the very file back. \
+        "the identity file is missing, but the data directory holds `{0}`: restore that same file. \
          Without it this node cannot take part: `holdfast node replace ID` on another node brings \
          this machine back under a new id, with an empty directory; see docs/operations.md"
     )]
     Lost(String),
-    /// The file is not what was written.
+    /// The file is corrupt.
     #[error(
         "the identity file is damaged ({0}): this node cannot take part without it. `holdfast node \
          replace ID` on another node brings this machine back under a new id, with an empty \
          directory; see docs/operations.md"
     )]
     Damaged(CodecError),
-    /// The directory was written by a build that this one does not understand.
+    /// This build does not read the directory's format.
     #[error("the data directory has format {found}, and this build reads format {FORMAT} only")]
     OtherFormat {
         /// The format found.
         found: u16,
     },
-    /// An identity is there already; it is never overwritten by a new one.
+    /// An identity already exists.
     #[error("this node is initialised already")]
     Exists,
     /// The disk failed.
@@ -84,7 +82,7 @@ impl Identity {
     ///
     /// # Errors
     ///
-    /// [`IdentityError`]: only [`IdentityError::NotInitialised`] says that a node may be made here.
+    /// [`IdentityError`]. Only [`IdentityError::NotInitialised`] permits creating a node here.
     pub fn read(disk: &dyn Disk, dir: &Path) -> Result<Identity, IdentityError> {
         let bytes = read_if_exists(disk, &dir.join(IDENTITY_FILE), IDENTITY_BYTES_MAX + 1)?;
         let bytes = bytes.ok_or_else(|| missing(disk, dir))?;
@@ -99,12 +97,12 @@ impl Identity {
         }
     }
 
-    /// Writes the first identity of a data directory, durably.
+    /// Durably writes the first identity of a data directory.
     ///
     /// # Errors
     ///
-    /// [`IdentityError::Exists`] when there is a file of that name, whatever is in it;
-    /// [`IdentityError::Io`] (then there is a whole identity or none).
+    /// [`IdentityError::Exists`] if the file exists, even damaged. After [`IdentityError::Io`], the
+    /// file is complete or absent.
     pub fn create(&self, disk: &dyn Disk, dir: &Path) -> Result<(), IdentityError> {
         match disk.open(&dir.join(IDENTITY_FILE)) {
             Ok(_) => Err(IdentityError::Exists),
@@ -113,12 +111,11 @@ impl Identity {
         }
     }
 
-    /// Writes this identity in the place of any other, durably: beside it, synced, renamed, the
-    /// directory synced.
+    /// Replaces the identity atomically and durably.
     ///
     /// # Errors
     ///
-    /// [`IdentityError::Io`]: then the old one is there, or this one, whole.
+    /// After [`IdentityError::Io`], either the old or the new file exists in full.
     pub fn replace(&self, disk: &dyn Disk, dir: &Path) -> Result<(), IdentityError> {
         let payload = codec::encode(self).map_err(IdentityError::Damaged)?;
         let sealed = codec::seal(IDENTITY_KIND, FORMAT, &payload);
@@ -135,7 +132,7 @@ impl Identity {
     }
 }
 
-/// Says what a directory without an identity is.
+/// Distinguishes an uninitialised directory from one that has lost its identity.
 fn missing(disk: &dyn Disk, dir: &Path) -> IdentityError {
     let names = match disk.list(dir) {
         Ok(names) => names,

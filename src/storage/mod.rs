@@ -1,8 +1,8 @@
-//! Storage: promises in the log, state in sled. The only room that touches files.
+//! Durable state: the write-ahead log, the page databases and the data directory.
 //!
-//! The write-ahead log remembers the order in which the ledger was asked; two page databases a
-//! shard, written in turn, keep the ledger's pages; the identity file says whose data this is.
-//! `sled::` is named in here and nowhere else.
+//! The [`log`] stores every shard's entries and votes. Each shard has two databases of [`pages`],
+//! which a [`checkpoint`] writes alternately. The [`identity`] file names the owner of the data.
+//! `log/full_disk.rs` and [`Ballast`] handle a full disk. Only this module uses sled.
 
 mod ballast;
 pub mod checkpoint;

@@ -1,8 +1,7 @@
-//! A look at a data directory that changes nothing in it: for `holdfast doctor` and `recover`.
+//! Read-only access to a data directory, for `holdfast doctor` and `recover`.
 //!
-//! Promises: while a [`ReadOnlyDir`] lives, no node runs in the directory and none can start there; no
-//! file of it is opened for writing, made, renamed or removed, neither by the visit nor through its
-//! [`ReadOnlyDisk`].
+//! While a [`ReadOnlyDir`] exists, no node can run in the directory. Neither it nor its
+//! [`ReadOnlyDisk`] writes, creates, renames or removes a file.
 
 use std::fs::{self, File, TryLockError};
 use std::io;
@@ -13,24 +12,24 @@ use super::data_dir::{DataDirError, LOCK_FILE, holder_of};
 use super::disk::{RealFile, if_exists};
 use super::{Disk, DiskFile, RealDisk};
 
-/// A file that keeps nodes from starting in a directory: its state was given to a new cluster.
+/// The marker that prevents a node from starting after its data was recovered into a new cluster.
 pub const RETIRED_FILE: &str = "retired";
 
-/// A data directory that no node runs in for as long as this lives.
+/// A shared lock on a data directory, which keeps nodes out until it is dropped.
 #[derive(Debug)]
 pub struct ReadOnlyDir {
     path: PathBuf,
-    /// Shared with other visits; `None` when no node was ever here.
+    /// `None` if no node has ever run in the directory.
     _lock: Option<File>,
 }
 
 impl ReadOnlyDir {
-    /// Begins a look at a directory.
+    /// Locks a directory for reading.
     ///
     /// # Errors
     ///
-    /// [`DataDirError::InUse`] while a node runs in it; [`DataDirError::Io`] when it cannot be
-    /// looked at.
+    /// [`DataDirError::InUse`] while a node runs in it, or [`DataDirError::Io`] if it is
+    /// unreadable.
     pub fn begin(path: impl Into<PathBuf>) -> Result<ReadOnlyDir, DataDirError> {
         let path = path.into();
         let failed = |error| DataDirError::Io { dir: path.clone(), error };
@@ -52,26 +51,26 @@ impl ReadOnlyDir {
         &self.path
     }
 
-    /// Returns the disk to look with.
+    /// Returns a disk that refuses all changes.
     pub fn disk(&self) -> Arc<dyn Disk> {
         Arc::new(ReadOnlyDisk)
     }
 
-    /// Returns the bytes of all files in the directory, those of its folders among them.
+    /// Returns the total size of the files in the directory tree, in bytes.
     ///
     /// # Errors
     ///
-    /// What the file system says.
+    /// Any file system error.
     pub fn bytes(&self) -> io::Result<u64> {
         bytes_below(&self.path)
     }
 }
 
-/// Returns the bytes of the files in a directory and below it; zero when it is not there.
+/// Returns the total size of the files under `dir`, or zero if it does not exist.
 ///
 /// # Errors
 ///
-/// What the file system says.
+/// Any other file system error.
 pub fn bytes_below(dir: &Path) -> io::Result<u64> {
     let Some(entries) = if_exists(fs::read_dir(dir))? else { return Ok(0) };
     let mut bytes = 0_u64;
@@ -87,7 +86,7 @@ pub fn bytes_below(dir: &Path) -> io::Result<u64> {
     Ok(bytes)
 }
 
-/// The machine's file system, of which nothing can be changed.
+/// The machine's file system, with all changes refused.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct ReadOnlyDisk;
 
@@ -95,7 +94,7 @@ pub struct ReadOnlyDisk;
 struct ReadOnlyFile(RealFile);
 
 fn refused<T>() -> io::Result<T> {
-    Err(io::Error::new(io::ErrorKind::ReadOnlyFilesystem, "this look changes nothing"))
+    Err(io::Error::new(io::ErrorKind::ReadOnlyFilesystem, "the directory is open read-only"))
 }
 
 impl Disk for ReadOnlyDisk {

@@ -277,7 +277,7 @@ fn damage_that_comes_between_two_checkpoints_is_never_written_upon() {
         flip(&db, fs::metadata(&db).expect("is there").len() / 3);
         assert_eq!(checkpoints.next_turn(), (Turn::A, false));
         let error = checkpoints.begin(Turn::A, false).await.expect_err("its base is damaged");
-        assert!(error.to_string().contains("shard-2/a: db has other bytes"), "{error}");
+        assert!(error.to_string().contains("shard-2/a: db has the wrong hash"), "{error}");
         assert_eq!(checkpoints.next_turn(), (Turn::A, true));
         book.shake(&mut dice, 60, 80);
         book.checkpoint(&checkpoints).await;

@@ -1,7 +1,6 @@
-//! The header of a checkpoint: what the pages under it are.
+//! The checkpoint header, which describes a complete set of pages.
 //!
-//! It is one sealed envelope, written after the pages and bound to them by the page store. It never
-//! describes anything but pages that are whole.
+//! It is one envelope, written after the pages and bound to them by the page store.
 
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_128;
@@ -14,7 +13,7 @@ use crate::storage::log::LogPosition;
 const CHECKPOINT_KIND: u16 = 0x0312;
 const CHECKPOINT_VERSION: u16 = 1;
 
-/// Whose pages they are. Two databases with different origins are never mixed.
+/// The owner of a checkpoint. Databases with different origins are never mixed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CheckpointOrigin {
     /// The cluster.
@@ -27,31 +26,27 @@ pub struct CheckpointOrigin {
 
 impl CheckpointOrigin {
     /// Returns the origin of one shard's pages.
-    ///
-    /// # Panics
-    ///
-    /// Never: settings are a few bytes.
     pub fn new(cluster: [u8; 16], settings: &Settings, shard: ShardId) -> CheckpointOrigin {
         let bytes = codec::encode(settings).expect("settings are a few bytes");
         CheckpointOrigin { cluster, settings: xxh3_128(&bytes), shard }
     }
 
-    /// Says in words what is different about `found`, if anything.
+    /// Describes how `found` differs from this origin, if it does.
     pub fn differs(&self, found: &CheckpointOrigin) -> Option<String> {
         if found.cluster != self.cluster {
             let [found, own] = [found, self].map(|origin| u128::from_be_bytes(origin.cluster));
-            Some(format!("it is of cluster {found:032x}, this node is of {own:032x}"))
+            Some(format!("it belongs to cluster {found:032x}, but this node to {own:032x}"))
         } else if found.shard != self.shard {
-            Some(format!("it is of shard {}", found.shard))
+            Some(format!("it belongs to shard {}", found.shard))
         } else if found.settings != self.settings {
-            Some("it was written under other settings of the ledger".into())
+            Some("it was written with other settings of the ledger".into())
         } else {
             None
         }
     }
 }
 
-/// What the ledger says of itself at the cut: the part of a header that travels with a snapshot.
+/// The ledger's state at the checkpoint: the part of the header that a snapshot transfers.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct CheckpointState {
     /// The last entry that was applied; `None` before the first.
@@ -67,34 +62,34 @@ pub struct CheckpointState {
 /// The header of one checkpoint.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CheckpointHeader {
-    /// Counts the checkpoints of this shard on this node, received ones included; of two good
-    /// databases the one with the greater is current.
+    /// Numbers this shard's checkpoints on this node, including received ones. The good database
+    /// with the higher number is current.
     pub sequence: u64,
-    /// Whose pages they are.
+    /// The owner of the pages.
     pub origin: CheckpointOrigin,
-    /// What they are.
+    /// The ledger state that the pages represent.
     pub state: CheckpointState,
-    /// How many pages there are.
+    /// The number of pages.
     pub page_count: u64,
     /// Bytes of all keys and pages.
     pub page_bytes: u64,
 }
 
 impl CheckpointHeader {
-    /// Encodes and seals it.
+    /// Encodes the header in an envelope.
     ///
     /// # Errors
     ///
-    /// [`CodecError`] when the membership in it is absurdly large.
+    /// [`CodecError`] if the membership exceeds the record size limit.
     pub fn seal(&self) -> Result<Vec<u8>, CodecError> {
         Ok(codec::seal(CHECKPOINT_KIND, CHECKPOINT_VERSION, &codec::encode(self)?))
     }
 
-    /// Opens a sealed header.
+    /// Decodes a sealed header.
     ///
     /// # Errors
     ///
-    /// [`CodecError`] when it is not a whole header of a version that this build reads.
+    /// [`CodecError`] if the bytes are damaged or of an unknown version.
     pub fn open(bytes: &[u8]) -> Result<CheckpointHeader, CodecError> {
         codec::decode(codec::open(CHECKPOINT_KIND, CHECKPOINT_VERSION, bytes)?)
     }

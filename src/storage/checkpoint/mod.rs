@@ -1,21 +1,19 @@
-//! Checkpoints of one shard: which of its two page databases is current, and who may touch which.
+//! A shard's checkpoints: tracks which of its two page databases is current, and guards both.
 //!
-//! A checkpoint is written into the database that is not current, header last, closed and synced;
-//! only then is it current. openraft's "snapshot" is the current one: it is pinned and read in
-//! chunks to be sent, and a received one is written whole in the other place.
+//! A checkpoint goes into the database that is not current, header last. It becomes current only
+//! after it is closed and synced. openraft's snapshot is the current checkpoint: the sender pins it
+//! and reads it in chunks, and the receiver writes it in full into its other database.
 //!
-//! Promises:
-//! - Of two good databases the older is never touched while the newer is in doubt: there is one
-//!   writer at a time, and it only ever has the place that is not current.
-//! - [`Checkpoints::purge_limit`] is covered by *both* databases, or is `None`: either may be lost
-//!   and the log still leads on from the other.
-//! - An error costs exactly the database that it happened in. The current one stays current.
-//! - Nothing is written upon a database unless this process wrote or loaded it last: what is dirty
-//!   since then is known only to the ledger in memory ([`CheckpointError::NeedsWhole`]).
-//! - A reader has a private, verified copy, so it neither harms nor delays a database.
+//! Guarantees:
+//! - At most one writer exists, and it never has the current database.
+//! - Both databases cover [`Checkpoints::purge_limit`], so the log can be replayed from either.
+//! - An error affects only the database in which it occurs.
+//! - An incremental write needs a database that this process last wrote or loaded, because only the
+//!   ledger in memory knows the dirty pages ([`CheckpointError::NeedsWhole`]).
+//! - Readers use a private, verified copy, so they neither change nor block a database.
 //!
-//! It never judges the pages themselves: who loads them compares the digest and, if it differs,
-//! calls [`Checkpoints::mark_damaged`].
+//! This module does not interpret pages. The loader compares the digest and calls
+//! [`Checkpoints::mark_damaged`] on a mismatch.
 
 mod header;
 mod pinned;
@@ -42,49 +40,49 @@ use crate::ledger::Turn;
 use crate::planted::{Fault, planted};
 use pinned::CheckpointPin;
 
-/// A database is written whole, not upon, once its files have more than this times its pages' bytes
-/// (and [`BLOAT_BYTES_MIN`] more): sled collects its garbage late.
+/// A database is rewritten in full once its files exceed this multiple of its live bytes, plus
+/// [`BLOAT_BYTES_MIN`]. sled collects its garbage late.
 const BLOAT_RATIO: u64 = 4;
 /// Bytes of files that a database may have beyond [`BLOAT_RATIO`] times its pages.
 const BLOAT_BYTES_MIN: u64 = 64 << 20;
-/// How much is read from a database in one step when it is loaded, in bytes.
+/// The size of one read while a database loads, in bytes.
 const LOAD_CHUNK_BYTES: usize = 4 << 20;
 
-/// Why a checkpoint could not be written or read.
+/// A failure to write or read a checkpoint.
 #[derive(Debug, thiserror::Error)]
 pub enum CheckpointError {
     /// Another checkpoint is being written or received. Nothing was done.
     #[error("another checkpoint is being {0}")]
     Busy(&'static str),
-    /// This database can only be written whole. Nothing was done.
-    #[error("database {0:?} can only be written whole")]
+    /// This database needs a full write, not an incremental one. Nothing was done.
+    #[error("database {0:?} needs a full write")]
     NeedsWhole(Turn),
-    /// The place asked for is the current one, which is never written. Nothing was done.
+    /// The requested database is current and must not be written. Nothing was done.
     #[error("database {0:?} is the current one")]
     IsCurrent(Turn),
-    /// The database is damaged and counts as such from now on.
+    /// The database is damaged and will not be read again.
     #[error("database {turn:?} of shard {shard} is damaged: {reason}")]
     Damaged {
         /// The shard.
         shard: u16,
-        /// Which of the two.
+        /// The database.
         turn: Turn,
-        /// What was seen.
+        /// The damage that was found.
         reason: String,
     },
-    /// The database belongs to another cluster or shard, or to other settings: somebody mixed up
-    /// data directories. Nothing was changed.
+    /// The database belongs to another cluster, shard or set of ledger settings, probably because
+    /// data directories were mixed up. Nothing was changed.
     #[error("database {turn:?} of shard {shard} belongs elsewhere: {reason}")]
     Foreign {
-        /// The shard that looked.
+        /// The shard that opened the database.
         shard: u16,
-        /// Which of the two.
+        /// The database.
         turn: Turn,
-        /// What differs.
+        /// The mismatch.
         reason: String,
     },
-    /// What was given breaks a bound or an order of checkpoints: see the method that says so.
-    #[error("not a checkpoint that can be taken: {0}")]
+    /// The input breaks a size limit or an ordering rule. Each method documents its cases.
+    #[error("invalid checkpoint: {0}")]
     Refused(&'static str),
     /// The disk failed, or is full ([`io::ErrorKind::StorageFull`]).
     #[error(transparent)]
@@ -105,14 +103,14 @@ impl From<CheckpointError> for io::Error {
     }
 }
 
-/// What one of the two places holds.
+/// The state of one of the two databases.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum DatabaseState {
-    /// Nothing.
+    /// The database does not exist.
     Empty,
-    /// A whole checkpoint. Its pages are verified when they are read.
+    /// A complete checkpoint. Its pages are verified when they are read.
     Good(Arc<CheckpointHeader>),
-    /// Something that is never used, for this reason.
+    /// The database is unusable, for this reason.
     Damaged(String),
 }
 
@@ -125,7 +123,7 @@ impl DatabaseState {
     }
 }
 
-/// The two page databases of one shard. Clones are handles to the same.
+/// The two page databases of one shard. Clones share their state.
 #[derive(Debug, Clone)]
 pub struct Checkpoints {
     shared: Arc<CheckpointsShared>,
@@ -141,15 +139,15 @@ struct CheckpointsShared {
 #[derive(Debug)]
 struct PairState {
     databases: [DatabaseState; 2],
-    /// Whether the ledger in memory knows what is dirty since that database was written.
+    /// Whether the ledger in memory tracks the pages changed since each database was written.
     is_delta_base: [bool; 2],
-    /// What writes now, and to where.
+    /// The database that is open for writing, and the activity to name in a `Busy` error.
     writing: Option<(Turn, &'static str)>,
     progress: Option<CheckpointProgress>,
     pins: [Weak<CheckpointPin>; 2],
     sequence: u64,
-    /// Counts the ledgers that were in memory: one that was replaced while its checkpoint was being
-    /// written tells nothing about the dirt of the next.
+    /// Counts replacements of the ledger in memory. A checkpoint of a replaced ledger cannot be the
+    /// base for changes to its successor.
     generation: u64,
 }
 
@@ -161,7 +159,7 @@ fn other(turn: Turn) -> Turn {
 }
 
 impl PairState {
-    /// Of the good databases the one with the greatest sequence.
+    /// Returns the good database with the highest sequence number.
     fn current(&self) -> Option<(Turn, &Arc<CheckpointHeader>)> {
         let good = [Turn::A, Turn::B].into_iter();
         let good = good.filter_map(|turn| Some((turn, self.databases[turn as usize].header()?)));
@@ -212,7 +210,7 @@ impl CheckpointsShared {
         CheckpointError::Damaged { shard: self.origin.shard.0, turn, reason: reason.to_owned() }
     }
 
-    /// Decides what a database at rest is for this shard.
+    /// Derives a database's state from its header, and checks that it belongs to this shard.
     fn classify(&self, turn: Turn, found: AtRest) -> Result<DatabaseState, CheckpointError> {
         let bytes = match found {
             AtRest::Empty => return Ok(DatabaseState::Empty),
@@ -231,7 +229,7 @@ impl CheckpointsShared {
         }
     }
 
-    /// Translates an error of the page store in `turn`; damage is remembered.
+    /// Converts a page store error for `turn`, and records any damage.
     fn failed(&self, turn: Turn, error: PageError) -> CheckpointError {
         match error {
             PageError::Io(error) => CheckpointError::Io(error),
@@ -247,12 +245,12 @@ impl CheckpointsShared {
 }
 
 impl Checkpoints {
-    /// Looks at both databases of a shard. Leftovers of a crash are removed; nothing is read but
-    /// headers and the lengths of files.
+    /// Inspects both databases of a shard and removes the leftovers of a crash. Reads only headers
+    /// and file lengths.
     ///
     /// # Errors
     ///
-    /// [`CheckpointError::Foreign`] when one belongs elsewhere, [`CheckpointError::Io`].
+    /// [`CheckpointError::Foreign`] if a database belongs elsewhere, or [`CheckpointError::Io`].
     pub async fn open(
         store: Arc<dyn PageStore>,
         origin: CheckpointOrigin,
@@ -288,18 +286,18 @@ impl Checkpoints {
         Ok(Checkpoints { shared: Arc::new(shared) })
     }
 
-    /// Returns what a place holds.
+    /// Returns the state of a database.
     pub fn place(&self, turn: Turn) -> DatabaseState {
         self.shared.state.lock().databases[turn as usize].clone()
     }
 
-    /// Returns the newest good checkpoint and where it is.
+    /// Returns the newest good checkpoint and its database.
     pub fn current(&self) -> Option<(Turn, Arc<CheckpointHeader>)> {
         let state = self.shared.state.lock();
         state.current().map(|(turn, header)| (turn, Arc::clone(header)))
     }
 
-    /// Returns the good databases, the newest first: the order in which a start tries them.
+    /// Returns the good databases in the order to try at startup: newest first.
     pub fn candidates(&self) -> Vec<(Turn, Arc<CheckpointHeader>)> {
         let Some((turn, header)) = self.current() else { return Vec::new() };
         let mut candidates = vec![(turn, header)];
@@ -309,8 +307,8 @@ impl Checkpoints {
         candidates
     }
 
-    /// Returns up to where the log may be purged: what both databases cover. `None`: nothing may
-    /// be, since only one is good.
+    /// Returns the last position that both databases cover, up to which the log may be purged.
+    /// Returns `None` unless both are good.
     pub fn purge_limit(&self) -> Option<LogPosition> {
         let state = self.shared.state.lock();
         let a = state.databases[0].header()?.state.position?;
@@ -318,9 +316,8 @@ impl Checkpoints {
         Some(if (a.index <= b.index) != planted(Fault::PurgeAhead) { a } else { b })
     }
 
-    /// Returns where the next checkpoint goes, and whether it must be written whole: into the place
-    /// that is not current, and whole when that one is empty, damaged, bloated, or not what the
-    /// ledger in memory counts its dirt from.
+    /// Returns the database for the next checkpoint, and whether it needs a full write. It does if
+    /// it is empty, damaged or bloated, or if the ledger does not track changes against it.
     pub fn next_turn(&self) -> (Turn, bool) {
         let (turn, live) = {
             let state = self.shared.state.lock();
@@ -333,13 +330,12 @@ impl Checkpoints {
         (turn, bytes > bound)
     }
 
-    /// Opens a verified copy of a database, to load the ledger from it page by page. From here on
-    /// checkpoints may be written upon this database, and the other one is written whole: the
-    /// caller replaces the ledger in memory by what it reads.
+    /// Opens a verified copy of a database. The caller must replace the ledger in memory with its
+    /// pages. Afterwards this database accepts incremental writes and the other needs a full one.
     ///
     /// # Errors
     ///
-    /// [`CheckpointError::Damaged`] (it counts as such from now on), [`CheckpointError::Io`].
+    /// [`CheckpointError::Damaged`] or [`CheckpointError::Io`].
     pub async fn reader(&self, turn: Turn) -> Result<CheckpointReader, CheckpointError> {
         let shared = &self.shared;
         let header = match self.place(turn) {
@@ -355,11 +351,11 @@ impl Checkpoints {
         Ok(CheckpointReader::new(Arc::clone(shared), turn, header, reader))
     }
 
-    /// Reads a whole database: [`Checkpoints::reader`] and all its pages.
+    /// Opens a database with [`Checkpoints::reader`] and reads all its pages.
     ///
     /// # Errors
     ///
-    /// As [`Checkpoints::reader`]; also damage when the pages are not as many as the header says.
+    /// As [`Checkpoints::reader`]. A page count or size that differs from the header is damage.
     pub async fn load(
         &self,
         turn: Turn,
@@ -377,32 +373,31 @@ impl Checkpoints {
         let header = Arc::clone(reader.header());
         let bytes: usize = pages.iter().map(|(key, value)| key.0.len() + value.len()).sum();
         if (pages.len() as u64, bytes as u64) != (header.page_count, header.page_bytes) {
-            let reason = format!("{} pages where {} were", pages.len(), header.page_count);
+            let reason = format!("found {} pages, expected {}", pages.len(), header.page_count);
             self.mark_damaged(turn, &reason).await?;
             return Err(self.shared.damaged(turn, &reason));
         }
         Ok((header, pages))
     }
 
-    /// Reads every byte of a good database and marks it damaged if it differs from what was closed.
+    /// Checks every byte of a good database against its seal, and marks it damaged on a mismatch.
     ///
     /// # Errors
     ///
     /// As [`Checkpoints::reader`].
     pub async fn verify(&self, turn: Turn) -> Result<(), CheckpointError> {
         if !matches!(self.place(turn), DatabaseState::Good(_)) {
-            return Err(self.shared.damaged(turn, "it is not good"));
+            return Err(self.shared.damaged(turn, "it holds no valid checkpoint"));
         }
         self.shared.run(turn, move |store| store.verify(turn)).await
     }
 
-    /// Says that a database is not what its header says (its digest differs). It is never used
-    /// again, also not after a restart.
+    /// Durably marks a database as damaged, for example after a digest mismatch.
     ///
     /// # Errors
     ///
-    /// [`CheckpointError::Busy`] while it is being written, [`CheckpointError::Io`] when the disk
-    /// does not take it (in this process it is damaged all the same).
+    /// [`CheckpointError::Busy`] while the database is being written. [`CheckpointError::Io`] if
+    /// the mark cannot be stored; it then lasts only until the process ends.
     pub async fn mark_damaged(&self, turn: Turn, reason: &str) -> Result<(), CheckpointError> {
         let shared = &self.shared;
         {
@@ -419,13 +414,12 @@ impl Checkpoints {
         shared.run(turn, move |store| store.condemn(turn)).await
     }
 
-    /// Returns how far the checkpoint is that is being written or received now.
+    /// Returns the progress of the checkpoint that is being written or received.
     pub fn progress(&self) -> Option<CheckpointProgress> {
         self.shared.state.lock().progress
     }
 
-    /// Waits until everything that was given up before has been cleaned up: call it before the same
-    /// databases are opened again by the same process.
+    /// Waits for pending cleanup. Call this before the same process reopens the databases.
     ///
     /// # Errors
     ///

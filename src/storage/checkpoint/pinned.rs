@@ -1,9 +1,8 @@
-//! Reading a checkpoint: to load the ledger from it, or to send it to a peer while it is pinned.
+//! Reads a checkpoint, to load the ledger or to send it to a peer.
 //!
-//! A pin is cheap and blocks nothing. Its private copy of the database is made when it is first
-//! read, or when the next checkpoint is about to write to that database; from then on the pin and
-//! the database have nothing to do with each other. Pins of one database share one copy, which goes
-//! with the last of them. Reading never changes a database.
+//! A pin is cheap and blocks nothing. It copies its database on the first read, or just before the
+//! next checkpoint overwrites that database, and is independent from then on. Pins of one
+//! checkpoint share the copy, which is removed with the last pin.
 
 use std::fmt;
 use std::sync::Arc;
@@ -14,14 +13,14 @@ use super::{CheckpointError, CheckpointHeader, Checkpoints, CheckpointsShared};
 use crate::ledger::{PageKey, Turn};
 use crate::storage::pages::{AtRest, PageError, PageReader, StoredPage};
 
-/// The most that is read at once, in bytes.
+/// The largest read, in bytes.
 const CHUNK_BYTES_MAX: usize = 8 << 20;
 
 type SharedReader = Arc<Mutex<Option<Box<dyn PageReader>>>>;
 
 impl Checkpoints {
-    /// Pins the current checkpoint, so that it can be read to the end whatever is written
-    /// meanwhile. `None` when there is none. Cheap: nothing is read.
+    /// Pins the current checkpoint, if any, so that it stays readable during later writes. Does no
+    /// I/O.
     pub fn pin_current(&self) -> Option<PinnedCheckpoint> {
         let mut state = self.shared.state.lock();
         let (turn, header) = state.current().map(|(turn, header)| (turn, Arc::clone(header)))?;
@@ -37,12 +36,12 @@ impl Checkpoints {
     }
 }
 
-/// What all pins of one checkpoint share.
+/// State shared by all pins of one checkpoint.
 pub(super) struct CheckpointPin {
     shared: Arc<CheckpointsShared>,
     turn: Turn,
     header: Arc<CheckpointHeader>,
-    /// The private copy, once it is made. Locked only at the desk, one job at a time.
+    /// The private copy, once it exists. Only worker jobs lock it.
     slot: SharedReader,
 }
 
@@ -53,7 +52,7 @@ impl fmt::Debug for CheckpointPin {
 }
 
 impl CheckpointPin {
-    /// Makes the private copy if there is none yet.
+    /// Creates the private copy unless it exists.
     pub(super) async fn copy(&self) -> Result<(), CheckpointError> {
         self.with_copy(|_| Ok(())).await
     }
@@ -93,17 +92,17 @@ pub struct PinnedCheckpoint {
 }
 
 impl PinnedCheckpoint {
-    /// Returns its header.
+    /// Returns the checkpoint's header.
     pub fn header(&self) -> &Arc<CheckpointHeader> {
         &self.pin.header
     }
 
-    /// Returns pages in the order of their keys, those after `after`: at least one if there is one,
-    /// and beyond the first no more than fit `bytes_max` bytes (at most 8 MiB). Empty at the end.
+    /// Returns the pages that follow `after`, in key order, up to `bytes_max` bytes (at most 8
+    /// MiB). Returns at least one page unless none is left.
     ///
     /// # Errors
     ///
-    /// [`CheckpointError::Damaged`] when the database does not verify, [`CheckpointError::Io`].
+    /// [`CheckpointError::Damaged`] if verification fails, or [`CheckpointError::Io`].
     pub async fn read_chunk(
         &self,
         after: Option<PageKey>,
@@ -131,7 +130,7 @@ impl CheckpointReader {
         CheckpointReader { copy: PinnedCheckpoint { pin: Arc::new(pin) } }
     }
 
-    /// Returns its header.
+    /// Returns the checkpoint's header.
     pub fn header(&self) -> &Arc<CheckpointHeader> {
         self.copy.header()
     }
@@ -140,8 +139,7 @@ impl CheckpointReader {
     ///
     /// # Errors
     ///
-    /// [`CheckpointError::Damaged`] (the database counts as such from now on),
-    /// [`CheckpointError::Io`].
+    /// [`CheckpointError::Damaged`] or [`CheckpointError::Io`].
     pub async fn read_chunk(
         &self,
         after: Option<PageKey>,

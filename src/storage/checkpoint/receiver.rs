@@ -1,9 +1,8 @@
-//! Receiving a checkpoint from a peer: written whole in the place that is not current.
+//! Receives a checkpoint from a peer into the database that is not current.
 //!
-//! It replaces and never merges: the database is made anew, pages come in the order of their keys
-//! without a repetition, and their number and bytes must be the header's. The caller rebuilds the
-//! ledger from what it was sent and compares the digest before [`CheckpointReceiver::close`].
-//! Given up in between it leaves the place empty. It never touches the current database.
+//! The database is recreated, never merged. Keys must increase strictly, and the page count and
+//! size must match the header. The caller rebuilds the ledger and compares the digest before
+//! [`CheckpointReceiver::close`]. An abandoned transfer leaves the database empty.
 
 use std::sync::Arc;
 
@@ -13,11 +12,11 @@ use crate::ledger::PageKey;
 use crate::storage::pages::StoredPage;
 
 impl Checkpoints {
-    /// Begins to receive a checkpoint into the place that is not current.
+    /// Starts receiving a checkpoint into the database that is not current.
     ///
     /// # Errors
     ///
-    /// [`CheckpointError::Busy`] when nothing was done, [`CheckpointError::Io`].
+    /// [`CheckpointError::Busy`], which changes nothing, or [`CheckpointError::Io`].
     pub async fn begin_receive(&self) -> Result<CheckpointReceiver, CheckpointError> {
         let turn = self.current().map_or(Turn::A, |(turn, _)| other(turn));
         let open = OpenDatabase::begin(&self.shared, turn, true, "received").await?;
@@ -25,7 +24,7 @@ impl Checkpoints {
     }
 }
 
-/// A checkpoint that is being received. Dropped before it is finished it leaves its place empty.
+/// A checkpoint that is being received. Dropping it leaves its database empty.
 #[derive(Debug)]
 pub struct CheckpointReceiver {
     checkpoints: Checkpoints,
@@ -36,27 +35,27 @@ pub struct CheckpointReceiver {
 }
 
 impl CheckpointReceiver {
-    /// Returns where it is written.
+    /// Returns the target database.
     pub fn turn(&self) -> Turn {
         self.open.turn
     }
 
-    /// Returns the last key received: where a sender goes on.
+    /// Returns the last key received, after which a sender resumes.
     pub fn last(&self) -> Option<&PageKey> {
         self.last.as_ref()
     }
 
-    /// Writes the next pages, whose keys must rise, also over the chunks before.
+    /// Writes the next pages. Keys must increase within and across chunks.
     ///
     /// # Errors
     ///
-    /// [`CheckpointError::Refused`] when a key does not rise or a page breaks a bound; nothing of
-    /// the chunk is written, and what came before still stands. Any other error ends this receiver.
+    /// [`CheckpointError::Refused`] if a key is out of order or a page exceeds a limit. Only this
+    /// chunk is then discarded. Any other error makes the receiver unusable.
     pub async fn write(&mut self, chunk: Vec<StoredPage>) -> Result<(), CheckpointError> {
         let mut last = self.last.as_ref();
         for (key, _) in &chunk {
             if last.is_some_and(|last| last >= key) {
-                return Err(CheckpointError::Refused("its keys do not rise"));
+                return Err(CheckpointError::Refused("its keys are not in increasing order"));
             }
             last = Some(key);
         }
@@ -85,14 +84,14 @@ impl CheckpointReceiver {
         Ok(self.close(header).await?.make_current())
     }
 
-    /// Closes and syncs the database under the sender's header, with a sequence of our own. The
-    /// caller has compared the digest.
+    /// Closes and syncs the database with the sender's header and a local sequence number. The
+    /// caller must have compared the digest.
     ///
     /// # Errors
     ///
-    /// [`CheckpointError::Foreign`] or [`CheckpointError::Refused`] when the header is not of this
-    /// shard, not of these pages, or behind the current checkpoint. The place is empty then, and
-    /// the current one stays current.
+    /// [`CheckpointError::Foreign`] or [`CheckpointError::Refused`] if the header belongs to
+    /// another shard, does not match the pages or is older than the current checkpoint. The
+    /// database is then empty, and the current one is unaffected.
     pub async fn close(
         mut self,
         header: &CheckpointHeader,
@@ -103,15 +102,14 @@ impl CheckpointReceiver {
             return Err(CheckpointError::Foreign { shard, turn, reason });
         }
         if (self.pages, self.bytes) != (header.page_count, header.page_bytes) {
-            return Err(CheckpointError::Refused("its pages are not as many as its header says"));
+            return Err(CheckpointError::Refused("its page count or size differs from its header"));
         }
         let header = self.open.close(header.state.clone(), self.pages, self.bytes).await?;
         Ok(ReceivedCheckpoint { open: self.open, header })
     }
 }
 
-/// A checkpoint that was received whole, closed and synced, and is not current yet. Dropped it
-/// leaves its place empty.
+/// A received checkpoint that is durable but not yet current. Dropping it empties its database.
 #[derive(Debug)]
 pub struct ReceivedCheckpoint {
     open: OpenDatabase,
@@ -119,13 +117,12 @@ pub struct ReceivedCheckpoint {
 }
 
 impl ReceivedCheckpoint {
-    /// Returns its header.
+    /// Returns the checkpoint's header.
     pub fn header(&self) -> &Arc<CheckpointHeader> {
         &self.header
     }
 
-    /// Makes it current. The caller replaces its ledger by this one. It touches no disk, so that it
-    /// cannot fail.
+    /// Makes the checkpoint current, without I/O. The caller must replace its ledger to match.
     pub fn make_current(self) -> Arc<CheckpointHeader> {
         self.open.make_current(self.header, true)
     }

@@ -1,16 +1,14 @@
-//! The desk: where the blocking work on page databases is done, one job at a time.
+//! The worker for blocking jobs on page databases.
 //!
-//! In a real build it is a thread of its own, so that no runtime ever waits for sled; the waiting
-//! side has a deadline, and a thread that is stuck in sled is replaced. In a simulated build a job
-//! runs where it was asked for, before or after a delay in virtual time, so that a crash can come
-//! on either side of it.
+//! In a real build it is a dedicated thread, so that no async runtime waits for sled. Callers time
+//! out, and a stuck thread is replaced. In the simulator a job runs inline, before or after a
+//! virtual delay, so that a crash can fall on either side of it.
 //!
-//! It never runs two jobs at once (unless the first is stuck for good), and runs them in the order
-//! in which they were handed in.
+//! Jobs run one at a time in order of submission, unless one is stuck.
 
 use std::io;
 
-/// Jobs that may wait.
+/// The capacity of the job queue.
 const WAITING_MAX: usize = 256;
 
 #[cfg(not(feature = "sim"))]
@@ -27,13 +25,13 @@ mod real {
 
     type Job = Box<dyn FnOnce() + Send>;
 
-    /// How long one job may take, with those before it, until its thread counts as stuck.
+    /// The thread counts as stuck if a job takes this long, including its time in the queue.
     const JOB_TIMEOUT: Duration = Duration::from_secs(300);
-    /// How far the thread stands behind the others, as `nice` counts: beside one busy thread it
-    /// gets a quarter of a processor, so that a checkpoint is done before the next one is due.
+    /// The thread's `nice` increment. Beside one busy thread it gets a quarter of a processor,
+    /// enough to finish a checkpoint before the next is due.
     #[cfg(target_os = "linux")]
     const NICENESS: i32 = 5;
-    /// How many stuck threads are replaced before the desk gives up.
+    /// The most stuck threads that are replaced before the node stops.
     const STUCK_MAX: u32 = 4;
 
     /// A thread for blocking work on page databases. Clones share it.
@@ -49,23 +47,22 @@ mod real {
     }
 
     impl PageWorker {
-        /// Starts the thread. It ends when the last clone is gone and its jobs are done.
+        /// Starts the thread. It exits once all clones are dropped and its queue is empty.
         ///
         /// # Errors
         ///
-        /// When the machine gives no more threads.
+        /// Fails if the thread cannot be spawned.
         pub fn start() -> io::Result<PageWorker> {
             let thread = WorkerThread { jobs: start_thread()?, stuck: 0 };
             Ok(PageWorker { thread: Arc::new(Mutex::new(thread)) })
         }
 
-        /// Does `job` in its turn and returns what it returned. A caller that stops waiting does
-        /// not stop the job.
+        /// Queues `job` and returns its result. Dropping the future does not cancel a queued job.
         ///
         /// # Errors
         ///
-        /// [`io::ErrorKind::TimedOut`] when the thread is stuck; other kinds when the job panicked
-        /// or the thread could not be replaced.
+        /// [`io::ErrorKind::TimedOut`] if the thread is stuck. Other kinds if the job panicked or
+        /// the thread could not be replaced.
         pub async fn run<T: Send + 'static>(
             &self,
             job: impl FnOnce() -> T + Send + 'static,
@@ -73,7 +70,7 @@ mod real {
             let (answer, answered) = oneshot::channel();
             let jobs = self.thread.lock().jobs.clone();
             let job: Job = Box::new(move || {
-                // A caller that does not wait any more does not want it.
+                // The caller may have stopped waiting.
                 let _ = answer.send(job());
             });
             let work = async {
@@ -90,11 +87,11 @@ mod real {
             }
         }
 
-        /// Does `job` in its turn; nobody waits for it.
+        /// Queues `job` without waiting for it.
         pub fn post(&self, job: impl FnOnce() + Send + 'static) {
             let jobs = self.thread.lock().jobs.clone();
             if let Err(rejected) = jobs.try_send(Box::new(job)) {
-                // What is posted is clean-up: it may come out of turn, but not be lost.
+                // Posted jobs are cleanup, which may run out of order but must not be lost.
                 let job = rejected.into_inner();
                 let spawned = std::thread::Builder::new().name("pages-late".into()).spawn(job);
                 if let Err(error) = spawned {
@@ -103,14 +100,14 @@ mod real {
             }
         }
 
-        /// Leaves the stuck thread behind (it ends with its job, if ever) and starts another.
+        /// Abandons the stuck thread and starts another.
         fn replace(&self, stuck: &mpsc::Sender<Job>) -> io::Result<()> {
             let mut thread = self.thread.lock();
             if !thread.jobs.same_channel(stuck) {
                 return Ok(());
             }
             if thread.stuck == STUCK_MAX {
-                let why = "the page databases are stuck again and again";
+                let why = "the page databases keep getting stuck";
                 runtime::vital::report(why.to_owned());
                 return Err(io::Error::other(why));
             }
@@ -121,15 +118,15 @@ mod real {
         }
     }
 
-    /// Lets this thread, and those that sled starts from it, stand back where there is more to do
-    /// than processors: nobody waits for a checkpoint as buyers wait for an entry.
+    /// Lowers the priority of this thread and of the threads that sled starts from it. Requests
+    /// wait for log entries, but not for checkpoints.
     fn lower_priority() {
-        // On other systems the same call is about the whole process.
+        // On other systems this call affects the whole process.
         #[cfg(target_os = "linux")]
         if let Err(error) = rustix::process::getpriority_process(None)
             .and_then(|own| rustix::process::setpriority_process(None, own + NICENESS))
         {
-            tracing::debug!(%error, "checkpoints are written with the priority of all else");
+            tracing::debug!(%error, "cannot lower the priority of the checkpoint thread");
         }
     }
 
@@ -138,7 +135,7 @@ mod real {
         std::thread::Builder::new().name("pages".into()).spawn(move || {
             lower_priority();
             while let Some(job) = next.blocking_recv() {
-                // Whoever waits for a job that panicked learns it from its dropped answer.
+                // A panic drops the job's sender, which reports it to the caller.
                 let _ = catch_unwind(AssertUnwindSafe(job));
             }
         })?;
@@ -159,7 +156,7 @@ mod sim {
     /// The longest that one job takes, in microseconds of virtual time.
     const JOB_US_MAX: u64 = 4_000;
 
-    /// The simulator's desk: jobs run where they are asked for, in virtual time. Clones share it.
+    /// The simulator's worker, which runs jobs inline in virtual time. Clones share it.
     #[derive(Debug, Clone)]
     pub struct PageWorker {
         turn: Arc<Semaphore>,
@@ -168,16 +165,16 @@ mod sim {
     }
 
     impl PageWorker {
-        /// Returns a desk with a fixed seed.
+        /// Returns a worker with a fixed seed.
         ///
         /// # Errors
         ///
-        /// Never; the real one may.
+        /// Never fails in the simulator.
         pub fn start() -> io::Result<PageWorker> {
             Ok(PageWorker::seeded(0))
         }
 
-        /// Returns a desk whose delays follow from `seed`.
+        /// Returns a worker whose delays derive from `seed`.
         pub fn seeded(seed: u64) -> PageWorker {
             PageWorker {
                 turn: Arc::new(Semaphore::new(1)),
@@ -186,16 +183,16 @@ mod sim {
             }
         }
 
-        /// Does `job` in its turn, before or after a delay, and returns what it returned.
+        /// Runs `job` in order, before or after a delay, and returns its result.
         ///
         /// # Errors
         ///
-        /// Never; the real one may.
+        /// Never fails in the simulator.
         pub async fn run<T: Send + 'static>(
             &self,
             job: impl FnOnce() -> T + Send + 'static,
         ) -> io::Result<T> {
-            let closed = |_| io::Error::other("the desk is closed");
+            let closed = |_| io::Error::other("the worker is closed");
             let _waiting = self.waiting.acquire().await.map_err(closed)?;
             let _turn = self.turn.acquire().await.map_err(closed)?;
             let random = self.random.next_u64();
@@ -209,7 +206,7 @@ mod sim {
             Ok(done)
         }
 
-        /// Does `job` at once.
+        /// Runs `job` immediately.
         pub fn post(&self, job: impl FnOnce() + Send + 'static) {
             job();
         }

@@ -1,8 +1,7 @@
-//! Writing a checkpoint into the database that is not current.
+//! Writes a checkpoint into the database that is not current.
 //!
-//! Pages in steps, then the header, close, sync; only then is it current. A writer that fails or is
-//! dropped leaves its database damaged, and the current one is what it was. It never writes to the
-//! current database.
+//! The order is pages, header, close, sync. Only then does the database become current. A writer
+//! that fails or is dropped leaves its own database damaged and the current one unchanged.
 
 use std::sync::Arc;
 
@@ -14,30 +13,30 @@ use crate::ledger::Turn;
 use crate::runtime::{self, Instant};
 use crate::storage::pages::{PageChange, PageWriter, STEP_PAGES_MAX, StepSum, check_changes};
 
-/// How far a checkpoint is.
+/// The progress of a checkpoint.
 #[derive(Debug, Clone, Copy)]
 pub struct CheckpointProgress {
-    /// Where it is written.
+    /// The target database.
     pub turn: Turn,
-    /// Whether it comes from a peer.
+    /// Whether the checkpoint comes from a peer.
     pub received: bool,
     /// Pages written and deleted so far.
     pub pages: u64,
     /// Bytes of keys and pages written so far.
     pub bytes: u64,
-    /// When it began.
+    /// The start time.
     pub began: Instant,
 }
 
 impl Checkpoints {
-    /// Begins to write a checkpoint into `turn`, as [`Checkpoints::next_turn`] said. Pins of that
-    /// database get their private copies first.
+    /// Starts a checkpoint with the arguments from [`Checkpoints::next_turn`]. Pins of that
+    /// database get their private copy first.
     ///
     /// # Errors
     ///
     /// [`CheckpointError::Busy`], [`CheckpointError::IsCurrent`] and
-    /// [`CheckpointError::NeedsWhole`] when nothing was done; [`CheckpointError::Damaged`] when the
-    /// database does not verify (begin again, whole); [`CheckpointError::Io`].
+    /// [`CheckpointError::NeedsWhole`] change nothing. After [`CheckpointError::Damaged`], start
+    /// again with a full write. [`CheckpointError::Io`] is a disk error.
     pub async fn begin(
         &self,
         turn: Turn,
@@ -57,8 +56,7 @@ fn signed(count: u64) -> i64 {
     i64::try_from(count).unwrap_or(i64::MAX)
 }
 
-/// A checkpoint that is being written. Dropped before [`CheckpointWriter::finish`] it leaves its
-/// database damaged.
+/// A checkpoint that is being written. Dropping it leaves its database damaged.
 #[derive(Debug)]
 pub struct CheckpointWriter {
     open: OpenDatabase,
@@ -67,17 +65,17 @@ pub struct CheckpointWriter {
 }
 
 impl CheckpointWriter {
-    /// Returns where it is written.
+    /// Returns the target database.
     pub fn turn(&self) -> Turn {
         self.open.turn
     }
 
-    /// Puts and deletes pages (`None`), in this order.
+    /// Stores pages, or deletes those given as `None`, in order.
     ///
     /// # Errors
     ///
-    /// [`CheckpointError::Refused`] when a page breaks a bound: nothing of `pages` was written. Any
-    /// other error ends this writer; the database is damaged.
+    /// [`CheckpointError::Refused`] if a page exceeds a limit; none of `pages` is then written. Any
+    /// other error makes the writer unusable and leaves the database damaged.
     pub async fn write(&mut self, pages: Vec<PageChange>) -> Result<(), CheckpointError> {
         let sum = self.open.write(pages).await?;
         self.pages += sum.pages;
@@ -97,7 +95,7 @@ impl CheckpointWriter {
     ) -> Result<Arc<CheckpointHeader>, CheckpointError> {
         let (pages, bytes) = (u64::try_from(self.pages), u64::try_from(self.bytes));
         let (Ok(page_count), Ok(page_bytes)) = (pages, bytes) else {
-            return Err(CheckpointError::Refused("more pages went than there were"));
+            return Err(CheckpointError::Refused("more pages were deleted than existed"));
         };
         let header = self.open.close(state, page_count, page_bytes).await?;
         Ok(self.open.make_current(header, false))
@@ -109,20 +107,20 @@ impl CheckpointWriter {
 pub(super) struct OpenDatabase {
     shared: Arc<CheckpointsShared>,
     pub(super) turn: Turn,
-    /// `None` while a step is at the desk, and for good when that step failed or was given up.
+    /// `None` while the worker runs a step, and permanently if a step fails or is cancelled.
     writer: Option<Box<dyn PageWriter>>,
-    /// What a drop leaves: nothing (true) or damage.
+    /// Whether a drop leaves the database empty rather than damaged.
     pub(super) clear_on_drop: bool,
-    /// Whether anything of the database was touched.
+    /// Whether writing has started.
     modified: bool,
-    /// Whether it was finished.
+    /// Whether the checkpoint has become current.
     is_current: bool,
-    /// Which ledger in memory it is of: see [`super::PairState::ledger`].
+    /// The ledger's [`PairState::generation`] when writing started.
     generation: u64,
 }
 
 impl OpenDatabase {
-    /// Takes the place and opens its database.
+    /// Claims the database and opens it.
     pub(super) async fn begin(
         shared: &Arc<CheckpointsShared>,
         turn: Turn,
@@ -142,7 +140,7 @@ impl OpenDatabase {
             state.writing = Some((turn, what));
             state.generation
         };
-        // From here on the drop of `open` gives the place back.
+        // From here on, dropping `open` releases the claim.
         let mut open = OpenDatabase {
             shared: Arc::clone(shared),
             turn,
@@ -154,12 +152,12 @@ impl OpenDatabase {
         };
         let pin = shared.state.lock().pins[turn as usize].upgrade();
         if let Some(pin) = pin {
-            // A pin that cannot have its copy says so to whoever reads it.
+            // If the copy fails, the pin's next read reports an error.
             let _ = pin.copy().await;
         }
         {
             let mut state = shared.state.lock();
-            // The other one may have been found damaged while the pin was copied.
+            // The other database may have been marked damaged during the copy.
             if is_current(&state) {
                 drop(state);
                 return Err(CheckpointError::IsCurrent(turn));
@@ -209,7 +207,7 @@ impl OpenDatabase {
         Ok(sum)
     }
 
-    /// Closes the database under its header. Until it is made current a drop gives it up.
+    /// Writes the header and closes the database. A drop before `make_current` abandons it.
     pub(super) async fn close(
         &mut self,
         state: CheckpointState,
@@ -233,7 +231,7 @@ impl OpenDatabase {
         Ok(Arc::new(header))
     }
 
-    /// Makes the database current that was closed under this header. Nothing in here can fail.
+    /// Makes the closed database current.
     pub(super) fn make_current(
         mut self,
         header: Arc<CheckpointHeader>,
@@ -252,7 +250,7 @@ impl OpenDatabase {
     }
 
     fn take_writer(&mut self) -> Result<Box<dyn PageWriter>, CheckpointError> {
-        let reason = "a step of writing it failed or was given up";
+        let reason = "a write step failed or was cancelled";
         self.writer.take().ok_or_else(|| self.shared.damaged(self.turn, reason))
     }
 }
@@ -264,12 +262,12 @@ impl Drop for OpenDatabase {
         let clear = self.clear_on_drop && self.modified && !self.is_current;
         let writer = self.writer.take();
         if clear {
-            // In its turn at the desk, so before whatever begins next.
+            // The worker runs this job before any job of the next writer.
             let store = Arc::clone(&shared.store);
             shared.worker.post(move || {
                 drop(writer);
                 if let Err(error) = store.clear(turn) {
-                    tracing::warn!(?turn, %error, "a page database that was given up stays");
+                    tracing::warn!(?turn, %error, "cannot remove an abandoned page database");
                 }
             });
         } else if writer.is_some() {

@@ -1,8 +1,8 @@
-//! What turns a queue of requests into drains with one sync each.
+//! Group commit: drains the queue, writes all its records and syncs once.
 //!
-//! In a real build a thread of its own drains the queue and a second one prepares segments and
-//! removes dead ones. In a simulated build one task does both and sleeps the simulated disk's
-//! latency. Requests complete in the order in which they were submitted, whatever their shard.
+//! A real build has one thread for writing and one for housekeeping. In the simulator one task does
+//! both and sleeps for the disk's latency. Requests complete in order of submission, across all
+//! shards.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -27,7 +27,7 @@ use crate::runtime;
 /// One shard's log in memory, shared by its [`super::ShardLog`]s and the driver.
 pub(super) type ShardCell = Mutex<ShardIndex>;
 
-/// What the driver and everyone who uses the log share.
+/// State shared by the driver and the log's handles.
 pub(super) struct LogShared {
     pub(super) queue: LogQueue,
     pub(super) shards: Mutex<BTreeMap<ShardId, Arc<ShardCell>>>,
@@ -42,11 +42,11 @@ pub(super) struct LogShared {
 pub(super) struct LogDriver {
     pub(super) log: Log,
     pub(super) shared: Arc<LogShared>,
-    /// When a segment may be prepared again after a failure.
+    /// The earliest retry of a failed segment preparation.
     pub(super) prepare_after: Option<runtime::Instant>,
 }
 
-/// Starts the driver of an opened log. The receiver learns how it ended.
+/// Starts the driver of an open log. The receiver yields its final result.
 pub(super) fn start(
     log: Log,
     shards: BTreeMap<ShardId, ShardIndex>,
@@ -88,12 +88,12 @@ impl LogDriver {
         let shared = self.shared.clone();
         let started = std::thread::Builder::new().name("log-write".into()).spawn(move || {
             let outcome = self.run().now_or_never().expect("the driver blocks and never yields");
-            // Whoever opens the log next must find nobody at work in its directory.
+            // Housekeeping must end before the log can be reopened.
             let joined = housekeeper.join();
             let outcome = outcome.and_then(|()| {
                 joined.map_err(|_| io::Error::other("the log's housekeeping panicked"))
             });
-            // Nobody may be waiting for the end any more.
+            // The owner may have dropped the log without closing it.
             let _ = ended.send(outcome);
         });
         if started.is_err() {
@@ -106,7 +106,7 @@ impl LogDriver {
     fn spawn(self, ended: oneshot::Sender<io::Result<()>>) -> io::Result<()> {
         drop(runtime::spawn(async move {
             let outcome = self.run().await;
-            // Nobody may be waiting for the end any more.
+            // The owner may have dropped the log without closing it.
             let _ = ended.send(outcome);
         }));
         Ok(())
@@ -160,7 +160,8 @@ impl LogDriver {
         Ok(locations)
     }
 
-    /// Tells everyone in the group, in order, how it went. After a failure everyone behind, too.
+    /// Reports the result to each request of the group, in order. A failure also fails all queued
+    /// requests.
     fn complete(
         &mut self,
         group: Vec<QueuedRequest>,
@@ -183,7 +184,7 @@ impl LogDriver {
                 Ok(())
             }
             Err(error) => {
-                tracing::error!(%error, "the write-ahead log has failed and takes nothing more");
+                tracing::error!(%error, "the write-ahead log has failed and refuses writes");
                 let why = error.to_string();
                 let waiting = self.shared.queue.fail(&why);
                 self.shared.queue.completed(requests, bytes);

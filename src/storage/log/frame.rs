@@ -1,7 +1,7 @@
-//! The bytes of one frame: a header with its own CRC, a payload with its CRC, padding to 8 bytes.
+//! The format of a log frame: a header and a payload, each with a CRC, padded to 8 bytes.
 //!
-//! The header's CRC is checked before any of its fields is believed, and its length is bounded by
-//! what the segment has left before it is used. Never reads or writes a file.
+//! The decoder checks the header's CRC before it trusts any field, and checks the length against
+//! the rest of the segment.
 
 use crate::ledger::{LeaderId, LogIndex, NodeId, ShardId};
 
@@ -14,18 +14,18 @@ pub(super) const ALIGN: usize = 8;
 const MAGIC: [u8; 4] = *b"HFWL";
 const FORMAT: u8 = 1;
 
-/// What a frame says.
+/// The type of a frame. The discriminant is its code on disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum FrameKind {
     /// The first frame of a segment; its payload is a `SegmentStart`.
     Start = 1,
-    /// One entry; its payload is the entry's.
+    /// One log entry.
     Entry = 2,
     /// A vote; its payload is the vote.
     Vote = 3,
-    /// Entries at and behind the position's index are gone.
+    /// Removes the entries from the position's index onwards.
     Truncate = 4,
-    /// Entries up to the position are gone, it included.
+    /// Removes the entries up to and including the position.
     Purge = 5,
 }
 
@@ -46,14 +46,14 @@ pub(super) struct LogFrameHeader {
     pub(super) payload_bytes: u32,
     /// The first half of the log's uuid.
     pub(super) tag: u64,
-    /// Counts the frames of the log from 1; +1 at each frame, across segments.
+    /// The frame's number, counted from 1 across all segments.
     pub(super) sequence: u64,
     /// Every frame up to this sequence was synced when this one was written.
     pub(super) synced_upto: u64,
-    /// The number of the segment that the frame lies in.
+    /// The number of the segment that holds the frame.
     pub(super) segment: u64,
     pub(super) position: LogPosition,
-    /// Of the payload with its padding.
+    /// The CRC of the payload and its padding.
     pub(super) payload_crc: u32,
 }
 
@@ -108,13 +108,13 @@ impl LogFrameHeader {
         for (word, at) in words.iter().zip((16..).step_by(8)) {
             bytes[at..at + 8].copy_from_slice(&word.to_le_bytes());
         }
-        // 72..76 is kept for later, and zero.
+        // Bytes 72..76 are reserved and zero.
         let crc = crc32fast::hash(&bytes[..HEADER_BYTES - 4]);
         bytes[HEADER_BYTES - 4..].copy_from_slice(&crc.to_le_bytes());
         bytes
     }
 
-    /// Reads a header, or tells what is wrong with it. `bytes` may be longer.
+    /// Decodes the header at the start of `bytes`.
     pub(super) fn read(bytes: &[u8]) -> Result<LogFrameHeader, &'static str> {
         let Some(bytes) = bytes.first_chunk::<HEADER_BYTES>() else {
             return Err("no room for a frame header");
@@ -151,14 +151,13 @@ impl LogFrameHeader {
         })
     }
 
-    /// Reads a whole frame: its header and payload. `bytes` begins with it and may be longer; what
-    /// is not there is wrong.
+    /// Decodes the frame at the start of `bytes` into its header and payload.
     pub(super) fn read_frame(bytes: &[u8]) -> Result<(LogFrameHeader, &[u8]), &'static str> {
         let header = LogFrameHeader::read(bytes)?;
         let length = header.payload_bytes as usize;
         let padded = length.next_multiple_of(ALIGN);
         let Some(payload) = bytes[HEADER_BYTES..].get(..padded) else {
-            return Err("the frame is longer than what holds it");
+            return Err("the frame extends past the end of the data");
         };
         if crc32fast::hash(payload) != header.payload_crc {
             return Err("the payload's checksum does not match");

@@ -17,13 +17,12 @@ use super::driver::LogDriver;
 use crate::runtime;
 use crate::storage::is_full;
 
-/// How often a full disk is asked for room again.
+/// The interval between attempts to reserve space on a full disk.
 pub(super) const FULL_DISK_POLL: Duration = Duration::from_millis(100);
 
 impl LogDriver {
-    /// Makes the segments ready that a record begins; `false` while the disk has no room for them.
-    /// Nothing was written then that would have to be believed, so waiting for room is no second
-    /// try: the record goes where it would have gone. A log that is being closed waits no longer.
+    /// Prepares the segments that `record` needs. Returns `false` while the disk is full, or the
+    /// error if the log is closing.
     pub(super) fn try_reserve(&self, record: &LogRecord) -> io::Result<bool> {
         if self.log.fits(record) {
             return Ok(true);

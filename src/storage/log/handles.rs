@@ -1,7 +1,7 @@
-//! The log as the rest of the node sees it: [`NodeLog`] for its owner, [`ShardLog`] for each shard.
+//! Handles to the log: [`NodeLog`] for its owner and a [`ShardLog`] for each shard.
 //!
-//! Promises what openraft requires: entries are readable when `append` returns, a vote is durable
-//! before `save_vote` returns, and completions come in the order of the calls.
+//! As openraft requires, entries are readable when `append` returns, a vote is durable before
+//! `save_vote` returns, and operations complete in call order.
 
 use std::fmt;
 use std::io;
@@ -25,8 +25,8 @@ use crate::ledger::{LogIndex, ShardId};
 use crate::planted::{Fault, planted};
 use crate::storage::disk::Disk;
 
-/// A node's write-ahead log, with its driver running. Dropping it lets the driver finish what it
-/// has, unobserved; a log that shall be opened again must be closed with [`NodeLog::close`].
+/// A node's write-ahead log with its running driver. After a drop, the driver finishes its queue in
+/// the background. Use [`NodeLog::close`] if the log will be reopened.
 pub struct NodeLog {
     shared: Arc<LogShared>,
     end: oneshot::Receiver<io::Result<()>>,
@@ -40,13 +40,12 @@ impl fmt::Debug for NodeLog {
 }
 
 impl NodeLog {
-    /// Makes an empty log in `dir` and opens it. `uuid` is random; the caller lists it in the
-    /// node's identity before the first vote. Only `cluster init` and `join` may do this.
+    /// Creates an empty log in `dir` and opens it. The caller records the random `uuid` in the
+    /// node's identity before the first vote. Only `cluster init` and `join` may create a log.
     ///
     /// # Errors
     ///
-    /// [`LogError::Exists`] when a log was made there already; [`LogError::Options`] and
-    /// [`LogError::Io`].
+    /// [`LogError::Exists`], [`LogError::Options`] or [`LogError::Io`].
     pub fn create(
         disk: Arc<dyn Disk>,
         dir: &Path,
@@ -76,7 +75,7 @@ impl NodeLog {
         Ok(NodeLog { shared, end, options })
     }
 
-    /// Returns one shard's view. A shard that has never said anything is empty.
+    /// Returns one shard's view, which is empty for a new shard.
     pub fn shard(&self, shard: ShardId) -> ShardLog {
         let LogOptions { tail_bytes_max, payload_bytes_max, .. } = self.options;
         let empty = || Arc::new(ShardIndex::new(&ShardMark::new(shard), tail_bytes_max).into());
@@ -84,7 +83,7 @@ impl NodeLog {
         ShardLog { shard, shared: self.shared.clone(), index, payload_bytes_max }
     }
 
-    /// Returns how the log is. Never waits for the disk.
+    /// Returns the log's health without waiting for the disk.
     pub fn health(&self) -> LogHealth {
         self.shared.health()
     }
@@ -94,16 +93,16 @@ impl NodeLog {
         self.shared.stats.lock().sync_us.buckets
     }
 
-    /// Takes nothing more, completes what was asked, and ends the driver. A hung disk hangs it:
-    /// give it a deadline.
+    /// Refuses new requests, completes the queued ones and stops the driver. Use a timeout: a hung
+    /// disk blocks this call.
     ///
     /// # Errors
     ///
-    /// Why the log has failed, if it has.
+    /// The error that stopped the log, if any.
     pub async fn close(mut self) -> io::Result<()> {
         self.shared.queue.close();
         let ended = (&mut self.end).await;
-        ended.unwrap_or_else(|_| Err(io::Error::other("the log's driver was gone before its end")))
+        ended.unwrap_or_else(|_| Err(io::Error::other("the log's driver ended unexpectedly")))
     }
 }
 
@@ -113,7 +112,7 @@ impl Drop for NodeLog {
     }
 }
 
-/// One shard's log. Clones are views of the same.
+/// One shard's log. Clones share their state.
 #[derive(Clone)]
 pub struct ShardLog {
     shard: ShardId,
@@ -129,13 +128,12 @@ impl fmt::Debug for ShardLog {
 }
 
 impl ShardLog {
-    /// Returns vote, purge mark and last position, as asked for so far; each is durable once the
-    /// call that made it so has completed.
+    /// Returns the vote, purge mark and last position, including changes that are not yet durable.
     pub fn state(&self) -> ShardLogState {
         self.index.lock().state()
     }
 
-    /// Returns how many frames were written in the life of the node's log, by all shards.
+    /// Returns the number of frames that all shards have written since the log was created.
     pub fn frames_of_node(&self) -> u64 {
         self.shared.stats.lock().frames
     }
@@ -145,19 +143,19 @@ impl ShardLog {
         self.shared.files.count()
     }
 
-    /// Returns the last vote asked to be saved.
+    /// Returns the latest vote, which may not yet be durable.
     pub fn vote(&self) -> Option<Bytes> {
         self.index.lock().state().vote
     }
 
-    /// Appends entries. They are readable when this returns; `done` is called once they are
-    /// durable, or once it is known that they may not be. Never waits.
+    /// Appends entries without waiting. They are readable on return, and `done` receives the result
+    /// of their sync.
     ///
     /// # Errors
     ///
-    /// `InvalidInput` when the entries do not follow the last one or are too long; `WouldBlock`
-    /// when the queue is full ([`ShardLog::append_when_room`] waits instead); anything else when
-    /// the log has failed or was closed. `done` is not called then, and nothing was appended.
+    /// `InvalidInput` if the entries leave a gap or are too large. `WouldBlock` if the queue is
+    /// full; [`ShardLog::append_when_room`] waits instead. Any other kind if the log has failed or
+    /// closed. After an error, nothing was appended and `done` is never called.
     pub fn append(&self, entries: Vec<LogEntry>, done: SyncCallback) -> io::Result<()> {
         match self.try_append(entries, done) {
             Ok(()) => Ok(()),
@@ -168,11 +166,11 @@ impl ShardLog {
         }
     }
 
-    /// Appends as [`ShardLog::append`] does, waiting until the queue has room.
+    /// Like [`ShardLog::append`], but waits while the queue is full.
     ///
     /// # Errors
     ///
-    /// As [`ShardLog::append`], but for `WouldBlock`.
+    /// As [`ShardLog::append`], except `WouldBlock`.
     pub async fn append_when_room(
         &self,
         entries: Vec<LogEntry>,
@@ -186,7 +184,7 @@ impl ShardLog {
                 Err(SubmitError::Rejected(error)) => return Err(error),
                 Err(SubmitError::Full(request)) => {
                     let LogRecord::Entries(again) = request.record else {
-                        unreachable!("what was submitted comes back")
+                        unreachable!("the queue returns the submitted request")
                     };
                     (entries, done) = (again, request.done);
                 }
@@ -215,12 +213,12 @@ impl ShardLog {
         Ok(())
     }
 
-    /// Saves the vote; returns once it is durable.
+    /// Saves the vote and waits until it is durable.
     ///
     /// # Errors
     ///
-    /// `InvalidInput` when it is longer than [`VOTE_BYTES_MAX`]; anything else when the log has
-    /// failed or was closed: it may or may not be saved then.
+    /// `InvalidInput` if the vote exceeds [`VOTE_BYTES_MAX`]. Any other kind if the log has failed
+    /// or closed; the vote may then still have been saved.
     pub async fn save_vote(&self, vote: Bytes) -> io::Result<()> {
         if vote.len() > VOTE_BYTES_MAX {
             return Err(invalid(format!("a vote of {} bytes", vote.len())));
@@ -233,13 +231,13 @@ impl ShardLog {
         .await
     }
 
-    /// Drops the entries behind `last` (all of them with `None`); returns once that is durable.
-    /// They are gone for readers at once.
+    /// Drops the entries after `last`, or all for `None`, and waits until that is durable. Readers
+    /// see the change immediately.
     ///
     /// # Errors
     ///
-    /// `InvalidInput` when `last` lies below what was purged; anything else when the log has
-    /// failed or was closed.
+    /// `InvalidInput` if `last` is below the purge mark. Any other kind if the log has failed or
+    /// closed.
     pub async fn truncate_after(&self, last: Option<LogIndex>) -> io::Result<()> {
         let from = first_removed(last);
         self.submit_and_sync(
@@ -250,20 +248,20 @@ impl ShardLog {
         .await
     }
 
-    /// Drops the entries up to `upto`, it included; returns once that is durable. They are gone for
-    /// readers at once. Beyond the last entry it leaves an empty log that continues behind `upto`.
+    /// Drops the entries up to and including `upto`, and waits until that is durable. Readers see
+    /// the change immediately. If `upto` is past the last entry, the log continues after `upto`.
     ///
     /// # Errors
     ///
-    /// When the log has failed or was closed.
+    /// Fails if the log has failed or closed.
     pub async fn purge(&self, upto: LogPosition) -> io::Result<()> {
         if upto.index.0 == u64::MAX {
-            return Err(invalid("nothing could follow this purge".into()));
+            return Err(invalid("cannot purge up to the maximum index".into()));
         }
         self.submit_and_sync(LogRecord::Purge(upto), |_| Ok(()), |index| index.purge(upto)).await
     }
 
-    /// Submits a record and changes memory in the same moment, then waits for the sync.
+    /// Submits a record and updates the index under one lock, then waits for the sync.
     async fn submit_and_sync(
         &self,
         record: LogRecord,
@@ -273,7 +271,7 @@ impl ShardLog {
         let is_vote = matches!(record, LogRecord::Vote(_));
         let (sender, synced) = oneshot::channel();
         let done: SyncCallback = Box::new(move |outcome| {
-            // The caller may have been dropped; the record counts all the same.
+            // The record takes effect even if the caller was dropped.
             let _ = sender.send(outcome);
         });
         let mut request = LogRequest { shard: self.shard, record, done, bytes: VOTE_BYTES_MAX };
@@ -300,13 +298,12 @@ impl ShardLog {
         outcome.unwrap_or_else(|_| Err(io::Error::other("the log's driver is gone")))
     }
 
-    /// Reads the entries with an index in `range`, in order and without a gap, up to
-    /// `payload_bytes_max` bytes of payload but at least one if there is any. From memory, or from
-    /// the segments: then it waits for the disk.
+    /// Reads consecutive entries in `range`, up to `payload_bytes_max` bytes of payload. The first
+    /// entry is returned regardless of its size. Blocks on the disk for entries not in memory.
     ///
     /// # Errors
     ///
-    /// When the log has failed, the disk does, or a frame is damaged (`InvalidData`).
+    /// Fails if the log has failed, the disk fails, or a frame is damaged (`InvalidData`).
     pub fn read(&self, range: Range<u64>, payload_bytes_max: usize) -> io::Result<Vec<LogEntry>> {
         self.shared.queue.check()?;
         let plan =

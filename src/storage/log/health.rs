@@ -6,20 +6,20 @@ use super::driver::LogShared;
 use super::sync_times::SyncTimes;
 use crate::runtime::{self, Instant};
 
-/// How the log is.
+/// A snapshot of the log's condition and statistics.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct LogHealth {
-    /// How long the oldest request has been waiting for its sync; `None` when none does.
+    /// The age of the oldest request that awaits its sync, if any.
     pub oldest_unsynced: Option<Duration>,
-    /// Requests that wait for the next drain; those being synced are not among them.
+    /// The number of queued requests, excluding those being synced.
     pub queued: usize,
-    /// Why the log accepts nothing any more; `None` while it does.
+    /// The error that stopped the log, if any.
     pub failed: Option<String>,
-    /// How long it has been waiting for room on a full disk to begin its next segment; `None` when
-    /// it does not. It goes on by itself when there is room.
+    /// How long the log has been waiting for space for its next segment, if the disk is full. It
+    /// resumes automatically.
     pub waits_for_room: Option<Duration>,
-    /// Why the next segment could not be prepared, or a dead one removed; `None` when all is well.
-    /// The log fails when it needs that segment.
+    /// The error, if any, from preparing the next segment or removing a dead one. Appends are
+    /// unaffected until the log needs a new segment.
     pub housekeeping: Option<String>,
     /// Segments in use.
     pub segments: usize,
@@ -31,7 +31,7 @@ pub struct LogHealth {
     pub bytes: u64,
     /// Syncs since the log was opened: one for each drain of the queue.
     pub syncs: u64,
-    /// Frames written in the log's whole life.
+    /// Frames written since the log was created.
     pub frames: u64,
     /// The median time of a sync, in µs.
     pub sync_p50_us: u64,
@@ -47,9 +47,9 @@ pub(super) struct LogStats {
     pub(super) frames: u64,
     pub(super) syncs: u64,
     pub(super) sync_us: SyncTimes,
-    /// Since when the driver has been waiting for room on the disk.
+    /// The start of the current wait for disk space.
     pub(super) full_since: Option<Instant>,
-    /// When the last such wait was over. What waited with the driver was not late before.
+    /// The end of the last wait for space. Time before it does not count as a slow sync.
     pub(super) resumed_at: Option<Instant>,
     pub(super) removal_error: Option<String>,
 }

@@ -13,11 +13,11 @@ use super::driver::{LogDriver, LogShared};
 use crate::runtime;
 use crate::storage::Disk;
 
-/// How long a failed preparation of a segment rests before the next attempt.
+/// The delay before a failed segment preparation is retried.
 const PREPARE_BACKOFF: Duration = Duration::from_secs(1);
 
 impl LogDriver {
-    /// Sees to it that the next segment is prepared and dead ones are removed.
+    /// Schedules the removal of dead segments and the preparation of the next one.
     pub(super) fn schedule_housekeeping(&mut self, dead: Vec<PathBuf>) {
         let failed = self.shared.spares.error().is_some();
         if failed && self.prepare_after.is_none() {
@@ -58,7 +58,7 @@ impl LogShared {
     }
 }
 
-/// What the second thread has to do.
+/// The pending work of the housekeeping thread.
 #[cfg(not(feature = "sim"))]
 #[derive(Default)]
 pub(super) struct Housekeeping {

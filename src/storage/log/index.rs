@@ -1,8 +1,7 @@
-//! What memory knows of one shard's log: vote, purge mark, where each entry lies, and the newest
-//! payloads (the *tail*).
+//! The in-memory index of one shard's log: vote, purge mark, entry locations, and a cache of the
+//! newest payloads (the *tail*).
 //!
-//! Promises that a payload stays in memory until its frame was synced, and that the tail is within
-//! its limit as far as that allows. Never touches a file.
+//! A payload stays in memory until its frame is synced, even if the tail then exceeds its limit.
 
 use std::collections::VecDeque;
 use std::io;
@@ -17,10 +16,10 @@ use super::{LogEntry, LogPosition, ShardLogState};
 use crate::ledger::{LeaderId, LogIndex, ShardId};
 use crate::storage::disk::DiskFile;
 
-/// One shard's log as memory knows it.
+/// The in-memory index of one shard's log.
 ///
-/// Invariant: the live indexes are `live_from .. first + slots.len()`. After recovery
-/// `live_from == first`; during it, entries below `first` may lie in segments that are gone.
+/// Invariant: the live indexes are `live_from .. first + slots.len()`. After recovery, `live_from
+/// == first`. During recovery, entries below `first` may be in removed segments.
 #[derive(Debug)]
 pub struct ShardIndex {
     vote: Option<Bytes>,
@@ -38,22 +37,21 @@ pub struct ShardIndex {
 #[derive(Debug)]
 struct IndexEntry {
     leader: LeaderId,
-    /// Which append it came from: an index may be truncated and appended again before the first
-    /// one's sync is reported.
+    /// Identifies the append. An index may be truncated and appended again before the first
+    /// append's sync completes.
     ticket: u64,
     /// `None` until its frame is synced.
     location: Option<FrameLocation>,
     payload: Option<Bytes>,
 }
 
-/// One entry to read: from memory, or from where it lies.
 #[derive(Debug)]
 enum PayloadSource {
     Memory(Bytes),
     File(Arc<dyn DiskFile>, FrameLocation),
 }
 
-/// Entries to read, decided under the index's lock and read without it.
+/// A read that is planned under the index's lock and executed without it.
 #[derive(Debug)]
 pub(super) struct ReadPlan {
     shard: ShardId,
@@ -97,7 +95,7 @@ impl ShardIndex {
         ShardLogState { vote: self.vote.clone(), purged: self.purged, last: last.or(self.purged) }
     }
 
-    /// Returns how many live entries lie in segments that are not there; zero but in recovery.
+    /// Returns the number of live entries in missing segments. Nonzero only during recovery.
     pub(super) fn absent(&self) -> u64 {
         self.first - self.live_from
     }
@@ -106,7 +104,7 @@ impl ShardIndex {
         self.first + self.slots.len() as u64
     }
 
-    /// Tells whether an entry may come next.
+    /// Returns whether an entry with this index may come next.
     pub(super) fn may_append(&self, index: u64) -> bool {
         let is_fresh = self.live_from == self.next() && self.purged.is_none();
         index < u64::MAX && (is_fresh || index == self.next())
@@ -145,7 +143,7 @@ impl ShardIndex {
         self.evict();
     }
 
-    /// Learns where an entry lies, now that its frame is synced.
+    /// Records an entry's location once its frame is synced.
     pub(super) fn mark_synced(&mut self, index: u64, ticket: u64, location: FrameLocation) {
         let Some(at) = index.checked_sub(self.first).and_then(|at| usize::try_from(at).ok()) else {
             return;
@@ -157,10 +155,11 @@ impl ShardIndex {
         }
     }
 
-    /// Lets the oldest synced payloads go until the tail is within its limit.
+    /// Evicts the oldest synced payloads until the tail is within its limit.
     pub(super) fn evict(&mut self) {
         while self.tail_bytes > self.tail_bytes_max && self.tail_from < self.next() {
-            let at = usize::try_from(self.tail_from - self.first).expect("a slot's place");
+            let at =
+                usize::try_from(self.tail_from - self.first).expect("the offset fits in memory");
             let slot = &mut self.slots[at];
             if slot.location.is_none() {
                 return;
@@ -175,7 +174,7 @@ impl ShardIndex {
         self.vote = Some(vote);
     }
 
-    /// Refuses a truncation that would reach into what was purged.
+    /// Refuses a truncation that reaches into the purged range.
     pub(super) fn check_truncate(&self, first_removed: u64) -> io::Result<()> {
         match self.purged {
             Some(purged) if first_removed <= purged.index.0 && first_removed > 0 => {
@@ -185,7 +184,7 @@ impl ShardIndex {
         }
     }
 
-    /// Drops the entries at and behind `first_removed`.
+    /// Drops the entries from `first_removed` onwards.
     pub(super) fn truncate(&mut self, first_removed: u64) {
         if first_removed >= self.next() {
             return;
@@ -200,8 +199,8 @@ impl ShardIndex {
         self.tail_from = self.tail_from.min(self.next());
     }
 
-    /// Drops the entries up to `upto`, it included. It may lie beyond the last one: then the log is
-    /// empty and continues behind it.
+    /// Drops the entries up to and including `upto`. If `upto` is past the last entry, the log
+    /// becomes empty and continues after it.
     pub(super) fn purge(&mut self, upto: LogPosition) {
         if self.purged.is_some_and(|purged| purged.index >= upto.index) {
             return;
@@ -221,8 +220,8 @@ impl ShardIndex {
         }
     }
 
-    /// Plans the read of the entries in `range` that there are, in order, without a gap, up to
-    /// `payload_bytes_max` of payload but at least one.
+    /// Plans a read of the consecutive entries in `range`, up to `payload_bytes_max` bytes of
+    /// payload. The first entry is included regardless of its size.
     pub(super) fn plan(
         &self,
         shard: ShardId,
@@ -233,7 +232,7 @@ impl ShardIndex {
         let mut wanted = Vec::new();
         let mut bytes = 0_usize;
         for index in range.start.max(self.first)..range.end.min(self.next()) {
-            let at = usize::try_from(index - self.first).expect("a slot's place");
+            let at = usize::try_from(index - self.first).expect("the offset fits in memory");
             let slot = &self.slots[at];
             let (length, source) = match (&slot.payload, slot.location) {
                 (Some(payload), _) => (payload.len(), PayloadSource::Memory(payload.clone())),
@@ -257,7 +256,7 @@ impl ShardIndex {
 }
 
 impl ReadPlan {
-    /// Reads what was planned, checking each frame that comes from a file.
+    /// Reads the entries, verifying each frame that comes from a file.
     pub(super) fn execute(self) -> io::Result<Vec<LogEntry>> {
         let shard = self.shard;
         self.wanted
@@ -293,7 +292,7 @@ fn read_entry(
     let same =
         header.kind == FrameKind::Entry && header.shard == shard && header.position == position;
     if !same {
-        return Err(bad("another frame than the one that was written there"));
+        return Err(bad("the frame does not match the log's index"));
     }
     Ok(Bytes::copy_from_slice(payload))
 }

@@ -1,56 +1,47 @@
-//! The write-ahead log: one per node for all its shards, so that shards share each fdatasync.
+//! The write-ahead log. A node has one for all its shards, so that they share each fdatasync.
 //!
-//! [`NodeLog`] owns the log and its driver; [`ShardLog`] is one shard's view; [`Log`] is the
-//! synchronous stream of frames underneath, which tests crash at every step. Appends are readable
-//! when [`ShardLog::append`] returns and acknowledged, in the order of the calls, after their sync.
-//! Nothing is ever acknowledged before; nothing is retried after a failed write or sync.
+//! [`NodeLog`] owns the log and its driver, and [`ShardLog`] is one shard's view. [`Log`] is the
+//! synchronous frame stream underneath, which tests crash at every step. Entries are readable when
+//! [`ShardLog::append`] returns. They are acknowledged in call order, and only after their sync. A
+//! failed write or sync is never retried. On a full disk the log waits: see `full_disk.rs`.
 //!
 //! # Files
 //!
-//! `NNNNNNNNNNNNNNNN.seg`: segments of one size, numbered without gaps, filled with written zeros
-//! and synced, name included, before their use. A segment begins with a start frame: the log's
-//! uuid, the segment's size, and every shard's vote, purge mark and bounds, so that segments before
-//! it can go. Frames follow; their sequence counts +1 across the whole log. `synced`: see below.
+//! Segments (`NNNNNNNNNNNNNNNN.seg`) have one size and consecutive numbers. Each is filled with
+//! zeros and synced, including its name, before use. Its first frame holds the log's uuid, the
+//! segment's size, and every shard's vote, purge mark and bounds, so that earlier segments can be
+//! removed. Frames are numbered consecutively across the whole log.
 //!
-//! # A full disk
+//! # Torn, damaged and lost logs
 //!
-//! Frames go to places that were written before, so only a new segment needs room. It is made ready
-//! before any frame for it is encoded; when there is no room for that, the log waits and takes no
-//! further step until there is. That is the one thing that is tried again: a preparation begins
-//! with an empty file and leaves nothing that anybody believed.
+//! Recovery stops at the first frame that is invalid or out of sequence. If that frame or a later
+//! one had been synced, the log is damaged and the node must not vote. Otherwise the tail is torn
+//! and is erased. Two marks record how far the log was synced:
 //!
-//! # Torn is not damaged is not lost
-//!
-//! Reading stops at the first frame that is not whole or not the next of the sequence. What was
-//! *synced* beyond that point decides: if any, the log is damaged and this node must not vote; if
-//! none, the tail is torn and is cut. How far the log was synced is learnt from
-//!
-//! 1. each frame's `synced_upto`, known when it was written, also of frames behind the stop;
-//! 2. the side file `synced`: two slots in turn, written after each sync and before its
+//! 1. `synced_upto` in every frame header, including headers after the stopping point.
+//! 2. The side file `synced`. Its two slots are written alternately, after each sync and before the
 //!    acknowledgement.
 //!
-//! *No false alarm.* Both speak only of syncs that had returned, so what they vouch for was on the
-//! disk before they were written. A power cut takes only unsynced bytes; it can therefore never
-//! leave a mark that says more than what is whole. A slot lies within one sector, so it is its old
-//! self or its new one.
+//! *No false alarm.* Both marks refer only to completed syncs. A power cut loses only unsynced
+//! bytes, so no mark can claim more than is intact. A slot fits in one sector, so it holds either
+//! its old or its new value.
 //!
-//! *No silent loss.* The side file itself is not synced after each sync (that would double the cost
-//! of an acknowledgement). It need not be: after a *process kill* the kernel still has the slot.
-//! After a *power cut* the slot may be an older one, but then every acknowledged frame was synced
-//! and is whole, unless the disk damaged it too. The one thing that reads as torn is thus damage to
-//! the frames of the very last sync before a power cut that also took its slot: two independent
-//! faults, and any later frame, or the 30 s after which the kernel writes the slot back, or a close
-//! ([`Log::sync_mark`]) ends that window. Damage to anything earlier is proven by (1).
+//! *No silent loss.* The side file is not synced each time, which would double the cost of an
+//! acknowledgement. After a process kill, the kernel still has the slot. After a power cut the slot
+//! may be stale, but every acknowledged frame is intact unless the disk also corrupted it. Damage
+//! therefore looks like a tear only after two independent faults: a power cut loses the slot, and
+//! the frames of the very last sync are corrupted. Any later frame, the kernel's writeback after 30
+//! s, or a close ([`Log::sync_mark`]) ends that window. Mark 1 proves all earlier damage.
 //!
-//! *Nothing shrinks.* Segments and side file are made at their full length and synced before use,
-//! so a shorter one is damaged whatever it held. A missing newest segment is proven by the marks, a
-//! missing older one by a gap in some shard's live entries; a missing one that nobody needs does no
-//! harm. A missing directory or side file is a lost log; another uuid is a foreign one.
+//! *No file shrinks.* Segments and the side file are created at full length and synced before use,
+//! so a shorter file is damaged. The marks reveal a missing newest segment. A gap in a shard's live
+//! entries reveals a missing older one; a segment without live entries may be missing. A missing
+//! directory or side file means a lost log, and another uuid means a foreign log.
 //!
-//! *The next crash.* Before the log opens, the torn tail is overwritten with zeros, also in the
-//! spare behind it, and what was whole but not known to be synced is written again and synced: it
-//! may be shown by the kernel only (a failed sync marks pages clean), and it is about to be
-//! believed. All of that happens in place and needs no room; no refusal changes a byte.
+//! *The next crash.* Before the log opens, the repair zeroes the torn tail and the spare segments.
+//! It also rewrites and syncs intact frames that are not known to be synced. They may exist only in
+//! the page cache, because a failed sync marks pages clean. The repair needs no free space, and a
+//! refused log is left unchanged.
 
 mod driver;
 mod frame;
@@ -85,7 +76,7 @@ pub(crate) use sync_times::SyncBuckets;
 
 use crate::ledger::{LeaderId, LogIndex};
 
-/// Where an entry stands in a shard's log.
+/// The position of an entry in a shard's log.
 #[derive(
     Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -99,20 +90,20 @@ pub struct LogPosition {
 /// One entry of a shard's log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogEntry {
-    /// Where it stands.
+    /// The entry's position.
     pub position: LogPosition,
-    /// What it carries; at most [`LogOptions::payload_bytes_max`].
+    /// The entry's content, of at most [`LogOptions::payload_bytes_max`] bytes.
     pub payload: Bytes,
 }
 
-/// What a shard's log begins and ends with.
+/// The vote and the bounds of a shard's log.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ShardLogState {
     /// The last vote saved.
     pub vote: Option<Bytes>,
-    /// Everything up to here, it included, was purged.
+    /// The last purged position.
     pub purged: Option<LogPosition>,
-    /// The last entry; what was purged when there is none behind it.
+    /// The last entry, or `purged` if the log is empty.
     pub last: Option<LogPosition>,
 }
 
@@ -135,9 +126,9 @@ pub struct LogOptions {
 }
 
 impl Default for LogOptions {
-    /// 64 MiB segments (a preparation is a fraction of a second, a purge frees something), 64 MiB
-    /// tails (a follower that was away for seconds is served from memory), and queues that only a
-    /// hung disk fills.
+    /// A segment of 64 MiB takes a fraction of a second to prepare, and is small enough for purges
+    /// to free. A tail of 64 MiB serves a follower that was away for seconds. Only a hung disk
+    /// fills the queue.
     fn default() -> LogOptions {
         LogOptions {
             segment_bytes: 64 << 20,
@@ -166,16 +157,16 @@ impl LogOptions {
     }
 }
 
-/// Why a log cannot be made or opened. Only [`LogError::Io`] may go away by itself.
+/// A failure to create or open a log. Only [`LogError::Io`] can be transient.
 #[derive(Debug, thiserror::Error)]
 pub enum LogError {
-    /// There is no log where one was promised. The node must come back as a new one.
+    /// The log is missing. The node must rejoin with a new id.
     #[error("the log is lost: {what}")]
     Lost {
-        /// What is missing.
+        /// The missing part.
         what: String,
     },
-    /// There is a log, of another node.
+    /// The log belongs to another node.
     #[error("this is another log: expected uuid {}, found {}", hex(expected), hex(found))]
     Foreign {
         /// The uuid that the node's identity lists.
@@ -183,31 +174,31 @@ pub enum LogError {
         /// The uuid found.
         found: [u8; 16],
     },
-    /// Something that was synced is not there. The node must not vote.
+    /// Synced data is corrupt or missing. The node must not vote.
     #[error("the log is damaged: {}, byte {offset}: {what}", file.display())]
     Damaged {
         /// The file.
         file: PathBuf,
-        /// Where in the file, in bytes.
+        /// The offset in the file, in bytes.
         offset: u64,
-        /// What is wrong there.
+        /// The damage that was found.
         what: String,
     },
-    /// A log was made here already.
+    /// The directory already holds a log.
     #[error("there is a log in {} already", dir.display())]
     Exists {
         /// The directory.
         dir: PathBuf,
     },
     /// The options contradict each other.
-    #[error("the log's options do not fit: {0}")]
+    #[error("invalid log options: {0}")]
     Options(&'static str),
     /// The disk failed an operation, or is full.
     #[error("{}: {source}", path.display())]
     Io {
         /// The file or directory.
         path: PathBuf,
-        /// What the disk said.
+        /// The disk's error.
         source: io::Error,
     },
 }

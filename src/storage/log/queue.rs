@@ -12,7 +12,7 @@ use super::LogRecord;
 use crate::ledger::ShardId;
 use crate::runtime::{self, Instant};
 
-/// Told once whether what was asked is durable. Runs on the disk's thread: it must not block.
+/// Called once with the result of a record's sync. Runs on the log's thread and must not block.
 pub type SyncCallback = Box<dyn FnOnce(io::Result<()>) + Send>;
 
 pub(super) struct LogRequest {
@@ -28,23 +28,23 @@ pub(super) struct QueuedRequest {
     since: Instant,
 }
 
-/// Why a request was not taken.
+/// The reason that a request was not queued.
 pub(super) enum SubmitError {
-    /// The queue is full; here it is back.
+    /// The queue is full. Returns the request for a retry.
     Full(LogRequest),
-    /// The log takes nothing any more.
+    /// The request is invalid, or the log has failed or closed.
     Rejected(io::Error),
 }
 
 #[derive(Default)]
 struct QueueState {
     waiting: VecDeque<QueuedRequest>,
-    /// Payload that waits or is being synced.
+    /// Payload bytes that are queued or being synced.
     bytes: usize,
-    /// Requests that wait or are being synced.
+    /// Requests that are queued or being synced.
     requests: usize,
     last_ticket: u64,
-    /// Since when the oldest of those being synced has been here.
+    /// The arrival time of the oldest request that is being synced.
     in_flight_since: Option<Instant>,
     closed: bool,
     failed: Option<String>,
@@ -58,7 +58,7 @@ pub(super) struct LogQueue {
     ready: Condvar,
     #[cfg(feature = "sim")]
     ready: Notify,
-    /// Wakes those who found it full.
+    /// Wakes the submitters that found the queue full.
     pub(super) room: Notify,
     bytes_max: usize,
     requests_max: usize,
@@ -73,7 +73,7 @@ impl LogQueue {
         LogQueue { bytes_max, requests_max, ..LogQueue::default() }
     }
 
-    /// Takes a request and returns its ticket, which grows with every request.
+    /// Queues a request and returns its ticket. Tickets count up from 1.
     pub(super) fn submit(&self, request: LogRequest) -> Result<u64, SubmitError> {
         let mut state = self.state.lock();
         if let Some(why) = &state.failed {
@@ -98,12 +98,11 @@ impl LogQueue {
         Ok(ticket)
     }
 
-    /// Tells whether no more requests are taken.
     pub(super) fn is_closed(&self) -> bool {
         self.state.lock().closed
     }
 
-    /// Fails once the log has.
+    /// Returns an error if the log has failed.
     pub(super) fn check(&self) -> io::Result<()> {
         match &self.state.lock().failed {
             Some(why) => Err(log_failed(why)),
@@ -111,14 +110,15 @@ impl LogQueue {
         }
     }
 
-    /// Takes no more requests; the driver ends when those it has are done.
+    /// Refuses further requests. The driver exits after completing the queued ones.
     pub(super) fn close(&self) {
         self.state.lock().closed = true;
         self.ready.notify_one();
         self.room.notify_waiters();
     }
 
-    /// Waits for requests and takes all there are; `None` when the queue is closed and empty.
+    /// Blocks the thread until requests arrive, and takes them all. Returns `None` once the queue
+    /// is closed and empty. Async only to match the simulator's version.
     #[cfg(not(feature = "sim"))]
     pub(super) async fn drain(&self) -> Option<Vec<QueuedRequest>> {
         let mut state = self.state.lock();
@@ -128,7 +128,7 @@ impl LogQueue {
         state.drain()
     }
 
-    /// Waits for requests and takes all there are; `None` when the queue is closed and empty.
+    /// Waits for requests and takes them all. Returns `None` once the queue is closed and empty.
     #[cfg(feature = "sim")]
     pub(super) async fn drain(&self) -> Option<Vec<QueuedRequest>> {
         loop {
@@ -159,7 +159,7 @@ impl LogQueue {
         self.room.notify_waiters();
     }
 
-    /// Takes nothing from now on, and returns what was waiting.
+    /// Marks the log as failed and returns the queued requests.
     pub(super) fn fail(&self, why: &str) -> Vec<QueuedRequest> {
         let mut state = self.state.lock();
         state.failed = Some(why.into());

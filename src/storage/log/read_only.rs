@@ -1,7 +1,7 @@
-//! A log that is only read: for `holdfast doctor` and `recover`.
+//! Read-only access to a log, for `holdfast doctor` and `recover`.
 //!
-//! It goes by the very scan that an open goes by, and stops where that would begin to change
-//! anything. So its verdict (whole, torn, damaged, lost, foreign) is the one that a start comes to.
+//! It runs the same scan as a normal open but skips the repair, so it reaches the same verdict as a
+//! starting node: intact, torn, damaged, lost or foreign.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -15,7 +15,7 @@ use crate::collect::CollectTree;
 use crate::ledger::ShardId;
 use crate::storage::disk::{Disk, DiskFile};
 
-/// A log at rest, read to its end.
+/// The scanned log of a stopped node.
 #[derive(Debug)]
 pub struct ReadOnlyLog {
     scanned: ScannedLog,
@@ -23,7 +23,7 @@ pub struct ReadOnlyLog {
     torn_bytes: u64,
 }
 
-/// What a log is read with: nothing of it is kept in memory, and nothing is written.
+/// Options that cache no payloads. The queue is unused.
 const READ_ONLY_OPTIONS: LogOptions = LogOptions {
     segment_bytes: 64 << 20,
     payload_bytes_max: 16 << 20,
@@ -43,12 +43,12 @@ impl ReadOnlyLog {
         ReadOnlyLog::of(dir, scan(disk, dir, uuid, &READ_ONLY_OPTIONS, OnDamage::Refuse)?)
     }
 
-    /// Reads a log as far as it is whole, though more was synced: for those who know that what it
-    /// promised is gone.
+    /// Reads the intact prefix of a log, even if synced frames are missing after it. Only for
+    /// disaster recovery: acknowledged writes may be lost.
     ///
     /// # Errors
     ///
-    /// As [`ReadOnlyLog::open`], but for damage behind its first frames.
+    /// As [`ReadOnlyLog::open`], except for missing or corrupt frames after the first.
     pub fn open_to_the_damage(
         disk: &dyn Disk,
         dir: &Path,
@@ -63,7 +63,7 @@ impl ReadOnlyLog {
         Ok(ReadOnlyLog { scanned, files, torn_bytes })
     }
 
-    /// Returns the uuid that the oldest readable segment in `dir` names, if there is one.
+    /// Returns the uuid in the oldest readable segment of `dir`, if any.
     pub fn uuid_in(disk: &dyn Disk, dir: &Path) -> Option<[u8; 16]> {
         let names = disk.list(dir).ok()?;
         let mut numbers: Vec<u64> = names.iter().filter_map(|name| segment_number(name)).collect();
@@ -71,12 +71,12 @@ impl ReadOnlyLog {
         numbers.into_iter().find_map(|number| segment_uuid(disk, dir, number))
     }
 
-    /// Returns how many segments frames lie in.
+    /// Returns the number of segments in use.
     pub fn segments(&self) -> usize {
         self.scanned.segments.len()
     }
 
-    /// Returns how many segments are ready behind them.
+    /// Returns the number of spare segments.
     pub fn spares(&self) -> usize {
         self.scanned.spares.len() + self.scanned.unusable.len()
     }
@@ -86,18 +86,18 @@ impl ReadOnlyLog {
         self.scanned.segments.last_key_value().map_or(0, |(_, segment)| segment.bytes)
     }
 
-    /// Returns how many frames were written in the log's whole life.
+    /// Returns the number of frames written since the log was created.
     pub fn frames(&self) -> u64 {
         self.scanned.sequence
     }
 
-    /// Returns up to which frame the side file says that the log was synced.
+    /// Returns the last synced frame according to the side file.
     pub fn synced(&self) -> u64 {
         self.scanned.mark.sequence
     }
 
-    /// Returns how many bytes behind the last whole frame are not zero: a tail that a power cut
-    /// tore, which was never acknowledged and is cut at the next start.
+    /// Returns the number of nonzero bytes after the last intact frame. Such a torn tail was never
+    /// acknowledged, and the next start erases it.
     pub fn torn_bytes(&self) -> u64 {
         self.torn_bytes
     }
@@ -107,11 +107,11 @@ impl ReadOnlyLog {
         self.scanned.shards.iter().map(|(shard, index)| (*shard, index.state())).collect_tree()
     }
 
-    /// Reads entries of one shard, in order and without a gap, at least one if there is any.
+    /// Reads entries as [`super::ShardLog::read`] does.
     ///
     /// # Errors
     ///
-    /// What the disk says, and `InvalidData` when a frame is damaged.
+    /// Any disk error, or `InvalidData` for a damaged frame.
     pub fn read(
         &self,
         shard: ShardId,
@@ -125,7 +125,7 @@ impl ReadOnlyLog {
     }
 }
 
-/// Counts the bytes behind the last whole frame that are not zero.
+/// Counts the nonzero bytes after the last intact frame.
 fn torn(scanned: &ScannedLog) -> io::Result<u64> {
     let mut bytes = 0;
     if let Some((_, segment)) = scanned.segments.last_key_value() {

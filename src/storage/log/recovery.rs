@@ -1,7 +1,7 @@
-//! Reading a log back: what is whole, what is torn, what is damaged, what is lost.
+//! Scans a log and classifies it as intact, torn, damaged or lost.
 //!
-//! [`scan`] only reads; whoever calls it may refuse to open without a byte having changed. See the
-//! log's documentation for the argument.
+//! [`scan`] never writes, so a refused log stays unchanged. The parent module explains why the
+//! classification is sound.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -23,17 +23,17 @@ use crate::ledger::ShardId;
 use crate::planted::{Fault, planted};
 use crate::storage::disk::{Disk, DiskFile, ZERO_CHUNK_BYTES, read_if_exists};
 
-/// A segment that frames lie in.
+/// A segment in use.
 #[derive(Debug)]
 pub(super) struct Segment {
     pub(super) file: Arc<dyn DiskFile>,
     pub(super) bytes: u64,
-    /// The greatest index of each shard that has entries in it.
+    /// The highest entry index of each shard in this segment.
     pub(super) last_index: BTreeMap<ShardId, u64>,
 }
 
 impl Segment {
-    /// Forgets the entries that a shard has truncated: they are no reason to keep the segment.
+    /// Forgets a shard's truncated entries, so that they do not keep the segment alive.
     pub(super) fn truncate(&mut self, shard: ShardId, first_removed: u64) {
         let Some(last) = first_removed.checked_sub(1) else {
             self.last_index.remove(&shard);
@@ -45,24 +45,24 @@ impl Segment {
     }
 }
 
-/// What a scan found.
+/// The result of a scan.
 #[derive(Debug)]
 pub(super) struct ScannedLog {
     pub(super) segments: BTreeMap<u64, Segment>,
-    /// Where the next frame goes: behind the last whole one, in the last of `segments`.
+    /// The offset after the last intact frame, in the last of `segments`.
     pub(super) append_at: u64,
-    /// The last whole frame.
+    /// The number of the last intact frame.
     pub(super) sequence: u64,
     pub(super) shards: BTreeMap<ShardId, ShardIndex>,
     pub(super) synced_file: SyncedFile,
     pub(super) mark: SyncedMark,
-    /// The first whole frame that is not known to be synced.
+    /// The segment and offset of the first intact frame that is not known to be synced.
     pub(super) unsynced_from: Option<(u64, u64)>,
-    /// Segments of the right size behind the last one: spares, to be emptied of what a tear left.
+    /// Trailing segments of the right size. The repair zeroes any torn writes in them.
     pub(super) spares: BTreeMap<u64, Arc<dyn DiskFile>>,
-    /// Files that are of no use any more.
+    /// Obsolete files to remove.
     pub(super) leftovers: Vec<PathBuf>,
-    /// Segments behind the last one that cannot be spares, in the order in which they must go.
+    /// Trailing segments that cannot be spares, in the required order of removal.
     pub(super) unusable: Vec<PathBuf>,
 }
 
@@ -83,7 +83,7 @@ struct LogScanner<'a> {
     options: &'a LogOptions,
     on_damage: OnDamage,
     sequence: u64,
-    /// The greatest sequence that anything says was synced.
+    /// The highest frame number that any mark records as synced.
     known_synced: u64,
     mark: SyncedMark,
     unsynced_from: Option<(u64, u64)>,
@@ -91,7 +91,7 @@ struct LogScanner<'a> {
     shards: BTreeMap<ShardId, ShardIndex>,
 }
 
-/// Where the whole frames end, and why.
+/// The end of the intact frames, and the reason that the scan stopped.
 struct ScanEnd {
     segment: u64,
     offset: u64,
@@ -146,7 +146,7 @@ pub(super) fn scan(
     let mut spares = BTreeMap::new();
     let mut unusable = Vec::new();
     for (number, file, bytes) in trailing {
-        // Without the one before it a spare would look like the first of a run.
+        // A spare after a removed segment would look like the start of a new run.
         if bytes == options.segment_bytes && unusable.is_empty() {
             spares.insert(number, file);
         } else {
@@ -168,8 +168,8 @@ pub(super) fn scan(
     })
 }
 
-/// Splits sorted numbers into those before the last gap and the run behind it. A removal that a
-/// power cut undid leaves the former; that nothing needed is missing is checked entry by entry.
+/// Splits sorted segment numbers at the last gap. Segments before the gap remain when a power cut
+/// undoes their removal. The scan later checks that no live entry is missing.
 fn newest_run(numbers: &[u64]) -> Option<(&[u64], &[u64])> {
     if numbers.is_empty() {
         return None;
@@ -178,7 +178,7 @@ fn newest_run(numbers: &[u64]) -> Option<(&[u64], &[u64])> {
     Some(numbers.split_at(gap.map_or(0, |at| at + 1)))
 }
 
-/// Returns the uuid in the first frame of a segment if it is a whole one of another log.
+/// Returns the log uuid in a segment's start frame, if that frame is intact.
 pub(super) fn segment_uuid(disk: &dyn Disk, dir: &Path, number: u64) -> Option<[u8; 16]> {
     let bytes =
         read_if_exists(disk, &segment_path(dir, number), ZERO_CHUNK_BYTES as u64).ok()??;
@@ -194,11 +194,12 @@ pub(super) fn read_whole(file: &dyn DiskFile) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// A segment behind the last one in use: its number, file and size.
+/// The number, file and size of a segment after the last one in use.
 type TrailingSegment = (u64, Arc<dyn DiskFile>, u64);
 
 impl LogScanner<'_> {
-    /// Follows the frames through the segments to the last whole one, and judges what is behind it.
+    /// Replays all intact frames and checks the rest. Returns the append offset and the trailing
+    /// segments.
     fn follow(&mut self, run: &[u64]) -> Result<(u64, Vec<TrailingSegment>), LogError> {
         let mut stop: Option<ScanEnd> = None;
         let mut trailing = Vec::new();
@@ -226,7 +227,7 @@ impl LogScanner<'_> {
         Ok((stop.offset, trailing))
     }
 
-    /// Tells whether segment `number` begins with the frame that is due.
+    /// Returns whether segment `number` starts with the next frame of the sequence.
     fn segment_begins(&self, number: u64, bytes: &[u8], first: bool) -> Result<bool, LogError> {
         let path = segment_path(self.dir, number);
         let (header, payload) = match LogFrameHeader::read_frame(bytes) {
@@ -243,18 +244,18 @@ impl LogScanner<'_> {
         }
         let due = first || self.is_next(header.sequence);
         if due && (header.segment != number || start.segment_bytes != bytes.len() as u64) {
-            let what = "the segment is not what its first frame says: another number or size";
+            let what = "the segment's number or size differs from its first frame";
             return Err(LogError::damaged(&path, bytes.len() as u64, what));
         }
         Ok(due)
     }
 
-    /// Tells whether a frame of this sequence comes next, and another may come behind it.
+    /// Returns whether `sequence` is the next frame number and can have a successor.
     fn is_next(&self, sequence: u64) -> bool {
         sequence < u64::MAX && self.sequence.checked_add(1) == Some(sequence)
     }
 
-    /// Replays the whole frames of a segment that has begun; returns where they end.
+    /// Replays the intact frames of a segment and returns their end.
     fn read_segment(&mut self, number: u64, bytes: &[u8]) -> Result<ScanEnd, LogError> {
         let tag = uuid_tag(&self.uuid);
         let mut at = 0_usize;
@@ -293,9 +294,10 @@ impl LogScanner<'_> {
     ) -> Result<(), &'static str> {
         let tail_bytes_max = self.options.tail_bytes_max;
         if header.kind == FrameKind::Start {
-            let start: SegmentStart = codec::decode(payload).map_err(|_| "an unreadable start")?;
+            let start: SegmentStart =
+                codec::decode(payload).map_err(|_| "an unreadable start frame")?;
             if header.sequence == u64::MAX || !start.shards.iter().all(ShardMark::is_consistent) {
-                return Err("a start that contradicts itself");
+                return Err("an inconsistent start frame");
             }
             if self.segments.len() == 1 {
                 self.shards = start
@@ -334,7 +336,7 @@ impl LogScanner<'_> {
                 }
             }
             FrameKind::Purge if header.position.index.0 == u64::MAX => {
-                return Err("a purge that nothing could follow");
+                return Err("a purge up to the maximum index");
             }
             FrameKind::Purge => index.purge(header.position),
         }
@@ -347,7 +349,7 @@ impl LogScanner<'_> {
         }
     }
 
-    /// Looks for whole frame headers at and behind `from`: what they say was synced must be there.
+    /// Collects the sync marks of all valid frame headers from offset `from` onwards.
     fn scan_for_sync_marks(&mut self, bytes: &[u8], from: usize) {
         let tag = uuid_tag(&self.uuid);
         let mut at = from;
@@ -361,7 +363,7 @@ impl LogScanner<'_> {
         }
     }
 
-    /// Decides whether what follows the last whole frame is a torn tail or a damaged log.
+    /// Fails if a synced frame or a live entry is missing. A torn tail passes.
     fn check_complete(&self, stop: &ScanEnd) -> Result<(), LogError> {
         let path = segment_path(self.dir, stop.segment);
         if self.sequence < self.known_synced {
@@ -372,7 +374,10 @@ impl LogScanner<'_> {
         let absent = self.shards.iter().find(|(_, index)| index.absent() > 0);
         if let Some((shard, index)) = absent {
             let oldest = *self.segments.keys().next().expect("one has begun");
-            let what = format!("{} entries of shard {shard} lay before it", index.absent());
+            let what = format!(
+                "{} entries of shard {shard} are missing with this segment",
+                index.absent()
+            );
             let file = segment_path(self.dir, oldest.saturating_sub(1));
             return Err(LogError::Damaged { file, offset: 0, what });
         }

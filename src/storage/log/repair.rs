@@ -9,7 +9,7 @@ use super::segment::for_each_chunk;
 use super::synced::SyncedMark;
 use crate::storage::disk::{Disk, DiskFile, ZERO_CHUNK_BYTES};
 
-/// Cuts the torn tail that a scan found and makes what it read durable. Writes in place only.
+/// Erases the torn tail, makes the scanned frames durable and removes obsolete files.
 pub(super) fn repair(disk: &dyn Disk, dir: &Path, scanned: &mut ScannedLog) -> io::Result<()> {
     for file in scanned.spares.values() {
         if write_zeros_from(&**file, 0)? {
@@ -17,7 +17,7 @@ pub(super) fn repair(disk: &dyn Disk, dir: &Path, scanned: &mut ScannedLog) -> i
         }
     }
     let active = *scanned.segments.keys().next_back().expect("a scan finds a segment");
-    let tail = &scanned.segments.get(&active).expect("it is there").file;
+    let tail = &scanned.segments.get(&active).expect("the active segment was scanned").file;
     let cut = write_zeros_from(&**tail, scanned.append_at)?;
     let unsynced_from = scanned.unsynced_from.take();
     if let Some((number, offset)) = unsynced_from {
@@ -41,7 +41,7 @@ pub(super) fn repair(disk: &dyn Disk, dir: &Path, scanned: &mut ScannedLog) -> i
     Log::remove(disk, dir, &scanned.leftovers)
 }
 
-/// Overwrites with zeros whatever is not zero at and behind `from`; tells whether anything was.
+/// Zeroes the file from offset `from` onwards. Returns whether any byte changed.
 fn write_zeros_from(file: &dyn DiskFile, from: u64) -> io::Result<bool> {
     let zeros = vec![0; ZERO_CHUNK_BYTES];
     let mut wrote = false;
@@ -56,8 +56,8 @@ fn write_zeros_from(file: &dyn DiskFile, from: u64) -> io::Result<bool> {
     Ok(wrote)
 }
 
-/// Writes what the file holds once more. After a failed sync the kernel may show pages that never
-/// reached the disk and call them clean; a sync alone would not write them.
+/// Rewrites a range with its own contents. After a failed sync, the kernel may hold pages that are
+/// marked clean but never reached the disk. Another sync alone would skip them.
 fn rewrite(file: &dyn DiskFile, from: u64, upto: u64) -> io::Result<()> {
     for_each_chunk(file, from..upto, |at, chunk| file.write_at(at, chunk))
 }

@@ -1,8 +1,8 @@
-//! Segments: files of one size, numbered without gaps, filled with written zeros before their use.
+//! Segment files: fixed in size, numbered consecutively and filled with zeros before use.
 //!
-//! A segment has its name only once its zeros and its name are durable, so a segment of another
-//! size than it was made with is damaged, never torn. Preparation happens ahead of need, on another
-//! thread than the one that appends; [`Spares::take`] prepares in place only when none is ready.
+//! A segment gets its final name only after its zeros are durable, so a segment of the wrong size
+//! is damaged, never torn. The housekeeping thread prepares segments in advance. [`Spares::take`]
+//! prepares one inline only if none is ready.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -19,7 +19,7 @@ use super::LogPosition;
 use crate::ledger::ShardId;
 use crate::storage::disk::{Disk, DiskFile, ZERO_CHUNK_BYTES, create_zeroed};
 
-/// Where a frame lies.
+/// The location of a frame on disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct FrameLocation {
     pub(super) segment: u64,
@@ -28,15 +28,15 @@ pub(super) struct FrameLocation {
     pub(super) payload_bytes: u32,
 }
 
-/// What a shard's log was when a segment began, so that earlier segments can go.
+/// A shard's state at the start of a segment, recorded so that earlier segments can be removed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct ShardMark {
     pub(super) shard: ShardId,
     pub(super) vote: Option<Bytes>,
     pub(super) purged: Option<LogPosition>,
-    /// The first live index; equal to `next` when there is none.
+    /// The first live index, or `next` if the log is empty.
     pub(super) first: u64,
-    /// The index behind the last one.
+    /// The index after the last entry.
     pub(super) next: u64,
 }
 
@@ -45,7 +45,7 @@ impl ShardMark {
         ShardMark { shard, vote: None, purged: None, first: 0, next: 0 }
     }
 
-    /// Tells whether a log can be so: what a forged start says may not be added up.
+    /// Returns whether the bounds are consistent. Forged bounds could overflow later arithmetic.
     pub(super) fn is_consistent(&self) -> bool {
         let purged = self.purged.is_none_or(|purged| purged.index.0 < self.first);
         purged && self.first <= self.next && self.next < u64::MAX
@@ -75,11 +75,11 @@ impl ShardMark {
 /// The payload of a segment's first frame.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct SegmentStart {
-    /// The log's uuid, whole.
+    /// The log's full uuid.
     pub(super) uuid: [u8; 16],
     /// The segment's size, in bytes.
     pub(super) segment_bytes: u64,
-    /// Every shard that has said anything so far.
+    /// Every shard that has written to the log.
     pub(super) shards: Vec<ShardMark>,
 }
 
@@ -96,8 +96,8 @@ pub(super) fn segment_number(name: &str) -> Option<u64> {
     if well_formed { u64::from_str_radix(digits, 16).ok() } else { None }
 }
 
-/// Prepares one segment: zeros, sync, name, sync of the directory. What is left of an attempt that
-/// failed is removed, since it may be what fills the disk.
+/// Prepares a segment: writes zeros and `head`, syncs, renames, and syncs the directory. Removes a
+/// partial file, since it may be filling the disk.
 pub(super) fn prepare(
     disk: &dyn Disk,
     dir: &Path,
@@ -120,7 +120,7 @@ pub(super) fn prepare(
     Ok(file)
 }
 
-/// The segments that are ready for use, and the way to make more.
+/// The pool of prepared segments.
 #[derive(Debug)]
 pub(super) struct Spares {
     disk: Arc<dyn Disk>,
@@ -128,7 +128,7 @@ pub(super) struct Spares {
     segment_bytes: u64,
     state: Mutex<SparesState>,
     settled: Condvar,
-    /// How many were prepared on the path of an append.
+    /// The number of segments that were prepared inline by an append.
     in_place: AtomicU64,
 }
 
@@ -136,7 +136,7 @@ pub(super) struct Spares {
 struct SparesState {
     ready: BTreeMap<u64, Arc<dyn DiskFile>>,
     preparing: Option<u64>,
-    /// The greatest number in use: never prepared again.
+    /// The highest segment number in use. It is never prepared again.
     taken: u64,
     error: Option<String>,
 }
@@ -159,8 +159,7 @@ impl Spares {
         }
     }
 
-    /// Takes segment `number` into use, waiting for it when it is being prepared, preparing it in
-    /// place when nobody does.
+    /// Takes segment `number` into use. Waits for a preparation in progress, or prepares it inline.
     pub(super) fn take(&self, number: u64) -> io::Result<Arc<dyn DiskFile>> {
         let mut state = self.state.lock();
         while state.preparing == Some(number) {
@@ -175,8 +174,8 @@ impl Spares {
         prepare(&*self.disk, &self.dir, number, self.segment_bytes, &[])
     }
 
-    /// Prepares the segment behind the last one in use, unless it is there. A failure is kept for
-    /// [`Spares::error`]; the next call tries again from the beginning with an empty file.
+    /// Prepares the next segment unless it is ready. [`Spares::error`] reports a failure, and the
+    /// next call retries with an empty file.
     pub(super) fn prepare_next(&self) {
         let mut state = self.state.lock();
         let number = state.taken + 1;
@@ -185,12 +184,12 @@ impl Spares {
         }
         state.preparing = Some(number);
         drop(state);
-        // Kept for those who ask for it.
+        // `prepare_marked` records the error.
         let _ = self.prepare_marked(number);
     }
 
-    /// Sees to it that the next `count` segments are ready, waiting for one that is being prepared.
-    /// Nothing that was written is touched: it may be tried again after an error.
+    /// Ensures that the next `count` segments are ready. Safe to retry, because it touches no
+    /// segment in use.
     pub(super) fn ensure(&self, count: u64) -> io::Result<()> {
         for ahead in 1..=count {
             let mut state = self.state.lock();
@@ -209,7 +208,7 @@ impl Spares {
         Ok(())
     }
 
-    /// Prepares the segment that is marked as being prepared by this caller.
+    /// Prepares the segment that the caller has claimed in `preparing`.
     fn prepare_marked(&self, number: u64) -> io::Result<()> {
         let made = prepare(&*self.disk, &self.dir, number, self.segment_bytes, &[]);
         let mut state = self.state.lock();
@@ -226,18 +225,18 @@ impl Spares {
         self.segment_bytes
     }
 
-    /// Tells whether the next segment is ready.
+    /// Returns whether the next segment is ready.
     pub(super) fn is_ready(&self) -> bool {
         let state = self.state.lock();
         state.ready.contains_key(&(state.taken + 1))
     }
 
-    /// Returns how many are ready.
+    /// Returns the number of prepared segments.
     pub(super) fn count(&self) -> usize {
         self.state.lock().ready.len()
     }
 
-    /// Returns why the last preparation failed, or `None` when it did not.
+    /// Returns the error of the last preparation, if it failed.
     pub(super) fn error(&self) -> Option<String> {
         self.state.lock().error.clone()
     }
@@ -248,8 +247,7 @@ impl Spares {
     }
 }
 
-/// The open segments, for readers. A reader that took a file out of it goes on reading it after
-/// the segment has been removed.
+/// The open segment files, for readers. A handle stays readable after its segment is removed.
 #[derive(Debug, Default)]
 pub(super) struct SegmentFiles(Mutex<BTreeMap<u64, Arc<dyn DiskFile>>>);
 

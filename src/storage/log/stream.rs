@@ -1,8 +1,8 @@
-//! The log itself: one stream of frames for all shards of a node, synchronous and single-handed.
+//! The synchronous core of the log: one stream of frames for all shards, with a single writer.
 //!
-//! [`Log::record`] encodes, [`Log::sync`] writes what was recorded, syncs it, and marks it as
-//! synced; only then may anything recorded be acknowledged. After the first error every call fails:
-//! what a failed write or sync left behind is unknown, and only a restart may find out.
+//! [`Log::record`] encodes frames. [`Log::sync`] writes and syncs them and updates the sync mark;
+//! only then may they be acknowledged. After the first error every write fails, because only a
+//! restart can determine the state on disk.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -28,16 +28,16 @@ use crate::ledger::{LogIndex, ShardId};
 use crate::planted::{Fault, planted};
 use crate::storage::disk::Disk;
 
-/// Something to be remembered of one shard.
+/// A change to one shard's log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LogRecord {
     /// Entries, in order, without a gap.
     Entries(Vec<LogEntry>),
     /// The vote.
     Vote(Bytes),
-    /// Entries behind this index are gone; all of them with `None`.
+    /// Removes the entries after this index, or all for `None`.
     TruncateAfter(Option<LogIndex>),
-    /// Entries up to this position are gone, it included.
+    /// Removes the entries up to and including this position.
     Purge(LogPosition),
 }
 
@@ -59,7 +59,7 @@ pub(super) fn first_removed(after: Option<LogIndex>) -> u64 {
     after.map_or(0, |index| index.0.saturating_add(1))
 }
 
-/// A node's log, open for appending. One owner; no threads; no clock.
+/// A node's log, open for appending. It has one owner and uses no threads or clocks.
 #[derive(Debug)]
 pub struct Log {
     pub(super) disk: Arc<dyn Disk>,
@@ -68,15 +68,15 @@ pub struct Log {
     pub(super) spares: Arc<Spares>,
     pub(super) files: Arc<SegmentFiles>,
     segments: BTreeMap<u64, Segment>,
-    /// The number of the segment that frames go to now.
+    /// The number of the segment that receives new frames.
     active: u64,
-    /// Where `pending` goes in it.
+    /// The offset of `pending` in the active segment.
     append_at: u64,
     /// Frames that are encoded and not written.
     pending: Vec<u8>,
     /// Segments that were written to since their last sync.
     unsynced: Vec<u64>,
-    /// The last frame's.
+    /// The number of the last encoded frame.
     sequence: u64,
     synced: SyncedMark,
     synced_file: SyncedFile,
@@ -85,12 +85,12 @@ pub struct Log {
 }
 
 impl Log {
-    /// Makes an empty log in `dir`. What an attempt that was cut off left there is made anew.
+    /// Creates an empty log in `dir`, replacing the remains of an interrupted creation.
     ///
     /// # Errors
     ///
-    /// [`LogError::Exists`] when a log was made there already, whole or damaged;
-    /// [`LogError::Options`], [`LogError::Io`].
+    /// [`LogError::Exists`] if `dir` holds a log, even a damaged one; [`LogError::Options`] or
+    /// [`LogError::Io`].
     pub fn create(
         disk: &Arc<dyn Disk>,
         dir: &Path,
@@ -114,7 +114,7 @@ impl Log {
         let start = SegmentStart { uuid, segment_bytes: options.segment_bytes, shards: Vec::new() };
         push_start(&mut head, &start, 1, 1, 0).map_err(io_error)?;
         prepare(&**disk, dir, 1, options.segment_bytes, &head).map_err(io_error)?;
-        // The side file comes last, by a rename: once it is there, so is everything else.
+        // The side file is renamed into place last, so its presence implies a complete log.
         let temporary = dir.join("synced.tmp");
         SyncedFile::create(&**disk, &temporary, uuid, SyncedMark { sequence: 1, segment: 1 })
             .and_then(|_| disk.rename(&temporary, &dir.join(FILE_NAME)))
@@ -122,14 +122,13 @@ impl Log {
             .map_err(io_error)
     }
 
-    /// Opens the log in `dir` and returns it with what each shard's log holds. A torn tail is cut
-    /// and overwritten with zeros; everything that is returned is durable.
+    /// Opens the log in `dir` and returns it with each shard's index. Zeroes a torn tail and makes
+    /// all returned entries durable. Needs no free space and never changes acknowledged data.
     ///
     /// # Errors
     ///
-    /// [`LogError::Lost`], [`LogError::Foreign`] and [`LogError::Damaged`] before anything was
-    /// changed; [`LogError::Io`] when a read fails, or when a torn tail cannot be cut. Nothing that
-    /// was ever acknowledged is changed in any case, and none of it needs room on the disk.
+    /// [`LogError::Lost`], [`LogError::Foreign`] and [`LogError::Damaged`] leave the files
+    /// unchanged. [`LogError::Io`] if a read or the repair fails.
     pub fn open(
         disk: &Arc<dyn Disk>,
         dir: &Path,
@@ -165,16 +164,16 @@ impl Log {
         Ok((log, scanned.shards))
     }
 
-    /// Encodes a record behind the earlier ones. Nothing is durable before [`Log::sync`].
+    /// Encodes a record. It is not durable before [`Log::sync`].
     ///
     /// # Errors
     ///
-    /// When the log has failed, or fails now because a segment cannot be finished or begun.
+    /// Fails if the log has failed, or if it cannot roll over to the next segment.
     pub fn record(&mut self, shard: ShardId, record: &LogRecord) -> io::Result<()> {
         self.place(shard, record).map(|_| ())
     }
 
-    /// Does what [`Log::record`] does and tells where each entry will lie.
+    /// Like [`Log::record`], but returns each entry's location.
     pub(super) fn place(
         &mut self,
         shard: ShardId,
@@ -220,29 +219,28 @@ impl Log {
         })
     }
 
-    /// Makes ready the segments that this record begins, before any of it is encoded. Never fails
-    /// the log: on a full disk it may be tried again when there is room.
+    /// Prepares the new segments that `record` needs. Call this before encoding the record.
     ///
     /// # Errors
     ///
-    /// What the disk says.
+    /// Any disk error. The log stays usable, so the call can be retried after a full disk.
     pub fn prepare_for(&self, record: &LogRecord) -> io::Result<()> {
         self.spares.ensure(self.segments_needed(record)?)
     }
 
-    /// Tells whether a record lies wholly in the segment that frames go to now. Costs next to
-    /// nothing: it is asked before every record.
+    /// Returns whether `record` fits in the active segment. Runs for every record and must be
+    /// cheap.
     pub(super) fn fits(&self, record: &LogRecord) -> bool {
         record.frame_sizes().sum::<u64>() <= self.left()
     }
 
-    /// Returns the bytes left in the segment that frames go to now.
+    /// Returns the free bytes of the active segment.
     fn left(&self) -> u64 {
         let room = self.segments.get(&self.active).map_or(0, |segment| segment.bytes);
         room.saturating_sub(self.append_at + self.pending.len() as u64)
     }
 
-    /// Counts the segments that a record begins.
+    /// Counts the new segments that `record` needs.
     fn segments_needed(&self, record: &LogRecord) -> io::Result<u64> {
         if self.fits(record) {
             return Ok(0);
@@ -261,7 +259,7 @@ impl Log {
         Ok(needed)
     }
 
-    /// What the start of a segment of this size says now.
+    /// Builds the start record for a new segment of this size.
     fn start_of(&self, segment_bytes: u64) -> SegmentStart {
         SegmentStart {
             uuid: self.uuid,
@@ -270,21 +268,21 @@ impl Log {
         }
     }
 
-    /// Writes what was recorded.
+    /// Writes the encoded frames without syncing.
     ///
     /// # Errors
     ///
-    /// When the log has failed or the write does: the log has failed then.
+    /// Fails if the log has failed. A write error fails the log permanently.
     pub fn write(&mut self) -> io::Result<()> {
         self.or_poison(Log::flush)
     }
 
-    /// Writes what was recorded, syncs it and marks it as synced. Then it may be acknowledged.
-    /// Costs one fdatasync (two when a segment was finished); none when there is nothing new.
+    /// Writes and syncs the encoded frames and updates the sync mark. They may then be
+    /// acknowledged. Costs one fdatasync per segment written, and none if nothing is new.
     ///
     /// # Errors
     ///
-    /// When the log has failed or the write or sync does: the log has failed then.
+    /// Fails if the log has failed. A write or sync error fails the log permanently.
     pub fn sync(&mut self) -> io::Result<()> {
         self.or_poison(|log| {
             log.flush()?;
@@ -308,22 +306,22 @@ impl Log {
         })
     }
 
-    /// Makes the mark of the last sync durable too, so that damage done while the node is down
-    /// is told from a torn tail.
+    /// Makes the sync mark durable, so that damage while the node is down cannot pass for a torn
+    /// tail.
     ///
     /// # Errors
     ///
-    /// When the log has failed or the sync does: the log has failed then.
+    /// Fails if the log has failed. A sync error fails the log permanently.
     pub fn sync_mark(&mut self) -> io::Result<()> {
         self.or_poison(|log| log.synced_file.sync())
     }
 
-    /// Takes the segments that nobody needs any more out of use, oldest first, and returns their
-    /// paths for [`Log::remove`]. A segment goes when every shard has durably purged past what it
-    /// has in it; votes and purge marks live on in the start of the next one.
+    /// Takes dead segments out of use, oldest first, and returns their paths for [`Log::remove`]. A
+    /// segment is dead once every shard has durably purged its entries in it. The next segment's
+    /// start preserves the votes and purge marks.
     pub fn take_dead_segments(&mut self) -> Vec<PathBuf> {
         let mut dead = Vec::new();
-        // Only what was synced counts: a purge, and the start of the segment behind.
+        // Both the purge and the next segment's start must be durable.
         if self.synced.sequence != self.sequence || self.failed.is_some() {
             return dead;
         }
@@ -343,11 +341,11 @@ impl Log {
         dead
     }
 
-    /// Removes dead segments. May run on another thread than the log's.
+    /// Removes dead segments. May run on any thread.
     ///
     /// # Errors
     ///
-    /// What the disk says. They are removed at the next open then.
+    /// Any disk error. The remaining segments are removed after the next open.
     pub fn remove(disk: &dyn Disk, dir: &Path, dead: &[PathBuf]) -> io::Result<()> {
         for path in dead {
             disk.remove(path)?;
@@ -364,7 +362,7 @@ impl Log {
     ///
     /// # Errors
     ///
-    /// What the disk says, and `InvalidData` when a frame is damaged.
+    /// Any disk error, or `InvalidData` for a damaged frame.
     pub fn read(
         &self,
         shard: ShardId,
@@ -375,7 +373,7 @@ impl Log {
         index.plan(shard, range, payload_bytes_max, &self.files)?.execute()
     }
 
-    /// Returns how many frames the log has ever had.
+    /// Returns the number of frames since the log was created.
     pub fn sequence(&self) -> u64 {
         self.sequence
     }
@@ -485,8 +483,8 @@ fn push_start(
     Ok(())
 }
 
-/// Tells whether `dir` holds more than what a creation that was cut off leaves: at most a first
-/// segment with nothing behind its start.
+/// Returns whether `dir` holds more than an interrupted creation can leave, which is a first
+/// segment with only its start frame.
 fn is_in_use(disk: &dyn Disk, dir: &Path) -> io::Result<bool> {
     for name in disk.list(dir)? {
         match segment_number(&name) {

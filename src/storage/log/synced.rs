@@ -1,8 +1,8 @@
-//! The side file `synced`: how far the log was synced, in two slots that are written in turn after
-//! each sync of the log and before its acknowledgement.
+//! The side file `synced`, which records how far the log has been synced.
 //!
-//! Each slot lies within one sector, so a power cut leaves an older mark or a newer one, and damage
-//! to one slot leaves the other. Never says more than what was synced.
+//! Its two slots are written alternately, after each sync and before the acknowledgement. Each slot
+//! fits in one sector, so a power cut leaves its old or its new mark. Damage to one slot leaves the
+//! other. A mark never exceeds the synced position.
 
 use std::io;
 use std::path::Path;
@@ -13,7 +13,7 @@ use crate::storage::disk::{Disk, DiskFile};
 
 /// The name of the side file in the log's directory.
 pub(super) const FILE_NAME: &str = "synced";
-/// Each slot has a page of its own, in bytes, so that no write ever touches both.
+/// Each slot has its own page, so that no write touches both.
 const SLOT_STRIDE_BYTES: u64 = 4096;
 /// The whole file's size, in bytes.
 const FILE_BYTES: u64 = 2 * SLOT_STRIDE_BYTES;
@@ -25,7 +25,7 @@ const MAGIC: [u8; 4] = *b"HFSY";
 pub(super) struct SyncedMark {
     /// Every frame up to this sequence was synced; 0 when nothing was.
     pub(super) sequence: u64,
-    /// The segment in which that frame lies.
+    /// The segment that holds that frame.
     pub(super) segment: u64,
 }
 
@@ -43,13 +43,13 @@ fn encode(uuid: &[u8; 16], mark: SyncedMark) -> [u8; SLOT_BYTES] {
     slot[4..20].copy_from_slice(uuid);
     slot[20..28].copy_from_slice(&mark.sequence.to_le_bytes());
     slot[28..36].copy_from_slice(&mark.segment.to_le_bytes());
-    // 36..40 is kept for later, and zero.
+    // Bytes 36..40 are reserved and zero.
     let crc = crc32fast::hash(&slot[..SLOT_BYTES - 4]);
     slot[SLOT_BYTES - 4..].copy_from_slice(&crc.to_le_bytes());
     slot
 }
 
-/// Reads a slot: whose it is and what it says, or `None` when it is torn or was never written.
+/// Decodes a slot into its log uuid and mark. Returns `None` if the slot is invalid.
 fn decode(slot: &[u8; SLOT_BYTES]) -> Option<([u8; 16], SyncedMark)> {
     let u64_at = |at: usize| {
         u64::from_le_bytes(*slot[at..].first_chunk::<8>().expect("the offsets lie in the slot"))
@@ -63,8 +63,7 @@ fn decode(slot: &[u8; SLOT_BYTES]) -> Option<([u8; 16], SyncedMark)> {
 }
 
 impl SyncedFile {
-    /// Creates the side file, both slots saying `mark`, and syncs it. Its name is the caller's to
-    /// sync.
+    /// Creates and syncs the side file with `mark` in both slots. The caller syncs the directory.
     pub(super) fn create(
         disk: &dyn Disk,
         path: &Path,
@@ -90,7 +89,7 @@ impl SyncedFile {
         let file = disk.open(path).map_err(|error| LogError::opening(path, error))?;
         let length = file.length().map_err(|error| LogError::io(path, error))?;
         if length != FILE_BYTES {
-            return Err(damaged(length, "the side file has another length than it was made with"));
+            return Err(damaged(length, "the side file has the wrong length"));
         }
         let mut newest: Option<(u64, SyncedMark)> = None;
         for slot in 0..2 {
@@ -105,15 +104,14 @@ impl SyncedFile {
                 newest = Some((slot, mark));
             }
         }
-        // Both were synced at creation, and each lies within one sector: a power cut leaves its old
-        // bytes or its new ones. So this is no tear.
+        // Both slots were synced at creation and a power cut cannot tear one, so this is damage.
         let Some((slot, mark)) = newest else {
             return Err(damaged(0, "neither slot of the side file can be read"));
         };
         Ok((SyncedFile { file, uuid, next_slot: 1 - slot }, mark))
     }
 
-    /// Writes `mark` over the older slot. Not synced: see the argument in the log's documentation.
+    /// Overwrites the older slot without syncing. The parent module explains why that is safe.
     pub(super) fn write(&mut self, mark: SyncedMark) -> io::Result<()> {
         self.file.write_at(self.next_slot * SLOT_STRIDE_BYTES, &encode(&self.uuid, mark))?;
         self.next_slot = 1 - self.next_slot;

@@ -1,20 +1,16 @@
-//! Where the pages of one shard live: two page databases, written in turn.
+//! The page store: a shard's two page databases, which checkpoints write alternately.
 //!
-//! A [`PageStore`] holds the databases [`Turn::A`] and [`Turn::B`]. At rest each of them is
-//! *empty*, *closed* (whole, synced, with the header that was written last) or *damaged*. The three
-//! are told apart before a byte of it is believed. All operations are on a closed database and
-//! block: `checkpoint/` hands them to a thread of their own.
+//! A [`PageStore`] holds the databases [`Turn::A`] and [`Turn::B`]. At rest, each is *empty*,
+//! *closed* (complete and synced, with its header) or *damaged*. The store determines that state
+//! before it trusts any content. All operations block, so `checkpoint` runs them on its worker.
 //!
-//! Promises, of every implementation:
-//! - From [`PageStore::begin`] until [`PageWriter::close`] has returned, that database is not
-//!   closed:
-//!   a crash in between leaves it damaged or empty, never an old header over new pages.
-//! - The other database is not touched, neither by writing nor by reading ([`PageStore::read`]
-//!   works on a copy).
-//! - Header and pages are one unit: what [`PageReader`] returns is exactly what was written under
-//!   that header.
+//! Every implementation guarantees:
+//! - A crash between [`PageStore::begin`] and the end of [`PageWriter::close`] never leaves an old
+//!   header over new pages. An unfinished database is damaged or empty.
+//! - Writing leaves the other database untouched, and [`PageStore::read`] works on a copy.
+//! - A [`PageReader`] returns exactly the pages that were written with the header.
 //!
-//! It never knows what a page or a header means.
+//! Pages and headers are opaque to the store.
 
 pub mod seal;
 pub mod sim_store;
@@ -28,8 +24,7 @@ use crate::ledger::{PageKey, Turn};
 pub use sim_store::SimPages;
 pub use sled_store::SledPages;
 
-/// The largest page that a database takes, in bytes. (sled writes what is much larger to files that
-/// it never syncs.)
+/// The largest page, in bytes. sled stores much larger values in files that it never syncs.
 pub const PAGE_BYTES_MAX: usize = 16 << 10;
 /// The longest page key, in bytes.
 pub const PAGE_KEY_BYTES_MAX: usize = 64;
@@ -48,73 +43,73 @@ pub type PageChange = (PageKey, Option<Vec<u8>>);
 /// A page as it is stored.
 pub type StoredPage = (PageKey, Vec<u8>);
 
-/// Why a page database could not do what was asked.
+/// A failed operation on a page database.
 #[derive(Debug, thiserror::Error)]
 pub enum PageError {
     /// The disk or its file system failed, or is full ([`io::ErrorKind::StorageFull`]).
     #[error("page database: {0}")]
     Io(#[from] io::Error),
-    /// What is stored is not what was written. The database must be written anew.
+    /// The stored data is corrupt. The database needs a full write.
     #[error("the page database is damaged: {0}")]
     Damaged(String),
-    /// The request breaks a bound of this file; nothing was done.
-    #[error("not a page that can be stored: {0}")]
+    /// The request exceeds a limit of this module. Nothing was done.
+    #[error("invalid page: {0}")]
     Bound(&'static str),
 }
 
-/// What one of the two databases is, at rest.
+/// The state of a database that is not open.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum AtRest {
-    /// There is nothing.
+    /// The database does not exist.
     Empty,
-    /// It was closed under this header, and nothing has changed its files' names or lengths since.
+    /// The database was closed, and its files still have the same names and lengths.
     Closed {
         /// The header as it was given to [`PageWriter::close`].
         header: Vec<u8>,
     },
-    /// There is something that must not be used, for this reason.
+    /// The database is unusable, for this reason.
     Damaged(String),
 }
 
-/// What a step of writing changed.
+/// The net effect of one write step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct StepSum {
-    /// Pages that are there now and were not before, less those that went.
+    /// The change in the number of pages.
     pub pages: i64,
-    /// Bytes of keys and values, likewise.
+    /// The change in the size of keys and values, in bytes.
     pub bytes: i64,
 }
 
-/// A place for the two page databases of one shard.
+/// Storage for the two page databases of one shard.
 pub trait PageStore: Debug + Send + Sync + 'static {
-    /// Removes what a crash may have left beside the two databases (copies, half-removed ones).
+    /// Removes the leftovers of a crash: private copies and partly removed databases.
     ///
     /// # Errors
     ///
     /// [`PageError::Io`].
     fn tidy(&self) -> Result<(), PageError>;
 
-    /// Says what a database is, at a cost that does not grow with its size.
+    /// Returns a database's state, at a cost independent of its size.
     ///
     /// # Errors
     ///
-    /// [`PageError::Io`] when the disk does not let it look.
+    /// [`PageError::Io`].
     fn look(&self, turn: Turn) -> Result<AtRest, PageError>;
 
-    /// Reads every byte of a closed database and compares it with what was closed.
+    /// Checks that no byte of a database has changed since it was closed.
     ///
     /// # Errors
     ///
-    /// [`PageError::Damaged`] when it differs or is not closed, [`PageError::Io`].
+    /// [`PageError::Damaged`] if the database differs or is not closed, or [`PageError::Io`].
     fn verify(&self, turn: Turn) -> Result<(), PageError>;
 
-    /// Opens a database for writing. `whole` removes what is there and makes it anew; otherwise it
-    /// is verified first, and only what differs need be written. It is not closed from here on.
+    /// Opens a database for writing, after which it no longer counts as closed. With `whole`,
+    /// recreates it empty. Otherwise verifies it, so that the caller can write only the changes.
     ///
     /// # Errors
     ///
-    /// [`PageError::Damaged`] when it is not a closed database that verifies (then it can only be
-    /// written whole), [`PageError::Io`].
+    /// [`PageError::Damaged`] if verification fails, which requires a full write, or
+    /// [`PageError::Io`].
     fn begin(&self, turn: Turn, whole: bool) -> Result<Box<dyn PageWriter>, PageError>;
 
     /// Opens a verified copy of a closed database for reading.
@@ -124,7 +119,7 @@ pub trait PageStore: Debug + Send + Sync + 'static {
     /// As [`PageStore::verify`].
     fn read(&self, turn: Turn) -> Result<Box<dyn PageReader>, PageError>;
 
-    /// Makes sure that a database is never again taken for a closed one.
+    /// Durably marks a database as not closed.
     ///
     /// # Errors
     ///
@@ -152,26 +147,25 @@ pub trait PageWriter: Debug + Send {
     ///
     /// # Errors
     ///
-    /// [`PageError::Bound`] before anything is written; any other error ends this writer.
+    /// [`PageError::Bound`] before anything is written. Any other error makes the writer unusable.
     fn write(&mut self, changes: &[PageChange]) -> Result<StepSum, PageError>;
 
-    /// Writes the header last, closes the database and syncs it. When this returns it is closed and
-    /// durable.
+    /// Writes the header, then closes and syncs the database. It is durable on return.
     ///
     /// # Errors
     ///
-    /// Whatever the error, the database is not to be used.
+    /// After any error, the database must not be used.
     fn close(self: Box<Self>, header: &[u8]) -> Result<(), PageError>;
 }
 
 /// A verified copy of a closed database.
 pub trait PageReader: Debug + Send {
-    /// Returns pages in the order of their keys, those after `after`, at least one if there is one,
-    /// and no more than fit `bytes_max` bytes of keys and values beyond the first.
+    /// Returns the pages that follow `after`, in key order, up to `bytes_max` bytes of keys and
+    /// values. Returns at least one page unless none is left.
     ///
     /// # Errors
     ///
-    /// [`PageError::Damaged`], [`PageError::Io`].
+    /// [`PageError::Damaged`] or [`PageError::Io`].
     fn read(
         &mut self,
         after: Option<&PageKey>,
@@ -199,8 +193,7 @@ pub fn check_changes(changes: &[PageChange]) -> Result<(), PageError> {
     Ok(())
 }
 
-/// Adds one change to a step's sum: a page of `new` bytes (key and value) where there was one of
-/// `old` bytes.
+/// Adds one change to `sum`. `old` and `new` are the page's sizes, including its key.
 fn count_change(sum: &mut StepSum, old: Option<usize>, new: Option<usize>) {
     sum.pages += i64::from(new.is_some()) - i64::from(old.is_some());
     // Both are at most PAGE_KEY_BYTES_MAX + PAGE_BYTES_MAX.

@@ -1,12 +1,11 @@
-//! The seal of a closed page database: its header and a hash of each of its files.
+//! The seal of a closed page database: its header and a hash of each file.
 //!
-//! sled can tell some damage and panics, hangs or stays silent at other. So it is never shown bytes
-//! that are not exactly those it left when the database was closed: the seal is written after the
-//! files were synced, removed before they are opened for writing, and every byte is compared before
-//! sled may read it. A database without its seal, with another file, a missing one, another length
-//! or another hash is damaged. A seal is one sealed envelope, replaced atomically.
+//! sled detects some corruption, but can also panic, hang or return wrong data. It therefore only
+//! opens files that match their seal byte for byte. The seal is written atomically after the files
+//! are synced, and removed before they are opened for writing. A database is damaged if its seal is
+//! missing or if any file name, length or hash differs.
 //!
-//! This file never writes to the database itself.
+//! This module never writes to the database itself.
 
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
@@ -28,7 +27,7 @@ const FILES_MAX: usize = 64;
 const SEAL_BYTES_MAX: u64 = 2 << 20;
 const CHUNK_BYTES: usize = 1 << 20;
 
-/// What a closed database consists of.
+/// The manifest of a closed database.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Seal {
     /// The header of the checkpoint, as its owner encoded it.
@@ -44,11 +43,11 @@ struct FileSeal {
 }
 
 impl Seal {
-    /// Reads every file of `dir` and returns its seal.
+    /// Hashes every file in `dir` and returns the seal.
     ///
     /// # Errors
     ///
-    /// [`PageError::Io`]; [`PageError::Damaged`] when something other than files is in there.
+    /// [`PageError::Damaged`] if `dir` has unexpected entries, or [`PageError::Io`].
     pub fn take(dir: &Path, header: &[u8]) -> Result<Seal, PageError> {
         let mut files = Vec::new();
         for (name, _) in list(dir)? {
@@ -58,8 +57,7 @@ impl Seal {
         Ok(Seal { header: header.to_vec(), files })
     }
 
-    /// Writes the seal to `path` atomically and durably: beside it, synced, renamed, directory
-    /// synced.
+    /// Writes the seal to `path` atomically and durably.
     ///
     /// # Errors
     ///
@@ -76,11 +74,11 @@ impl Seal {
         sync_parent(path)
     }
 
-    /// Reads the seal at `path`; `None` when there is none.
+    /// Reads the seal at `path`, if it exists.
     ///
     /// # Errors
     ///
-    /// [`PageError::Damaged`] when it is not a whole seal, [`PageError::Io`].
+    /// [`PageError::Damaged`] if the seal is invalid, or [`PageError::Io`].
     pub fn read(path: &Path) -> Result<Option<Seal>, PageError> {
         let Some(file) = if_exists(File::open(path))? else { return Ok(None) };
         if !file.metadata()?.is_file() {
@@ -111,7 +109,7 @@ impl Seal {
                     let was = file.bytes;
                     return Err(PageError::Damaged(format!("{name} has {bytes} bytes, not {was}")));
                 }
-                None => return Err(PageError::Damaged(format!("{name} was not there"))),
+                None => return Err(PageError::Damaged(format!("{name} is not in the seal"))),
             }
         }
         match self.files.iter().find(|file| !found.iter().any(|(name, _)| *name == file.name)) {
@@ -120,27 +118,27 @@ impl Seal {
         }
     }
 
-    /// Compares every byte of the files in `dir` with the seal, and copies them to `to` on the way
-    /// when it is given (a directory that exists).
+    /// Checks every byte of the files in `dir` against the seal. If `to` is given, also copies them
+    /// into that existing directory.
     ///
     /// # Errors
     ///
-    /// [`PageError::Damaged`] naming the first file that differs, [`PageError::Io`].
+    /// [`PageError::Damaged`] for the first file that differs, or [`PageError::Io`].
     pub fn compare(&self, dir: &Path, to: Option<&Path>) -> Result<(), PageError> {
         self.compare_lengths(dir)?;
         for file in &self.files {
             let target = to.map(|to| to.join(&file.name));
             let (bytes, hash) = hash(&dir.join(&file.name), target.as_deref())?;
             if (bytes, hash) != (file.bytes, file.hash) {
-                return Err(PageError::Damaged(format!("{} has other bytes", file.name)));
+                return Err(PageError::Damaged(format!("{} has the wrong hash", file.name)));
             }
         }
         Ok(())
     }
 }
 
-/// Returns the files of a database with their lengths, by name. sled's `blobs` directory must be
-/// there empty or not at all: what it holds is never synced.
+/// Returns a database's files and their lengths, sorted by name. sled never syncs its `blobs`
+/// directory, so that must be empty or absent.
 fn list(dir: &Path) -> Result<Vec<(String, u64)>, PageError> {
     if !fs::symlink_metadata(dir)?.is_dir() {
         return Err(PageError::Damaged("it is not a directory".into()));
@@ -149,7 +147,7 @@ fn list(dir: &Path) -> Result<Vec<(String, u64)>, PageError> {
     for entry in fs::read_dir(dir)? {
         let entry = entry?;
         let Ok(name) = entry.file_name().into_string() else {
-            return Err(PageError::Damaged("a file with a strange name".into()));
+            return Err(PageError::Damaged("a file name is not UTF-8".into()));
         };
         let meta = entry.metadata()?;
         if meta.is_dir() && name == "blobs" {
@@ -166,7 +164,7 @@ fn list(dir: &Path) -> Result<Vec<(String, u64)>, PageError> {
     Ok(files)
 }
 
-/// Returns length and hash of a file, copying it to `to` on the way.
+/// Returns a file's length and hash, and copies the file to `to` if given.
 fn hash(path: &Path, to: Option<&Path>) -> Result<(u64, u128), PageError> {
     let mut from = File::open(path)?;
     let mut to = to.map(File::create).transpose()?;

@@ -1,12 +1,10 @@
-//! A model of the two page databases at rest, in memory, for the simulator and for tests.
+//! An in-memory model of the page store, for the simulator and tests.
 //!
-//! sled cannot run on the simulated disk, so what the simulator needs of it is modelled: two
-//! databases that survive a crash of the node, of which the one being written is lost to the crash
-//! (as damage or as nothing, by the seed) and the other is untouched. It can be damaged on request,
-//! also silently, as sled was seen to do: pages missing or old under a good header.
+//! sled cannot run on the simulated disk. In this model a crash leaves the database being written
+//! damaged or empty, depending on the seed, and the other intact. Tests can inject damage,
+//! including the silent kind that sled can produce: missing or stale pages under a valid header.
 //!
-//! It is deterministic: the same seed and the same calls leave the same databases. It never reads a
-//! clock or a random source of the machine.
+//! The same seed and calls always give the same databases.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -24,8 +22,8 @@ use crate::runtime::random::SplitMix64;
 
 type Pages = BTreeMap<PageKey, Vec<u8>>;
 
-/// The two page databases of one shard, in memory. Clones are the same place: keep one outside the
-/// node, and it survives the node's crash.
+/// The two page databases of one shard, in memory. Clones share them, so a clone held outside the
+/// node survives its crash.
 #[derive(Debug, Clone)]
 pub struct SimPages {
     state: Arc<Mutex<SimPagesState>>,
@@ -35,9 +33,9 @@ pub struct SimPages {
 struct SimPagesState {
     databases: [SimDatabase; 2],
     random: SplitMix64,
-    /// Counts writers, so that one of a node that has crashed cannot close anything.
+    /// Numbers the writers, so that a crashed node's writer cannot close a database.
     writers: u64,
-    /// Calls until one fails, and how.
+    /// The number of calls before an injected failure, and its kind.
     fault: Option<(u32, io::ErrorKind)>,
 }
 
@@ -49,22 +47,22 @@ enum SimDatabase {
     Damaged(&'static str),
 }
 
-/// What may happen to a closed database at rest.
+/// Damage to inject into a closed database.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SimDamage {
-    /// It is not there any more.
+    /// The database is deleted.
     Deleted,
-    /// Looking at it shows the damage.
+    /// [`PageStore::look`] detects the damage.
     Plain,
-    /// Only reading all of it shows the damage.
+    /// Only a full verification detects the damage.
     Hidden,
-    /// One of its pages is missing or another under a good header: only its number or the digest
-    /// shows it.
+    /// A page is missing or altered under a valid header. Only the page count or the digest reveals
+    /// it.
     Silent,
 }
 
 impl SimPages {
-    /// Returns two empty databases; `seed` decides what crashes leave.
+    /// Returns two empty databases. `seed` determines the effect of crashes.
     pub fn new(seed: u64) -> SimPages {
         let databases = [SimDatabase::Empty, SimDatabase::Empty];
         let state =
@@ -84,7 +82,7 @@ impl SimPages {
                 let SimDatabase::Closed { pages, .. } = database else { return };
                 let pages = Arc::make_mut(pages);
                 if damage == SimDamage::Hidden {
-                    // A page that no ledger makes stands for bytes that do not match the seal.
+                    // The empty key, which no ledger writes, represents a mismatch with the seal.
                     pages.insert(PageKey(Vec::new()), Vec::new());
                     return;
                 }
@@ -101,33 +99,33 @@ impl SimPages {
         }
     }
 
-    /// Returns a database as it is now, to be put back later as an older one of its kind.
+    /// Saves a database's current state for [`SimPages::put_back`].
     pub fn keep(&self, turn: Turn) -> SimKept {
         SimKept(self.state.lock().database(turn).clone())
     }
 
-    /// Puts a kept database back: a roll-back at rest.
+    /// Rolls a database back to a saved state.
     pub fn put_back(&self, turn: Turn, kept: &SimKept) {
         *self.state.lock().database(turn) = kept.0.clone();
     }
 
-    /// Makes the call after the next `calls` ones that write or read fail with `kind`.
+    /// Lets `calls` more reads or writes succeed, then fails one with `kind`.
     pub fn fail_after(&self, calls: u32, kind: io::ErrorKind) {
         self.state.lock().fault = Some((calls, kind));
     }
 
-    /// No call is to fail any more.
+    /// Cancels the pending failure.
     pub fn heal(&self) {
         self.state.lock().fault = None;
     }
 
-    /// Tells whether a call is still to fail.
+    /// Returns whether a failure is pending.
     pub fn is_to_fail(&self) -> bool {
         self.state.lock().fault.is_some()
     }
 }
 
-/// A database that was kept by [`SimPages::keep`].
+/// A database state saved by [`SimPages::keep`].
 #[derive(Debug, Clone)]
 pub struct SimKept(SimDatabase);
 
@@ -152,7 +150,7 @@ impl SimPagesState {
             }
             SimDatabase::Damaged(reason) => Err(PageError::Damaged((*reason).into())),
             SimDatabase::Closed { pages, .. } if pages.contains_key(&PageKey(Vec::new())) => {
-                Err(PageError::Damaged("db has other bytes".into()))
+                Err(PageError::Damaged("db has the wrong hash".into()))
             }
             SimDatabase::Closed { header, pages } => Ok((header.clone(), Arc::clone(pages))),
         }
@@ -194,7 +192,7 @@ impl PageStore for SimPages {
         };
         state.writers += 1;
         let writer = state.writers;
-        // What a crash leaves is decided here, so that it does not depend on when it comes.
+        // Draw the effect of a crash now, so that it does not depend on the crash's timing.
         let after_crash = match state.random.next_u64() % 4 {
             0 if whole => None,
             1 => Some("its seal: checksum mismatch"),

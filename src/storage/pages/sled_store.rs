@@ -1,19 +1,19 @@
-//! The page store on real files: each database is a sled 0.34.7 directory with a seal beside it.
+//! The page store on real files. `a/` and `b/` are sled 0.34.7 databases, and `a.seal` and `b.seal`
+//! are their seals (see [`super::seal`]).
 //!
-//! `a/` and `b/` are the databases, `a.seal` and `b.seal` their seals (see [`super::seal`]). sled
-//! is used by these rules, each with a measurement behind it: 8 MiB segments, which can never
-//! change; values ≤ 16 KiB and `blobs/` found empty, since sled never syncs what it writes there;
-//! no compression; a small cache; deletes in steps; only the blocking `flush()`, from one thread
-//! at a time, never the asynchronous one; every file synced by us, since sled's flush is not a
-//! sync; panics caught; closing and its file lock waited for with a deadline. After a panic the
-//! database object is leaked on purpose: dropping it may wait for a thread that is gone.
+//! Rules for using sled:
+//! - Segments have 8 MiB, which can never change. Compression is off and the cache is small.
+//! - Values have at most 16 KiB and `blobs/` stays empty, because sled never syncs blobs.
+//! - Deletes happen in bounded steps.
+//! - Only the blocking `flush()` is used, from one thread at a time. It does not sync everything,
+//!   so this module syncs every file itself.
+//! - Closing, and the release of sled's file lock, have a timeout.
+//! - Panics are caught. The database is then leaked, because its drop may wait for a dead thread.
+//! - Opening a database writes to it, so readers open a private copy, verified against the seal.
 //!
-//! An empty `snap.*` file (sled's own hard-stop damage, which blocks its open) is *not* mended by
-//! removing it: a database that was closed and synced by us cannot come by one, so it is damage at
-//! rest like any other, and the other database, the log or a peer has the state.
-//!
-//! This file never opens a closed database in order to read it: sled's open writes. Reading works
-//! on a private copy in the same directory, which is compared with the seal while it is copied.
+//! A hard stop can leave an empty `snap.*` file, which prevents sled from opening. This module does
+//! not repair that. A closed and synced database never has such a file, so it is ordinary damage,
+//! and the state comes from the other database, the log or a peer.
 
 use std::fmt;
 use std::fs::{self, File};
@@ -34,28 +34,28 @@ use crate::ledger::{PageKey, Turn};
 use crate::planted::{Fault, planted};
 use crate::storage::disk::{Disk, RealDisk, if_exists};
 
-/// sled's segment size, in bytes. It is in the files: it can never change.
+/// sled's segment size, in bytes. It is part of the file format and must never change.
 const SEGMENT_BYTES: usize = 8 << 20;
 /// sled's page cache of one open database, in bytes.
 const CACHE_BYTES: u64 = 32 << 20;
 /// How often sled's own thread rolls its buffer and rewrites pages out of sparse segments, in ms.
 const FLUSH_EVERY_MS: u64 = 500;
-/// How long closing a database may take before it is given up for damaged.
+/// A database that takes longer than this to close counts as damaged.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The tree that holds the pages; the default tree holds the header.
 const PAGES_TREE: &[u8] = b"pages";
 const HEADER_KEY: &[u8] = b"header";
-/// What the names of private copies begin with.
+/// The name prefix of private copies.
 const COPY: &str = "copy";
 
-/// With less room than this beside a copy, in bytes, sled's failure on it is the disk's.
+/// With fewer free bytes than this, a sled failure on a verified copy is blamed on a full disk.
 const COPY_ROOM_BYTES_MIN: u64 = 2 * SEGMENT_BYTES as u64;
 
 /// The two page databases of one shard in a directory.
 #[derive(Debug, Clone)]
 pub struct SledPages {
     dir: PathBuf,
-    /// Where private copies are made: the directory itself, unless nothing may change in there.
+    /// The directory for private copies: `dir`, unless the store is read-only.
     scratch: PathBuf,
 }
 
@@ -75,9 +75,8 @@ impl SledPages {
         Ok(SledPages { scratch: dir.clone(), dir })
     }
 
-    /// Returns the store in `dir` for one who only looks: its private copies are made in `scratch`,
-    /// a directory that is there, and nothing is made or changed in `dir` by looking, verifying and
-    /// reading.
+    /// Opens the store in `dir` for inspection. Private copies go to the existing directory
+    /// `scratch`, so `look`, `verify` and `read` leave `dir` unchanged.
     pub fn to_look_at(dir: impl Into<PathBuf>, scratch: impl Into<PathBuf>) -> SledPages {
         SledPages { dir: dir.into(), scratch: scratch.into() }
     }
@@ -116,7 +115,7 @@ fn name(turn: Turn) -> &'static str {
     }
 }
 
-/// Removes a directory with all that is in it, or whatever else has that name.
+/// Removes a file or a directory tree, if it exists.
 fn remove_all(path: &Path) -> Result<(), PageError> {
     let Some(meta) = if_exists(fs::symlink_metadata(path))? else { return Ok(()) };
     if_exists(if meta.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) })?;
@@ -182,12 +181,12 @@ impl PageStore for SledPages {
             let copy = PrivateCopy(self.temporary_path(COPY));
             fs::create_dir(&copy.0)?;
             seal.compare(&from, Some(&copy.0))?;
-            // Every byte is what was closed. sled writes as it opens, and panics for want of room.
+            // The copy is verified. sled writes while opening, and panics if the disk is full.
             let or_full = |error| self.or_full(error);
             let mut open = OpenPages::open(&copy.0, None).map_err(or_full)?;
             let header = open.call(|db, _| db.get(HEADER_KEY)).map_err(or_full)?;
             if header.as_deref() != Some(&seal.header[..]) {
-                return Err(PageError::Damaged("its header is not its seal's".into()));
+                return Err(PageError::Damaged("its header differs from its seal".into()));
             }
             Ok(Box::new(SledReader { open, _copy: copy }) as Box<dyn PageReader>)
         };
@@ -199,7 +198,7 @@ impl PageStore for SledPages {
     }
 
     fn clear(&self, turn: Turn) -> Result<(), PageError> {
-        // The seal goes first: a database half removed must not look like a closed one.
+        // Remove the seal first, so that a partly removed database never looks closed.
         self.unseal(turn)?;
         let gone = self.temporary_path("gone");
         if if_exists(fs::rename(self.database(turn), &gone))?.is_some() {
@@ -226,7 +225,7 @@ impl PageStore for SledPages {
 }
 
 impl SledPages {
-    /// Says in an error which database it is about.
+    /// Adds the database's path to a damage report.
     fn with_path(&self, turn: Turn, error: PageError) -> PageError {
         match error {
             PageError::Damaged(reason) => {
@@ -236,7 +235,7 @@ impl SledPages {
         }
     }
 
-    /// Says of an error on a copy of sound files that the disk is full, when it is.
+    /// Reclassifies damage to a verified copy as a full disk if little space is free.
     fn or_full(&self, error: PageError) -> PageError {
         let free = RealDisk.free_bytes(&self.scratch);
         match error {
@@ -285,8 +284,8 @@ impl OpenPages {
         Ok(OpenPages { dir: dir.to_path_buf(), trees: Some(trees) })
     }
 
-    /// Calls sled; an error or a panic in there ends this database. One that has failed is never
-    /// dropped on this thread: sled's drop may wait for a thread that is gone.
+    /// Calls sled. An error or a panic makes the database unusable. A failed database is never
+    /// dropped on this thread, because sled's drop may wait for a dead thread.
     fn call<T>(
         &mut self,
         work: impl FnOnce(&sled::Db, &sled::Tree) -> sled::Result<T>,
@@ -303,8 +302,8 @@ impl OpenPages {
         done
     }
 
-    /// Drops the database and waits until sled has let go of its file: its threads may still write
-    /// or truncate for a moment.
+    /// Drops the database and waits for sled to release its file lock. Until then, sled's threads
+    /// may still write or truncate.
     fn close(&mut self) -> Result<(), PageError> {
         let Some(trees) = self.trees.take() else {
             return Ok(());
@@ -313,7 +312,7 @@ impl OpenPages {
         let (done, closed) = std::sync::mpsc::sync_channel(1);
         std::thread::Builder::new().name("pages-close".into()).spawn(move || {
             let dropped = catch_unwind(AssertUnwindSafe(|| drop(trees)));
-            // Nobody listens any more when it took too long.
+            // The receiver may have timed out.
             let _ = done.send(dropped.is_ok());
         })?;
         if closed.recv_timeout(CLOSE_TIMEOUT) != Ok(true) {
@@ -328,7 +327,7 @@ impl OpenPages {
                     std::thread::sleep(Duration::from_millis(1));
                 }
                 Err(fs::TryLockError::WouldBlock) => {
-                    return Err(PageError::Damaged("sled did not let go of its file".into()));
+                    return Err(PageError::Damaged("sled did not release its file lock".into()));
                 }
             }
         }
@@ -403,7 +402,7 @@ impl PageWriter for SledWriter {
             return Err(PageError::Bound("a header has at most 1 MiB"));
         }
         self.open.call(|db, _| {
-            // The pages first, all of them; then the header, last.
+            // Flush all pages before writing the header.
             db.flush()?;
             db.insert(HEADER_KEY, header)?;
             db.flush()
@@ -418,7 +417,7 @@ impl PageWriter for SledWriter {
     }
 }
 
-/// A directory that goes when this goes.
+/// A directory that is removed on drop.
 #[derive(Debug)]
 struct PrivateCopy(PathBuf);
 
@@ -426,7 +425,7 @@ impl Drop for PrivateCopy {
     fn drop(&mut self) {
         if let Err(error) = fs::remove_dir_all(&self.0) {
             // The next start removes it.
-            tracing::warn!(dir = %self.0.display(), %error, "a copy of a page database stays");
+            tracing::warn!(dir = %self.0.display(), %error, "cannot remove a database copy");
         }
     }
 }

@@ -1,13 +1,12 @@
-//! A disk in memory that loses power honestly.
+//! An in-memory disk that models power cuts.
 //!
-//! Every file keeps what is durable apart from what was written since its last sync, by sectors of
-//! 512 bytes; every name made, renamed or removed is pending until its directory is synced. A power
-//! cut lets a chosen subset of the pending changes survive: any sector, in any version written
-//! since the last sync; any length; any name. It never invents bytes and never loses synced ones.
+//! Each file separates durable from unsynced data, in sectors of 512 bytes. Creations, renames and
+//! removals are pending until their directory is synced. A power cut keeps any subset of the
+//! pending sector versions, lengths and names. It never invents bytes or loses synced ones.
 //!
-//! It is also a disk that errs on demand: a write or sync that fails, no room, syncs that are slow
-//! (virtual time) or hang, bits flipped and files cut or removed at rest. Everything is
-//! deterministic: the only choices are those that the caller or the caller's seed makes.
+//! Tests can also inject failed writes and syncs, a full disk, slow or hung syncs, bit flips, and
+//! truncated or missing files. Only the caller and its seed make choices, so runs are
+//! deterministic.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -32,9 +31,9 @@ use sectors::{FileState, survive};
 /// A fault to inject.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DiskFault {
-    /// The operation fails as a failing device does (EIO).
+    /// A device error (EIO).
     Io,
-    /// The operation fails for want of room (ENOSPC).
+    /// A full disk (ENOSPC).
     Full,
 }
 
@@ -49,24 +48,23 @@ impl DiskFault {
     }
 }
 
-/// One thing a power cut decides, given to the chooser of [`SimDisk::after_power_cut`].
+/// A change that a power cut may lose. See [`SimDisk::after_power_cut`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum UnsyncedChange {
-    /// Whether a name change reached the disk.
+    /// A creation, rename or removal.
     Name(PathBuf),
-    /// Whether a file's new length reached the disk.
+    /// A file's new length.
     Length(PathBuf),
-    /// Whether a sector reached the disk, and in which of its versions.
+    /// A written sector, which may have several versions.
     Sector(PathBuf, u64),
 }
 
-/// A simulated disk, in the hand of whoever runs the test. Clones are handles to the same disk. It
-/// is a [`Disk`] itself, one that outlives crashes; a node that shall die in them gets a
-/// [`SimDisk::mount`].
+/// A test's handle to a simulated disk. Clones share the disk, and the handle survives crashes.
+/// Give a node a [`SimDisk::mount`], which does not.
 #[derive(Clone, Default)]
 pub struct SimDisk {
     shared: Arc<SimDiskShared>,
-    /// The only epoch in which this handle works; any, for the test's own.
+    /// The only epoch in which a mount works. `None` for the test's handle.
     epoch: Option<u64>,
 }
 
@@ -84,11 +82,11 @@ impl fmt::Debug for SimDisk {
 
 #[derive(Clone, Default)]
 struct SimDiskState {
-    /// Counts power cuts; handles of an earlier epoch are dead.
+    /// Counts crashes. Handles from an earlier epoch fail.
     epoch: u64,
     /// Names as a running process sees them.
     names: BTreeMap<PathBuf, Inode>,
-    /// Names as they are after a power cut without luck.
+    /// Names after a power cut that loses every pending change.
     durable_names: BTreeMap<PathBuf, Inode>,
     /// Name changes since the last sync of their directory, in order.
     pending: Vec<NameChange>,
@@ -145,15 +143,14 @@ impl SimDisk {
         }
     }
 
-    /// Returns the disk for one life of a process: after the next [`SimDisk::power_cut`] or
-    /// [`SimDisk::process_kill`] everything that is done through it, and through files opened
-    /// through it, fails.
+    /// Mounts the disk for one run of a process. The mount and its open files fail after the next
+    /// [`SimDisk::power_cut`] or [`SimDisk::process_kill`].
     pub fn mount(&self) -> Arc<dyn Disk> {
         let epoch = Some(self.shared.state.lock().epoch);
         Arc::new(SimDisk { shared: self.shared.clone(), epoch })
     }
 
-    /// Locks the state for a handle that may be dead.
+    /// Locks the state, or fails if this mount predates a crash.
     fn alive(&self) -> io::Result<(MutexGuard<'_, SimDiskState>, u64)> {
         let state = self.shared.state.lock();
         let epoch = self.epoch.unwrap_or(state.epoch);
@@ -163,11 +160,11 @@ impl SimDisk {
         Ok((state, epoch))
     }
 
-    /// Cuts the power of *this* disk: pending changes survive as `seed` decides, every open handle
-    /// is dead, faults and hangs are over.
+    /// Cuts the power. `seed` selects the pending changes that survive. Open handles become
+    /// invalid, and injected faults are cleared.
     pub fn power_cut(&self, seed: u64) {
         let mut rng = SmallRng::seed_from_u64(seed);
-        // Power cuts come in kinds: nothing survives, everything does, or some of it.
+        // Vary the survival rate between cuts, including none and all.
         let odds: f64 = [0.0, 1.0, 0.5, 0.1, 0.9][rng.random_range(0..5)];
         let after = self.after_power_cut(&mut |_, versions| {
             rng.random_bool(odds).then(|| {
@@ -182,8 +179,8 @@ impl SimDisk {
         self.shared.resumed.notify_all();
     }
 
-    /// Kills the process that uses *this* disk, not the machine: every open handle is dead, what
-    /// was written stays as written, synced or not; faults and hangs are over.
+    /// Kills the process but not the machine, so unsynced writes remain. Open handles become
+    /// invalid, and injected faults are cleared.
     pub fn process_kill(&self) {
         let mut state = self.shared.state.lock();
         state.epoch += 1;
@@ -192,9 +189,10 @@ impl SimDisk {
         self.shared.resumed.notify_all();
     }
 
-    /// Returns another disk, with what this one would hold after a power cut now. `choose` is asked
-    /// for each pending change, in a fixed order, with the number of versions it has: `None` loses
-    /// it, `Some(i)` lets version `i` survive. This disk goes on as if nothing had happened.
+    /// Returns a copy of this disk as it would be after a power cut.
+    ///
+    /// `choose` receives each pending change and its number of versions, in a fixed order. It
+    /// returns `None` to lose the change, or `Some(i)` to keep version `i`.
     pub fn after_power_cut(
         &self,
         choose: &mut dyn FnMut(&UnsyncedChange, usize) -> Option<usize>,
@@ -220,7 +218,7 @@ impl SimDisk {
         SimDisk::with_state(state)
     }
 
-    /// Returns what [`SimDisk::after_power_cut`] would ask, with the versions of each.
+    /// Returns each pending change and its number of versions.
     pub fn pending(&self) -> Vec<(UnsyncedChange, usize)> {
         let mut all = Vec::new();
         self.after_power_cut(&mut |choice, versions| {
@@ -230,13 +228,12 @@ impl SimDisk {
         all
     }
 
-    /// Returns another disk that holds exactly what this one holds now, pending changes included.
+    /// Returns an independent copy of this disk, including pending changes.
     pub fn fork(&self) -> SimDisk {
         SimDisk::with_state(self.shared.state.lock().clone())
     }
 
-    /// From now on, `count` more operations that change the disk succeed and every later one fails
-    /// as on a machine without power.
+    /// Lets `count` more modifying operations succeed, then fails all later ones.
     pub fn power_off_after(&self, count: u64) {
         let mut state = self.shared.state.lock();
         state.power_off_after = Some(state.counts.operations + count);
@@ -249,16 +246,15 @@ impl SimDisk {
         state.write_faults.insert(at, fault);
     }
 
-    /// Makes the `nth` sync of file data from now (1 is the next) fail, once. What was not synced
-    /// goes on being shown to readers but never reaches the disk unless it is written again, as on
-    /// Linux: a later sync that succeeds proves nothing.
+    /// Fails the `nth` data sync from now (1 is the next), once. As on Linux, the unsynced data
+    /// stays readable, but a later successful sync does not persist it unless it is rewritten.
     pub fn fail_sync(&self, nth: u64, fault: DiskFault) {
         let mut state = self.shared.state.lock();
         let at = state.counts.syncs + nth;
         state.sync_faults.insert(at, fault);
     }
 
-    /// Limits the sum of all files' lengths; what would grow them beyond it fails with ENOSPC.
+    /// Limits the total length of all files. Growth beyond the limit fails with ENOSPC.
     pub fn set_capacity(&self, bytes: Option<u64>) {
         self.shared.state.lock().capacity_bytes = bytes;
     }
@@ -268,13 +264,13 @@ impl SimDisk {
         self.shared.state.lock().sync_delay = delay;
     }
 
-    /// Makes syncs hang from now on, or lets them through again.
+    /// Makes syncs hang, or resumes them.
     pub fn set_hung(&self, hung: bool) {
         self.shared.state.lock().hung = hung;
         self.shared.resumed.notify_all();
     }
 
-    /// Loses everything, as when the machine gets a new disk: every open handle is dead.
+    /// Erases everything, like a disk replacement. Open handles become invalid.
     pub fn wipe(&self) {
         let mut state = self.shared.state.lock();
         let (epoch, sync_delay) = (state.epoch + 1, state.sync_delay);
@@ -283,11 +279,11 @@ impl SimDisk {
         self.shared.resumed.notify_all();
     }
 
-    /// Flips the bits of `mask` in one byte at rest.
+    /// Flips the bits of `mask` in one durable byte.
     ///
     /// # Panics
     ///
-    /// When there is no such file or byte.
+    /// If the file or the offset does not exist.
     pub fn flip(&self, path: &Path, offset: u64, mask: u8) {
         self.at_rest(path, |file| {
             let at = usize::try_from(offset).expect("small");
@@ -295,11 +291,11 @@ impl SimDisk {
         });
     }
 
-    /// Cuts a file to `length` at rest.
+    /// Durably truncates a file to `length`.
     ///
     /// # Panics
     ///
-    /// When there is no such file.
+    /// If the file does not exist.
     pub fn cut(&self, path: &Path, length: u64) {
         self.at_rest(path, |file| {
             file.durable.truncate(usize::try_from(length).expect("small"));
@@ -315,7 +311,7 @@ impl SimDisk {
         state.pending.retain(|change| change.path() != path);
     }
 
-    /// Returns the bytes of a file as a running process sees them, or `None` without one.
+    /// Returns a file's bytes as a running process sees them, if the file exists.
     pub fn contents(&self, path: &Path) -> Option<Vec<u8>> {
         let state = self.shared.state.lock();
         let Some(Inode::File(id)) = state.names.get(path) else { return None };

@@ -1,4 +1,4 @@
-//! The simulated disk as the code under test sees it: one life's mount, and its open files.
+//! The [`Disk`] and [`DiskFile`] implementations of the simulated disk.
 
 use std::fmt;
 use std::io;
@@ -168,7 +168,7 @@ impl DiskFile for SimFile {
         match fault {
             None => file.write(offset, bytes),
             Some(fault) => {
-                // A failed write may have written some of it.
+                // A failed write may be partial.
                 file.write(offset, &bytes[..bytes.len() / 2]);
                 return Err(fault.error());
             }

@@ -1,5 +1,5 @@
-//! One file of a simulated disk: what is durable, what is only written, and what a failed sync left
-//! for readers to see. Decides nothing by itself: what survives is the chooser's word.
+//! One file of a simulated disk: its durable bytes, its unsynced sectors, and the sectors that a
+//! failed sync left only in the page cache.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -16,9 +16,9 @@ pub(super) struct FileState {
     pub(super) durable: Vec<u8>,
     /// The length that a running process sees.
     pub(super) length: u64,
-    /// Versions of each sector written since the last sync; the last one is what reads see.
+    /// The versions of each sector written since the last sync. Reads see the last one.
     unsynced: BTreeMap<u64, Vec<[u8; SECTOR_BYTES]>>,
-    /// Sectors that a failed sync gave up: reads see them, no later sync writes them.
+    /// Sectors abandoned by a failed sync. Reads see them, but no later sync writes them.
     pub(super) cache_only: BTreeMap<u64, [u8; SECTOR_BYTES]>,
 }
 
@@ -74,7 +74,7 @@ impl FileState {
 
     pub(super) fn set_len(&mut self, length: u64) {
         if length < self.length {
-            // What lay behind the cut reads as zeros if the file grows again.
+            // The truncated range must read as zeros if the file grows again.
             let first = length / SECTOR_BYTES as u64;
             for number in first..self.length.div_ceil(SECTOR_BYTES as u64) {
                 let mut sector = self.sector(number);
@@ -94,7 +94,7 @@ impl FileState {
         self.durable.resize(usize::try_from(self.length).expect("small"), 0);
     }
 
-    /// Does what Linux does when a sync fails: calls the pages clean and goes on showing them.
+    /// Models a failed sync on Linux: the pages are marked clean and stay readable.
     pub(super) fn fail_sync(&mut self) {
         for (number, versions) in std::mem::take(&mut self.unsynced) {
             self.cache_only
@@ -111,7 +111,7 @@ impl FileState {
     }
 }
 
-/// Decides what of a file survives.
+/// Returns the file's state after a power cut, as selected by `choose`.
 pub(super) fn survive(
     path: &Path,
     mut file: FileState,
