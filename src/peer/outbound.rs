@@ -91,7 +91,7 @@ impl<'a> OutboundConnection<'a> {
             CloseCause::Closed => "the link was closed".to_owned(),
             CloseCause::Unresponsive => {
                 add(&network.counters.given_up, 1);
-                tracing::debug!(peer = %to.node, ?shard, ?lane, "closing an unresponsive connection");
+                tracing::debug!(peer = %to.node, ?shard, ?lane, "closing a silent connection");
                 "the peer has gone silent".to_owned()
             }
             CloseCause::Broken(error) if error.is_bad_input() => {
