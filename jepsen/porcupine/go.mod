@@ -1,0 +1,3 @@
+module holdfast/porcupine
+
+go 1.22
