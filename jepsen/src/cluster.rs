@@ -22,7 +22,7 @@ use crate::roll::Roll;
 use crate::tool;
 
 /// How long a node may take to do what should be done at once.
-const SOON: Duration = Duration::from_secs(20);
+pub(crate) const SOON: Duration = Duration::from_secs(20);
 /// Between two looks at a process.
 pub(crate) const LOOK_AGAIN: Duration = Duration::from_millis(20);
 
@@ -38,7 +38,8 @@ pub(crate) enum Ground {
 /// What a cluster is made of.
 #[derive(Debug, Clone)]
 pub(crate) struct Plan {
-    pub(crate) binary: PathBuf,
+    /// The builds under test, oldest first.
+    pub(crate) binaries: Vec<PathBuf>,
     pub(crate) nodes: u64,
     pub(crate) shards: u64,
     pub(crate) ground: Ground,
@@ -58,6 +59,8 @@ pub(crate) struct Node {
     pub(crate) id: u64,
     pub(crate) http: SocketAddr,
     pub(crate) disk: Disk,
+    /// The index in [`Plan::binaries`] of the build that the node starts with.
+    pub(crate) build: usize,
     config: PathBuf,
     log: PathBuf,
     clock: PathBuf,
@@ -138,7 +141,10 @@ impl Cluster {
         let http = self.plan.http(id);
         write(&config, &configuration(id, http, &disk.data()))?;
         let (child, pid, told_to_end) = (None, None, false);
-        let node = Node { id, http, disk, config, log, clock, join, child, pid, told_to_end };
+        // With every build among the founders, the cluster picks a schema version that all read.
+        let build = usize::try_from(id - 1).expect("a few nodes") % self.plan.binaries.len();
+        let node =
+            Node { id, http, disk, build, config, log, clock, join, child, pid, told_to_end };
         self.nodes.insert(id, node);
         self.roll.know(id, http);
         Ok(())
@@ -179,7 +185,7 @@ impl Cluster {
     async fn init(&self) -> Result<(), String> {
         let urls: Vec<String> =
             self.nodes.values().map(|node| format!("http://{}", node.http)).collect();
-        let binary = self.plan.binary.to_string_lossy();
+        let binary = self.plan.binaries[0].to_string_lossy();
         let (urls, shards) = (urls.join(","), self.plan.shards.to_string());
         let plan = self.plan.scratch.join("init.json");
         let plan = plan.to_string_lossy();
@@ -217,7 +223,7 @@ impl Cluster {
     /// When it cannot be started, or runs already.
     pub(crate) fn start(&mut self, id: u64) -> Result<(), String> {
         let (ground, faketime) = (self.plan.ground, self.faketime.clone());
-        let binary = self.plan.binary.clone();
+        let binary = self.plan.binaries[self.node(id).build].clone();
         let node = self.node_mut(id);
         if node.is_running() {
             return Err(format!("node {id} runs already"));
@@ -228,7 +234,7 @@ impl Cluster {
         let mut command = match ground {
             Ground::Namespaces => {
                 let mut command = Command::new("nsenter");
-                command.arg(format!("--net=/run/netns/{}", net::namespace(id))).arg(&binary);
+                command.arg(net::enter(id)).arg(&binary);
                 command
             }
             Ground::Loopback => Command::new(&binary),
@@ -459,7 +465,8 @@ impl Node {
     pub(crate) fn last_words(&self, lines: usize) -> String {
         let text = std::fs::read(&self.log).unwrap_or_default();
         let text = String::from_utf8_lossy(&text);
-        let all: Vec<&str> = text.lines().collect();
+        // The errors of a stopping Raft core would displace the cause of the exit.
+        let all: Vec<&str> = text.lines().filter(|line| !line.contains(" openraft::")).collect();
         all[all.len().saturating_sub(lines)..].join(" | ")
     }
 }
@@ -491,7 +498,7 @@ fn configuration(id: u64, http: SocketAddr, data: &Path) -> String {
         "[node]\nname = \"n{id}\"\ndata_dir = \"{data}\"\n\n\
          [http]\nlisten = \"{http}\"\n\n\
          [peer]\nlisten = \"{ip}:{PEER_PORT}\"\n\n\
-         [log]\nsegment_bytes = 4194304\nballast_bytes = 8388608\n\n\
+         [log]\nsegment_bytes = 4194304\nballast_bytes = 8388608\nqueue_max = 16\n\n\
          [checkpoint]\ninterval_ms = 4000\n"
     )
 }

@@ -11,6 +11,14 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
+/// One millisecond in the history's unit, ns.
+pub(crate) const MS: u64 = 1_000_000;
+
+/// Converts a duration to whole ms.
+pub(crate) fn millis(duration: std::time::Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
 /// What an event says of its operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -38,6 +46,16 @@ pub(crate) enum Act {
     Adjust,
     /// Changes an item's regions.
     Relayout,
+    /// Deletes an item.
+    Delete,
+    /// Pauses an item's sale.
+    Pause,
+    /// Resumes an item's sale.
+    Resume,
+    /// Ends an item's sale permanently.
+    Close,
+    /// Moves stock between two buckets.
+    Move,
     /// Reads where an item's stock lies.
     Layout,
     /// Reads an item's stock.
@@ -68,11 +86,19 @@ pub(crate) enum Act {
     Drained,
     /// A removed node says why it serves nothing.
     Removed,
+    /// A measurement of how long this machine makes the suite wait.
+    Machine,
     /// Something worth knowing that no checker reads.
     Note,
 }
 
 impl Act {
+    /// Returns its name in the history.
+    pub(crate) fn name(self) -> String {
+        let name = serde_json::to_value(self).expect("plain data");
+        name.as_str().expect("a unit variant").to_owned()
+    }
+
     /// Whether it changes stock, holds or keys.
     pub(crate) fn changes(self) -> bool {
         match self {
@@ -84,7 +110,12 @@ impl Act {
             | Act::Return
             | Act::Void
             | Act::Adjust
-            | Act::Relayout => true,
+            | Act::Relayout
+            | Act::Delete
+            | Act::Pause
+            | Act::Resume
+            | Act::Close
+            | Act::Move => true,
             Act::Layout
             | Act::Receipt
             | Act::Stock
@@ -101,6 +132,7 @@ impl Act {
             | Act::Members
             | Act::Drained
             | Act::Removed
+            | Act::Machine
             | Act::Note => false,
         }
     }
@@ -262,6 +294,15 @@ value! {
     /// How many shards a node leads, and whether it stays drained.
     leads: u64;
     drained: bool;
+    /// The source and target buckets of a move.
+    from: u64;
+    to: u64;
+    /// The running total of units sent between those buckets, right after the move.
+    sent: u64;
+    /// A machine sample: its length, its wait for a processor, and the duration of its disk sync.
+    span_ms: u64;
+    cpu_wait_ms: u64;
+    sync_ms: u64;
     note: String;
 }
 
@@ -342,7 +383,9 @@ impl<'a> Op<'a> {
     /// the first of its key.
     pub(crate) fn is_fresh_change(&self) -> bool {
         let replayed = self.told().is_some_and(|told| told.replayed == Some(true));
-        self.is_ok() && self.f().changes() && self.f() != Act::Void && !replayed
+        let may_repeat =
+            matches!(self.f(), Act::Void | Act::Delete | Act::Pause | Act::Resume | Act::Close);
+        self.is_ok() && self.f().changes() && !may_repeat && !replayed
     }
 
     /// When it ended; the end of time when that is unknown.

@@ -18,8 +18,10 @@
 mod check;
 mod client;
 mod cluster;
+mod delay;
 mod dice;
 mod disk;
+mod export;
 mod history;
 mod last;
 mod model;
@@ -37,6 +39,8 @@ mod roll;
 mod room;
 mod run;
 mod sandbox;
+mod schedule;
+mod starvation;
 mod timeline;
 mod tool;
 mod verdict;
@@ -70,6 +74,9 @@ fn main() -> ExitCode {
         match options.command {
             Command::Run(run) => start(*run).await,
             Command::Check(check) => judge(&check),
+            Command::Export(options) => export(&options.history),
+            Command::Delay(shape) => delay::serve(shape)
+                .map_or_else(|error| failed(&error.to_string()), |()| ExitCode::SUCCESS),
             Command::List => list().await,
             Command::Reap => {
                 let reaped = sandbox::reap();
@@ -117,16 +124,20 @@ fn profile_of(run: &Run) -> Result<Profile, String> {
     Ok(profile)
 }
 
-/// Finds the binary: named, or beside this program, or beside it in the release directory.
-fn binary(named: Option<&Path>) -> Result<PathBuf, String> {
-    if let Some(named) = named {
-        let path = named.canonicalize();
-        return path.map_err(|e| format!("{}: {e}", named.display()));
+/// Resolves the builds under test: the named ones, or the `holdfast` beside this program.
+fn binaries(named: &[PathBuf], nodes: u64) -> Result<Vec<PathBuf>, String> {
+    if named.len() as u64 > nodes {
+        return Err(format!("{nodes} nodes can run at most {nodes} builds; raise --nodes"));
+    }
+    if !named.is_empty() {
+        let resolve =
+            |path: &PathBuf| path.canonicalize().map_err(|e| format!("{}: {e}", path.display()));
+        return named.iter().map(resolve).collect();
     }
     let own = std::env::current_exe().map_err(|e| e.to_string())?;
     let beside = own.with_file_name("holdfast");
     if beside.is_file() {
-        return Ok(beside);
+        return Ok(vec![beside]);
     }
     Err(format!("{} is not there; build it, or say --binary", beside.display()))
 }
@@ -134,19 +145,20 @@ fn binary(named: Option<&Path>) -> Result<PathBuf, String> {
 async fn start(run: Run) -> ExitCode {
     let checked = profile_of(&run).and_then(|profile| {
         let (faults, no_faults) = run::named_faults(&run)?;
-        Ok((profile, faults, no_faults, binary(run.binary.as_deref())?))
+        let binaries = binaries(&run.binary, profile.nodes)?;
+        Ok((profile, faults, no_faults, binaries))
     });
-    let (profile, faults, no_faults, binary) = match checked {
+    let (profile, faults, no_faults, binaries) = match checked {
         Ok(checked) => checked,
         Err(why) => return misused(&why),
     };
-    let Some(scratch) = run.inside.clone() else { return outside(run, &binary).await };
+    let Some(scratch) = run.inside.clone() else { return outside(run, &binaries).await };
     let Some(seed) = run.seed else { return misused("the inside is always told its seed") };
     let ground = if run.mode == Mode::Loopback { Ground::Loopback } else { Ground::Namespaces };
     let out = out_dir(&run, seed);
     let quiet = run.quiet;
     let order =
-        run::Order { profile, seed, ground, binary, scratch, out, faults, no_faults, quiet };
+        run::Order { profile, seed, ground, binaries, scratch, out, faults, no_faults, quiet };
     let ended = tokio::select! {
         judged = run::run(&order) => judged,
         () = supervisor_gone() => Err("the run was ended".to_owned()),
@@ -187,7 +199,7 @@ fn out_dir(run: &Run, seed: u64) -> PathBuf {
 }
 
 /// The supervisor's part: everything that needs no cluster.
-async fn outside(mut run: Run, binary: &Path) -> ExitCode {
+async fn outside(mut run: Run, binaries: &[PathBuf]) -> ExitCode {
     for words in sandbox::reap() {
         eprintln!("left by an earlier run: {words}");
     }
@@ -206,7 +218,7 @@ async fn outside(mut run: Run, binary: &Path) -> ExitCode {
         return failed(&why);
     }
     eprintln!("seed {seed}, profile {}: {}", run.profile, out.display());
-    let scratch = match sandbox::scratch(binary, run.keep) {
+    let scratch = match sandbox::scratch(binaries, run.keep) {
         Ok(scratch) => scratch,
         Err(why) => return failed(&why),
     };
@@ -238,9 +250,9 @@ fn judge(check: &options::Check) -> ExitCode {
         Err(why) => return misused(&why),
     };
     let report = check::judge(&history);
-    let broken = report.broken();
+
     if let Some(file) = &check.timeline
-        && let Err(why) = std::fs::write(file, timeline::draw(&history, None))
+        && let Err(why) = std::fs::write(file, timeline::draw(&history, &report, None))
     {
         return failed(&format!("{}: {why}", file.display()));
     }
@@ -256,7 +268,25 @@ fn judge(check: &options::Check) -> ExitCode {
         }
         println!("undecided: {:?}; unreplayed: {:?}", report.undecided, report.unreplayed);
     }
-    if broken.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(Verdict::Invalid.code()) }
+    if report.inconclusive() > 0 {
+        eprintln!("{} time limits were missed on a starved machine", report.inconclusive());
+    }
+    ExitCode::from(verdict::decide(&report, &[], None).code())
+}
+
+fn export(path: &Path) -> ExitCode {
+    let history = match history::History::read(path) {
+        Ok(history) => history,
+        Err(why) => return misused(&why),
+    };
+    match export::porcupine(&history, std::io::stdout().lock()) {
+        Ok(summary) => {
+            eprintln!("{summary}");
+            ExitCode::SUCCESS
+        }
+        Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => ExitCode::SUCCESS,
+        Err(error) => failed(&format!("cannot write the export: {error}")),
+    }
 }
 
 async fn list() -> ExitCode {
@@ -286,6 +316,7 @@ async fn list() -> ExitCode {
     }
     for (name, lost) in [
         ("nft", "packet loss; cuts are made by neighbour entries instead"),
+        ("iptables", "slow networks"),
         ("strace", "slow and failing disks"),
         ("mkfs.ext4", "power cuts"),
         ("dumpe2fs", "power cuts"),

@@ -54,6 +54,11 @@ pub(crate) fn namespace(node: u64) -> String {
     format!("n{node}")
 }
 
+/// Returns the `nsenter` argument for a node's namespace.
+pub(crate) fn enter(node: u64) -> String {
+    format!("--net=/run/netns/{}", namespace(node))
+}
+
 impl Net {
     /// Lays the network. The caller is in namespaces of its own (see `sandbox`).
     ///
@@ -189,7 +194,7 @@ impl Net {
     pub(crate) async fn reaches(&self, from: u64, to: u64) -> bool {
         let suite = std::env::current_exe().expect("this program has a path");
         let suite = suite.to_string_lossy().into_owned();
-        let place = format!("--net=/run/netns/{}", namespace(from));
+        let place = enter(from);
         let target = Net::http(to).to_string();
         let within = PROBE.as_millis().to_string();
         tool::run("nsenter", &[&place, &suite, "touch", &target, "--within-ms", &within])

@@ -5,13 +5,13 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value as Json, json};
 
-use crate::client::{Patience, Request, Response};
+use crate::client::{Caller, Patience, Request, Response};
 use crate::cluster::Cluster;
 
 /// How long an order is repeated while the cluster cannot take it.
 const ORDER_WITHIN: Duration = Duration::from_secs(25);
 /// How long an operation may take. Half a minute is promised for a million holds.
-const OPERATION_WITHIN: Duration = Duration::from_secs(45);
+pub(crate) const OPERATION_WITHIN: Duration = Duration::from_secs(45);
 /// Between two tries, and two looks at an operation.
 const LOOK_AGAIN: Duration = Duration::from_millis(100);
 /// What a node may take to answer an operator, in ms.
@@ -252,16 +252,16 @@ impl Cluster {
         let leads = shards.iter().filter(|s| s["role"] == "leader" && s["paused"].is_null());
         Some(leads.count() as u64)
     }
+}
 
-    /// Asks for a leadership to go to a node; says what the cluster said.
-    pub(crate) async fn hand_over(&mut self, shard: u64, to: u64) -> String {
-        let path = format!("/admin/v1/shards/{shard}/leader");
-        let body = Some(json!({"node": to}));
-        let request = Request { method: "POST", path, body, ..Request::default() };
-        match self.caller.ask(to, &request, Patience::of_ms(PATIENCE_MS)).await {
-            Ok(answer) if answer.status == 200 => "done".to_owned(),
-            Ok(answer) => format!("{} {}", rule(&answer), answer.body["detail"]),
-            Err(lost) => lost.why().to_owned(),
-        }
+/// Asks node `via` to hand a shard's leadership to node `to`. Returns "done" or the failure.
+pub(crate) async fn hand_over(caller: &mut Caller, via: u64, shard: u64, to: u64) -> String {
+    let path = format!("/admin/v1/shards/{shard}/leader");
+    let body = Some(json!({"node": to}));
+    let request = Request { method: "POST", path, body, ..Request::default() };
+    match caller.ask(via, &request, Patience::of_ms(PATIENCE_MS)).await {
+        Ok(answer) if answer.status == 200 => "done".to_owned(),
+        Ok(answer) => format!("{} {}", rule(&answer), answer.body["detail"]),
+        Err(lost) => lost.why().to_owned(),
     }
 }

@@ -44,6 +44,8 @@ pub(crate) enum Command {
     Run(Box<Run>),
     /// Judge a history that a run has left
     Check(Check),
+    /// Write a history to stdout for another checker (see docs/outside-checkers.md)
+    Export(Export),
     /// Tell which faults, workloads, profiles and properties there are, and what this machine lacks
     List,
     /// Remove what killed runs have left behind: processes and directories with the suite's mark
@@ -51,6 +53,9 @@ pub(crate) enum Command {
     /// Open a connection and close it: the probe that proves a partition
     #[command(hide = true)]
     Touch(Touch),
+    /// Delay the packets that a node's namespace sends to its netfilter queue
+    #[command(hide = true)]
+    Delay(crate::delay::Shape),
 }
 
 /// Where the nodes run.
@@ -73,9 +78,10 @@ pub(crate) struct Run {
     /// Draws faults, workloads and pauses; printed, and random when absent
     #[arg(long)]
     pub(crate) seed: Option<u64>,
-    /// The `holdfast` binary; beside this one when absent
+    /// The `holdfast` binary (default: beside this program). Repeat it, oldest build first, for
+    /// rolling upgrades and downgrades between the faults
     #[arg(long, value_name = "FILE", env = "HOLDFAST_BINARY")]
-    pub(crate) binary: Option<PathBuf>,
+    pub(crate) binary: Vec<PathBuf>,
     /// Where history, verdict, timeline and logs go; target/jepsen/PROFILE-SEED when absent
     #[arg(long, value_name = "DIR")]
     pub(crate) out: Option<PathBuf>,
@@ -128,4 +134,14 @@ pub(crate) struct Touch {
     /// For how long it is tried
     #[arg(long, default_value_t = 300)]
     pub(crate) within_ms: u64,
+}
+
+#[derive(Debug, Clone, Args)]
+pub(crate) struct Export {
+    /// A run's history.jsonl
+    #[arg(value_name = "FILE")]
+    pub(crate) history: PathBuf,
+    /// Write Porcupine's operations, one item per line
+    #[arg(long, required = true)]
+    pub(crate) porcupine: bool,
 }

@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 use crate::history::{Act, Kind, Process, Value};
 use crate::recorder::Recorder;
 use crate::worker::Worker;
-use crate::workload::LONG_MS;
+use crate::workload::{LONG_MS, reading};
 
 /// How long a shard is waited for. More than this is as bad as never.
-const GIVEN_UP: Duration = Duration::from_secs(25);
+pub(crate) const GIVEN_UP: Duration = Duration::from_secs(25);
 /// Between two placements that failed.
 const LOOK_AGAIN: Duration = Duration::from_millis(15);
 /// Names that are tried for one item on each shard.
@@ -90,7 +90,8 @@ impl Prober {
         let mut waiting: Vec<u64> = (0..self.shards).collect();
         while !waiting.is_empty() && began.elapsed() < GIVEN_UP {
             for shard in waiting.clone() {
-                if self.commits(shard).await {
+                let node = self.worker.any_node();
+                if self.commits(shard, node).await {
                     waiting.retain(|other| *other != shard);
                     let ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
                     self.say(shard, Some(ms));
@@ -112,7 +113,15 @@ impl Prober {
         self.recorder.say(Process::nemesis(), Act::Recovered, value);
     }
 
-    async fn commits(&mut self, shard: u64) -> bool {
+    /// Places a hold at node `writer`, then reads the stock linearizably at node `reader`.
+    pub(crate) async fn write_then_read(&mut self, shard: u64, writer: u64, reader: u64) {
+        if self.commits(shard, writer).await {
+            let read = reading(&self.items[&shard].0, "linearizable");
+            self.worker.call_at(reader, Act::Stock, read).await;
+        }
+    }
+
+    async fn commits(&mut self, shard: u64, node: u64) -> bool {
         let key = self.worker.fresh_key();
         let Some((item, used)) = self.items.get_mut(&shard) else { return false };
         *used += 1;
@@ -124,7 +133,7 @@ impl Prober {
             quantity: Some(1),
             ..Value::default()
         };
-        let ending = self.worker.call(Act::Place, asked.clone()).await;
+        let ending = self.worker.call_at(node, Act::Place, asked.clone()).await;
         if ending.kind == Kind::Info {
             self.worker.leave_unsettled(&asked);
         }

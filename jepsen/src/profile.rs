@@ -39,6 +39,8 @@ pub(crate) struct Profile {
     pub(crate) faults_for: Duration,
     /// How long one fault lasts: at least, at most.
     pub(crate) fault_lasts: (Duration, Duration),
+    /// The shortest and longest duration of a long fault.
+    pub(crate) long_fault_lasts: (Duration, Duration),
     /// The pause after one has healed: at least, at most.
     pub(crate) calm: (Duration, Duration),
     pub(crate) pace: Pace,
@@ -75,11 +77,12 @@ fn rooms(times: u64) -> Vec<(Workload, u64)> {
 pub(crate) fn all() -> Vec<Profile> {
     let usual = Profile {
         name: "fast",
-        what: "3 nodes, every short fault, under 5 minutes: for every change",
+        what: "3 nodes, the short faults and a long one, under 5 minutes: for every change",
         nodes: 3,
         shards: 3,
-        faults_for: Duration::from_secs(205),
+        faults_for: Duration::from_secs(200),
         fault_lasts: (ms(1_200), ms(2_600)),
+        long_fault_lasts: (ms(11_000), ms(15_000)),
         calm: (ms(300), ms(900)),
         pace: Pace { generation: 260, idle: ms(60) },
         rooms: rooms(1),
@@ -104,11 +107,12 @@ pub(crate) fn all() -> Vec<Profile> {
     };
     let full = Profile {
         name: "full",
-        what: "5 nodes, every kind of fault many times, about half an hour",
+        what: "5 nodes, every fault, short and long, about half an hour",
         nodes: 5,
         shards: 4,
         faults_for: Duration::from_secs(25 * 60),
         fault_lasts: (ms(1_500), ms(6_000)),
+        long_fault_lasts: (ms(10_000), ms(60_000)),
         floors: Floors {
             operations: 150_000,
             faults: 150,
@@ -123,7 +127,7 @@ pub(crate) fn all() -> Vec<Profile> {
     };
     let soak = Profile {
         name: "soak",
-        what: "5 nodes, four hours; --minutes says how long",
+        what: "5 nodes, four hours; --seconds sets another length",
         faults_for: Duration::from_secs(4 * 3_600),
         fault_lasts: (ms(1_500), ms(20_000)),
         calm: (ms(1_000), ms(10_000)),

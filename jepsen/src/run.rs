@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use tokio::task::JoinHandle;
 
@@ -13,9 +13,10 @@ use crate::check;
 use crate::client::Patience;
 use crate::cluster::{Cluster, Ground, Plan};
 use crate::dice::Dice;
+use crate::disk::Medium;
 use crate::history::{Act, Kind, Value};
 use crate::last;
-use crate::nemesis::{Family, Fault, Nemesis};
+use crate::nemesis::{Fault, Nemesis};
 use crate::observer::Observer;
 use crate::options::Run;
 use crate::prober::Prober;
@@ -24,6 +25,8 @@ use crate::progress;
 use crate::race::{self, RUNNERS};
 use crate::recorder::Recorder;
 use crate::room::Room;
+use crate::schedule::Schedule;
+use crate::starvation::Monitor;
 use crate::timeline;
 use crate::verdict::{self, FaultCount, Judgement};
 use crate::worker::{Shop, Unsettled, Worker};
@@ -31,8 +34,8 @@ use crate::workload::Workload;
 
 /// What a client tells the nodes that it waits for, in ms.
 const PATIENCE_MS: u64 = 900;
-/// Of so many faults one comes with another.
-const PAIRS_PERCENT: u64 = 30;
+/// The mean pause of the freshness workload's clients during handovers.
+const HANDOVER_IDLE: Duration = Duration::from_millis(1);
 /// How long buyers race before the leader is killed, and how long it is dead.
 const RACE_UNTIL_KILL: Duration = Duration::from_millis(150);
 /// How long clients may take to end their turns.
@@ -47,7 +50,7 @@ pub(crate) struct Order {
     pub(crate) profile: Profile,
     pub(crate) seed: u64,
     pub(crate) ground: Ground,
-    pub(crate) binary: PathBuf,
+    pub(crate) binaries: Vec<PathBuf>,
     pub(crate) scratch: PathBuf,
     pub(crate) out: PathBuf,
     /// Only these; all when empty.
@@ -61,6 +64,7 @@ struct Staff {
     shop: Shop,
     clients: Vec<JoinHandle<()>>,
     stop: Arc<AtomicBool>,
+    handing_over: Arc<AtomicBool>,
     made: Arc<Mutex<Vec<Value>>>,
 }
 
@@ -78,7 +82,7 @@ pub(crate) async fn run(order: &Order) -> Result<Judgement, String> {
     let display = progress::show(Arc::clone(&recorder), Arc::clone(&now), whole, order.quiet);
     let display = tokio::spawn(display);
     let plan = Plan {
-        binary: order.binary.clone(),
+        binaries: order.binaries.clone(),
         nodes: order.profile.nodes,
         shards: order.profile.shards,
         ground: order.ground,
@@ -91,14 +95,19 @@ pub(crate) async fn run(order: &Order) -> Result<Judgement, String> {
     let mut nemesis = Nemesis::new(Dice::new(order.seed, "nemesis"), Arc::clone(&recorder));
     nemesis.now = Arc::clone(&now);
     let mut skipped = Vec::new();
-    let worked = work(order, &mut cluster, &mut nemesis, &recorder, &mut skipped).await;
+    let mut schedule = Schedule::plan(order, &cluster, &mut nemesis, &mut skipped);
+    let monitor = Monitor::start(&order.scratch, Arc::clone(&recorder));
+    let worked =
+        work(order, &mut cluster, &mut nemesis, &mut schedule, &recorder, &mut skipped).await;
     cluster.end().await;
     display.abort();
+    let monitored = monitor.stop();
     let history = recorder.finish()?;
     let report = check::judge(&history);
     let figures = verdict::count(&history, &report);
-    let floors = verdict::floors(&figures, &report, &order.profile.floors);
-    let harness = worked.err().or(nemesis.broken.clone());
+    let mut floors = verdict::floors(&figures, &report, &order.profile.floors);
+    floors.extend(schedule.floors(&nemesis));
+    let harness = worked.and(monitored).err().or(nemesis.broken.clone());
     let judgement = Judgement {
         verdict: verdict::decide(&report, &floors, harness.as_deref()),
         harness,
@@ -106,6 +115,7 @@ pub(crate) async fn run(order: &Order) -> Result<Judgement, String> {
         seed: order.seed,
         nodes: order.profile.nodes,
         ground: ground_words(order.ground, &cluster),
+        binaries: order.binaries.iter().map(|path| path.display().to_string()).collect(),
         skipped,
         figures,
         floors,
@@ -114,7 +124,8 @@ pub(crate) async fn run(order: &Order) -> Result<Judgement, String> {
     };
     let text = serde_json::to_string_pretty(&judgement).map_err(|e| e.to_string())?;
     write(&order.out.join("verdict.json"), &text)?;
-    write(&order.out.join("timeline.html"), &timeline::draw(&history, Some(&judgement)))?;
+    let page = timeline::draw(&history, &judgement.report, Some(&judgement));
+    write(&order.out.join("timeline.html"), &page)?;
     Ok(judgement)
 }
 
@@ -124,8 +135,13 @@ fn write(path: &Path, text: &str) -> Result<(), String> {
 
 fn ground_words(ground: Ground, cluster: &Cluster) -> String {
     match (ground, &cluster.net) {
-        (Ground::Namespaces, Some(net)) => {
-            format!("network namespaces, cuts by {:?}, disks {:?}", net.cutter, cluster.medium())
+        (Ground::Namespaces, Some(_)) => {
+            let disks = match cluster.medium() {
+                Some(Medium::Image) => "ext4 disk images",
+                Some(Medium::Memory) => "tmpfs disks",
+                Some(Medium::Plain) | None => "plain directories",
+            };
+            format!("in network namespaces, on {disks}")
         }
         (Ground::Namespaces, None) | (Ground::Loopback, _) => {
             "ROOTLESS on the loopback: NO partitions, NO disk faults".to_owned()
@@ -150,6 +166,7 @@ async fn work(
     order: &Order,
     cluster: &mut Cluster,
     nemesis: &mut Nemesis,
+    schedule: &mut Schedule,
     recorder: &Arc<Recorder>,
     skipped: &mut Vec<String>,
 ) -> Result<(), String> {
@@ -180,10 +197,11 @@ async fn work(
         shop: shop.clone(),
         clients: Vec::new(),
         stop: Arc::default(),
+        handing_over: Arc::clone(&nemesis.handing_over),
         made: Arc::default(),
     };
     hire(order, &rooms, &mut staff, worker);
-    faults(order, cluster, nemesis, &mut prober, skipped).await;
+    schedule.run(&order.profile, cluster, nemesis, &mut prober).await;
     staff.stop.store(true, Ordering::Relaxed);
     let mut late = 0;
     for client in staff.clients {
@@ -291,83 +309,21 @@ fn hire(
     for (workload, clients) in rooms {
         let room = Room::new(*workload, 1, order.profile.pace, Arc::clone(&staff.made));
         let room = Arc::new(room);
-        for _ in 0..*clients {
+        for client in 0..*clients {
+            let handing_over = Arc::clone(&staff.handing_over);
             let (room, stop) = (Arc::clone(&room), Arc::clone(&staff.stop));
             let mut worker = worker(number, PATIENCE_MS);
             number += 1;
             staff.clients.push(tokio::spawn(async move {
                 while !stop.load(Ordering::Relaxed) {
-                    if let Some(item) = room.item(&mut worker).await {
-                        room.workload.turn(&room, &mut worker, &item).await;
-                    }
-                    worker.idle(room.pace.idle).await;
+                    room.workload.turn(&room, &mut worker, client).await;
+                    let hurry = room.workload == Workload::Freshness
+                        && handing_over.load(Ordering::Relaxed);
+                    worker.idle(if hurry { HANDOVER_IDLE } else { room.pace.idle }).await;
                 }
             }));
         }
     }
-}
-
-/// Makes faults until the time is over: each kind once, in an order that the seed draws, then any.
-async fn faults(
-    order: &Order,
-    cluster: &mut Cluster,
-    nemesis: &mut Nemesis,
-    prober: &mut Prober,
-    skipped: &mut Vec<String>,
-) {
-    /// A shorter run draws the long full disk only when it is named: it would crowd out the rest.
-    const LONG_RUN: Duration = Duration::from_secs(600);
-    let fits = |fault| fault != Fault::DiskFullLong || order.profile.faults_for >= LONG_RUN;
-    let wanted =
-        |fault: &Fault| (order.faults.is_empty() && fits(*fault)) || order.faults.contains(fault);
-    let mut possible = Vec::new();
-    for fault in Fault::ALL.iter().copied().filter(wanted) {
-        match fault.lacks(cluster) {
-            Some(why) => {
-                nemesis.skip(fault, &why);
-                skipped.push(format!("fault {}: {why}", fault.name()));
-            }
-            None => possible.push(fault),
-        }
-    }
-    let began = Instant::now();
-    let mut dice = Dice::new(order.seed, "schedule");
-    let mut next: Vec<Fault> = Vec::new();
-    tokio::time::sleep(Duration::from_secs(2)).await;
-    while began.elapsed() < order.profile.faults_for && !nemesis.halted {
-        if possible.is_empty() || order.no_faults {
-            tokio::time::sleep(Duration::from_millis(200)).await;
-            continue;
-        }
-        if next.is_empty() {
-            next.clone_from(&possible);
-            dice.shuffle(&mut next);
-        }
-        let first = next.pop().expect("it was filled");
-        let mut round = vec![first];
-        if dice.percent(PAIRS_PERCENT) {
-            let partners: Vec<Fault> =
-                possible.iter().copied().filter(|other| first.goes_with(*other)).collect();
-            round.extend(dice.pick(&partners));
-        }
-        // An operation waits for a network that is cut: it comes first. What is cut is shown by a
-        // connection that cannot be opened, while all nodes run: that comes before a kill.
-        round.sort_by_key(|fault| match fault.family() {
-            Family::Members => 0,
-            Family::Network => 1,
-            Family::Process | Family::Clock | Family::Disk | Family::Rest => 2,
-        });
-        let (least, most) = order.profile.fault_lasts;
-        let lasts = span(&mut dice, least, most);
-        nemesis.round(cluster, prober, &round, lasts).await;
-        let (least, most) = order.profile.calm;
-        tokio::time::sleep(span(&mut dice, least, most)).await;
-    }
-}
-
-fn span(dice: &mut Dice, least: Duration, most: Duration) -> Duration {
-    let ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
-    Duration::from_millis(dice.between(ms(least), ms(most)))
 }
 
 /// Reads the names on the command line.

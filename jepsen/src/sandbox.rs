@@ -92,11 +92,11 @@ fn root() -> PathBuf {
 /// # Errors
 ///
 /// When it cannot be made.
-pub(crate) fn scratch(binary: &Path, keep: bool) -> Result<PathBuf, String> {
-    scratch_in(&root(), binary, keep)
+pub(crate) fn scratch(binaries: &[PathBuf], keep: bool) -> Result<PathBuf, String> {
+    scratch_in(&root(), binaries, keep)
 }
 
-fn scratch_in(root: &Path, binary: &Path, keep: bool) -> Result<PathBuf, String> {
+fn scratch_in(root: &Path, binaries: &[PathBuf], keep: bool) -> Result<PathBuf, String> {
     let pid = std::process::id();
     let mut dir = root.join(format!("{PREFIX}{pid}"));
     // An earlier process of this number may have left what is kept.
@@ -109,7 +109,9 @@ fn scratch_in(root: &Path, binary: &Path, keep: bool) -> Result<PathBuf, String>
     std::fs::create_dir_all(&dir).map_err(|e| format!("{}: {e}", dir.display()))?;
     let began = started(pid).ok_or("this process is not in /proc")?;
     let suite = std::env::current_exe().map_err(|e| e.to_string())?;
-    let mark = format!("{pid} {began}\n{}\n{}\n", suite.display(), binary.display());
+    let programs: Vec<_> =
+        binaries.iter().chain([&suite]).map(|path| path.to_string_lossy()).collect();
+    let mark = format!("{pid} {began}\n{}\n", programs.join("\n"));
     std::fs::write(dir.join(MARK), mark).map_err(|e| e.to_string())?;
     if keep {
         std::fs::write(dir.join(KEPT), "").map_err(|e| e.to_string())?;
@@ -263,7 +265,7 @@ mod tests {
     #[test]
     fn data_that_is_kept_outlives_later_runs() {
         let root = tempfile::tempdir().expect("a directory");
-        let make = |keep| scratch_in(root.path(), Path::new("node"), keep).expect("made");
+        let make = |keep| scratch_in(root.path(), &["node".into()], keep).expect("made");
         let kept = make(true);
         let thrown_away = make(false);
         assert_ne!(kept, thrown_away, "a process of the same number leaves it alone");

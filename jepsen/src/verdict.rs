@@ -9,6 +9,7 @@ use crate::check::{Property, Report};
 use crate::history::{Act, History, Kind};
 use crate::nemesis::{Family, Fault};
 use crate::profile::Floors;
+use crate::starvation::Starvation;
 
 /// What a run says.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -58,6 +59,12 @@ pub(crate) struct Floor {
     pub(crate) met: bool,
 }
 
+impl Floor {
+    pub(crate) fn at_least(name: &'static str, wanted: u64, got: u64) -> Floor {
+        Floor { name, wanted: format!(">= {wanted}"), got: got.to_string(), met: got >= wanted }
+    }
+}
+
 /// What came of one kind of fault.
 #[derive(Debug, Clone, Default, Serialize)]
 pub(crate) struct FaultCount {
@@ -88,6 +95,8 @@ pub(crate) struct Figures {
     pub(crate) unresolved: u64,
     pub(crate) unresolved_percent: f64,
     pub(crate) seconds: u64,
+    /// Seconds in which the machine withheld processor or disk.
+    pub(crate) starved_seconds: u64,
     /// Ms from healing to the first commit of a shard: half of them below, the worst.
     pub(crate) recovery_p50_ms: u64,
     pub(crate) recovery_max_ms: u64,
@@ -104,6 +113,8 @@ pub(crate) struct Judgement {
     pub(crate) seed: u64,
     pub(crate) nodes: u64,
     pub(crate) ground: String,
+    /// The builds under test, in the order of `--binary`.
+    pub(crate) binaries: Vec<String>,
     /// What could not be had on this machine, or from this version: it is not passed, it is
     /// skipped.
     pub(crate) skipped: Vec<String>,
@@ -125,8 +136,7 @@ pub(crate) fn count(history: &History, report: &Report) -> Figures {
             continue;
         }
         figures.operations += 1;
-        let act = serde_json::to_value(op.f()).expect("a word");
-        let counts = figures.by_act.entry(act.as_str().unwrap_or_default().to_owned()).or_default();
+        let counts = figures.by_act.entry(op.f().name()).or_default();
         match op.kind() {
             Kind::Ok => {
                 figures.ok += 1;
@@ -169,6 +179,7 @@ pub(crate) fn count(history: &History, report: &Report) -> Figures {
     figures.leader_changes = leaderships.len() as u64 - shards.len() as u64;
     figures.fault_kinds = kinds.len() as u64;
     figures.seconds = history.events.last().map_or(0, |event| event.time / 1_000_000_000);
+    figures.starved_seconds = Starvation::of(history).total_ms() / 1_000;
     recoveries.sort_unstable();
     figures.recovery_p50_ms = recoveries.get(recoveries.len() / 2).copied().unwrap_or(0);
     figures.recovery_max_ms = recoveries.last().copied().unwrap_or(0);
@@ -180,11 +191,11 @@ pub(crate) fn count(history: &History, report: &Report) -> Figures {
 
 /// Holds the figures against the floors.
 pub(crate) fn floors(figures: &Figures, report: &Report, wanted: &Floors) -> Vec<Floor> {
-    let least = |name, wanted: u64, got: u64| Floor {
-        name,
-        wanted: format!(">= {wanted}"),
-        got: got.to_string(),
-        met: got >= wanted,
+    let least = Floor::at_least;
+    let lacks_verb = |property: &Property| {
+        Property::OF_VERBS
+            .iter()
+            .any(|(of, verb)| of == property && !figures.by_act.contains_key(&verb.name()))
     };
     let most = |name, wanted: String, got: String, met| Floor { name, wanted, got, met };
     let allowed = figures.operations * wanted.unresolved_per_million / 1_000_000;
@@ -192,7 +203,7 @@ pub(crate) fn floors(figures: &Figures, report: &Report, wanted: &Floors) -> Vec
     let undecided_max = report.searched_items * wanted.undecided_percent / 100;
     let vacuous: Vec<String> = Property::ALL
         .into_iter()
-        .filter(|property| !Property::OF_FAULTS.contains(property))
+        .filter(|property| !Property::OF_FAULTS.contains(property) && !lacks_verb(property))
         .filter(|property| report.properties.get(property).is_none_or(|o| o.checked == 0))
         .map(Property::name)
         .collect();
@@ -226,6 +237,12 @@ pub(crate) fn floors(figures: &Figures, report: &Report, wanted: &Floors) -> Vec
             if vacuous.is_empty() { "none".to_owned() } else { vacuous.join(", ") },
             vacuous.is_empty(),
         ),
+        most(
+            "time limits missed while starved",
+            "<= 0".to_owned(),
+            report.inconclusive().to_string(),
+            report.inconclusive() == 0,
+        ),
     ]
 }
 
@@ -233,6 +250,10 @@ pub(crate) fn floors(figures: &Figures, report: &Report, wanted: &Floors) -> Vec
 pub(crate) fn decide(report: &Report, floors: &[Floor], harness: Option<&str>) -> Verdict {
     if !report.broken().is_empty() {
         return Verdict::Invalid;
+    }
+    // The suite's own steps time out after a cluster that starved.
+    if report.inconclusive() > 0 {
+        return Verdict::Insufficient;
     }
     if harness.is_some() {
         return Verdict::HarnessFailure;
@@ -276,6 +297,7 @@ impl Judgement {
             f.recovery_p50_ms,
             f.recovery_max_ms
         );
+        let _ = writeln!(out, "starved of processor or disk for {} s", f.starved_seconds);
         let report = &self.report;
         let _ = writeln!(
             out,

@@ -65,11 +65,23 @@ pub(crate) fn request(act: Act, asked: &Value) -> Request {
             body: Some(json!({"regions": asked.regions})),
             ..Request::default()
         },
+        Act::Delete => Request {
+            method: "DELETE",
+            path: format!("/v1/items/{}", item()),
+            if_match: asked.revision,
+            ..Request::default()
+        },
+        Act::Pause | Act::Resume | Act::Close => {
+            post(format!("/v1/items/{}/{}", item(), act.name()), None, json!({}))
+        }
+        Act::Move => {
+            let body = json!({"from": asked.from, "to": asked.to, "quantity": asked.quantity});
+            post(format!("/v1/items/{}/transfers", item()), Some(key()), body)
+        }
         Act::Layout => reading(format!("/v1/items/{}/layout?", item()), asked),
         Act::Place => post(format!("/v1/items/{}/holds", item()), Some(key()), placing(asked)),
         Act::Extend | Act::Confirm | Act::Release | Act::Return => {
-            let verb = serde_json::to_value(act).expect("a word");
-            let verb = verb.as_str().expect("a word");
+            let verb = act.name();
             post(format!("/v1/holds/{}/{verb}", hold()), Some(key()), finishing(act, asked))
         }
         Act::Void => {
@@ -104,6 +116,7 @@ pub(crate) fn request(act: Act, asked: &Value) -> Request {
         | Act::Members
         | Act::Drained
         | Act::Removed
+        | Act::Machine
         | Act::Note => unreachable!("nobody asks {act:?} of a node through a client"),
     }
 }
@@ -229,6 +242,7 @@ fn tell(act: Act, body: &Json, value: &mut Value) -> Result<(), String> {
     match act {
         Act::Create => {
             value.number = Some(number("number")?);
+            value.revision = body["revision"].as_u64();
             value.home_shard = body["layout"]["home_shard"].as_u64();
         }
         Act::Place | Act::Extend | Act::Confirm | Act::Release | Act::Return | Act::Hold => {
@@ -238,7 +252,11 @@ fn tell(act: Act, body: &Json, value: &mut Value) -> Result<(), String> {
             value.receipt = Some(body["state"].as_str().ok_or("no state")?.to_owned());
             value.row = row(&body["hold"]);
         }
-        Act::Relayout | Act::Layout => value.revision = Some(number("revision")?),
+        Act::Delete => value.number = Some(number("number")?),
+        Act::Move => value.sent = Some(number("sent")?),
+        Act::Pause | Act::Resume | Act::Close | Act::Relayout | Act::Layout => {
+            value.revision = Some(number("revision")?)
+        }
         Act::Adjust => value.total = Some(number("total")?),
         Act::Stock | Act::Audit => {
             value.available = Some(number("available")?);
@@ -269,6 +287,7 @@ fn tell(act: Act, body: &Json, value: &mut Value) -> Result<(), String> {
         | Act::Members
         | Act::Drained
         | Act::Removed
+        | Act::Machine
         | Act::Note => {}
     }
     Ok(())

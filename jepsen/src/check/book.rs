@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use crate::history::{Act, Commit, Event, History, Kind, Op, Row, Standing};
+use crate::starvation::Starvation;
 use crate::workload::{LONG_MS, Workload};
 
 /// What the final phase says before it reads.
@@ -56,17 +57,23 @@ pub(crate) struct Book<'a> {
     pub(crate) item_of: HashMap<&'a str, &'a str>,
     /// When the final reads began.
     pub(crate) final_from: u64,
+    pub(crate) starvation: Starvation,
 }
 
 impl<'a> Book<'a> {
     pub(crate) fn read(history: &'a History) -> Book<'a> {
         let mut book = Book { events: &history.events, ops: history.ops(), ..Book::default() };
+        book.starvation = Starvation::of(history);
         let is_final = |event: &&Event| event.value.note.as_deref() == Some(FINAL);
         book.final_from =
             history.seen(Act::Note).find(is_final).map_or(u64::MAX, |event| event.time);
         for at in 0..book.ops.len() {
             let op = book.ops[at];
             let Some(name) = op.asked().item.as_deref() else { continue };
+            // A re-created name denotes several items; `verbs` checks those.
+            if op.asked().workload.as_deref() == Some(Workload::ReCreate.name()) {
+                continue;
+            }
             if op.f() == Act::Create {
                 book.define(name, op);
                 continue;

@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 
 use super::book::Book;
 use super::{Property, Report};
-use crate::history::{Act, Event, Kind, Op};
+use crate::history::{Act, Event, Kind, Op, millis};
 use crate::nemesis::{Family, Fault};
+use crate::operator::OPERATION_WITHIN;
 
 /// The most that an operation may take, in ms.
 const OPERATION_MS_MAX: u64 = 30_000;
@@ -25,6 +26,11 @@ pub(super) fn check(book: &Book<'_>, report: &mut Report) {
     removed(book, report);
 }
 
+/// Returns whether the machine starved for half of the 10 s that nodes get to learn of a change.
+fn starved_before(book: &Book<'_>, time: u64) -> bool {
+    book.starvation.ms_before(time, 10_000) >= 5_000
+}
+
 fn show(event: &Event) -> String {
     serde_json::to_string(event).expect("plain data")
 }
@@ -37,7 +43,9 @@ fn operations(book: &Book<'_>, report: &mut Report) {
     let outcome = report.of(Property::OperationsEnd);
     for event in seen(book, Act::Operation) {
         let ended = event.value.recovery_ms.is_some_and(|ms| ms <= OPERATION_MS_MAX);
-        outcome.expect(ended, || show(event));
+        let waited = event.value.recovery_ms.unwrap_or(millis(OPERATION_WITHIN));
+        let starved = book.starvation.explains(event.time, waited, OPERATION_MS_MAX);
+        outcome.expect_in_time(ended, starved, || show(event));
     }
 }
 
@@ -45,7 +53,7 @@ fn lists(book: &Book<'_>, report: &mut Report) {
     let outcome = report.of(Property::MembersAgree);
     for event in seen(book, Act::Members) {
         let same = event.value.voters.is_some() && event.value.voters == event.value.wanted;
-        outcome.expect(same, || show(event));
+        outcome.expect_in_time(same, starved_before(book, event.time), || show(event));
     }
 }
 
@@ -73,7 +81,8 @@ fn drained(book: &Book<'_>, report: &mut Report) {
         if event.f == Act::Drained {
             // A node that does not answer has said nothing.
             if let Some(leads) = event.value.leads {
-                outcome.expect(leads == 0, || show(event));
+                outcome
+                    .expect_in_time(leads == 0, starved_before(book, event.time), || show(event));
             }
             match event.value.drained {
                 Some(true) => rests.insert(node, Rest { from: event.time, disturbed: false }),
@@ -87,7 +96,9 @@ fn drained(book: &Book<'_>, report: &mut Report) {
                     || (rest.disturbed && handed_over(book, at, u64::MAX))
                     || (handed_over(book, at, HANDED_OVER) && !was_led(book, event))
             });
-            outcome.expect(fits, || format!("it was drained, {rest:?}: {}", show(event)));
+            let starved = starved_before(book, event.time + HANDED_OVER);
+            outcome
+                .expect_in_time(fits, starved, || format!("a drained node leads: {}", show(event)));
         }
     }
 }
@@ -140,7 +151,8 @@ fn removed(book: &Book<'_>, report: &mut Report) {
     let outcome = report.of(Property::RemovedServesNothing);
     let mut since: BTreeMap<u64, u64> = BTreeMap::new();
     for event in seen(book, Act::Removed) {
-        outcome.expect(event.value.stayed_out == Some(true), || show(event));
+        let reported = event.value.stayed_out == Some(true);
+        outcome.expect_in_time(reported, starved_before(book, event.time), || show(event));
         if let (Some(node), Some(true)) = (event.node, event.value.stayed_out) {
             since.entry(node).or_insert(event.time);
         }

@@ -6,6 +6,7 @@
 //! it takes the operations of one item and searches for an order that explains every answer.
 
 pub(crate) mod book;
+mod freshness;
 mod holds;
 mod keys;
 mod members;
@@ -17,12 +18,13 @@ mod steps;
 mod stock;
 mod time;
 mod units;
+mod verbs;
 
 use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use crate::history::History;
+use crate::history::{Act, History};
 use book::Book;
 use time::LedgerTimes;
 
@@ -57,10 +59,14 @@ pub(crate) enum Property {
     DrainedLeadsNothing,
     RemovedServesNothing,
     Linearizable,
+    FreshReads,
+    StoppedSellsNothing,
+    MovesOnce,
+    DeletionIsClean,
 }
 
 impl Property {
-    pub(crate) const ALL: [Property; 24] = [
+    pub(crate) const ALL: [Property; 28] = [
         Property::OneKeyOneHold,
         Property::RefusedLeftNothing,
         Property::VoidIsFinal,
@@ -85,6 +91,10 @@ impl Property {
         Property::DrainedLeadsNothing,
         Property::RemovedServesNothing,
         Property::Linearizable,
+        Property::FreshReads,
+        Property::StoppedSellsNothing,
+        Property::MovesOnce,
+        Property::DeletionIsClean,
     ];
 
     /// What only some faults put to the test.
@@ -94,6 +104,13 @@ impl Property {
         Property::MembersAgree,
         Property::DrainedLeadsNothing,
         Property::RemovedServesNothing,
+    ];
+
+    /// Properties that only runs with this operation exercise.
+    pub(crate) const OF_VERBS: [(Property, Act); 3] = [
+        (Property::StoppedSellsNothing, Act::Pause),
+        (Property::MovesOnce, Act::Move),
+        (Property::DeletionIsClean, Act::Delete),
     ];
 
     /// The property as a sentence.
@@ -130,6 +147,10 @@ impl Property {
             Property::RemovedServesNothing => {
                 "a removed node says so, and answers nothing else from then on"
             }
+            Property::FreshReads => "a linearizable read includes every hold acknowledged earlier",
+            Property::StoppedSellsNothing => "a paused or closed item grants no hold",
+            Property::MovesOnce => "a manual move of stock happens once per key",
+            Property::DeletionIsClean => "a deletion spares open holds and leaves nothing behind",
             Property::Linearizable => "an order of the operations explains every answer",
         }
     }
@@ -149,9 +170,20 @@ pub(crate) struct Outcome {
     pub(crate) violations: u64,
     /// The first ones, in words.
     pub(crate) examples: Vec<String>,
+    /// Missed time limits that a starved machine explains. They count as neither passed nor failed.
+    pub(crate) inconclusive: u64,
 }
 
 impl Outcome {
+    /// Counts a check of a time limit. Safety checks must use [`Outcome::expect`] instead.
+    fn expect_in_time(&mut self, holds: bool, starved: bool, why: impl FnOnce() -> String) {
+        if !holds && starved {
+            self.inconclusive += 1;
+        } else {
+            self.expect(holds, why);
+        }
+    }
+
     /// Counts a test.
     pub(crate) fn expect(&mut self, holds: bool, why: impl FnOnce() -> String) {
         self.checked += 1;
@@ -184,6 +216,11 @@ pub(crate) struct Report {
 }
 
 impl Report {
+    /// Counts the time limits that were missed while the machine was starved.
+    pub(crate) fn inconclusive(&self) -> u64 {
+        self.properties.values().map(|outcome| outcome.inconclusive).sum()
+    }
+
     pub(crate) fn of(&mut self, property: Property) -> &mut Outcome {
         self.properties.entry(property).or_default()
     }
@@ -209,6 +246,8 @@ pub(crate) fn judge(history: &History) -> Report {
     stock::check(&book, &mut report);
     units::check(&book, &times, &mut report);
     order::check(&book, &mut report);
+    freshness::check(&book, &mut report);
+    verbs::check(&book, &mut report);
     replay::check(&book, &mut report);
     replicas::check(&book, &mut report);
     members::check(&book, &mut report);

@@ -5,10 +5,17 @@ use std::collections::BTreeMap;
 
 use super::book::Book;
 use super::{Property, Report};
-use crate::history::{Act, Row, Standing};
+use crate::history::{Act, Row, Standing, millis};
+use crate::{cluster, prober};
 
 /// The most that a shard may take from healing to its next commit, in ms.
 const RECOVERY_MS_MAX: u64 = 10_000;
+/// Log phrases of a node that exits because its disk or its Raft core made no progress.
+const WATCHDOG_MESSAGES: [&str; 2] = ["disk hangs", "Raft core does not respond"];
+/// Starvation that explains such an exit: half of the node's `log.dead_ms`.
+const WATCHDOG_STARVED_MS: u64 = 5_000;
+/// How far back that starvation may lie. Exits are noticed only between faults.
+const EXIT_NOTICED_MS: u64 = 45_000;
 
 pub(super) fn check(book: &Book<'_>, report: &mut Report) {
     digests(book, report);
@@ -74,7 +81,12 @@ fn recoveries(book: &Book<'_>, report: &mut Report) {
             Some(_) => event.value.recovery_ms.is_some_and(|ms| ms <= RECOVERY_MS_MAX),
             None => event.value.recovery_ms.is_some(),
         };
-        outcome.expect(within, || serde_json::to_string(event).expect("plain data"));
+        let timeout = if event.value.shard.is_some() { prober::GIVEN_UP } else { cluster::SOON };
+        let waited = event.value.recovery_ms.unwrap_or(millis(timeout));
+        let exited = event.value.note.as_deref().is_some_and(|note| note.contains("has ended"));
+        let starved = !exited && book.starvation.explains(event.time, waited, RECOVERY_MS_MAX);
+        outcome
+            .expect_in_time(within, starved, || serde_json::to_string(event).expect("plain data"));
     }
 }
 
@@ -85,7 +97,12 @@ fn ends(book: &Book<'_>, report: &mut Report) {
         let looked_after = event.f == Act::Recovered && event.value.shard.is_none();
         if looked_after || event.f == Act::Ended {
             let runs = event.f != Act::Ended;
-            outcome.expect(runs, || serde_json::to_string(event).expect("plain data"));
+            let log = event.value.note.as_deref().unwrap_or_default();
+            let starved = WATCHDOG_MESSAGES.iter().any(|message| log.contains(message))
+                && book.starvation.ms_before(event.time, EXIT_NOTICED_MS) >= WATCHDOG_STARVED_MS;
+            outcome.expect_in_time(runs, starved, || {
+                serde_json::to_string(event).expect("plain data")
+            });
         }
     }
 }

@@ -133,6 +133,12 @@ fn step(act: Act, ask: Ask, op: &Op<'_>) -> Option<Step> {
         | Act::Members
         | Act::Drained
         | Act::Removed
+        | Act::Delete
+        | Act::Pause
+        | Act::Resume
+        | Act::Close
+        | Act::Move
+        | Act::Machine
         | Act::Note => return None,
     })
 }
@@ -220,6 +226,12 @@ impl<'a> Ends<'a> {
             | Act::Members
             | Act::Drained
             | Act::Removed
+            | Act::Delete
+            | Act::Pause
+            | Act::Resume
+            | Act::Close
+            | Act::Move
+            | Act::Machine
             | Act::Note => false,
         }
     }

@@ -15,7 +15,7 @@ impl Cluster {
     /// once.
     pub(crate) async fn of_programs(scratch: &Path, programs: &[&[&str]]) -> Cluster {
         let plan = Plan {
-            binary: "true".into(),
+            binaries: vec!["true".into()],
             nodes: programs.len() as u64,
             shards: 1,
             ground: Ground::Loopback,

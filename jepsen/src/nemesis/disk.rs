@@ -49,6 +49,7 @@ impl Nemesis {
                 let leader = self.leader_or_any(cluster).await;
                 super::full_disk::strike(cluster, leader).await
             }
+            Fault::DiskHungLong => hang(cluster, node).await,
             Fault::PowerCut => power_cut(cluster, vec![node]).await,
             Fault::PowerCutAll => power_cut(cluster, cluster.ids()).await,
             other => Err(format!("{} is no fault of a disk", other.name())),
@@ -56,14 +57,8 @@ impl Nemesis {
     }
 }
 
-/// Puts a tracer on a node.
-async fn trace(
-    cluster: &mut Cluster,
-    node: u64,
-    calls: &str,
-    inject: &str,
-    restart: bool,
-) -> Result<Strike, String> {
+/// Attaches strace to a node and injects a delay or an error into `calls`.
+fn attach(cluster: &mut Cluster, node: u64, calls: &str, inject: &str) -> Result<Tracer, String> {
     let target = cluster.node_mut(node);
     let pid = target.pid().filter(|_| target.is_running());
     let pid = pid.ok_or(format!("node {node} does not run"))?;
@@ -79,17 +74,50 @@ async fn trace(
         .kill_on_drop(true)
         .spawn()
         .map_err(|e| format!("strace: {e}"))?;
+    Ok(Tracer { child, file })
+}
+
+/// Blocks a node's syncs until the tracer detaches. The node's own report is the proof.
+async fn hang(cluster: &mut Cluster, node: u64) -> Result<Strike, String> {
+    let tracer = attach(cluster, node, "fdatasync,fsync", "delay_enter=120000000")?;
+    let (began, mut hangs) = (Instant::now(), false);
+    while !hangs && began.elapsed() < 2 * SHOWS_WITHIN {
+        tokio::time::sleep(LOOK_AGAIN).await;
+        hangs = cluster.ready(node).await.is_err_and(|why| why.contains("hangs"));
+    }
+    let verb = if hangs { "reports" } else { "does not report" };
+    let proof = format!("node {node} {verb} that its disk hangs");
+    Ok(Strike::new(vec![node], proof, hangs, Undo::Hang(tracer)))
+}
+
+/// Ends a hang by killing the tracer, which does not react to SIGINT while it delays a call.
+pub(super) async fn end_hang(mut tracer: Tracer) -> Result<String, String> {
+    tracer.child.kill().await.map(|()| String::new()).map_err(|e| format!("strace: {e}"))
+}
+
+/// Injects a delay or an error, and waits until strace reports an affected call.
+async fn trace(
+    cluster: &mut Cluster,
+    node: u64,
+    calls: &str,
+    inject: &str,
+    restart: bool,
+) -> Result<Strike, String> {
+    let tracer = attach(cluster, node, calls, inject)?;
     let began = Instant::now();
     let injected = loop {
-        let text = std::fs::read_to_string(&file).unwrap_or_default();
+        let text = std::fs::read_to_string(&tracer.file).unwrap_or_default();
         let count = text.matches("INJECTED").count() + text.matches("DELAYED").count();
         if count > 0 || began.elapsed() > SHOWS_WITHIN {
             break count;
         }
         tokio::time::sleep(LOOK_AGAIN).await;
     };
-    let proof = format!("{calls} {inject}: {injected} calls were hit by the tracer's own word");
-    let undo = Undo::Trace(Tracer { child, file }, node, restart);
+    let delay_us = inject.strip_prefix("delay_enter=").and_then(|us| us.parse::<u64>().ok());
+    let effect =
+        delay_us.map_or("failed with EIO".to_owned(), |us| format!("delayed by {} ms", us / 1_000));
+    let proof = format!("strace reports {injected} system calls {effect}");
+    let undo = Undo::Trace(tracer, node, restart);
     Ok(Strike::new(vec![node], proof, injected > 0, undo))
 }
 
@@ -118,7 +146,7 @@ pub(super) async fn untrace(
     } else {
         cluster.node_mut(node).signal(Signal::CONT);
     }
-    Ok(format!("{hits} calls were hit; the node said: {said}"))
+    Ok(format!("{hits} calls were hit; the node reports: {said}"))
 }
 
 /// Frees a full disk; starts the node anew when it says that its log has failed.
@@ -132,7 +160,7 @@ pub(super) async fn make_room(cluster: &mut Cluster, node: u64) -> Result<String
         cluster.start(node)?;
     }
     let then = if needs { "; it was started anew" } else { "" };
-    Ok(format!("the node said: {said}{then}"))
+    Ok(format!("the node reports: {said}{then}"))
 }
 
 /// Cuts the power of nodes: all stand still, their images are copied as they are on the device, the

@@ -4,10 +4,9 @@
 
 use std::time::{Duration, Instant};
 
-use serde_json::json;
-
+use super::members::list;
 use super::{Strike, Undo};
-use crate::client::{Caller, Patience, Request};
+use crate::client::{Caller, Patience};
 use crate::cluster::Cluster;
 
 /// How long the disks stay full after the leader's restart.
@@ -32,7 +31,8 @@ pub(super) async fn strike(cluster: &mut Cluster, leader: u64) -> Result<Strike,
         free(cluster, &nodes);
         return Err(why);
     }
-    let proof = format!("the logs of {nodes:?} wait for room; node {leader} was restarted");
+    let full = list(&nodes);
+    let proof = format!("the logs of nodes {full} wait for room; node {leader} was restarted");
     Ok(Strike::proven(nodes.clone(), proof, Undo::Free(nodes)))
 }
 
@@ -56,14 +56,12 @@ async fn fill_logs(cluster: &mut Cluster, leader: u64, nodes: &[u64]) -> Result<
             return Ok(());
         }
         for _ in 0..WRITES_PER_POLL {
-            let padding = format!("{:04000}", began.elapsed().as_nanos());
-            let body = Some(json!({"total": 1, "metadata": {"padding": padding}}));
-            let request = Request { method: "PUT", body, ..Request::get("/v1/items/log-filler") };
+            let request = super::long::filler(0, began.elapsed().as_nanos());
             let answer = caller.ask(leader, &request, Patience::of_ms(200)).await;
             if !answer.is_ok_and(|answer| answer.status < 300) {
                 break;
             }
         }
     }
-    Err(format!("the logs of {nodes:?} do not all wait for room within {FILLS_WITHIN:?}"))
+    Err(format!("the logs of nodes {} did not fill within {FILLS_WITHIN:?}", list(nodes)))
 }

@@ -87,6 +87,16 @@ faults! {
     RemoveLeader "remove-leader" Members "a fresh node comes, and the one that leads most goes";
     Replace "replace" Members "a node's log is gone: it is refused, and replaced by a fresh one";
     HandOver "hand-over" Members "every shard's leadership is ordered to another node";
+    Delay "delay" Network "the leader's links have 10 to 300 ms of delay and jitter";
+    Reorder "reorder" Network "packets overtake each other on the leader's links";
+    DelaySpike "delay-spike" Network "the leader's packets reach one node a second late";
+    SlowHandOver "slow-hand-over" Network "the leader hands over and hears of its successor late";
+    PartLong "part-long" Network "the leader is isolated for 10 to 60 s";
+    PauseLong "pause-long" Process "the leader is paused for 10 to 60 s";
+    KillLong "kill-long" Process "the leader is killed and stays down for 10 to 60 s";
+    DiskHungLong "disk-hung-long" Disk "the syncs of a node hang for 10 to 60 s";
+    Upgrade "upgrade" Process "one node restarts with the next --binary";
+    Downgrade "downgrade" Process "one node restarts with the previous --binary";
 }
 
 impl Fault {
@@ -105,7 +115,11 @@ impl Fault {
                 no("needs loop-mounted images, which cannot be made here")
             }
             Fault::DiskFull | Fault::DiskFullLong if plain => no("needs a disk of the node's own"),
-            Fault::SlowDisk | Fault::SlowDiskLeader | Fault::SyncError | Fault::WriteError
+            Fault::SlowDisk
+            | Fault::SlowDiskLeader
+            | Fault::SyncError
+            | Fault::WriteError
+            | Fault::DiskHungLong
                 if !tool::is_there("strace") =>
             {
                 no("needs strace, which is missing")
@@ -118,8 +132,46 @@ impl Fault {
             _ if self.family() == Family::Network && cluster.plan.ground == Ground::Loopback => {
                 no("needs network namespaces, which cannot be made here")
             }
+            _ if self.is_slow_network() && !tool::is_there("iptables") => {
+                no("needs iptables, which is missing")
+            }
+            _ if self.changes_build() && cluster.plan.binaries.len() < 2 => {
+                no("needs a second --binary")
+            }
             _ => None,
         }
+    }
+
+    /// Returns whether the fault lasts 10 s or more.
+    pub(crate) fn is_long(self) -> bool {
+        matches!(
+            self,
+            Fault::PartLong
+                | Fault::PauseLong
+                | Fault::KillLong
+                | Fault::DiskHungLong
+                | Fault::DiskFullLong
+        )
+    }
+
+    pub(crate) fn is_slow_network(self) -> bool {
+        matches!(self, Fault::Delay | Fault::Reorder | Fault::DelaySpike | Fault::SlowHandOver)
+    }
+
+    pub(crate) fn changes_build(self) -> bool {
+        matches!(self, Fault::Upgrade | Fault::Downgrade)
+    }
+
+    /// Returns whether leaders hand over voluntarily, and so before their lease ends.
+    pub(crate) fn hands_over(self) -> bool {
+        matches!(
+            self,
+            Fault::HandOver
+                | Fault::SlowHandOver
+                | Fault::Transfer
+                | Fault::Drain
+                | Fault::RollingRestart
+        )
     }
 
     /// Whether a node that it hits may end by itself and do right: its disk fails, hangs or is
@@ -135,7 +187,8 @@ impl Fault {
             fault.family() == Family::Rest
                 || (fault.family() == Family::Members && !with_others)
                 || matches!(fault, Fault::PowerCut | Fault::PowerCutAll | Fault::KillAll)
-                || matches!(fault, Fault::RollingRestart | Fault::DiskFullLong)
+                || matches!(fault, Fault::RollingRestart | Fault::SlowHandOver)
+                || fault.is_long()
         };
         // A tracer and a signal on one process would wait for each other.
         let entangled =

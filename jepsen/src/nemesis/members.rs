@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use super::{Fault, Nemesis, Strike, Undo};
 use crate::cluster::{Cluster, LOOK_AGAIN};
 use crate::history::{Act, Kind, Process, Value};
-use crate::operator::Order;
+use crate::operator::{self, Order};
 use crate::recorder::Beside;
 
 /// How long nodes may take to list what an operation has left, and a node to learn its removal.
@@ -24,15 +24,15 @@ const HANDS_OVER_WITHIN: Duration = Duration::from_secs(2);
 /// The states of nodes that vote.
 const VOTES: [&str; 3] = ["voter", "drained", "draining"];
 
-fn list(nodes: &[u64]) -> String {
-    nodes.iter().map(u64::to_string).collect::<Vec<_>>().join(", ")
+pub(super) fn list(ids: &[impl ToString]) -> String {
+    ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
 }
 
 fn leads_words(leads: Option<u64>) -> String {
     leads.map_or_else(|| "does not answer".to_owned(), |leads| format!("leads {leads}"))
 }
 
-fn without(nodes: &[u64], node: u64) -> Vec<u64> {
+pub(super) fn without(nodes: &[u64], node: u64) -> Vec<u64> {
     nodes.iter().copied().filter(|other| *other != node).collect()
 }
 
@@ -174,7 +174,7 @@ impl Nemesis {
         self.say(Act::Removed, Some(node), value);
         tokio::time::sleep(ASKED_ON).await;
         let said: String = said.chars().take(120).collect();
-        Ok(format!("node {node} says: {said}"))
+        Ok(format!("node {node} reports: {said}"))
     }
 
     /// What a drained node leads by its own word; `None` when it does not answer in time. At the
@@ -332,7 +332,8 @@ impl Nemesis {
         let (listed, agreed) = self.agree(cluster, &cluster.ids()).await;
         let back = self.depart(cluster, node).await?;
         let said: String = said.chars().take(500).collect();
-        let proof = format!("without its log node {node} says: {said}; {told}; {listed}; {back}");
+        let proof =
+            format!("without its log node {node} reports: {said}; {told}; {listed}; {back}");
         let undo = Undo::Dismantle(vec![node]);
         let strike = Strike::new(vec![node, came], proof, helps && agreed, undo);
         Ok(Strike { stayed_out: Some(out), ..strike })
@@ -346,7 +347,7 @@ impl Nemesis {
             let Some(from) = cluster.leader_of(shard).await else { continue };
             let others = without(&cluster.ids(), from);
             let to = *self.dice.pick(&others).expect("a cluster has several nodes");
-            let said = cluster.hand_over(shard, to).await;
+            let said = operator::hand_over(&mut cluster.caller, to, shard, to).await;
             let began = Instant::now();
             let mut now = cluster.leader_of(shard).await;
             while said == "done" && now != Some(to) && began.elapsed() < ASKED_ON {

@@ -8,15 +8,18 @@ mod clock;
 mod disk;
 mod full_disk;
 mod kinds;
+mod long;
 mod members;
 mod partition;
 mod process;
 mod rest;
+mod slow;
 #[cfg(test)]
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 pub(crate) use kinds::{Family, Fault};
@@ -40,6 +43,8 @@ pub(crate) enum Undo {
     /// They are cut and healed all the time by a task.
     Flaps(tokio::task::JoinHandle<()>),
     Loss,
+    /// Return these links to full speed.
+    Slow(Vec<slow::SlowLink>),
     /// These nodes do not run.
     Start(Vec<u64>),
     /// These stand still.
@@ -50,6 +55,8 @@ pub(crate) enum Undo {
     Clock(u64, Option<tokio::task::JoinHandle<()>>),
     /// A tracer sits on this one; afterwards it has to be started anew, or not.
     Trace(disk::Tracer, u64, bool),
+    /// Kill the tracer that blocks a node's syncs.
+    Hang(disk::Tracer),
     /// This one's disk is full.
     Full(u64),
     /// The disks of these nodes are full, and the nodes must resume without a restart.
@@ -97,6 +104,8 @@ struct Standing {
     fault: Fault,
     since: Instant,
     strike: Strike,
+    /// A summary of what the nemesis did while the fault lasted.
+    meanwhile: Option<String>,
 }
 
 /// What has come of one kind.
@@ -124,6 +133,8 @@ pub(crate) struct Nemesis {
     pub(crate) broken: Option<String>,
     /// A shard did not come back: more faults would tell nothing more.
     pub(crate) halted: bool,
+    /// Set during handovers, when the freshness workload runs at full speed.
+    pub(crate) handing_over: Arc<AtomicBool>,
 }
 
 impl Nemesis {
@@ -139,6 +150,7 @@ impl Nemesis {
             now: Arc::default(),
             broken: None,
             halted: false,
+            handing_over: Arc::default(),
         }
     }
 
@@ -170,16 +182,17 @@ impl Nemesis {
         self.look_after(cluster);
         self.excused.clear();
         self.tell(&names.join(" + "));
+        self.handing_over.store(faults.iter().any(|fault| fault.hands_over()), Ordering::Relaxed);
         let mut standing = Vec::new();
         for fault in faults {
             if let Some(strike) = self.strike(cluster, *fault).await {
                 standing.push(strike);
             }
         }
-        if standing.iter().any(|s| s.strike.effective) {
-            let is_long = faults.contains(&Fault::DiskFullLong);
-            tokio::time::sleep(if is_long { full_disk::FULL_FOR } else { lasts }).await;
+        if let Some(active) = standing.iter_mut().find(|active| active.strike.effective) {
+            active.meanwhile = self.sustain(cluster, prober, active, lasts).await;
         }
+        self.handing_over.store(false, Ordering::Relaxed);
         self.tell("healing");
         for fault in standing.into_iter().rev() {
             self.heal(cluster, fault).await;
@@ -187,6 +200,30 @@ impl Nemesis {
         self.tell("waiting for the cluster");
         self.recover(cluster, prober).await;
         self.tell("calm");
+    }
+
+    /// Lets a fault last. Returns a summary if the nemesis does more than wait.
+    async fn sustain(
+        &mut self,
+        cluster: &mut Cluster,
+        prober: &mut Prober,
+        active: &Standing,
+        lasts: Duration,
+    ) -> Option<String> {
+        let (fault, nodes) = (active.fault, &active.strike.nodes);
+        if fault == Fault::SlowHandOver {
+            let handovers = self.race_handovers(cluster, prober, nodes[0]).await;
+            return Some(format!("meanwhile {handovers} handovers"));
+        }
+        self.handing_over.store(false, Ordering::Relaxed);
+        if fault == Fault::DiskFullLong {
+            tokio::time::sleep(lasts.max(full_disk::FULL_FOR)).await;
+        } else if fault.is_long() {
+            return Some(self.stress(cluster, nodes, lasts).await);
+        } else {
+            tokio::time::sleep(lasts).await;
+        }
+        None
     }
 
     async fn strike(&mut self, cluster: &mut Cluster, fault: Fault) -> Option<Standing> {
@@ -217,7 +254,7 @@ impl Nemesis {
                     ..value
                 };
                 self.recorder.say(Process::nemesis(), Act::FaultStart, value);
-                Some(Standing { id, fault, since, strike })
+                Some(Standing { id, fault, since, strike, meanwhile: None })
             }
             Err(why) => {
                 score.skipped += 1;
@@ -237,6 +274,7 @@ impl Nemesis {
         id: u64,
     ) -> Result<Strike, String> {
         match fault.family() {
+            Family::Network if fault.is_slow_network() => self.slow_network(cluster, fault).await,
             Family::Network => self.partition(cluster, fault, id).await,
             Family::Process => self.process(cluster, fault).await,
             Family::Clock => self.clock(cluster, fault).await,
@@ -247,7 +285,7 @@ impl Nemesis {
     }
 
     async fn heal(&mut self, cluster: &mut Cluster, standing: Standing) {
-        let Standing { id, fault, since, strike } = standing;
+        let Standing { id, fault, since, strike, meanwhile } = standing;
         if matches!(strike.undo, Undo::Continue(_)) && since.elapsed() > STILL_MAX {
             self.excused.extend(&strike.nodes);
         }
@@ -262,6 +300,7 @@ impl Nemesis {
                 Some(net) => net.lose(0).await.map(|()| String::new()),
                 None => Ok(String::new()),
             },
+            Undo::Slow(links) => slow::restore(links).await,
             Undo::Start(nodes) => process::start(cluster, &nodes),
             Undo::Continue(nodes) => process::wake(cluster, &nodes),
             Undo::Stutter(node, task) => {
@@ -279,6 +318,7 @@ impl Nemesis {
             Undo::Trace(tracer, node, restart) => {
                 disk::untrace(cluster, tracer, node, restart).await
             }
+            Undo::Hang(tracer) => disk::end_hang(tracer).await,
             Undo::Full(node) => disk::make_room(cluster, node).await,
             Undo::Free(nodes) => {
                 full_disk::free(cluster, &nodes);
@@ -298,7 +338,9 @@ impl Nemesis {
             ..Value::default()
         };
         let value = match healed {
-            Ok(words) => Value { proof: (!words.is_empty()).then_some(words), ..value },
+            Ok(words) => {
+                Value { proof: (!words.is_empty()).then_some(words), note: meanwhile, ..value }
+            }
             // An operation that does not end is a violation, which the history shows.
             Err(why) if self.halted => Value { note: Some(why), ..value },
             Err(why) => {
@@ -323,7 +365,7 @@ impl Nemesis {
             return;
         }
         if let Some(how) = node.ended_by_itself() {
-            let words = node.last_words(3);
+            let words = node.last_words(6);
             let note = Some(format!("node {id} has ended ({how}); its last words: {words}"));
             let value = Value { nodes: Some(vec![id]), note, ..Value::default() };
             let act = if self.excused.contains(&id) { Act::Note } else { Act::Ended };

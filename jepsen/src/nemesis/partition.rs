@@ -62,7 +62,7 @@ impl Nemesis {
                 let rest: Vec<u64> = ids.iter().copied().filter(|id| *id != alone).collect();
                 (vec![alone], between(&[alone], &rest))
             }
-            Fault::PartLeader | Fault::Flapping => {
+            Fault::PartLeader | Fault::PartLong | Fault::Flapping => {
                 let (with, against) = others.split_at(minority - 1);
                 let few = [&[leader], with].concat();
                 let ways = between(&few, against);

@@ -27,13 +27,13 @@ impl Nemesis {
         let any = self.any(cluster);
         match fault {
             Fault::KillOne => kill(cluster, vec![any]).await,
-            Fault::KillLeader => {
+            Fault::KillLeader | Fault::KillLong => {
                 let leader = self.leader_or_any(cluster).await;
                 kill(cluster, vec![leader]).await
             }
             Fault::KillAll => kill(cluster, cluster.ids()).await,
             Fault::Pause => pause(cluster, any).await,
-            Fault::PauseLeader => {
+            Fault::PauseLeader | Fault::PauseLong => {
                 let leader = self.leader_or_any(cluster).await;
                 pause(cluster, leader).await
             }
@@ -45,9 +45,34 @@ impl Nemesis {
                 let leader = self.leader_or_any(cluster).await;
                 transfer(cluster, leader).await
             }
+            Fault::Upgrade | Fault::Downgrade => self.change_build(cluster, fault).await,
             Fault::RollingRestart => rolling_restart(cluster).await,
             other => Err(format!("{} is no fault of a process", other.name())),
         }
+    }
+
+    /// Restarts one of the nodes that are furthest behind in a rolling upgrade or downgrade.
+    async fn change_build(
+        &mut self,
+        cluster: &mut Cluster,
+        fault: Fault,
+    ) -> Result<Strike, String> {
+        let mut ids = cluster.ids();
+        self.dice.shuffle(&mut ids);
+        ids.sort_by_key(|id| cluster.node(*id).build);
+        let (id, step) =
+            if fault == Fault::Upgrade { (ids[0], 1) } else { (ids[ids.len() - 1], -1) };
+        let build = cluster.node(id).build.checked_add_signed(step);
+        let build = build.filter(|build| *build < cluster.plan.binaries.len());
+        let build = build.ok_or("all nodes already run the target build")?;
+        cluster.node_mut(id).stop().await?;
+        cluster.node_mut(id).build = build;
+        cluster.start(id)?;
+        cluster.wait_until(id, "it answers", |view| view.is_some()).await?;
+        let link = format!("/proc/{}/exe", cluster.node(id).pid().unwrap_or(0));
+        let running = std::fs::read_link(&link).map_err(|e| format!("{link}: {e}"))?;
+        let proof = format!("node {id} now runs {}", running.display());
+        Ok(Strike::new(vec![id], proof, running == cluster.plan.binaries[build], Undo::Nothing))
     }
 
     async fn stutter(&mut self, cluster: &mut Cluster, node: u64) -> Result<Strike, String> {
@@ -85,7 +110,8 @@ async fn kill(cluster: &mut Cluster, nodes: Vec<u64>) -> Result<Strike, String> 
     }
     let there = |pid: &u32| std::path::Path::new(&format!("/proc/{pid}")).exists();
     let gone = !pids.is_empty() && !pids.iter().any(there);
-    let proof = format!("processes {pids:?} are {}", if gone { "gone" } else { "still there" });
+    let state = if gone { "gone" } else { "still running" };
+    let proof = format!("{state}: process {}", super::members::list(&pids));
     let undo = Undo::Start(nodes.clone());
     Ok(Strike::new(nodes, proof, gone, undo))
 }

@@ -50,7 +50,7 @@ impl Nemesis {
             return Ok(Strike::proven(vec![node], words, Undo::Nothing));
         }
         let (said, out) = watch(cluster, node).await;
-        let proof = format!("{words}; the node says: {said}");
+        let proof = format!("{words}; the node reports: {said}");
         if out {
             let strike = Strike::proven(vec![node], proof, Undo::Damage(node, damage));
             return Ok(Strike { stayed_out: Some(true), ..strike });

@@ -88,6 +88,10 @@ pub(super) fn about(property: Property) -> Vec<Lie> {
             ("it answered a client", removed_answers),
             ("it told a client what it knew", removed_refuses),
         ],
+        Property::FreshReads => vec![("a read misses the newest hold", units::misses_one_hold)],
+        Property::StoppedSellsNothing => super::verbs::STOP_LIES.to_vec(),
+        Property::MovesOnce => super::verbs::MOVE_LIES.to_vec(),
+        Property::DeletionIsClean => super::verbs::DELETION_LIES.to_vec(),
         Property::Linearizable => {
             vec![
                 ("a read is stale", stale),
@@ -196,7 +200,7 @@ fn refused_key(history: &History, dice: &mut Dice) -> Option<(String, String)> {
     Some((value.item.clone()?, value.key.clone()?))
 }
 
-fn invented(item: &str, key: &str) -> Row {
+pub(super) fn invented(item: &str, key: &str) -> Row {
     Row {
         id: format!("hld_{item}_{key}"),
         state: Standing::Held,

@@ -3,7 +3,10 @@
 
 mod lies;
 mod offers;
+mod output;
 mod spread;
+mod starved;
+mod verbs;
 mod world;
 
 use std::collections::BTreeMap;
@@ -25,7 +28,9 @@ const OPERATIONS: u64 = 260;
 fn valid_histories_are_accepted_and_put_every_property_to_the_test() {
     let mut checked: BTreeMap<Property, u64> = BTreeMap::new();
     for seed in 0..VALID {
-        let report = check::judge(&world::history(seed, OPERATIONS));
+        let mut history = world::history(seed, OPERATIONS);
+        verbs::append(&mut history, &mut Dice::new(seed, "verbs"));
+        let report = check::judge(&history);
         let broken = report.broken();
         let why = broken.first().map(|first| &report.properties[first].examples);
         assert!(broken.is_empty(), "seed {seed}: {broken:?}: {why:#?}");
@@ -50,6 +55,9 @@ fn find_out(property: Property, lies: &[lies::Lie]) {
         for seed in 0..SEEDS_MAX {
             let mut history = world::history(seed, OPERATIONS);
             let mut dice = Dice::new(seed, name);
+            if Property::OF_VERBS.iter().any(|(of, _)| *of == property) {
+                verbs::append(&mut history, &mut dice);
+            }
             if lie(&mut history, &mut dice).is_none() {
                 continue;
             }
@@ -116,6 +124,10 @@ lies_are_found_out! {
     drained_leader_is_found DrainedLeadsNothing;
     removed_node_that_serves_is_found RemovedServesNothing;
     answers_without_an_order_are_found Linearizable;
+    stale_read_is_found FreshReads;
+    sale_of_a_stopped_item_is_found StoppedSellsNothing;
+    repeated_or_lost_move_is_found MovesOnce;
+    unclean_deletion_is_found DeletionIsClean;
 }
 
 #[test]

@@ -4,6 +4,17 @@ use std::fmt::Write;
 
 use super::escape;
 use super::series::{Series, Served, Stretch};
+use crate::nemesis::{Family, Fault};
+
+/// The label and colour of each family of faults.
+pub(super) const FAMILIES: [(Family, &str, &str); 6] = [
+    (Family::Network, "Network", "#d9695f"),
+    (Family::Process, "Processes", "#8f6bc9"),
+    (Family::Clock, "Clocks", "#3ba6a6"),
+    (Family::Disk, "Disks", "#d08a2e"),
+    (Family::Rest, "Stored data", "#a0527a"),
+    (Family::Members, "Membership", "#4f7d3a"),
+];
 
 /// The width of the drawing and of its left margin.
 const WIDTH: f64 = 1_400.0;
@@ -36,27 +47,22 @@ fn float(value: u64) -> f64 {
 
 /// The colour of a fault, by what it hits.
 fn colour(fault: &str) -> &'static str {
-    use crate::nemesis::{Family, Fault};
-    match Fault::named(fault).map(Fault::family) {
-        Some(Family::Network) => "#d9695f",
-        Some(Family::Process) => "#8f6bc9",
-        Some(Family::Clock) => "#3ba6a6",
-        Some(Family::Disk) => "#d08a2e",
-        Some(Family::Rest) => "#a0527a",
-        // Operations on the nodes have words of their own.
-        Some(Family::Members) | None => "#4f7d3a",
-    }
+    // Membership operations are drawn under their own names, which are not faults.
+    let family = Fault::named(fault).map_or(Family::Members, Fault::family);
+    FAMILIES.iter().find(|entry| entry.0 == family).expect("every family is listed").2
 }
 
 /// Draws everything.
 pub(super) fn draw(page: &mut String, series: &Series) {
+    legend(page);
     let mut body = String::new();
     let mut chart = Chart { page: &mut body, series, y: 4.0 };
     chart.heading("what hit each node");
     for (node, hits) in &series.hits {
         chart.hits(*node, hits);
     }
-    chart.heading("who leads each shard (colour is the node)");
+    chart.starvation();
+    chart.heading("Leader of each shard");
     for (shard, leaders) in &series.leaders {
         chart.leaders(*shard, leaders);
     }
@@ -73,20 +79,12 @@ pub(super) fn draw(page: &mut String, series: &Series) {
         "<svg viewBox=\"0 0 {WIDTH} {height:.0}\" role=\"img\" aria-label=\"timeline\">\n\
          {body}</svg>"
     );
-    legend(page);
 }
 
 fn legend(page: &mut String) {
     page.push_str("<p class=\"skip\">Faults: ");
-    for (words, fault) in [
-        ("network", "split"),
-        ("process", "pause"),
-        ("clock", "clock-jump"),
-        ("disk", "slow-disk"),
-        ("data at rest", "wipe"),
-        ("members", "resize"),
-    ] {
-        let _ = write!(page, "<span style=\"color:{}\">&#9632;</span> {words} ", colour(fault));
+    for (_, label, fill) in FAMILIES {
+        let _ = write!(page, "<span style=\"color:{fill}\">&#9632;</span> {label} ");
     }
     page.push_str("&middot; Operations: ");
     for (fill, word) in OUTCOMES {
@@ -153,6 +151,19 @@ impl Chart<'_> {
             let words = format!("{}: {}", hit.label, hit.words);
             self.bar(from, to, self.y, LANE - 4.0, colour(&hit.label), &words);
             self.label(from, to, &hit.label);
+        }
+        self.y += LANE;
+    }
+
+    fn starvation(&mut self) {
+        if self.series.starvation.0.is_empty() {
+            return;
+        }
+        self.name("starved");
+        self.rule();
+        for interval in &self.series.starvation.0 {
+            let (from, to) = (self.x(interval.start), self.x(interval.end));
+            self.bar(from, to, self.y, LANE - 4.0, "#888", "the machine lacked processor or disk");
         }
         self.y += LANE;
     }

@@ -4,15 +4,18 @@
 
 mod charts;
 mod series;
+mod summary;
 
 use std::fmt::Write;
 
+use crate::check::Report;
 use crate::history::{Act, Event, History};
+use crate::nemesis::Fault;
 use crate::verdict::Judgement;
 use series::Series;
 
 /// Draws a history, with its verdict where there is one.
-pub(crate) fn draw(history: &History, judgement: Option<&Judgement>) -> String {
+pub(crate) fn draw(history: &History, report: &Report, judgement: Option<&Judgement>) -> String {
     let series = Series::read(history);
     let mut page = String::with_capacity(1 << 20);
     let title = judgement.map_or_else(
@@ -26,11 +29,9 @@ pub(crate) fn draw(history: &History, judgement: Option<&Judgement>) -> String {
          <title>{}</title>\n<style>{STYLE}</style></head><body>\n",
         escape(&title)
     );
-    head(&mut page, judgement, &series);
+    summary::draw(&mut page, history, report, judgement);
     charts::draw(&mut page, &series);
-    if let Some(judgement) = judgement {
-        properties(&mut page, judgement);
-    }
+    properties(&mut page, report);
     faults(&mut page, history);
     page.push_str("</body></html>\n");
     page
@@ -41,58 +42,11 @@ pub(crate) fn escape(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
 }
 
-fn head(page: &mut String, judgement: Option<&Judgement>, series: &Series) {
-    let Some(j) = judgement else {
-        let _ = writeln!(page, "<h1>{} s of history, not judged here</h1>", series.seconds());
-        return;
-    };
-    let word = j.verdict.word();
-    let f = &j.figures;
-    let _ = writeln!(
-        page,
-        "<h1><span class=\"verdict {word}\">{word}</span> profile {}, seed {}</h1>\n\
-         <p>{} nodes ({}); {} s; <b>{}</b> operations: {} ok, {} refused, {} unknown, of which {} \
-         stay unresolved ({:.3} %). <b>{}</b> faults of {} kinds, {} leader changes; from healing \
-         to the next commit of a shard: half within {} ms, all within {} ms.</p>",
-        escape(&j.profile),
-        j.seed,
-        j.nodes,
-        escape(&j.ground),
-        f.seconds,
-        f.operations,
-        f.ok,
-        f.fail,
-        f.info,
-        f.unresolved,
-        f.unresolved_percent,
-        f.faults,
-        f.fault_kinds,
-        f.leader_changes,
-        f.recovery_p50_ms,
-        f.recovery_max_ms
-    );
-    if let Some(why) = &j.harness {
-        let _ = writeln!(page, "<p class=\"bad\">The suite failed: {}</p>", escape(why));
-    }
-    for floor in j.floors.iter().filter(|floor| !floor.met) {
-        let _ = writeln!(
-            page,
-            "<p class=\"bad\">Floor missed: {} {}, got {}</p>",
-            escape(floor.name),
-            escape(&floor.wanted),
-            escape(&floor.got)
-        );
-    }
-    for skipped in &j.skipped {
-        let _ = writeln!(page, "<p class=\"skip\">Skipped: {}</p>", escape(skipped));
-    }
-}
-
-fn properties(page: &mut String, judgement: &Judgement) {
+fn properties(page: &mut String, report: &Report) {
     page.push_str(
-        "<h2>Properties</h2>\n<table><tr><th>property<th>what it says<th>checked<th>violations\n",
+        "<h2>Properties</h2>\n<table><tr><th>property<th>meaning<th>checked<th>violations\n",
     );
-    for (property, outcome) in &judgement.report.properties {
+    for (property, outcome) in &report.properties {
         let class = match (outcome.violations, outcome.checked) {
             (0, 0) => "skip",
             (0, _) => "good",
@@ -100,14 +54,15 @@ fn properties(page: &mut String, judgement: &Judgement) {
         };
         let _ = writeln!(
             page,
-            "<tr class=\"{class}\"><td>{}<td>{}<td>{}<td>{}",
+            "<tr id=\"{0}\" class=\"{class}\"><td>{0}<td>{1}<td>{2}<td>{3}",
             property.name(),
             escape(property.sentence()),
-            outcome.checked,
+            summary::grouped(outcome.checked),
             outcome.violations
         );
-        for example in outcome.examples.iter().take(5) {
-            let _ = writeln!(page, "<tr><td colspan=\"4\"><code>{}</code>", escape(example));
+        for (number, example) in (1..=5).zip(&outcome.examples) {
+            let evidence = folded(&format!("Evidence for violation {number}"), example);
+            let _ = writeln!(page, "<tr><td><td colspan=\"3\">{evidence}");
         }
     }
     page.push_str("</table>\n");
@@ -124,22 +79,37 @@ fn faults(page: &mut String, history: &History) {
         let value = &begun.value;
         let end = ends.iter().find(|event| event.value.fault_id == value.fault_id);
         let lasted = end.map_or_else(String::new, |end| seconds(end.time - begun.time));
-        let nodes: Vec<String> =
-            value.nodes.iter().flatten().map(|node| format!("n{node}")).collect();
+        let nodes: Vec<String> = value.nodes.iter().flatten().map(u64::to_string).collect();
         let class = if value.effective == Some(true) { "" } else { " class=\"skip\"" };
         let proof = value.proof.as_deref().or(value.note.as_deref()).unwrap_or_default();
-        let healed = end.and_then(|end| end.value.proof.as_deref().or(end.value.note.as_deref()));
+        let healed = end.iter().flat_map(|end| [&end.value.note, &end.value.proof]);
+        let healed: Vec<&str> = healed.filter_map(Option::as_deref).collect();
+        let name = value.fault.as_deref().unwrap_or_default();
         let _ = writeln!(
             page,
-            "<tr{class}><td>{}<td>{lasted}<td>{}<td>{}<td>{}<td>{}",
+            "<tr{class}><td>{}<td>{lasted}<td><b>{}</b><br>{}<td>{}<td>{}<td>{}",
             seconds(begun.time),
-            escape(value.fault.as_deref().unwrap_or_default()),
-            nodes.join(" "),
-            escape(proof),
-            escape(healed.unwrap_or_default())
+            escape(name),
+            Fault::named(name).map_or("", Fault::what),
+            nodes.join(", "),
+            cell(proof),
+            cell(&healed.join("; "))
         );
     }
     page.push_str("</table>\n");
+}
+
+/// Renders a proof. Text that quotes a node's log or status is folded away.
+fn cell(text: &str) -> String {
+    match text.split_once(" reports: ") {
+        Some((summary, quote)) if quote != "ready" => folded(&format!("{summary} reports…"), quote),
+        Some(_) | None => escape(text),
+    }
+}
+
+fn folded(summary: &str, detail: &str) -> String {
+    let (summary, detail) = (escape(summary), escape(detail));
+    format!("<details><summary>{summary}</summary><code>{detail}</code></details>")
 }
 
 fn seconds(ns: u64) -> String {
@@ -167,6 +137,9 @@ svg .p99 { stroke: #c05621; fill: none; stroke-width: 1.5; }
 table { border-collapse: collapse; width: 100%; font-size: 12.5px; }
 th, td { text-align: left; padding: .2em .6em; border-bottom: 1px solid var(--line);
   vertical-align: top; overflow-wrap: anywhere; }
-td:first-child, .log td:nth-child(-n+4), .log th { white-space: nowrap; }
+td:first-child, .log td:nth-child(2), .log td:nth-child(4), th { white-space: nowrap; }
+.panels { display: flex; flex-wrap: wrap; gap: 0 3em; } .panels section { flex: 1 1 26em; }
+.panels h2 { margin: .3em 0; } .panels table { font-size: 13.5px; } a { color: inherit; }
+summary { cursor: pointer; }
 code { font-size: 11px; overflow-wrap: anywhere; }
 ";

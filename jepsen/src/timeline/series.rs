@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::history::{Act, History, Kind};
+use crate::starvation::Starvation;
 
 /// How many slices of time there are at most.
 const SLICES: u64 = 240;
@@ -50,6 +51,7 @@ pub(super) struct Series {
     pub(super) served: BTreeMap<u64, Vec<Served>>,
     /// When the final reads began.
     pub(super) final_from: Option<u64>,
+    pub(super) starvation: Starvation,
 }
 
 impl Series {
@@ -61,6 +63,7 @@ impl Series {
             Series { end, slice, slices: vec![Slice::default(); count], ..Series::default() };
         series.count(history, count);
         series.hit(history);
+        series.starvation = Starvation::of(history);
         series.change(history);
         series.lead(history);
         let is_final = |value: &str| value == crate::check::book::FINAL;

@@ -5,8 +5,11 @@
 
 mod batches;
 mod expiry;
+mod freshness;
 mod last_unit;
 mod life_cycle;
+mod operator;
+mod recreate;
 mod retries;
 mod spread;
 mod storm;
@@ -33,10 +36,13 @@ pub(crate) enum Workload {
     Buckets,
     Regions,
     ReLayout,
+    Freshness,
+    Operator,
+    ReCreate,
 }
 
 impl Workload {
-    pub(crate) const ALL: [Workload; 9] = [
+    pub(crate) const ALL: [Workload; 12] = [
         Workload::LastUnit,
         Workload::LifeCycle,
         Workload::Expiry,
@@ -46,6 +52,9 @@ impl Workload {
         Workload::Buckets,
         Workload::Regions,
         Workload::ReLayout,
+        Workload::Freshness,
+        Workload::Operator,
+        Workload::ReCreate,
     ];
 
     pub(crate) fn name(self) -> &'static str {
@@ -59,6 +68,9 @@ impl Workload {
             Workload::Buckets => "buckets",
             Workload::Regions => "regions",
             Workload::ReLayout => "re-layout",
+            Workload::Freshness => "freshness",
+            Workload::Operator => "operator",
+            Workload::ReCreate => "re-create",
         }
     }
 
@@ -77,6 +89,9 @@ impl Workload {
             Workload::Buckets => "an item spread over shards, to its dry tail",
             Workload::Regions => "quotas of regions, each sold to its end",
             Workload::ReLayout => "the same while quotas and floors change, regions open and close",
+            Workload::Freshness => "one writer and linearizable readers, fastest during handovers",
+            Workload::Operator => "a sale that is paused, resumed and closed while stock is moved",
+            Workload::ReCreate => "an item is sold, deleted and created again under its name",
         }
     }
 
@@ -84,8 +99,13 @@ impl Workload {
     pub(crate) fn clients(self) -> u64 {
         match self {
             Workload::LastUnit | Workload::LifeCycle => 4,
-            Workload::Expiry | Workload::Retries | Workload::Storm => 3,
-            Workload::Batches | Workload::Buckets | Workload::Regions | Workload::ReLayout => 2,
+            Workload::Expiry | Workload::Retries | Workload::Storm | Workload::Freshness => 3,
+            Workload::ReCreate => 1,
+            Workload::Batches
+            | Workload::Buckets
+            | Workload::Regions
+            | Workload::ReLayout
+            | Workload::Operator => 2,
         }
     }
 
@@ -104,6 +124,7 @@ impl Workload {
     pub(crate) fn refusals_max(self, generation: u64) -> u64 {
         match self {
             Workload::Storm => generation,
+            Workload::Freshness | Workload::Operator | Workload::ReCreate => generation / 20,
             Workload::LastUnit | Workload::Batches => generation / 3,
             Workload::LifeCycle
             | Workload::Expiry
@@ -132,6 +153,10 @@ impl Workload {
             Workload::Retries => Value { total: Some(40), limit: Some(3), ..plain },
             Workload::Storm => Value { total: Some(2), ..plain },
             Workload::Batches => Value { total: Some(60), ..plain },
+            Workload::Freshness => Value { total: Some(1_000), ..plain },
+            Workload::Operator | Workload::ReCreate => {
+                Value { total: Some(300), buckets: (generation % 2 == 1).then_some(3), ..plain }
+            }
             Workload::Buckets => Value { total: Some(60), buckets: Some(3), ..plain },
             Workload::Regions | Workload::ReLayout => {
                 let regions = json!({
@@ -143,9 +168,18 @@ impl Workload {
         }
     }
 
-    /// One turn of one client.
-    pub(crate) async fn turn(self, room: &Room, worker: &mut Worker, item: &Value) {
+    /// Runs one turn of the workload's client number `client`, counted from 0.
+    pub(crate) async fn turn(self, room: &Room, worker: &mut Worker, client: u64) {
+        let item = if self == Workload::ReCreate {
+            Some(self.definition(format!("re-create-{}", worker.fresh_key()), worker.dice.roll()))
+        } else {
+            room.item(worker).await
+        };
+        let Some(item) = &item else { return };
         match self {
+            Workload::Freshness => freshness::turn(worker, item, client).await,
+            Workload::Operator => operator::turn(room, worker, item).await,
+            Workload::ReCreate => drop(recreate::turn(room, worker, item).await),
             Workload::LastUnit => last_unit::turn(room, worker, item).await,
             Workload::LifeCycle => life_cycle::turn(room, worker, item).await,
             Workload::Expiry => expiry::turn(room, worker, item).await,
@@ -183,14 +217,14 @@ fn upon(item: &Value, id: &str, word: &str) -> Value {
     }
 }
 
+/// Builds a request that names only the item.
+fn on_item(item: &Value) -> Value {
+    Value { item: item.item.clone(), workload: item.workload.clone(), ..Value::default() }
+}
+
 /// A read of an item.
-fn reading(item: &Value, consistency: &str) -> Value {
-    Value {
-        item: item.item.clone(),
-        workload: item.workload.clone(),
-        consistency: Some(consistency.to_owned()),
-        ..Value::default()
-    }
+pub(crate) fn reading(item: &Value, consistency: &str) -> Value {
+    Value { consistency: Some(consistency.to_owned()), ..on_item(item) }
 }
 
 /// Places, and tells the room what came of it.
@@ -206,7 +240,7 @@ async fn place(room: &Room, worker: &mut Worker, item: &Value, asked: Value) -> 
 }
 
 fn note_refusal(room: &Room, item: &Value, ending: &Ending) {
-    if ending.is("sold-out") || ending.is("insufficient-stock") {
+    if ending.is("sold-out") || ending.is("insufficient-stock") || ending.is("item-closed") {
         room.note_sold_out(item);
     }
 }

@@ -3,6 +3,7 @@
 use super::{MS, definitions, final_at, invented, later};
 use crate::dice::Dice;
 use crate::history::{Act, Event, History, Kind, Process, Standing, Value};
+use crate::selftest::verbs::push;
 
 /// An item of several buckets had more held than there ever was, and got it back before the end.
 pub(super) fn oversold_for_a_moment(history: &mut History, dice: &mut Dice) -> Option<()> {
@@ -42,5 +43,20 @@ pub(super) fn oversold_for_a_moment(history: &mut History, dice: &mut Dice) -> O
     let told: Vec<Event> = told.collect();
     later(history, at, 10);
     history.events.splice(at..at, told);
+    Some(())
+}
+
+/// Appends a writer and a reader on a new item. One read lags by a single placement.
+pub(super) fn misses_one_hold(history: &mut History, dice: &mut Dice) -> Option<()> {
+    let item = Value { item: Some("counter".to_owned()), total: Some(10), ..Value::default() };
+    push(history, Act::Create, Kind::Ok, item.clone());
+    let stale = dice.between(1, 10);
+    for count in 1..=10 {
+        let row = Some(invented("counter", &count.to_string()));
+        push(history, Act::Place, Kind::Ok, Value { row, ..item.clone() });
+        let held = Some(count - u64::from(count == stale));
+        let read = Value { held, consistency: Some("linearizable".to_owned()), ..item.clone() };
+        push(history, Act::Stock, Kind::Ok, read);
+    }
     Some(())
 }

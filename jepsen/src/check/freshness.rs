@@ -1,0 +1,54 @@
+//! Freshness: a linearizable read includes every hold that was acknowledged before it was sent.
+//!
+//! The check uses only the suite's clock and the reported figures, so it also covers items of
+//! several buckets. It skips items whose holds expire.
+
+use std::collections::BTreeMap;
+
+use super::book::Book;
+use super::{Property, Report};
+use crate::history::{Act, Op};
+
+/// The interval in which a hold's units are certainly held or sold.
+struct Taken {
+    units: u64,
+    from: u64,
+    until: u64,
+}
+
+pub(super) fn check(book: &Book<'_>, report: &mut Report) {
+    let outcome = report.of(Property::FreshReads);
+    for (name, item) in book.items.iter().filter(|(_, item)| !item.timed) {
+        let ops: Vec<Op<'_>> = item.ops.iter().map(|at| book.ops[*at]).collect();
+        let holds = intervals(&ops);
+        for read in ops.iter().filter(|op| op.f() == Act::Stock && op.is_ok()) {
+            let linearizable = read.asked().consistency.as_deref() == Some("linearizable");
+            let Some(stock) = read.told().filter(|_| linearizable) else { continue };
+            let covers = |hold: &&Taken| hold.from < read.invoke.time && read.ended() < hold.until;
+            let due: u64 = holds.values().filter(covers).map(|hold| hold.units).sum();
+            let shown = stock.held.unwrap_or(0) + stock.sold.unwrap_or(0);
+            outcome.expect(shown >= due, || {
+                format!("a read of {name} shows {shown} of {due} units taken: {}", read.show())
+            });
+        }
+    }
+}
+
+/// Maps each hold to the time from its acknowledgement to the first request that may free a unit.
+fn intervals<'a>(ops: &[Op<'a>]) -> BTreeMap<&'a str, Taken> {
+    let mut holds = BTreeMap::new();
+    for op in ops.iter().filter(|op| op.f() == Act::Place && op.is_ok()) {
+        let Some(row) = op.row() else { continue };
+        let taken = Taken { units: row.quantity, from: op.ended(), until: u64::MAX };
+        holds.entry(row.id.as_str()).or_insert(taken);
+    }
+    for op in ops {
+        let partial = op.f() == Act::Confirm && op.asked().quantity.is_some();
+        if (partial || matches!(op.f(), Act::Release | Act::Return))
+            && let Some(hold) = op.asked().hold.as_deref().and_then(|id| holds.get_mut(id))
+        {
+            hold.until = hold.until.min(op.invoke.time);
+        }
+    }
+    holds
+}

@@ -1,0 +1,205 @@
+//! The schedule: which faults a run injects, and when.
+//!
+//! Short faults come in shuffled passes over all kinds. Long faults are spaced evenly over the run.
+//! With several builds, one node changes its build after every round.
+
+use std::collections::VecDeque;
+use std::time::{Duration, Instant};
+
+use crate::cluster::Cluster;
+use crate::dice::Dice;
+use crate::history::millis;
+use crate::nemesis::{Family, Fault, Nemesis};
+use crate::prober::Prober;
+use crate::profile::Profile;
+use crate::run::Order;
+use crate::verdict::Floor;
+
+/// The share of rounds that combine two faults.
+const PAIRS_PERCENT: u64 = 30;
+/// The shortest runs that draw one long fault, and every long fault.
+const ONE_LONG_FROM: Duration = Duration::from_secs(120);
+const ALL_LONG_FROM: Duration = Duration::from_secs(600);
+/// The longest interval between two long faults.
+const LONG_INTERVAL_MAX: Duration = Duration::from_secs(300);
+
+/// The faults that a run has yet to inject.
+#[derive(Debug)]
+pub(crate) struct Schedule {
+    dice: Dice,
+    /// The kinds that each pass contains, and the rest of the current pass.
+    pool: Vec<Fault>,
+    pass: Vec<Fault>,
+    /// The long faults in their order, and how many kinds of them the run must prove.
+    long: VecDeque<Fault>,
+    long_wanted: u32,
+    /// The direction in which builds change. `None` if they do not.
+    rolling: Option<Fault>,
+    /// How often all nodes have reached the newest or the oldest build.
+    rollouts: u64,
+}
+
+impl Schedule {
+    /// Plans a run. Faults that this machine cannot inject are added to `skipped`.
+    pub(crate) fn plan(
+        order: &Order,
+        cluster: &Cluster,
+        nemesis: &mut Nemesis,
+        skipped: &mut Vec<String>,
+    ) -> Schedule {
+        let named = !order.faults.is_empty();
+        let mut pool = Vec::new();
+        for fault in Fault::ALL.iter().copied() {
+            let wanted = if named {
+                order.faults.contains(&fault)
+            } else {
+                fits(fault, order.profile.faults_for)
+            };
+            if !wanted {
+                continue;
+            }
+            if let Some(why) = fault.lacks(cluster) {
+                nemesis.skip(fault, &why);
+                skipped.push(format!("fault {}: {why}", fault.name()));
+            } else if !order.no_faults && !fault.changes_build() {
+                pool.push(fault);
+            }
+        }
+        let rolling = (order.binaries.len() > 1 && !order.no_faults).then_some(Fault::Upgrade);
+        Schedule { rolling, ..Schedule::new(order.seed, pool, named, order.profile.faults_for) }
+    }
+
+    /// Long faults that were `named` on the command line stay in the passes.
+    fn new(seed: u64, faults: Vec<Fault>, named: bool, length: Duration) -> Schedule {
+        let mut dice = Dice::new(seed, "schedule");
+        let (mut long, pool): (Vec<_>, _) =
+            faults.into_iter().partition(|fault| fault.is_long() && !named);
+        dice.shuffle(&mut long);
+        let kinds = u32::try_from(long.len()).expect("a few kinds");
+        let long_wanted = if length >= ALL_LONG_FROM { kinds } else { kinds.min(1) };
+        Schedule {
+            dice,
+            pool,
+            pass: Vec::new(),
+            long: long.into(),
+            long_wanted,
+            rolling: None,
+            rollouts: 0,
+        }
+    }
+
+    /// Injects faults until the profile's time is over or the cluster stops recovering.
+    pub(crate) async fn run(
+        &mut self,
+        profile: &Profile,
+        cluster: &mut Cluster,
+        nemesis: &mut Nemesis,
+        prober: &mut Prober,
+    ) {
+        let began = Instant::now();
+        let interval = (profile.faults_for / (self.long_wanted + 1)).min(LONG_INTERVAL_MAX);
+        // Long faults fall due by the clock. Their own generator keeps the other draws repeatable.
+        let mut long_dice = Dice::new(self.dice.roll(), "long");
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        while began.elapsed() < profile.faults_for && !nemesis.halted {
+            let proven: u64 = self.long.iter().map(|fault| effective(nemesis, *fault)).sum();
+            if millis(began.elapsed()) > millis(interval) * (proven + 1)
+                && let Some(fault) = self.long.pop_front()
+            {
+                self.long.push_back(fault);
+                let lasts = span(&mut long_dice, profile.long_fault_lasts);
+                nemesis.round(cluster, prober, &[fault], lasts).await;
+            }
+            if !nemesis.halted
+                && let Some(round) = self.draw()
+            {
+                let range =
+                    if round[0].is_long() { profile.long_fault_lasts } else { profile.fault_lasts };
+                nemesis.round(cluster, prober, &round, span(&mut self.dice, range)).await;
+            }
+            if !nemesis.halted
+                && let Some(step) = self.rolling
+            {
+                nemesis.round(cluster, prober, &[step], Duration::ZERO).await;
+                self.reverse_if_rolled_out(cluster, step);
+            }
+            tokio::time::sleep(span(&mut self.dice, profile.calm)).await;
+        }
+    }
+
+    /// Draws the one or two faults of the next round.
+    fn draw(&mut self) -> Option<Vec<Fault>> {
+        if self.pass.is_empty() {
+            self.pass.clone_from(&self.pool);
+            self.dice.shuffle(&mut self.pass);
+        }
+        let first = self.pass.pop()?;
+        let mut round = vec![first];
+        if self.dice.percent(PAIRS_PERCENT) {
+            let partners: Vec<Fault> =
+                self.pool.iter().copied().filter(|other| first.goes_with(*other)).collect();
+            round.extend(self.dice.pick(&partners));
+        }
+        // A membership operation needs an intact network, and the proof of a network fault needs
+        // running nodes.
+        round.sort_by_key(|fault| match fault.family() {
+            Family::Members => 0,
+            Family::Network => 1,
+            Family::Process | Family::Clock | Family::Disk | Family::Rest => 2,
+        });
+        Some(round)
+    }
+
+    fn reverse_if_rolled_out(&mut self, cluster: &Cluster, step: Fault) {
+        let (target, reverse) = if step == Fault::Upgrade {
+            (cluster.plan.binaries.len() - 1, Fault::Downgrade)
+        } else {
+            (0, Fault::Upgrade)
+        };
+        if cluster.ids().iter().all(|id| cluster.node(*id).build == target) {
+            self.rollouts += 1;
+            self.rolling = Some(reverse);
+        }
+    }
+
+    /// Returns the floors for the long faults and rollouts that were planned.
+    pub(crate) fn floors(&self, nemesis: &Nemesis) -> Vec<Floor> {
+        let proven =
+            Fault::ALL.iter().filter(|fault| fault.is_long() && effective(nemesis, **fault) > 0);
+        let long =
+            Floor::at_least("kinds of long faults", self.long_wanted.into(), proven.count() as u64);
+        let rollouts = Floor::at_least("complete upgrades and downgrades", 2, self.rollouts);
+        [long].into_iter().chain(self.rolling.map(|_| rollouts)).collect()
+    }
+}
+
+/// Returns whether a run of this length draws the fault without being asked to.
+fn fits(fault: Fault, length: Duration) -> bool {
+    // Filling the disks and keeping them full would crowd out the short faults.
+    let from = if fault == Fault::DiskFullLong { ALL_LONG_FROM } else { ONE_LONG_FROM };
+    !fault.changes_build() && (!fault.is_long() || length >= from)
+}
+
+fn effective(nemesis: &Nemesis, fault: Fault) -> u64 {
+    nemesis.scores.get(&fault).map_or(0, |score| score.effective)
+}
+
+fn span(dice: &mut Dice, (least, most): (Duration, Duration)) -> Duration {
+    Duration::from_millis(dice.between(millis(least), millis(most)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn fast_requires_one_long_fault_and_full_requires_all() {
+        for (name, wanted) in [("thin", 0), ("fast", 1), ("full", 5)] {
+            let length = crate::profile::named(name).expect("a profile").faults_for;
+            let faults = Fault::ALL.iter().copied().filter(|fault| fits(*fault, length)).collect();
+            let schedule = Schedule::new(7, faults, false, length);
+            assert_eq!(schedule.long_wanted, wanted, "{name}");
+            assert!(!schedule.pool.iter().any(|fault| fault.is_long() || fault.changes_build()));
+        }
+    }
+}

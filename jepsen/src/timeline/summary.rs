@@ -1,0 +1,127 @@
+//! The first screen of the timeline: the verdict, the faults, and their outcome.
+
+use std::collections::BTreeSet;
+use std::fmt::Write;
+
+use super::charts::FAMILIES;
+use super::{escape, seconds};
+use crate::check::Report;
+use crate::history::{Act, History};
+use crate::nemesis::Fault;
+use crate::verdict::{self, Figures, Judgement, Verdict};
+
+pub(super) fn draw(
+    page: &mut String,
+    history: &History,
+    report: &Report,
+    judgement: Option<&Judgement>,
+) {
+    let figures = verdict::count(history, report);
+    let verdict = judgement.map_or_else(|| verdict::decide(report, &[], None), |run| run.verdict);
+    let headline = match verdict {
+        Verdict::Valid => "Holdfast kept every promise that was checked",
+        Verdict::Invalid => "Holdfast broke a promise",
+        Verdict::Insufficient if report.inconclusive() > 0 => {
+            "This machine was too overloaded to judge the time limits"
+        }
+        Verdict::Insufficient => "No promise was broken, but the run did too little to count",
+        Verdict::HarnessFailure => "The suite itself failed, so this run proves nothing",
+    };
+    let name = verdict.word();
+    let _ = writeln!(page, "<h1><span class=\"verdict {name}\">{name}</span> {headline}</h1>");
+    for property in report.broken() {
+        let (name, sentence) = (property.name(), escape(property.sentence()));
+        let _ = writeln!(page, "<p class=\"bad\">Broken: <a href=\"#{name}\">{sentence}</a></p>");
+    }
+    match judgement {
+        Some(run) => setting(page, run),
+        None => page.push_str("<p>Judged from the history alone, without floors.</p>\n"),
+    }
+    page.push_str("<div class=\"panels\">\n");
+    let title = format!("Done to the cluster: {} faults in {} s", figures.faults, figures.seconds);
+    panel(page, &title, &faults(history));
+    panel(page, "The outcome", &outcome(&figures, report));
+    page.push_str("</div>\n");
+}
+
+fn setting(page: &mut String, run: &Judgement) {
+    let mut paragraph = |class: &str, text: String| {
+        let _ = writeln!(page, "<p class=\"{class}\">{}</p>", escape(&text));
+    };
+    let Judgement { nodes, ground, profile, seed, .. } = run;
+    let builds = run.binaries.join(" and ");
+    paragraph("", format!("{nodes} nodes of {builds}, {ground}. Profile {profile}, seed {seed}."));
+    if let Some(why) = &run.harness {
+        paragraph("bad", format!("The suite could not finish: {why}"));
+    }
+    for floor in run.floors.iter().filter(|floor| !floor.met) {
+        let wanted = floor.wanted.replace(">=", "at least").replace("<=", "at most");
+        paragraph("bad", format!("Floor missed, {}: {}; needs {wanted}.", floor.name, floor.got));
+    }
+    if !run.skipped.is_empty() {
+        paragraph("skip", format!("Skipped {}.", run.skipped.join("; ")));
+    }
+}
+
+fn panel(page: &mut String, title: &str, rows: &[(String, String)]) {
+    let _ = writeln!(page, "<section><h2>{title}</h2><table>");
+    for (label, text) in rows {
+        let _ = writeln!(page, "<tr><th>{}<td>{}", escape(label), escape(text));
+    }
+    page.push_str("</table></section>\n");
+}
+
+/// Lists the proven faults by family, then the longest one.
+fn faults(history: &History) -> Vec<(String, String)> {
+    let proven: Vec<_> = history
+        .seen(Act::FaultStart)
+        .filter(|start| start.value.effective == Some(true))
+        .filter_map(|start| Some((Fault::named(start.value.fault.as_deref()?)?, start)))
+        .collect();
+    let mut rows = Vec::new();
+    for (family, label, _) in FAMILIES {
+        let faults = proven.iter().filter(|(fault, _)| fault.family() == family);
+        let kinds: BTreeSet<&str> = faults.clone().map(|(fault, _)| fault.name()).collect();
+        if !kinds.is_empty() {
+            rows.push((format!("{label} ({})", faults.count()), Vec::from_iter(kinds).join(", ")));
+        }
+    }
+    let durations = proven.iter().filter_map(|(fault, start)| {
+        let stop = history
+            .seen(Act::FaultStop)
+            .find(|stop| stop.value.fault_id == start.value.fault_id)?;
+        Some((stop.time.saturating_sub(start.time), *fault))
+    });
+    if let Some((lasted, fault)) = durations.max() {
+        rows.push(("Longest".to_owned(), format!("{}: {}", seconds(lasted), fault.what())));
+    }
+    rows
+}
+
+fn outcome(figures: &Figures, report: &Report) -> Vec<(String, String)> {
+    let Figures { recovery_p50_ms: median, recovery_max_ms: worst, unresolved, .. } = figures;
+    let [all, ok, refused, unknown] =
+        [figures.operations, figures.ok, figures.fail, figures.info].map(grouped);
+    let outcomes = || report.properties.values();
+    let exercised = outcomes().filter(|outcome| outcome.checked > 0).count();
+    let checks = grouped(outcomes().map(|outcome| outcome.checked).sum());
+    let broken = report.broken().len();
+    let rows = [
+        ("Promises", format!("{broken} of {exercised} broken, in {checks} checks")),
+        ("Requests", format!("{all} sent: {ok} succeeded, {refused} were refused")),
+        ("No answer", format!("{unknown} requests; {unresolved} still unresolved at the end")),
+        ("Leaders", format!("changed {} times", figures.leader_changes)),
+        ("Recovery", format!("shards sold again after {median} ms (median), {worst} ms (slowest)")),
+        ("Test machine", format!("starved of processor or disk for {} s", figures.starved_seconds)),
+    ];
+    rows.map(|(label, text)| (label.to_owned(), text)).into()
+}
+
+/// Formats a count with thousands separators.
+pub(super) fn grouped(count: u64) -> String {
+    if count < 1_000 {
+        count.to_string()
+    } else {
+        format!("{},{:03}", grouped(count / 1_000), count % 1_000)
+    }
+}
