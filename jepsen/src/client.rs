@@ -11,10 +11,10 @@ use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use crate::roll::Roll;
+use crate::roster::Roster;
 
 /// The longest answer that is read, in bytes.
-const ANSWER_BYTES_MAX: usize = 64 << 20;
+const RESPONSE_BYTES_MAX: usize = 64 << 20;
 
 /// One request.
 #[derive(Debug, Clone, Default)]
@@ -51,54 +51,54 @@ pub(crate) struct Response {
 
 /// Why there is no answer.
 #[derive(Debug, Clone)]
-pub(crate) enum Lost {
+pub(crate) enum SendError {
     /// The request was never sent.
     NotSent(String),
     /// It may have arrived.
     Unknown(String),
 }
 
-impl Lost {
+impl SendError {
     pub(crate) fn why(&self) -> &str {
         match self {
-            Lost::NotSent(why) | Lost::Unknown(why) => why,
+            SendError::NotSent(why) | SendError::Unknown(why) => why,
         }
     }
 }
 
 /// How long a call may take.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Patience {
+pub(crate) struct Timeouts {
     /// What the node is told: `Holdfast-Deadline-Ms`.
-    pub(crate) told: Duration,
+    pub(crate) server: Duration,
     /// When the client itself gives up.
-    pub(crate) own: Duration,
+    pub(crate) client: Duration,
 }
 
-impl Patience {
+impl Timeouts {
     /// The usual one: nodes get so long, the client waits a little longer.
-    pub(crate) fn of_ms(told: u64) -> Patience {
-        let told = Duration::from_millis(told);
-        Patience { told, own: told + Duration::from_millis(400) }
+    pub(crate) fn of_ms(server: u64) -> Timeouts {
+        let server = Duration::from_millis(server);
+        Timeouts { server, client: server + Duration::from_millis(400) }
     }
 }
 
 /// A client with a connection to each node that it has asked.
 #[derive(Debug)]
-pub(crate) struct Caller {
-    roll: Roll,
+pub(crate) struct HttpClient {
+    roster: Roster,
     kept: BTreeMap<u64, TcpStream>,
 }
 
-impl Caller {
+impl HttpClient {
     /// Makes one for the nodes of a roll.
-    pub(crate) fn new(roll: &Roll) -> Caller {
-        Caller { roll: roll.clone(), kept: BTreeMap::new() }
+    pub(crate) fn new(roster: &Roster) -> HttpClient {
+        HttpClient { roster: roster.clone(), kept: BTreeMap::new() }
     }
 
     /// The nodes that it knows.
-    pub(crate) fn roll(&self) -> &Roll {
-        &self.roll
+    pub(crate) fn roster(&self) -> &Roster {
+        &self.roster
     }
 
     /// Asks a node.
@@ -106,22 +106,22 @@ impl Caller {
     /// # Errors
     ///
     /// [`Lost::NotSent`] is definite; after [`Lost::Unknown`] anything may have happened.
-    pub(crate) async fn ask(
+    pub(crate) async fn send(
         &mut self,
         node: u64,
         request: &Request,
-        patience: Patience,
-    ) -> Result<Response, Lost> {
-        let Some(address) = self.roll.address(node) else {
-            return Err(Lost::NotSent(format!("node {node} is nowhere")));
+        timeouts: Timeouts,
+    ) -> Result<Response, SendError> {
+        let Some(address) = self.roster.address(node) else {
+            return Err(SendError::NotSent(format!("node {node} is nowhere")));
         };
         let kept = self.kept.remove(&node).filter(is_open);
-        let deadline = tokio::time::Instant::now() + patience.own;
+        let deadline = tokio::time::Instant::now() + timeouts.client;
         let mut stream = match kept {
             Some(stream) => stream,
             None => connect(address, deadline).await?,
         };
-        let text = compose(request, address, patience);
+        let text = compose(request, address, timeouts);
         let answered = tokio::time::timeout_at(deadline, exchange(&mut stream, &text)).await;
         match answered {
             Ok(Ok((response, keep))) => {
@@ -130,8 +130,8 @@ impl Caller {
                 }
                 Ok(response)
             }
-            Ok(Err(why)) => Err(Lost::Unknown(why)),
-            Err(_) => Err(Lost::Unknown("no answer in time".to_owned())),
+            Ok(Err(why)) => Err(SendError::Unknown(why)),
+            Err(_) => Err(SendError::Unknown("no answer in time".to_owned())),
         }
     }
 }
@@ -143,23 +143,23 @@ fn is_open(stream: &TcpStream) -> bool {
     matches!(read, Err(ref why) if why.kind() == std::io::ErrorKind::WouldBlock)
 }
 
-async fn connect(to: SocketAddr, deadline: tokio::time::Instant) -> Result<TcpStream, Lost> {
+async fn connect(to: SocketAddr, deadline: tokio::time::Instant) -> Result<TcpStream, SendError> {
     match tokio::time::timeout_at(deadline, TcpStream::connect(to)).await {
         Ok(Ok(stream)) => {
             let _ = stream.set_nodelay(true);
             Ok(stream)
         }
-        Ok(Err(why)) => Err(Lost::NotSent(format!("connecting: {why}"))),
-        Err(_) => Err(Lost::NotSent("connecting: no answer in time".to_owned())),
+        Ok(Err(why)) => Err(SendError::NotSent(format!("connecting: {why}"))),
+        Err(_) => Err(SendError::NotSent("connecting: no answer in time".to_owned())),
     }
 }
 
-fn compose(request: &Request, to: SocketAddr, patience: Patience) -> Vec<u8> {
+fn compose(request: &Request, to: SocketAddr, timeouts: Timeouts) -> Vec<u8> {
     use std::fmt::Write;
     let mut head = String::with_capacity(256);
-    let told = patience.told.as_millis();
+    let server = timeouts.server.as_millis();
     let _ = write!(head, "{} {} HTTP/1.1\r\nHost: {to}\r\n", request.method, request.path);
-    let _ = write!(head, "Holdfast-Deadline-Ms: {told}\r\n");
+    let _ = write!(head, "Holdfast-Deadline-Ms: {server}\r\n");
     if let Some(key) = &request.key {
         let _ = write!(head, "Idempotency-Key: {key}\r\n");
     }
@@ -207,7 +207,7 @@ async fn exchange(stream: &mut TcpStream, request: &[u8]) -> Result<(Response, b
         }
     }
     let length = length.ok_or("an answer without a length")?;
-    if length > ANSWER_BYTES_MAX {
+    if length > RESPONSE_BYTES_MAX {
         return Err(format!("an answer of {length} bytes"));
     }
     while read.len() < head_end + length {

@@ -3,7 +3,7 @@
 //! The suite ends only processes that it started, by their ids, and waits until they are gone.
 
 #[cfg(test)]
-mod stand_in;
+mod fake;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -15,20 +15,20 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value as Json;
 use tokio::process::{Child, Command};
 
-use crate::client::{Caller, Patience, Request};
-use crate::disk::{Disk, Medium};
+use crate::client::{HttpClient, Request, Timeouts};
+use crate::disk::{Disk, DiskKind};
 use crate::net::{self, HTTP_PORT, Net, PEER_PORT};
-use crate::roll::Roll;
+use crate::roster::Roster;
 use crate::tool;
 
 /// How long a node may take to do what should be done at once.
-pub(crate) const SOON: Duration = Duration::from_secs(20);
+pub(crate) const NODE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Between two looks at a process.
-pub(crate) const LOOK_AGAIN: Duration = Duration::from_millis(20);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Where the nodes of a run are.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Ground {
+pub(crate) enum Isolation {
     /// Each in a network namespace of its own.
     Namespaces,
     /// All on the loopback, each at an address of its own: no partitions.
@@ -37,12 +37,12 @@ pub(crate) enum Ground {
 
 /// What a cluster is made of.
 #[derive(Debug, Clone)]
-pub(crate) struct Plan {
+pub(crate) struct ClusterPlan {
     /// The builds under test, oldest first.
     pub(crate) binaries: Vec<PathBuf>,
     pub(crate) nodes: u64,
     pub(crate) shards: u64,
-    pub(crate) ground: Ground,
+    pub(crate) isolation: Isolation,
     /// The run's directory for what is thrown away.
     pub(crate) scratch: PathBuf,
     /// Bytes of each node's disk.
@@ -69,29 +69,29 @@ pub(crate) struct Node {
     child: Option<Child>,
     pid: Option<u32>,
     /// Whether the suite has told this process to end.
-    told_to_end: bool,
+    exit_expected: bool,
 }
 
 /// The cluster.
 #[derive(Debug)]
 pub(crate) struct Cluster {
-    pub(crate) plan: Plan,
+    pub(crate) plan: ClusterPlan,
     /// By id: the members, those that are to become members, and those removed that still run.
     pub(crate) nodes: BTreeMap<u64, Node>,
     /// Who belongs to it, for clients.
-    pub(crate) roll: Roll,
+    pub(crate) roster: Roster,
     pub(crate) net: Option<Net>,
     /// The library that fakes the wall clock, where the machine has it.
     faketime: Option<PathBuf>,
-    pub(crate) caller: Caller,
+    pub(crate) http: HttpClient,
 }
 
-impl Plan {
+impl ClusterPlan {
     fn http(&self, node: u64) -> SocketAddr {
-        match self.ground {
-            Ground::Namespaces => Net::http(node),
-            Ground::Loopback => {
-                let [run, other, ..] = crate::dice::mix(self.seed).to_le_bytes();
+        match self.isolation {
+            Isolation::Namespaces => Net::http(node),
+            Isolation::Loopback => {
+                let [run, other, ..] = crate::rng::mix(self.seed).to_le_bytes();
                 let last = u8::try_from(node).expect("a few nodes");
                 let ip = std::net::Ipv4Addr::new(127, 100 + run % 100, other, last);
                 SocketAddr::new(ip.into(), HTTP_PORT)
@@ -106,17 +106,17 @@ impl Cluster {
     /// # Errors
     ///
     /// When any of it fails: a failure of the harness, not a verdict.
-    pub(crate) async fn found(plan: Plan) -> Result<Cluster, String> {
-        let net = match plan.ground {
-            Ground::Namespaces => Some(Net::lay(plan.nodes).await?),
-            Ground::Loopback => None,
+    pub(crate) async fn bootstrap(plan: ClusterPlan) -> Result<Cluster, String> {
+        let net = match plan.isolation {
+            Isolation::Namespaces => Some(Net::create(plan.nodes).await?),
+            Isolation::Loopback => None,
         };
-        let roll = Roll::default();
-        let (nodes, caller, faketime) = (BTreeMap::new(), Caller::new(&roll), faketime());
-        let mut cluster = Cluster { plan, nodes, roll, net, faketime, caller };
+        let roster = Roster::default();
+        let (nodes, http, faketime) = (BTreeMap::new(), HttpClient::new(&roster), faketime());
+        let mut cluster = Cluster { plan, nodes, roster, net, faketime, http };
         for id in 1..=cluster.plan.nodes {
-            cluster.furnish(id, None).await?;
-            cluster.roll.welcome(id);
+            cluster.provision(id, None).await?;
+            cluster.roster.add_member(id);
             cluster.start(id)?;
         }
         for id in 1..=cluster.plan.nodes {
@@ -131,8 +131,8 @@ impl Cluster {
 
     /// Gives a machine its disk and its configuration; `join` are the URLs and the token with which
     /// it comes into a cluster that runs.
-    async fn furnish(&mut self, id: u64, join: Option<(String, String)>) -> Result<(), String> {
-        let mounts = self.plan.ground == Ground::Namespaces;
+    async fn provision(&mut self, id: u64, join: Option<(String, String)>) -> Result<(), String> {
+        let mounts = self.plan.isolation == Isolation::Namespaces;
         let disk = Disk::make(&self.plan.scratch, id, self.plan.disk_bytes, mounts).await?;
         let file = |name: &str| self.plan.scratch.join(format!("n{id}.{name}"));
         let log = self.plan.out.join(format!("n{id}.log"));
@@ -140,13 +140,13 @@ impl Cluster {
         write(&clock, "+0\n")?;
         let http = self.plan.http(id);
         write(&config, &configuration(id, http, &disk.data()))?;
-        let (child, pid, told_to_end) = (None, None, false);
+        let (child, pid, exit_expected) = (None, None, false);
         // With every build among the founders, the cluster picks a schema version that all read.
         let build = usize::try_from(id - 1).expect("a few nodes") % self.plan.binaries.len();
         let node =
-            Node { id, http, disk, build, config, log, clock, join, child, pid, told_to_end };
+            Node { id, http, disk, build, config, log, clock, join, child, pid, exit_expected };
         self.nodes.insert(id, node);
-        self.roll.know(id, http);
+        self.roster.register(id, http);
         Ok(())
     }
 
@@ -159,9 +159,9 @@ impl Cluster {
         if let Some(net) = &mut self.net {
             net.connect(id).await?;
         }
-        let urls = self.roll.members().into_iter().filter_map(|node| self.roll.address(node));
+        let urls = self.roster.members().into_iter().filter_map(|node| self.roster.address(node));
         let urls: Vec<String> = urls.map(|address| format!("http://{address}")).collect();
-        self.furnish(id, Some((urls.join(","), token.to_owned()))).await?;
+        self.provision(id, Some((urls.join(","), token.to_owned()))).await?;
         self.start(id)
     }
 
@@ -170,8 +170,8 @@ impl Cluster {
     /// # Errors
     ///
     /// When its disk is still in use, or `ip` fails.
-    pub(crate) async fn dismantle(&mut self, id: u64) -> Result<(), String> {
-        self.roll.forget(id);
+    pub(crate) async fn decommission(&mut self, id: u64) -> Result<(), String> {
+        self.roster.forget(id);
         let Some(mut node) = self.nodes.remove(&id) else { return Ok(()) };
         node.signal(Signal::CONT);
         node.kill().await;
@@ -203,11 +203,11 @@ impl Cluster {
 
     /// The ids of all members.
     pub(crate) fn ids(&self) -> Vec<u64> {
-        self.roll.members()
+        self.roster.members()
     }
 
     /// What the nodes keep their data on.
-    pub(crate) fn medium(&self) -> Option<Medium> {
+    pub(crate) fn medium(&self) -> Option<DiskKind> {
         self.nodes.values().next().map(|node| node.disk.medium)
     }
 
@@ -222,7 +222,7 @@ impl Cluster {
     ///
     /// When it cannot be started, or runs already.
     pub(crate) fn start(&mut self, id: u64) -> Result<(), String> {
-        let (ground, faketime) = (self.plan.ground, self.faketime.clone());
+        let (isolation, faketime) = (self.plan.isolation, self.faketime.clone());
         let binary = self.plan.binaries[self.node(id).build].clone();
         let node = self.node_mut(id);
         if node.is_running() {
@@ -231,13 +231,13 @@ impl Cluster {
         let open = std::fs::OpenOptions::new().create(true).append(true).open(&node.log);
         let log = open.map_err(|e| format!("{}: {e}", node.log.display()))?;
         let again = log.try_clone().map_err(|e| e.to_string())?;
-        let mut command = match ground {
-            Ground::Namespaces => {
+        let mut command = match isolation {
+            Isolation::Namespaces => {
                 let mut command = Command::new("nsenter");
                 command.arg(net::enter(id)).arg(&binary);
                 command
             }
-            Ground::Loopback => Command::new(&binary),
+            Isolation::Loopback => Command::new(&binary),
         };
         command.arg("serve").arg("--config").arg(&node.config);
         if let Some((urls, token)) = &node.join {
@@ -255,14 +255,14 @@ impl Cluster {
         let child = command.spawn().map_err(|e| format!("starting node {id}: {e}"))?;
         node.pid = child.id();
         node.child = Some(child);
-        node.told_to_end = false;
+        node.exit_expected = false;
         Ok(())
     }
 
     /// Asks a node for the cluster as it sees it.
     pub(crate) async fn view(&mut self, id: u64) -> Option<Json> {
         let request = Request::get("/admin/v1/cluster");
-        let answer = self.caller.ask(id, &request, Patience::of_ms(300)).await.ok()?;
+        let answer = self.http.send(id, &request, Timeouts::of_ms(300)).await.ok()?;
         (answer.status == 200).then_some(answer.body)
     }
 
@@ -300,22 +300,22 @@ impl Cluster {
     pub(crate) async fn wait_until(
         &mut self,
         id: u64,
-        what: &str,
+        condition: &str,
         holds: impl Fn(Option<&Json>) -> bool,
     ) -> Result<(), String> {
-        let deadline = Instant::now() + SOON;
+        let deadline = Instant::now() + NODE_TIMEOUT;
         loop {
             let view = self.view(id).await;
             if holds(view.as_ref()) {
                 return Ok(());
             }
             if !self.node_mut(id).is_running() {
-                return Err(format!("node {id} has ended; waited until {what}"));
+                return Err(format!("node {id} has ended; waited until {condition}"));
             }
             if Instant::now() > deadline {
-                return Err(format!("node {id} not within {SOON:?}: {what}"));
+                return Err(format!("node {id} not within {NODE_TIMEOUT:?}: {condition}"));
             }
-            tokio::time::sleep(LOOK_AGAIN).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -334,10 +334,10 @@ impl Cluster {
             if !self.node_mut(id).is_running() {
                 return Err(format!("node {id} has ended: {why}"));
             }
-            if began.elapsed() > SOON {
-                return Err(format!("node {id} is not ready within {SOON:?}: {why}"));
+            if began.elapsed() > NODE_TIMEOUT {
+                return Err(format!("node {id} is not ready within {NODE_TIMEOUT:?}: {why}"));
             }
-            tokio::time::sleep(LOOK_AGAIN).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -348,7 +348,7 @@ impl Cluster {
     /// With what it says when it is not.
     pub(crate) async fn ready(&mut self, id: u64) -> Result<(), String> {
         let request = Request::get("/readyz");
-        match self.caller.ask(id, &request, Patience::of_ms(300)).await {
+        match self.http.send(id, &request, Timeouts::of_ms(300)).await {
             Ok(answer) if answer.status == 200 => Ok(()),
             Ok(answer) => Err(answer.text.replace('\n', " ")),
             Err(lost) => Err(lost.why().to_owned()),
@@ -374,8 +374,8 @@ impl Node {
     }
 
     /// How its process ended, when nobody had told it to.
-    pub(crate) fn ended_by_itself(&mut self) -> Option<String> {
-        if self.told_to_end {
+    pub(crate) fn unexpected_exit(&mut self) -> Option<String> {
+        if self.exit_expected {
             return None;
         }
         match self.child.as_mut()?.try_wait() {
@@ -395,7 +395,7 @@ impl Node {
         if !self.is_running() {
             return false;
         }
-        self.told_to_end |= [Signal::KILL, Signal::TERM].contains(&signal);
+        self.exit_expected |= [Signal::KILL, Signal::TERM].contains(&signal);
         let pid = self.pid.and_then(|pid| i32::try_from(pid).ok()).and_then(Pid::from_raw);
         pid.is_some_and(|pid| kill_process(pid, signal).is_ok())
     }
@@ -409,7 +409,7 @@ impl Node {
     /// Kills it with -9 and waits until it is gone; says whether it was there.
     pub(crate) async fn kill(&mut self) -> bool {
         let was = self.is_running();
-        self.told_to_end |= was;
+        self.exit_expected |= was;
         if let Some(mut child) = self.child.take() {
             let _ = child.start_kill();
             let _ = child.wait().await;
@@ -429,7 +429,7 @@ impl Node {
             return Err(format!("node {} does not run", self.id));
         }
         let Some(child) = self.child.as_mut() else { return Err("it does not run".to_owned()) };
-        let ended = tokio::time::timeout(SOON, child.wait()).await;
+        let ended = tokio::time::timeout(NODE_TIMEOUT, child.wait()).await;
         match ended {
             Ok(Ok(status)) => {
                 self.child = None;
@@ -442,7 +442,7 @@ impl Node {
             Ok(Err(why)) => Err(why.to_string()),
             Err(_) => {
                 self.kill().await;
-                Err(format!("node {} did not stop within {SOON:?}", self.id))
+                Err(format!("node {} did not stop within {NODE_TIMEOUT:?}", self.id))
             }
         }
     }
@@ -462,7 +462,7 @@ impl Node {
     }
 
     /// What it said last.
-    pub(crate) fn last_words(&self, lines: usize) -> String {
+    pub(crate) fn log_tail(&self, lines: usize) -> String {
         let text = std::fs::read(&self.log).unwrap_or_default();
         let text = String::from_utf8_lossy(&text);
         // The errors of a stopping Raft core would displace the cause of the exit.

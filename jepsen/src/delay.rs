@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::io;
 
-use crate::dice::Dice;
+use crate::rng::Rng;
 
 /// The netfilter queue. Every network namespace has its own set.
 pub(crate) const QUEUE: u16 = 77;
@@ -28,7 +28,7 @@ pub(crate) struct Shape {
 /// The packets in transit.
 struct DelayLine<P> {
     shape: Shape,
-    dice: Dice,
+    rng: Rng,
     /// By due time in ms, then by order of arrival.
     packets: BTreeMap<(u64, u64), P>,
     arrived: u64,
@@ -39,20 +39,12 @@ struct DelayLine<P> {
 
 impl<P> DelayLine<P> {
     fn new(shape: Shape) -> Self {
-        let (dice, packets) = (Dice::new(shape.jitter_ms, "jitter"), BTreeMap::new());
-        DelayLine {
-            shape,
-            dice,
-            packets,
-            arrived: 0,
-            newest_released: 0,
-            released: 0,
-            overtaken: 0,
-        }
+        let (rng, packets) = (Rng::new(shape.jitter_ms, "jitter"), BTreeMap::new());
+        DelayLine { shape, rng, packets, arrived: 0, newest_released: 0, released: 0, overtaken: 0 }
     }
 
     fn push(&mut self, now_ms: u64, packet: P) {
-        let mut due = now_ms + self.shape.delay_ms + self.dice.between(0, self.shape.jitter_ms);
+        let mut due = now_ms + self.shape.delay_ms + self.rng.between(0, self.shape.jitter_ms);
         if !self.shape.reorder
             && let Some(((last, _), _)) = self.packets.last_key_value()
         {

@@ -11,7 +11,7 @@ const SNAPSHOTS_MAX: u32 = 8;
 
 /// What nodes keep their data on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Medium {
+pub(crate) enum DiskKind {
     /// An ext4 image on a loop device.
     Image,
     /// A tmpfs: nothing is ever synced there.
@@ -23,7 +23,7 @@ pub(crate) enum Medium {
 /// The disk of one node.
 #[derive(Debug)]
 pub(crate) struct Disk {
-    pub(crate) medium: Medium,
+    pub(crate) medium: DiskKind,
     pub(crate) mounted: PathBuf,
     image: PathBuf,
     bytes: u64,
@@ -45,18 +45,18 @@ impl Disk {
         let mounted = scratch.join(format!("n{node}"));
         std::fs::create_dir_all(&mounted).map_err(|e| format!("{}: {e}", mounted.display()))?;
         let image = scratch.join(format!("n{node}.img"));
-        let mut disk = Disk { medium: Medium::Plain, mounted, image, bytes };
+        let mut disk = Disk { medium: DiskKind::Plain, mounted, image, bytes };
         if !mounts {
             return Ok(disk);
         }
         if disk.format().await.is_ok() && disk.mount().await.is_ok() {
-            disk.medium = Medium::Image;
+            disk.medium = DiskKind::Image;
             return Ok(disk);
         }
         let at = disk.mounted.to_string_lossy().into_owned();
         let size = format!("size={bytes}");
         if tool::run("mount", &["-t", "tmpfs", "-o", &size, "tmpfs", &at]).await.is_ok() {
-            disk.medium = Medium::Memory;
+            disk.medium = DiskKind::Memory;
         }
         Ok(disk)
     }
@@ -117,9 +117,9 @@ impl Disk {
     ///
     /// When it cannot be put there.
     pub(crate) async fn replace(&self, copy: &Path) -> Result<bool, String> {
-        let said = tool::run("dumpe2fs", &["-h", &copy.to_string_lossy()]).await?;
+        let message = tool::run("dumpe2fs", &["-h", &copy.to_string_lossy()]).await?;
         std::fs::rename(copy, &self.image).map_err(|e| e.to_string())?;
-        Ok(said.contains("needs_recovery"))
+        Ok(message.contains("needs_recovery"))
     }
 
     /// Unmounts it and removes its image, or its directory.
@@ -128,7 +128,7 @@ impl Disk {
     ///
     /// When a process still uses it.
     pub(crate) async fn discard(&self) -> Result<(), String> {
-        if self.medium != Medium::Plain {
+        if self.medium != DiskKind::Plain {
             self.unmount().await?;
         }
         let _ = std::fs::remove_file(&self.image);
@@ -146,7 +146,7 @@ impl Disk {
     /// When it does not get full.
     pub(crate) fn fill(&self) -> Result<String, String> {
         use std::io::Write;
-        if self.medium == Medium::Plain {
+        if self.medium == DiskKind::Plain {
             return Err("the node's disk is a directory of this machine's own".to_owned());
         }
         let file = std::fs::File::options().create(true).append(true).open(self.ballast());

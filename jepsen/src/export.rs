@@ -8,7 +8,7 @@ use std::io::Write;
 
 use serde_json::{Value as Json, json};
 
-use crate::check::book::Book;
+use crate::check::index::HistoryIndex;
 use crate::history::{History, Op};
 
 /// Writes one line per item of one bucket whose holds do not expire. Returns a summary for people.
@@ -17,14 +17,14 @@ use crate::history::{History, Op};
 ///
 /// Fails if `out` does.
 pub(crate) fn porcupine(history: &History, mut out: impl Write) -> std::io::Result<String> {
-    let book = Book::read(history);
+    let indexed = HistoryIndex::read(history);
     let end = history.events.last().map_or(0, |event| event.time.saturating_add(1));
     let mut exported = 0;
-    for (name, item) in &book.items {
+    for (name, item) in &indexed.items {
         if item.spread || item.timed || item.ops.is_empty() {
             continue;
         }
-        let ops = item.ops.iter().map(|at| book.ops[*at]).filter(|op| !op.is_local());
+        let ops = item.ops.iter().map(|at| indexed.ops[*at]).filter(|op| !op.is_local());
         let operations: Vec<Json> = ops.map(|op| operation(op, end)).collect();
         let line =
             json!({"item": name, "total": item.total, "limit": item.limit, "ops": operations});
@@ -32,16 +32,16 @@ pub(crate) fn porcupine(history: &History, mut out: impl Write) -> std::io::Resu
         exported += 1;
     }
     out.flush()?;
-    let names: BTreeSet<_> = book.ops.iter().map(|op| &op.asked().item).collect();
+    let names: BTreeSet<_> = indexed.ops.iter().map(|op| &op.input().item).collect();
     let omitted = names.len() - exported;
     Ok(format!("exported {exported} items; omitted {omitted} (spread, expiring, deleted, unused)"))
 }
 
 /// Converts one operation. An unknown outcome has no output and returns at `end`.
 fn operation(op: Op<'_>, end: u64) -> Json {
-    let mut input = json!(op.asked());
+    let mut input = json!(op.input());
     input["f"] = json!(op.f());
-    let mut output = json!(op.told());
+    let mut output = json!(op.output());
     if let Some(error) = op.refusal() {
         output["error"] = json!(error);
     }

@@ -32,7 +32,7 @@ pub(crate) enum Kind {
 /// What is done: Jepsen's `f`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum Act {
+pub(crate) enum Action {
     /// Creates an item.
     Create,
     Place,
@@ -92,7 +92,7 @@ pub(crate) enum Act {
     Note,
 }
 
-impl Act {
+impl Action {
     /// Returns its name in the history.
     pub(crate) fn name(self) -> String {
         let name = serde_json::to_value(self).expect("plain data");
@@ -102,46 +102,49 @@ impl Act {
     /// Whether it changes stock, holds or keys.
     pub(crate) fn changes(self) -> bool {
         match self {
-            Act::Create
-            | Act::Place
-            | Act::Extend
-            | Act::Confirm
-            | Act::Release
-            | Act::Return
-            | Act::Void
-            | Act::Adjust
-            | Act::Relayout
-            | Act::Delete
-            | Act::Pause
-            | Act::Resume
-            | Act::Close
-            | Act::Move => true,
-            Act::Layout
-            | Act::Receipt
-            | Act::Stock
-            | Act::Hold
-            | Act::Audit
-            | Act::Holds
-            | Act::Digest
-            | Act::Leader
-            | Act::FaultStart
-            | Act::FaultStop
-            | Act::Recovered
-            | Act::Ended
-            | Act::Operation
-            | Act::Members
-            | Act::Drained
-            | Act::Removed
-            | Act::Machine
-            | Act::Note => false,
+            Action::Create
+            | Action::Place
+            | Action::Extend
+            | Action::Confirm
+            | Action::Release
+            | Action::Return
+            | Action::Void
+            | Action::Adjust
+            | Action::Relayout
+            | Action::Delete
+            | Action::Pause
+            | Action::Resume
+            | Action::Close
+            | Action::Move => true,
+            Action::Layout
+            | Action::Receipt
+            | Action::Stock
+            | Action::Hold
+            | Action::Audit
+            | Action::Holds
+            | Action::Digest
+            | Action::Leader
+            | Action::FaultStart
+            | Action::FaultStop
+            | Action::Recovered
+            | Action::Ended
+            | Action::Operation
+            | Action::Members
+            | Action::Drained
+            | Action::Removed
+            | Action::Machine
+            | Action::Note => false,
         }
     }
 
     /// Whether a client asks it of the cluster.
     pub(crate) fn is_call(self) -> bool {
         self.changes()
-            || matches!(self, Act::Receipt | Act::Stock | Act::Hold | Act::Audit | Act::Holds)
-            || self == Act::Layout
+            || matches!(
+                self,
+                Action::Receipt | Action::Stock | Action::Hold | Action::Audit | Action::Holds
+            )
+            || self == Action::Layout
     }
 }
 
@@ -168,7 +171,7 @@ impl Process {
 /// Where a hold stands.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum Standing {
+pub(crate) enum HoldState {
     Held,
     Sold,
     Released,
@@ -199,9 +202,9 @@ impl Commit {
 
 /// A hold as a list or an answer shows it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Row {
+pub(crate) struct HoldRow {
     pub(crate) id: String,
-    pub(crate) state: Standing,
+    pub(crate) state: HoldState,
     pub(crate) quantity: u64,
     pub(crate) sold: u64,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -255,8 +258,8 @@ value! {
     /// The HTTP status.
     status: u16;
     /// The hold that was told.
-    row: Row;
-    rows: Vec<Row>;
+    row: HoldRow;
+    rows: Vec<HoldRow>;
     /// `committed`, `voided`, `not_found` or `in_flight`.
     receipt: String;
     replayed: bool;
@@ -316,7 +319,7 @@ pub(crate) struct Event {
     #[serde(rename = "type")]
     pub(crate) kind: Kind,
     pub(crate) process: Process,
-    pub(crate) f: Act,
+    pub(crate) f: Action,
     pub(crate) value: Value,
     /// The node that was asked.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -342,7 +345,7 @@ impl<'a> Op<'a> {
         self.done.map_or(Kind::Info, |done| done.kind)
     }
 
-    pub(crate) fn f(&self) -> Act {
+    pub(crate) fn f(&self) -> Action {
         self.invoke.f
     }
 
@@ -351,12 +354,12 @@ impl<'a> Op<'a> {
     }
 
     /// What was asked.
-    pub(crate) fn asked(&self) -> &'a Value {
+    pub(crate) fn input(&self) -> &'a Value {
         &self.invoke.value
     }
 
     /// What was told, if anything was.
-    pub(crate) fn told(&self) -> Option<&'a Value> {
+    pub(crate) fn output(&self) -> Option<&'a Value> {
         self.done.filter(|done| done.kind != Kind::Info).map(|done| &done.value)
     }
 
@@ -370,21 +373,23 @@ impl<'a> Op<'a> {
     }
 
     /// The hold that was told.
-    pub(crate) fn row(&self) -> Option<&'a Row> {
-        self.told().and_then(|told| told.row.as_ref())
+    pub(crate) fn row(&self) -> Option<&'a HoldRow> {
+        self.output().and_then(|output| output.row.as_ref())
     }
 
     /// Whether this answer was given from a replica's memory that may be old.
     pub(crate) fn is_local(&self) -> bool {
-        self.asked().consistency.as_deref() == Some("local")
+        self.input().consistency.as_deref() == Some("local")
     }
 
     /// Whether this very attempt has certainly changed the log. A void does not say whether it was
     /// the first of its key.
     pub(crate) fn is_fresh_change(&self) -> bool {
-        let replayed = self.told().is_some_and(|told| told.replayed == Some(true));
-        let may_repeat =
-            matches!(self.f(), Act::Void | Act::Delete | Act::Pause | Act::Resume | Act::Close);
+        let replayed = self.output().is_some_and(|output| output.replayed == Some(true));
+        let may_repeat = matches!(
+            self.f(),
+            Action::Void | Action::Delete | Action::Pause | Action::Resume | Action::Close
+        );
         self.is_ok() && self.f().changes() && !may_repeat && !replayed
     }
 
@@ -396,8 +401,8 @@ impl<'a> Op<'a> {
     /// A line for people.
     pub(crate) fn show(&self) -> String {
         let done = self.done.map(|done| serde_json::to_string(done).expect("plain data"));
-        let asked = serde_json::to_string(self.invoke).expect("plain data");
-        format!("{asked} -> {}", done.unwrap_or_else(|| "nothing".to_owned()))
+        let input = serde_json::to_string(self.invoke).expect("plain data");
+        format!("{input} -> {}", done.unwrap_or_else(|| "nothing".to_owned()))
     }
 }
 
@@ -442,7 +447,7 @@ impl History {
     }
 
     /// The events of one kind that no client asked for.
-    pub(crate) fn seen(&self, act: Act) -> impl Iterator<Item = &Event> {
-        self.events.iter().filter(move |event| event.f == act)
+    pub(crate) fn seen(&self, action: Action) -> impl Iterator<Item = &Event> {
+        self.events.iter().filter(move |event| event.f == action)
     }
 }

@@ -19,11 +19,11 @@ mod check;
 mod client;
 mod cluster;
 mod delay;
-mod dice;
 mod disk;
 mod export;
+mod final_phase;
+mod group;
 mod history;
-mod last;
 mod model;
 mod nemesis;
 mod net;
@@ -35,8 +35,8 @@ mod profile;
 mod progress;
 mod race;
 mod recorder;
-mod roll;
-mod room;
+mod rng;
+mod roster;
 mod run;
 mod sandbox;
 mod schedule;
@@ -57,8 +57,8 @@ use std::time::Duration;
 
 use clap::Parser;
 
-use cluster::Ground;
-use options::{Command, Mode, Options, Run, Touch};
+use cluster::Isolation;
+use options::{Command, Connect, Mode, Options, Run};
 use profile::Profile;
 use verdict::Verdict;
 
@@ -80,15 +80,15 @@ fn main() -> ExitCode {
             Command::List => list().await,
             Command::Reap => {
                 let reaped = sandbox::reap();
-                for words in &reaped {
-                    println!("{words}");
+                for text in &reaped {
+                    println!("{text}");
                 }
                 if reaped.is_empty() {
                     println!("nothing was left");
                 }
                 ExitCode::SUCCESS
             }
-            Command::Touch(touch) => probe(&touch).await,
+            Command::Connect(touch) => probe(&touch).await,
         }
     })
 }
@@ -100,7 +100,7 @@ fn failed(why: &str) -> ExitCode {
 }
 
 /// Says that the command line is wrong.
-fn misused(why: &str) -> ExitCode {
+fn usage_error(why: &str) -> ExitCode {
     eprintln!("holdfast-jepsen: {why}");
     ExitCode::from(2)
 }
@@ -135,11 +135,11 @@ fn binaries(named: &[PathBuf], nodes: u64) -> Result<Vec<PathBuf>, String> {
         return named.iter().map(resolve).collect();
     }
     let own = std::env::current_exe().map_err(|e| e.to_string())?;
-    let beside = own.with_file_name("holdfast");
-    if beside.is_file() {
-        return Ok(vec![beside]);
+    let details = own.with_file_name("holdfast");
+    if details.is_file() {
+        return Ok(vec![details]);
     }
-    Err(format!("{} is not there; build it, or say --binary", beside.display()))
+    Err(format!("{} is not there; build it, or say --binary", details.display()))
 }
 
 async fn start(run: Run) -> ExitCode {
@@ -150,31 +150,32 @@ async fn start(run: Run) -> ExitCode {
     });
     let (profile, faults, no_faults, binaries) = match checked {
         Ok(checked) => checked,
-        Err(why) => return misused(&why),
+        Err(why) => return usage_error(&why),
     };
-    let Some(scratch) = run.inside.clone() else { return outside(run, &binaries).await };
-    let Some(seed) = run.seed else { return misused("the inside is always told its seed") };
-    let ground = if run.mode == Mode::Loopback { Ground::Loopback } else { Ground::Namespaces };
+    let Some(scratch) = run.inside.clone() else { return run_supervisor(run, &binaries).await };
+    let Some(seed) = run.seed else { return usage_error("the inside is always told its seed") };
+    let isolation =
+        if run.mode == Mode::Loopback { Isolation::Loopback } else { Isolation::Namespaces };
     let out = out_dir(&run, seed);
     let quiet = run.quiet;
-    let order =
-        run::Order { profile, seed, ground, binaries, scratch, out, faults, no_faults, quiet };
+    let run_plan =
+        run::RunPlan { profile, seed, isolation, binaries, scratch, out, faults, no_faults, quiet };
     let ended = tokio::select! {
-        judged = run::run(&order) => judged,
+        judged = run::run(&run_plan) => judged,
         () = supervisor_gone() => Err("the run was ended".to_owned()),
     };
     match ended {
-        Ok(judgement) => {
+        Ok(run_report) => {
             if run.json {
-                let text = serde_json::to_string(&judgement).expect("plain data");
+                let text = serde_json::to_string(&run_report).expect("plain data");
                 println!("{text}");
             } else {
-                println!("{}", judgement.table());
+                println!("{}", run_report.table());
             }
             if !run.quiet {
-                eprintln!("history, verdict, timeline and logs: {}", order.out.display());
+                eprintln!("history, verdict, timeline and logs: {}", run_plan.out.display());
             }
-            ExitCode::from(judgement.verdict.code())
+            ExitCode::from(run_report.verdict.code())
         }
         Err(why) => failed(&why),
     }
@@ -199,19 +200,19 @@ fn out_dir(run: &Run, seed: u64) -> PathBuf {
 }
 
 /// The supervisor's part: everything that needs no cluster.
-async fn outside(mut run: Run, binaries: &[PathBuf]) -> ExitCode {
-    for words in sandbox::reap() {
-        eprintln!("left by an earlier run: {words}");
+async fn run_supervisor(mut run: Run, binaries: &[PathBuf]) -> ExitCode {
+    for text in sandbox::reap() {
+        eprintln!("left by an earlier run: {text}");
     }
-    let way = match sandbox::way(run.mode).await {
-        Ok(way) => way,
+    let launcher = match sandbox::launcher(run.mode).await {
+        Ok(launcher) => launcher,
         Err(why) => return failed(&why),
     };
-    if let Some(lacks) = &way.lacks {
+    if let Some(lacks) = &launcher.lacks {
         eprintln!("ROOTLESS SUBSET: {lacks}");
     }
     let clock = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
-    let drawn = dice::mix(clock.map_or(0, |time| u64::try_from(time.as_nanos()).unwrap_or(0)));
+    let drawn = rng::mix(clock.map_or(0, |time| u64::try_from(time.as_nanos()).unwrap_or(0)));
     let seed = *run.seed.get_or_insert(drawn % 1_000_000);
     let out = out_dir(&run, seed);
     if let Err(why) = empty(&out) {
@@ -222,7 +223,7 @@ async fn outside(mut run: Run, binaries: &[PathBuf]) -> ExitCode {
         Ok(scratch) => scratch,
         Err(why) => return failed(&why),
     };
-    match sandbox::supervise(&way, &scratch, seed, run.keep).await {
+    match sandbox::supervise(&launcher, &scratch, seed, run.keep).await {
         // Only who has written a verdict may end with the code of one.
         Ok(code) if out.join("verdict.json").is_file() => ExitCode::from(code),
         Ok(Verdict::HARNESS_FAILURE) => ExitCode::from(Verdict::HARNESS_FAILURE),
@@ -247,7 +248,7 @@ fn empty(out: &Path) -> Result<(), String> {
 fn judge(check: &options::Check) -> ExitCode {
     let history = match history::History::read(&check.history) {
         Ok(history) => history,
-        Err(why) => return misused(&why),
+        Err(why) => return usage_error(&why),
     };
     let report = check::judge(&history);
 
@@ -277,7 +278,7 @@ fn judge(check: &options::Check) -> ExitCode {
 fn export(path: &Path) -> ExitCode {
     let history = match history::History::read(path) {
         Ok(history) => history,
-        Err(why) => return misused(&why),
+        Err(why) => return usage_error(&why),
     };
     match export::porcupine(&history, std::io::stdout().lock()) {
         Ok(summary) => {
@@ -292,23 +293,23 @@ fn export(path: &Path) -> ExitCode {
 async fn list() -> ExitCode {
     println!("faults:");
     for fault in nemesis::Fault::ALL {
-        println!("  {:<18} {}", fault.name(), fault.what());
+        println!("  {:<18} {}", fault.name(), fault.description());
     }
     println!("\nworkloads:");
     for workload in workload::Workload::ALL {
-        println!("  {:<18} {}", workload.name(), workload.what());
+        println!("  {:<18} {}", workload.name(), workload.description());
     }
     println!("\nprofiles:");
     for profile in profile::all() {
-        println!("  {:<18} {}", profile.name, profile.what);
+        println!("  {:<18} {}", profile.name, profile.description);
     }
     println!("\nproperties:");
     for property in check::Property::ALL {
         println!("  {:<24} {}", property.name(), property.sentence());
     }
     println!("\nthis machine:");
-    match sandbox::way(Mode::Auto).await {
-        Ok(way) => match way.lacks {
+    match sandbox::launcher(Mode::Auto).await {
+        Ok(launcher) => match launcher.lacks {
             None => println!("  network namespaces can be had"),
             Some(lacks) => println!("  ROOTLESS SUBSET: {lacks}"),
         },
@@ -321,7 +322,7 @@ async fn list() -> ExitCode {
         ("mkfs.ext4", "power cuts"),
         ("dumpe2fs", "power cuts"),
     ] {
-        if tool::is_there(name) {
+        if tool::is_installed(name) {
             println!("  {name} is there");
         } else {
             println!("  {name} is MISSING: no {lost}");
@@ -330,7 +331,7 @@ async fn list() -> ExitCode {
     ExitCode::SUCCESS
 }
 
-async fn probe(touch: &Touch) -> ExitCode {
+async fn probe(touch: &Connect) -> ExitCode {
     let within = Duration::from_millis(touch.within_ms);
     let connected = tokio::net::TcpStream::connect(touch.target);
     match tokio::time::timeout(within, connected).await {

@@ -3,11 +3,11 @@
 //!
 //! Time is not in it: that a hold expires is a step of its own, which the caller takes when it may.
 
-use crate::dice::mix;
+use crate::rng::mix;
 
 /// What a key of the item has made.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Slot {
+pub(crate) enum KeyState {
     /// Nothing.
     Free,
     /// Given up.
@@ -23,7 +23,7 @@ pub(crate) enum Slot {
 
 /// A key: who asks with it, and for how much.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Ask {
+pub(crate) struct Placement {
     /// Which key, by number.
     pub(crate) key: usize,
     /// Which buyer, by number; `None` is nobody.
@@ -34,7 +34,7 @@ pub(crate) struct Ask {
 /// An operation on the item.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Step {
-    Place(Ask),
+    Place(Placement),
     Confirm {
         key: usize,
         quantity: Option<u64>,
@@ -50,12 +50,12 @@ pub(crate) enum Step {
     Extend {
         key: usize,
     },
-    Void(Ask),
+    Void(Placement),
     Receipt {
         key: usize,
     },
     /// Reads the hold of a key.
-    Look {
+    ReadHold {
         key: usize,
     },
     Stock,
@@ -74,7 +74,7 @@ pub(crate) enum Step {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Reply {
     /// The hold stands so now.
-    Hold(Slot),
+    Hold(KeyState),
     Voided,
     NotFound,
     Stock {
@@ -92,7 +92,7 @@ pub(crate) enum Reply {
     KeyVoided,
     KeyReused,
     /// The hold ended so, and the operation does not fit.
-    Ended(Slot),
+    Ended(KeyState),
     NotSold,
     Committed,
     /// A field does not fit the hold.
@@ -109,7 +109,7 @@ pub(crate) struct Item {
     pub(crate) sold: u64,
     pub(crate) total: u64,
     limit: Option<u64>,
-    slots: Vec<(Slot, Ask)>,
+    slots: Vec<(KeyState, Placement)>,
     used: Vec<u64>,
     adjusted: Vec<bool>,
     hash: u128,
@@ -120,15 +120,15 @@ fn wide(seed: u64) -> u128 {
     (u128::from(mix(low ^ 0x5851_f42d_4c95_7f2d)) << 64) | u128::from(low)
 }
 
-fn slot_hash(key: usize, slot: Slot) -> u128 {
+fn slot_hash(key: usize, slot: KeyState) -> u128 {
     let (code, units) = match slot {
-        Slot::Free => return 0,
-        Slot::Voided => (1, 0),
-        Slot::Held => (2, 0),
-        Slot::Sold { units } => (3, units),
-        Slot::Released => (4, 0),
-        Slot::Expired => (5, 0),
-        Slot::Returned => (6, 0),
+        KeyState::Free => return 0,
+        KeyState::Voided => (1, 0),
+        KeyState::Held => (2, 0),
+        KeyState::Sold { units } => (3, units),
+        KeyState::Released => (4, 0),
+        KeyState::Expired => (5, 0),
+        KeyState::Returned => (6, 0),
     };
     wide(mix(key as u64).wrapping_add(code) ^ mix(units).rotate_left(17))
 }
@@ -136,14 +136,14 @@ fn slot_hash(key: usize, slot: Slot) -> u128 {
 impl Item {
     /// A new item with room for so many keys, buyers and adjustments.
     pub(crate) fn new(total: u64, limit: Option<u64>, keys: usize, buyers: usize) -> Item {
-        let nobody = Ask { key: 0, buyer: None, quantity: 0 };
+        let nobody = Placement { key: 0, buyer: None, quantity: 0 };
         Item {
             available: total,
             held: 0,
             sold: 0,
             total,
             limit,
-            slots: vec![(Slot::Free, nobody); keys],
+            slots: vec![(KeyState::Free, nobody); keys],
             used: vec![0; buyers],
             adjusted: Vec::new(),
             hash: 0,
@@ -156,16 +156,16 @@ impl Item {
     }
 
     /// How the hold of a key stands.
-    pub(crate) fn slot(&self, key: usize) -> Slot {
+    pub(crate) fn slot(&self, key: usize) -> KeyState {
         self.slots[key].0
     }
 
     /// What the key's hold was placed for.
-    pub(crate) fn ask(&self, key: usize) -> Ask {
+    pub(crate) fn ask(&self, key: usize) -> Placement {
         self.slots[key].1
     }
 
-    fn set(&mut self, key: usize, slot: Slot) {
+    fn set(&mut self, key: usize, slot: KeyState) {
         self.hash ^= slot_hash(key, self.slots[key].0) ^ slot_hash(key, slot);
         self.slots[key].0 = slot;
     }
@@ -201,19 +201,19 @@ impl Item {
             Step::Place(ask) => self.place(ask),
             Step::Confirm { key, quantity, reacquire } => self.confirm(key, quantity, reacquire),
             Step::Release { key } => self.release(key),
-            Step::Return { key } => self.give_up_sale(key),
-            Step::Extend { key } if self.slot(key) == Slot::Held => Reply::Hold(Slot::Held),
+            Step::Return { key } => self.return_sale(key),
+            Step::Extend { key } if self.slot(key) == KeyState::Held => Reply::Hold(KeyState::Held),
             Step::Extend { key } => unless_free(self.slot(key)),
             Step::Void(ask) => {
-                if self.slot(ask.key) == Slot::Free {
+                if self.slot(ask.key) == KeyState::Free {
                     self.slots[ask.key].1 = ask;
-                    self.set(ask.key, Slot::Voided);
+                    self.set(ask.key, KeyState::Voided);
                 }
                 self.receipt(ask.key)
             }
             Step::Receipt { key } => self.receipt(key),
-            Step::Look { key } if self.slot(key) == Slot::Voided => Reply::NotFound,
-            Step::Look { key } => self.receipt(key),
+            Step::ReadHold { key } if self.slot(key) == KeyState::Voided => Reply::NotFound,
+            Step::ReadHold { key } => self.receipt(key),
             Step::Stock => Reply::Stock {
                 available: self.available,
                 held: self.held,
@@ -228,29 +228,33 @@ impl Item {
     /// What became of a key.
     fn receipt(&self, key: usize) -> Reply {
         match self.slot(key) {
-            Slot::Free => Reply::NotFound,
-            Slot::Voided => Reply::Voided,
-            made @ (Slot::Held
-            | Slot::Sold { .. }
-            | Slot::Released
-            | Slot::Expired
-            | Slot::Returned) => Reply::Hold(made),
+            KeyState::Free => Reply::NotFound,
+            KeyState::Voided => Reply::Voided,
+            created @ (KeyState::Held
+            | KeyState::Sold { .. }
+            | KeyState::Released
+            | KeyState::Expired
+            | KeyState::Returned) => Reply::Hold(created),
         }
     }
 
-    fn place(&mut self, ask: Ask) -> Reply {
+    fn place(&mut self, ask: Placement) -> Reply {
         let slot = self.slot(ask.key);
         let differs = self.ask(ask.key).quantity != ask.quantity;
         match slot {
-            Slot::Free => {}
-            Slot::Voided => return Reply::KeyVoided,
-            Slot::Held | Slot::Sold { .. } | Slot::Released | Slot::Expired | Slot::Returned
+            KeyState::Free => {}
+            KeyState::Voided => return Reply::KeyVoided,
+            KeyState::Held
+            | KeyState::Sold { .. }
+            | KeyState::Released
+            | KeyState::Expired
+            | KeyState::Returned
                 if differs =>
             {
                 return Reply::KeyReused;
             }
-            Slot::Held => return Reply::Hold(Slot::Held),
-            Slot::Sold { .. } | Slot::Released | Slot::Expired | Slot::Returned => {
+            KeyState::Held => return Reply::Hold(KeyState::Held),
+            KeyState::Sold { .. } | KeyState::Released | KeyState::Expired | KeyState::Returned => {
                 return Reply::Ended(slot);
             }
         }
@@ -261,76 +265,82 @@ impl Item {
         self.held += ask.quantity;
         self.use_up(ask.buyer, ask.quantity);
         self.slots[ask.key].1 = ask;
-        self.set(ask.key, Slot::Held);
-        Reply::Hold(Slot::Held)
+        self.set(ask.key, KeyState::Held);
+        Reply::Hold(KeyState::Held)
     }
 
     fn confirm(&mut self, key: usize, quantity: Option<u64>, reacquire: bool) -> Reply {
         let (slot, ask) = self.slots[key];
         let units = quantity.unwrap_or(ask.quantity);
         match slot {
-            Slot::Sold { units: sold } if quantity.is_some_and(|asked| asked != sold) => {
+            KeyState::Sold { units: sold } if quantity.is_some_and(|input| input != sold) => {
                 Reply::Invalid
             }
-            Slot::Sold { .. } => Reply::Hold(slot),
-            Slot::Held if units > ask.quantity => Reply::Invalid,
-            Slot::Held => {
+            KeyState::Sold { .. } => Reply::Hold(slot),
+            KeyState::Held if units > ask.quantity => Reply::Invalid,
+            KeyState::Held => {
                 self.held -= ask.quantity;
                 self.sold += units;
                 self.available += ask.quantity - units;
                 self.give_back(ask.buyer, ask.quantity - units);
-                self.set(key, Slot::Sold { units });
-                Reply::Hold(Slot::Sold { units })
+                self.set(key, KeyState::Sold { units });
+                Reply::Hold(KeyState::Sold { units })
             }
-            Slot::Expired if reacquire && units > ask.quantity => Reply::Invalid,
-            Slot::Expired if reacquire => {
+            KeyState::Expired if reacquire && units > ask.quantity => Reply::Invalid,
+            KeyState::Expired if reacquire => {
                 if let Some(no) = self.refuses(ask.buyer, units) {
                     return no;
                 }
                 self.available -= units;
                 self.sold += units;
                 self.use_up(ask.buyer, units);
-                self.set(key, Slot::Sold { units });
-                Reply::Hold(Slot::Sold { units })
+                self.set(key, KeyState::Sold { units });
+                Reply::Hold(KeyState::Sold { units })
             }
-            Slot::Free | Slot::Voided | Slot::Released | Slot::Expired | Slot::Returned => {
-                unless_free(slot)
-            }
+            KeyState::Free
+            | KeyState::Voided
+            | KeyState::Released
+            | KeyState::Expired
+            | KeyState::Returned => unless_free(slot),
         }
     }
 
     fn release(&mut self, key: usize) -> Reply {
         let (slot, ask) = self.slots[key];
         match slot {
-            Slot::Held => {
+            KeyState::Held => {
                 self.held -= ask.quantity;
                 self.available += ask.quantity;
                 self.give_back(ask.buyer, ask.quantity);
-                self.set(key, Slot::Released);
-                Reply::Hold(Slot::Released)
+                self.set(key, KeyState::Released);
+                Reply::Hold(KeyState::Released)
             }
-            Slot::Expired => {
-                self.set(key, Slot::Released);
-                Reply::Hold(Slot::Released)
+            KeyState::Expired => {
+                self.set(key, KeyState::Released);
+                Reply::Hold(KeyState::Released)
             }
-            Slot::Released => Reply::Hold(Slot::Released),
-            Slot::Free | Slot::Voided | Slot::Sold { .. } | Slot::Returned => unless_free(slot),
+            KeyState::Released => Reply::Hold(KeyState::Released),
+            KeyState::Free | KeyState::Voided | KeyState::Sold { .. } | KeyState::Returned => {
+                unless_free(slot)
+            }
         }
     }
 
-    fn give_up_sale(&mut self, key: usize) -> Reply {
+    fn return_sale(&mut self, key: usize) -> Reply {
         let (slot, ask) = self.slots[key];
         match slot {
-            Slot::Sold { units } => {
+            KeyState::Sold { units } => {
                 self.sold -= units;
                 self.available += units;
                 self.give_back(ask.buyer, units);
-                self.set(key, Slot::Returned);
-                Reply::Hold(Slot::Returned)
+                self.set(key, KeyState::Returned);
+                Reply::Hold(KeyState::Returned)
             }
-            Slot::Returned => Reply::Hold(Slot::Returned),
-            Slot::Held => Reply::NotSold,
-            Slot::Free | Slot::Voided | Slot::Released | Slot::Expired => unless_free(slot),
+            KeyState::Returned => Reply::Hold(KeyState::Returned),
+            KeyState::Held => Reply::NotSold,
+            KeyState::Free | KeyState::Voided | KeyState::Released | KeyState::Expired => {
+                unless_free(slot)
+            }
         }
     }
 
@@ -359,22 +369,24 @@ impl Item {
 
     fn expire(&mut self, key: usize) -> Reply {
         let (slot, ask) = self.slots[key];
-        if slot != Slot::Held {
+        if slot != KeyState::Held {
             return Reply::Impossible;
         }
         self.held -= ask.quantity;
         self.available += ask.quantity;
         self.give_back(ask.buyer, ask.quantity);
-        self.set(key, Slot::Expired);
+        self.set(key, KeyState::Expired);
         Reply::Done
     }
 }
 
-fn unless_free(slot: Slot) -> Reply {
+fn unless_free(slot: KeyState) -> Reply {
     match slot {
-        Slot::Free | Slot::Voided => Reply::NotFound,
-        Slot::Held | Slot::Sold { .. } | Slot::Released | Slot::Expired | Slot::Returned => {
-            Reply::Ended(slot)
-        }
+        KeyState::Free | KeyState::Voided => Reply::NotFound,
+        KeyState::Held
+        | KeyState::Sold { .. }
+        | KeyState::Released
+        | KeyState::Expired
+        | KeyState::Returned => Reply::Ended(slot),
     }
 }

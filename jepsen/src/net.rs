@@ -18,10 +18,10 @@ pub(crate) const PEER_PORT: u16 = 7201;
 /// How long a probe waits for a connection: within it a retransmission would have come.
 const PROBE: Duration = Duration::from_millis(350);
 /// The address that nobody has.
-const NOWHERE: &str = "02:00:00:00:ff:ff";
+const UNUSED_MAC: &str = "02:00:00:00:ff:ff";
 
 /// An ordered pair of nodes: packets from the first to the second.
-pub(crate) type Way = (u64, u64);
+pub(crate) type Link = (u64, u64);
 
 /// How packets are made to vanish.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -65,17 +65,19 @@ impl Net {
     /// # Errors
     ///
     /// When `ip` fails; with its words.
-    pub(crate) async fn lay(nodes: u64) -> Result<Net, String> {
+    pub(crate) async fn create(nodes: u64) -> Result<Net, String> {
         tool::run("mkdir", &["-p", "/run/netns"]).await?;
         tool::run("mount", &["-t", "tmpfs", "tmpfs", "/run/netns"]).await?;
-        let words = "link set lo up\nlink add hfbr type bridge\nlink set hfbr up\n\
+        let text = "link set lo up\nlink add hfbr type bridge\nlink set hfbr up\n\
              addr add 10.77.0.254/24 dev hfbr\n";
-        tool::feed("ip", &["-batch", "-"], words).await?;
+        tool::run_with_input("ip", &["-batch", "-"], text).await?;
         let mut net = Net { nodes: BTreeSet::new(), cutter: Cutter::Neighbour };
         for node in 1..=nodes {
             net.connect(node).await?;
         }
-        if tool::is_there("nft") && tool::feed("nft", &["-f", "-"], NFT_TABLE).await.is_ok() {
+        if tool::is_installed("nft")
+            && tool::run_with_input("nft", &["-f", "-"], NFT_TABLE).await.is_ok()
+        {
             net.cutter = Cutter::Nft;
         } else {
             net.cut(&BTreeSet::new()).await?;
@@ -90,18 +92,18 @@ impl Net {
     /// When `ip` fails; with its words.
     pub(crate) async fn connect(&mut self, node: u64) -> Result<(), String> {
         tool::run("ip", &["netns", "add", &namespace(node)]).await?;
-        let words = format!(
+        let text = format!(
             "link add v{node} type veth peer name eth0 netns n{node}\n\
              link set v{node} master hfbr\nlink set v{node} up\n"
         );
-        tool::feed("ip", &["-batch", "-"], &words).await?;
-        let words = format!(
+        tool::run_with_input("ip", &["-batch", "-"], &text).await?;
+        let text = format!(
             "link set lo up\nlink set eth0 address {}\naddr add {}/24 dev eth0\n\
              link set eth0 up\n",
             mac(node),
             address(node)
         );
-        tool::feed("ip", &["-n", &namespace(node), "-batch", "-"], &words).await?;
+        tool::run_with_input("ip", &["-n", &namespace(node), "-batch", "-"], &text).await?;
         self.nodes.insert(node);
         Ok(())
     }
@@ -126,30 +128,34 @@ impl Net {
     /// # Errors
     ///
     /// When the tool fails.
-    pub(crate) async fn cut(&self, ways: &BTreeSet<Way>) -> Result<(), String> {
+    pub(crate) async fn cut(&self, links: &BTreeSet<Link>) -> Result<(), String> {
         match self.cutter {
             Cutter::Nft => {
-                let mut words = String::from("flush set bridge hfj cut\n");
-                let pair = |(from, to): &Way| format!("{} . {}", address(*from), address(*to));
-                if !ways.is_empty() {
-                    let pairs: Vec<String> = ways.iter().map(pair).collect();
+                let mut text = String::from("flush set bridge hfj cut\n");
+                let pair = |(from, to): &Link| format!("{} . {}", address(*from), address(*to));
+                if !links.is_empty() {
+                    let pairs: Vec<String> = links.iter().map(pair).collect();
                     let pairs = pairs.join(", ");
-                    words.push_str(&format!("add element bridge hfj cut {{ {pairs} }}\n"));
+                    text.push_str(&format!("add element bridge hfj cut {{ {pairs} }}\n"));
                 }
-                tool::feed("nft", &["-f", "-"], &words).await.map(drop)
+                tool::run_with_input("nft", &["-f", "-"], &text).await.map(drop)
             }
             Cutter::Neighbour => {
                 for from in self.nodes.iter().copied() {
-                    let mut words = String::new();
+                    let mut text = String::new();
                     for to in self.nodes.iter().copied().filter(|to| *to != from) {
-                        let lladdr =
-                            if ways.contains(&(from, to)) { NOWHERE.to_owned() } else { mac(to) };
-                        words.push_str(&format!(
+                        let lladdr = if links.contains(&(from, to)) {
+                            UNUSED_MAC.to_owned()
+                        } else {
+                            mac(to)
+                        };
+                        text.push_str(&format!(
                             "neigh replace {} lladdr {lladdr} dev eth0 nud permanent\n",
                             address(to)
                         ));
                     }
-                    tool::feed("ip", &["-n", &namespace(from), "-batch", "-"], &words).await?;
+                    tool::run_with_input("ip", &["-n", &namespace(from), "-batch", "-"], &text)
+                        .await?;
                 }
                 Ok(())
             }
@@ -161,30 +167,30 @@ impl Net {
     /// # Errors
     ///
     /// When there is no nftables.
-    pub(crate) async fn lose(&self, percent: u64) -> Result<(), String> {
+    pub(crate) async fn set_loss(&self, percent: u64) -> Result<(), String> {
         if self.cutter != Cutter::Nft {
             return Err("packet loss needs nftables".to_owned());
         }
-        let mut words = String::from("flush chain bridge hfj loss\n");
+        let mut text = String::from("flush chain bridge hfj loss\n");
         if percent > 0 {
-            words.push_str(&format!(
+            text.push_str(&format!(
                 "add rule bridge hfj loss numgen random mod 100 < {percent} counter drop\n"
             ));
         }
-        tool::feed("nft", &["-f", "-"], &words).await.map(drop)
+        tool::run_with_input("nft", &["-f", "-"], &text).await.map(drop)
     }
 
     /// How many packets have vanished by now, as far as it is counted.
-    pub(crate) async fn vanished(&self) -> Option<u64> {
+    pub(crate) async fn dropped(&self) -> Option<u64> {
         if self.cutter != Cutter::Nft {
             return None;
         }
-        let said = tool::run("nft", &["list", "table", "bridge", "hfj"]).await.ok()?;
-        let mut words = said.split_whitespace();
+        let message = tool::run("nft", &["list", "table", "bridge", "hfj"]).await.ok()?;
+        let mut text = message.split_whitespace();
         let mut sum = 0;
-        while let Some(word) = words.next() {
-            if word == "packets" {
-                sum += words.next()?.parse::<u64>().ok()?;
+        while let Some(token) = text.next() {
+            if token == "packets" {
+                sum += text.next()?.parse::<u64>().ok()?;
             }
         }
         Some(sum)
@@ -197,7 +203,7 @@ impl Net {
         let place = enter(from);
         let target = Net::http(to).to_string();
         let within = PROBE.as_millis().to_string();
-        tool::run("nsenter", &[&place, &suite, "touch", &target, "--within-ms", &within])
+        tool::run("nsenter", &[&place, &suite, "connect", &target, "--within-ms", &within])
             .await
             .is_ok()
     }

@@ -6,51 +6,51 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value as Json;
 
-use crate::client::{Caller, Patience, Request};
-use crate::history::{Act, Kind, Process, Value};
-use crate::recorder::{Beside, Recorder};
-use crate::roll::Roll;
+use crate::client::{HttpClient, Request, Timeouts};
+use crate::history::{Action, Kind, Process, Value};
+use crate::recorder::{EventDetails, Recorder};
+use crate::roster::Roster;
 
 /// Between two looks at all nodes.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Between two looks at their digests.
-const DIGESTS_EVERY: Duration = Duration::from_millis(800);
+const DIGEST_POLL_INTERVAL: Duration = Duration::from_millis(800);
 
 /// The observer.
 #[derive(Debug)]
 pub(crate) struct Observer {
-    caller: Caller,
+    http: HttpClient,
     recorder: Arc<Recorder>,
     /// The leadership that was last noted of each shard, as its own leader tells it.
     leaders: BTreeMap<u64, (u64, u64)>,
 }
 
 impl Observer {
-    pub(crate) fn new(roll: &Roll, recorder: Arc<Recorder>) -> Observer {
-        Observer { caller: Caller::new(roll), recorder, leaders: BTreeMap::new() }
+    pub(crate) fn new(roster: &Roster, recorder: Arc<Recorder>) -> Observer {
+        Observer { http: HttpClient::new(roster), recorder, leaders: BTreeMap::new() }
     }
 
     /// Looks until it is dropped.
     pub(crate) async fn watch(mut self) {
         let mut digests = Instant::now();
         loop {
-            for node in self.caller.roll().members() {
-                self.look(node).await;
+            for node in self.http.roster().members() {
+                self.poll_leaders(node).await;
             }
-            if digests.elapsed() > DIGESTS_EVERY {
+            if digests.elapsed() > DIGEST_POLL_INTERVAL {
                 digests = Instant::now();
                 self.digests().await;
             }
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(LEADER_POLL_INTERVAL).await;
         }
     }
 
     async fn ask(&mut self, node: u64, path: &str) -> Option<Json> {
-        let answer = self.caller.ask(node, &Request::get(path), Patience::of_ms(150)).await.ok()?;
+        let answer = self.http.send(node, &Request::get(path), Timeouts::of_ms(150)).await.ok()?;
         (answer.status == 200).then_some(answer.body)
     }
 
-    async fn look(&mut self, node: u64) {
+    async fn poll_leaders(&mut self, node: u64) {
         let Some(view) = self.ask(node, "/admin/v1/cluster").await else { return };
         for shard in view["shards"].as_array().into_iter().flatten() {
             let (Some(number), Some(term)) = (shard["shard"].as_u64(), shard["term"].as_u64())
@@ -68,21 +68,21 @@ impl Observer {
                 leader: Some(node),
                 ..Value::default()
             };
-            self.note(Act::Leader, node, value);
+            self.note(Action::Leader, node, value);
         }
     }
 
-    fn note(&self, act: Act, node: u64, value: Value) {
-        let beside = Beside { node: Some(node), ..Beside::default() };
-        self.recorder.note(Kind::Info, Process::observer(), act, value, beside);
+    fn note(&self, action: Action, node: u64, value: Value) {
+        let details = EventDetails { node: Some(node), ..EventDetails::default() };
+        self.recorder.note(Kind::Info, Process::observer(), action, value, details);
     }
 
     /// Notes the digests of every replica; returns them by shard.
     pub(crate) async fn digests(&mut self) -> BTreeMap<u64, Vec<(u64, String)>> {
         let mut found: BTreeMap<u64, Vec<(u64, String)>> = BTreeMap::new();
-        for node in self.caller.roll().members() {
-            let Some(told) = self.ask(node, "/admin/v1/digest").await else { continue };
-            for shard in told["shards"].as_array().into_iter().flatten() {
+        for node in self.http.roster().members() {
+            let Some(output) = self.ask(node, "/admin/v1/digest").await else { continue };
+            for shard in output["shards"].as_array().into_iter().flatten() {
                 let (Some(number), Some(applied), Some(digest)) =
                     (shard["shard"].as_u64(), shard["applied"].as_u64(), shard["digest"].as_str())
                 else {
@@ -95,25 +95,25 @@ impl Observer {
                     digest: Some(digest.to_owned()),
                     ..Value::default()
                 };
-                self.note(Act::Digest, node, value);
+                self.note(Action::Digest, node, value);
             }
         }
         found
     }
 
     /// Looks until all replicas of every shard stand at one index; says whether they do.
-    pub(crate) async fn wait_until_level(&mut self, within: Duration) -> bool {
+    pub(crate) async fn wait_until_converged(&mut self, within: Duration) -> bool {
         let began = Instant::now();
-        let nodes = self.caller.roll().members().len();
+        let nodes = self.http.roster().members().len();
         while began.elapsed() < within {
             let found = self.digests().await;
-            let level = |seen: &Vec<(u64, String)>| {
+            let converged = |seen: &Vec<(u64, String)>| {
                 seen.len() == nodes && seen.windows(2).all(|pair| pair[0].0 == pair[1].0)
             };
-            if !found.is_empty() && found.values().all(level) {
+            if !found.is_empty() && found.values().all(converged) {
                 return true;
             }
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(LEADER_POLL_INTERVAL).await;
         }
         false
     }

@@ -5,19 +5,19 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value as Json, json};
 
-use crate::client::{Caller, Patience, Request, Response};
+use crate::client::{HttpClient, Request, Response, Timeouts};
 use crate::cluster::Cluster;
 
 /// How long an order is repeated while the cluster cannot take it.
-const ORDER_WITHIN: Duration = Duration::from_secs(25);
+const SUBMIT_TIMEOUT: Duration = Duration::from_secs(25);
 /// How long an operation may take. Half a minute is promised for a million holds.
-pub(crate) const OPERATION_WITHIN: Duration = Duration::from_secs(45);
+pub(crate) const OPERATION_TIMEOUT: Duration = Duration::from_secs(45);
 /// Between two tries, and two looks at an operation.
-const LOOK_AGAIN: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// What a node may take to answer an operator, in ms.
-const PATIENCE_MS: u64 = 2_500;
+const DEADLINE_MS: u64 = 2_500;
 /// Rules that hold for a moment only, while a cluster comes back from a fault.
-const FOR_A_MOMENT: [&str; 5] = [
+const TRANSIENT_RULES: [&str; 5] = [
     "every-shard-has-a-leader",
     "node-answers",
     "one-operation-at-a-time",
@@ -27,7 +27,7 @@ const FOR_A_MOMENT: [&str; 5] = [
 
 /// An order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Order {
+pub(crate) enum MemberChange {
     Add,
     AddLearner,
     Promote(u64),
@@ -41,38 +41,40 @@ pub(crate) enum Order {
 
 /// An operation that has begun.
 #[derive(Debug, Clone)]
-pub(crate) struct Begun {
+pub(crate) struct StartedOperation {
     pub(crate) id: u64,
     pub(crate) node: u64,
     pub(crate) token: Option<String>,
 }
 
-impl Order {
+impl MemberChange {
     /// Its word, as the cluster lists it.
-    pub(crate) fn word(self) -> &'static str {
+    pub(crate) fn label(self) -> &'static str {
         match self {
-            Order::Add => "add",
-            Order::AddLearner => "add-learner",
-            Order::Promote(_) => "promote",
-            Order::Demote(..) => "demote",
-            Order::Drain(_) => "drain",
-            Order::Undrain(_) => "undrain",
-            Order::Remove(_) => "remove",
-            Order::Replace(_) => "replace",
+            MemberChange::Add => "add",
+            MemberChange::AddLearner => "add-learner",
+            MemberChange::Promote(_) => "promote",
+            MemberChange::Demote(..) => "demote",
+            MemberChange::Drain(_) => "drain",
+            MemberChange::Undrain(_) => "undrain",
+            MemberChange::Remove(_) => "remove",
+            MemberChange::Replace(_) => "replace",
         }
     }
 
     fn request(self) -> Request {
         let (method, path, body) = match self {
-            Order::Add => ("POST", String::new(), Some(json!({"learner": false}))),
-            Order::AddLearner => ("POST", String::new(), Some(json!({"learner": true}))),
-            Order::Replace(node) => ("POST", format!("/{node}/replace"), Some(json!({}))),
-            Order::Remove(node) => ("DELETE", format!("/{node}"), None),
-            Order::Demote(node, true) => ("POST", format!("/{node}/demote?allow_fewer=true"), None),
-            Order::Demote(node, false) => ("POST", format!("/{node}/demote"), None),
-            Order::Promote(node) | Order::Drain(node) | Order::Undrain(node) => {
-                ("POST", format!("/{node}/{}", self.word()), None)
+            MemberChange::Add => ("POST", String::new(), Some(json!({"learner": false}))),
+            MemberChange::AddLearner => ("POST", String::new(), Some(json!({"learner": true}))),
+            MemberChange::Replace(node) => ("POST", format!("/{node}/replace"), Some(json!({}))),
+            MemberChange::Remove(node) => ("DELETE", format!("/{node}"), None),
+            MemberChange::Demote(node, true) => {
+                ("POST", format!("/{node}/demote?allow_fewer=true"), None)
             }
+            MemberChange::Demote(node, false) => ("POST", format!("/{node}/demote"), None),
+            MemberChange::Promote(node)
+            | MemberChange::Drain(node)
+            | MemberChange::Undrain(node) => ("POST", format!("/{node}/{}", self.label()), None),
         };
         Request { method, path: format!("/admin/v1/nodes{path}"), body, ..Request::default() }
     }
@@ -80,15 +82,17 @@ impl Order {
     /// Whether an operation in the cluster's list is what this order begins.
     fn began(self, operation: &Json) -> bool {
         let about = match self {
-            Order::Add | Order::AddLearner => return operation["kind"] == self.word(),
-            Order::Replace(node) => return operation["replaces"] == node,
-            Order::Promote(node)
-            | Order::Demote(node, _)
-            | Order::Drain(node)
-            | Order::Undrain(node)
-            | Order::Remove(node) => node,
+            MemberChange::Add | MemberChange::AddLearner => {
+                return operation["kind"] == self.label();
+            }
+            MemberChange::Replace(node) => return operation["replaces"] == node,
+            MemberChange::Promote(node)
+            | MemberChange::Demote(node, _)
+            | MemberChange::Drain(node)
+            | MemberChange::Undrain(node)
+            | MemberChange::Remove(node) => node,
         };
-        operation["kind"] == self.word() && operation["node"] == about
+        operation["kind"] == self.label() && operation["node"] == about
     }
 }
 
@@ -101,8 +105,8 @@ impl Cluster {
     /// Asks any member that answers.
     async fn ask_any(&mut self, request: &Request) -> Option<Response> {
         for node in self.ids() {
-            let asked = self.caller.ask(node, request, Patience::of_ms(PATIENCE_MS)).await;
-            if let Ok(answer) = asked
+            let queried = self.http.send(node, request, Timeouts::of_ms(DEADLINE_MS)).await;
+            if let Ok(answer) = queried
                 && answer.status == 200
             {
                 return Some(answer);
@@ -123,10 +127,10 @@ impl Cluster {
             if let Some(all) = self.operations().await {
                 return Ok(all.iter().filter_map(|one| one["id"].as_u64()).max().unwrap_or(0));
             }
-            if began.elapsed() > ORDER_WITHIN {
-                return Err(format!("no node lists the operations within {ORDER_WITHIN:?}"));
+            if began.elapsed() > SUBMIT_TIMEOUT {
+                return Err(format!("no node lists the operations within {SUBMIT_TIMEOUT:?}"));
             }
-            tokio::time::sleep(LOOK_AGAIN).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -136,54 +140,63 @@ impl Cluster {
     ///
     /// With the rule and its words when it is refused for good; with the last answer when nobody
     /// takes it in time.
-    pub(crate) async fn order(&mut self, order: Order) -> Result<Begun, String> {
+    pub(crate) async fn submit(
+        &mut self,
+        change: MemberChange,
+    ) -> Result<StartedOperation, String> {
         let before = self.newest().await?;
         let began = Instant::now();
-        let (mut unknown, mut said) = (false, String::new());
-        while began.elapsed() < ORDER_WITHIN {
+        let (mut unknown, mut message) = (false, String::new());
+        while began.elapsed() < SUBMIT_TIMEOUT {
             for node in self.ids() {
-                if unknown && let Some(begun) = self.adopt(order, before).await {
+                if unknown && let Some(begun) = self.adopt(change, before).await {
                     return Ok(begun);
                 }
-                let patience = Patience::of_ms(PATIENCE_MS);
-                match self.caller.ask(node, &order.request(), patience).await {
+                let timeouts = Timeouts::of_ms(DEADLINE_MS);
+                match self.http.send(node, &change.request(), timeouts).await {
                     Ok(answer) if answer.status == 202 => {
                         let operation = &answer.body["operation"];
                         let number = |name: &str| operation[name].as_u64().unwrap_or_default();
                         let token = answer.body["token"].as_str().map(str::to_owned);
-                        return Ok(Begun { id: number("id"), node: number("node"), token });
+                        return Ok(StartedOperation {
+                            id: number("id"),
+                            node: number("node"),
+                            token,
+                        });
                     }
                     Ok(answer) if (400..500).contains(&answer.status) => {
-                        said = format!("{} {}", rule(&answer), answer.body["detail"]);
-                        if !unknown && !FOR_A_MOMENT.contains(&rule(&answer)) {
-                            return Err(format!("refused: {said}"));
+                        message = format!("{} {}", rule(&answer), answer.body["detail"]);
+                        if !unknown && !TRANSIENT_RULES.contains(&rule(&answer)) {
+                            return Err(format!("refused: {message}"));
                         }
                     }
                     Ok(answer) => {
                         unknown |= answer.status != 503;
-                        said = format!("{} {}", answer.status, answer.text);
+                        message = format!("{} {}", answer.status, answer.text);
                     }
                     Err(lost) => {
-                        unknown |= matches!(lost, crate::client::Lost::Unknown(_));
-                        lost.why().clone_into(&mut said);
+                        unknown |= matches!(lost, crate::client::SendError::Unknown(_));
+                        lost.why().clone_into(&mut message);
                     }
                 }
-                tokio::time::sleep(LOOK_AGAIN).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
         }
-        Err(format!("{} was not taken within {ORDER_WITHIN:?}: {said}", order.word()))
+        Err(format!("{} was not taken within {SUBMIT_TIMEOUT:?}: {message}", change.label()))
     }
 
     /// Finds the operation that an order began which was not answered. One whose token was lost
     /// with the answer is given up.
-    async fn adopt(&mut self, order: Order, before: u64) -> Option<Begun> {
+    async fn adopt(&mut self, change: MemberChange, before: u64) -> Option<StartedOperation> {
         let all = self.operations().await?;
         let newer = |one: &&Json| one["id"].as_u64().is_some_and(|id| id > before);
-        let found =
-            all.iter().filter(newer).find(|one| order.began(one) && one["state"] != "cancelled")?;
+        let found = all
+            .iter()
+            .filter(newer)
+            .find(|one| change.began(one) && one["state"] != "cancelled")?;
         let (id, node) = (found["id"].as_u64()?, found["node"].as_u64()?);
         if found["state"] != "waiting" {
-            return Some(Begun { id, node, token: None });
+            return Some(StartedOperation { id, node, token: None });
         }
         let path = format!("/admin/v1/operations/{id}/cancel");
         let cancel = Request { method: "POST", path, ..Request::default() };
@@ -196,17 +209,17 @@ impl Cluster {
     /// # Errors
     ///
     /// With what was said instead.
-    pub(crate) async fn refused(&mut self, order: Order) -> Result<String, String> {
-        let mut said = String::new();
+    pub(crate) async fn refused(&mut self, change: MemberChange) -> Result<String, String> {
+        let mut message = String::new();
         for node in self.ids() {
-            let patience = Patience::of_ms(PATIENCE_MS);
-            match self.caller.ask(node, &order.request(), patience).await {
+            let timeouts = Timeouts::of_ms(DEADLINE_MS);
+            match self.http.send(node, &change.request(), timeouts).await {
                 Ok(answer) if answer.status == 409 => return Ok(rule(&answer).to_owned()),
-                Ok(answer) => said = format!("{} {}", answer.status, answer.text),
-                Err(lost) => lost.why().clone_into(&mut said),
+                Ok(answer) => message = format!("{} {}", answer.status, answer.text),
+                Err(lost) => lost.why().clone_into(&mut message),
             }
         }
-        Err(said)
+        Err(message)
     }
 
     /// Waits until an operation is done; returns how long that took and what it notes.
@@ -218,7 +231,7 @@ impl Cluster {
         let began = Instant::now();
         let request = Request::get(format!("/admin/v1/operations/{id}"));
         let mut last = String::new();
-        while began.elapsed() < OPERATION_WITHIN {
+        while began.elapsed() < OPERATION_TIMEOUT {
             if let Some(answer) = self.ask_any(&request).await {
                 let note = answer.body["note"].as_str().unwrap_or_default().to_owned();
                 match answer.body["state"].as_str() {
@@ -231,16 +244,16 @@ impl Cluster {
                     }
                 }
             }
-            tokio::time::sleep(LOOK_AGAIN).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
-        Err(format!("not done within {OPERATION_WITHIN:?}: {last}"))
+        Err(format!("not done within {OPERATION_TIMEOUT:?}: {last}"))
     }
 
     /// The nodes as one of them lists them, with their states.
-    pub(crate) async fn seats(&mut self, asked: u64) -> Option<Vec<(u64, String)>> {
+    pub(crate) async fn listed_nodes(&mut self, queried: u64) -> Option<Vec<(u64, String)>> {
         let request = Request::get("/admin/v1/nodes");
-        let patience = Patience::of_ms(PATIENCE_MS);
-        let answer = self.caller.ask(asked, &request, patience).await.ok()?;
+        let timeouts = Timeouts::of_ms(DEADLINE_MS);
+        let answer = self.http.send(queried, &request, timeouts).await.ok()?;
         let seat = |seat: &Json| Some((seat["id"].as_u64()?, seat["state"].as_str()?.to_owned()));
         answer.body["nodes"].as_array()?.iter().map(seat).collect()
     }
@@ -255,11 +268,11 @@ impl Cluster {
 }
 
 /// Asks node `via` to hand a shard's leadership to node `to`. Returns "done" or the failure.
-pub(crate) async fn hand_over(caller: &mut Caller, via: u64, shard: u64, to: u64) -> String {
+pub(crate) async fn hand_over(http: &mut HttpClient, via: u64, shard: u64, to: u64) -> String {
     let path = format!("/admin/v1/shards/{shard}/leader");
     let body = Some(json!({"node": to}));
     let request = Request { method: "POST", path, body, ..Request::default() };
-    match caller.ask(via, &request, Patience::of_ms(PATIENCE_MS)).await {
+    match http.send(via, &request, Timeouts::of_ms(DEADLINE_MS)).await {
         Ok(answer) if answer.status == 200 => "done".to_owned(),
         Ok(answer) => format!("{} {}", rule(&answer), answer.body["detail"]),
         Err(lost) => lost.why().to_owned(),

@@ -52,7 +52,7 @@ pub(crate) enum Command {
     Reap,
     /// Open a connection and close it: the probe that proves a partition
     #[command(hide = true)]
-    Touch(Touch),
+    Connect(Connect),
     /// Delay the packets that a node's namespace sends to its netfilter queue
     #[command(hide = true)]
     Delay(crate::delay::Shape),
@@ -127,7 +127,7 @@ pub(crate) struct Check {
 }
 
 #[derive(Debug, Clone, Args)]
-pub(crate) struct Touch {
+pub(crate) struct Connect {
     /// Whom
     #[arg(value_name = "ADDRESS")]
     pub(crate) target: std::net::SocketAddr,

@@ -4,15 +4,15 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use crate::history::{Act, Kind, Process, Value};
+use crate::history::{Action, Kind, Process, Value};
 use crate::recorder::Recorder;
 use crate::worker::Worker;
-use crate::workload::{LONG_MS, reading};
+use crate::workload::{LONG_MS, read_request};
 
 /// How long a shard is waited for. More than this is as bad as never.
-pub(crate) const GIVEN_UP: Duration = Duration::from_secs(25);
+pub(crate) const COMMIT_TIMEOUT: Duration = Duration::from_secs(25);
 /// Between two placements that failed.
-const LOOK_AGAIN: Duration = Duration::from_millis(15);
+const POLL_INTERVAL: Duration = Duration::from_millis(15);
 /// Names that are tried for one item on each shard.
 const NAMES_MAX: u64 = 200;
 /// Units of a probed item: never too few.
@@ -56,30 +56,30 @@ impl Prober {
     /// Makes another item, for whichever shard it falls to.
     async fn make(&mut self) -> Result<(), String> {
         self.names += 1;
-        let asked = Value {
+        let input = Value {
             item: Some(format!("probe-{}", self.names)),
             workload: Some("probe".to_owned()),
             total: Some(UNITS),
             ttl_ms: Some(LONG_MS),
             ..Value::default()
         };
-        let mut made = self.worker.call(Act::Create, asked.clone()).await;
+        let mut created = self.worker.call(Action::Create, input.clone()).await;
         for _ in 0..50 {
-            if made.kind == Kind::Ok {
+            if created.kind == Kind::Ok {
                 break;
             }
             tokio::time::sleep(Duration::from_millis(100)).await;
-            made = self.worker.call(Act::Create, asked.clone()).await;
+            created = self.worker.call(Action::Create, input.clone()).await;
         }
-        let shard = made.value.home_shard.filter(|_| made.kind == Kind::Ok);
-        let shard = shard.ok_or(format!("no item can be made: {:?}", made.error))?;
-        self.all.push(made.value.clone());
-        self.items.insert(shard, (made.value, 0));
+        let shard = created.value.home_shard.filter(|_| created.kind == Kind::Ok);
+        let shard = shard.ok_or(format!("no item can be made: {:?}", created.error))?;
+        self.all.push(created.value.clone());
+        self.items.insert(shard, (created.value, 0));
         Ok(())
     }
 
     /// All items that it made.
-    pub(crate) fn made(&self) -> Vec<Value> {
+    pub(crate) fn created(&self) -> Vec<Value> {
         self.all.clone()
     }
 
@@ -88,36 +88,36 @@ impl Prober {
     pub(crate) async fn wait_for_commits(&mut self) -> bool {
         let began = Instant::now();
         let mut waiting: Vec<u64> = (0..self.shards).collect();
-        while !waiting.is_empty() && began.elapsed() < GIVEN_UP {
+        while !waiting.is_empty() && began.elapsed() < COMMIT_TIMEOUT {
             for shard in waiting.clone() {
                 let node = self.worker.any_node();
                 if self.commits(shard, node).await {
                     waiting.retain(|other| *other != shard);
                     let ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
-                    self.say(shard, Some(ms));
+                    self.record_info(shard, Some(ms));
                 } else {
-                    tokio::time::sleep(LOOK_AGAIN).await;
+                    tokio::time::sleep(POLL_INTERVAL).await;
                 }
             }
         }
         for shard in &waiting {
-            self.say(*shard, None);
+            self.record_info(*shard, None);
         }
         self.renew().await;
         waiting.is_empty()
     }
 
-    fn say(&self, shard: u64, recovery_ms: Option<u64>) {
-        let note = recovery_ms.is_none().then(|| format!("not within {GIVEN_UP:?}"));
+    fn record_info(&self, shard: u64, recovery_ms: Option<u64>) {
+        let note = recovery_ms.is_none().then(|| format!("not within {COMMIT_TIMEOUT:?}"));
         let value = Value { shard: Some(shard), recovery_ms, note, ..Value::default() };
-        self.recorder.say(Process::nemesis(), Act::Recovered, value);
+        self.recorder.record_info(Process::nemesis(), Action::Recovered, value);
     }
 
     /// Places a hold at node `writer`, then reads the stock linearizably at node `reader`.
     pub(crate) async fn write_then_read(&mut self, shard: u64, writer: u64, reader: u64) {
         if self.commits(shard, writer).await {
-            let read = reading(&self.items[&shard].0, "linearizable");
-            self.worker.call_at(reader, Act::Stock, read).await;
+            let read = read_request(&self.items[&shard].0, "linearizable");
+            self.worker.call_at(reader, Action::Stock, read).await;
         }
     }
 
@@ -125,7 +125,7 @@ impl Prober {
         let key = self.worker.fresh_key();
         let Some((item, used)) = self.items.get_mut(&shard) else { return false };
         *used += 1;
-        let asked = Value {
+        let input = Value {
             item: item.item.clone(),
             workload: item.workload.clone(),
             buyer: Some(format!("b-{key}")),
@@ -133,11 +133,11 @@ impl Prober {
             quantity: Some(1),
             ..Value::default()
         };
-        let ending = self.worker.call_at(node, Act::Place, asked.clone()).await;
-        if ending.kind == Kind::Info {
-            self.worker.leave_unsettled(&asked);
+        let completion = self.worker.call_at(node, Action::Place, input.clone()).await;
+        if completion.kind == Kind::Info {
+            self.worker.leave_unsettled(&input);
         }
-        ending.kind == Kind::Ok
+        completion.kind == Kind::Ok
     }
 
     /// Takes new items where the old ones are used up, so that their histories stay small.

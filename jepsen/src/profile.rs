@@ -32,7 +32,7 @@ pub(crate) struct Floors {
 #[derive(Debug, Clone)]
 pub(crate) struct Profile {
     pub(crate) name: &'static str,
-    pub(crate) what: &'static str,
+    pub(crate) description: &'static str,
     pub(crate) nodes: u64,
     pub(crate) shards: u64,
     /// How long faults go on.
@@ -45,7 +45,7 @@ pub(crate) struct Profile {
     pub(crate) calm: (Duration, Duration),
     pub(crate) pace: Pace,
     /// Workloads and their clients.
-    pub(crate) rooms: Vec<(Workload, u64)>,
+    pub(crate) groups: Vec<(Workload, u64)>,
     pub(crate) floors: Floors,
     /// Buyers of the great race, which is run before the other faults; 0 is none.
     pub(crate) racers: u64,
@@ -69,7 +69,7 @@ const FLOORS: Floors = Floors {
 };
 
 /// Every workload with its clients.
-fn rooms(times: u64) -> Vec<(Workload, u64)> {
+fn groups(times: u64) -> Vec<(Workload, u64)> {
     Workload::ALL.into_iter().map(|workload| (workload, workload.clients() * times)).collect()
 }
 
@@ -77,7 +77,7 @@ fn rooms(times: u64) -> Vec<(Workload, u64)> {
 pub(crate) fn all() -> Vec<Profile> {
     let usual = Profile {
         name: "fast",
-        what: "3 nodes, the short faults and a long one, under 5 minutes: for every change",
+        description: "3 nodes, the short faults and a long one, under 5 minutes: for every change",
         nodes: 3,
         shards: 3,
         faults_for: Duration::from_secs(200),
@@ -85,14 +85,14 @@ pub(crate) fn all() -> Vec<Profile> {
         long_fault_lasts: (ms(11_000), ms(15_000)),
         calm: (ms(300), ms(900)),
         pace: Pace { generation: 260, idle: ms(60) },
-        rooms: rooms(1),
+        groups: groups(1),
         floors: FLOORS,
         racers: 1_500,
         disk_bytes: 224 << 20,
     };
     let thin = Profile {
         name: "thin",
-        what: "3 nodes, a few faults, half a minute: does the suite itself work here?",
+        description: "3 nodes, a few faults, half a minute: does the suite itself work here?",
         faults_for: Duration::from_secs(20),
         racers: 0,
         floors: Floors {
@@ -107,7 +107,7 @@ pub(crate) fn all() -> Vec<Profile> {
     };
     let full = Profile {
         name: "full",
-        what: "5 nodes, every fault, short and long, about half an hour",
+        description: "5 nodes, every fault, short and long, about half an hour",
         nodes: 5,
         shards: 4,
         faults_for: Duration::from_secs(25 * 60),
@@ -127,7 +127,7 @@ pub(crate) fn all() -> Vec<Profile> {
     };
     let soak = Profile {
         name: "soak",
-        what: "5 nodes, four hours; --seconds sets another length",
+        description: "5 nodes, four hours; --seconds sets another length",
         faults_for: Duration::from_secs(4 * 3_600),
         fault_lasts: (ms(1_500), ms(20_000)),
         calm: (ms(1_000), ms(10_000)),
@@ -146,6 +146,6 @@ pub(crate) fn named(name: &str) -> Option<Profile> {
 impl Profile {
     /// How many clients work.
     pub(crate) fn clients(&self) -> u64 {
-        self.rooms.iter().map(|(_, clients)| clients).sum()
+        self.groups.iter().map(|(_, clients)| clients).sum()
     }
 }

@@ -26,20 +26,20 @@ pub(crate) async fn show(
     let style = ProgressStyle::with_template("{elapsed_precise} [{bar:28}] {wide_msg}");
     bar.set_style(style.expect("a template that is right"));
     let began = Instant::now();
-    let mut said = Instant::now();
+    let mut message = Instant::now();
     loop {
-        let tally = recorder.tally();
+        let counts = recorder.counts();
         let doing = now.lock().expect("nobody panics with it").clone();
-        let words = format!(
+        let text = format!(
             "{} ops: {} ok, {} refused, {} unknown; {} faults; {doing}",
-            tally.invoked, tally.ok, tally.fail, tally.info, tally.faults
+            counts.invoked, counts.ok, counts.fail, counts.info, counts.faults
         );
         if terminal {
             bar.set_position(began.elapsed().as_secs());
-            bar.set_message(words);
-        } else if said.elapsed() > LINE_EVERY {
-            said = Instant::now();
-            eprintln!("{:>4} s  {words}", began.elapsed().as_secs());
+            bar.set_message(text);
+        } else if message.elapsed() > LINE_EVERY {
+            message = Instant::now();
+            eprintln!("{:>4} s  {text}", began.elapsed().as_secs());
         }
         tokio::time::sleep(Duration::from_millis(200)).await;
     }

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use crate::history::{Act, Kind, Value};
+use crate::history::{Action, Kind, Value};
 use crate::worker::{Placed, Worker};
 use crate::workload::LONG_MS;
 
@@ -15,15 +15,15 @@ pub(crate) const RUNNERS: u64 = 24;
 
 /// Makes the item.
 pub(crate) async fn prepare(worker: &mut Worker) -> Option<Value> {
-    let asked = Value {
+    let input = Value {
         item: Some("great-race".to_owned()),
         workload: Some("great-race".to_owned()),
         total: Some(UNITS),
         ttl_ms: Some(LONG_MS),
         ..Value::default()
     };
-    let made = worker.call(Act::Create, asked).await;
-    (made.kind == Kind::Ok).then_some(made.value)
+    let created = worker.call(Action::Create, input).await;
+    (created.kind == Kind::Ok).then_some(created.value)
 }
 
 /// Runs until so many buyers have come; every third who got a unit pays, every third gives it back.
@@ -45,7 +45,7 @@ pub(crate) async fn run(mut runners: Vec<Worker>, item: Value, buyers: u64) {
 
 async fn buy(runner: &mut Worker, item: &Value) {
     let key = runner.fresh_key();
-    let asked = Value {
+    let input = Value {
         item: item.item.clone(),
         workload: item.workload.clone(),
         buyer: Some(format!("b-{key}")),
@@ -53,17 +53,17 @@ async fn buy(runner: &mut Worker, item: &Value) {
         quantity: Some(1),
         ..Value::default()
     };
-    let Placed::Hold(row) = runner.place(asked.clone()).await else { return };
-    let then = |word: &str| Value {
+    let Placed::Hold(row) = runner.place(input.clone()).await else { return };
+    let then = |label: &str| Value {
         hold: Some(row.id.clone()),
-        key: Some(format!("{word}-{}", row.id)),
+        key: Some(format!("{label}-{}", row.id)),
         buyer: None,
         quantity: None,
-        ..asked.clone()
+        ..input.clone()
     };
-    match runner.dice.below(3) {
-        0 => drop(runner.finish(Act::Confirm, then("pay")).await),
-        1 => drop(runner.finish(Act::Release, then("back")).await),
+    match runner.rng.below(3) {
+        0 => drop(runner.finish(Action::Confirm, then("pay")).await),
+        1 => drop(runner.finish(Action::Release, then("back")).await),
         _ => {}
     }
 }

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use tokio::process::Command;
 
-use crate::cluster::Ground;
+use crate::cluster::Isolation;
 use crate::options::Mode;
 use crate::tool;
 
@@ -24,12 +24,12 @@ const MARK: &str = "supervisor";
 /// The file in those that somebody wants to look at: they are never removed.
 const KEPT: &str = "kept";
 /// How long the inside may take to end by itself.
-const ENDS_WITHIN: Duration = Duration::from_secs(15);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The way into the walls.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Way {
-    pub(crate) ground: Ground,
+pub(crate) struct Launcher {
+    pub(crate) isolation: Isolation,
     /// The command before the suite's own.
     prefix: Vec<String>,
     /// What is lacking, when the ground is not what it could be.
@@ -37,12 +37,12 @@ pub(crate) struct Way {
 }
 
 fn unshare(rootless: bool) -> Vec<String> {
-    let mut words = vec!["unshare"];
+    let mut parts = vec!["unshare"];
     if rootless {
-        words.extend(["--user", "--map-root-user"]);
+        parts.extend(["--user", "--map-root-user"]);
     }
-    words.extend(["--mount", "--net", "--pid", "--fork", "--kill-child=SIGKILL", "--mount-proc"]);
-    words.into_iter().map(str::to_owned).collect()
+    parts.extend(["--mount", "--net", "--pid", "--fork", "--kill-child=SIGKILL", "--mount-proc"]);
+    parts.into_iter().map(str::to_owned).collect()
 }
 
 /// Finds the best way that this machine allows.
@@ -50,26 +50,28 @@ fn unshare(rootless: bool) -> Vec<String> {
 /// # Errors
 ///
 /// When namespaces were demanded and cannot be had.
-pub(crate) async fn way(mode: Mode) -> Result<Way, String> {
+pub(crate) async fn launcher(mode: Mode) -> Result<Launcher, String> {
     let mut lacks = None;
     if mode != Mode::Loopback {
         let rootless = !rustix::process::geteuid().is_root();
         let prefix = unshare(rootless);
         match probe(&prefix).await {
-            Ok(()) => return Ok(Way { ground: Ground::Namespaces, prefix, lacks: None }),
+            Ok(()) => {
+                return Ok(Launcher { isolation: Isolation::Namespaces, prefix, lacks: None });
+            }
             Err(why) if mode == Mode::Namespaces => {
                 return Err(format!("namespaces were asked for and cannot be had: {why}"));
             }
             Err(why) => lacks = Some(format!("no partitions and no disks of their own: {why}")),
         }
     }
-    Ok(Way { ground: Ground::Loopback, prefix: Vec::new(), lacks })
+    Ok(Launcher { isolation: Isolation::Loopback, prefix: Vec::new(), lacks })
 }
 
 /// Tries everything that the network of a run needs.
 async fn probe(prefix: &[String]) -> Result<(), String> {
     for needed in ["unshare", "nsenter", "ip", "mount"] {
-        if !tool::is_there(needed) {
+        if !tool::is_installed(needed) {
             return Err(format!("{needed} is missing"));
         }
     }
@@ -77,8 +79,8 @@ async fn probe(prefix: &[String]) -> Result<(), String> {
                   ip link add hfprobe type bridge; ip netns add hfprobe; \
                   ip link add v0 type veth peer name v1 netns hfprobe; \
                   nsenter --net=/run/netns/hfprobe true";
-    let words: Vec<&str> = prefix.iter().map(String::as_str).chain(["sh", "-c", script]).collect();
-    tool::run(words[0], &words[1..]).await.map(drop)
+    let parts: Vec<&str> = prefix.iter().map(String::as_str).chain(["sh", "-c", script]).collect();
+    tool::run(parts[0], &parts[1..]).await.map(drop)
 }
 
 /// Where directories of runs are made.
@@ -126,9 +128,9 @@ fn started(pid: u32) -> Option<u64> {
 }
 
 fn is_alive(mark: &str) -> bool {
-    let mut words = mark.split_whitespace();
-    let pid: Option<u32> = words.next().and_then(|word| word.parse().ok());
-    let began: Option<u64> = words.next().and_then(|word| word.parse().ok());
+    let mut parts = mark.split_whitespace();
+    let pid: Option<u32> = parts.next().and_then(|part| part.parse().ok());
+    let began: Option<u64> = parts.next().and_then(|part| part.parse().ok());
     pid.is_some_and(|pid| started(pid).is_some() && started(pid) == began)
 }
 
@@ -152,9 +154,9 @@ fn sweep(dir: &Path) -> usize {
         let pid: Option<i32> = process.file_name().to_str().and_then(|name| name.parse().ok());
         let Some(pid) = pid.and_then(rustix::process::Pid::from_raw) else { continue };
         let line = std::fs::read(process.path().join("cmdline")).unwrap_or_default();
-        let names = line.split(|byte| *byte == 0).any(|word| {
-            let word = String::from_utf8_lossy(word);
-            word == mark || word.starts_with(&format!("{mark}/"))
+        let names = line.split(|byte| *byte == 0).any(|part| {
+            let part = String::from_utf8_lossy(part);
+            part == mark || part.starts_with(&format!("{mark}/"))
         });
         let own = std::process::id() == pid.as_raw_nonzero().get().unsigned_abs();
         if names && !own && runs_one_of(&process.path(), &programs) {
@@ -172,8 +174,8 @@ pub(crate) fn reap() -> Vec<String> {
 }
 
 fn reap_in(root: &Path) -> Vec<String> {
-    let mut words = Vec::new();
-    let Ok(entries) = std::fs::read_dir(root) else { return words };
+    let mut parts = Vec::new();
+    let Ok(entries) = std::fs::read_dir(root) else { return parts };
     for entry in entries.flatten() {
         let dir = entry.path();
         let named = entry.file_name().to_string_lossy().starts_with(PREFIX);
@@ -184,15 +186,15 @@ fn reap_in(root: &Path) -> Vec<String> {
         let ended = sweep(&dir);
         if dir.join(KEPT).exists() {
             if ended > 0 {
-                words.push(format!("{}: {ended} processes ended; it is kept", dir.display()));
+                parts.push(format!("{}: {ended} processes ended; it is kept", dir.display()));
             }
             continue;
         }
         let removed = std::fs::remove_dir_all(&dir);
         let left = removed.err().map_or_else(String::new, |e| format!(" (not removed: {e})"));
-        words.push(format!("{}: {ended} processes ended{left}", dir.display()));
+        parts.push(format!("{}: {ended} processes ended{left}", dir.display()));
     }
-    words
+    parts
 }
 
 /// Starts the suite inside the walls and waits for it. Returns its exit code.
@@ -201,28 +203,28 @@ fn reap_in(root: &Path) -> Vec<String> {
 ///
 /// When it cannot be started, or does not end in a way that has a code.
 pub(crate) async fn supervise(
-    way: &Way,
+    launcher: &Launcher,
     scratch: &Path,
     seed: u64,
     keep: bool,
 ) -> Result<u8, String> {
     let suite = std::env::current_exe().map_err(|e| e.to_string())?;
-    let mut words: Vec<std::ffi::OsString> = way.prefix.iter().map(Into::into).collect();
-    words.push(suite.into());
-    words.extend(std::env::args_os().skip(1));
-    words.extend(["--inside".into(), scratch.into()]);
-    let mode = if way.ground == Ground::Namespaces { "namespaces" } else { "loopback" };
-    words.extend(["--mode".into(), mode.into(), "--seed".into(), seed.to_string().into()]);
-    let mut child = Command::new(&words[0])
-        .args(&words[1..])
+    let mut parts: Vec<std::ffi::OsString> = launcher.prefix.iter().map(Into::into).collect();
+    parts.push(suite.into());
+    parts.extend(std::env::args_os().skip(1));
+    parts.extend(["--inside".into(), scratch.into()]);
+    let mode = if launcher.isolation == Isolation::Namespaces { "namespaces" } else { "loopback" };
+    parts.extend(["--mode".into(), mode.into(), "--seed".into(), seed.to_string().into()]);
+    let mut child = Command::new(&parts[0])
+        .args(&parts[1..])
         .stdin(Stdio::piped())
         .process_group(0)
         .spawn()
-        .map_err(|e| format!("{}: {e}", words[0].to_string_lossy()))?;
+        .map_err(|e| format!("{}: {e}", parts[0].to_string_lossy()))?;
     let line = child.stdin.take().expect("it was piped");
     let mut terminated = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate())
         .map_err(|e| e.to_string())?;
-    let asked_to_end = async {
+    let interrupted = async {
         tokio::select! {
             _ = tokio::signal::ctrl_c() => {}
             _ = terminated.recv() => {}
@@ -230,10 +232,10 @@ pub(crate) async fn supervise(
     };
     let status = tokio::select! {
         status = child.wait() => status,
-        () = asked_to_end => {
+        () = interrupted => {
             eprintln!("ending the run");
             drop(line);
-            match tokio::time::timeout(ENDS_WITHIN, child.wait()).await {
+            match tokio::time::timeout(EXIT_TIMEOUT, child.wait()).await {
                 Ok(status) => status,
                 Err(_) => {
                     let _ = child.start_kill();

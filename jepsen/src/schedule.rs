@@ -7,12 +7,12 @@ use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use crate::cluster::Cluster;
-use crate::dice::Dice;
 use crate::history::millis;
 use crate::nemesis::{Family, Fault, Nemesis};
 use crate::prober::Prober;
 use crate::profile::Profile;
-use crate::run::Order;
+use crate::rng::Rng;
+use crate::run::RunPlan;
 use crate::verdict::Floor;
 
 /// The share of rounds that combine two faults.
@@ -26,7 +26,7 @@ const LONG_INTERVAL_MAX: Duration = Duration::from_secs(300);
 /// The faults that a run has yet to inject.
 #[derive(Debug)]
 pub(crate) struct Schedule {
-    dice: Dice,
+    rng: Rng,
     /// The kinds that each pass contains, and the rest of the current pass.
     pool: Vec<Fault>,
     pass: Vec<Fault>,
@@ -42,18 +42,18 @@ pub(crate) struct Schedule {
 impl Schedule {
     /// Plans a run. Faults that this machine cannot inject are added to `skipped`.
     pub(crate) fn plan(
-        order: &Order,
+        run_plan: &RunPlan,
         cluster: &Cluster,
         nemesis: &mut Nemesis,
         skipped: &mut Vec<String>,
     ) -> Schedule {
-        let named = !order.faults.is_empty();
+        let named = !run_plan.faults.is_empty();
         let mut pool = Vec::new();
         for fault in Fault::ALL.iter().copied() {
             let wanted = if named {
-                order.faults.contains(&fault)
+                run_plan.faults.contains(&fault)
             } else {
-                fits(fault, order.profile.faults_for)
+                fits(fault, run_plan.profile.faults_for)
             };
             if !wanted {
                 continue;
@@ -61,24 +61,28 @@ impl Schedule {
             if let Some(why) = fault.lacks(cluster) {
                 nemesis.skip(fault, &why);
                 skipped.push(format!("fault {}: {why}", fault.name()));
-            } else if !order.no_faults && !fault.changes_build() {
+            } else if !run_plan.no_faults && !fault.changes_build() {
                 pool.push(fault);
             }
         }
-        let rolling = (order.binaries.len() > 1 && !order.no_faults).then_some(Fault::Upgrade);
-        Schedule { rolling, ..Schedule::new(order.seed, pool, named, order.profile.faults_for) }
+        let rolling =
+            (run_plan.binaries.len() > 1 && !run_plan.no_faults).then_some(Fault::Upgrade);
+        Schedule {
+            rolling,
+            ..Schedule::new(run_plan.seed, pool, named, run_plan.profile.faults_for)
+        }
     }
 
     /// Long faults that were `named` on the command line stay in the passes.
     fn new(seed: u64, faults: Vec<Fault>, named: bool, length: Duration) -> Schedule {
-        let mut dice = Dice::new(seed, "schedule");
+        let mut rng = Rng::new(seed, "schedule");
         let (mut long, pool): (Vec<_>, _) =
             faults.into_iter().partition(|fault| fault.is_long() && !named);
-        dice.shuffle(&mut long);
+        rng.shuffle(&mut long);
         let kinds = u32::try_from(long.len()).expect("a few kinds");
         let long_wanted = if length >= ALL_LONG_FROM { kinds } else { kinds.min(1) };
         Schedule {
-            dice,
+            rng,
             pool,
             pass: Vec::new(),
             long: long.into(),
@@ -99,7 +103,7 @@ impl Schedule {
         let began = Instant::now();
         let interval = (profile.faults_for / (self.long_wanted + 1)).min(LONG_INTERVAL_MAX);
         // Long faults fall due by the clock. Their own generator keeps the other draws repeatable.
-        let mut long_dice = Dice::new(self.dice.roll(), "long");
+        let mut long_rng = Rng::new(self.rng.next_u64(), "long");
         tokio::time::sleep(Duration::from_secs(2)).await;
         while began.elapsed() < profile.faults_for && !nemesis.halted {
             let proven: u64 = self.long.iter().map(|fault| effective(nemesis, *fault)).sum();
@@ -107,7 +111,7 @@ impl Schedule {
                 && let Some(fault) = self.long.pop_front()
             {
                 self.long.push_back(fault);
-                let lasts = span(&mut long_dice, profile.long_fault_lasts);
+                let lasts = span(&mut long_rng, profile.long_fault_lasts);
                 nemesis.round(cluster, prober, &[fault], lasts).await;
             }
             if !nemesis.halted
@@ -115,7 +119,7 @@ impl Schedule {
             {
                 let range =
                     if round[0].is_long() { profile.long_fault_lasts } else { profile.fault_lasts };
-                nemesis.round(cluster, prober, &round, span(&mut self.dice, range)).await;
+                nemesis.round(cluster, prober, &round, span(&mut self.rng, range)).await;
             }
             if !nemesis.halted
                 && let Some(step) = self.rolling
@@ -123,7 +127,7 @@ impl Schedule {
                 nemesis.round(cluster, prober, &[step], Duration::ZERO).await;
                 self.reverse_if_rolled_out(cluster, step);
             }
-            tokio::time::sleep(span(&mut self.dice, profile.calm)).await;
+            tokio::time::sleep(span(&mut self.rng, profile.calm)).await;
         }
     }
 
@@ -131,21 +135,21 @@ impl Schedule {
     fn draw(&mut self) -> Option<Vec<Fault>> {
         if self.pass.is_empty() {
             self.pass.clone_from(&self.pool);
-            self.dice.shuffle(&mut self.pass);
+            self.rng.shuffle(&mut self.pass);
         }
         let first = self.pass.pop()?;
         let mut round = vec![first];
-        if self.dice.percent(PAIRS_PERCENT) {
+        if self.rng.percent(PAIRS_PERCENT) {
             let partners: Vec<Fault> =
                 self.pool.iter().copied().filter(|other| first.goes_with(*other)).collect();
-            round.extend(self.dice.pick(&partners));
+            round.extend(self.rng.pick(&partners));
         }
         // A membership operation needs an intact network, and the proof of a network fault needs
         // running nodes.
         round.sort_by_key(|fault| match fault.family() {
             Family::Members => 0,
             Family::Network => 1,
-            Family::Process | Family::Clock | Family::Disk | Family::Rest => 2,
+            Family::Process | Family::Clock | Family::Disk | Family::Corruption => 2,
         });
         Some(round)
     }
@@ -184,8 +188,8 @@ fn effective(nemesis: &Nemesis, fault: Fault) -> u64 {
     nemesis.scores.get(&fault).map_or(0, |score| score.effective)
 }
 
-fn span(dice: &mut Dice, (least, most): (Duration, Duration)) -> Duration {
-    Duration::from_millis(dice.between(millis(least), millis(most)))
+fn span(rng: &mut Rng, (least, most): (Duration, Duration)) -> Duration {
+    Duration::from_millis(rng.between(millis(least), millis(most)))
 }
 
 #[cfg(test)]

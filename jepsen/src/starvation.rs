@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 use rustix::time::{ClockId, clock_gettime};
 
-use crate::history::{Act, History, MS, Process, Value, millis};
+use crate::history::{Action, History, MS, Process, Value, millis};
 use crate::recorder::Recorder;
 
 /// A sample sleeps and computes this many times, then syncs one block. It takes about a second.
@@ -42,7 +42,7 @@ impl Monitor {
         let thread = std::thread::spawn(move || {
             let file = File::create(path)?;
             while stopped.try_recv() == Err(TryRecvError::Empty) {
-                recorder.say(Process::observer(), Act::Machine, sample(&file)?);
+                recorder.record_info(Process::observer(), Action::Machine, sample(&file)?);
             }
             Ok(())
         });
@@ -91,7 +91,7 @@ pub(crate) struct Starvation(pub(crate) Vec<Range<u64>>);
 impl Starvation {
     pub(crate) fn of(history: &History) -> Starvation {
         let mut intervals = Vec::new();
-        for event in history.seen(Act::Machine) {
+        for event in history.seen(Action::Machine) {
             let Value { span_ms, cpu_wait_ms, sync_ms, .. } = event.value;
             if cpu_wait_ms >= Some(STARVED_CPU_WAIT_MS) || sync_ms >= Some(STARVED_SYNC_MS) {
                 intervals.push(window(event.time, span_ms.unwrap_or(0)));

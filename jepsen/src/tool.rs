@@ -11,7 +11,7 @@ use tokio::process::Command;
 ///
 /// When it is missing or fails; with the command and its own words.
 pub(crate) async fn run(program: &str, arguments: &[&str]) -> Result<String, String> {
-    feed(program, arguments, "").await
+    run_with_input(program, arguments, "").await
 }
 
 /// The same, with text on its standard input.
@@ -19,7 +19,11 @@ pub(crate) async fn run(program: &str, arguments: &[&str]) -> Result<String, Str
 /// # Errors
 ///
 /// As [`run`].
-pub(crate) async fn feed(program: &str, arguments: &[&str], text: &str) -> Result<String, String> {
+pub(crate) async fn run_with_input(
+    program: &str,
+    arguments: &[&str],
+    text: &str,
+) -> Result<String, String> {
     let named = || format!("{program} {}", arguments.join(" "));
     let mut child = Command::new(program)
         .args(arguments)
@@ -34,16 +38,16 @@ pub(crate) async fn feed(program: &str, arguments: &[&str], text: &str) -> Resul
     let _ = stdin.write_all(text.as_bytes()).await;
     drop(stdin);
     let output = child.wait_with_output().await.map_err(|e| format!("{}: {e}", named()))?;
-    let said = String::from_utf8_lossy(&output.stdout).into_owned();
+    let message = String::from_utf8_lossy(&output.stdout).into_owned();
     if output.status.success() {
-        return Ok(said);
+        return Ok(message);
     }
     let why = String::from_utf8_lossy(&output.stderr).into_owned();
     Err(format!("{}: {} {}", named(), output.status, why.trim()))
 }
 
 /// Whether a tool is on this machine.
-pub(crate) fn is_there(program: &str) -> bool {
+pub(crate) fn is_installed(program: &str) -> bool {
     let path = std::env::var("PATH").unwrap_or_default();
     let usual = ["/usr/sbin", "/sbin", "/usr/bin", "/bin"].map(str::to_owned);
     path.split(':').map(str::to_owned).chain(usual).any(|dir| {

@@ -6,7 +6,7 @@ use std::fmt::Write;
 use serde::Serialize;
 
 use crate::check::{Property, Report};
-use crate::history::{Act, History, Kind};
+use crate::history::{Action, History, Kind};
 use crate::nemesis::{Family, Fault};
 use crate::profile::Floors;
 use crate::starvation::Starvation;
@@ -40,7 +40,7 @@ impl Verdict {
     }
 
     /// Its name.
-    pub(crate) fn word(self) -> &'static str {
+    pub(crate) fn label(self) -> &'static str {
         match self {
             Verdict::Valid => "valid",
             Verdict::Invalid => "invalid",
@@ -104,7 +104,7 @@ pub(crate) struct Figures {
 
 /// All of it.
 #[derive(Debug, Clone, Serialize)]
-pub(crate) struct Judgement {
+pub(crate) struct RunReport {
     pub(crate) verdict: Verdict,
     /// Why it is a harness failure.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -112,7 +112,8 @@ pub(crate) struct Judgement {
     pub(crate) profile: String,
     pub(crate) seed: u64,
     pub(crate) nodes: u64,
-    pub(crate) ground: String,
+    #[serde(rename = "ground")]
+    pub(crate) isolation: String,
     /// The builds under test, in the order of `--binary`.
     pub(crate) binaries: Vec<String>,
     /// What could not be had on this machine, or from this version: it is not passed, it is
@@ -131,7 +132,7 @@ pub(crate) fn count(history: &History, report: &Report) -> Figures {
     let mut kinds: BTreeSet<&str> = BTreeSet::new();
     let mut recoveries: Vec<u64> = Vec::new();
     for op in history.ops() {
-        if op.kind() == Kind::Fail && op.told().is_some_and(|told| told.status.is_none()) {
+        if op.kind() == Kind::Fail && op.output().is_some_and(|output| output.status.is_none()) {
             figures.unsent += 1;
             continue;
         }
@@ -160,18 +161,18 @@ pub(crate) fn count(history: &History, report: &Report) -> Figures {
     }
     for event in &history.events {
         let value = &event.value;
-        if let (Act::Leader, Some(shard), Some(term), Some(node)) =
+        if let (Action::Leader, Some(shard), Some(term), Some(node)) =
             (event.f, value.shard, value.term, value.leader)
         {
             leaderships.insert((shard, term, node));
         }
-        if event.f == Act::FaultStart && value.effective == Some(true) {
+        if event.f == Action::FaultStart && value.effective == Some(true) {
             figures.faults += 1;
             kinds.extend(value.fault.as_deref());
             let family = value.fault.as_deref().and_then(Fault::named).map(Fault::family);
             figures.member_changes += u64::from(family == Some(Family::Members));
         }
-        if event.f == Act::Recovered && value.shard.is_some() {
+        if event.f == Action::Recovered && value.shard.is_some() {
             recoveries.extend(value.recovery_ms);
         }
     }
@@ -261,13 +262,13 @@ pub(crate) fn decide(report: &Report, floors: &[Floor], harness: Option<&str>) -
     if floors.iter().all(|floor| floor.met) { Verdict::Valid } else { Verdict::Insufficient }
 }
 
-impl Judgement {
+impl RunReport {
     /// Writes it for people.
     pub(crate) fn table(&self) -> String {
         let mut out = String::new();
         let f = &self.figures;
-        let word = self.verdict.word().to_uppercase();
-        let _ = writeln!(out, "verdict  {word}  (profile {}, seed {})", self.profile, self.seed);
+        let label = self.verdict.label().to_uppercase();
+        let _ = writeln!(out, "verdict  {label}  (profile {}, seed {})", self.profile, self.seed);
         if let Some(why) = &self.harness {
             let _ = writeln!(out, "the suite could not do its work: {why}");
         }
@@ -276,7 +277,7 @@ impl Judgement {
             "\n{} nodes, {}; {} s; {} operations: {} ok, {} refused, {} unknown \
              ({} unresolved, {:.3} %); {} more found no connection",
             self.nodes,
-            self.ground,
+            self.isolation,
             f.seconds,
             f.operations,
             f.ok,

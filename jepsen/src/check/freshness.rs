@@ -5,9 +5,9 @@
 
 use std::collections::BTreeMap;
 
-use super::book::Book;
+use super::index::HistoryIndex;
 use super::{Property, Report};
-use crate::history::{Act, Op};
+use crate::history::{Action, Op};
 
 /// The interval in which a hold's units are certainly held or sold.
 struct Taken {
@@ -16,14 +16,14 @@ struct Taken {
     until: u64,
 }
 
-pub(super) fn check(book: &Book<'_>, report: &mut Report) {
+pub(super) fn check(indexed: &HistoryIndex<'_>, report: &mut Report) {
     let outcome = report.of(Property::FreshReads);
-    for (name, item) in book.items.iter().filter(|(_, item)| !item.timed) {
-        let ops: Vec<Op<'_>> = item.ops.iter().map(|at| book.ops[*at]).collect();
+    for (name, item) in indexed.items.iter().filter(|(_, item)| !item.timed) {
+        let ops: Vec<Op<'_>> = item.ops.iter().map(|at| indexed.ops[*at]).collect();
         let holds = intervals(&ops);
-        for read in ops.iter().filter(|op| op.f() == Act::Stock && op.is_ok()) {
-            let linearizable = read.asked().consistency.as_deref() == Some("linearizable");
-            let Some(stock) = read.told().filter(|_| linearizable) else { continue };
+        for read in ops.iter().filter(|op| op.f() == Action::Stock && op.is_ok()) {
+            let linearizable = read.input().consistency.as_deref() == Some("linearizable");
+            let Some(stock) = read.output().filter(|_| linearizable) else { continue };
             let covers = |hold: &&Taken| hold.from < read.invoke.time && read.ended() < hold.until;
             let due: u64 = holds.values().filter(covers).map(|hold| hold.units).sum();
             let shown = stock.held.unwrap_or(0) + stock.sold.unwrap_or(0);
@@ -37,15 +37,15 @@ pub(super) fn check(book: &Book<'_>, report: &mut Report) {
 /// Maps each hold to the time from its acknowledgement to the first request that may free a unit.
 fn intervals<'a>(ops: &[Op<'a>]) -> BTreeMap<&'a str, Taken> {
     let mut holds = BTreeMap::new();
-    for op in ops.iter().filter(|op| op.f() == Act::Place && op.is_ok()) {
+    for op in ops.iter().filter(|op| op.f() == Action::Place && op.is_ok()) {
         let Some(row) = op.row() else { continue };
         let taken = Taken { units: row.quantity, from: op.ended(), until: u64::MAX };
         holds.entry(row.id.as_str()).or_insert(taken);
     }
     for op in ops {
-        let partial = op.f() == Act::Confirm && op.asked().quantity.is_some();
-        if (partial || matches!(op.f(), Act::Release | Act::Return))
-            && let Some(hold) = op.asked().hold.as_deref().and_then(|id| holds.get_mut(id))
+        let partial = op.f() == Action::Confirm && op.input().quantity.is_some();
+        if (partial || matches!(op.f(), Action::Release | Action::Return))
+            && let Some(hold) = op.input().hold.as_deref().and_then(|id| holds.get_mut(id))
         {
             hold.until = hold.until.min(op.invoke.time);
         }

@@ -3,63 +3,63 @@
 
 use std::collections::BTreeMap;
 
-use super::book::Book;
+use super::index::HistoryIndex;
 use super::{Property, Report};
-use crate::history::{Act, Event, Kind, Op, millis};
+use crate::history::{Action, Event, Kind, Op, millis};
 use crate::nemesis::{Family, Fault};
-use crate::operator::OPERATION_WITHIN;
+use crate::operator::OPERATION_TIMEOUT;
 
 /// The most that an operation may take, in ms.
 const OPERATION_MS_MAX: u64 = 30_000;
 /// What a node said of its leadership may have been on its way for so long, in ns.
-const ON_ITS_WAY: u64 = 600_000_000;
+const REPORT_LAG_NS: u64 = 600_000_000;
 /// A drained node stands for a shard that nobody has led for five leases: so many ns.
-const VACANT: u64 = 2_000_000_000;
+const VACANCY_NS: u64 = 2_000_000_000;
 /// How long it may take to hand over what it won so, in ns: it offers it at once and again after a
 /// second, and the observer goes round all nodes before it sees the next leader.
-const HANDED_OVER: u64 = 3_500_000_000;
+const HANDOVER_NS_MAX: u64 = 3_500_000_000;
 
-pub(super) fn check(book: &Book<'_>, report: &mut Report) {
-    operations(book, report);
-    lists(book, report);
-    drained(book, report);
-    removed(book, report);
+pub(super) fn check(indexed: &HistoryIndex<'_>, report: &mut Report) {
+    operations(indexed, report);
+    lists(indexed, report);
+    drained(indexed, report);
+    removed(indexed, report);
 }
 
 /// Returns whether the machine starved for half of the 10 s that nodes get to learn of a change.
-fn starved_before(book: &Book<'_>, time: u64) -> bool {
-    book.starvation.ms_before(time, 10_000) >= 5_000
+fn starved_before(indexed: &HistoryIndex<'_>, time: u64) -> bool {
+    indexed.starvation.ms_before(time, 10_000) >= 5_000
 }
 
 fn show(event: &Event) -> String {
     serde_json::to_string(event).expect("plain data")
 }
 
-fn seen<'a>(book: &Book<'a>, act: Act) -> impl Iterator<Item = &'a Event> {
-    book.events.iter().filter(move |event| event.f == act)
+fn seen<'a>(indexed: &HistoryIndex<'a>, action: Action) -> impl Iterator<Item = &'a Event> {
+    indexed.events.iter().filter(move |event| event.f == action)
 }
 
-fn operations(book: &Book<'_>, report: &mut Report) {
+fn operations(indexed: &HistoryIndex<'_>, report: &mut Report) {
     let outcome = report.of(Property::OperationsEnd);
-    for event in seen(book, Act::Operation) {
+    for event in seen(indexed, Action::Operation) {
         let ended = event.value.recovery_ms.is_some_and(|ms| ms <= OPERATION_MS_MAX);
-        let waited = event.value.recovery_ms.unwrap_or(millis(OPERATION_WITHIN));
-        let starved = book.starvation.explains(event.time, waited, OPERATION_MS_MAX);
+        let waited = event.value.recovery_ms.unwrap_or(millis(OPERATION_TIMEOUT));
+        let starved = indexed.starvation.explains(event.time, waited, OPERATION_MS_MAX);
         outcome.expect_in_time(ended, starved, || show(event));
     }
 }
 
-fn lists(book: &Book<'_>, report: &mut Report) {
+fn lists(indexed: &HistoryIndex<'_>, report: &mut Report) {
     let outcome = report.of(Property::MembersAgree);
-    for event in seen(book, Act::Members) {
+    for event in seen(indexed, Action::Members) {
         let same = event.value.voters.is_some() && event.value.voters == event.value.wanted;
-        outcome.expect_in_time(same, starved_before(book, event.time), || show(event));
+        outcome.expect_in_time(same, starved_before(indexed, event.time), || show(event));
     }
 }
 
 /// A drained node's rest.
 #[derive(Debug, Clone, Copy)]
-struct Rest {
+struct DrainPeriod {
     from: u64,
     /// Whether something may have kept nodes from hearing each other since: then nobody can say
     /// what was vacant to the node, nor how soon another could take over.
@@ -68,35 +68,38 @@ struct Rest {
 
 /// The node's own word at both ends of the time that it is drained, and everybody's between. Only
 /// what nobody else could lead may it lead, until it has handed it over.
-fn drained(book: &Book<'_>, report: &mut Report) {
+fn drained(indexed: &HistoryIndex<'_>, report: &mut Report) {
     let outcome = report.of(Property::DrainedLeadsNothing);
-    let mut rests: BTreeMap<u64, Rest> = BTreeMap::new();
-    for (at, event) in book.events.iter().enumerate() {
+    let mut periods: BTreeMap<u64, DrainPeriod> = BTreeMap::new();
+    for (at, event) in indexed.events.iter().enumerate() {
         if disturbs(event) {
-            for rest in rests.values_mut() {
-                rest.disturbed = true;
+            for period in periods.values_mut() {
+                period.disturbed = true;
             }
         }
         let Some(node) = event.node else { continue };
-        if event.f == Act::Drained {
+        if event.f == Action::Drained {
             // A node that does not answer has said nothing.
             if let Some(leads) = event.value.leads {
-                outcome
-                    .expect_in_time(leads == 0, starved_before(book, event.time), || show(event));
+                outcome.expect_in_time(leads == 0, starved_before(indexed, event.time), || {
+                    show(event)
+                });
             }
             match event.value.drained {
-                Some(true) => rests.insert(node, Rest { from: event.time, disturbed: false }),
-                Some(false) | None => rests.remove(&node),
+                Some(true) => {
+                    periods.insert(node, DrainPeriod { from: event.time, disturbed: false })
+                }
+                Some(false) | None => periods.remove(&node),
             };
         }
-        if event.f == Act::Leader && !rests.is_empty() {
-            let rest = rests.get(&event.value.leader.unwrap_or(node)).copied();
-            let fits = rest.is_none_or(|rest| {
-                event.time < rest.from + ON_ITS_WAY
-                    || (rest.disturbed && handed_over(book, at, u64::MAX))
-                    || (handed_over(book, at, HANDED_OVER) && !was_led(book, event))
+        if event.f == Action::Leader && !periods.is_empty() {
+            let period = periods.get(&event.value.leader.unwrap_or(node)).copied();
+            let fits = period.is_none_or(|period| {
+                event.time < period.from + REPORT_LAG_NS
+                    || (period.disturbed && handed_over(indexed, at, u64::MAX))
+                    || (handed_over(indexed, at, HANDOVER_NS_MAX) && !was_led(indexed, event))
             });
-            let starved = starved_before(book, event.time + HANDED_OVER);
+            let starved = starved_before(indexed, event.time + HANDOVER_NS_MAX);
             outcome
                 .expect_in_time(fits, starved, || format!("a drained node leads: {}", show(event)));
         }
@@ -107,64 +110,64 @@ fn drained(book: &Book<'_>, report: &mut Report) {
 fn disturbs(event: &Event) -> bool {
     let fault = event.value.fault.as_deref().and_then(Fault::named);
     let ends = [Fault::KillOne, Fault::KillLeader, Fault::Transfer];
-    event.f == Act::FaultStart
+    event.f == Action::FaultStart
         && event.value.effective == Some(true)
         && fault.is_some_and(|fault| fault.family() != Family::Members && !ends.contains(&fault))
 }
 
 /// Whether another led the shard within so many ns after the event at `at`, in which a drained node
 /// does, or the node led nothing when its rest ended.
-fn handed_over(book: &Book<'_>, at: usize, within: u64) -> bool {
-    let elected = &book.events[at];
+fn handed_over(indexed: &HistoryIndex<'_>, at: usize, within: u64) -> bool {
+    let elected = &indexed.events[at];
     let leader = elected.value.leader.or(elected.node);
     let until = elected.time.saturating_add(within);
-    let mut later = book.events[at + 1..].iter().take_while(|event| event.time <= until);
+    let mut later = indexed.events[at + 1..].iter().take_while(|event| event.time <= until);
     later.any(|event| {
-        let by_another = event.f == Act::Leader
+        let by_another = event.f == Action::Leader
             && event.value.shard == elected.value.shard
             && event.value.leader.or(event.node) != leader;
         // What it says of itself when its rest ends is judged for itself.
-        by_another || (event.f == Act::Drained && event.node == leader)
+        by_another || (event.f == Action::Drained && event.node == leader)
     })
 }
 
 /// Whether another led the shard until just before: it made changes, asked of it less than
 /// [`VACANT`] before anybody knew of the new leadership.
-fn was_led(book: &Book<'_>, elected: &Event) -> bool {
+fn was_led(indexed: &HistoryIndex<'_>, elected: &Event) -> bool {
     let value = &elected.value;
     let (Some(shard), Some(term), Some(leader)) = (value.shard, value.term, value.leader) else {
         return false;
     };
     let of_shard = |op: &Op<'_>| op.commit().filter(|commit| commit.shard == shard);
     let leads = |op: &&Op<'_>| of_shard(op).is_some_and(|c| (c.term, c.node) == (term, leader));
-    let known = book.ops.iter().filter(leads).map(Op::ended).min().unwrap_or(u64::MAX);
+    let known = indexed.ops.iter().filter(leads).map(Op::ended).min().unwrap_or(u64::MAX);
     let known = known.min(elected.time);
-    book.ops.iter().any(|op| {
+    indexed.ops.iter().any(|op| {
         of_shard(op).is_some_and(|c| c.term < term && c.node != leader)
             && op.is_fresh_change()
-            && op.invoke.time + VACANT > known
+            && op.invoke.time + VACANCY_NS > known
     })
 }
 
 /// After a node has said that it was removed, it answers nothing but that it does not serve.
-fn removed(book: &Book<'_>, report: &mut Report) {
+fn removed(indexed: &HistoryIndex<'_>, report: &mut Report) {
     let outcome = report.of(Property::RemovedServesNothing);
     let mut since: BTreeMap<u64, u64> = BTreeMap::new();
-    for event in seen(book, Act::Removed) {
+    for event in seen(indexed, Action::Removed) {
         let reported = event.value.stayed_out == Some(true);
-        outcome.expect_in_time(reported, starved_before(book, event.time), || show(event));
+        outcome.expect_in_time(reported, starved_before(indexed, event.time), || show(event));
         if let (Some(node), Some(true)) = (event.node, event.value.stayed_out) {
             since.entry(node).or_insert(event.time);
         }
     }
-    for op in &book.ops {
+    for op in &indexed.ops {
         let from = op.invoke.node.and_then(|node| since.get(&node)).copied();
         if from.is_none_or(|from| op.invoke.time < from) {
             continue;
         }
         let refused = op.kind() == Kind::Fail
             && op.commit().is_none()
-            && op.told().is_none_or(|told| told.status.is_none_or(|status| status == 503));
+            && op.output().is_none_or(|output| output.status.is_none_or(|status| status == 503));
         outcome.expect(refused || op.kind() == Kind::Info, || op.show());
     }
 }

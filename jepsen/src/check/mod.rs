@@ -5,9 +5,9 @@
 //! leader, index): cheap, and sharp where the figures are exact. The second believes none of that:
 //! it takes the operations of one item and searches for an order that explains every answer.
 
-pub(crate) mod book;
 mod freshness;
 mod holds;
+pub(crate) mod index;
 mod keys;
 mod members;
 mod order;
@@ -24,8 +24,8 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use crate::history::{Act, History};
-use book::Book;
+use crate::history::{Action, History};
+use index::HistoryIndex;
 use time::LedgerTimes;
 
 /// Violations of one property that are kept; the rest is counted.
@@ -107,10 +107,10 @@ impl Property {
     ];
 
     /// Properties that only runs with this operation exercise.
-    pub(crate) const OF_VERBS: [(Property, Act); 3] = [
-        (Property::StoppedSellsNothing, Act::Pause),
-        (Property::MovesOnce, Act::Move),
-        (Property::DeletionIsClean, Act::Delete),
+    pub(crate) const OF_VERBS: [(Property, Action); 3] = [
+        (Property::StoppedSellsNothing, Action::Pause),
+        (Property::MovesOnce, Action::Move),
+        (Property::DeletionIsClean, Action::Delete),
     ];
 
     /// The property as a sentence.
@@ -234,25 +234,25 @@ impl Report {
 
 /// Judges a history.
 pub(crate) fn judge(history: &History) -> Report {
-    let book = Book::read(history);
+    let indexed = HistoryIndex::read(history);
     let mut report = Report::default();
     for property in Property::ALL {
         report.of(property);
     }
-    let times = LedgerTimes::of(&book);
+    let times = LedgerTimes::of(&indexed);
     times.check(&mut report);
-    keys::check(&book, &mut report);
-    holds::check(&book, &times, &mut report);
-    stock::check(&book, &mut report);
-    units::check(&book, &times, &mut report);
-    order::check(&book, &mut report);
-    freshness::check(&book, &mut report);
-    verbs::check(&book, &mut report);
-    replay::check(&book, &mut report);
-    replicas::check(&book, &mut report);
-    members::check(&book, &mut report);
-    search::check(&book, &times, &mut report);
-    report.unread = book.unread();
-    report.unresolved = book.unresolved();
+    keys::check(&indexed, &mut report);
+    holds::check(&indexed, &times, &mut report);
+    stock::check(&indexed, &mut report);
+    units::check(&indexed, &times, &mut report);
+    order::check(&indexed, &mut report);
+    freshness::check(&indexed, &mut report);
+    verbs::check(&indexed, &mut report);
+    replay::check(&indexed, &mut report);
+    replicas::check(&indexed, &mut report);
+    members::check(&indexed, &mut report);
+    search::check(&indexed, &times, &mut report);
+    report.unread = indexed.unread();
+    report.unresolved = indexed.unresolved();
     report
 }

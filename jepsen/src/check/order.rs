@@ -2,19 +2,19 @@
 
 use std::collections::BTreeMap;
 
-use super::book::Book;
+use super::index::HistoryIndex;
 use super::{Property, Report};
 use crate::history::{Commit, Op};
 
-pub(super) fn check(book: &Book<'_>, report: &mut Report) {
-    leaders(book, report);
-    real_time(book, report);
+pub(super) fn check(indexed: &HistoryIndex<'_>, report: &mut Report) {
+    leaders(indexed, report);
+    real_time(indexed, report);
 }
 
-fn leaders(book: &Book<'_>, report: &mut Report) {
+fn leaders(indexed: &HistoryIndex<'_>, report: &mut Report) {
     let mut at_index: BTreeMap<(u64, u64), ((u64, u64), Op<'_>)> = BTreeMap::new();
     let outcome = report.of(Property::OneLeaderPerIndex);
-    for op in &book.ops {
+    for op in &indexed.ops {
         let Some(Commit { shard, index, term, node }) = op.commit() else { continue };
         let leader = (term, node);
         let (known, first) = at_index.entry((shard, index)).or_insert((leader, *op));
@@ -44,11 +44,11 @@ fn leaders(book: &Book<'_>, report: &mut Report) {
 /// Whoever asks after an answer was given stands on at least what that answer stood on. Reads of a
 /// replica's memory are left out: they may be old, and a follower may even be a moment ahead of
 /// what its leader has applied, which nobody was told yet.
-fn real_time(book: &Book<'_>, report: &mut Report) {
+fn real_time(indexed: &HistoryIndex<'_>, report: &mut Report) {
     let outcome = report.of(Property::RealTimeOrder);
     // Moments in order: an operation begins (0) or ends (1).
     let mut moments: Vec<(u64, u8, usize)> = Vec::new();
-    for (at, op) in book.ops.iter().enumerate() {
+    for (at, op) in indexed.ops.iter().enumerate() {
         if let (Some(_), Some(done), false) = (op.commit(), op.done, op.is_local()) {
             moments.push((op.invoke.time, 0, at));
             moments.push((done.time, 1, at));
@@ -58,7 +58,7 @@ fn real_time(book: &Book<'_>, report: &mut Report) {
     let mut highest: BTreeMap<u64, (u64, usize)> = BTreeMap::new();
     let mut floors: BTreeMap<usize, (u64, usize)> = BTreeMap::new();
     for (_, moment, at) in moments {
-        let op = book.ops[at];
+        let op = indexed.ops[at];
         let commit = op.commit().expect("only those were taken");
         if moment == 0 {
             if let Some(floor) = highest.get(&commit.shard) {
@@ -71,7 +71,7 @@ fn real_time(book: &Book<'_>, report: &mut Report) {
             let fresh = op.is_fresh_change();
             let fits = commit.index > floor || (commit.index == floor && !fresh);
             outcome.expect(fits, || {
-                let earlier = book.ops[other].show();
+                let earlier = indexed.ops[other].show();
                 format!("index {floor} was answered before: {earlier}; then: {}", op.show())
             });
         }

@@ -7,9 +7,9 @@
 
 use std::collections::BTreeMap;
 
-use super::book::{Book, Item, Sight};
+use super::index::{HistoryIndex, ItemHistory, Observation};
 use super::{Property, Report};
-use crate::history::{Act, Kind, Op, Standing};
+use crate::history::{Action, HoldState, Kind, Op};
 
 /// What one change did, and between which indices it was.
 #[derive(Debug, Clone, Default)]
@@ -28,33 +28,33 @@ struct Effect<'a> {
 
 /// Between what and what a figure lies.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-struct Range {
+struct Bounds {
     least: i64,
     most: i64,
 }
 
-impl Range {
-    fn holds(self, told: Option<u64>) -> bool {
-        let told = told.and_then(|told| i64::try_from(told).ok()).unwrap_or(-1);
-        self.least <= told && told <= self.most
+impl Bounds {
+    fn holds(self, output: Option<u64>) -> bool {
+        let output = output.and_then(|output| i64::try_from(output).ok()).unwrap_or(-1);
+        self.least <= output && output <= self.most
     }
 }
 
 /// The effects on one item, ready to be summed.
-struct Ledger<'a> {
+struct Replay<'a> {
     total: i64,
     effects: Vec<Effect<'a>>,
 }
 
-pub(super) fn check(book: &Book<'_>, report: &mut Report) {
-    for (name, item) in &book.items {
+pub(super) fn check(indexed: &HistoryIndex<'_>, report: &mut Report) {
+    for (name, item) in &indexed.items {
         if item.timed || item.spread || item.last.is_none() {
             continue;
         }
-        match Ledger::of(book, item) {
+        match Replay::of(indexed, item) {
             Ok(ledger) => {
                 report.replayed_items += 1;
-                ledger.check(book, item, report);
+                ledger.check(indexed, item, report);
             }
             Err(why) => report.unreplayed.push(format!("{name}: {why}")),
         }
@@ -66,20 +66,20 @@ pub(super) fn signed(units: u64) -> i64 {
     i64::try_from(units).unwrap_or(i64::MAX / 4)
 }
 
-impl<'a> Ledger<'a> {
-    fn of(book: &Book<'a>, item: &Item<'a>) -> Result<Ledger<'a>, String> {
+impl<'a> Replay<'a> {
+    fn of(indexed: &HistoryIndex<'a>, item: &ItemHistory<'a>) -> Result<Replay<'a>, String> {
         let mut effects = Vec::new();
         for row in item.last.unwrap_or_default() {
-            let sights = book.holds.get(row.id.as_str()).map_or(&[][..], Vec::as_slice);
-            hold_effects(book, sights, &mut effects)?;
+            let observations = indexed.holds.get(row.id.as_str()).map_or(&[][..], Vec::as_slice);
+            hold_effects(indexed, observations, &mut effects)?;
         }
-        adjust_effects(book, item, &mut effects);
-        Ok(Ledger { total: signed(item.total), effects })
+        adjust_effects(indexed, item, &mut effects);
+        Ok(Replay { total: signed(item.total), effects })
     }
 
     /// A figure after the whole of the entry at `index`.
-    fn after(&self, index: u64, part: impl Fn(&Effect<'a>) -> i64, start: i64) -> Range {
-        let mut range = Range { least: start, most: start };
+    fn after(&self, index: u64, part: impl Fn(&Effect<'a>) -> i64, start: i64) -> Bounds {
+        let mut range = Bounds { least: start, most: start };
         for effect in &self.effects {
             let units = part(effect);
             if effect.highest <= index && !effect.maybe {
@@ -106,31 +106,31 @@ impl<'a> Ledger<'a> {
         least
     }
 
-    fn check(&self, book: &Book<'a>, item: &Item<'a>, report: &mut Report) {
+    fn check(&self, indexed: &HistoryIndex<'a>, item: &ItemHistory<'a>, report: &mut Report) {
         for at in &item.ops {
-            let op = book.ops[*at];
+            let op = indexed.ops[*at];
             let Some(commit) = op.commit() else { continue };
             match (op.f(), op.kind()) {
-                (Act::Stock, Kind::Ok) => self.reads(op, commit.index, report),
-                (Act::Place, Kind::Ok) if op.is_fresh_change() => {
+                (Action::Stock, Kind::Ok) => self.reads(op, commit.index, report),
+                (Action::Place, Kind::Ok) if op.is_fresh_change() => {
                     self.grants(op, commit.index, item, report);
                 }
-                (Act::Place, Kind::Fail) => self.refuses(op, commit.index, report),
+                (Action::Place, Kind::Fail) => self.refuses(op, commit.index, report),
                 _ => {}
             }
         }
     }
 
     fn reads(&self, op: Op<'_>, index: u64, report: &mut Report) {
-        let Some(told) = op.told() else { return };
+        let Some(output) = op.output() else { return };
         let available = self.after(index, |e| e.available, self.total);
         let held = self.after(index, |e| e.held, 0);
         let sold = self.after(index, |e| e.sold, 0);
         let total = self.after(index, |e| e.total, self.total);
-        let fits = available.holds(told.available)
-            && held.holds(told.held)
-            && sold.holds(told.sold)
-            && total.holds(told.total);
+        let fits = available.holds(output.available)
+            && held.holds(output.held)
+            && sold.holds(output.sold)
+            && total.holds(output.total);
         report.of(Property::Replay).expect(fits, || {
             format!(
                 "after {index} there are available {available:?}, held {held:?}, sold {sold:?}, \
@@ -140,13 +140,13 @@ impl<'a> Ledger<'a> {
         });
     }
 
-    fn grants(&self, op: Op<'a>, index: u64, item: &Item<'a>, report: &mut Report) {
+    fn grants(&self, op: Op<'a>, index: u64, item: &ItemHistory<'a>, report: &mut Report) {
         let most = self.after(index, |e| e.available, self.total).most;
         let outcome = report.of(Property::Replay);
         outcome.expect(most >= 0, || {
             format!("after {index} there are {most} units at most: {}", op.show())
         });
-        let (Some(limit), Some(buyer)) = (item.limit, op.asked().buyer.as_deref()) else { return };
+        let (Some(limit), Some(buyer)) = (item.limit, op.input().buyer.as_deref()) else { return };
         let of_buyer = |effect: &Effect<'a>| match effect.buyer {
             Some((other, units)) if other == buyer => units,
             Some(_) | None => 0,
@@ -160,7 +160,7 @@ impl<'a> Ledger<'a> {
     fn refuses(&self, op: Op<'_>, index: u64, report: &mut Report) {
         let bound = match op.refusal() {
             Some("sold-out") => 0,
-            Some("insufficient-stock") => signed(op.asked().quantity.unwrap_or(1)) - 1,
+            Some("insufficient-stock") => signed(op.input().quantity.unwrap_or(1)) - 1,
             Some(_) | None => return,
         };
         let least = self.least_within(index);
@@ -172,19 +172,19 @@ impl<'a> Ledger<'a> {
 
 /// What became of one hold, from every sight of it.
 fn hold_effects<'a>(
-    book: &Book<'a>,
-    sights: &[Sight<'a>],
+    indexed: &HistoryIndex<'a>,
+    observations: &[Observation<'a>],
     effects: &mut Vec<Effect<'a>>,
 ) -> Result<(), String> {
-    let mut by_revision: Vec<&Sight<'a>> = sights.iter().collect();
-    by_revision.sort_by_key(|sight| sight.rank());
+    let mut by_revision: Vec<&Observation<'a>> = observations.iter().collect();
+    by_revision.sort_by_key(|observation| observation.rank());
     let Some(first) = by_revision.first() else { return Ok(()) };
     let row = first.row;
     let (units, buyer) = (signed(row.quantity), row.buyer.as_deref());
-    let placed = sights.iter().find_map(|sight| {
-        let op = book.ops[sight.op];
-        let fresh = op.f() == Act::Place && op.is_fresh_change();
-        sight.commit.filter(|_| fresh).map(|commit| commit.index)
+    let placed = observations.iter().find_map(|observation| {
+        let op = indexed.ops[observation.op];
+        let fresh = op.f() == Action::Place && op.is_fresh_change();
+        observation.commit.filter(|_| fresh).map(|commit| commit.index)
     });
     let of_buyer = |units: i64| buyer.map(|buyer| (buyer, units));
     effects.push(Effect {
@@ -195,16 +195,16 @@ fn hold_effects<'a>(
         buyer: of_buyer(units),
         ..Effect::default()
     });
-    let (mut state, mut sold) = (Standing::Held, 0);
-    for sight in by_revision {
-        let (now, index) = (sight.row.state, sight.row.revision);
+    let (mut state, mut sold) = (HoldState::Held, 0);
+    for observation in by_revision {
+        let (now, index) = (observation.row.state, observation.row.revision);
         if now == state {
             continue;
         }
         let exactly = Effect { lowest: index, highest: index, ..Effect::default() };
         let effect = match (state, now) {
-            (Standing::Held, Standing::Sold) => {
-                sold = signed(sight.row.sold);
+            (HoldState::Held, HoldState::Sold) => {
+                sold = signed(observation.row.sold);
                 Effect {
                     held: -units,
                     sold,
@@ -213,10 +213,10 @@ fn hold_effects<'a>(
                     ..exactly
                 }
             }
-            (Standing::Held, Standing::Released) => {
+            (HoldState::Held, HoldState::Released) => {
                 Effect { held: -units, available: units, buyer: of_buyer(-units), ..exactly }
             }
-            (Standing::Sold, Standing::Returned) => {
+            (HoldState::Sold, HoldState::Returned) => {
                 Effect { sold: -sold, available: sold, buyer: of_buyer(-sold), ..exactly }
             }
             _ => return Err(format!("hold {} went from {state:?} to {now:?}", row.id)),
@@ -228,20 +228,24 @@ fn hold_effects<'a>(
 }
 
 /// Adjustments: one effect for each key.
-fn adjust_effects<'a>(book: &Book<'a>, item: &Item<'a>, effects: &mut Vec<Effect<'a>>) {
+fn adjust_effects<'a>(
+    indexed: &HistoryIndex<'a>,
+    item: &ItemHistory<'a>,
+    effects: &mut Vec<Effect<'a>>,
+) {
     let mut by_key: BTreeMap<&str, Vec<Op<'a>>> = BTreeMap::new();
-    for op in item.ops.iter().map(|at| book.ops[*at]).filter(|op| op.f() == Act::Adjust) {
-        by_key.entry(op.asked().key.as_deref().unwrap_or_default()).or_default().push(op);
+    for op in item.ops.iter().map(|at| indexed.ops[*at]).filter(|op| op.f() == Action::Adjust) {
+        by_key.entry(op.input().key.as_deref().unwrap_or_default()).or_default().push(op);
     }
     for ops in by_key.values() {
-        let delta = ops[0].asked().delta.unwrap_or(0);
+        let delta = ops[0].input().delta.unwrap_or(0);
         let whole = Effect { available: delta, total: delta, ..Effect::default() };
         let fresh = ops.iter().find(|op| op.is_fresh_change()).and_then(|op| op.commit());
-        let told = ops.iter().find(|op| op.is_ok()).and_then(|op| op.commit());
+        let output = ops.iter().find(|op| op.is_ok()).and_then(|op| op.commit());
         let unknown = ops.iter().any(|op| op.kind() == Kind::Info);
         if let Some(commit) = fresh {
             effects.push(Effect { lowest: commit.index, highest: commit.index, ..whole });
-        } else if let Some(commit) = told {
+        } else if let Some(commit) = output {
             effects.push(Effect { highest: commit.index, ..whole });
         } else if unknown {
             effects.push(Effect { highest: u64::MAX, maybe: true, ..whole });

@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use super::book::Book;
+use super::index::HistoryIndex;
 use super::{Property, Report};
-use crate::history::{Act, Row, Standing, millis};
+use crate::history::{Action, HoldRow, HoldState, millis};
 use crate::{cluster, prober};
 
 /// The most that a shard may take from healing to its next commit, in ms.
@@ -17,18 +17,18 @@ const WATCHDOG_STARVED_MS: u64 = 5_000;
 /// How far back that starvation may lie. Exits are noticed only between faults.
 const EXIT_NOTICED_MS: u64 = 45_000;
 
-pub(super) fn check(book: &Book<'_>, report: &mut Report) {
-    digests(book, report);
-    lists(book, report);
-    recoveries(book, report);
-    ends(book, report);
-    damage(book, report);
+pub(super) fn check(indexed: &HistoryIndex<'_>, report: &mut Report) {
+    digests(indexed, report);
+    lists(indexed, report);
+    recoveries(indexed, report);
+    ends(indexed, report);
+    damage(indexed, report);
 }
 
-fn digests(book: &Book<'_>, report: &mut Report) {
+fn digests(indexed: &HistoryIndex<'_>, report: &mut Report) {
     let outcome = report.of(Property::DigestsEqual);
     let mut known: BTreeMap<(u64, u64), (&str, u64)> = BTreeMap::new();
-    for event in book.events.iter().filter(|event| event.f == Act::Digest) {
+    for event in indexed.events.iter().filter(|event| event.f == Action::Digest) {
         let value = &event.value;
         let (Some(shard), Some(applied), Some(digest), Some(node)) =
             (value.shard, value.applied, value.digest.as_deref(), event.node)
@@ -51,14 +51,14 @@ fn digests(book: &Book<'_>, report: &mut Report) {
 }
 
 /// What must be equal on all replicas. Whether a deadline has passed depends on the moment.
-fn shape(row: &Row) -> (&str, Standing, u64, u64, u64) {
-    let state = if row.state == Standing::Expired { Standing::Held } else { row.state };
+fn shape(row: &HoldRow) -> (&str, HoldState, u64, u64, u64) {
+    let state = if row.state == HoldState::Expired { HoldState::Held } else { row.state };
     (&row.id, state, row.quantity, row.sold, row.revision)
 }
 
-fn lists(book: &Book<'_>, report: &mut Report) {
+fn lists(indexed: &HistoryIndex<'_>, report: &mut Report) {
     let outcome = report.of(Property::ReplicasAgree);
-    for (name, item) in &book.items {
+    for (name, item) in &indexed.items {
         let Some(last) = item.last else { continue };
         let mut wanted: Vec<_> = last.iter().map(shape).collect();
         wanted.sort_unstable();
@@ -74,32 +74,36 @@ fn lists(book: &Book<'_>, report: &mut Report) {
     }
 }
 
-fn recoveries(book: &Book<'_>, report: &mut Report) {
+fn recoveries(indexed: &HistoryIndex<'_>, report: &mut Report) {
     let outcome = report.of(Property::Recovers);
-    for event in book.events.iter().filter(|event| event.f == Act::Recovered) {
+    for event in indexed.events.iter().filter(|event| event.f == Action::Recovered) {
         let within = match event.value.shard {
             Some(_) => event.value.recovery_ms.is_some_and(|ms| ms <= RECOVERY_MS_MAX),
             None => event.value.recovery_ms.is_some(),
         };
-        let timeout = if event.value.shard.is_some() { prober::GIVEN_UP } else { cluster::SOON };
+        let timeout = if event.value.shard.is_some() {
+            prober::COMMIT_TIMEOUT
+        } else {
+            cluster::NODE_TIMEOUT
+        };
         let waited = event.value.recovery_ms.unwrap_or(millis(timeout));
         let exited = event.value.note.as_deref().is_some_and(|note| note.contains("has ended"));
-        let starved = !exited && book.starvation.explains(event.time, waited, RECOVERY_MS_MAX);
+        let starved = !exited && indexed.starvation.explains(event.time, waited, RECOVERY_MS_MAX);
         outcome
             .expect_in_time(within, starved, || serde_json::to_string(event).expect("plain data"));
     }
 }
 
 /// Each time that a node is looked after it runs, or has ended by itself.
-fn ends(book: &Book<'_>, report: &mut Report) {
+fn ends(indexed: &HistoryIndex<'_>, report: &mut Report) {
     let outcome = report.of(Property::StaysUp);
-    for event in book.events {
-        let looked_after = event.f == Act::Recovered && event.value.shard.is_none();
-        if looked_after || event.f == Act::Ended {
-            let runs = event.f != Act::Ended;
+    for event in indexed.events {
+        let looked_after = event.f == Action::Recovered && event.value.shard.is_none();
+        if looked_after || event.f == Action::Ended {
+            let runs = event.f != Action::Ended;
             let log = event.value.note.as_deref().unwrap_or_default();
             let starved = WATCHDOG_MESSAGES.iter().any(|message| log.contains(message))
-                && book.starvation.ms_before(event.time, EXIT_NOTICED_MS) >= WATCHDOG_STARVED_MS;
+                && indexed.starvation.ms_before(event.time, EXIT_NOTICED_MS) >= WATCHDOG_STARVED_MS;
             outcome.expect_in_time(runs, starved, || {
                 serde_json::to_string(event).expect("plain data")
             });
@@ -107,9 +111,9 @@ fn ends(book: &Book<'_>, report: &mut Report) {
     }
 }
 
-fn damage(book: &Book<'_>, report: &mut Report) {
+fn damage(indexed: &HistoryIndex<'_>, report: &mut Report) {
     let outcome = report.of(Property::DamageStaysOut);
-    for event in book.events.iter().filter(|event| event.f == Act::FaultStart) {
+    for event in indexed.events.iter().filter(|event| event.f == Action::FaultStart) {
         if let Some(out) = event.value.stayed_out {
             outcome.expect(out, || serde_json::to_string(event).expect("plain data"));
         }

@@ -3,12 +3,12 @@
 
 use std::collections::HashSet;
 
-use super::book::{Book, Item};
+use super::index::{HistoryIndex, ItemHistory};
 use super::steps::{self, Entries, Entry};
 use super::time::LedgerTimes;
 use super::{Property, Report};
-use crate::dice::mix;
 use crate::model;
+use crate::rng::mix;
 
 /// Steps of the search before an item is left undecided.
 const STEPS_MAX: u64 = 3_000_000;
@@ -18,21 +18,21 @@ const SEARCHED_MAX: usize = 3_000;
 
 /// What the search found.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Found {
+pub(super) enum SearchResult {
     /// There is such an order.
-    Order,
+    MemberChange,
     /// There is none. The furthest that it came, and the operation that no order explains there.
     NoOrder { explained: usize, stuck: Option<usize> },
     /// It would take too long.
     Undecided,
 }
 
-pub(super) fn check(book: &Book<'_>, times: &LedgerTimes, report: &mut Report) {
-    for (name, item) in &book.items {
+pub(super) fn check(indexed: &HistoryIndex<'_>, times: &LedgerTimes, report: &mut Report) {
+    for (name, item) in &indexed.items {
         if item.spread || item.ops.is_empty() {
             continue;
         }
-        let entries = steps::entries(book, times, item);
+        let entries = steps::entries(indexed, times, item);
         if entries.list.len() > SEARCHED_MAX {
             report.too_large.push(format!("{name}: {} operations", entries.list.len()));
             continue;
@@ -40,14 +40,16 @@ pub(super) fn check(book: &Book<'_>, times: &LedgerTimes, report: &mut Report) {
         report.searched_items += 1;
         report.searched_operations += entries.list.len() as u64;
         match search(item, &entries) {
-            Found::Order => report.of(Property::Linearizable).expect(true, String::new),
-            Found::Undecided => {
+            SearchResult::MemberChange => {
+                report.of(Property::Linearizable).expect(true, String::new)
+            }
+            SearchResult::Undecided => {
                 report.undecided.push(format!("{name}: {} operations", entries.list.len()));
             }
-            Found::NoOrder { explained, stuck } => {
+            SearchResult::NoOrder { explained, stuck } => {
                 report.of(Property::Linearizable).expect(false, || {
                     let stuck = stuck.map(|at| match entries.list[at].op {
-                        Some(op) => book.ops[op].show(),
+                        Some(op) => indexed.ops[op].show(),
                         None => format!("{:?}", entries.list[at]),
                     });
                     format!(
@@ -146,7 +148,7 @@ fn place_hash(entry: usize) -> u128 {
 }
 
 /// Searches for an order.
-pub(super) fn search(item: &Item<'_>, entries: &Entries) -> Found {
+pub(super) fn search(item: &ItemHistory<'_>, entries: &Entries) -> SearchResult {
     let list = &entries.list;
     let mut moments = Moments::of(list);
     let mut state = model::Item::new(item.total, item.limit, entries.keys, entries.buyers);
@@ -160,7 +162,7 @@ pub(super) fn search(item: &Item<'_>, entries: &Entries) -> Found {
     while left > 0 {
         steps += 1;
         if steps > STEPS_MAX {
-            return Found::Undecided;
+            return SearchResult::Undecided;
         }
         let moment = moments.list.get(at).copied();
         if let Some(moment) = moment.filter(|moment| moment.begins) {
@@ -170,7 +172,7 @@ pub(super) fn search(item: &Item<'_>, entries: &Entries) -> Found {
             let moves = entry.must || next.fingerprint() != state.fingerprint();
             let now = done ^ place_hash(moment.entry);
             if moves
-                && steps::fits(reply, entry.step, &entry.told)
+                && steps::fits(reply, entry.step, &entry.observed)
                 && seen.insert(now ^ next.fingerprint())
             {
                 stack.push((moment.entry, std::mem::replace(&mut state, next)));
@@ -190,7 +192,7 @@ pub(super) fn search(item: &Item<'_>, entries: &Entries) -> Found {
             stuck = moment.map(|moment| moment.entry);
         }
         let Some((entry, before)) = stack.pop() else {
-            return Found::NoOrder { explained, stuck };
+            return SearchResult::NoOrder { explained, stuck };
         };
         state = before;
         done ^= place_hash(entry);
@@ -198,5 +200,5 @@ pub(super) fn search(item: &Item<'_>, entries: &Entries) -> Found {
         moments.put_back(entry);
         at = moments.list[moments.begin[entry]].next;
     }
-    Found::Order
+    SearchResult::MemberChange
 }

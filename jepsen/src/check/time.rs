@@ -3,13 +3,13 @@
 
 use std::collections::BTreeMap;
 
-use super::book::Book;
+use super::index::HistoryIndex;
 use super::{Property, Report};
-use crate::history::{Act, Commit, Row};
+use crate::history::{Action, Commit, HoldRow};
 
 /// How far ledger time may be from where it mostly is. It follows the clocks of a majority, which
 /// agree within 2 s; a node whose clock jumped is wrong by up to an hour.
-const ASTRAY_MAX_MS: u64 = 10_000;
+const DRIFT_MS_MAX: u64 = 10_000;
 
 /// What one placement tells.
 #[derive(Debug, Clone, Copy)]
@@ -17,7 +17,7 @@ struct Stamp {
     /// Ledger time of its entry.
     ms: u64,
     /// When it was asked, by the suite's clock: its entry was written after that.
-    asked_at: u64,
+    invoked_at: u64,
 }
 
 /// What the placements of a history tell of ledger time, by shard.
@@ -29,15 +29,15 @@ pub(super) struct LedgerTimes {
 }
 
 impl LedgerTimes {
-    pub(super) fn of(book: &Book<'_>) -> LedgerTimes {
+    pub(super) fn of(indexed: &HistoryIndex<'_>) -> LedgerTimes {
         let mut times: BTreeMap<u64, BTreeMap<u64, Stamp>> = BTreeMap::new();
-        for op in book.ops.iter().filter(|op| op.f() == Act::Place && op.is_fresh_change()) {
+        for op in indexed.ops.iter().filter(|op| op.f() == Action::Place && op.is_fresh_change()) {
             if let (Some(row), Some(commit)) = (op.row(), op.commit()) {
-                let stamp = Stamp { ms: row.placed_at, asked_at: op.invoke.time };
+                let stamp = Stamp { ms: row.placed_at, invoked_at: op.invoke.time };
                 let of_entry = times.entry(commit.shard).or_default().entry(commit.index);
                 let last = of_entry.or_insert(stamp);
                 // Of two in one entry the later was asked closer to it.
-                *last = Stamp { asked_at: last.asked_at.max(stamp.asked_at), ..stamp };
+                *last = Stamp { invoked_at: last.invoked_at.max(stamp.invoked_at), ..stamp };
             }
         }
         let in_order = |stamps: &BTreeMap<u64, Stamp>| {
@@ -45,8 +45,8 @@ impl LedgerTimes {
             stamps.sort_unstable_by_key(|stamp| stamp.ms);
             let mut latest = 0;
             for stamp in &mut stamps {
-                latest = stamp.asked_at.max(latest);
-                stamp.asked_at = latest;
+                latest = stamp.invoked_at.max(latest);
+                stamp.invoked_at = latest;
             }
             stamps
         };
@@ -65,19 +65,24 @@ impl LedgerTimes {
     ///
     /// Ledger time may follow the clocks at once when a restarted node leads. But whatever was
     /// stamped before the deadline was so before it passed, and time is never far astray.
-    pub(super) fn may_lapse(&self, shard: Option<u64>, asked_at: u64, row: &Row) -> u64 {
+    pub(super) fn earliest_expiry(
+        &self,
+        shard: Option<u64>,
+        invoked_at: u64,
+        row: &HoldRow,
+    ) -> u64 {
         let stamps =
             shard.and_then(|shard| self.by_time.get(&shard)).map_or(&[][..], Vec::as_slice);
         let before = stamps.partition_point(|stamp| stamp.ms < row.expires_at);
-        let evidence = before.checked_sub(1).map_or(0, |last| stamps[last].asked_at);
+        let evidence = before.checked_sub(1).map_or(0, |last| stamps[last].invoked_at);
         let lifetime_ms = row.expires_at.saturating_sub(row.placed_at);
-        let surely_ms = lifetime_ms.saturating_sub(ASTRAY_MAX_MS);
-        evidence.max(asked_at.saturating_add(surely_ms.saturating_mul(1_000_000)))
+        let surely_ms = lifetime_ms.saturating_sub(DRIFT_MS_MAX);
+        evidence.max(invoked_at.saturating_add(surely_ms.saturating_mul(1_000_000)))
     }
 
     pub(super) fn check(&self, report: &mut Report) {
         let outcome = report.of(Property::LedgerTime);
-        let offset = |stamp: &Stamp| stamp.ms.saturating_sub(stamp.asked_at / 1_000_000);
+        let offset = |stamp: &Stamp| stamp.ms.saturating_sub(stamp.invoked_at / 1_000_000);
         let mut offsets: Vec<u64> =
             self.by_index.values().flatten().map(|(_, s)| offset(s)).collect();
         offsets.sort_unstable();
@@ -90,9 +95,9 @@ impl LedgerTimes {
                     format!("shard {shard}: {} at {}, then {ms} at {index}", last.1, last.0)
                 });
                 last = (*index, stamp.ms);
-                let astray = offset(stamp).abs_diff(usual);
-                outcome.expect(astray <= ASTRAY_MAX_MS, || {
-                    format!("shard {shard}: {} at {index} is {astray} ms from the time", stamp.ms)
+                let drift = offset(stamp).abs_diff(usual);
+                outcome.expect(drift <= DRIFT_MS_MAX, || {
+                    format!("shard {shard}: {} at {index} is {drift} ms from the time", stamp.ms)
                 });
             }
         }

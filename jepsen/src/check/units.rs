@@ -8,50 +8,56 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use super::book::{Book, Item, Sight};
+use super::index::{HistoryIndex, ItemHistory, Observation};
 use super::replay::signed;
 use super::time::LedgerTimes;
 use super::{Property, Report};
-use crate::history::{Act, Kind, Op, Standing};
+use crate::history::{Action, HoldState, Kind, Op};
 
 /// A moment at which an item has more or less room than before.
 #[derive(Debug, Clone, Copy)]
 struct Change {
     time: u64,
     /// What there may be, less what is certainly taken, grows by so many units.
-    room: i64,
+    headroom: i64,
     /// The operation that shows it.
     op: usize,
 }
 
 /// From when on a hold may have no more than so many units.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Least {
+struct LowerBound {
     time: u64,
     units: i64,
 }
 
-pub(super) fn check(book: &Book<'_>, times: &LedgerTimes, report: &mut Report) {
+pub(super) fn check(indexed: &HistoryIndex<'_>, times: &LedgerTimes, report: &mut Report) {
     let mut changes: BTreeMap<&str, Vec<Change>> = BTreeMap::new();
-    let asked = asked_of_holds(book);
-    for (id, sights) in &book.holds {
-        let Some(name) = book.item_of.get(id) else { continue };
-        let asked = asked.get(id).map_or(&[][..], Vec::as_slice);
-        changes.entry(name).or_default().extend(taken(book, times, name, sights, asked));
+    let requests = freeing_requests(indexed);
+    for (id, observations) in &indexed.holds {
+        let Some(name) = indexed.item_of.get(id) else { continue };
+        let requests = requests.get(id).map_or(&[][..], Vec::as_slice);
+        changes.entry(name).or_default().extend(taken(
+            indexed,
+            times,
+            name,
+            observations,
+            requests,
+        ));
     }
-    for (name, item) in &book.items {
+    for (name, item) in &indexed.items {
         let mut changes = changes.remove(name).unwrap_or_default();
-        changes.extend(adjusted(book, item));
+        changes.extend(adjusted(indexed, item));
         // Of what happens at once, what makes room counts first: nothing is said to be taken for a
         // moment longer than it certainly was.
-        changes.sort_by_key(|change| (change.time, Reverse(change.room)));
-        let mut room = signed(item.total);
+        changes.sort_by_key(|change| (change.time, Reverse(change.headroom)));
+        let mut headroom = signed(item.total);
         for change in changes {
-            room = room.saturating_add(change.room);
-            if change.room < 0 {
-                report.of(Property::NeverOversold).expect(room >= 0, || {
-                    let shown = book.ops[change.op].show();
-                    format!("{} units of {name} too many are taken at once: {shown}", -room)
+            headroom = headroom.saturating_add(change.headroom);
+            if change.headroom < 0 {
+                report.of(Property::NeverOversold).expect(headroom >= 0, || {
+                    let shown = indexed.ops[change.op].show();
+                    format!("{} units of {name} too many are taken at once: {shown}", -headroom)
                 });
             }
         }
@@ -59,78 +65,86 @@ pub(super) fn check(book: &Book<'_>, times: &LedgerTimes, report: &mut Report) {
 }
 
 /// What may have taken units from each hold since it was asked, whatever came of it.
-fn asked_of_holds<'a>(book: &Book<'a>) -> BTreeMap<&'a str, Vec<Least>> {
-    let mut found: BTreeMap<&str, Vec<Least>> = BTreeMap::new();
-    for op in &book.ops {
-        let (Some(id), time) = (op.asked().hold.as_deref(), op.invoke.time) else { continue };
-        let units = match (op.f(), op.asked().quantity) {
-            (Act::Release | Act::Return, _) => 0,
-            (Act::Confirm, Some(part)) => signed(part),
+fn freeing_requests<'a>(indexed: &HistoryIndex<'a>) -> BTreeMap<&'a str, Vec<LowerBound>> {
+    let mut found: BTreeMap<&str, Vec<LowerBound>> = BTreeMap::new();
+    for op in &indexed.ops {
+        let (Some(id), time) = (op.input().hold.as_deref(), op.invoke.time) else { continue };
+        let units = match (op.f(), op.input().quantity) {
+            (Action::Release | Action::Return, _) => 0,
+            (Action::Confirm, Some(part)) => signed(part),
             _ => continue,
         };
-        found.entry(id).or_default().push(Least { time, units });
+        found.entry(id).or_default().push(LowerBound { time, units });
     }
     found
 }
 
 /// When a hold certainly takes units, and when they may have gone back.
 fn taken(
-    book: &Book<'_>,
+    indexed: &HistoryIndex<'_>,
     times: &LedgerTimes,
     name: &str,
-    sights: &[Sight<'_>],
-    asked: &[Least],
+    observations: &[Observation<'_>],
+    requests: &[LowerBound],
 ) -> Vec<Change> {
-    let told = |sight: &&Sight<'_>| book.ops[sight.op].ended();
-    let Some(first) = sights.iter().min_by_key(told) else { return Vec::new() };
-    let (row, op, from) = (first.row, first.op, told(&first));
-    let mut least = asked.to_vec();
+    let observed_at = |observation: &&Observation<'_>| indexed.ops[observation.op].ended();
+    let Some(first) = observations.iter().min_by_key(observed_at) else { return Vec::new() };
+    let (row, op, from) = (first.row, first.op, observed_at(&first));
+    let mut least = requests.to_vec();
     let mut units = match row.state {
-        Standing::Held => {
-            least.push(Least { time: may_lapse(book, times, name, sights), units: 0 });
+        HoldState::Held => {
+            least.push(LowerBound {
+                time: earliest_expiry(indexed, times, name, observations),
+                units: 0,
+            });
             signed(row.quantity)
         }
-        Standing::Sold => signed(row.sold),
-        Standing::Released | Standing::Expired | Standing::Returned => return Vec::new(),
+        HoldState::Sold => signed(row.sold),
+        HoldState::Released | HoldState::Expired | HoldState::Returned => return Vec::new(),
     };
     least.sort_unstable();
     for known in least.iter().filter(|known| known.time <= from) {
         units = units.min(known.units);
     }
-    let mut changes = vec![Change { time: from, room: -units, op }];
+    let mut changes = vec![Change { time: from, headroom: -units, op }];
     for later in least.iter().filter(|known| known.time > from) {
         let fewer = units.min(later.units);
-        changes.push(Change { time: later.time, room: units - fewer, op });
+        changes.push(Change { time: later.time, headroom: units - fewer, op });
         units = fewer;
     }
-    changes.retain(|change| change.room != 0);
+    changes.retain(|change| change.headroom != 0);
     changes
 }
 
 /// When the deadline of a hold may have passed at the earliest.
-fn may_lapse(book: &Book<'_>, times: &LedgerTimes, name: &str, sights: &[Sight<'_>]) -> u64 {
-    let Some(first) = sights.first() else { return 0 };
-    let key = first.row.reference.as_deref().and_then(|key| book.keys.get(&(name, key)));
-    let places = key.into_iter().flat_map(|key| &key.places).map(|at| book.ops[*at]);
+fn earliest_expiry(
+    indexed: &HistoryIndex<'_>,
+    times: &LedgerTimes,
+    name: &str,
+    observations: &[Observation<'_>],
+) -> u64 {
+    let Some(first) = observations.first() else { return 0 };
+    let key = first.row.reference.as_deref().and_then(|key| indexed.keys.get(&(name, key)));
+    let places = key.into_iter().flat_map(|key| &key.places).map(|at| indexed.ops[*at]);
     let fresh = places.clone().find(|op| op.is_fresh_change());
     let shard = fresh.and_then(|op| op.commit()).map(|commit| commit.shard);
-    let asked_at = places.map(|op| op.invoke.time).min().unwrap_or(0);
-    times.may_lapse(shard, asked_at, first.row)
+    let invoked_at = places.map(|op| op.invoke.time).min().unwrap_or(0);
+    times.earliest_expiry(shard, invoked_at, first.row)
 }
 
 /// Units may have come since it was asked for them, and have gone when that was answered.
-fn adjusted(book: &Book<'_>, item: &Item<'_>) -> Vec<Change> {
+fn adjusted(indexed: &HistoryIndex<'_>, item: &ItemHistory<'_>) -> Vec<Change> {
     let mut by_key: BTreeMap<&str, Change> = BTreeMap::new();
     for at in &item.ops {
-        let op: Op<'_> = book.ops[*at];
-        let room = op.asked().delta.unwrap_or(0);
-        let counts = if room < 0 { op.is_ok() } else { op.kind() != Kind::Fail };
-        if op.f() != Act::Adjust || !counts {
+        let op: Op<'_> = indexed.ops[*at];
+        let headroom = op.input().delta.unwrap_or(0);
+        let counts = if headroom < 0 { op.is_ok() } else { op.kind() != Kind::Fail };
+        if op.f() != Action::Adjust || !counts {
             continue;
         }
-        let time = if room < 0 { op.ended() } else { op.invoke.time };
-        let change = Change { time, room, op: *at };
-        let known = by_key.entry(op.asked().key.as_deref().unwrap_or_default()).or_insert(change);
+        let time = if headroom < 0 { op.ended() } else { op.invoke.time };
+        let change = Change { time, headroom, op: *at };
+        let known = by_key.entry(op.input().key.as_deref().unwrap_or_default()).or_insert(change);
         if time < known.time {
             *known = change;
         }

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use super::{Fault, Nemesis, Strike, Undo};
+use super::{Fault, Injection, Nemesis, Undo};
 use crate::cluster::Cluster;
 use crate::wire;
 
@@ -18,34 +18,34 @@ impl Nemesis {
         &mut self,
         cluster: &mut Cluster,
         fault: Fault,
-    ) -> Result<Strike, String> {
+    ) -> Result<Injection, String> {
         let any = self.any(cluster);
         let node =
             if fault == Fault::ClockJumpLeader { self.leader_or_any(cluster).await } else { any };
         let before = offset_ms(cluster, node).await?;
-        self.turn(cluster, fault, node, before).await
+        self.skew(cluster, fault, node, before).await
     }
 
     /// Turns a clock that was `before` ms away. What cannot be proven is undone at once: a fault
     /// that was not made is not healed.
-    pub(super) async fn turn(
+    pub(super) async fn skew(
         &mut self,
         cluster: &mut Cluster,
         fault: Fault,
         node: u64,
         before: i64,
-    ) -> Result<Strike, String> {
-        let turned = if fault == Fault::ClockDrift {
+    ) -> Result<Injection, String> {
+        let skewed = if fault == Fault::ClockDrift {
             self.drift(cluster, node, before).await
         } else {
             self.jump(cluster, node, before).await
         };
-        if turned.is_err()
+        if skewed.is_err()
             && let Err(why) = cluster.node(node).set_clock(0)
         {
             self.broken.get_or_insert(format!("node {node}'s clock stays wrong: {why}"));
         }
-        turned
+        skewed
     }
 
     async fn jump(
@@ -53,14 +53,14 @@ impl Nemesis {
         cluster: &mut Cluster,
         node: u64,
         before: i64,
-    ) -> Result<Strike, String> {
-        let jump = *self.dice.pick(&JUMPS_MS).expect("there are some");
+    ) -> Result<Injection, String> {
+        let jump = *self.rng.pick(&JUMPS_MS).expect("there are some");
         cluster.node(node).set_clock(jump)?;
         let after = offset_ms(cluster, node).await?;
         let moved = after - before;
         let proof = format!("by its own word node {node}'s clock moved by {moved} ms");
         let effective = (moved - jump).abs() < jump.abs() / 2;
-        Ok(Strike::new(vec![node], proof, effective, Undo::Clock(node, None)))
+        Ok(Injection::new(vec![node], proof, effective, Undo::Clock(node, None)))
     }
 
     async fn drift(
@@ -68,8 +68,8 @@ impl Nemesis {
         cluster: &mut Cluster,
         node: u64,
         before: i64,
-    ) -> Result<Strike, String> {
-        let gain = *self.dice.pick(&DRIFTS_MS).expect("there are some");
+    ) -> Result<Injection, String> {
+        let gain = *self.rng.pick(&DRIFTS_MS).expect("there are some");
         let clock = cluster.node(node).clock();
         let task = tokio::spawn(async move {
             let began = tokio::time::Instant::now();
@@ -93,15 +93,15 @@ impl Nemesis {
         let moved = after - before;
         let proof = format!("{gain} ms a second; by its own word it moved by {moved} ms");
         let effective = moved.signum() == gain.signum() && moved.abs() >= 30;
-        Ok(Strike::new(vec![node], proof, effective, undo))
+        Ok(Injection::new(vec![node], proof, effective, undo))
     }
 }
 
 /// How far a node's wall clock is from this machine's, by its own word.
 async fn offset_ms(cluster: &mut Cluster, node: u64) -> Result<i64, String> {
     let view = cluster.view(node).await.ok_or(format!("node {node} does not answer"))?;
-    let told = wire::moment(&view["wall_clock"]).ok_or("it tells no time")?;
+    let reported = wire::unix_ms(&view["wall_clock"]).ok_or("it tells no time")?;
     let now = SystemTime::now().duration_since(UNIX_EPOCH).map_err(|e| e.to_string())?;
     let now = i64::try_from(now.as_millis()).unwrap_or(i64::MAX);
-    Ok(i64::try_from(told).unwrap_or(i64::MAX) - now)
+    Ok(i64::try_from(reported).unwrap_or(i64::MAX) - now)
 }

@@ -7,11 +7,11 @@ use std::time::{Duration, Instant};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::{Child, Command};
 
-use super::{Fault, Nemesis, Strike, Undo};
-use crate::cluster::{Cluster, LOOK_AGAIN};
+use super::{Fault, Injection, Nemesis, Undo};
+use crate::cluster::{Cluster, POLL_INTERVAL};
 
 /// How long an injected fault may take to show in the tracer's file.
-const SHOWS_WITHIN: Duration = Duration::from_millis(2_500);
+const PROOF_TIMEOUT: Duration = Duration::from_millis(2_500);
 
 /// A tracer on a node: system calls fail or take long while it is there.
 #[derive(Debug)]
@@ -26,13 +26,13 @@ impl Nemesis {
         &mut self,
         cluster: &mut Cluster,
         fault: Fault,
-    ) -> Result<Strike, String> {
+    ) -> Result<Injection, String> {
         let any = self.any(cluster);
         let node =
             if fault == Fault::SlowDiskLeader { self.leader_or_any(cluster).await } else { any };
         match fault {
             Fault::SlowDisk | Fault::SlowDiskLeader => {
-                let us = self.dice.between(30, 120) * 1_000;
+                let us = self.rng.between(30, 120) * 1_000;
                 trace(cluster, node, "fdatasync,fsync", &format!("delay_enter={us}"), false).await
             }
             Fault::SyncError => {
@@ -43,11 +43,11 @@ impl Nemesis {
                 let disk = &cluster.node(node).disk;
                 // A fault that was not made is not undone: what it has left goes now.
                 let proof = disk.fill().inspect_err(|_| disk.free())?;
-                Ok(Strike::proven(vec![node], proof, Undo::Full(node)))
+                Ok(Injection::proven(vec![node], proof, Undo::Full(node)))
             }
             Fault::DiskFullLong => {
                 let leader = self.leader_or_any(cluster).await;
-                super::full_disk::strike(cluster, leader).await
+                super::full_disk::inject(cluster, leader).await
             }
             Fault::DiskHungLong => hang(cluster, node).await,
             Fault::PowerCut => power_cut(cluster, vec![node]).await,
@@ -78,16 +78,16 @@ fn attach(cluster: &mut Cluster, node: u64, calls: &str, inject: &str) -> Result
 }
 
 /// Blocks a node's syncs until the tracer detaches. The node's own report is the proof.
-async fn hang(cluster: &mut Cluster, node: u64) -> Result<Strike, String> {
+async fn hang(cluster: &mut Cluster, node: u64) -> Result<Injection, String> {
     let tracer = attach(cluster, node, "fdatasync,fsync", "delay_enter=120000000")?;
     let (began, mut hangs) = (Instant::now(), false);
-    while !hangs && began.elapsed() < 2 * SHOWS_WITHIN {
-        tokio::time::sleep(LOOK_AGAIN).await;
+    while !hangs && began.elapsed() < 2 * PROOF_TIMEOUT {
+        tokio::time::sleep(POLL_INTERVAL).await;
         hangs = cluster.ready(node).await.is_err_and(|why| why.contains("hangs"));
     }
     let verb = if hangs { "reports" } else { "does not report" };
     let proof = format!("node {node} {verb} that its disk hangs");
-    Ok(Strike::new(vec![node], proof, hangs, Undo::Hang(tracer)))
+    Ok(Injection::new(vec![node], proof, hangs, Undo::Hang(tracer)))
 }
 
 /// Ends a hang by killing the tracer, which does not react to SIGINT while it delays a call.
@@ -102,23 +102,23 @@ async fn trace(
     calls: &str,
     inject: &str,
     restart: bool,
-) -> Result<Strike, String> {
+) -> Result<Injection, String> {
     let tracer = attach(cluster, node, calls, inject)?;
     let began = Instant::now();
     let injected = loop {
         let text = std::fs::read_to_string(&tracer.file).unwrap_or_default();
         let count = text.matches("INJECTED").count() + text.matches("DELAYED").count();
-        if count > 0 || began.elapsed() > SHOWS_WITHIN {
+        if count > 0 || began.elapsed() > PROOF_TIMEOUT {
             break count;
         }
-        tokio::time::sleep(LOOK_AGAIN).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     };
     let delay_us = inject.strip_prefix("delay_enter=").and_then(|us| us.parse::<u64>().ok());
     let effect =
         delay_us.map_or("failed with EIO".to_owned(), |us| format!("delayed by {} ms", us / 1_000));
     let proof = format!("strace reports {injected} system calls {effect}");
     let undo = Undo::Trace(tracer, node, restart);
-    Ok(Strike::new(vec![node], proof, injected > 0, undo))
+    Ok(Injection::new(vec![node], proof, injected > 0, undo))
 }
 
 /// Takes the tracer away. A node whose log has failed exits and must be started again.
@@ -139,33 +139,34 @@ pub(super) async fn untrace(
     }
     let text = std::fs::read_to_string(&tracer.file).unwrap_or_default();
     let hits = text.matches("INJECTED").count() + text.matches("DELAYED").count();
-    let said = cluster.ready(node).await.err().unwrap_or_else(|| "ready".to_owned());
+    let message = cluster.ready(node).await.err().unwrap_or_else(|| "ready".to_owned());
     if restart {
         cluster.node_mut(node).kill().await;
         cluster.start(node)?;
     } else {
         cluster.node_mut(node).signal(Signal::CONT);
     }
-    Ok(format!("{hits} calls were hit; the node reports: {said}"))
+    Ok(format!("{hits} calls were hit; the node reports: {message}"))
 }
 
 /// Frees a full disk; starts the node anew when it says that its log has failed.
 pub(super) async fn make_room(cluster: &mut Cluster, node: u64) -> Result<String, String> {
-    let said = cluster.ready(node).await.err().unwrap_or_else(|| "ready".to_owned());
+    let message = cluster.ready(node).await.err().unwrap_or_else(|| "ready".to_owned());
     cluster.node(node).disk.free();
     let running = cluster.node_mut(node).is_running();
-    let needs = !running || said.contains("log takes nothing") || said.contains("has stopped");
+    let needs =
+        !running || message.contains("log takes nothing") || message.contains("has stopped");
     if needs {
         cluster.node_mut(node).kill().await;
         cluster.start(node)?;
     }
     let then = if needs { "; it was started anew" } else { "" };
-    Ok(format!("the node reports: {said}{then}"))
+    Ok(format!("the node reports: {message}{then}"))
 }
 
 /// Cuts the power of nodes: all stand still, their images are copied as they are on the device, the
 /// processes die, and the copies take the images' place.
-async fn power_cut(cluster: &mut Cluster, nodes: Vec<u64>) -> Result<Strike, String> {
+async fn power_cut(cluster: &mut Cluster, nodes: Vec<u64>) -> Result<Injection, String> {
     for node in &nodes {
         if !cluster.node_mut(*node).signal(Signal::STOP) {
             return Err(format!("node {node} does not run"));
@@ -176,7 +177,7 @@ async fn power_cut(cluster: &mut Cluster, nodes: Vec<u64>) -> Result<Strike, Str
         match cluster.node(*node).disk.snapshot().await {
             Ok(copy) => copies.push(copy),
             Err(why) => {
-                super::process::wake(cluster, &nodes)?;
+                super::process::resume(cluster, &nodes)?;
                 return Err(why);
             }
         }
@@ -190,9 +191,9 @@ async fn power_cut(cluster: &mut Cluster, nodes: Vec<u64>) -> Result<Strike, Str
         let dirty = disk.replace(copy).await?;
         disk.mount().await?;
         effective &= dirty;
-        let word = if dirty { "has to be replayed" } else { "was clean" };
-        proof.push(format!("the journal of node {node}'s disk {word}"));
+        let label = if dirty { "has to be replayed" } else { "was clean" };
+        proof.push(format!("the journal of node {node}'s disk {label}"));
     }
     let undo = Undo::Start(nodes.clone());
-    Ok(Strike::new(nodes, proof.join("; "), effective, undo))
+    Ok(Injection::new(nodes, proof.join("; "), effective, undo))
 }

@@ -5,35 +5,35 @@
 use std::time::{Duration, Instant};
 
 use super::members::list;
-use super::{Strike, Undo};
-use crate::client::{Caller, Patience};
+use super::{Injection, Undo};
+use crate::client::{HttpClient, Timeouts};
 use crate::cluster::Cluster;
 
 /// How long the disks stay full after the leader's restart.
 pub(super) const FULL_FOR: Duration = Duration::from_secs(30);
 /// How long it may take to use up the segments that the logs have prepared.
-const FILLS_WITHIN: Duration = Duration::from_secs(60);
+const FILL_TIMEOUT: Duration = Duration::from_secs(60);
 /// Writes between two polls of the nodes.
 const WRITES_PER_POLL: u32 = 20;
 
 /// Fills the disks of a majority that excludes `leader`, then restarts `leader`.
-pub(super) async fn strike(cluster: &mut Cluster, leader: u64) -> Result<Strike, String> {
+pub(super) async fn inject(cluster: &mut Cluster, leader: u64) -> Result<Injection, String> {
     let mut nodes = cluster.ids();
     let majority = nodes.len() / 2 + 1;
     nodes.retain(|node| *node != leader);
     nodes.truncate(majority);
-    let struck = async {
+    let injected = async {
         fill_logs(cluster, leader, &nodes).await?;
         cluster.node_mut(leader).stop().await?;
         cluster.start(leader)
     };
-    if let Err(why) = struck.await {
+    if let Err(why) = injected.await {
         free(cluster, &nodes);
         return Err(why);
     }
     let full = list(&nodes);
     let proof = format!("the logs of nodes {full} wait for room; node {leader} was restarted");
-    Ok(Strike::proven(nodes.clone(), proof, Undo::Free(nodes)))
+    Ok(Injection::proven(nodes.clone(), proof, Undo::Free(nodes)))
 }
 
 /// Frees the disks and restarts nothing.
@@ -43,9 +43,9 @@ pub(super) fn free(cluster: &Cluster, nodes: &[u64]) {
 
 /// Redefines an item until every log waits. Definitions lengthen the log but not the ledger.
 async fn fill_logs(cluster: &mut Cluster, leader: u64, nodes: &[u64]) -> Result<(), String> {
-    let mut caller = Caller::new(&cluster.roll);
+    let mut http = HttpClient::new(&cluster.roster);
     let began = Instant::now();
-    while began.elapsed() < FILLS_WITHIN {
+    while began.elapsed() < FILL_TIMEOUT {
         let mut all_wait = true;
         for node in nodes {
             // A node frees its ballast and old segments: take that room too.
@@ -57,11 +57,11 @@ async fn fill_logs(cluster: &mut Cluster, leader: u64, nodes: &[u64]) -> Result<
         }
         for _ in 0..WRITES_PER_POLL {
             let request = super::long::filler(0, began.elapsed().as_nanos());
-            let answer = caller.ask(leader, &request, Patience::of_ms(200)).await;
+            let answer = http.send(leader, &request, Timeouts::of_ms(200)).await;
             if !answer.is_ok_and(|answer| answer.status < 300) {
                 break;
             }
         }
     }
-    Err(format!("the logs of nodes {} did not fill within {FILLS_WITHIN:?}", list(nodes)))
+    Err(format!("the logs of nodes {} did not fill within {FILL_TIMEOUT:?}", list(nodes)))
 }

@@ -1,12 +1,12 @@
 //! The kinds of faults, and what each needs.
 
-use crate::cluster::{Cluster, Ground};
-use crate::disk::Medium;
+use crate::cluster::{Cluster, Isolation};
+use crate::disk::DiskKind;
 use crate::net::Cutter;
 use crate::tool;
 
 macro_rules! faults {
-    ($( $name:ident $word:literal $family:ident $what:literal; )*) => {
+    ($( $name:ident $label:literal $family:ident $description:literal; )*) => {
         /// A kind of fault.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
         pub(crate) enum Fault {
@@ -19,12 +19,12 @@ macro_rules! faults {
 
             /// Its name on the command line and in histories.
             pub(crate) const fn name(self) -> &'static str {
-                match self { $(Fault::$name => $word,)* }
+                match self { $(Fault::$name => $label,)* }
             }
 
             /// What it does.
-            pub(crate) const fn what(self) -> &'static str {
-                match self { $(Fault::$name => $what,)* }
+            pub(crate) const fn description(self) -> &'static str {
+                match self { $(Fault::$name => $description,)* }
             }
 
             /// What it belongs to.
@@ -43,7 +43,7 @@ pub(crate) enum Family {
     Clock,
     Disk,
     /// Data at rest.
-    Rest,
+    Corruption,
     /// Who belongs to the cluster.
     Members,
 }
@@ -77,10 +77,10 @@ faults! {
     DiskFullLong "disk-full-long" Disk "a majority's disks are full for 30 s during an election";
     PowerCut "power-cut" Disk "a node loses power, and what it had not synced";
     PowerCutAll "power-cut-all" Disk "all nodes lose power at once";
-    FlipPages "flip-pages" Rest "bytes of a stopped node's pages are flipped";
-    FlipLog "flip-log" Rest "bits of a stopped node's log are flipped: it must refuse to vote";
-    CutLog "cut-log" Rest "a stopped node's log is cut short: it must refuse to vote";
-    Wipe "wipe" Rest "a stopped node's directory is empty: it must stay out";
+    FlipPages "flip-pages" Corruption "bytes of a stopped node's pages are flipped";
+    FlipLog "flip-log" Corruption "bits of a stopped node's log are flipped: it must refuse to vote";
+    CutLog "cut-log" Corruption "a stopped node's log is cut short: it must refuse to vote";
+    Wipe "wipe" Corruption "a stopped node's directory is empty: it must stay out";
     Drain "drain" Members "a node is drained, mostly the leader: it leads nothing until undrained";
     Demote "demote" Members "a voter becomes a learner, and gets its vote back";
     Resize "resize" Members "3 nodes become 5 and 3 again, a learner among them: any may go";
@@ -104,8 +104,8 @@ impl Fault {
     #[expect(clippy::wildcard_enum_match_arm, reason = "most kinds lack nothing")]
     pub(crate) fn lacks(self, cluster: &Cluster) -> Option<String> {
         let no = |why: &str| Some(why.to_owned());
-        let images = cluster.nodes.values().all(|node| node.disk.medium == Medium::Image);
-        let plain = cluster.nodes.values().any(|node| node.disk.medium == Medium::Plain);
+        let images = cluster.nodes.values().all(|node| node.disk.medium == DiskKind::Image);
+        let plain = cluster.nodes.values().any(|node| node.disk.medium == DiskKind::Plain);
         match self {
             Fault::Ring if cluster.plan.nodes < 5 => no("a ring of three is everybody"),
             Fault::Loss if cluster.net.as_ref().is_some_and(|n| n.cutter != Cutter::Nft) => {
@@ -120,7 +120,7 @@ impl Fault {
             | Fault::SyncError
             | Fault::WriteError
             | Fault::DiskHungLong
-                if !tool::is_there("strace") =>
+                if !tool::is_installed("strace") =>
             {
                 no("needs strace, which is missing")
             }
@@ -129,10 +129,12 @@ impl Fault {
             {
                 no("needs libfaketime, which is missing")
             }
-            _ if self.family() == Family::Network && cluster.plan.ground == Ground::Loopback => {
+            _ if self.family() == Family::Network
+                && cluster.plan.isolation == Isolation::Loopback =>
+            {
                 no("needs network namespaces, which cannot be made here")
             }
-            _ if self.is_slow_network() && !tool::is_there("iptables") => {
+            _ if self.is_slow_network() && !tool::is_installed("iptables") => {
                 no("needs iptables, which is missing")
             }
             _ if self.changes_build() && cluster.plan.binaries.len() < 2 => {
@@ -177,14 +179,14 @@ impl Fault {
     /// Whether a node that it hits may end by itself and do right: its disk fails, hangs or is
     /// damaged.
     pub(crate) fn may_end_nodes(self) -> bool {
-        matches!(self.family(), Family::Disk | Family::Rest) && self != Fault::DiskFullLong
+        matches!(self.family(), Family::Disk | Family::Corruption) && self != Fault::DiskFullLong
     }
 
     /// Whether another fault may go on at the same time.
     pub(crate) fn goes_with(self, other: Fault) -> bool {
         let alone = |fault: Fault| {
             let with_others = [Fault::Drain, Fault::Resize, Fault::HandOver].contains(&fault);
-            fault.family() == Family::Rest
+            fault.family() == Family::Corruption
                 || (fault.family() == Family::Members && !with_others)
                 || matches!(fault, Fault::PowerCut | Fault::PowerCutAll | Fault::KillAll)
                 || matches!(fault, Fault::RollingRestart | Fault::SlowHandOver)

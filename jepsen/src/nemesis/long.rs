@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::Nemesis;
 use super::members::without;
-use crate::client::{Caller, Patience, Request};
+use crate::client::{HttpClient, Request, Timeouts};
 use crate::cluster::Cluster;
 use crate::operator;
 
@@ -40,14 +40,14 @@ impl Nemesis {
         healthy.retain(|node| !affected.contains(node));
         let mut writers = JoinSet::new();
         for (item, node) in (0..WRITERS).zip(healthy.iter().cycle()) {
-            writers.spawn(write(Caller::new(&cluster.roll), *node, item, began + lasts));
+            writers.spawn(write(HttpClient::new(&cluster.roster), *node, item, began + lasts));
         }
         sleep_until(began + lasts / 2).await;
         let mut handovers = 0;
         for shard in 0..cluster.plan.shards {
             let Some(from) = cluster.leader_of(shard).await else { continue };
-            let Some(to) = self.dice.pick(&without(&healthy, from)).copied() else { continue };
-            let result = operator::hand_over(&mut cluster.caller, to, shard, to).await;
+            let Some(to) = self.rng.pick(&without(&healthy, from)).copied() else { continue };
+            let result = operator::hand_over(&mut cluster.http, to, shard, to).await;
             handovers += u64::from(result == "done");
         }
         let written: u64 = writers.join_all().await.into_iter().sum();
@@ -57,11 +57,11 @@ impl Nemesis {
 }
 
 /// Returns the number of acknowledged writes.
-async fn write(mut caller: Caller, node: u64, item: u64, until: Instant) -> u64 {
+async fn write(mut http: HttpClient, node: u64, item: u64, until: Instant) -> u64 {
     let (began, mut written) = (Instant::now(), 0);
     while written < WRITES && Instant::now() < until {
         let request = filler(item, began.elapsed().as_nanos());
-        match caller.ask(node, &request, Patience::of_ms(500)).await {
+        match http.send(node, &request, Timeouts::of_ms(500)).await {
             Ok(response) if response.status < 300 => written += 1,
             Ok(_) | Err(_) => tokio::time::sleep(RETRY_DELAY).await,
         }

@@ -5,6 +5,7 @@
 //! node reports, a full disk by a write that fails, an injected error by the tracer's own word.
 
 mod clock;
+mod corruption;
 mod disk;
 mod full_disk;
 mod kinds;
@@ -12,7 +13,6 @@ mod long;
 mod members;
 mod partition;
 mod process;
-mod rest;
 mod slow;
 #[cfg(test)]
 mod tests;
@@ -25,15 +25,15 @@ use std::time::{Duration, Instant};
 pub(crate) use kinds::{Family, Fault};
 
 use crate::cluster::Cluster;
-use crate::dice::Dice;
-use crate::history::{Act, Process, Value};
-use crate::net::Way;
+use crate::history::{Action, Process, Value};
+use crate::net::Link;
 use crate::prober::Prober;
 use crate::recorder::Recorder;
+use crate::rng::Rng;
 
 /// A node that stood still for longer may think that its disk hangs, and end: `log.dead_ms`, less a
 /// second.
-const STILL_MAX: Duration = Duration::from_secs(9);
+const PAUSE_MAX: Duration = Duration::from_secs(9);
 
 /// How to undo a fault.
 #[derive(Debug)]
@@ -62,7 +62,7 @@ pub(crate) enum Undo {
     /// The disks of these nodes are full, and the nodes must resume without a restart.
     Free(Vec<u64>),
     /// This one's data was put aside and damaged.
-    Damage(u64, rest::Damage),
+    Damage(u64, corruption::Damage),
     /// This one is drained.
     Drained(u64),
     /// This one has no vote.
@@ -70,14 +70,14 @@ pub(crate) enum Undo {
     /// So many have come.
     Grown(usize),
     /// These were removed and still run.
-    Dismantle(Vec<u64>),
+    Decommission(Vec<u64>),
     /// It is over already.
     Nothing,
 }
 
 /// A fault that was made.
 #[derive(Debug)]
-pub(crate) struct Strike {
+pub(crate) struct Injection {
     pub(crate) nodes: Vec<u64>,
     /// What shows that it did something.
     pub(crate) proof: String,
@@ -87,30 +87,30 @@ pub(crate) struct Strike {
     pub(crate) undo: Undo,
 }
 
-impl Strike {
-    fn new(nodes: Vec<u64>, proof: String, effective: bool, undo: Undo) -> Strike {
-        Strike { nodes, proof, effective, stayed_out: None, undo }
+impl Injection {
+    fn new(nodes: Vec<u64>, proof: String, effective: bool, undo: Undo) -> Injection {
+        Injection { nodes, proof, effective, stayed_out: None, undo }
     }
 
-    fn proven(nodes: Vec<u64>, proof: String, undo: Undo) -> Strike {
-        Strike::new(nodes, proof, true, undo)
+    fn proven(nodes: Vec<u64>, proof: String, undo: Undo) -> Injection {
+        Injection::new(nodes, proof, true, undo)
     }
 }
 
 /// A fault that goes on.
 #[derive(Debug)]
-struct Standing {
+struct ActiveFault {
     id: u64,
     fault: Fault,
     since: Instant,
-    strike: Strike,
+    injection: Injection,
     /// A summary of what the nemesis did while the fault lasted.
     meanwhile: Option<String>,
 }
 
 /// What has come of one kind.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Score {
+pub(crate) struct FaultTally {
     pub(crate) effective: u64,
     pub(crate) skipped: u64,
 }
@@ -118,13 +118,13 @@ pub(crate) struct Score {
 /// The nemesis.
 #[derive(Debug)]
 pub(crate) struct Nemesis {
-    pub(crate) dice: Dice,
+    pub(crate) rng: Rng,
     recorder: Arc<Recorder>,
-    cuts: BTreeMap<u64, BTreeSet<Way>>,
+    cuts: BTreeMap<u64, BTreeSet<Link>>,
     next: u64,
     /// Nodes that may end by themselves after what was done to them in this round.
     excused: BTreeSet<u64>,
-    pub(crate) scores: BTreeMap<Fault, Score>,
+    pub(crate) scores: BTreeMap<Fault, FaultTally>,
     /// Why kinds were skipped, the last reason of each.
     pub(crate) reasons: BTreeMap<Fault, String>,
     /// What goes on, for the progress display.
@@ -138,9 +138,9 @@ pub(crate) struct Nemesis {
 }
 
 impl Nemesis {
-    pub(crate) fn new(dice: Dice, recorder: Arc<Recorder>) -> Nemesis {
+    pub(crate) fn new(rng: Rng, recorder: Arc<Recorder>) -> Nemesis {
         Nemesis {
-            dice,
+            rng,
             recorder,
             cuts: BTreeMap::new(),
             next: 1,
@@ -154,13 +154,13 @@ impl Nemesis {
         }
     }
 
-    fn tell(&self, text: &str) {
+    fn set_activity(&self, text: &str) {
         text.clone_into(&mut self.now.lock().expect("nobody panics with it"));
     }
 
     /// Any member.
     fn any(&mut self, cluster: &Cluster) -> u64 {
-        *self.dice.pick(&cluster.ids()).expect("a cluster has members")
+        *self.rng.pick(&cluster.ids()).expect("a cluster has members")
     }
 
     /// Notes that a kind cannot be had here.
@@ -179,27 +179,27 @@ impl Nemesis {
     ) {
         let names: Vec<&str> = faults.iter().map(|fault| fault.name()).collect();
         // Who has died in peace is noted before a fault could hide it.
-        self.look_after(cluster);
+        self.restart_exited(cluster);
         self.excused.clear();
-        self.tell(&names.join(" + "));
+        self.set_activity(&names.join(" + "));
         self.handing_over.store(faults.iter().any(|fault| fault.hands_over()), Ordering::Relaxed);
-        let mut standing = Vec::new();
+        let mut active_faults = Vec::new();
         for fault in faults {
-            if let Some(strike) = self.strike(cluster, *fault).await {
-                standing.push(strike);
+            if let Some(injection) = self.inject(cluster, *fault).await {
+                active_faults.push(injection);
             }
         }
-        if let Some(active) = standing.iter_mut().find(|active| active.strike.effective) {
+        if let Some(active) = active_faults.iter_mut().find(|active| active.injection.effective) {
             active.meanwhile = self.sustain(cluster, prober, active, lasts).await;
         }
         self.handing_over.store(false, Ordering::Relaxed);
-        self.tell("healing");
-        for fault in standing.into_iter().rev() {
+        self.set_activity("healing");
+        for fault in active_faults.into_iter().rev() {
             self.heal(cluster, fault).await;
         }
-        self.tell("waiting for the cluster");
+        self.set_activity("waiting for the cluster");
         self.recover(cluster, prober).await;
-        self.tell("calm");
+        self.set_activity("calm");
     }
 
     /// Lets a fault last. Returns a summary if the nemesis does more than wait.
@@ -207,10 +207,10 @@ impl Nemesis {
         &mut self,
         cluster: &mut Cluster,
         prober: &mut Prober,
-        active: &Standing,
+        active: &ActiveFault,
         lasts: Duration,
     ) -> Option<String> {
-        let (fault, nodes) = (active.fault, &active.strike.nodes);
+        let (fault, nodes) = (active.fault, &active.injection.nodes);
         if fault == Fault::SlowHandOver {
             let handovers = self.race_handovers(cluster, prober, nodes[0]).await;
             return Some(format!("meanwhile {handovers} handovers"));
@@ -226,41 +226,43 @@ impl Nemesis {
         None
     }
 
-    async fn strike(&mut self, cluster: &mut Cluster, fault: Fault) -> Option<Standing> {
+    async fn inject(&mut self, cluster: &mut Cluster, fault: Fault) -> Option<ActiveFault> {
         let id = self.next;
         self.next += 1;
         let since = Instant::now();
-        let struck = self.make(cluster, fault, id).await;
+        let injected = self.make(cluster, fault, id).await;
         if fault.may_end_nodes() {
-            let hit = struck.as_ref().map_or_else(|_| cluster.ids(), |strike| strike.nodes.clone());
+            let hit = injected
+                .as_ref()
+                .map_or_else(|_| cluster.ids(), |injection| injection.nodes.clone());
             self.excused.extend(hit);
         }
         let value =
             Value { fault: Some(fault.name().to_owned()), fault_id: Some(id), ..Value::default() };
         let score = self.scores.entry(fault).or_default();
-        match struck {
-            Ok(strike) => {
-                if strike.effective {
+        match injected {
+            Ok(injection) => {
+                if injection.effective {
                     score.effective += 1;
                 } else {
                     score.skipped += 1;
-                    self.reasons.insert(fault, strike.proof.clone());
+                    self.reasons.insert(fault, injection.proof.clone());
                 }
                 let value = Value {
-                    nodes: Some(strike.nodes.clone()),
-                    proof: Some(strike.proof.clone()),
-                    effective: Some(strike.effective),
-                    stayed_out: strike.stayed_out,
+                    nodes: Some(injection.nodes.clone()),
+                    proof: Some(injection.proof.clone()),
+                    effective: Some(injection.effective),
+                    stayed_out: injection.stayed_out,
                     ..value
                 };
-                self.recorder.say(Process::nemesis(), Act::FaultStart, value);
-                Some(Standing { id, fault, since, strike, meanwhile: None })
+                self.recorder.record_info(Process::nemesis(), Action::FaultStart, value);
+                Some(ActiveFault { id, fault, since, injection, meanwhile: None })
             }
             Err(why) => {
                 score.skipped += 1;
                 self.reasons.insert(fault, why.clone());
                 let value = Value { note: Some(why), effective: Some(false), ..value };
-                self.recorder.say(Process::nemesis(), Act::FaultStart, value);
+                self.recorder.record_info(Process::nemesis(), Action::FaultStart, value);
                 self.cuts.remove(&id);
                 None
             }
@@ -272,41 +274,41 @@ impl Nemesis {
         cluster: &mut Cluster,
         fault: Fault,
         id: u64,
-    ) -> Result<Strike, String> {
+    ) -> Result<Injection, String> {
         match fault.family() {
             Family::Network if fault.is_slow_network() => self.slow_network(cluster, fault).await,
             Family::Network => self.partition(cluster, fault, id).await,
             Family::Process => self.process(cluster, fault).await,
             Family::Clock => self.clock(cluster, fault).await,
             Family::Disk => self.disk(cluster, fault).await,
-            Family::Rest => self.damage(cluster, fault).await,
+            Family::Corruption => self.damage(cluster, fault).await,
             Family::Members => self.members(cluster, fault).await,
         }
     }
 
-    async fn heal(&mut self, cluster: &mut Cluster, standing: Standing) {
-        let Standing { id, fault, since, strike, meanwhile } = standing;
-        if matches!(strike.undo, Undo::Continue(_)) && since.elapsed() > STILL_MAX {
-            self.excused.extend(&strike.nodes);
+    async fn heal(&mut self, cluster: &mut Cluster, active_faults: ActiveFault) {
+        let ActiveFault { id, fault, since, injection, meanwhile } = active_faults;
+        if matches!(injection.undo, Undo::Continue(_)) && since.elapsed() > PAUSE_MAX {
+            self.excused.extend(&injection.nodes);
         }
-        let healed = match strike.undo {
-            Undo::Cuts => self.mend(cluster, id).await,
+        let healed = match injection.undo {
+            Undo::Cuts => self.repair(cluster, id).await,
             Undo::Flaps(task) => {
                 task.abort();
                 let _ = task.await;
-                self.mend(cluster, id).await
+                self.repair(cluster, id).await
             }
             Undo::Loss => match &cluster.net {
-                Some(net) => net.lose(0).await.map(|()| String::new()),
+                Some(net) => net.set_loss(0).await.map(|()| String::new()),
                 None => Ok(String::new()),
             },
             Undo::Slow(links) => slow::restore(links).await,
             Undo::Start(nodes) => process::start(cluster, &nodes),
-            Undo::Continue(nodes) => process::wake(cluster, &nodes),
+            Undo::Continue(nodes) => process::resume(cluster, &nodes),
             Undo::Stutter(node, task) => {
                 task.abort();
                 let _ = task.await;
-                process::wake(cluster, &[node])
+                process::resume(cluster, &[node])
             }
             Undo::Clock(node, task) => {
                 if let Some(task) = task {
@@ -324,22 +326,22 @@ impl Nemesis {
                 full_disk::free(cluster, &nodes);
                 Ok(String::new())
             }
-            Undo::Damage(node, damage) => rest::mend(cluster, node, damage).await,
+            Undo::Damage(node, damage) => corruption::repair(cluster, node, damage).await,
             Undo::Drained(node) => self.undrain(cluster, node).await,
             Undo::Demoted(node) => self.promote(cluster, node).await,
             Undo::Grown(count) => self.shrink(cluster, count).await,
-            Undo::Dismantle(nodes) => members::dismantle(cluster, &nodes).await,
+            Undo::Decommission(nodes) => members::decommission(cluster, &nodes).await,
             Undo::Nothing => Ok(String::new()),
         };
         let value = Value {
             fault: Some(fault.name().to_owned()),
             fault_id: Some(id),
-            nodes: Some(strike.nodes),
+            nodes: Some(injection.nodes),
             ..Value::default()
         };
         let value = match healed {
-            Ok(words) => {
-                Value { proof: (!words.is_empty()).then_some(words), note: meanwhile, ..value }
+            Ok(text) => {
+                Value { proof: (!text.is_empty()).then_some(text), note: meanwhile, ..value }
             }
             // An operation that does not end is a violation, which the history shows.
             Err(why) if self.halted => Value { note: Some(why), ..value },
@@ -348,28 +350,28 @@ impl Nemesis {
                 Value { note: Some(why), ..value }
             }
         };
-        self.recorder.say(Process::nemesis(), Act::FaultStop, value);
+        self.recorder.record_info(Process::nemesis(), Action::FaultStop, value);
     }
 
     /// Starts what does not run, and notes who has ended by itself: a violation, but for nodes that
     /// have to end after what was done to them (see `docs/deploy/disks.md`).
-    pub(crate) fn look_after(&mut self, cluster: &mut Cluster) {
+    pub(crate) fn restart_exited(&mut self, cluster: &mut Cluster) {
         for id in cluster.ids() {
-            self.revive(cluster, id);
+            self.restart_if_exited(cluster, id);
         }
     }
 
-    fn revive(&mut self, cluster: &mut Cluster, id: u64) {
+    fn restart_if_exited(&mut self, cluster: &mut Cluster, id: u64) {
         let node = cluster.node_mut(id);
         if node.is_running() {
             return;
         }
-        if let Some(how) = node.ended_by_itself() {
-            let words = node.last_words(6);
-            let note = Some(format!("node {id} has ended ({how}); its last words: {words}"));
+        if let Some(how) = node.unexpected_exit() {
+            let text = node.log_tail(6);
+            let note = Some(format!("node {id} has ended ({how}); its last words: {text}"));
             let value = Value { nodes: Some(vec![id]), note, ..Value::default() };
-            let act = if self.excused.contains(&id) { Act::Note } else { Act::Ended };
-            self.recorder.say(Process::nemesis(), act, value);
+            let action = if self.excused.contains(&id) { Action::Note } else { Action::Ended };
+            self.recorder.record_info(Process::nemesis(), action, value);
         }
         if let Err(why) = cluster.start(id) {
             self.broken.get_or_insert(why);
@@ -378,13 +380,13 @@ impl Nemesis {
 
     /// Starts what does not run, and waits until every shard commits and every node is ready.
     pub(crate) async fn recover(&mut self, cluster: &mut Cluster, prober: &mut Prober) {
-        self.look_after(cluster);
+        self.restart_exited(cluster);
         self.halted |= !prober.wait_for_commits().await;
         for id in cluster.ids() {
             let mut ready = cluster.wait_until_ready(id).await;
             if !cluster.node_mut(id).is_running() {
                 // Its end is judged for itself; whether it comes back is another question.
-                self.revive(cluster, id);
+                self.restart_if_exited(cluster, id);
                 ready = cluster.wait_until_ready(id).await;
             }
             let mut value = Value { nodes: Some(vec![id]), ..Value::default() };
@@ -393,11 +395,11 @@ impl Nemesis {
                     value.recovery_ms = Some(u64::try_from(took.as_millis()).unwrap_or(u64::MAX));
                 }
                 Err(why) => {
-                    let words = cluster.node(id).last_words(4);
-                    value.note = Some(format!("{why}; its last words: {words}"));
+                    let text = cluster.node(id).log_tail(4);
+                    value.note = Some(format!("{why}; its last words: {text}"));
                 }
             }
-            self.recorder.say(Process::nemesis(), Act::Recovered, value);
+            self.recorder.record_info(Process::nemesis(), Action::Recovered, value);
         }
     }
 }

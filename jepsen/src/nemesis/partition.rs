@@ -3,15 +3,15 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::{Fault, Nemesis, Strike, Undo};
+use super::{Fault, Injection, Nemesis, Undo};
 use crate::cluster::Cluster;
-use crate::net::{Net, Way, address};
+use crate::net::{Link, Net, address};
 
 /// The least and the most that a flapping link is up or down.
 const FLAP_MS: (u64, u64) = (80, 350);
 
 /// Both ways between two groups.
-fn between(left: &[u64], right: &[u64]) -> BTreeSet<Way> {
+fn between(left: &[u64], right: &[u64]) -> BTreeSet<Link> {
     let both = |a: &u64, b: &u64| [(*a, *b), (*b, *a)];
     left.iter().flat_map(|a| right.iter().flat_map(move |b| both(a, b))).collect()
 }
@@ -22,37 +22,37 @@ impl Nemesis {
         cluster: &mut Cluster,
         fault: Fault,
         id: u64,
-    ) -> Result<Strike, String> {
+    ) -> Result<Injection, String> {
         let leader = cluster.leader().await;
         let ids = cluster.ids();
         let net = cluster.net.as_ref().ok_or("there is no network to cut")?;
         if fault == Fault::Loss {
             return self.loss(net).await;
         }
-        let (nodes, ways) = self.ways(fault, leader, &ids)?;
+        let (nodes, links) = self.links(fault, leader, &ids)?;
         if fault == Fault::Flapping {
-            return self.flap(net, id, nodes, ways).await;
+            return self.flap(net, id, nodes, links).await;
         }
-        self.cuts.insert(id, ways.clone());
+        self.cuts.insert(id, links.clone());
         net.cut(&self.all_cuts()).await?;
-        let proof = prove(net, &ways).await;
-        Ok(Strike::new(nodes, proof.0, proof.1, Undo::Cuts))
+        let proof = prove(net, &links).await;
+        Ok(Injection::new(nodes, proof.0, proof.1, Undo::Cuts))
     }
 
-    fn all_cuts(&self) -> BTreeSet<Way> {
+    fn all_cuts(&self) -> BTreeSet<Link> {
         self.cuts.values().flatten().copied().collect()
     }
 
     #[expect(clippy::wildcard_enum_match_arm, reason = "the caller chose by the family")]
     /// Which ways a fault cuts, and which nodes people would say that it hits.
-    fn ways(
+    fn links(
         &mut self,
         fault: Fault,
         leader: Option<u64>,
         ids: &[u64],
-    ) -> Result<(Vec<u64>, BTreeSet<Way>), String> {
+    ) -> Result<(Vec<u64>, BTreeSet<Link>), String> {
         let mut order = ids.to_vec();
-        self.dice.shuffle(&mut order);
+        self.rng.shuffle(&mut order);
         let leader = leader.unwrap_or(order[0]);
         let others: Vec<u64> = order.iter().copied().filter(|id| *id != leader).collect();
         let minority = (ids.len() - 1) / 2;
@@ -65,8 +65,8 @@ impl Nemesis {
             Fault::PartLeader | Fault::PartLong | Fault::Flapping => {
                 let (with, against) = others.split_at(minority - 1);
                 let few = [&[leader], with].concat();
-                let ways = between(&few, against);
-                (few, ways)
+                let links = between(&few, against);
+                (few, links)
             }
             Fault::Split => {
                 (order[..minority].to_vec(), between(&order[..minority], &order[minority..]))
@@ -88,13 +88,13 @@ impl Nemesis {
                     let far = a.abs_diff(b);
                     far > 1 && far < count - 1
                 };
-                let mut ways = BTreeSet::new();
+                let mut links = BTreeSet::new();
                 for a in 0..count {
                     for b in (0..count).filter(|b| apart(a, *b)) {
-                        ways.insert((order[a], order[b]));
+                        links.insert((order[a], order[b]));
                     }
                 }
-                (ids.to_vec(), ways)
+                (ids.to_vec(), links)
             }
             other => return Err(format!("{} is no partition", other.name())),
         })
@@ -105,66 +105,66 @@ impl Nemesis {
         net: &Net,
         id: u64,
         nodes: Vec<u64>,
-        ways: BTreeSet<Way>,
-    ) -> Result<Strike, String> {
-        self.cuts.insert(id, ways.clone());
+        links: BTreeSet<Link>,
+    ) -> Result<Injection, String> {
+        self.cuts.insert(id, links.clone());
         net.cut(&self.all_cuts()).await?;
-        let (proof, effective) = prove(net, &ways).await;
-        let (net, mut dice) = (net.clone(), self.dice.clone());
-        let _ = self.dice.roll();
+        let (proof, effective) = prove(net, &links).await;
+        let (net, mut rng) = (net.clone(), self.rng.clone());
+        let _ = self.rng.next_u64();
         let task = tokio::spawn(async move {
             loop {
-                for ways in [&BTreeSet::new(), &ways] {
-                    let pause = dice.between(FLAP_MS.0, FLAP_MS.1);
+                for links in [&BTreeSet::new(), &links] {
+                    let pause = rng.between(FLAP_MS.0, FLAP_MS.1);
                     tokio::time::sleep(Duration::from_millis(pause)).await;
-                    let _ = net.cut(ways).await;
+                    let _ = net.cut(links).await;
                 }
             }
         });
-        Ok(Strike::new(nodes, proof, effective, Undo::Flaps(task)))
+        Ok(Injection::new(nodes, proof, effective, Undo::Flaps(task)))
     }
 
-    async fn loss(&mut self, net: &Net) -> Result<Strike, String> {
-        let percent = self.dice.between(15, 40);
-        let before = net.vanished().await.unwrap_or(0);
-        net.lose(percent).await?;
+    async fn loss(&mut self, net: &Net) -> Result<Injection, String> {
+        let percent = self.rng.between(15, 40);
+        let before = net.dropped().await.unwrap_or(0);
+        net.set_loss(percent).await?;
         // Heartbeats go on all the time: within so long some must have vanished.
         tokio::time::sleep(Duration::from_millis(300)).await;
-        let vanished = net.vanished().await.unwrap_or(0).saturating_sub(before);
-        let proof = format!("{percent} % loss; {vanished} packets vanished in 300 ms");
-        Ok(Strike::new(vec![], proof, vanished > 0, Undo::Loss))
+        let dropped = net.dropped().await.unwrap_or(0).saturating_sub(before);
+        let proof = format!("{percent} % loss; {dropped} packets vanished in 300 ms");
+        Ok(Injection::new(vec![], proof, dropped > 0, Undo::Loss))
     }
 
     /// Ends one fault's cuts and leaves those of others.
-    pub(super) async fn mend(&mut self, cluster: &Cluster, id: u64) -> Result<String, String> {
-        let ways = self.cuts.remove(&id).unwrap_or_default();
+    pub(super) async fn repair(&mut self, cluster: &Cluster, id: u64) -> Result<String, String> {
+        let links = self.cuts.remove(&id).unwrap_or_default();
         let Some(net) = cluster.net.as_ref() else { return Ok(String::new()) };
-        let vanished = net.vanished().await;
+        let dropped = net.dropped().await;
         net.cut(&self.all_cuts()).await?;
-        let open = ways.difference(&self.all_cuts()).next().copied();
+        let open = links.difference(&self.all_cuts()).next().copied();
         // The other end may be down or standing still for other reasons: this is told, not judged.
-        let mut words = vanished.map_or_else(String::new, |n| format!("{n} packets vanished; "));
+        let mut text = dropped.map_or_else(String::new, |n| format!("{n} packets vanished; "));
         if let Some((from, to)) = open {
             let reached = net.reaches(from, to).await;
             let can = if reached { "reaches" } else { "does not yet reach" };
-            words.push_str(&format!("node {from} {can} node {to} again"));
+            text.push_str(&format!("node {from} {can} node {to} again"));
         }
-        Ok(words)
+        Ok(text)
     }
 }
 
 /// Shows that a cut holds: the connections that must fail do.
-async fn prove(net: &Net, ways: &BTreeSet<Way>) -> (String, bool) {
+async fn prove(net: &Net, links: &BTreeSet<Link>) -> (String, bool) {
     // One way of each pair of nodes is enough: a connection needs both.
-    let pairs: BTreeSet<Way> = ways.iter().map(|(a, b)| (*a.min(b), *a.max(b))).collect();
-    let mut words = Vec::new();
+    let pairs: BTreeSet<Link> = links.iter().map(|(a, b)| (*a.min(b), *a.max(b))).collect();
+    let mut text = Vec::new();
     let mut effective = !pairs.is_empty();
     for (a, b) in pairs.into_iter().take(2) {
-        let (from, to) = if ways.contains(&(a, b)) { (a, b) } else { (b, a) };
+        let (from, to) = if links.contains(&(a, b)) { (a, b) } else { (b, a) };
         let reached = net.reaches(from, to).await;
         effective &= !reached;
         let can = if reached { "still reaches" } else { "cannot connect to" };
-        words.push(format!("node {from} {can} {} of node {to}", address(to)));
+        text.push(format!("node {from} {can} {} of node {to}", address(to)));
     }
-    (words.join("; "), effective)
+    (text.join("; "), effective)
 }

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::{Fault, Nemesis, Strike, Undo};
-use crate::cluster::{Cluster, LOOK_AGAIN};
+use super::{Fault, Injection, Nemesis, Undo};
+use crate::cluster::{Cluster, POLL_INTERVAL};
 
 /// How long a stuttering process stands still and runs, in ms.
-const STILL_MS: (u64, u64) = (60, 260);
+const PAUSED_MS: (u64, u64) = (60, 260);
 const RUNS_MS: (u64, u64) = (10, 60);
 
 impl Nemesis {
@@ -23,7 +23,7 @@ impl Nemesis {
         &mut self,
         cluster: &mut Cluster,
         fault: Fault,
-    ) -> Result<Strike, String> {
+    ) -> Result<Injection, String> {
         let any = self.any(cluster);
         match fault {
             Fault::KillOne => kill(cluster, vec![any]).await,
@@ -56,9 +56,9 @@ impl Nemesis {
         &mut self,
         cluster: &mut Cluster,
         fault: Fault,
-    ) -> Result<Strike, String> {
+    ) -> Result<Injection, String> {
         let mut ids = cluster.ids();
-        self.dice.shuffle(&mut ids);
+        self.rng.shuffle(&mut ids);
         ids.sort_by_key(|id| cluster.node(*id).build);
         let (id, step) =
             if fault == Fault::Upgrade { (ids[0], 1) } else { (ids[ids.len() - 1], -1) };
@@ -72,30 +72,31 @@ impl Nemesis {
         let link = format!("/proc/{}/exe", cluster.node(id).pid().unwrap_or(0));
         let running = std::fs::read_link(&link).map_err(|e| format!("{link}: {e}"))?;
         let proof = format!("node {id} now runs {}", running.display());
-        Ok(Strike::new(vec![id], proof, running == cluster.plan.binaries[build], Undo::Nothing))
+        Ok(Injection::new(vec![id], proof, running == cluster.plan.binaries[build], Undo::Nothing))
     }
 
-    async fn stutter(&mut self, cluster: &mut Cluster, node: u64) -> Result<Strike, String> {
+    async fn stutter(&mut self, cluster: &mut Cluster, node: u64) -> Result<Injection, String> {
         let pause = pause(cluster, node).await?;
         let pid = cluster.node(node).pid().and_then(|pid| i32::try_from(pid).ok());
         let pid = pid.and_then(Pid::from_raw).ok_or("it has no process")?;
-        let mut dice = self.dice.clone();
-        let _ = self.dice.roll();
+        let mut rng = self.rng.clone();
+        let _ = self.rng.next_u64();
         let task = tokio::spawn(async move {
             loop {
-                for (signal, (least, most)) in [(Signal::CONT, RUNS_MS), (Signal::STOP, STILL_MS)] {
+                for (signal, (least, most)) in [(Signal::CONT, RUNS_MS), (Signal::STOP, PAUSED_MS)]
+                {
                     if kill_process(pid, signal).is_err() {
                         return;
                     }
-                    tokio::time::sleep(Duration::from_millis(dice.between(least, most))).await;
+                    tokio::time::sleep(Duration::from_millis(rng.between(least, most))).await;
                 }
             }
         });
-        Ok(Strike { undo: Undo::Stutter(node, task), ..pause })
+        Ok(Injection { undo: Undo::Stutter(node, task), ..pause })
     }
 }
 
-async fn kill(cluster: &mut Cluster, nodes: Vec<u64>) -> Result<Strike, String> {
+async fn kill(cluster: &mut Cluster, nodes: Vec<u64>) -> Result<Injection, String> {
     // Whoever is dead already would pass for killed.
     if let Some(dead) = nodes.iter().find(|node| !cluster.node_mut(**node).is_running()) {
         return Err(format!("node {dead} does not run"));
@@ -113,10 +114,10 @@ async fn kill(cluster: &mut Cluster, nodes: Vec<u64>) -> Result<Strike, String> 
     let state = if gone { "gone" } else { "still running" };
     let proof = format!("{state}: process {}", super::members::list(&pids));
     let undo = Undo::Start(nodes.clone());
-    Ok(Strike::new(nodes, proof, gone, undo))
+    Ok(Injection::new(nodes, proof, gone, undo))
 }
 
-async fn pause(cluster: &mut Cluster, node: u64) -> Result<Strike, String> {
+async fn pause(cluster: &mut Cluster, node: u64) -> Result<Injection, String> {
     let target = cluster.node_mut(node);
     if !target.signal(Signal::STOP) {
         return Err(format!("node {node} does not run"));
@@ -126,36 +127,36 @@ async fn pause(cluster: &mut Cluster, node: u64) -> Result<Strike, String> {
         if state == Some('T') {
             break;
         }
-        tokio::time::sleep(LOOK_AGAIN).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         state = target.state();
     }
     let (pid, letter) = (target.pid().unwrap_or(0), state.unwrap_or('?'));
     let proof = format!("the state of process {pid} is {letter}");
     let undo = Undo::Continue(vec![node]);
-    Ok(Strike::new(vec![node], proof, state == Some('T'), undo))
+    Ok(Injection::new(vec![node], proof, state == Some('T'), undo))
 }
 
-async fn transfer(cluster: &mut Cluster, node: u64) -> Result<Strike, String> {
+async fn transfer(cluster: &mut Cluster, node: u64) -> Result<Injection, String> {
     let took = cluster.node_mut(node).stop().await?;
     let next = cluster.leader().await;
     let leads = next.map_or_else(|| "nobody leads".to_owned(), |n| format!("node {n} leads"));
     let proof = format!("node {node} ended with 0 after {} ms; {leads}", took.as_millis());
     let effective = next.is_some_and(|next| next != node);
-    Ok(Strike::new(vec![node], proof, effective, Undo::Start(vec![node])))
+    Ok(Injection::new(vec![node], proof, effective, Undo::Start(vec![node])))
 }
 
 /// Restarts one node after the other, as an upgrade does: the next when the last is ready.
-async fn rolling_restart(cluster: &mut Cluster) -> Result<Strike, String> {
+async fn rolling_restart(cluster: &mut Cluster) -> Result<Injection, String> {
     let nodes = cluster.ids();
-    let mut words = Vec::new();
+    let mut text = Vec::new();
     for node in &nodes {
         let stopped = cluster.node_mut(*node).stop().await?;
         cluster.start(*node)?;
         let ready = cluster.wait_until_ready(*node).await?;
         let (stopped, ready) = (stopped.as_millis(), ready.as_millis());
-        words.push(format!("node {node} ended with 0 after {stopped} ms, ready {ready} ms later"));
+        text.push(format!("node {node} ended with 0 after {stopped} ms, ready {ready} ms later"));
     }
-    Ok(Strike::proven(nodes, words.join("; "), Undo::Nothing))
+    Ok(Injection::proven(nodes, text.join("; "), Undo::Nothing))
 }
 
 /// Starts nodes that do not run.
@@ -169,7 +170,7 @@ pub(super) fn start(cluster: &mut Cluster, nodes: &[u64]) -> Result<String, Stri
 }
 
 /// Lets nodes go on that stand still.
-pub(super) fn wake(cluster: &mut Cluster, nodes: &[u64]) -> Result<String, String> {
+pub(super) fn resume(cluster: &mut Cluster, nodes: &[u64]) -> Result<String, String> {
     for node in nodes {
         cluster.node_mut(*node).signal(Signal::CONT);
     }

@@ -7,11 +7,11 @@ use tokio::io::{AsyncBufReadExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdout, Command};
 
 use super::members::without;
-use super::{Fault, Nemesis, Strike, Undo};
-use crate::client::Caller;
-use crate::cluster::{Cluster, LOOK_AGAIN};
+use super::{Fault, Injection, Nemesis, Undo};
+use crate::client::HttpClient;
+use crate::cluster::{Cluster, POLL_INTERVAL};
 use crate::delay::{QUEUE, Shape};
-use crate::net::{self, Way};
+use crate::net::{self, Link};
 use crate::prober::Prober;
 use crate::{operator, tool};
 
@@ -25,7 +25,7 @@ const HANDOVER_ATTEMPTS: u32 = 5;
 /// A slowed direction between two nodes. A node sends on at most one.
 #[derive(Debug)]
 pub(crate) struct SlowLink {
-    way: Way,
+    pair: Link,
     program: Child,
     output: Lines<BufReader<ChildStdout>>,
 }
@@ -36,25 +36,25 @@ impl Nemesis {
         &mut self,
         cluster: &mut Cluster,
         fault: Fault,
-    ) -> Result<Strike, String> {
+    ) -> Result<Injection, String> {
         let leader = self.leader_or_any(cluster).await;
         let others = without(&cluster.ids(), leader);
-        let peer = *self.dice.pick(&others).expect("a cluster has several nodes");
-        let inbound: Vec<Way> = others.iter().map(|other| (*other, leader)).collect();
+        let peer = *self.rng.pick(&others).expect("a cluster has several nodes");
+        let inbound: Vec<Link> = others.iter().map(|other| (*other, leader)).collect();
         let both = [&inbound[..], &[(leader, peer)]].concat();
-        let (ways, delay_ms, jitter_ms) = match fault {
-            Fault::Delay => (both, self.dice.between(10, 150), self.dice.between(0, 150)),
-            Fault::Reorder => (both, 1, self.dice.between(20, 120)),
+        let (pairs, delay_ms, jitter_ms) = match fault {
+            Fault::Delay => (both, self.rng.between(10, 150), self.rng.between(0, 150)),
+            Fault::Reorder => (both, 1, self.rng.between(20, 120)),
             // Above the clients' deadline, below the peers' TCP timeout.
-            Fault::DelaySpike => (vec![(leader, peer)], self.dice.between(950, 1_200), 0),
+            Fault::DelaySpike => (vec![(leader, peer)], self.rng.between(950, 1_200), 0),
             // A leader hands over only to a node that has answered within two heartbeats.
-            Fault::SlowHandOver => (inbound, self.dice.between(25, 40), 0),
+            Fault::SlowHandOver => (inbound, self.rng.between(25, 40), 0),
             other => return Err(format!("{} is not a slow network", other.name())),
         };
         let shape = Shape { delay_ms, jitter_ms, reorder: fault == Fault::Reorder };
         let mut links = Vec::new();
-        for way in ways {
-            match SlowLink::open(way, shape).await {
+        for pair in pairs {
+            match SlowLink::open(pair, shape).await {
                 Ok(link) => links.push(link),
                 Err(why) => return restore(links).await.and(Err(why)),
             }
@@ -72,7 +72,7 @@ impl Nemesis {
         } else {
             format!("packets waited {range}{longest} ms: {}", proven.join(", "))
         };
-        Ok(Strike::new(vec![leader], proof, !proven.is_empty(), Undo::Slow(links)))
+        Ok(Injection::new(vec![leader], proof, !proven.is_empty(), Undo::Slow(links)))
     }
 
     /// Hands over each shard that `old` leads, writes at the successor and reads at `old` at once.
@@ -85,20 +85,20 @@ impl Nemesis {
         prober: &mut Prober,
         old: u64,
     ) -> u64 {
-        let mut caller = Caller::new(&cluster.roll);
+        let mut http = HttpClient::new(&cluster.roster);
         let mut handovers = 0;
         for shard in 0..cluster.plan.shards {
             if cluster.leader_of(shard).await != Some(old) {
                 continue;
             }
-            let new = *self.dice.pick(&without(&cluster.ids(), old)).expect("several nodes");
+            let new = *self.rng.pick(&without(&cluster.ids(), old)).expect("several nodes");
             let led_before = cluster.leads(new).await;
             let request = async {
                 for _ in 0..HANDOVER_ATTEMPTS {
-                    if operator::hand_over(&mut caller, old, shard, new).await == "done" {
+                    if operator::hand_over(&mut http, old, shard, new).await == "done" {
                         break;
                     }
-                    tokio::time::sleep(LOOK_AGAIN).await;
+                    tokio::time::sleep(POLL_INTERVAL).await;
                 }
             };
             let probe = async {
@@ -135,9 +135,9 @@ pub(super) async fn restore(links: Vec<SlowLink>) -> Result<String, String> {
 }
 
 impl SlowLink {
-    async fn open(way: Way, shape: Shape) -> Result<SlowLink, String> {
+    async fn open(pair: Link, shape: Shape) -> Result<SlowLink, String> {
         let mut program = Command::new("nsenter")
-            .arg(net::enter(way.0))
+            .arg(net::enter(pair.0))
             .arg(std::env::current_exe().map_err(|e| e.to_string())?)
             .args(["delay", &shape.delay_ms.to_string(), &shape.jitter_ms.to_string()])
             .args(shape.reorder.then_some("--reorder"))
@@ -147,7 +147,7 @@ impl SlowLink {
             .spawn()
             .map_err(|e| format!("nsenter: {e}"))?;
         let output = BufReader::new(program.stdout.take().expect("it was piped")).lines();
-        let mut link = SlowLink { way, program, output };
+        let mut link = SlowLink { pair, program, output };
         link.next_line().await.ok_or("the delay program did not start; it needs NFQUEUE")?;
         link.rule("--append").await?;
         Ok(link)
@@ -155,7 +155,7 @@ impl SlowLink {
 
     /// Appends or deletes the rule that queues this link's packets.
     async fn rule(&self, action: &str) -> Result<(), String> {
-        let (namespace, target) = (net::enter(self.way.0), net::address(self.way.1));
+        let (namespace, target) = (net::enter(self.pair.0), net::address(self.pair.1));
         let rule = format!("OUTPUT -d {target} -j NFQUEUE --queue-num {QUEUE} --queue-bypass");
         let mut arguments = vec![namespace.as_str(), "iptables", "--wait", action];
         arguments.extend(rule.split(' '));
@@ -167,6 +167,6 @@ impl SlowLink {
     }
 
     fn name(&self) -> String {
-        format!("node {} to {}", self.way.0, self.way.1)
+        format!("node {} to {}", self.pair.0, self.pair.1)
     }
 }

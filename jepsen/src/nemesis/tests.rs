@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use super::{Fault, Nemesis};
 use crate::cluster::Cluster;
-use crate::dice::Dice;
-use crate::history::Act;
+use crate::history::Action;
 use crate::recorder::Recorder;
+use crate::rng::Rng;
 
 /// Ends at once.
 const ENDS: &[&str] = &["true"];
@@ -17,13 +17,16 @@ const RUNS: &[&str] = &["tail", "-f", "/dev/null"];
 
 fn nemesis(dir: &Path) -> Nemesis {
     let recorder = Recorder::create(&dir.join("history.jsonl")).expect("a file");
-    Nemesis::new(Dice::new(7, "nemesis"), Arc::new(recorder))
+    Nemesis::new(Rng::new(7, "nemesis"), Arc::new(recorder))
 }
 
 /// The nodes that are said to have ended by themselves.
 fn ended(nemesis: &Nemesis) -> Vec<u64> {
     let history = nemesis.recorder.finish().expect("written");
-    history.seen(Act::Ended).flat_map(|event| event.value.nodes.clone().expect("named")).collect()
+    history
+        .seen(Action::Ended)
+        .flat_map(|event| event.value.nodes.clone().expect("named"))
+        .collect()
 }
 
 #[tokio::test]
@@ -31,8 +34,8 @@ async fn node_that_ended_by_itself_is_told_of() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut nemesis = nemesis(dir.path());
     let mut cluster = Cluster::of_programs(dir.path(), &[RUNS, ENDS]).await;
-    cluster.outlive(2).await;
-    nemesis.look_after(&mut cluster);
+    cluster.wait_for_exit(2).await;
+    nemesis.restart_exited(&mut cluster);
     assert_eq!(ended(&nemesis), [2]);
     assert_eq!(nemesis.broken, None, "it was started again");
 }
@@ -42,9 +45,9 @@ async fn node_that_had_to_end_is_excused() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut nemesis = nemesis(dir.path());
     let mut cluster = Cluster::of_programs(dir.path(), &[ENDS]).await;
-    cluster.outlive(1).await;
+    cluster.wait_for_exit(1).await;
     nemesis.excused.insert(1);
-    nemesis.look_after(&mut cluster);
+    nemesis.restart_exited(&mut cluster);
     assert!(ended(&nemesis).is_empty());
 }
 
@@ -53,10 +56,10 @@ async fn dead_node_does_not_pass_for_killed() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut nemesis = nemesis(dir.path());
     let mut cluster = Cluster::of_programs(dir.path(), &[ENDS]).await;
-    cluster.outlive(1).await;
-    assert!(nemesis.strike(&mut cluster, Fault::KillOne).await.is_none());
+    cluster.wait_for_exit(1).await;
+    assert!(nemesis.inject(&mut cluster, Fault::KillOne).await.is_none());
     assert_eq!(nemesis.scores[&Fault::KillOne].effective, 0);
-    nemesis.look_after(&mut cluster);
+    nemesis.restart_exited(&mut cluster);
     assert_eq!(ended(&nemesis), [1]);
 }
 
@@ -65,9 +68,9 @@ async fn killed_node_has_not_ended_by_itself() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut nemesis = nemesis(dir.path());
     let mut cluster = Cluster::of_programs(dir.path(), &[RUNS]).await;
-    assert!(nemesis.strike(&mut cluster, Fault::KillOne).await.is_some());
+    assert!(nemesis.inject(&mut cluster, Fault::KillOne).await.is_some());
     assert_eq!(nemesis.scores[&Fault::KillOne].effective, 1);
-    nemesis.look_after(&mut cluster);
+    nemesis.restart_exited(&mut cluster);
     assert!(ended(&nemesis).is_empty());
 }
 
@@ -77,8 +80,8 @@ async fn clock_that_cannot_be_proven_wrong_is_set_back() {
     let mut nemesis = nemesis(dir.path());
     let mut cluster = Cluster::of_programs(dir.path(), &[RUNS]).await;
     for fault in [Fault::ClockJump, Fault::ClockDrift] {
-        let turned = nemesis.turn(&mut cluster, fault, 1, 0).await;
-        assert!(turned.is_err(), "nobody answers");
+        let skewed = nemesis.skew(&mut cluster, fault, 1, 0).await;
+        assert!(skewed.is_err(), "nobody answers");
         let clock = std::fs::read_to_string(dir.path().join("n1.clock")).expect("read");
         assert_eq!(clock, "+0.000\n", "{}", fault.name());
     }

@@ -1,8 +1,8 @@
 //! The judge, judged: histories that are valid by construction are accepted, and every property
 //! rejects histories in which exactly it was broken. A check that cannot fail checks nothing.
 
-mod lies;
-mod offers;
+mod detection;
+mod mutations;
 mod output;
 mod spread;
 mod starved;
@@ -12,8 +12,8 @@ mod world;
 use std::collections::BTreeMap;
 
 use crate::check::{self, Property};
-use crate::dice::Dice;
-use crate::history::{Act, Event, History};
+use crate::history::{Action, Event, History};
+use crate::rng::Rng;
 
 /// Valid histories that are judged.
 const VALID: u64 = 60;
@@ -29,7 +29,7 @@ fn valid_histories_are_accepted_and_put_every_property_to_the_test() {
     let mut checked: BTreeMap<Property, u64> = BTreeMap::new();
     for seed in 0..VALID {
         let mut history = world::history(seed, OPERATIONS);
-        verbs::append(&mut history, &mut Dice::new(seed, "verbs"));
+        verbs::append(&mut history, &mut Rng::new(seed, "verbs"));
         let report = check::judge(&history);
         let broken = report.broken();
         let why = broken.first().map(|first| &report.properties[first].examples);
@@ -48,17 +48,17 @@ fn valid_histories_are_accepted_and_put_every_property_to_the_test() {
 }
 
 /// Tells a lie in as many histories as needed; every one must be found out, by its property.
-fn find_out(property: Property, lies: &[lies::Lie]) {
-    assert!(!lies.is_empty(), "no lie is known about {}", property.name());
-    for (name, lie) in lies {
+fn assert_rejected(property: Property, mutations: &[mutations::Mutation]) {
+    assert!(!mutations.is_empty(), "no lie is known about {}", property.name());
+    for (name, mutation) in mutations {
         let mut rejected = 0;
         for seed in 0..SEEDS_MAX {
             let mut history = world::history(seed, OPERATIONS);
-            let mut dice = Dice::new(seed, name);
+            let mut rng = Rng::new(seed, name);
             if Property::OF_VERBS.iter().any(|(of, _)| *of == property) {
-                verbs::append(&mut history, &mut dice);
+                verbs::append(&mut history, &mut rng);
             }
-            if lie(&mut history, &mut dice).is_none() {
+            if mutation(&mut history, &mut rng).is_none() {
                 continue;
             }
             renumber(&mut history.events);
@@ -80,12 +80,12 @@ fn renumber(events: &mut [Event]) {
     }
 }
 
-macro_rules! lies_are_found_out {
+macro_rules! mutation_tests {
     ($($test:ident $property:ident;)*) => {
         $(
             #[test]
             fn $test() {
-                find_out(Property::$property, &lies::about(Property::$property));
+                assert_rejected(Property::$property, &mutations::about(Property::$property));
             }
         )*
 
@@ -99,7 +99,7 @@ macro_rules! lies_are_found_out {
     };
 }
 
-lies_are_found_out! {
+mutation_tests! {
     second_hold_of_a_key_is_found OneKeyOneHold;
     hold_of_a_refused_key_is_found RefusedLeftNothing;
     hold_of_a_voided_key_is_found VoidIsFinal;
@@ -133,7 +133,7 @@ lies_are_found_out! {
 #[test]
 fn silence_of_a_drained_node_is_no_leadership() {
     let mut history = world::history(7, OPERATIONS);
-    for event in history.events.iter_mut().filter(|event| event.f == Act::Drained) {
+    for event in history.events.iter_mut().filter(|event| event.f == Action::Drained) {
         event.value.leads = None;
     }
     let outcome = &check::judge(&history).properties[&Property::DrainedLeadsNothing];

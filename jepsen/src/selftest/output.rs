@@ -3,7 +3,7 @@
 use serde_json::Value as Json;
 
 use super::{OPERATIONS, world};
-use crate::history::{Act, Kind};
+use crate::history::{Action, Kind};
 use crate::{check, export, timeline};
 
 #[test]
@@ -17,8 +17,8 @@ fn export_keeps_every_operation_and_leaves_unknown_ones_open() {
     for line in String::from_utf8(bytes).expect("text").lines() {
         let item: Json = serde_json::from_str(line).expect("JSON");
         let mut ops = history.ops();
-        ops.retain(|op| op.asked().item.as_deref() == item["item"].as_str());
-        ops.retain(|op| op.f() != Act::Create && !op.is_local());
+        ops.retain(|op| op.input().item.as_deref() == item["item"].as_str());
+        ops.retain(|op| op.f() != Action::Create && !op.is_local());
         let exported = item["ops"].as_array().expect("a list");
         assert_eq!(exported.len(), ops.len());
         for (exported, op) in exported.iter().zip(ops) {
@@ -36,7 +36,7 @@ fn export_keeps_every_operation_and_leaves_unknown_ones_open() {
 #[test]
 fn timeline_opens_with_faults_and_outcome_and_escapes_quoted_text() {
     let mut history = world::history(7, OPERATIONS);
-    for event in history.events.iter_mut().filter(|event| event.f == Act::FaultStart) {
+    for event in history.events.iter_mut().filter(|event| event.f == Action::FaultStart) {
         event.value.stayed_out = Some(false);
         event.value.proof = Some("<script> reports: <script>".to_owned());
     }

@@ -1,12 +1,12 @@
 //! Starvation excuses a missed time limit that it explains, and nothing else.
 
-use super::{OPERATIONS, SEEDS_MAX, lies, verbs, world};
+use super::{OPERATIONS, SEEDS_MAX, mutations, verbs, world};
 use crate::check::{self, Property};
-use crate::dice::Dice;
-use crate::history::{Act, Event, History, Kind, MS, Process, Value};
+use crate::history::{Action, Event, History, Kind, MS, Process, Value};
+use crate::rng::Rng;
 use crate::verdict::{self, Verdict};
 
-fn event(second: u64, f: Act, value: Value) -> Event {
+fn event(second: u64, f: Action, value: Value) -> Event {
     let (time, kind, process) = (second * 1_000 * MS, Kind::Info, Process::observer());
     Event { index: 0, time, kind, process, f, value, node: None, commit: None, error: None }
 }
@@ -14,7 +14,7 @@ fn event(second: u64, f: Act, value: Value) -> Event {
 fn sample(seconds: std::ops::Range<u64>, cpu_wait_ms: u64, sync_ms: u64) -> Event {
     let span_ms = Some((seconds.end - seconds.start) * 1_000);
     let (cpu_wait_ms, sync_ms) = (Some(cpu_wait_ms), Some(sync_ms));
-    event(seconds.end, Act::Machine, Value { span_ms, cpu_wait_ms, sync_ms, ..Value::default() })
+    event(seconds.end, Action::Machine, Value { span_ms, cpu_wait_ms, sync_ms, ..Value::default() })
 }
 
 fn verdict_of(events: Vec<Event>) -> Verdict {
@@ -34,7 +34,7 @@ fn slow_recovery_is_excused_only_by_enough_starvation_during_it() {
         (sample(80..99, 4_000, 1), Some(9_000), Verdict::Valid),
     ] {
         let recovery = Value { shard: Some(0), recovery_ms, ..Value::default() };
-        let events = vec![sample.clone(), event(100, Act::Recovered, recovery)];
+        let events = vec![sample.clone(), event(100, Action::Recovered, recovery)];
         assert_eq!(verdict_of(events), expected, "{recovery_ms:?} with {sample:?}");
     }
 }
@@ -42,7 +42,7 @@ fn slow_recovery_is_excused_only_by_enough_starvation_during_it() {
 #[test]
 fn starvation_excuses_a_watchdog_exit_but_no_panic() {
     let exit = |log: &str| {
-        event(100, Act::Ended, Value { note: Some(log.to_owned()), ..Value::default() })
+        event(100, Action::Ended, Value { note: Some(log.to_owned()), ..Value::default() })
     };
     let starved = || sample(85..99, 0, 13_000);
     assert_eq!(verdict_of(vec![starved(), exit("the disk hangs")]), Verdict::Insufficient);
@@ -59,16 +59,16 @@ fn safety_violation_is_invalid_however_starved() {
         Property::DrainedLeadsNothing,
     ];
     for property in Property::ALL.into_iter().filter(|property| !timed.contains(property)) {
-        let (name, lie) = lies::about(property).pop().expect("every property has one");
+        let (name, mutation) = mutations::about(property).pop().expect("every property has one");
         let falsified = (0..SEEDS_MAX).find_map(|seed| {
-            let (mut history, mut dice) = (world::history(seed, OPERATIONS), Dice::new(seed, name));
+            let (mut history, mut rng) = (world::history(seed, OPERATIONS), Rng::new(seed, name));
             if Property::OF_VERBS.iter().any(|(of, _)| *of == property) {
-                verbs::append(&mut history, &mut dice);
+                verbs::append(&mut history, &mut rng);
             }
-            lie(&mut history, &mut dice).map(|()| history)
+            mutation(&mut history, &mut rng).map(|()| history)
         });
         let mut history = falsified.expect("some history fits");
-        history.events.push(event(999, Act::Recovered, Value::default()));
+        history.events.push(event(999, Action::Recovered, Value::default()));
         history.events.push(sample(0..1_000, 900_000, 90_000));
         let report = check::judge(&history);
         assert!(report.inconclusive() > 0 && report.broken().contains(&property), "{name}");

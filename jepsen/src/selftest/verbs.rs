@@ -1,12 +1,12 @@
 //! A valid script of operators' verbs, and falsifications of its labelled steps.
 
-use super::lies::{Lie, invented};
-use crate::dice::Dice;
+use super::mutations::{Mutation, invented};
 use crate::history::Kind::{Fail, Info, Ok};
-use crate::history::{Act, Event, History, Kind, MS, Process, Value};
+use crate::history::{Action, Event, History, Kind, MS, Process, Value};
+use crate::rng::Rng;
 use crate::workload::Workload;
 
-pub(super) const STOP_LIES: [Lie; 5] = [
+pub(super) const STOP_MUTATIONS: [Mutation; 5] = [
     ("a paused item sells", |h, _| edit(h, "buy while paused", |e| e.kind = Ok)),
     ("a closed item sells", |h, _| edit(h, "buy while closed", |e| e.kind = Ok)),
     ("a closed item reopens", |h, _| edit(h, "reopen", |e| e.kind = Ok)),
@@ -14,12 +14,12 @@ pub(super) const STOP_LIES: [Lie; 5] = [
     ("a pause is confirmed early", |h, _| edit(h, "partial", |e| e.value.status = Some(200))),
 ];
 
-pub(super) const MOVE_LIES: [Lie; 2] = [
+pub(super) const MOVE_MUTATIONS: [Mutation; 2] = [
     ("a retry moves again", |h, _| edit(h, "move again", |e| e.value.sent = Some(999))),
     ("two moves share a unit", |h, _| edit(h, "next move", |e| e.value.quantity = Some(3))),
 ];
 
-pub(super) const DELETION_LIES: [Lie; 6] = [
+pub(super) const DELETION_MUTATIONS: [Mutation; 6] = [
     ("a held item is deleted", |h, _| edit(h, "delete while held", |e| e.kind = Ok)),
     ("an open hold vanishes", |h, _| {
         edit(h, "early confirm", |e| e.error = Some("not-found".to_owned()))
@@ -41,7 +41,7 @@ fn edit(history: &mut History, label: &str, change: fn(&mut Event)) -> Option<()
 }
 
 /// Appends an operation that overlaps no other.
-pub(super) fn push(history: &mut History, f: Act, outcome: Kind, value: Value) {
+pub(super) fn push(history: &mut History, f: Action, outcome: Kind, value: Value) {
     let client = 3_000_000 + history.events.len() as u64;
     for kind in [Kind::Invoke, outcome] {
         let (index, time) =
@@ -53,7 +53,7 @@ pub(super) fn push(history: &mut History, f: Act, outcome: Kind, value: Value) {
 }
 
 /// Appends the script. The seed decides which responses are lost.
-pub(super) fn append(history: &mut History, dice: &mut Dice) {
+pub(super) fn append(history: &mut History, rng: &mut Rng) {
     let plain = || Value {
         item: Some("gig".to_owned()),
         workload: Some(Workload::ReCreate.name().to_owned()),
@@ -65,34 +65,34 @@ pub(super) fn append(history: &mut History, dice: &mut Dice) {
     let granted = |key: &str| Value { row: Some(invented("gig", key)), ..keyed(key) };
     let moved = |key: &str, sent| Value { quantity: Some(2), sent: Some(sent), ..keyed(key) };
     let first_hold = || Value { hold: Some(invented("gig", "first").id), ..plain() };
-    let sent = dice.between(2, 50);
-    let mut maybe_lost = |kind| if dice.percent(50) { Info } else { kind };
+    let sent = rng.between(2, 50);
+    let mut maybe_lost = |kind| if rng.percent(50) { Info } else { kind };
     let script = [
-        ("create", Act::Create, Ok, numbered(1)),
-        ("buy", Act::Place, Ok, granted("first")),
-        ("delete while held", Act::Delete, maybe_lost(Fail), plain()),
-        ("early confirm", Act::Confirm, Fail, first_hold()),
-        ("confirm", Act::Confirm, Ok, first_hold()),
-        ("delete", Act::Delete, Ok, numbered(1)),
-        ("read deleted", Act::Stock, Fail, plain()),
-        ("create again", Act::Create, Ok, numbered(2)),
-        ("read successor", Act::Stock, Ok, Value { sold: Some(0), ..plain() }),
-        ("buy successor", Act::Place, Ok, granted("second")),
-        ("move", Act::Move, Ok, moved("m1", sent)),
-        ("next move", Act::Move, Ok, moved("m2", sent + 2)),
-        ("move again", Act::Move, Ok, moved("m1", sent)),
-        ("partial", Act::Pause, Ok, Value { status: Some(202), ..plain() }),
-        ("buy on a lagging shard", Act::Place, Ok, granted("third")),
-        ("pause", Act::Pause, Ok, plain()),
-        ("retry while paused", Act::Place, Ok, granted("third")),
-        ("buy while paused", Act::Place, Fail, keyed("fourth")),
-        ("resume", Act::Resume, maybe_lost(Ok), plain()),
-        ("buy after resume", Act::Place, Ok, granted("fifth")),
-        ("close", Act::Close, Ok, plain()),
-        ("reopen", Act::Resume, maybe_lost(Fail), plain()),
-        ("buy while closed", Act::Place, Fail, keyed("sixth")),
+        ("create", Action::Create, Ok, numbered(1)),
+        ("buy", Action::Place, Ok, granted("first")),
+        ("delete while held", Action::Delete, maybe_lost(Fail), plain()),
+        ("early confirm", Action::Confirm, Fail, first_hold()),
+        ("confirm", Action::Confirm, Ok, first_hold()),
+        ("delete", Action::Delete, Ok, numbered(1)),
+        ("read deleted", Action::Stock, Fail, plain()),
+        ("create again", Action::Create, Ok, numbered(2)),
+        ("read successor", Action::Stock, Ok, Value { sold: Some(0), ..plain() }),
+        ("buy successor", Action::Place, Ok, granted("second")),
+        ("move", Action::Move, Ok, moved("m1", sent)),
+        ("next move", Action::Move, Ok, moved("m2", sent + 2)),
+        ("move again", Action::Move, Ok, moved("m1", sent)),
+        ("partial", Action::Pause, Ok, Value { status: Some(202), ..plain() }),
+        ("buy on a lagging shard", Action::Place, Ok, granted("third")),
+        ("pause", Action::Pause, Ok, plain()),
+        ("retry while paused", Action::Place, Ok, granted("third")),
+        ("buy while paused", Action::Place, Fail, keyed("fourth")),
+        ("resume", Action::Resume, maybe_lost(Ok), plain()),
+        ("buy after resume", Action::Place, Ok, granted("fifth")),
+        ("close", Action::Close, Ok, plain()),
+        ("reopen", Action::Resume, maybe_lost(Fail), plain()),
+        ("buy while closed", Action::Place, Fail, keyed("sixth")),
     ];
-    for (label, act, outcome, value) in script {
-        push(history, act, outcome, Value { note: Some(label.to_owned()), ..value });
+    for (label, action, outcome, value) in script {
+        push(history, action, outcome, Value { note: Some(label.to_owned()), ..value });
     }
 }

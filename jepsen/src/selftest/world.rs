@@ -2,17 +2,17 @@
 //! shards with a log and leaders, unanswered operations that were done or not, expiry, and the
 //! final reads. Seeded: the same seed, the same history.
 
-mod drawing;
+mod generate;
 mod members;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 
-use crate::check::book::FINAL;
-use crate::dice::{Dice, mix};
-use crate::history::{Act, Commit, Event, History, Kind, Process, Row, Standing, Value};
-use crate::model::{Ask, Item, Reply, Slot, Step};
-use crate::recorder::Beside;
+use crate::check::index::FINAL;
+use crate::history::{Action, Commit, Event, History, HoldRow, HoldState, Kind, Process, Value};
+use crate::model::{Item, KeyState, Placement, Reply, Step};
+use crate::recorder::EventDetails;
+use crate::rng::{Rng, mix};
 use crate::workload::LONG_MS;
 
 const PROCESSES: u64 = 6;
@@ -37,7 +37,7 @@ struct Log {
 
 /// A key of an item.
 #[derive(Debug, Clone)]
-struct Key {
+struct SimKey {
     name: String,
     buyer: Option<usize>,
     quantity: u64,
@@ -49,33 +49,33 @@ struct Key {
 
 /// An item.
 #[derive(Debug)]
-struct Thing {
+struct SimItem {
     name: String,
     shard: u64,
     ttl_ms: u64,
     limit: Option<u64>,
     total: u64,
     model: Item,
-    keys: Vec<Key>,
+    keys: Vec<SimKey>,
     adjusts: usize,
 }
 
 /// What a client does.
 #[derive(Debug, Clone)]
 struct Task {
-    act: Act,
-    thing: usize,
+    action: Action,
+    sim_item: usize,
     step: Step,
     value: Value,
     invoked: u64,
     /// Whether it reaches the cluster, and whether its answer comes back.
     arrives: bool,
     answers: bool,
-    told: Option<(Kind, Value, Option<Commit>, Option<String>)>,
+    output: Option<(Kind, Value, Option<Commit>, Option<String>)>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Moment {
+enum Phase {
     Invoke,
     Effect,
     Complete,
@@ -84,13 +84,13 @@ enum Moment {
 /// The world.
 #[derive(Debug)]
 pub(super) struct World {
-    dice: Dice,
+    rng: Rng,
     now: u64,
     /// By how much ledger time has followed the clocks at once.
     leapt_ms: u64,
     events: Vec<Event>,
     logs: Vec<Log>,
-    things: Vec<Thing>,
+    items: Vec<SimItem>,
     tasks: BTreeMap<u64, Task>,
     process: Vec<u64>,
     /// What a client has to do next: the retry or the void of what was not answered.
@@ -114,16 +114,16 @@ pub(super) fn history(seed: u64, operations: u64) -> History {
 
 impl World {
     fn new(seed: u64, wanted: u64) -> World {
-        let mut dice = Dice::new(seed, "world");
+        let mut rng = Rng::new(seed, "world");
         let log = |_| Log { index: 1, term: 1, node: 1, decided: 0, stamp_ms: 0, sealed: true };
-        let mut things = Vec::new();
+        let mut items = Vec::new();
         for (at, (name, ttl_ms, limit)) in
             [("plain", LONG_MS, None), ("limited", LONG_MS, Some(4)), ("timed", 60, None)]
                 .into_iter()
                 .enumerate()
         {
-            let total = dice.between(6, 14);
-            things.push(Thing {
+            let total = rng.between(6, 14);
+            items.push(SimItem {
                 name: format!("{name}-{seed}"),
                 shard: at as u64 % SHARDS,
                 ttl_ms,
@@ -135,12 +135,12 @@ impl World {
             });
         }
         World {
-            dice,
+            rng,
             now: MS,
             leapt_ms: 0,
             events: Vec::new(),
             logs: (0..SHARDS).map(log).collect(),
-            things,
+            items,
             tasks: BTreeMap::new(),
             process: (0..PROCESSES).collect(),
             pending: BTreeMap::new(),
@@ -148,35 +148,52 @@ impl World {
         }
     }
 
-    fn note(&mut self, kind: Kind, process: Process, f: Act, value: Value, beside: Beside) {
+    fn note(
+        &mut self,
+        kind: Kind,
+        process: Process,
+        f: Action,
+        value: Value,
+        details: EventDetails,
+    ) {
         self.now += 1;
-        let Beside { node, commit, error } = beside;
+        let EventDetails { node, commit, error } = details;
         let index = self.events.len() as u64;
         let time = self.now;
         self.events.push(Event { index, time, kind, process, f, value, node, commit, error });
     }
 
-    fn say(&mut self, act: Act, value: Value, node: Option<u64>) {
-        let beside = Beside { node, ..Beside::default() };
-        self.note(Kind::Info, Process::nemesis(), act, value, beside);
+    fn record_info(&mut self, action: Action, value: Value, node: Option<u64>) {
+        let details = EventDetails { node, ..EventDetails::default() };
+        self.note(Kind::Info, Process::nemesis(), action, value, details);
     }
 
     fn create(&mut self) {
-        for at in 0..self.things.len() {
-            let thing = &self.things[at];
+        for at in 0..self.items.len() {
+            let sim_item = &self.items[at];
             let value = Value {
-                item: Some(thing.name.clone()),
-                total: Some(thing.total),
-                limit: thing.limit,
-                ttl_ms: Some(thing.ttl_ms),
+                item: Some(sim_item.name.clone()),
+                total: Some(sim_item.total),
+                limit: sim_item.limit,
+                ttl_ms: Some(sim_item.ttl_ms),
                 ..Value::default()
             };
-            let told = Value { status: Some(201), home_shard: Some(thing.shard), ..value.clone() };
-            let shard = thing.shard;
+            let output =
+                Value { status: Some(201), home_shard: Some(sim_item.shard), ..value.clone() };
+            let shard = sim_item.shard;
             let process = Process::Client(0);
-            self.note(Kind::Invoke, process.clone(), Act::Create, value, Beside::default());
-            let beside = Beside { commit: Some(self.append(shard, self.now)), ..Beside::default() };
-            self.note(Kind::Ok, process, Act::Create, told, beside);
+            self.note(
+                Kind::Invoke,
+                process.clone(),
+                Action::Create,
+                value,
+                EventDetails::default(),
+            );
+            let details = EventDetails {
+                commit: Some(self.append(shard, self.now)),
+                ..EventDetails::default()
+            };
+            self.note(Kind::Ok, process, Action::Create, output, details);
         }
     }
 
@@ -188,7 +205,7 @@ impl World {
         &mut self.logs[usize::try_from(shard).expect("few")]
     }
 
-    fn stand(&mut self, shard: u64) -> Commit {
+    fn read_position(&mut self, shard: u64) -> Commit {
         let log = self.log(shard);
         log.sealed = true;
         Commit { shard, index: log.index, term: log.term, node: log.node }
@@ -196,7 +213,7 @@ impl World {
 
     /// Adds a change to the log: to the last entry, if it may still grow, else to a new one.
     fn append(&mut self, shard: u64, invoked: u64) -> Commit {
-        let (now, joins, stamp_ms) = (self.now, self.dice.percent(60), self.ledger_ms());
+        let (now, joins, stamp_ms) = (self.now, self.rng.percent(60), self.ledger_ms());
         let log = self.log(shard);
         if log.sealed || invoked >= log.decided || !joins || stamp_ms > log.stamp_ms {
             log.index += 1;
@@ -208,47 +225,47 @@ impl World {
     }
 
     fn work(&mut self) {
-        let mut queue: BinaryHeap<Reverse<(u64, Moment, u64)>> = BinaryHeap::new();
+        let mut queue: BinaryHeap<Reverse<(u64, Phase, u64)>> = BinaryHeap::new();
         for client in 0..PROCESSES {
-            queue.push(Reverse((self.now + self.dice.below(MS), Moment::Invoke, client)));
+            queue.push(Reverse((self.now + self.rng.below(MS), Phase::Invoke, client)));
         }
         let mut begun = 0;
         while let Some(Reverse((time, moment, client))) = queue.pop() {
             self.now = self.now.max(time);
             self.elect();
             match moment {
-                Moment::Invoke => {
+                Phase::Invoke => {
                     if begun >= self.wanted && !self.pending.contains_key(&client) {
                         continue;
                     }
                     begun += 1;
                     self.invoke(client);
-                    let at = self.now + self.dice.between(1, 2 * MS);
-                    queue.push(Reverse((at, Moment::Effect, client)));
+                    let at = self.now + self.rng.between(1, 2 * MS);
+                    queue.push(Reverse((at, Phase::Effect, client)));
                 }
-                Moment::Effect => {
+                Phase::Effect => {
                     self.effect(client);
-                    let at = self.now + self.dice.between(1, 2 * MS);
-                    queue.push(Reverse((at, Moment::Complete, client)));
+                    let at = self.now + self.rng.between(1, 2 * MS);
+                    queue.push(Reverse((at, Phase::Complete, client)));
                 }
-                Moment::Complete => {
+                Phase::Complete => {
                     self.complete(client);
-                    let at = self.now + self.dice.between(1, MS);
-                    queue.push(Reverse((at, Moment::Invoke, client)));
+                    let at = self.now + self.rng.between(1, MS);
+                    queue.push(Reverse((at, Phase::Invoke, client)));
                 }
             }
         }
     }
 
     fn elect(&mut self) {
-        if self.dice.below(60) > 0 {
+        if self.rng.below(60) > 0 {
             return;
         }
-        let (shard, node) = (self.dice.below(SHARDS), self.dice.between(1, NODES));
-        self.leapt_ms += self.dice.below(90);
+        let (shard, node) = (self.rng.below(SHARDS), self.rng.between(1, NODES));
+        self.leapt_ms += self.rng.below(90);
         self.lead(shard, node);
         let value = Value { shard: Some(shard), recovery_ms: Some(300), ..Value::default() };
-        self.say(Act::Recovered, value, None);
+        self.record_info(Action::Recovered, value, None);
     }
 
     fn lead(&mut self, shard: u64, node: u64) {
@@ -260,26 +277,26 @@ impl World {
         let term = log.term;
         let leads =
             Value { shard: Some(shard), term: Some(term), leader: Some(node), ..Value::default() };
-        self.say(Act::Leader, leads, Some(node));
+        self.record_info(Action::Leader, leads, Some(node));
     }
 
     fn invoke(&mut self, client: u64) {
         let mut task = self.pending.remove(&client).unwrap_or_else(|| self.draw());
         task.invoked = self.now;
-        task.told = None;
-        let fate = self.dice.below(100);
+        task.output = None;
+        let fate = self.rng.below(100);
         (task.arrives, task.answers) = (fate > 2, fate > 5);
         let process = Process::Client(self.process[usize::try_from(client).expect("few")]);
-        self.note(Kind::Invoke, process, task.act, task.value.clone(), asked_of(1));
+        self.note(Kind::Invoke, process, task.action, task.value.clone(), sent_to(1));
         self.tasks.insert(client, task);
     }
 
     /// Deadlines that have passed on a shard.
-    fn lapse(&mut self, thing: usize) {
+    fn expire_overdue(&mut self, sim_item: usize) {
         let now = self.ledger_ms();
-        let item = &mut self.things[thing];
+        let item = &mut self.items[sim_item];
         for key in 0..item.keys.len() {
-            if item.model.slot(key) == Slot::Held && item.keys[key].expires_at <= now {
+            if item.model.slot(key) == KeyState::Held && item.keys[key].expires_at <= now {
                 item.model.step(Step::Expire { key });
             }
         }
@@ -288,34 +305,35 @@ impl World {
     fn effect(&mut self, client: u64) {
         let mut task = self.tasks.remove(&client).expect("it was invoked");
         if task.arrives {
-            self.lapse(task.thing);
-            let item = &mut self.things[task.thing];
+            self.expire_overdue(task.sim_item);
+            let item = &mut self.items[task.sim_item];
             let before = item.model.fingerprint();
             let reply = item.model.step(task.step);
             let changed = item.model.fingerprint() != before
-                || (task.act == Act::Extend && reply == Reply::Hold(Slot::Held));
+                || (task.action == Action::Extend && reply == Reply::Hold(KeyState::Held));
             let shard = item.shard;
-            let commit = if changed { self.append(shard, task.invoked) } else { self.stand(shard) };
-            self.restate(&task, changed, commit.index);
-            task.told = Some(self.tell(&task, reply, changed, commit));
+            let commit =
+                if changed { self.append(shard, task.invoked) } else { self.read_position(shard) };
+            self.update_row(&task, changed, commit.index);
+            task.output = Some(self.respond(&task, reply, changed, commit));
         }
         self.tasks.insert(client, task);
     }
 
     /// Keeps the rows up to date.
-    fn restate(&mut self, task: &Task, changed: bool, index: u64) {
+    fn update_row(&mut self, task: &Task, changed: bool, index: u64) {
         let now = self.ledger_ms();
-        let item = &mut self.things[task.thing];
+        let item = &mut self.items[task.sim_item];
         let ttl_ms = item.ttl_ms;
         let key = match task.step {
-            Step::Place(Ask { key, .. })
+            Step::Place(Placement { key, .. })
             | Step::Confirm { key, .. }
             | Step::Release { key }
             | Step::Return { key }
             | Step::Extend { key } => key,
             Step::Void(_)
             | Step::Receipt { .. }
-            | Step::Look { .. }
+            | Step::ReadHold { .. }
             | Step::Stock
             | Step::Adjust { .. }
             | Step::Expire { .. } => return,
@@ -326,29 +344,29 @@ impl World {
         let slot = item.model.slot(key);
         let row = &mut item.keys[key];
         row.revision = index;
-        row.sold = if let Slot::Sold { units } = slot { units } else { 0 };
-        if task.act == Act::Place {
+        row.sold = if let KeyState::Sold { units } = slot { units } else { 0 };
+        if task.action == Action::Place {
             row.placed_at = now;
             row.expires_at = now + ttl_ms;
         }
-        if task.act == Act::Extend {
+        if task.action == Action::Extend {
             row.expires_at = row.expires_at.max(now + ttl_ms);
         }
     }
 
-    fn row(&self, thing: usize, key: usize) -> Option<Row> {
-        let item = &self.things[thing];
+    fn row(&self, sim_item: usize, key: usize) -> Option<HoldRow> {
+        let item = &self.items[sim_item];
         let state = match item.model.slot(key) {
-            Slot::Free | Slot::Voided => return None,
-            Slot::Held => Standing::Held,
-            Slot::Sold { .. } => Standing::Sold,
-            Slot::Released => Standing::Released,
-            Slot::Expired => Standing::Expired,
-            Slot::Returned => Standing::Returned,
+            KeyState::Free | KeyState::Voided => return None,
+            KeyState::Held => HoldState::Held,
+            KeyState::Sold { .. } => HoldState::Sold,
+            KeyState::Released => HoldState::Released,
+            KeyState::Expired => HoldState::Expired,
+            KeyState::Returned => HoldState::Returned,
         };
         let known = &item.keys[key];
-        Some(Row {
-            id: id(thing, key),
+        Some(HoldRow {
+            id: id(sim_item, key),
             state,
             quantity: known.quantity,
             sold: known.sold,
@@ -362,7 +380,7 @@ impl World {
     }
 
     /// Words an answer.
-    fn tell(
+    fn respond(
         &self,
         task: &Task,
         reply: Reply,
@@ -371,18 +389,18 @@ impl World {
     ) -> (Kind, Value, Option<Commit>, Option<String>) {
         let mut value = task.value.clone();
         let key = match task.step {
-            Step::Place(Ask { key, .. })
-            | Step::Void(Ask { key, .. })
+            Step::Place(Placement { key, .. })
+            | Step::Void(Placement { key, .. })
             | Step::Confirm { key, .. }
             | Step::Release { key }
             | Step::Return { key }
             | Step::Extend { key }
             | Step::Receipt { key }
-            | Step::Look { key } => Some(key),
+            | Step::ReadHold { key } => Some(key),
             Step::Stock | Step::Adjust { .. } | Step::Expire { .. } => None,
         };
-        value.row = key.and_then(|key| self.row(task.thing, key));
-        value.replayed = (task.act.changes() && !changed).then_some(true);
+        value.row = key.and_then(|key| self.row(task.sim_item, key));
+        value.replayed = (task.action.changes() && !changed).then_some(true);
         value.status = Some(200);
         let no = |slug: &str| {
             let mut value = task.value.clone();
@@ -391,11 +409,11 @@ impl World {
         };
         match reply {
             Reply::Hold(_) => {
-                value.receipt =
-                    matches!(task.act, Act::Receipt | Act::Void).then(|| "committed".to_owned());
+                value.receipt = matches!(task.action, Action::Receipt | Action::Void)
+                    .then(|| "committed".to_owned());
             }
             Reply::Voided => value.receipt = Some("voided".to_owned()),
-            Reply::NotFound if task.act == Act::Receipt => {
+            Reply::NotFound if task.action == Action::Receipt => {
                 value.receipt = Some("not_found".to_owned());
             }
             Reply::NotFound => return no("not-found"),
@@ -410,8 +428,8 @@ impl World {
             Reply::BuyerLimit => return no("buyer-limit"),
             Reply::KeyVoided => return no("key-voided"),
             Reply::KeyReused => return no("idempotency-key-reused"),
-            Reply::Ended(Slot::Sold { .. }) => return no("hold-confirmed"),
-            Reply::Ended(Slot::Expired) => return no("hold-expired"),
+            Reply::Ended(KeyState::Sold { .. }) => return no("hold-confirmed"),
+            Reply::Ended(KeyState::Expired) => return no("hold-expired"),
             Reply::Ended(_) => return no("hold-released"),
             Reply::NotSold => return no("hold-not-sold"),
             Reply::Committed => return no("stock-committed"),
@@ -424,28 +442,28 @@ impl World {
         let task = self.tasks.remove(&client).expect("it was invoked");
         let at = usize::try_from(client).expect("few");
         let process = Process::Client(self.process[at]);
-        let told = task.told.clone().filter(|_| task.answers);
-        if let Some((kind, value, commit, error)) = told {
+        let output = task.output.clone().filter(|_| task.answers);
+        if let Some((kind, value, commit, error)) = output {
             return self.note(
                 kind,
                 process,
-                task.act,
+                task.action,
                 value,
-                Beside { commit, error, ..asked_of(1) },
+                EventDetails { commit, error, ..sent_to(1) },
             );
         }
-        let lost = Beside { error: Some("no answer in time".to_owned()), ..asked_of(1) };
-        if !task.act.changes() {
-            return self.note(Kind::Fail, process, task.act, task.value, lost);
+        let lost = EventDetails { error: Some("no answer in time".to_owned()), ..sent_to(1) };
+        if !task.action.changes() {
+            return self.note(Kind::Fail, process, task.action, task.value, lost);
         }
-        self.note(Kind::Info, process, task.act, task.value.clone(), lost);
+        self.note(Kind::Info, process, task.action, task.value.clone(), lost);
         self.process[at] += PROCESSES;
         // The same again, or a void.
-        let gives_up = self.dice.percent(50);
+        let gives_up = self.rng.percent(50);
         let next = if let (Step::Place(ask), true) = (task.step, gives_up) {
-            self.task(task.thing, Act::Void, Step::Void(ask))
+            self.task(task.sim_item, Action::Void, Step::Void(ask))
         } else {
-            self.task(task.thing, task.act, task.step)
+            self.task(task.sim_item, task.action, task.step)
         };
         self.pending.insert(client, next);
     }
@@ -453,17 +471,17 @@ impl World {
     /// Begins the final phase: clients have settled what was not answered.
     fn settle(&mut self) {
         let value = Value { note: Some(FINAL.to_owned()), ..Value::default() };
-        self.say(Act::Note, value, None);
+        self.record_info(Action::Note, value, None);
     }
 
     fn finish(&mut self) {
-        for thing in 0..self.things.len() {
-            self.lapse(thing);
-            for act in [Act::Holds, Act::Stock, Act::Audit] {
-                self.read(thing, act, "linearizable", 1);
+        for sim_item in 0..self.items.len() {
+            self.expire_overdue(sim_item);
+            for action in [Action::Holds, Action::Stock, Action::Audit] {
+                self.read(sim_item, action, "linearizable", 1);
             }
             for node in 1..=NODES {
-                self.read(thing, Act::Holds, "local", node);
+                self.read(sim_item, Action::Holds, "local", node);
             }
         }
         for shard in 0..SHARDS {
@@ -475,7 +493,7 @@ impl World {
                     digest: Some(format!("{:016x}", mix(shard ^ mix(index)))),
                     ..Value::default()
                 };
-                self.say(Act::Digest, value, Some(node));
+                self.record_info(Action::Digest, value, Some(node));
             }
         }
         let value = Value {
@@ -484,43 +502,43 @@ impl World {
             stayed_out: Some(true),
             ..Value::default()
         };
-        self.say(Act::FaultStart, value, None);
+        self.record_info(Action::FaultStart, value, None);
         for node in 1..=NODES {
             let value =
                 Value { nodes: Some(vec![node]), recovery_ms: Some(40), ..Value::default() };
-            self.say(Act::Recovered, value, None);
+            self.record_info(Action::Recovered, value, None);
         }
     }
 
-    fn read(&mut self, thing: usize, act: Act, consistency: &str, node: u64) {
-        let item = &self.things[thing];
-        let asked = Value {
+    fn read(&mut self, sim_item: usize, action: Action, consistency: &str, node: u64) {
+        let item = &self.items[sim_item];
+        let input = Value {
             item: Some(item.name.clone()),
             consistency: Some(consistency.to_owned()),
             ..Value::default()
         };
-        let mut told = Value { status: Some(200), ..asked.clone() };
-        if act == Act::Holds {
-            let rows = (0..item.keys.len()).filter_map(|key| self.row(thing, key));
-            told.rows = Some(rows.collect());
+        let mut output = Value { status: Some(200), ..input.clone() };
+        if action == Action::Holds {
+            let rows = (0..item.keys.len()).filter_map(|key| self.row(sim_item, key));
+            output.rows = Some(rows.collect());
         } else {
             let model = &item.model;
-            (told.available, told.held) = (Some(model.available), Some(model.held));
-            (told.sold, told.total) = (Some(model.sold), Some(model.total));
-            (told.in_transit, told.written_off) = (Some(0), Some(0));
-            told.conserved = (act == Act::Audit).then_some(true);
+            (output.available, output.held) = (Some(model.available), Some(model.held));
+            (output.sold, output.total) = (Some(model.sold), Some(model.total));
+            (output.in_transit, output.written_off) = (Some(0), Some(0));
+            output.conserved = (action == Action::Audit).then_some(true);
         }
-        let commit = Some(self.stand(self.things[thing].shard));
+        let commit = Some(self.read_position(self.items[sim_item].shard));
         let process = Process::Client(1_000_000);
-        self.note(Kind::Invoke, process.clone(), act, asked, asked_of(node));
-        self.note(Kind::Ok, process, act, told, Beside { commit, ..asked_of(node) });
+        self.note(Kind::Invoke, process.clone(), action, input, sent_to(node));
+        self.note(Kind::Ok, process, action, output, EventDetails { commit, ..sent_to(node) });
     }
 }
 
-fn asked_of(node: u64) -> Beside {
-    Beside { node: Some(node), ..Beside::default() }
+fn sent_to(node: u64) -> EventDetails {
+    EventDetails { node: Some(node), ..EventDetails::default() }
 }
 
-fn id(thing: usize, key: usize) -> String {
-    format!("hld_{thing}_{key}")
+fn id(sim_item: usize, key: usize) -> String {
+    format!("hld_{sim_item}_{key}")
 }

@@ -3,7 +3,7 @@
 use std::fmt::Write;
 
 use super::escape;
-use super::series::{Series, Served, Stretch};
+use super::series::{Interval, Series, Served};
 use crate::nemesis::{Family, Fault};
 
 /// The label and colour of each family of faults.
@@ -12,7 +12,7 @@ pub(super) const FAMILIES: [(Family, &str, &str); 6] = [
     (Family::Process, "Processes", "#8f6bc9"),
     (Family::Clock, "Clocks", "#3ba6a6"),
     (Family::Disk, "Disks", "#d08a2e"),
-    (Family::Rest, "Stored data", "#a0527a"),
+    (Family::Corruption, "Stored data", "#a0527a"),
     (Family::Members, "Membership", "#4f7d3a"),
 ];
 
@@ -23,7 +23,7 @@ const LEFT: f64 = 92.0;
 const OUTCOMES: [(&str, &str); 4] =
     [("#58a55c", "ok"), ("#7f9cc0", "refused"), ("#b9b9c4", "turned away"), ("#e0602e", "unknown")];
 /// So many times as many decided as undecided is nearly all.
-const MOSTLY: u64 = 9;
+const HEALTHY_RATIO: u64 = 9;
 /// The height of a lane.
 const LANE: f64 = 22.0;
 /// Colours of nodes.
@@ -87,8 +87,8 @@ fn legend(page: &mut String) {
         let _ = write!(page, "<span style=\"color:{fill}\">&#9632;</span> {label} ");
     }
     page.push_str("&middot; Operations: ");
-    for (fill, word) in OUTCOMES {
-        let _ = write!(page, "<span style=\"color:{fill}\">&#9632;</span> {word} ");
+    for (fill, label) in OUTCOMES {
+        let _ = write!(page, "<span style=\"color:{fill}\">&#9632;</span> {label} ");
     }
     page.push_str("&middot; hover over anything for its figures.</p>\n");
 }
@@ -98,38 +98,38 @@ impl Chart<'_> {
         LEFT + (WIDTH - LEFT - 8.0) * float(time) / float(self.series.end)
     }
 
-    fn heading(&mut self, words: &str) {
+    fn heading(&mut self, caption: &str) {
         self.y += 20.0;
         let y = self.y - 6.0;
         let _ =
-            writeln!(self.page, "<text class=\"name\" x=\"{LEFT}\" y=\"{y:.1}\">{words}</text>");
+            writeln!(self.page, "<text class=\"name\" x=\"{LEFT}\" y=\"{y:.1}\">{caption}</text>");
     }
 
-    fn name(&mut self, words: &str) {
+    fn name(&mut self, caption: &str) {
         let y = self.y + LANE / 2.0 + 3.0;
-        let _ = writeln!(self.page, "<text x=\"4\" y=\"{y:.1}\">{}</text>", escape(words));
+        let _ = writeln!(self.page, "<text x=\"4\" y=\"{y:.1}\">{}</text>", escape(caption));
     }
 
-    fn bar(&mut self, from: f64, to: f64, y: f64, height: f64, fill: &str, words: &str) {
+    fn bar(&mut self, from: f64, to: f64, y: f64, height: f64, fill: &str, caption: &str) {
         let width = (to - from).max(1.0);
         let _ = writeln!(
             self.page,
             "<rect x=\"{from:.1}\" y=\"{y:.1}\" width=\"{width:.1}\" height=\"{height:.1}\" \
              fill=\"{fill}\"><title>{}</title></rect>",
-            escape(words)
+            escape(caption)
         );
     }
 
-    fn label(&mut self, from: f64, to: f64, words: &str) {
+    fn label(&mut self, from: f64, to: f64, caption: &str) {
         // About six units a character.
         let fits = (to - from) / 6.0;
-        if fits > float(words.len() as u64) {
+        if fits > float(caption.len() as u64) {
             let y = self.y + LANE / 2.0 + 3.0;
             let x = from + 3.0;
             let _ = writeln!(
                 self.page,
                 "<text x=\"{x:.1}\" y=\"{y:.1}\" style=\"fill:#fff;pointer-events:none\">{}</text>",
-                escape(words)
+                escape(caption)
             );
         }
     }
@@ -143,13 +143,13 @@ impl Chart<'_> {
         );
     }
 
-    fn hits(&mut self, node: u64, hits: &[Stretch]) {
+    fn hits(&mut self, node: u64, hits: &[Interval]) {
         self.name(&format!("node {node}"));
         self.rule();
         for hit in hits {
             let (from, to) = (self.x(hit.from), self.x(hit.to));
-            let words = format!("{}: {}", hit.label, hit.words);
-            self.bar(from, to, self.y, LANE - 4.0, colour(&hit.label), &words);
+            let caption = format!("{}: {}", hit.label, hit.caption);
+            self.bar(from, to, self.y, LANE - 4.0, colour(&hit.label), &caption);
             self.label(from, to, &hit.label);
         }
         self.y += LANE;
@@ -168,13 +168,13 @@ impl Chart<'_> {
         self.y += LANE;
     }
 
-    fn leaders(&mut self, shard: u64, leaders: &[Stretch]) {
+    fn leaders(&mut self, shard: u64, leaders: &[Interval]) {
         self.name(&format!("shard {shard}"));
         self.rule();
         for lead in leaders {
             let (from, to) = (self.x(lead.from), self.x(lead.to));
             let at = usize::try_from(lead.node).unwrap_or(0).saturating_sub(1) % NODES.len();
-            self.bar(from, to - 1.0, self.y, LANE - 4.0, NODES[at], &lead.words);
+            self.bar(from, to - 1.0, self.y, LANE - 4.0, NODES[at], &lead.caption);
             self.label(from, to, &lead.label);
         }
         self.y += LANE;
@@ -188,13 +188,13 @@ impl Chart<'_> {
             let fill = match (decided, undecided) {
                 (0, 0) => continue,
                 (0, _) => "#c2262e",
-                (_, _) if decided >= undecided * MOSTLY => "#58a55c",
+                (_, _) if decided >= undecided * HEALTHY_RATIO => "#58a55c",
                 (_, _) => "#e3b341",
             };
             let from = self.x(at as u64 * self.series.slice);
             let to = self.x((at as u64 + 1) * self.series.slice);
-            let words = format!("{decided} decided, {undecided} not");
-            self.bar(from, to, self.y, LANE - 4.0, fill, &words);
+            let caption = format!("{decided} decided, {undecided} not");
+            self.bar(from, to, self.y, LANE - 4.0, fill, &caption);
         }
         self.y += LANE;
     }
@@ -204,7 +204,7 @@ impl Chart<'_> {
         self.heading(
             "operations a second: ok, refused, turned away (503 or no connection), unknown",
         );
-        let sum = |s: &super::series::Slice| s.ok + s.refused + s.turned_away + s.unknown;
+        let sum = |s: &super::series::Slice| s.ok + s.refused + s.unavailable + s.unknown;
         let seconds = float(self.series.slice) / 1e9;
         // The race and the final reads come as fast as they can: they would flatten all the rest.
         let mut sums: Vec<u64> = self.series.slices.iter().map(sum).collect();
@@ -216,15 +216,15 @@ impl Chart<'_> {
             let from = self.x(at as u64 * self.series.slice);
             let to = self.x((at as u64 + 1) * self.series.slice) - 0.5;
             let mut y = self.y + HEIGHT;
-            let counts = [slice.ok, slice.refused, slice.turned_away, slice.unknown];
-            for (count, (fill, word)) in counts.into_iter().zip(OUTCOMES) {
+            let counts = [slice.ok, slice.refused, slice.unavailable, slice.unknown];
+            for (count, (fill, label)) in counts.into_iter().zip(OUTCOMES) {
                 if count == 0 {
                     continue;
                 }
-                let room = (y - self.y).max(0.0);
-                let height = (HEIGHT * float(count) / float(most)).max(1.0).min(room);
+                let space = (y - self.y).max(0.0);
+                let height = (HEIGHT * float(count) / float(most)).max(1.0).min(space);
                 y -= height;
-                self.bar(from, to, y, height, fill, &format!("{count} {word}"));
+                self.bar(from, to, y, height, fill, &format!("{count} {label}"));
             }
         }
         self.scale(&format!("{top:.0}/s"), "0", HEIGHT);
@@ -249,7 +249,7 @@ impl Chart<'_> {
             let decades = (float(us.max(100)) / 100.0).log10().min(5.0);
             y + HEIGHT - HEIGHT * decades / 5.0
         };
-        for (us, word) in [
+        for (us, label) in [
             (100, "0.1 ms"),
             (1_000, "1 ms"),
             (10_000, "10 ms"),
@@ -261,7 +261,7 @@ impl Chart<'_> {
             let _ = writeln!(
                 self.page,
                 "<line class=\"grid\" x1=\"{LEFT}\" x2=\"{right}\" y1=\"{at:.1}\" y2=\"{at:.1}\"/>\
-                 <text class=\"dim\" x=\"4\" y=\"{:.1}\">{word}</text>",
+                 <text class=\"dim\" x=\"4\" y=\"{:.1}\">{label}</text>",
                 at + 3.0
             );
         }

@@ -9,18 +9,18 @@ mod summary;
 use std::fmt::Write;
 
 use crate::check::Report;
-use crate::history::{Act, Event, History};
+use crate::history::{Action, Event, History};
 use crate::nemesis::Fault;
-use crate::verdict::Judgement;
+use crate::verdict::RunReport;
 use series::Series;
 
 /// Draws a history, with its verdict where there is one.
-pub(crate) fn draw(history: &History, report: &Report, judgement: Option<&Judgement>) -> String {
+pub(crate) fn draw(history: &History, report: &Report, run_report: Option<&RunReport>) -> String {
     let series = Series::read(history);
     let mut page = String::with_capacity(1 << 20);
-    let title = judgement.map_or_else(
+    let title = run_report.map_or_else(
         || "Holdfast partition suite".to_owned(),
-        |j| format!("{}: {} seed {}", j.verdict.word(), j.profile, j.seed),
+        |j| format!("{}: {} seed {}", j.verdict.label(), j.profile, j.seed),
     );
     let _ = write!(
         page,
@@ -29,7 +29,7 @@ pub(crate) fn draw(history: &History, report: &Report, judgement: Option<&Judgem
          <title>{}</title>\n<style>{STYLE}</style></head><body>\n",
         escape(&title)
     );
-    summary::draw(&mut page, history, report, judgement);
+    summary::draw(&mut page, history, report, run_report);
     charts::draw(&mut page, &series);
     properties(&mut page, report);
     faults(&mut page, history);
@@ -74,8 +74,8 @@ fn faults(page: &mut String, history: &History) {
          <table class=\"log\"><tr><th>at<th>lasted<th>fault<th>nodes<th>proof of effect\
          <th>on healing\n",
     );
-    let ends: Vec<&Event> = history.seen(Act::FaultStop).collect();
-    for begun in history.seen(Act::FaultStart) {
+    let ends: Vec<&Event> = history.seen(Action::FaultStop).collect();
+    for begun in history.seen(Action::FaultStart) {
         let value = &begun.value;
         let end = ends.iter().find(|event| event.value.fault_id == value.fault_id);
         let lasted = end.map_or_else(String::new, |end| seconds(end.time - begun.time));
@@ -90,7 +90,7 @@ fn faults(page: &mut String, history: &History) {
             "<tr{class}><td>{}<td>{lasted}<td><b>{}</b><br>{}<td>{}<td>{}<td>{}",
             seconds(begun.time),
             escape(name),
-            Fault::named(name).map_or("", Fault::what),
+            Fault::named(name).map_or("", Fault::description),
             nodes.join(", "),
             cell(proof),
             cell(&healed.join("; "))

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::history::{Act, History, Kind};
+use crate::history::{Action, History, Kind};
 use crate::starvation::Starvation;
 
 /// How many slices of time there are at most.
@@ -10,11 +10,11 @@ const SLICES: u64 = 240;
 
 /// A stretch of time of a node or a shard.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Stretch {
+pub(super) struct Interval {
     pub(super) from: u64,
     pub(super) to: u64,
     pub(super) label: String,
-    pub(super) words: String,
+    pub(super) caption: String,
     /// The node that leads.
     pub(super) node: u64,
 }
@@ -24,7 +24,7 @@ pub(super) struct Stretch {
 pub(super) struct Slice {
     pub(super) ok: u64,
     pub(super) refused: u64,
-    pub(super) turned_away: u64,
+    pub(super) unavailable: u64,
     pub(super) unknown: u64,
     /// Latencies of what was answered, in µs.
     pub(super) latencies: Vec<u64>,
@@ -45,9 +45,9 @@ pub(super) struct Series {
     pub(super) slice: u64,
     pub(super) slices: Vec<Slice>,
     /// By node.
-    pub(super) hits: BTreeMap<u64, Vec<Stretch>>,
+    pub(super) hits: BTreeMap<u64, Vec<Interval>>,
     /// By shard.
-    pub(super) leaders: BTreeMap<u64, Vec<Stretch>>,
+    pub(super) leaders: BTreeMap<u64, Vec<Interval>>,
     pub(super) served: BTreeMap<u64, Vec<Served>>,
     /// When the final reads began.
     pub(super) final_from: Option<u64>,
@@ -66,9 +66,9 @@ impl Series {
         series.starvation = Starvation::of(history);
         series.change(history);
         series.lead(history);
-        let is_final = |value: &str| value == crate::check::book::FINAL;
+        let is_final = |value: &str| value == crate::check::index::FINAL;
         series.final_from = history
-            .seen(Act::Note)
+            .seen(Action::Note)
             .find(|event| event.value.note.as_deref().is_some_and(is_final))
             .map(|event| event.time);
         series
@@ -86,18 +86,18 @@ impl Series {
         let mut home: BTreeMap<String, u64> = BTreeMap::new();
         for op in history.ops() {
             if let (Some(item), Some(shard)) =
-                (op.asked().item.clone(), op.told().and_then(|told| told.home_shard))
+                (op.input().item.clone(), op.output().and_then(|output| output.home_shard))
             {
                 home.insert(item, shard);
             }
             let Some(done) = op.done else { continue };
             let at = self.at(done.time);
-            let turned_away = done.kind == Kind::Fail
+            let unavailable = done.kind == Kind::Fail
                 && done.value.status.is_none_or(|status| status == 503 || status == 501);
             let slice = &mut self.slices[at];
             match done.kind {
                 Kind::Ok => slice.ok += 1,
-                Kind::Fail if turned_away => slice.turned_away += 1,
+                Kind::Fail if unavailable => slice.unavailable += 1,
                 Kind::Fail => slice.refused += 1,
                 Kind::Info | Kind::Invoke => slice.unknown += 1,
             }
@@ -107,12 +107,12 @@ impl Series {
             let shard = op
                 .commit()
                 .map(|commit| commit.shard)
-                .or_else(|| home.get(op.asked().item.as_deref().unwrap_or_default()).copied());
+                .or_else(|| home.get(op.input().item.as_deref().unwrap_or_default()).copied());
             // Who finds no connection has asked a dead node, not the shard.
             let reached = done.kind != Kind::Fail || done.value.status.is_some();
             let Some(shard) = shard.filter(|_| op.f().changes() && reached) else { continue };
             let served = self.served.entry(shard).or_insert_with(|| vec![Served::default(); count]);
-            if turned_away || done.kind == Kind::Info {
+            if unavailable || done.kind == Kind::Info {
                 served[at].undecided += 1;
             } else {
                 served[at].decided += 1;
@@ -134,38 +134,38 @@ impl Series {
             self.hits.entry(*node).or_default();
         }
         let end = self.end;
-        let ends: Vec<_> = history.seen(Act::FaultStop).collect();
-        for begun in history.seen(Act::FaultStart).filter(|e| e.value.effective == Some(true)) {
+        let ends: Vec<_> = history.seen(Action::FaultStop).collect();
+        for begun in history.seen(Action::FaultStart).filter(|e| e.value.effective == Some(true)) {
             let value = &begun.value;
             let over = ends.iter().find(|e| e.value.fault_id == value.fault_id);
-            let stretch = Stretch {
+            let interval = Interval {
                 from: begun.time,
                 to: over.map_or(end, |over| over.time),
                 label: value.fault.clone().unwrap_or_default(),
-                words: value.proof.clone().unwrap_or_default(),
+                caption: value.proof.clone().unwrap_or_default(),
                 node: 0,
             };
             let hit = value.nodes.clone().unwrap_or_default();
             for node in if hit.is_empty() { &nodes } else { &hit } {
-                self.hits.entry(*node).or_default().push(stretch.clone());
+                self.hits.entry(*node).or_default().push(interval.clone());
             }
         }
     }
 
     /// Operations on the nodes: each is noted at its end, with how long it took.
     fn change(&mut self, history: &History) {
-        for ended in history.seen(Act::Operation) {
+        for ended in history.seen(Action::Operation) {
             let Some(node) = ended.node else { continue };
             let took = ended.value.recovery_ms;
-            let words = took.map_or_else(|| "it did not end".to_owned(), |ms| format!("{ms} ms"));
-            let stretch = Stretch {
+            let caption = took.map_or_else(|| "it did not end".to_owned(), |ms| format!("{ms} ms"));
+            let interval = Interval {
                 from: ended.time.saturating_sub(took.unwrap_or(45_000) * 1_000_000),
                 to: ended.time,
                 label: ended.value.operation.clone().unwrap_or_default(),
-                words,
+                caption,
                 node: 0,
             };
-            self.hits.entry(node).or_default().push(stretch);
+            self.hits.entry(node).or_default().push(interval);
         }
     }
 
@@ -175,7 +175,7 @@ impl Series {
         for event in &history.events {
             let value = &event.value;
             let leader = match (event.f, event.commit) {
-                (Act::Leader, _) => value.shard.zip(value.term).zip(value.leader),
+                (Action::Leader, _) => value.shard.zip(value.term).zip(value.leader),
                 (_, Some(c)) => Some(((c.shard, c.term), c.node)),
                 (_, None) => None,
             };
@@ -184,26 +184,26 @@ impl Series {
             }
         }
         let end = self.end;
-        for (shard, sights) in seen {
-            let mut stretches: Vec<Stretch> = Vec::new();
+        for (shard, observations) in seen {
+            let mut intervals: Vec<Interval> = Vec::new();
             let mut highest = (0, 0);
-            for (time, term, node) in sights {
+            for (time, term, node) in observations {
                 if (term, node) <= highest {
                     continue;
                 }
                 highest = (term, node);
-                if let Some(last) = stretches.last_mut() {
+                if let Some(last) = intervals.last_mut() {
                     last.to = time;
                 }
-                stretches.push(Stretch {
+                intervals.push(Interval {
                     from: time,
                     to: end,
                     label: format!("n{node}"),
-                    words: format!("node {node} leads in term {term}"),
+                    caption: format!("node {node} leads in term {term}"),
                     node,
                 });
             }
-            self.leaders.insert(shard, stretches);
+            self.leaders.insert(shard, intervals);
         }
     }
 }

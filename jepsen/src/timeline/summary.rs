@@ -6,18 +6,18 @@ use std::fmt::Write;
 use super::charts::FAMILIES;
 use super::{escape, seconds};
 use crate::check::Report;
-use crate::history::{Act, History};
+use crate::history::{Action, History};
 use crate::nemesis::Fault;
-use crate::verdict::{self, Figures, Judgement, Verdict};
+use crate::verdict::{self, Figures, RunReport, Verdict};
 
 pub(super) fn draw(
     page: &mut String,
     history: &History,
     report: &Report,
-    judgement: Option<&Judgement>,
+    run_report: Option<&RunReport>,
 ) {
     let figures = verdict::count(history, report);
-    let verdict = judgement.map_or_else(|| verdict::decide(report, &[], None), |run| run.verdict);
+    let verdict = run_report.map_or_else(|| verdict::decide(report, &[], None), |run| run.verdict);
     let headline = match verdict {
         Verdict::Valid => "Holdfast kept every promise that was checked",
         Verdict::Invalid => "Holdfast broke a promise",
@@ -27,13 +27,13 @@ pub(super) fn draw(
         Verdict::Insufficient => "No promise was broken, but the run did too little to count",
         Verdict::HarnessFailure => "The suite itself failed, so this run proves nothing",
     };
-    let name = verdict.word();
+    let name = verdict.label();
     let _ = writeln!(page, "<h1><span class=\"verdict {name}\">{name}</span> {headline}</h1>");
     for property in report.broken() {
         let (name, sentence) = (property.name(), escape(property.sentence()));
         let _ = writeln!(page, "<p class=\"bad\">Broken: <a href=\"#{name}\">{sentence}</a></p>");
     }
-    match judgement {
+    match run_report {
         Some(run) => setting(page, run),
         None => page.push_str("<p>Judged from the history alone, without floors.</p>\n"),
     }
@@ -44,13 +44,16 @@ pub(super) fn draw(
     page.push_str("</div>\n");
 }
 
-fn setting(page: &mut String, run: &Judgement) {
+fn setting(page: &mut String, run: &RunReport) {
     let mut paragraph = |class: &str, text: String| {
         let _ = writeln!(page, "<p class=\"{class}\">{}</p>", escape(&text));
     };
-    let Judgement { nodes, ground, profile, seed, .. } = run;
+    let RunReport { nodes, isolation, profile, seed, .. } = run;
     let builds = run.binaries.join(" and ");
-    paragraph("", format!("{nodes} nodes of {builds}, {ground}. Profile {profile}, seed {seed}."));
+    paragraph(
+        "",
+        format!("{nodes} nodes of {builds}, {isolation}. Profile {profile}, seed {seed}."),
+    );
     if let Some(why) = &run.harness {
         paragraph("bad", format!("The suite could not finish: {why}"));
     }
@@ -74,7 +77,7 @@ fn panel(page: &mut String, title: &str, rows: &[(String, String)]) {
 /// Lists the proven faults by family, then the longest one.
 fn faults(history: &History) -> Vec<(String, String)> {
     let proven: Vec<_> = history
-        .seen(Act::FaultStart)
+        .seen(Action::FaultStart)
         .filter(|start| start.value.effective == Some(true))
         .filter_map(|start| Some((Fault::named(start.value.fault.as_deref()?)?, start)))
         .collect();
@@ -88,12 +91,12 @@ fn faults(history: &History) -> Vec<(String, String)> {
     }
     let durations = proven.iter().filter_map(|(fault, start)| {
         let stop = history
-            .seen(Act::FaultStop)
+            .seen(Action::FaultStop)
             .find(|stop| stop.value.fault_id == start.value.fault_id)?;
         Some((stop.time.saturating_sub(start.time), *fault))
     });
     if let Some((lasted, fault)) = durations.max() {
-        rows.push(("Longest".to_owned(), format!("{}: {}", seconds(lasted), fault.what())));
+        rows.push(("Longest".to_owned(), format!("{}: {}", seconds(lasted), fault.description())));
     }
     rows
 }

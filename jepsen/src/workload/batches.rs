@@ -1,32 +1,32 @@
 //! Batches: several placements in one request. Each is a decision and an operation of its own.
 
-use super::{known, newcomer, note_refusal, read_stock, upon};
-use crate::history::{Act, Value};
-use crate::room::Room;
+use super::{new_placement, note_refusal, on_hold_request, read_stock, shared_hold};
+use crate::group::ClientGroup;
+use crate::history::{Action, Value};
 use crate::worker::{LANES, Placed, Worker};
 
-pub(super) async fn turn(room: &Room, worker: &mut Worker, item: &Value) {
-    match worker.dice.below(100) {
+pub(super) async fn turn(group: &ClientGroup, worker: &mut Worker, item: &Value) {
+    match worker.rng.below(100) {
         0..=39 => {
-            let size = worker.dice.between(2, LANES);
-            let mut asked = Vec::new();
+            let size = worker.rng.between(2, LANES);
+            let mut input = Vec::new();
             for _ in 0..size {
-                let quantity = worker.dice.between(1, 2);
-                asked.push(newcomer(worker, item, quantity));
+                let quantity = worker.rng.between(1, 2);
+                input.push(new_placement(worker, item, quantity));
             }
-            for (asked, ending) in asked.clone().into_iter().zip(worker.batch(&asked).await) {
-                match worker.settle(asked, ending).await {
-                    Placed::Hold(row) => room.remember(item, known(&row)),
-                    Placed::Nothing(ending) => note_refusal(room, item, &ending),
+            for (input, completion) in input.clone().into_iter().zip(worker.batch(&input).await) {
+                match worker.settle(input, completion).await {
+                    Placed::Hold(row) => group.share_hold(item, shared_hold(&row)),
+                    Placed::Nothing(completion) => note_refusal(group, item, &completion),
                     Placed::Unknown => {}
                 }
             }
         }
         40..=84 => {
-            if let Some(hold) = room.take_known(item, worker) {
-                let act = if worker.dice.percent(30) { Act::Confirm } else { Act::Release };
-                let word = if act == Act::Confirm { "pay" } else { "back" };
-                worker.finish(act, upon(item, &hold.id, word)).await;
+            if let Some(hold) = group.take_shared_hold(item, worker) {
+                let action = if worker.rng.percent(30) { Action::Confirm } else { Action::Release };
+                let label = if action == Action::Confirm { "pay" } else { "back" };
+                worker.finish(action, on_hold_request(item, &hold.id, label)).await;
             }
         }
         _ => read_stock(worker, item).await,

@@ -3,19 +3,19 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use super::{known, newcomer, place, read_stock, upon};
-use crate::history::{Act, Value};
-use crate::room::{Known, Room};
+use super::{new_placement, on_hold_request, place, read_stock, shared_hold};
+use crate::group::{ClientGroup, SharedHold};
+use crate::history::{Action, Value};
 use crate::worker::Worker;
 
 /// How far from a deadline a client may aim, in ms.
 const AIM_MS: u64 = 60;
 
-pub(super) async fn turn(room: &Room, worker: &mut Worker, item: &Value) {
-    match worker.dice.below(100) {
-        0..=54 => begin(room, worker, item).await,
+pub(super) async fn turn(group: &ClientGroup, worker: &mut Worker, item: &Value) {
+    match worker.rng.below(100) {
+        0..=54 => begin(group, worker, item).await,
         55..=89 => {
-            if let Some(hold) = room.known(item, worker) {
+            if let Some(hold) = group.shared_hold(item, worker) {
                 end(worker, item, &hold).await;
             }
         }
@@ -23,38 +23,44 @@ pub(super) async fn turn(room: &Room, worker: &mut Worker, item: &Value) {
     }
 }
 
-async fn begin(room: &Room, worker: &mut Worker, item: &Value) {
-    let asked = newcomer(worker, item, 1);
-    let Some(row) = place(room, worker, item, asked).await else { return };
-    let hold = known(&row);
-    room.remember(item, hold.clone());
-    if worker.dice.percent(60) {
+async fn begin(group: &ClientGroup, worker: &mut Worker, item: &Value) {
+    let input = new_placement(worker, item, 1);
+    let Some(row) = place(group, worker, item, input).await else { return };
+    let hold = shared_hold(&row);
+    group.share_hold(item, hold.clone());
+    if worker.rng.percent(60) {
         await_deadline(worker, &hold).await;
         end(worker, item, &hold).await;
     }
 }
 
 /// Waits until about the deadline, at most twice the longest lifetime of these items.
-async fn await_deadline(worker: &mut Worker, hold: &Known) {
+async fn await_deadline(worker: &mut Worker, hold: &SharedHold) {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let now = u64::try_from(now.as_millis()).unwrap_or(u64::MAX);
-    let aim = (hold.expires_at + worker.dice.below(2 * AIM_MS)).saturating_sub(AIM_MS);
+    let aim = (hold.expires_at + worker.rng.below(2 * AIM_MS)).saturating_sub(AIM_MS);
     let wait = aim.saturating_sub(now).min(2_500);
     tokio::time::sleep(Duration::from_millis(wait)).await;
 }
 
-async fn end(worker: &mut Worker, item: &Value, hold: &Known) {
-    match worker.dice.below(100) {
-        0..=54 => drop(worker.finish(Act::Confirm, upon(item, &hold.id, "pay")).await),
-        55..=69 => {
-            let asked = upon(item, &hold.id, "late");
-            worker.finish(Act::Confirm, Value { reacquire: Some(true), ..asked }).await;
+async fn end(worker: &mut Worker, item: &Value, hold: &SharedHold) {
+    match worker.rng.below(100) {
+        0..=54 => {
+            drop(worker.finish(Action::Confirm, on_hold_request(item, &hold.id, "pay")).await)
         }
-        70..=84 => drop(worker.finish(Act::Release, upon(item, &hold.id, "back")).await),
-        85..=91 => drop(worker.finish(Act::Return, upon(item, &hold.id, "return")).await),
+        55..=69 => {
+            let input = on_hold_request(item, &hold.id, "late");
+            worker.finish(Action::Confirm, Value { reacquire: Some(true), ..input }).await;
+        }
+        70..=84 => {
+            drop(worker.finish(Action::Release, on_hold_request(item, &hold.id, "back")).await)
+        }
+        85..=91 => {
+            drop(worker.finish(Action::Return, on_hold_request(item, &hold.id, "return")).await)
+        }
         _ => {
-            let asked = upon(item, &hold.id, "look");
-            worker.call(Act::Hold, Value { key: None, ..asked }).await;
+            let input = on_hold_request(item, &hold.id, "look");
+            worker.call(Action::Hold, Value { key: None, ..input }).await;
         }
     }
 }

@@ -16,9 +16,9 @@ mod storm;
 
 use serde_json::json;
 
-use crate::history::{Act, Row, Value};
-use crate::room::{Known, Room};
-use crate::wire::Ending;
+use crate::group::{ClientGroup, SharedHold};
+use crate::history::{Action, HoldRow, Value};
+use crate::wire::Completion;
 use crate::worker::{Placed, Worker};
 
 /// How long a hold lives where none is meant to expire: longer than any run.
@@ -74,7 +74,7 @@ impl Workload {
         }
     }
 
-    pub(crate) fn what(self) -> &'static str {
+    pub(crate) fn description(self) -> &'static str {
         match self {
             Workload::LastUnit => "many buyers race for few units, pay or walk away",
             Workload::LifeCycle => {
@@ -169,32 +169,34 @@ impl Workload {
     }
 
     /// Runs one turn of the workload's client number `client`, counted from 0.
-    pub(crate) async fn turn(self, room: &Room, worker: &mut Worker, client: u64) {
+    pub(crate) async fn turn(self, group: &ClientGroup, worker: &mut Worker, client: u64) {
         let item = if self == Workload::ReCreate {
-            Some(self.definition(format!("re-create-{}", worker.fresh_key()), worker.dice.roll()))
+            Some(
+                self.definition(format!("re-create-{}", worker.fresh_key()), worker.rng.next_u64()),
+            )
         } else {
-            room.item(worker).await
+            group.item(worker).await
         };
         let Some(item) = &item else { return };
         match self {
             Workload::Freshness => freshness::turn(worker, item, client).await,
-            Workload::Operator => operator::turn(room, worker, item).await,
-            Workload::ReCreate => drop(recreate::turn(room, worker, item).await),
-            Workload::LastUnit => last_unit::turn(room, worker, item).await,
-            Workload::LifeCycle => life_cycle::turn(room, worker, item).await,
-            Workload::Expiry => expiry::turn(room, worker, item).await,
-            Workload::Retries => retries::turn(room, worker, item).await,
-            Workload::Storm => storm::turn(room, worker, item).await,
-            Workload::Batches => batches::turn(room, worker, item).await,
-            Workload::Buckets => spread::turn(room, worker, item, &[]).await,
-            Workload::Regions => spread::turn(room, worker, item, &["eu", "us"]).await,
-            Workload::ReLayout => spread::relayout_turn(room, worker, item).await,
+            Workload::Operator => operator::turn(group, worker, item).await,
+            Workload::ReCreate => drop(recreate::turn(group, worker, item).await),
+            Workload::LastUnit => last_unit::turn(group, worker, item).await,
+            Workload::LifeCycle => life_cycle::turn(group, worker, item).await,
+            Workload::Expiry => expiry::turn(group, worker, item).await,
+            Workload::Retries => retries::turn(group, worker, item).await,
+            Workload::Storm => storm::turn(group, worker, item).await,
+            Workload::Batches => batches::turn(group, worker, item).await,
+            Workload::Buckets => spread::turn(group, worker, item, &[]).await,
+            Workload::Regions => spread::turn(group, worker, item, &["eu", "us"]).await,
+            Workload::ReLayout => spread::relayout_turn(group, worker, item).await,
         }
     }
 }
 
 /// A placement of a new buyer with a new key.
-fn newcomer(worker: &mut Worker, item: &Value, quantity: u64) -> Value {
+fn new_placement(worker: &mut Worker, item: &Value, quantity: u64) -> Value {
     let key = worker.fresh_key();
     Value {
         item: item.item.clone(),
@@ -207,12 +209,12 @@ fn newcomer(worker: &mut Worker, item: &Value, quantity: u64) -> Value {
 }
 
 /// An operation on a hold. `word` makes its key: the same word, the same key.
-fn upon(item: &Value, id: &str, word: &str) -> Value {
+fn on_hold_request(item: &Value, id: &str, label: &str) -> Value {
     Value {
         item: item.item.clone(),
         workload: item.workload.clone(),
         hold: Some(id.to_owned()),
-        key: Some(format!("{word}-{id}")),
+        key: Some(format!("{label}-{id}")),
         ..Value::default()
     }
 }
@@ -223,30 +225,38 @@ fn on_item(item: &Value) -> Value {
 }
 
 /// A read of an item.
-pub(crate) fn reading(item: &Value, consistency: &str) -> Value {
+pub(crate) fn read_request(item: &Value, consistency: &str) -> Value {
     Value { consistency: Some(consistency.to_owned()), ..on_item(item) }
 }
 
 /// Places, and tells the room what came of it.
-async fn place(room: &Room, worker: &mut Worker, item: &Value, asked: Value) -> Option<Row> {
-    match worker.place(asked).await {
+async fn place(
+    group: &ClientGroup,
+    worker: &mut Worker,
+    item: &Value,
+    input: Value,
+) -> Option<HoldRow> {
+    match worker.place(input).await {
         Placed::Hold(row) => Some(row),
-        Placed::Nothing(ending) => {
-            note_refusal(room, item, &ending);
+        Placed::Nothing(completion) => {
+            note_refusal(group, item, &completion);
             None
         }
         Placed::Unknown => None,
     }
 }
 
-fn note_refusal(room: &Room, item: &Value, ending: &Ending) {
-    if ending.is("sold-out") || ending.is("insufficient-stock") || ending.is("item-closed") {
-        room.note_sold_out(item);
+fn note_refusal(group: &ClientGroup, item: &Value, completion: &Completion) {
+    if completion.is("sold-out")
+        || completion.is("insufficient-stock")
+        || completion.is("item-closed")
+    {
+        group.note_sold_out(item);
     }
 }
 
-fn known(row: &Row) -> Known {
-    Known {
+fn shared_hold(row: &HoldRow) -> SharedHold {
+    SharedHold {
         id: row.id.clone(),
         key: row.reference.clone().unwrap_or_default(),
         buyer: row.buyer.clone(),
@@ -257,6 +267,6 @@ fn known(row: &Row) -> Known {
 
 /// Reads the stock: mostly the truth, sometimes a replica's.
 async fn read_stock(worker: &mut Worker, item: &Value) {
-    let consistency = if worker.dice.percent(75) { "linearizable" } else { "local" };
-    worker.call(Act::Stock, reading(item, consistency)).await;
+    let consistency = if worker.rng.percent(75) { "linearizable" } else { "local" };
+    worker.call(Action::Stock, read_request(item, consistency)).await;
 }

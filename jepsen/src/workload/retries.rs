@@ -1,56 +1,56 @@
 //! Retries: one key at several nodes, at once and later; the same key for something else; keys that
 //! are asked after and given up.
 
-use super::{known, newcomer, note_refusal, read_stock, upon};
-use crate::history::{Act, Value};
-use crate::room::{Known, Room};
+use super::{new_placement, note_refusal, on_hold_request, read_stock, shared_hold};
+use crate::group::{ClientGroup, SharedHold};
+use crate::history::{Action, Value};
 use crate::worker::{Placed, Worker, scope_of};
 
-pub(super) async fn turn(room: &Room, worker: &mut Worker, item: &Value) {
-    match worker.dice.below(100) {
-        0..=39 => everywhere(room, worker, item).await,
+pub(super) async fn turn(group: &ClientGroup, worker: &mut Worker, item: &Value) {
+    match worker.rng.below(100) {
+        0..=39 => send_twice(group, worker, item).await,
         40..=64 => {
-            if let Some(hold) = room.known(item, worker) {
+            if let Some(hold) = group.shared_hold(item, worker) {
                 again(worker, item, &hold).await;
             }
         }
         65..=74 => {
-            if let Some(hold) = room.known(item, worker) {
-                worker.finish(Act::Confirm, upon(item, &hold.id, "pay")).await;
+            if let Some(hold) = group.shared_hold(item, worker) {
+                worker.finish(Action::Confirm, on_hold_request(item, &hold.id, "pay")).await;
             }
         }
         75..=82 => {
-            if let Some(hold) = room.known(item, worker) {
-                worker.finish(Act::Release, upon(item, &hold.id, "back")).await;
+            if let Some(hold) = group.shared_hold(item, worker) {
+                worker.finish(Action::Release, on_hold_request(item, &hold.id, "back")).await;
             }
         }
-        83..=91 => give_up(room, worker, item).await,
+        83..=91 => give_up(group, worker, item).await,
         _ => read_stock(worker, item).await,
     }
 }
 
 /// The same attempt at every node, one after the other, as an impatient client does.
-async fn everywhere(room: &Room, worker: &mut Worker, item: &Value) {
-    let quantity = worker.dice.between(1, 2);
-    let asked = newcomer(worker, item, quantity);
-    let first = worker.call(Act::Place, asked.clone()).await;
-    let second = worker.call(Act::Place, asked.clone()).await;
-    if first.kind != second.kind && worker.dice.percent(50) {
-        worker.call(Act::Receipt, scope_of(&asked)).await;
+async fn send_twice(group: &ClientGroup, worker: &mut Worker, item: &Value) {
+    let quantity = worker.rng.between(1, 2);
+    let input = new_placement(worker, item, quantity);
+    let first = worker.call(Action::Place, input.clone()).await;
+    let second = worker.call(Action::Place, input.clone()).await;
+    if first.kind != second.kind && worker.rng.percent(50) {
+        worker.call(Action::Receipt, scope_of(&input)).await;
     }
     // What one of them left unknown stays unknown whatever the other was told.
     let first = if first.kind == crate::history::Kind::Info { first } else { second };
-    match worker.settle(asked, first).await {
-        Placed::Hold(row) => room.remember(item, known(&row)),
-        Placed::Nothing(ending) => note_refusal(room, item, &ending),
+    match worker.settle(input, first).await {
+        Placed::Hold(row) => group.share_hold(item, shared_hold(&row)),
+        Placed::Nothing(completion) => note_refusal(group, item, &completion),
         Placed::Unknown => {}
     }
 }
 
 /// A replay, some of them with another quantity.
-async fn again(worker: &mut Worker, item: &Value, hold: &Known) {
-    let wrong = worker.dice.percent(20);
-    let asked = Value {
+async fn again(worker: &mut Worker, item: &Value, hold: &SharedHold) {
+    let wrong = worker.rng.percent(20);
+    let input = Value {
         item: item.item.clone(),
         workload: item.workload.clone(),
         key: Some(hold.key.clone()),
@@ -58,26 +58,26 @@ async fn again(worker: &mut Worker, item: &Value, hold: &Known) {
         quantity: Some(if wrong { hold.quantity + 1 } else { hold.quantity }),
         ..Value::default()
     };
-    if worker.dice.percent(30) {
-        worker.call(Act::Receipt, scope_of(&asked)).await;
+    if worker.rng.percent(30) {
+        worker.call(Action::Receipt, scope_of(&input)).await;
     } else {
-        worker.call(Act::Place, asked).await;
+        worker.call(Action::Place, input).await;
     }
 }
 
 /// A key that is voided before or after its placement; then it is tried all the same.
-async fn give_up(room: &Room, worker: &mut Worker, item: &Value) {
-    let asked = newcomer(worker, item, 1);
-    let placed_first = worker.dice.percent(50);
+async fn give_up(group: &ClientGroup, worker: &mut Worker, item: &Value) {
+    let input = new_placement(worker, item, 1);
+    let placed_first = worker.rng.percent(50);
     if placed_first {
-        let first = worker.call(Act::Place, asked.clone()).await;
+        let first = worker.call(Action::Place, input.clone()).await;
         if first.kind == crate::history::Kind::Fail {
-            note_refusal(room, item, &first);
+            note_refusal(group, item, &first);
         }
     }
-    if let Placed::Hold(row) = worker.void(asked.clone()).await {
-        return drop(worker.finish(Act::Release, upon(item, &row.id, "back")).await);
+    if let Placed::Hold(row) = worker.void(input.clone()).await {
+        return drop(worker.finish(Action::Release, on_hold_request(item, &row.id, "back")).await);
     }
-    let late = worker.call(Act::Place, asked.clone()).await;
-    worker.settle(asked, late).await;
+    let late = worker.call(Action::Place, input.clone()).await;
+    worker.settle(input, late).await;
 }

@@ -1,26 +1,26 @@
 //! A storm of refusals: two units, many buyers, and now and then one that comes back and must be
 //! sold to the next who asks.
 
-use super::{known, newcomer, place, read_stock, upon};
-use crate::history::{Act, Value};
-use crate::room::Room;
+use super::{new_placement, on_hold_request, place, read_stock, shared_hold};
+use crate::group::ClientGroup;
+use crate::history::{Action, Value};
 use crate::worker::Worker;
 
-pub(super) async fn turn(room: &Room, worker: &mut Worker, item: &Value) {
-    match worker.dice.below(100) {
+pub(super) async fn turn(group: &ClientGroup, worker: &mut Worker, item: &Value) {
+    match worker.rng.below(100) {
         0..=84 => {
-            let asked = newcomer(worker, item, 1);
-            if let Some(row) = place(room, worker, item, asked).await {
-                room.remember(item, known(&row));
+            let input = new_placement(worker, item, 1);
+            if let Some(row) = place(group, worker, item, input).await {
+                group.share_hold(item, shared_hold(&row));
             }
         }
         85..=94 => {
-            if let Some(hold) = room.take_known(item, worker) {
-                worker.finish(Act::Release, upon(item, &hold.id, "back")).await;
+            if let Some(hold) = group.take_shared_hold(item, worker) {
+                worker.finish(Action::Release, on_hold_request(item, &hold.id, "back")).await;
                 // Whoever asks now must get it, unless another was first.
-                let asked = newcomer(worker, item, 1);
-                if let Some(row) = place(room, worker, item, asked).await {
-                    room.remember(item, known(&row));
+                let input = new_placement(worker, item, 1);
+                if let Some(row) = place(group, worker, item, input).await {
+                    group.share_hold(item, shared_hold(&row));
                 }
             }
         }

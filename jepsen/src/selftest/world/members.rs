@@ -1,15 +1,15 @@
 //! What the world's operators do when its clients are done: who belongs to the cluster changes.
 
-use super::{MS, NODES, SHARDS, World, asked_of};
-use crate::history::{Act, Kind, Process, Value};
-use crate::recorder::Beside;
+use super::{MS, NODES, SHARDS, World, sent_to};
+use crate::history::{Action, Kind, Process, Value};
+use crate::recorder::EventDetails;
 
 impl World {
     /// The members change when clients are done: a node is drained and undrained, another comes,
     /// gets its vote, is removed, and is asked all the same.
     pub(super) fn change_members(&mut self) {
-        let (drained, came) = (self.dice.between(1, NODES), NODES + 1);
-        for (word, stays) in [("drain", true), ("undrain", false)] {
+        let (drained, joined) = (self.rng.between(1, NODES), NODES + 1);
+        for (label, stays) in [("drain", true), ("undrain", false)] {
             let value = Value {
                 nodes: Some(vec![drained]),
                 leads: Some(0),
@@ -17,67 +17,67 @@ impl World {
                 ..Value::default()
             };
             if stays {
-                self.operation(word, drained);
-                self.say(Act::Drained, value, Some(drained));
+                self.operation(label, drained);
+                self.record_info(Action::Drained, value, Some(drained));
                 self.fill_in(drained);
-                self.now += self.dice.between(1_000, 3_000) * MS;
+                self.now += self.rng.between(1_000, 3_000) * MS;
             } else {
-                self.say(Act::Drained, value, Some(drained));
-                self.operation(word, drained);
+                self.record_info(Action::Drained, value, Some(drained));
+                self.operation(label, drained);
             }
         }
         let rest: Vec<u64> = (1..=NODES).collect();
-        let all: Vec<u64> = (1..=came).collect();
-        for (word, voters) in [("add", &all), ("remove", &rest)] {
-            self.operation(word, came);
+        let all: Vec<u64> = (1..=joined).collect();
+        for (label, voters) in [("add", &all), ("remove", &rest)] {
+            self.operation(label, joined);
             for node in voters {
                 let value = Value {
                     voters: Some(voters.clone()),
                     wanted: Some(voters.clone()),
                     ..Value::default()
                 };
-                self.say(Act::Members, value, Some(*node));
+                self.record_info(Action::Members, value, Some(*node));
             }
         }
         let value = Value {
-            nodes: Some(vec![came]),
+            nodes: Some(vec![joined]),
             stayed_out: Some(true),
             proof: Some("not ready - node 4 was removed".to_owned()),
             ..Value::default()
         };
-        self.say(Act::Removed, value, Some(came));
-        for _ in 0..self.dice.between(1, 4) {
-            let asked = Value { item: Some(self.things[0].name.clone()), ..Value::default() };
-            let told = Value { status: Some(503), ..asked.clone() };
+        self.record_info(Action::Removed, value, Some(joined));
+        for _ in 0..self.rng.between(1, 4) {
+            let input = Value { item: Some(self.items[0].name.clone()), ..Value::default() };
+            let output = Value { status: Some(503), ..input.clone() };
             let process = Process::Client(2_000_000);
-            self.note(Kind::Invoke, process.clone(), Act::Stock, asked, asked_of(came));
-            let beside = Beside { error: Some("not-serving".to_owned()), ..asked_of(came) };
-            self.note(Kind::Fail, process, Act::Stock, told, beside);
+            self.note(Kind::Invoke, process.clone(), Action::Stock, input, sent_to(joined));
+            let details = EventDetails { error: Some("not-serving".to_owned()), ..sent_to(joined) };
+            self.note(Kind::Fail, process, Action::Stock, output, details);
         }
     }
 
-    fn operation(&mut self, word: &str, node: u64) {
-        let ms = self.dice.between(40, 4_000);
+    fn operation(&mut self, label: &str, node: u64) {
+        let ms = self.rng.between(40, 4_000);
         self.now += ms * MS;
         let value = Value {
-            operation: Some(word.to_owned()),
+            operation: Some(label.to_owned()),
             nodes: Some(vec![node]),
             recovery_ms: Some(ms),
             ..Value::default()
         };
-        self.say(Act::Operation, value, Some(node));
+        self.record_info(Action::Operation, value, Some(node));
     }
 
     /// Now and then a shard has no leader for so long that a drained node leads it, and hands it
     /// over.
     fn fill_in(&mut self, drained: u64) {
-        if self.dice.percent(50) {
+        if self.rng.percent(50) {
             return;
         }
-        let shard = self.dice.below(SHARDS);
-        self.now += self.dice.between(2_400, 4_000) * MS;
+        let shard = self.rng.below(SHARDS);
+        self.now += self.rng.between(2_400, 4_000) * MS;
         self.lead(shard, drained);
-        self.now += self.dice.between(100, 1_400) * MS;
+        self.now += self.rng.between(100, 1_400) * MS;
         self.lead(shard, drained % NODES + 1);
     }
 }

@@ -15,19 +15,19 @@ use nodes::{
 use units::oversold_for_a_moment;
 
 use crate::check::Property;
-use crate::check::book::FINAL;
-use crate::dice::Dice;
-use crate::history::{Act, Event, History, Kind, Process, Row, Standing, Value};
+use crate::check::index::FINAL;
+use crate::history::{Action, Event, History, HoldRow, HoldState, Kind, Process, Value};
+use crate::rng::Rng;
 use crate::workload::LONG_MS;
 
 /// A millisecond, in ns.
 const MS: u64 = 1_000_000;
 
 /// A name and a change.
-pub(super) type Lie = (&'static str, fn(&mut History, &mut Dice) -> Option<()>);
+pub(super) type Mutation = (&'static str, fn(&mut History, &mut Rng) -> Option<()>);
 
 /// The lies about a property.
-pub(super) fn about(property: Property) -> Vec<Lie> {
+pub(super) fn about(property: Property) -> Vec<Mutation> {
     match property {
         Property::OneKeyOneHold => {
             vec![("a replay shows another hold", other_hold), ("two keys share a hold", shared)]
@@ -89,9 +89,9 @@ pub(super) fn about(property: Property) -> Vec<Lie> {
             ("it told a client what it knew", removed_refuses),
         ],
         Property::FreshReads => vec![("a read misses the newest hold", units::misses_one_hold)],
-        Property::StoppedSellsNothing => super::verbs::STOP_LIES.to_vec(),
-        Property::MovesOnce => super::verbs::MOVE_LIES.to_vec(),
-        Property::DeletionIsClean => super::verbs::DELETION_LIES.to_vec(),
+        Property::StoppedSellsNothing => super::verbs::STOP_MUTATIONS.to_vec(),
+        Property::MovesOnce => super::verbs::MOVE_MUTATIONS.to_vec(),
+        Property::DeletionIsClean => super::verbs::DELETION_MUTATIONS.to_vec(),
         Property::Linearizable => {
             vec![
                 ("a read is stale", stale),
@@ -103,7 +103,7 @@ pub(super) fn about(property: Property) -> Vec<Lie> {
 }
 
 /// One of the places where something holds.
-fn any(history: &History, dice: &mut Dice, holds: impl Fn(usize, &Event) -> bool) -> Option<usize> {
+fn any(history: &History, rng: &mut Rng, holds: impl Fn(usize, &Event) -> bool) -> Option<usize> {
     let places: Vec<usize> = history
         .events
         .iter()
@@ -111,7 +111,7 @@ fn any(history: &History, dice: &mut Dice, holds: impl Fn(usize, &Event) -> bool
         .filter(|(at, e)| holds(*at, e))
         .map(|(at, _)| at)
         .collect();
-    dice.pick(&places).copied()
+    rng.pick(&places).copied()
 }
 
 /// Puts the event at `from` and all behind it off by so many ms.
@@ -128,29 +128,29 @@ fn final_at(history: &History) -> usize {
 
 /// A placement that made a hold.
 fn fresh_place(event: &Event) -> bool {
-    event.f == Act::Place && event.kind == Kind::Ok && event.value.replayed.is_none()
+    event.f == Action::Place && event.kind == Kind::Ok && event.value.replayed.is_none()
 }
 
-fn row(event: &Event) -> &Row {
+fn row(event: &Event) -> &HoldRow {
     event.value.row.as_ref().expect("it was asked for")
 }
 
-fn row_mut(history: &mut History, at: usize) -> &mut Row {
+fn row_mut(history: &mut History, at: usize) -> &mut HoldRow {
     history.events[at].value.row.as_mut().expect("it was asked for")
 }
 
 /// The row of a hold in the leader's last list.
-fn last_row(history: &History, id: &str) -> Option<Row> {
+fn last_row(history: &History, id: &str) -> Option<HoldRow> {
     let from = final_at(history);
-    let lists = history.events[from..].iter().filter(|e| e.f == Act::Holds);
+    let lists = history.events[from..].iter().filter(|e| e.f == Action::Holds);
     let rows = lists.filter_map(|event| event.value.rows.as_ref()).flatten();
     rows.into_iter().find(|row| row.id == id).cloned()
 }
 
 /// Changes all last lists.
-fn last_lists(history: &mut History, change: impl Fn(&mut Vec<Row>)) {
+fn last_lists(history: &mut History, change: impl Fn(&mut Vec<HoldRow>)) {
     let from = final_at(history);
-    for event in history.events[from..].iter_mut().filter(|e| e.f == Act::Holds) {
+    for event in history.events[from..].iter_mut().filter(|e| e.f == Action::Holds) {
         if let Some(rows) = event.value.rows.as_mut() {
             change(rows);
         }
@@ -159,40 +159,40 @@ fn last_lists(history: &mut History, change: impl Fn(&mut Vec<Row>)) {
 
 /// The definitions of the items.
 fn definitions(history: &History) -> BTreeMap<String, Value> {
-    let made = history.events.iter().filter(|e| e.f == Act::Create && e.kind == Kind::Ok);
-    made.map(|e| (e.value.item.clone().expect("named"), e.value.clone())).collect()
+    let created = history.events.iter().filter(|e| e.f == Action::Create && e.kind == Kind::Ok);
+    created.map(|e| (e.value.item.clone().expect("named"), e.value.clone())).collect()
 }
 
 fn is_timed(history: &History, event: &Event) -> bool {
     let item = event.value.item.as_deref().unwrap_or_default();
-    definitions(history).get(item).is_some_and(|made| made.ttl_ms < Some(LONG_MS))
+    definitions(history).get(item).is_some_and(|created| created.ttl_ms < Some(LONG_MS))
 }
 
-fn other_hold(history: &mut History, dice: &mut Dice) -> Option<()> {
-    let at = any(history, dice, |_, e| fresh_place(e))?;
+fn other_hold(history: &mut History, rng: &mut Rng) -> Option<()> {
+    let at = any(history, rng, |_, e| fresh_place(e))?;
     row_mut(history, at).id = "hld_other".to_owned();
     Some(())
 }
 
-fn shared(history: &mut History, dice: &mut Dice) -> Option<()> {
-    let at = any(history, dice, |_, e| fresh_place(e))?;
+fn shared(history: &mut History, rng: &mut Rng) -> Option<()> {
+    let at = any(history, rng, |_, e| fresh_place(e))?;
     let item = history.events[at].value.item.clone();
-    let other = any(history, dice, |b, e| b != at && fresh_place(e) && e.value.item == item)?;
+    let other = any(history, rng, |b, e| b != at && fresh_place(e) && e.value.item == item)?;
     let id = row(&history.events[other]).id.clone();
     row_mut(history, at).id = id;
     Some(())
 }
 
 /// A key that was only ever refused, with the item.
-fn refused_key(history: &History, dice: &mut Dice) -> Option<(String, String)> {
+fn refused_key(history: &History, rng: &mut Rng) -> Option<(String, String)> {
     let slugs = ["sold-out", "insufficient-stock", "buyer-limit"];
-    let at = any(history, dice, |_, e| {
+    let at = any(history, rng, |_, e| {
         let refused = e.error.as_deref().is_some_and(|slug| slugs.contains(&slug));
         let key = e.value.key.as_deref();
         let others = history.events.iter().filter(|o| {
             o.value.key.as_deref() == key && o.value.item == e.value.item && o.kind != Kind::Invoke
         });
-        e.f == Act::Place
+        e.f == Action::Place
             && refused
             && others.clone().all(|o| o.error.as_deref().is_some_and(|s| slugs.contains(&s)))
     })?;
@@ -200,10 +200,10 @@ fn refused_key(history: &History, dice: &mut Dice) -> Option<(String, String)> {
     Some((value.item.clone()?, value.key.clone()?))
 }
 
-pub(super) fn invented(item: &str, key: &str) -> Row {
-    Row {
+pub(super) fn invented(item: &str, key: &str) -> HoldRow {
+    HoldRow {
         id: format!("hld_{item}_{key}"),
-        state: Standing::Held,
+        state: HoldState::Held,
         quantity: 1,
         sold: 0,
         buyer: None,
@@ -215,9 +215,9 @@ pub(super) fn invented(item: &str, key: &str) -> Row {
     }
 }
 
-fn add_to_lists(history: &mut History, item: &str, row: &Row) {
+fn add_to_lists(history: &mut History, item: &str, row: &HoldRow) {
     let from = final_at(history);
-    for event in history.events[from..].iter_mut().filter(|e| e.f == Act::Holds) {
+    for event in history.events[from..].iter_mut().filter(|e| e.f == Action::Holds) {
         if let (Some(rows), true) =
             (event.value.rows.as_mut(), event.value.item.as_deref() == Some(item))
         {
@@ -226,21 +226,21 @@ fn add_to_lists(history: &mut History, item: &str, row: &Row) {
     }
 }
 
-fn refused_has(history: &mut History, dice: &mut Dice) -> Option<()> {
-    let (item, key) = refused_key(history, dice)?;
+fn refused_has(history: &mut History, rng: &mut Rng) -> Option<()> {
+    let (item, key) = refused_key(history, rng)?;
     add_to_lists(history, &item, &invented(&item, &key));
     Some(())
 }
 
-fn phantom(history: &mut History, dice: &mut Dice) -> Option<()> {
+fn phantom(history: &mut History, rng: &mut Rng) -> Option<()> {
     let names: Vec<String> = definitions(history).into_keys().collect();
-    let item = dice.pick(&names)?.clone();
+    let item = rng.pick(&names)?.clone();
     add_to_lists(history, &item, &invented(&item, "a-key-that-nobody-used"));
     Some(())
 }
 
-fn voided(history: &mut History, dice: &mut Dice) -> Option<()> {
-    let at = any(history, dice, |_, e| fresh_place(e))?;
+fn voided(history: &mut History, rng: &mut Rng) -> Option<()> {
+    let at = any(history, rng, |_, e| fresh_place(e))?;
     let end = final_at(history);
     let time = history.events[end].time;
     let placed = history.events[at].value.clone();
@@ -251,43 +251,43 @@ fn voided(history: &mut History, dice: &mut Dice) -> Option<()> {
         time,
         kind,
         process: Process::Client(9_999_999),
-        f: Act::Void,
+        f: Action::Void,
         value,
         node: Some(1),
         commit: None,
         error: None,
     };
-    let told = Value { receipt: Some("voided".to_owned()), ..value.clone() };
-    history.events.insert(end, event(Kind::Ok, told));
+    let output = Value { receipt: Some("voided".to_owned()), ..value.clone() };
+    history.events.insert(end, event(Kind::Ok, output));
     history.events.insert(end, event(Kind::Invoke, value));
     Some(())
 }
 
-fn gone(history: &mut History, dice: &mut Dice) -> Option<()> {
-    let at = any(history, dice, |_, e| fresh_place(e))?;
+fn gone(history: &mut History, rng: &mut Rng) -> Option<()> {
+    let at = any(history, rng, |_, e| fresh_place(e))?;
     let id = row(&history.events[at]).id.clone();
     last_lists(history, |rows| rows.retain(|row| row.id != id));
     Some(())
 }
 
-fn undone(history: &mut History, dice: &mut Dice) -> Option<()> {
-    let at = any(history, dice, |_, e| e.f == Act::Confirm && e.kind == Kind::Ok)?;
+fn undone(history: &mut History, rng: &mut Rng) -> Option<()> {
+    let at = any(history, rng, |_, e| e.f == Action::Confirm && e.kind == Kind::Ok)?;
     let id = row(&history.events[at]).id.clone();
     last_lists(history, |rows| {
         for row in rows.iter_mut().filter(|row| row.id == id) {
-            row.state = Standing::Held;
+            row.state = HoldState::Held;
             row.revision += 1_000;
         }
     });
     Some(())
 }
 
-fn sold_again(history: &mut History, dice: &mut Dice) -> Option<()> {
-    let at = any(history, dice, |_, e| e.f == Act::Release && e.kind == Kind::Ok)?;
+fn sold_again(history: &mut History, rng: &mut Rng) -> Option<()> {
+    let at = any(history, rng, |_, e| e.f == Action::Release && e.kind == Kind::Ok)?;
     let id = row(&history.events[at]).id.clone();
     last_lists(history, |rows| {
         for row in rows.iter_mut().filter(|row| row.id == id) {
-            row.state = Standing::Sold;
+            row.state = HoldState::Sold;
             row.sold = row.quantity;
             row.revision += 1_000;
         }
@@ -295,9 +295,9 @@ fn sold_again(history: &mut History, dice: &mut Dice) -> Option<()> {
     Some(())
 }
 
-fn late(history: &mut History, dice: &mut Dice) -> Option<()> {
-    let at = any(history, dice, |_, e| {
-        let confirmed = e.f == Act::Confirm && e.kind == Kind::Ok && e.value.replayed.is_none();
+fn late(history: &mut History, rng: &mut Rng) -> Option<()> {
+    let at = any(history, rng, |_, e| {
+        let confirmed = e.f == Action::Confirm && e.kind == Kind::Ok && e.value.replayed.is_none();
         let placed = |id: &str| {
             history.events.iter().any(|o| fresh_place(o) && row(o).id == id && o.commit.is_some())
         };
@@ -309,25 +309,25 @@ fn late(history: &mut History, dice: &mut Dice) -> Option<()> {
 }
 
 /// A late confirm that was refused is granted, though the hold was seen expired before.
-fn revived(history: &mut History, dice: &mut Dice) -> Option<()> {
+fn revived(history: &mut History, rng: &mut Rng) -> Option<()> {
     let refused = |e: &Event| {
-        e.f == Act::Confirm
+        e.f == Action::Confirm
             && e.error.as_deref() == Some("hold-expired")
             && e.value.reacquire.is_none()
     };
     let dead_before = |history: &History, e: &Event| {
         history.events.iter().any(|o| {
-            let seen = o.kind == Kind::Ok && o.f != Act::Holds;
+            let seen = o.kind == Kind::Ok && o.f != Action::Holds;
             let expired = o.value.row.as_ref().is_some_and(|row| {
-                row.state == Standing::Expired && Some(&row.id) == e.value.hold.as_ref()
+                row.state == HoldState::Expired && Some(&row.id) == e.value.hold.as_ref()
             });
             seen && expired && o.commit.map(|c| c.index) <= e.commit.map(|c| c.index)
         })
     };
-    let at = any(history, dice, |_, e| refused(e) && dead_before(history, e))?;
+    let at = any(history, rng, |_, e| refused(e) && dead_before(history, e))?;
     let id = history.events[at].value.hold.clone()?;
     let mut row = last_row(history, &id)?;
-    row.state = Standing::Sold;
+    row.state = HoldState::Sold;
     row.sold = row.quantity;
     let event = &mut history.events[at];
     event.kind = Kind::Ok;
@@ -337,44 +337,44 @@ fn revived(history: &mut History, dice: &mut Dice) -> Option<()> {
 }
 
 fn stock_read(event: &Event) -> bool {
-    event.f == Act::Stock && event.kind == Kind::Ok
+    event.f == Action::Stock && event.kind == Kind::Ok
 }
 
-fn oversold(history: &mut History, dice: &mut Dice) -> Option<()> {
-    let at = any(history, dice, |_, e| stock_read(e))?;
+fn oversold(history: &mut History, rng: &mut Rng) -> Option<()> {
+    let at = any(history, rng, |_, e| stock_read(e))?;
     let value = &mut history.events[at].value;
     value.sold = value.total.map(|total| total + 1);
     Some(())
 }
 
-fn one_more(history: &mut History, dice: &mut Dice) -> Option<()> {
-    let at = any(history, dice, |_, e| stock_read(e))?;
+fn one_more(history: &mut History, rng: &mut Rng) -> Option<()> {
+    let at = any(history, rng, |_, e| stock_read(e))?;
     let value = &mut history.events[at].value;
     value.available = value.available.map(|available| available + 1);
     Some(())
 }
 
-fn complaint(history: &mut History, dice: &mut Dice) -> Option<()> {
-    let at = any(history, dice, |_, e| e.f == Act::Audit && e.kind == Kind::Ok)?;
+fn complaint(history: &mut History, rng: &mut Rng) -> Option<()> {
+    let at = any(history, rng, |_, e| e.f == Action::Audit && e.kind == Kind::Ok)?;
     history.events[at].value.conserved = Some(false);
     Some(())
 }
 
-fn lower_limit(history: &mut History, dice: &mut Dice) -> Option<()> {
-    let made = definitions(history);
-    let (name, _) = made.iter().find(|(_, made)| made.limit.is_some())?;
+fn lower_limit(history: &mut History, rng: &mut Rng) -> Option<()> {
+    let created = definitions(history);
+    let (name, _) = created.iter().find(|(_, created)| created.limit.is_some())?;
     let from = final_at(history);
     let list = history.events[from..].iter().find(|e| {
-        e.f == Act::Holds && e.kind == Kind::Ok && e.value.item.as_deref() == Some(name)
+        e.f == Action::Holds && e.kind == Kind::Ok && e.value.item.as_deref() == Some(name)
     })?;
     let mut has: BTreeMap<String, u64> = BTreeMap::new();
     for row in list.value.rows.iter().flatten() {
-        let held = if row.state == Standing::Held { row.quantity } else { 0 };
+        let held = if row.state == HoldState::Held { row.quantity } else { 0 };
         *has.entry(row.buyer.clone().unwrap_or_default()).or_default() += held + row.sold;
     }
     let most = has.values().copied().max().filter(|most| *most > 0)?;
-    let limit = Some(dice.below(most));
-    for event in history.events.iter_mut().filter(|e| e.f == Act::Create) {
+    let limit = Some(rng.below(most));
+    for event in history.events.iter_mut().filter(|e| e.f == Action::Create) {
         if event.value.item.as_deref() == Some(name) {
             event.value.limit = limit;
         }
@@ -382,8 +382,8 @@ fn lower_limit(history: &mut History, dice: &mut Dice) -> Option<()> {
     Some(())
 }
 
-fn two_leaders(history: &mut History, dice: &mut Dice) -> Option<()> {
-    let at = any(history, dice, |at, e| {
+fn two_leaders(history: &mut History, rng: &mut Rng) -> Option<()> {
+    let at = any(history, rng, |at, e| {
         let Some(commit) = e.commit else { return false };
         let same = |(b, o): (usize, &Event)| {
             b != at
@@ -397,12 +397,12 @@ fn two_leaders(history: &mut History, dice: &mut Dice) -> Option<()> {
     Some(())
 }
 
-fn leaders_back(history: &mut History, dice: &mut Dice) -> Option<()> {
+fn leaders_back(history: &mut History, rng: &mut Rng) -> Option<()> {
     let highest = |shard: u64| {
         let of = history.events.iter().filter_map(|e| e.commit).filter(|c| c.shard == shard);
         of.map(|c| c.index).max().unwrap_or(0)
     };
-    let at = any(history, dice, |_, e| e.commit.is_some_and(|c| c.index < highest(c.shard)))?;
+    let at = any(history, rng, |_, e| e.commit.is_some_and(|c| c.index < highest(c.shard)))?;
     let commit = history.events[at].commit?;
     for event in &mut history.events {
         if let Some(c) = event.commit.as_mut()
@@ -430,10 +430,10 @@ fn answered(history: &History) -> Vec<(usize, usize)> {
     found
 }
 
-fn from_the_past(history: &mut History, dice: &mut Dice) -> Option<()> {
+fn from_the_past(history: &mut History, rng: &mut Rng) -> Option<()> {
     let mut ops = answered(history);
     ops.retain(|(_, end)| history.events[*end].value.consistency.as_deref() != Some("local"));
-    let (_, early) = *dice.pick(&ops)?;
+    let (_, early) = *rng.pick(&ops)?;
     let commit = history.events[early].commit?;
     let later: Vec<(usize, usize)> = ops
         .into_iter()
@@ -444,13 +444,13 @@ fn from_the_past(history: &mut History, dice: &mut Dice) -> Option<()> {
                 && event.value.consistency.as_deref() != Some("local")
         })
         .collect();
-    let (_, at) = *dice.pick(&later)?;
+    let (_, at) = *rng.pick(&later)?;
     history.events[at].commit.as_mut()?.index = commit.index.checked_sub(1)?;
     Some(())
 }
 
-fn time_back(history: &mut History, dice: &mut Dice) -> Option<()> {
-    let at = any(history, dice, |_, e| {
+fn time_back(history: &mut History, rng: &mut Rng) -> Option<()> {
+    let at = any(history, rng, |_, e| {
         let later = |o: &Event| {
             fresh_place(o)
                 && e.commit
@@ -467,8 +467,8 @@ fn time_back(history: &mut History, dice: &mut Dice) -> Option<()> {
 }
 
 /// From somewhere on, everything is stamped a minute late.
-fn time_leaps(history: &mut History, dice: &mut Dice) -> Option<()> {
-    let leaps = any(history, dice, |_, e| fresh_place(e))?;
+fn time_leaps(history: &mut History, rng: &mut Rng) -> Option<()> {
+    let leaps = any(history, rng, |_, e| fresh_place(e))?;
     let from = row_mut(history, leaps).placed_at;
     let before = |e: &Event| fresh_place(e) && e.value.row.iter().any(|row| row.placed_at < from);
     history.events.iter().any(before).then_some(())?;
@@ -483,18 +483,18 @@ fn time_leaps(history: &mut History, dice: &mut Dice) -> Option<()> {
 }
 
 /// A read shows as much available as if most had never been taken.
-fn forgets(history: &mut History, dice: &mut Dice) -> Option<()> {
+fn forgets(history: &mut History, rng: &mut Rng) -> Option<()> {
     let taken = |v: &Value| v.held.unwrap_or(0) + v.sold.unwrap_or(0);
     let at =
-        any(history, dice, |_, e| stock_read(e) && taken(&e.value) >= 5 && !is_timed(history, e))?;
+        any(history, rng, |_, e| stock_read(e) && taken(&e.value) >= 5 && !is_timed(history, e))?;
     let value = &mut history.events[at].value;
     value.available = value.total;
     (value.held, value.sold) = (Some(0), Some(0));
     Some(())
 }
 
-fn false_sold_out(history: &mut History, dice: &mut Dice) -> Option<()> {
-    let at = any(history, dice, |_, e| {
+fn false_sold_out(history: &mut History, rng: &mut Rng) -> Option<()> {
+    let at = any(history, rng, |_, e| {
         stock_read(e) && e.value.available >= Some(6) && !is_timed(history, e)
     })?;
     let read = history.events[at].clone();
@@ -508,7 +508,7 @@ fn false_sold_out(history: &mut History, dice: &mut Dice) -> Option<()> {
     let event = |kind, value, error: Option<&str>| Event {
         kind,
         process: Process::Client(9_999_999),
-        f: Act::Place,
+        f: Action::Place,
         value,
         error: error.map(str::to_owned),
         commit: if kind == Kind::Fail { read.commit } else { None },
@@ -521,19 +521,19 @@ fn false_sold_out(history: &mut History, dice: &mut Dice) -> Option<()> {
 }
 
 /// A read that begins after a sale was answered that stood to the end shows nothing sold.
-fn stale(history: &mut History, dice: &mut Dice) -> Option<()> {
+fn stale(history: &mut History, rng: &mut Rng) -> Option<()> {
     let ops = answered(history);
     let sales: Vec<(usize, String, Option<String>)> = ops
         .iter()
         .filter_map(|(_, end)| {
             let event = &history.events[*end];
-            let sold = event.f == Act::Confirm && event.kind == Kind::Ok;
+            let sold = event.f == Action::Confirm && event.kind == Kind::Ok;
             let id = event.value.row.as_ref().filter(|_| sold)?.id.clone();
-            let stays = last_row(history, &id)?.state == Standing::Sold;
+            let stays = last_row(history, &id)?.state == HoldState::Sold;
             stays.then(|| (*end, id, event.value.item.clone()))
         })
         .collect();
-    let (sold_at, _, item) = dice.pick(&sales)?.clone();
+    let (sold_at, _, item) = rng.pick(&sales)?.clone();
     let reads: Vec<usize> = ops
         .into_iter()
         .filter(|(begin, end)| {
@@ -542,7 +542,7 @@ fn stale(history: &mut History, dice: &mut Dice) -> Option<()> {
         })
         .map(|(_, end)| end)
         .collect();
-    let at = *dice.pick(&reads)?;
+    let at = *rng.pick(&reads)?;
     let value = &mut history.events[at].value;
     value.available = value.available.zip(value.sold).map(|(left, sold)| left + sold);
     value.sold = Some(0);
@@ -550,16 +550,16 @@ fn stale(history: &mut History, dice: &mut Dice) -> Option<()> {
 }
 
 /// A read of a hold finds nothing, though its placement was answered before.
-fn unknown(history: &mut History, dice: &mut Dice) -> Option<()> {
+fn unknown(history: &mut History, rng: &mut Rng) -> Option<()> {
     let mut looks = answered(history);
     looks.retain(|(begin, end)| {
         let event = &history.events[*end];
         let placed = |o: &Event| fresh_place(o) && row(o).id == row(event).id;
-        event.f == Act::Hold
+        event.f == Action::Hold
             && event.kind == Kind::Ok
             && history.events[..*begin].iter().any(placed)
     });
-    let (_, at) = *dice.pick(&looks)?;
+    let (_, at) = *rng.pick(&looks)?;
     let event = &mut history.events[at];
     event.kind = Kind::Fail;
     event.error = Some("not-found".to_owned());
@@ -568,11 +568,11 @@ fn unknown(history: &mut History, dice: &mut Dice) -> Option<()> {
 }
 
 /// The placement of a hold that was paid for is told as a refusal, and its key has no other answer.
-fn denied(history: &mut History, dice: &mut Dice) -> Option<()> {
-    let at = any(history, dice, |at, e| {
+fn denied(history: &mut History, rng: &mut Rng) -> Option<()> {
+    let at = any(history, rng, |at, e| {
         let id = |o: &Event| o.value.row.as_ref().map(|row| row.id.clone());
         let same_key = |o: &Event| {
-            o.f == Act::Place && o.value.key == e.value.key && o.value.item == e.value.item
+            o.f == Action::Place && o.value.key == e.value.key && o.value.item == e.value.item
         };
         let only = history.events.iter().enumerate().all(|(b, o)| {
             b == at || !same_key(o) || (o.kind == Kind::Invoke && o.process == e.process)
@@ -580,7 +580,7 @@ fn denied(history: &mut History, dice: &mut Dice) -> Option<()> {
         let paid = history
             .events
             .iter()
-            .any(|o| o.f == Act::Confirm && o.kind == Kind::Ok && id(o) == id(e));
+            .any(|o| o.f == Action::Confirm && o.kind == Kind::Ok && id(o) == id(e));
         fresh_place(e) && only && paid
     })?;
     let event = &mut history.events[at];

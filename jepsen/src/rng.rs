@@ -2,27 +2,27 @@
 
 /// A source of chance.
 #[derive(Debug, Clone)]
-pub(crate) struct Dice(u64);
+pub(crate) struct Rng(u64);
 
-impl Dice {
+impl Rng {
     /// Makes one from a seed and a name, so that two parts of one run draw apart.
-    pub(crate) fn new(seed: u64, name: &str) -> Dice {
+    pub(crate) fn new(seed: u64, name: &str) -> Rng {
         let mut state = seed ^ 0x6a09_e667_f3bc_c908;
         for byte in name.bytes() {
             state = mix(state ^ u64::from(byte));
         }
-        Dice(state)
+        Rng(state)
     }
 
     /// The next number.
-    pub(crate) fn roll(&mut self) -> u64 {
+    pub(crate) fn next_u64(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         mix(self.0)
     }
 
     /// A number below `bound`; 0 when that is 0.
     pub(crate) fn below(&mut self, bound: u64) -> u64 {
-        if bound == 0 { 0 } else { self.roll() % bound }
+        if bound == 0 { 0 } else { self.next_u64() % bound }
     }
 
     /// A number from `low` to `high`, both included.

@@ -14,25 +14,25 @@ struct Lists {
 
 /// The roll; all copies are one.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Roll(Arc<Mutex<Lists>>);
+pub(crate) struct Roster(Arc<Mutex<Lists>>);
 
-impl Roll {
+impl Roster {
     fn lists(&self) -> MutexGuard<'_, Lists> {
         self.0.lock().expect("nobody panics with it")
     }
 
     /// Notes where a node is, before anybody asks it anything.
-    pub(crate) fn know(&self, node: u64, address: SocketAddr) {
+    pub(crate) fn register(&self, node: u64, address: SocketAddr) {
         self.lists().addresses.insert(node, address);
     }
 
     /// Lets clients ask a node.
-    pub(crate) fn welcome(&self, node: u64) {
+    pub(crate) fn add_member(&self, node: u64) {
         self.lists().members.insert(node);
     }
 
     /// Takes a node off: clients ask it no more, but for those whose list is old.
-    pub(crate) fn dismiss(&self, node: u64) {
+    pub(crate) fn mark_removed(&self, node: u64) {
         let mut lists = self.lists();
         lists.members.remove(&node);
         lists.removed.insert(node);

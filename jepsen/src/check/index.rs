@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use crate::history::{Act, Commit, Event, History, Kind, Op, Row, Standing};
+use crate::history::{Action, Commit, Event, History, HoldRow, HoldState, Kind, Op};
 use crate::starvation::Starvation;
 use crate::workload::{LONG_MS, Workload};
 
@@ -11,8 +11,8 @@ pub(crate) const FINAL: &str = "final reads";
 
 /// A sight of a hold.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Sight<'a> {
-    pub(crate) row: &'a Row,
+pub(crate) struct Observation<'a> {
+    pub(crate) row: &'a HoldRow,
     pub(crate) commit: Option<Commit>,
     /// The operation that told it.
     pub(crate) op: usize,
@@ -20,7 +20,7 @@ pub(crate) struct Sight<'a> {
 
 /// An item and what was done with it.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Item<'a> {
+pub(crate) struct ItemHistory<'a> {
     pub(crate) total: u64,
     pub(crate) limit: Option<u64>,
     /// Whether holds may expire within the run.
@@ -31,28 +31,28 @@ pub(crate) struct Item<'a> {
     /// Its operations, by their place in [`Book::ops`].
     pub(crate) ops: Vec<usize>,
     /// Its holds at the end, as the leader lists them.
-    pub(crate) last: Option<&'a [Row]>,
+    pub(crate) last: Option<&'a [HoldRow]>,
     /// The same of each replica.
-    pub(crate) replicas: Vec<(u64, &'a [Row])>,
+    pub(crate) replicas: Vec<(u64, &'a [HoldRow])>,
 }
 
 /// What is known of a placing key.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Key {
+pub(crate) struct KeyHistory {
     pub(crate) places: Vec<usize>,
     pub(crate) voids: Vec<usize>,
 }
 
 /// The history, looked up.
 #[derive(Debug, Default)]
-pub(crate) struct Book<'a> {
+pub(crate) struct HistoryIndex<'a> {
     pub(crate) events: &'a [Event],
     pub(crate) ops: Vec<Op<'a>>,
-    pub(crate) items: BTreeMap<&'a str, Item<'a>>,
+    pub(crate) items: BTreeMap<&'a str, ItemHistory<'a>>,
     /// By item and key.
-    pub(crate) keys: BTreeMap<(&'a str, &'a str), Key>,
+    pub(crate) keys: BTreeMap<(&'a str, &'a str), KeyHistory>,
     /// By id, in the order of the answers.
-    pub(crate) holds: BTreeMap<&'a str, Vec<Sight<'a>>>,
+    pub(crate) holds: BTreeMap<&'a str, Vec<Observation<'a>>>,
     /// The item of a hold.
     pub(crate) item_of: HashMap<&'a str, &'a str>,
     /// When the final reads began.
@@ -60,54 +60,55 @@ pub(crate) struct Book<'a> {
     pub(crate) starvation: Starvation,
 }
 
-impl<'a> Book<'a> {
-    pub(crate) fn read(history: &'a History) -> Book<'a> {
-        let mut book = Book { events: &history.events, ops: history.ops(), ..Book::default() };
-        book.starvation = Starvation::of(history);
+impl<'a> HistoryIndex<'a> {
+    pub(crate) fn read(history: &'a History) -> HistoryIndex<'a> {
+        let mut indexed =
+            HistoryIndex { events: &history.events, ops: history.ops(), ..HistoryIndex::default() };
+        indexed.starvation = Starvation::of(history);
         let is_final = |event: &&Event| event.value.note.as_deref() == Some(FINAL);
-        book.final_from =
-            history.seen(Act::Note).find(is_final).map_or(u64::MAX, |event| event.time);
-        for at in 0..book.ops.len() {
-            let op = book.ops[at];
-            let Some(name) = op.asked().item.as_deref() else { continue };
+        indexed.final_from =
+            history.seen(Action::Note).find(is_final).map_or(u64::MAX, |event| event.time);
+        for at in 0..indexed.ops.len() {
+            let op = indexed.ops[at];
+            let Some(name) = op.input().item.as_deref() else { continue };
             // A re-created name denotes several items; `verbs` checks those.
-            if op.asked().workload.as_deref() == Some(Workload::ReCreate.name()) {
+            if op.input().workload.as_deref() == Some(Workload::ReCreate.name()) {
                 continue;
             }
-            if op.f() == Act::Create {
-                book.define(name, op);
+            if op.f() == Action::Create {
+                indexed.define(name, op);
                 continue;
             }
-            book.items.entry(name).or_default().ops.push(at);
-            let key = op.asked().key.as_deref();
+            indexed.items.entry(name).or_default().ops.push(at);
+            let key = op.input().key.as_deref();
             match (op.f(), key) {
-                (Act::Place, Some(key)) => {
-                    book.keys.entry((name, key)).or_default().places.push(at);
+                (Action::Place, Some(key)) => {
+                    indexed.keys.entry((name, key)).or_default().places.push(at);
                 }
-                (Act::Void, Some(key)) => {
-                    book.keys.entry((name, key)).or_default().voids.push(at);
+                (Action::Void, Some(key)) => {
+                    indexed.keys.entry((name, key)).or_default().voids.push(at);
                 }
                 _ => {}
             }
-            book.look(name, at, op);
+            indexed.record_holds(name, at, op);
         }
-        book
+        indexed
     }
 
     fn define(&mut self, name: &'a str, op: Op<'a>) {
-        let asked = op.asked();
-        let workload = asked.workload.as_deref();
+        let input = op.input();
+        let workload = input.workload.as_deref();
         let spread = Workload::ALL.iter().any(|w| Some(w.name()) == workload && w.is_spread());
         let item = self.items.entry(name).or_default();
-        item.total = asked.total.unwrap_or(0);
-        item.limit = asked.limit;
-        item.ttl_ms = asked.ttl_ms.unwrap_or(LONG_MS);
+        item.total = input.total.unwrap_or(0);
+        item.limit = input.limit;
+        item.ttl_ms = input.ttl_ms.unwrap_or(LONG_MS);
         item.timed = item.ttl_ms < LONG_MS;
-        item.spread = spread || asked.buckets.is_some() || asked.regions.is_some();
+        item.spread = spread || input.buckets.is_some() || input.regions.is_some();
     }
 
     /// Notes every hold that an answer shows.
-    fn look(&mut self, name: &'a str, at: usize, op: Op<'a>) {
+    fn record_holds(&mut self, name: &'a str, at: usize, op: Op<'a>) {
         let Some(done) = op.done.filter(|done| done.kind != Kind::Info) else { return };
         let local = op.is_local();
         let rows = done.value.rows.as_deref();
@@ -120,14 +121,14 @@ impl<'a> Book<'a> {
             }
         }
         for row in done.value.row.iter().chain(rows.into_iter().flatten()) {
-            let sight = Sight { row, commit: done.commit, op: at };
-            self.holds.entry(&row.id).or_default().push(sight);
+            let observation = Observation { row, commit: done.commit, op: at };
+            self.holds.entry(&row.id).or_default().push(observation);
             self.item_of.insert(&row.id, name);
         }
     }
 
     /// The item, when there is one.
-    pub(crate) fn item(&self, name: &str) -> Option<&Item<'a>> {
+    pub(crate) fn item(&self, name: &str) -> Option<&ItemHistory<'a>> {
         self.items.get(name)
     }
 
@@ -150,33 +151,36 @@ impl<'a> Book<'a> {
                 count += attempts;
             }
         }
-        let answered: BTreeSet<(Act, &str)> = self.answered_keys();
+        let answered: BTreeSet<(Action, &str)> = self.answered_keys();
         for op in self.ops.iter().filter(|op| op.kind() == Kind::Info) {
-            let key = op.asked().key.as_deref().unwrap_or_default();
+            let key = op.input().key.as_deref().unwrap_or_default();
             // A void changes nothing but its key, which was counted above.
-            let on_hold = matches!(op.f(), Act::Extend | Act::Confirm | Act::Release | Act::Return);
-            let counts = on_hold || op.f() == Act::Adjust;
-            let known = answered.contains(&(op.f(), key)) || (on_hold && self.has_last_sight(op));
+            let on_hold = matches!(
+                op.f(),
+                Action::Extend | Action::Confirm | Action::Release | Action::Return
+            );
+            let counts = on_hold || op.f() == Action::Adjust;
+            let known = answered.contains(&(op.f(), key)) || (on_hold && self.is_in_final_list(op));
             count += u64::from(counts && !known);
         }
         count
     }
 
-    fn is_settled(&self, name: &str, key: &str, known: &Key) -> bool {
+    fn is_settled(&self, name: &str, key: &str, known: &KeyHistory) -> bool {
         let voided = known.voids.iter().any(|at| self.ops[*at].is_ok());
         let placed = known.places.iter().any(|at| self.ops[*at].row().is_some());
         let last = self.item(name).and_then(|item| item.last).unwrap_or_default();
         voided || placed || last.iter().any(|row| row.reference.as_deref() == Some(key))
     }
 
-    fn answered_keys(&self) -> BTreeSet<(Act, &'a str)> {
+    fn answered_keys(&self) -> BTreeSet<(Action, &'a str)> {
         let answered = self.ops.iter().filter(|op| op.is_ok());
-        answered.filter_map(|op| Some((op.f(), op.asked().key.as_deref()?))).collect()
+        answered.filter_map(|op| Some((op.f(), op.input().key.as_deref()?))).collect()
     }
 
     /// Whether the end shows what became of the hold that an operation is about.
-    fn has_last_sight(&self, op: &Op<'_>) -> bool {
-        let (Some(name), Some(id)) = (op.asked().item.as_deref(), op.asked().hold.as_deref())
+    fn is_in_final_list(&self, op: &Op<'_>) -> bool {
+        let (Some(name), Some(id)) = (op.input().item.as_deref(), op.input().hold.as_deref())
         else {
             return false;
         };
@@ -185,26 +189,26 @@ impl<'a> Book<'a> {
     }
 }
 
-impl Sight<'_> {
+impl Observation<'_> {
     /// Sorts sights by the log. One entry may change a hold twice: then the later state counts.
     pub(crate) fn rank(&self) -> (u64, u8) {
         let rank = match self.row.state {
-            Standing::Held => 0,
-            Standing::Expired => 1,
-            Standing::Sold => 2,
-            Standing::Released | Standing::Returned => 3,
+            HoldState::Held => 0,
+            HoldState::Expired => 1,
+            HoldState::Sold => 2,
+            HoldState::Released | HoldState::Returned => 3,
         };
         (self.row.revision, rank)
     }
 }
 
 /// Whether a hold that stood so may stand so later.
-pub(crate) fn may_become(before: Standing, after: Standing) -> bool {
+pub(crate) fn may_become(before: HoldState, after: HoldState) -> bool {
     match before {
-        Standing::Held => true,
-        Standing::Expired => after != Standing::Held,
-        Standing::Sold => matches!(after, Standing::Sold | Standing::Returned),
-        Standing::Released => after == Standing::Released,
-        Standing::Returned => after == Standing::Returned,
+        HoldState::Held => true,
+        HoldState::Expired => after != HoldState::Held,
+        HoldState::Sold => matches!(after, HoldState::Sold | HoldState::Returned),
+        HoldState::Released => after == HoldState::Released,
+        HoldState::Returned => after == HoldState::Returned,
     }
 }

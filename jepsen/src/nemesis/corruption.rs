@@ -5,13 +5,13 @@
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use super::{Fault, Nemesis, Strike, Undo};
-use crate::cluster::{Cluster, LOOK_AGAIN};
-use crate::dice::Dice;
+use super::{Fault, Injection, Nemesis, Undo};
+use crate::cluster::{Cluster, POLL_INTERVAL};
+use crate::rng::Rng;
 use crate::tool;
 
 /// How long a damaged node is watched: it would be ready within a fraction of it.
-const WATCHED: Duration = Duration::from_millis(2_500);
+const WATCH_PERIOD: Duration = Duration::from_millis(2_500);
 /// Bytes that are flipped in a page database.
 const FLIPS: usize = 64;
 /// How a frame of the log begins, at a multiple of so many bytes. Every byte of a frame is under a
@@ -33,12 +33,12 @@ impl Nemesis {
         &mut self,
         cluster: &mut Cluster,
         fault: Fault,
-    ) -> Result<Strike, String> {
+    ) -> Result<Injection, String> {
         let node = self.any(cluster);
         let data = cluster.node(node).disk.data();
         cluster.node_mut(node).stop().await?;
-        let done = self.harm(fault, &data).await;
-        let (words, damage) = match done {
+        let done = self.corrupt(fault, &data).await;
+        let (text, damage) = match done {
             Ok(done) => done,
             Err(why) => {
                 cluster.start(node)?;
@@ -47,44 +47,44 @@ impl Nemesis {
         };
         cluster.start(node)?;
         if matches!(damage, Damage::Kept) {
-            return Ok(Strike::proven(vec![node], words, Undo::Nothing));
+            return Ok(Injection::proven(vec![node], text, Undo::Nothing));
         }
-        let (said, out) = watch(cluster, node).await;
-        let proof = format!("{words}; the node reports: {said}");
+        let (message, out) = watch(cluster, node).await;
+        let proof = format!("{text}; the node reports: {message}");
         if out {
-            let strike = Strike::proven(vec![node], proof, Undo::Damage(node, damage));
-            return Ok(Strike { stayed_out: Some(true), ..strike });
+            let injection = Injection::proven(vec![node], proof, Undo::Damage(node, damage));
+            return Ok(Injection { stayed_out: Some(true), ..injection });
         }
         // It serves: then what it runs on now is its data, and the old must never come back.
         if let Damage::Aside(kept) = damage {
             let _ = std::fs::remove_dir_all(kept);
         }
-        let strike = Strike::proven(vec![node], proof, Undo::Nothing);
-        Ok(Strike { stayed_out: Some(false), ..strike })
+        let injection = Injection::proven(vec![node], proof, Undo::Nothing);
+        Ok(Injection { stayed_out: Some(false), ..injection })
     }
 
     #[expect(clippy::wildcard_enum_match_arm, reason = "the caller chose by the family")]
-    async fn harm(&mut self, fault: Fault, data: &Path) -> Result<(String, Damage), String> {
+    async fn corrupt(&mut self, fault: Fault, data: &Path) -> Result<(String, Damage), String> {
         if fault == Fault::FlipPages {
-            let words = flip_pages(data, &mut self.dice)?;
+            let text = flip_pages(data, &mut self.rng)?;
             sync(data).await?;
-            return Ok((words, Damage::Kept));
+            return Ok((text, Damage::Kept));
         }
         // The very same files are put aside, and a copy is harmed.
         let kept = data.with_extension("kept");
         std::fs::rename(data, &kept).map_err(|e| e.to_string())?;
         let (from, to) = (kept.to_string_lossy(), data.to_string_lossy());
         tool::run("cp", &["-a", "--sparse=always", &from, &to]).await?;
-        let harmed = match fault {
-            Fault::FlipLog => flip_log(data, &mut self.dice),
-            Fault::CutLog if self.dice.percent(50) => lose_tail(data),
+        let corrupted = match fault {
+            Fault::FlipLog => flip_log(data, &mut self.rng),
+            Fault::CutLog if self.rng.percent(50) => lose_tail(data),
             Fault::CutLog => cut_log(data),
             Fault::Wipe => wipe(data),
             other => Err(format!("{} is no damage", other.name())),
         };
         sync(data).await?;
-        match harmed {
-            Ok(words) => Ok((words, Damage::Aside(kept))),
+        match corrupted {
+            Ok(text) => Ok((text, Damage::Aside(kept))),
             Err(why) => {
                 let _ = std::fs::remove_dir_all(data);
                 std::fs::rename(&kept, data).map_err(|e| e.to_string())?;
@@ -97,22 +97,22 @@ impl Nemesis {
 /// Watches a damaged node: what it says, and whether it stays out.
 pub(super) async fn watch(cluster: &mut Cluster, node: u64) -> (String, bool) {
     let began = Instant::now();
-    let mut said = String::new();
-    while began.elapsed() < WATCHED {
+    let mut message = String::new();
+    while began.elapsed() < WATCH_PERIOD {
         if !cluster.node_mut(node).is_running() {
-            return (cluster.node(node).last_words(1), true);
+            return (cluster.node(node).log_tail(1), true);
         }
         match cluster.ready(node).await {
             Ok(()) => return ("ready".to_owned(), false),
-            Err(why) => said = why,
+            Err(why) => message = why,
         }
-        tokio::time::sleep(LOOK_AGAIN).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
-    (said, true)
+    (message, true)
 }
 
 /// Puts a node's own files back and starts it.
-pub(super) async fn mend(
+pub(super) async fn repair(
     cluster: &mut Cluster,
     node: u64,
     damage: Damage,
@@ -154,7 +154,7 @@ fn written(bytes: &[u8]) -> usize {
     bytes.iter().rposition(|byte| *byte != 0).map_or(0, |at| at + 1)
 }
 
-fn flip_pages(data: &Path, dice: &mut Dice) -> Result<String, String> {
+fn flip_pages(data: &Path, rng: &mut Rng) -> Result<String, String> {
     let mut shards = Vec::new();
     for entry in std::fs::read_dir(data).map_err(|e| e.to_string())? {
         let path = entry.map_err(|e| e.to_string())?.path();
@@ -163,20 +163,20 @@ fn flip_pages(data: &Path, dice: &mut Dice) -> Result<String, String> {
         }
     }
     shards.sort();
-    let shard = dice.pick(&shards).ok_or("there are no pages yet")?;
-    let which = if dice.percent(50) { "a" } else { "b" };
+    let shard = rng.pick(&shards).ok_or("there are no pages yet")?;
+    let which = if rng.percent(50) { "a" } else { "b" };
     let dir = shard.join(which);
     let mut pages = files(&dir)?;
     pages.retain(|path| std::fs::metadata(path).is_ok_and(|it| it.len() > 4_096));
-    let path = dice.pick(&pages).ok_or("there are no pages yet")?;
+    let path = rng.pick(&pages).ok_or("there are no pages yet")?;
     let mut bytes = std::fs::read(path).map_err(|e| e.to_string())?;
     let extent = written(&bytes);
     if extent < 1_024 {
         return Err("there are no pages yet".to_owned());
     }
     for _ in 0..FLIPS {
-        let at = dice.index(extent);
-        bytes[at] ^= 1 << dice.below(8);
+        let at = rng.index(extent);
+        bytes[at] ^= 1 << rng.below(8);
     }
     std::fs::write(path, &bytes).map_err(|e| e.to_string())?;
     let name = path.strip_prefix(data).unwrap_or(path).display();
@@ -206,12 +206,12 @@ fn frames(bytes: &[u8]) -> Option<(usize, usize)> {
 
 /// Flips a bit of a frame that another follows. The node was stopped in order, so every frame was
 /// synced, and the log is read from its first frame on at every start: this must be noticed.
-fn flip_log(data: &Path, dice: &mut Dice) -> Result<String, String> {
+fn flip_log(data: &Path, rng: &mut Rng) -> Result<String, String> {
     let (path, _) = segments(data)?.pop().ok_or("the log is too short")?;
     let mut bytes = std::fs::read(&path).map_err(|e| e.to_string())?;
     let (first, last) = frames(&bytes).ok_or("no frames are known in the log")?;
-    let at = first + dice.index(last - first);
-    bytes[at] ^= 1 << dice.below(8);
+    let at = first + rng.index(last - first);
+    bytes[at] ^= 1 << rng.below(8);
     std::fs::write(&path, &bytes).map_err(|e| e.to_string())?;
     let name = path.strip_prefix(data).unwrap_or(&path).display();
     Ok(format!("a bit of byte {at} of {name} was flipped, in frames from {first} to {last}"))
@@ -269,7 +269,7 @@ mod tests {
         let (data, segment) = log();
         let before = std::fs::read(&segment).expect("read");
         for seed in 0..20 {
-            flip_log(data.path(), &mut Dice::new(seed, "flip")).expect("flipped");
+            flip_log(data.path(), &mut Rng::new(seed, "flip")).expect("flipped");
             let after = std::fs::read(&segment).expect("read");
             let flipped: Vec<usize> =
                 (0..after.len()).filter(|at| after[*at] != before[*at]).collect();

@@ -6,17 +6,17 @@
 
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use crate::history::{Act, Kind, Value};
+use crate::history::{Action, Kind, Value};
 use crate::profile::Pace;
 use crate::worker::Worker;
 use crate::workload::Workload;
 
 /// Holds that a room remembers for others to work on.
-const KNOWN_MAX: usize = 64;
+const SHARED_HOLDS_MAX: usize = 64;
 
 /// A hold that somebody in the room has seen.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Known {
+pub(crate) struct SharedHold {
     pub(crate) id: String,
     pub(crate) key: String,
     pub(crate) buyer: Option<String>,
@@ -30,30 +30,30 @@ struct State {
     item: Option<Value>,
     generation: u64,
     used: u64,
-    known: Vec<Known>,
+    known: Vec<SharedHold>,
     sold_out: u64,
 }
 
 /// A room.
 #[derive(Debug)]
-pub(crate) struct Room {
+pub(crate) struct ClientGroup {
     pub(crate) workload: Workload,
     /// Its place among the rooms of this workload.
     number: u64,
     pub(crate) pace: Pace,
     state: Mutex<State>,
-    made: Arc<Mutex<Vec<Value>>>,
+    created: Arc<Mutex<Vec<Value>>>,
 }
 
-impl Room {
+impl ClientGroup {
     /// Opens a room; the items that it makes are noted in `made`.
     pub(crate) fn new(
         workload: Workload,
         number: u64,
         pace: Pace,
-        made: Arc<Mutex<Vec<Value>>>,
-    ) -> Room {
-        Room { workload, number, pace, state: Mutex::default(), made }
+        created: Arc<Mutex<Vec<Value>>>,
+    ) -> ClientGroup {
+        ClientGroup { workload, number, pace, state: Mutex::default(), created }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -82,27 +82,27 @@ impl Room {
             let name = format!("{}-{}-{}", self.workload.name(), self.number, state.generation);
             self.workload.definition(name, state.generation)
         };
-        let made = worker.call(Act::Create, plan.clone()).await;
+        let created = worker.call(Action::Create, plan.clone()).await;
         let mut state = self.state();
         state.used = self.pace.generation;
-        if made.kind != Kind::Ok {
+        if created.kind != Kind::Ok {
             return None;
         }
         *state = State {
-            item: Some(made.value.clone()),
+            item: Some(created.value.clone()),
             generation: state.generation,
             used: 1,
             ..State::default()
         };
-        self.made.lock().expect("nobody panics with it").push(made.value.clone());
-        Some(made.value)
+        self.created.lock().expect("nobody panics with it").push(created.value.clone());
+        Some(created.value)
     }
 
     /// Remembers a hold for others.
-    pub(crate) fn remember(&self, item: &Value, hold: Known) {
+    pub(crate) fn share_hold(&self, item: &Value, hold: SharedHold) {
         let mut state = self.state();
         if state.item.as_ref().is_some_and(|now| now.item == item.item) {
-            if state.known.len() == KNOWN_MAX {
+            if state.known.len() == SHARED_HOLDS_MAX {
                 state.known.remove(0);
             }
             state.known.push(hold);
@@ -110,20 +110,20 @@ impl Room {
     }
 
     /// One of the holds that were remembered.
-    pub(crate) fn known(&self, item: &Value, worker: &mut Worker) -> Option<Known> {
+    pub(crate) fn shared_hold(&self, item: &Value, worker: &mut Worker) -> Option<SharedHold> {
         let state = self.state();
         let current = state.item.as_ref().is_some_and(|now| now.item == item.item);
-        current.then(|| worker.dice.pick(&state.known).cloned()).flatten()
+        current.then(|| worker.rng.pick(&state.known).cloned()).flatten()
     }
 
     /// Takes one of them away, so that nobody else works on it.
-    pub(crate) fn take_known(&self, item: &Value, worker: &mut Worker) -> Option<Known> {
+    pub(crate) fn take_shared_hold(&self, item: &Value, worker: &mut Worker) -> Option<SharedHold> {
         let mut state = self.state();
         let current = state.item.as_ref().is_some_and(|now| now.item == item.item);
         if !current || state.known.is_empty() {
             return None;
         }
-        let at = worker.dice.index(state.known.len());
+        let at = worker.rng.index(state.known.len());
         Some(state.known.swap_remove(at))
     }
 

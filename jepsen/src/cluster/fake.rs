@@ -6,32 +6,32 @@ use std::path::Path;
 
 use tokio::process::Command;
 
-use super::{Cluster, Ground, Plan};
-use crate::client::Caller;
-use crate::roll::Roll;
+use super::{Cluster, ClusterPlan, Isolation};
+use crate::client::HttpClient;
+use crate::roster::Roster;
 
 impl Cluster {
     /// Runs these programs as nodes 1, 2 and so on. What is started anew is `true`, which ends at
     /// once.
     pub(crate) async fn of_programs(scratch: &Path, programs: &[&[&str]]) -> Cluster {
-        let plan = Plan {
+        let plan = ClusterPlan {
             binaries: vec!["true".into()],
             nodes: programs.len() as u64,
             shards: 1,
-            ground: Ground::Loopback,
+            isolation: Isolation::Loopback,
             scratch: scratch.to_owned(),
             disk_bytes: 0,
             out: scratch.to_owned(),
             seed: 0,
         };
-        let roll = Roll::default();
-        let (nodes, caller) = (BTreeMap::new(), Caller::new(&roll));
-        let mut cluster = Cluster { plan, nodes, roll, net: None, faketime: None, caller };
+        let roster = Roster::default();
+        let (nodes, http) = (BTreeMap::new(), HttpClient::new(&roster));
+        let mut cluster = Cluster { plan, nodes, roster, net: None, faketime: None, http };
         for (id, program) in (1..).zip(programs) {
-            cluster.furnish(id, None).await.expect("a directory can be made");
-            cluster.roll.welcome(id);
+            cluster.provision(id, None).await.expect("a directory can be made");
+            cluster.roster.add_member(id);
             // Nothing listens there, whatever else runs on this machine.
-            cluster.roll.know(id, SocketAddr::from(([127, 0, 0, 1], 1)));
+            cluster.roster.register(id, SocketAddr::from(([127, 0, 0, 1], 1)));
             let mut command = Command::new(program[0]);
             let child = command.args(&program[1..]).kill_on_drop(true).spawn();
             let child = child.expect("every machine has it");
@@ -42,7 +42,7 @@ impl Cluster {
     }
 
     /// Waits until a node's program has ended by itself.
-    pub(crate) async fn outlive(&mut self, id: u64) {
+    pub(crate) async fn wait_for_exit(&mut self, id: u64) {
         let child = self.node_mut(id).child.as_mut().expect("it was started");
         child.wait().await.expect("it ends");
     }

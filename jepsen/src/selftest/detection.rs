@@ -5,12 +5,12 @@ use std::sync::Arc;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
-use crate::client::Patience;
-use crate::dice::Dice;
+use crate::client::Timeouts;
 use crate::recorder::Recorder;
-use crate::roll::Roll;
+use crate::rng::Rng;
+use crate::roster::Roster;
 use crate::run;
-use crate::worker::{Shop, Unsettled, Worker};
+use crate::worker::{Context, Unsettled, Worker};
 use crate::workload::Workload;
 
 /// Answers one request after the other with these, each on a connection of its own.
@@ -35,21 +35,21 @@ async fn made_of(statuses: &[u16]) -> Result<Option<String>, String> {
     let dir = tempfile::tempdir().expect("a directory");
     let recorder = Recorder::create(&dir.path().join("history.jsonl")).expect("a file");
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-    let roll = Roll::default();
-    roll.know(1, listener.local_addr().expect("bound"));
-    roll.welcome(1);
-    let shop = Shop {
-        roll,
+    let roster = Roster::default();
+    roster.register(1, listener.local_addr().expect("bound"));
+    roster.add_member(1);
+    let context = Context {
+        roster,
         recorder: Arc::new(recorder),
         unsettled: Arc::new(Unsettled::default()),
         processes: Worker::processes(1),
     };
-    let mut worker = Worker::new(&shop, 0, Dice::new(7, "offers"), Patience::of_ms(5_000));
+    let mut worker = Worker::new(&context, 0, Rng::new(7, "offers"), Timeouts::of_ms(5_000));
     let node = tokio::spawn(answer(listener, statuses.to_vec()));
-    let asked = Workload::Buckets.definition("offered".to_owned(), 0);
-    let made = run::refusal(&mut worker, &asked).await;
+    let input = Workload::Buckets.definition("offered".to_owned(), 0);
+    let created = run::unsupported_reason(&mut worker, &input).await;
     node.await.expect("everything was asked for");
-    made
+    created
 }
 
 #[tokio::test]
