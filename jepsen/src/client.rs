@@ -1,7 +1,7 @@
-//! The suite's own HTTP/1.1 client: one kept connection to each node, a deadline on every call.
+//! The suite's HTTP/1.1 client: one persistent connection per node and a deadline on every call.
+//! Every request of the suite goes through [`HttpClient::send`].
 //!
-//! It never retries: a failure says whether the request may have reached the node, and what to make
-//! of it is the caller's decision.
+//! The client never retries. An error states whether the request may have reached the node.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -13,7 +13,7 @@ use tokio::net::TcpStream;
 
 use crate::roster::Roster;
 
-/// The longest answer that is read, in bytes.
+/// The size limit of a response body.
 const RESPONSE_BYTES_MAX: usize = 64 << 20;
 
 /// One request.
@@ -24,19 +24,19 @@ pub(crate) struct Request {
     pub(crate) path: String,
     /// The idempotency key.
     pub(crate) key: Option<String>,
-    /// The revision that it rests on: `If-Match`.
+    /// The revision for `If-Match`.
     pub(crate) if_match: Option<u64>,
     pub(crate) body: Option<Value>,
 }
 
 impl Request {
-    /// A read.
+    /// Builds a GET request.
     pub(crate) fn get(path: impl Into<String>) -> Request {
         Request { method: "GET", path: path.into(), ..Request::default() }
     }
 }
 
-/// One answer.
+/// One response.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Response {
     pub(crate) status: u16,
@@ -44,17 +44,17 @@ pub(crate) struct Response {
     pub(crate) commit: Option<String>,
     /// The header `Idempotent-Replayed`.
     pub(crate) replayed: bool,
-    /// `null` when it is not JSON.
+    /// The parsed body, or `null` if it is not JSON.
     pub(crate) body: Value,
     pub(crate) text: String,
 }
 
-/// Why there is no answer.
+/// The reason for a missing response.
 #[derive(Debug, Clone)]
 pub(crate) enum SendError {
     /// The request was never sent.
     NotSent(String),
-    /// It may have arrived.
+    /// The request may have arrived.
     Unknown(String),
 }
 
@@ -69,21 +69,21 @@ impl SendError {
 /// How long a call may take.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Timeouts {
-    /// What the node is told: `Holdfast-Deadline-Ms`.
+    /// The deadline sent as `Holdfast-Deadline-Ms`.
     pub(crate) server: Duration,
-    /// When the client itself gives up.
+    /// The client's own timeout.
     pub(crate) client: Duration,
 }
 
 impl Timeouts {
-    /// The usual one: nodes get so long, the client waits a little longer.
+    /// Gives the node this many ms. The client waits slightly longer.
     pub(crate) fn of_ms(server: u64) -> Timeouts {
         let server = Duration::from_millis(server);
         Timeouts { server, client: server + Duration::from_millis(400) }
     }
 }
 
-/// A client with a connection to each node that it has asked.
+/// A client that keeps a connection to each node it has used.
 #[derive(Debug)]
 pub(crate) struct HttpClient {
     roster: Roster,
@@ -91,21 +91,21 @@ pub(crate) struct HttpClient {
 }
 
 impl HttpClient {
-    /// Makes one for the nodes of a roll.
+    /// Creates a client for the nodes of a roster.
     pub(crate) fn new(roster: &Roster) -> HttpClient {
         HttpClient { roster: roster.clone(), kept: BTreeMap::new() }
     }
 
-    /// The nodes that it knows.
+    /// Returns the known nodes.
     pub(crate) fn roster(&self) -> &Roster {
         &self.roster
     }
 
-    /// Asks a node.
+    /// Sends a request to a node and reads the response.
     ///
     /// # Errors
     ///
-    /// [`Lost::NotSent`] is definite; after [`Lost::Unknown`] anything may have happened.
+    /// [`SendError::NotSent`] is definite; after [`SendError::Unknown`] anything may have happened.
     pub(crate) async fn send(
         &mut self,
         node: u64,
@@ -113,7 +113,7 @@ impl HttpClient {
         timeouts: Timeouts,
     ) -> Result<Response, SendError> {
         let Some(address) = self.roster.address(node) else {
-            return Err(SendError::NotSent(format!("node {node} is nowhere")));
+            return Err(SendError::NotSent(format!("node {node} has no address")));
         };
         let kept = self.kept.remove(&node).filter(is_open);
         let deadline = tokio::time::Instant::now() + timeouts.client;
@@ -136,7 +136,7 @@ impl HttpClient {
     }
 }
 
-/// Whether a kept connection is still of use: the other side has neither closed it nor spoken.
+/// Returns whether an idle connection is reusable: still open, with no unexpected data.
 fn is_open(stream: &TcpStream) -> bool {
     let mut byte = [0];
     let read = stream.try_read(&mut byte);
@@ -179,7 +179,7 @@ fn compose(request: &Request, to: SocketAddr, timeouts: Timeouts) -> Vec<u8> {
     bytes
 }
 
-/// Sends and reads one answer; says whether the connection may be kept.
+/// Sends a request and reads the response. Also returns whether the connection is reusable.
 async fn exchange(stream: &mut TcpStream, request: &[u8]) -> Result<(Response, bool), String> {
     stream.write_all(request).await.map_err(|e| format!("sending: {e}"))?;
     let mut read = Vec::with_capacity(1024);
@@ -206,9 +206,9 @@ async fn exchange(stream: &mut TcpStream, request: &[u8]) -> Result<(Response, b
             _ => {}
         }
     }
-    let length = length.ok_or("an answer without a length")?;
+    let length = length.ok_or("the response has no Content-Length")?;
     if length > RESPONSE_BYTES_MAX {
-        return Err(format!("an answer of {length} bytes"));
+        return Err(format!("the response is too large: {length} bytes"));
     }
     while read.len() < head_end + length {
         more(stream, &mut read).await?;

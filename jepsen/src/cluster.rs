@@ -1,4 +1,4 @@
-//! The nodes of a run: real `holdfast serve` processes, started, stopped, killed and looked at.
+//! The nodes of a run: starts, stops, kills and polls real `holdfast serve` processes.
 //!
 //! The suite ends only processes that it started, by their ids, and waits until they are gone.
 
@@ -21,21 +21,21 @@ use crate::net::{self, HTTP_PORT, Net, PEER_PORT};
 use crate::roster::Roster;
 use crate::tool;
 
-/// How long a node may take to do what should be done at once.
+/// How long a node may take to start, stop or become ready.
 pub(crate) const NODE_TIMEOUT: Duration = Duration::from_secs(20);
-/// Between two looks at a process.
+/// The interval between polls of a process.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Where the nodes of a run are.
+/// The network on which the nodes run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Isolation {
-    /// Each in a network namespace of its own.
+    /// Each node has its own network namespace.
     Namespaces,
-    /// All on the loopback, each at an address of its own: no partitions.
+    /// Each node has its own loopback address. Partitions are impossible.
     Loopback,
 }
 
-/// What a cluster is made of.
+/// The parameters of a cluster.
 #[derive(Debug, Clone)]
 pub(crate) struct ClusterPlan {
     /// The builds under test, oldest first.
@@ -43,11 +43,11 @@ pub(crate) struct ClusterPlan {
     pub(crate) nodes: u64,
     pub(crate) shards: u64,
     pub(crate) isolation: Isolation,
-    /// The run's directory for what is thrown away.
+    /// The run's temporary directory.
     pub(crate) scratch: PathBuf,
     /// Bytes of each node's disk.
     pub(crate) disk_bytes: u64,
-    /// The directory for what is kept: the nodes' logs.
+    /// The output directory, which receives the nodes' logs.
     pub(crate) out: PathBuf,
     /// The seed, which gives loopback runs addresses of their own.
     pub(crate) seed: u64,
@@ -59,16 +59,16 @@ pub(crate) struct Node {
     pub(crate) id: u64,
     pub(crate) http: SocketAddr,
     pub(crate) disk: Disk,
-    /// The index in [`Plan::binaries`] of the build that the node starts with.
+    /// The index in [`ClusterPlan::binaries`] of the build that the node starts with.
     pub(crate) build: usize,
     config: PathBuf,
     log: PathBuf,
     clock: PathBuf,
-    /// The URLs and the token with which it came: its command line stays as it was.
+    /// The URLs and token with which the node joined. Restarts pass them again.
     join: Option<(String, String)>,
     child: Option<Child>,
     pid: Option<u32>,
-    /// Whether the suite has told this process to end.
+    /// Whether the suite has signalled this process to exit.
     exit_expected: bool,
 }
 
@@ -76,12 +76,12 @@ pub(crate) struct Node {
 #[derive(Debug)]
 pub(crate) struct Cluster {
     pub(crate) plan: ClusterPlan,
-    /// By id: the members, those that are to become members, and those removed that still run.
+    /// Members, joining nodes, and removed nodes that still run, by id.
     pub(crate) nodes: BTreeMap<u64, Node>,
-    /// Who belongs to it, for clients.
+    /// The membership as clients see it.
     pub(crate) roster: Roster,
     pub(crate) net: Option<Net>,
-    /// The library that fakes the wall clock, where the machine has it.
+    /// The path of libfaketime, if it is installed.
     faketime: Option<PathBuf>,
     pub(crate) http: HttpClient,
 }
@@ -105,7 +105,7 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// When any of it fails: a failure of the harness, not a verdict.
+    /// Any failure here is a harness failure, not a verdict.
     pub(crate) async fn bootstrap(plan: ClusterPlan) -> Result<Cluster, String> {
         let net = match plan.isolation {
             Isolation::Namespaces => Some(Net::create(plan.nodes).await?),
@@ -129,8 +129,8 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Gives a machine its disk and its configuration; `join` are the URLs and the token with which
-    /// it comes into a cluster that runs.
+    /// Creates a node's disk and configuration. `join` holds the URLs and token for joining a
+    /// running cluster.
     async fn provision(&mut self, id: u64, join: Option<(String, String)>) -> Result<(), String> {
         let mounts = self.plan.isolation == Isolation::Namespaces;
         let disk = Disk::make(&self.plan.scratch, id, self.plan.disk_bytes, mounts).await?;
@@ -150,11 +150,11 @@ impl Cluster {
         Ok(())
     }
 
-    /// Starts a fresh machine that joins with a token. The cluster has told its id.
+    /// Starts a new node that joins with a token, under the id that the cluster assigned.
     ///
     /// # Errors
     ///
-    /// When it cannot be made or started.
+    /// Fails if the node cannot be provisioned or started.
     pub(crate) async fn join(&mut self, id: u64, token: &str) -> Result<(), String> {
         if let Some(net) = &mut self.net {
             net.connect(id).await?;
@@ -165,11 +165,11 @@ impl Cluster {
         self.start(id)
     }
 
-    /// Ends a machine that was removed, and takes it away with its disk.
+    /// Kills a removed node and deletes its disk and namespace.
     ///
     /// # Errors
     ///
-    /// When its disk is still in use, or `ip` fails.
+    /// Fails if the disk is still in use or `ip` fails.
     pub(crate) async fn decommission(&mut self, id: u64) -> Result<(), String> {
         self.roster.forget(id);
         let Some(mut node) = self.nodes.remove(&id) else { return Ok(()) };
@@ -194,11 +194,11 @@ impl Cluster {
     }
 
     pub(crate) fn node(&self, id: u64) -> &Node {
-        self.nodes.get(&id).expect("nobody asks for a node that is gone")
+        self.nodes.get(&id).expect("the node exists")
     }
 
     pub(crate) fn node_mut(&mut self, id: u64) -> &mut Node {
-        self.nodes.get_mut(&id).expect("nobody asks for a node that is gone")
+        self.nodes.get_mut(&id).expect("the node exists")
     }
 
     /// The ids of all members.
@@ -206,7 +206,7 @@ impl Cluster {
         self.roster.members()
     }
 
-    /// What the nodes keep their data on.
+    /// Returns the kind of the nodes' disks.
     pub(crate) fn medium(&self) -> Option<DiskKind> {
         self.nodes.values().next().map(|node| node.disk.medium)
     }
@@ -220,13 +220,13 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// When it cannot be started, or runs already.
+    /// Fails if the process cannot start or already runs.
     pub(crate) fn start(&mut self, id: u64) -> Result<(), String> {
         let (isolation, faketime) = (self.plan.isolation, self.faketime.clone());
         let binary = self.plan.binaries[self.node(id).build].clone();
         let node = self.node_mut(id);
         if node.is_running() {
-            return Err(format!("node {id} runs already"));
+            return Err(format!("node {id} is already running"));
         }
         let open = std::fs::OpenOptions::new().create(true).append(true).open(&node.log);
         let log = open.map_err(|e| format!("{}: {e}", node.log.display()))?;
@@ -259,14 +259,14 @@ impl Cluster {
         Ok(())
     }
 
-    /// Asks a node for the cluster as it sees it.
+    /// Fetches a node's view of the cluster.
     pub(crate) async fn view(&mut self, id: u64) -> Option<Json> {
         let request = Request::get("/admin/v1/cluster");
         let answer = self.http.send(id, &request, Timeouts::of_ms(300)).await.ok()?;
         (answer.status == 200).then_some(answer.body)
     }
 
-    /// Which node leads most shards, as far as the nodes say.
+    /// Returns the node that reports leading the most shards.
     pub(crate) async fn leader(&mut self) -> Option<u64> {
         let mut led = BTreeMap::new();
         for id in self.ids() {
@@ -279,7 +279,7 @@ impl Cluster {
         best.filter(|(_, leads)| *leads > 0).map(|(id, _)| id)
     }
 
-    /// Which node leads a shard, as far as the nodes say; of two the one of the later term.
+    /// Returns the node that reports leading a shard. The higher term wins a conflict.
     pub(crate) async fn leader_of(&mut self, shard: u64) -> Option<u64> {
         let mut found = None;
         for id in self.ids() {
@@ -292,11 +292,11 @@ impl Cluster {
         found.map(|(_, id)| id)
     }
 
-    /// Looks at a node until it is as it should be.
+    /// Polls a node's view until a condition holds.
     ///
     /// # Errors
     ///
-    /// When it is not in time, or its process has ended.
+    /// Fails on a timeout, or if the process exits.
     pub(crate) async fn wait_until(
         &mut self,
         id: u64,
@@ -313,17 +313,19 @@ impl Cluster {
                 return Err(format!("node {id} has ended; waited until {condition}"));
             }
             if Instant::now() > deadline {
-                return Err(format!("node {id} not within {NODE_TIMEOUT:?}: {condition}"));
+                return Err(format!(
+                    "node {id} timed out after {NODE_TIMEOUT:?}; waited until {condition}"
+                ));
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
-    /// Waits until a node says that it is ready; returns how long that took.
+    /// Waits until a node reports ready. Returns the time waited.
     ///
     /// # Errors
     ///
-    /// When it is not in time, or its process has ended.
+    /// Fails on a timeout, or if the process exits.
     pub(crate) async fn wait_until_ready(&mut self, id: u64) -> Result<Duration, String> {
         let began = Instant::now();
         loop {
@@ -345,7 +347,7 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// With what it says when it is not.
+    /// Returns the node's reason if it is not ready.
     pub(crate) async fn ready(&mut self, id: u64) -> Result<(), String> {
         let request = Request::get("/readyz");
         match self.http.send(id, &request, Timeouts::of_ms(300)).await {
@@ -355,7 +357,7 @@ impl Cluster {
         }
     }
 
-    /// Ends every node.
+    /// Kills every node.
     pub(crate) async fn end(&mut self) {
         for node in self.nodes.values_mut() {
             node.signal(Signal::CONT);
@@ -365,7 +367,7 @@ impl Cluster {
 }
 
 impl Node {
-    /// Whether its process runs.
+    /// Returns whether the process runs.
     pub(crate) fn is_running(&mut self) -> bool {
         match self.child.as_mut().map(Child::try_wait) {
             Some(Ok(None)) => true,
@@ -373,7 +375,7 @@ impl Node {
         }
     }
 
-    /// How its process ended, when nobody had told it to.
+    /// Returns the exit status if the process exited without a signal from the suite.
     pub(crate) fn unexpected_exit(&mut self) -> Option<String> {
         if self.exit_expected {
             return None;
@@ -385,12 +387,12 @@ impl Node {
         }
     }
 
-    /// Its process.
+    /// Returns the process id.
     pub(crate) fn pid(&self) -> Option<u32> {
         self.pid
     }
 
-    /// Sends its process a signal.
+    /// Signals the process. Returns whether the signal was sent.
     pub(crate) fn signal(&mut self, signal: Signal) -> bool {
         if !self.is_running() {
             return false;
@@ -406,7 +408,7 @@ impl Node {
         stat.rsplit_once(')')?.1.trim_start().chars().next()
     }
 
-    /// Kills it with -9 and waits until it is gone; says whether it was there.
+    /// Sends SIGKILL and waits for the exit. Returns whether the process was running.
     pub(crate) async fn kill(&mut self) -> bool {
         let was = self.is_running();
         self.exit_expected |= was;
@@ -417,18 +419,19 @@ impl Node {
         was
     }
 
-    /// Asks it to stop, and waits for its end.
+    /// Sends SIGTERM and waits for the exit.
     ///
     /// # Errors
     ///
-    /// When it does not run, which is no end that was asked for, or does not end in time; it is
-    /// killed then.
+    /// Fails if the process was not running, exits with an error, or times out and is killed.
     pub(crate) async fn stop(&mut self) -> Result<Duration, String> {
         let began = Instant::now();
         if !self.signal(Signal::TERM) {
             return Err(format!("node {} does not run", self.id));
         }
-        let Some(child) = self.child.as_mut() else { return Err("it does not run".to_owned()) };
+        let Some(child) = self.child.as_mut() else {
+            return Err("the node is not running".to_owned());
+        };
         let ended = tokio::time::timeout(NODE_TIMEOUT, child.wait()).await;
         match ended {
             Ok(Ok(status)) => {
@@ -447,21 +450,21 @@ impl Node {
         }
     }
 
-    /// Its wall clock, for who moves it all the time.
+    /// Returns a handle to the node's wall clock.
     pub(crate) fn clock(&self) -> Clock {
         Clock(self.clock.clone())
     }
 
-    /// Sets its wall clock so many ms away from this machine's.
+    /// Sets the offset of the node's wall clock from this machine's.
     ///
     /// # Errors
     ///
-    /// When the file cannot be written.
+    /// Fails if the clock file cannot be written.
     pub(crate) fn set_clock(&self, offset_ms: i64) -> Result<(), String> {
         self.clock().set(offset_ms)
     }
 
-    /// What it said last.
+    /// Returns the last lines of the node's log.
     pub(crate) fn log_tail(&self, lines: usize) -> String {
         let text = std::fs::read(&self.log).unwrap_or_default();
         let text = String::from_utf8_lossy(&text);
@@ -471,16 +474,16 @@ impl Node {
     }
 }
 
-/// The wall clock of a node: a file that libfaketime reads at every look.
+/// A node's wall clock: a file that libfaketime reads on every call.
 #[derive(Debug, Clone)]
 pub(crate) struct Clock(PathBuf);
 
 impl Clock {
-    /// Sets it so many ms away from this machine's.
+    /// Sets the offset from this machine's clock.
     ///
     /// # Errors
     ///
-    /// When the file cannot be written.
+    /// Fails if the clock file cannot be written.
     pub(crate) fn set(&self, offset_ms: i64) -> Result<(), String> {
         let sign = if offset_ms < 0 { '-' } else { '+' };
         let ms = offset_ms.unsigned_abs();
@@ -490,7 +493,8 @@ impl Clock {
     }
 }
 
-/// Small segments and frequent checkpoints: everything that happens in a week happens in a minute.
+/// Uses small segments, the shortest log queue and frequent checkpoints, so that a short run
+/// reaches states that take days in production.
 fn configuration(id: u64, http: SocketAddr, data: &Path) -> String {
     let ip = http.ip();
     let data = data.display();

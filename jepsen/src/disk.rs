@@ -1,15 +1,14 @@
-//! The disks of the nodes. Best are loop-mounted images: they can be full, and a copy of one while
-//! its writer stands still is what a power cut leaves. A small tmpfs can at least be full; a plain
-//! directory can be neither, and what needs more is skipped, loudly.
+//! The nodes' disks. A loop-mounted image can fill up and lose power, a tmpfs can only fill up, and
+//! a plain directory can do neither. Unsupported faults are reported as skipped.
 
 use std::path::{Path, PathBuf};
 
 use crate::tool;
 
-/// Copies that are tried until one is of one moment.
+/// Attempts to get a consistent copy of an image.
 const SNAPSHOTS_MAX: u32 = 8;
 
-/// What nodes keep their data on.
+/// The kind of a node's disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum DiskKind {
     /// An ext4 image on a loop device.
@@ -30,12 +29,11 @@ pub(crate) struct Disk {
 }
 
 impl Disk {
-    /// Makes the disk of a node, of so many bytes, under the run's directory; `mounts` tells
-    /// whether this run may mount.
+    /// Creates a node's disk under `scratch`. `mounts` states whether this run may mount.
     ///
     /// # Errors
     ///
-    /// When not even a directory can be made.
+    /// Fails if the directory cannot be created.
     pub(crate) async fn make(
         scratch: &Path,
         node: u64,
@@ -76,33 +74,32 @@ impl Disk {
     ///
     /// # Errors
     ///
-    /// When the system does not let us.
+    /// Fails if the system refuses the mount.
     pub(crate) async fn mount(&self) -> Result<(), String> {
         let (image, at) = (self.image.to_string_lossy(), self.mounted.to_string_lossy());
         tool::run("mount", &["-o", "loop", &image, &at]).await.map(drop)
     }
 
-    /// Unmounts it.
+    /// Unmounts the disk.
     ///
     /// # Errors
     ///
-    /// When a process still uses it.
+    /// Fails if a process still uses the disk.
     pub(crate) async fn unmount(&self) -> Result<(), String> {
         tool::run("umount", &[&self.mounted.to_string_lossy()]).await.map(drop)
     }
 
-    /// Copies the image as it is on the device now: what was written and not synced is not in it.
+    /// Copies the image as it is on the device, without unsynced writes.
     ///
     /// # Errors
     ///
-    /// When it cannot be copied.
+    /// Fails if no consistent copy can be made.
     pub(crate) async fn snapshot(&self) -> Result<PathBuf, String> {
         let copy = self.image.with_extension("copy");
         let (image, to) = (self.image.to_string_lossy(), copy.to_string_lossy());
         for _ in 0..SNAPSHOTS_MAX {
             tool::run("cp", &["--sparse=always", &image, &to]).await?;
-            // The file system commits by itself now and then: a copy that it wrote into is torn as
-            // no power cut tears.
+            // A background commit during the copy tears it in a way that no power cut does.
             if tool::run("cmp", &["-s", &image, &to]).await.is_ok() {
                 return Ok(copy);
             }
@@ -110,23 +107,23 @@ impl Disk {
         Err("the image changed during every copy".to_owned())
     }
 
-    /// Puts a copy in the place of the image and says whether its journal has to be replayed: the
-    /// sign of a disk that was cut off.
+    /// Replaces the image with a copy. Returns whether its journal needs a replay, which proves an
+    /// unclean shutdown.
     ///
     /// # Errors
     ///
-    /// When it cannot be put there.
+    /// Fails if the copy cannot be inspected or renamed.
     pub(crate) async fn replace(&self, copy: &Path) -> Result<bool, String> {
         let message = tool::run("dumpe2fs", &["-h", &copy.to_string_lossy()]).await?;
         std::fs::rename(copy, &self.image).map_err(|e| e.to_string())?;
         Ok(message.contains("needs_recovery"))
     }
 
-    /// Unmounts it and removes its image, or its directory.
+    /// Unmounts the disk and removes its image or directory.
     ///
     /// # Errors
     ///
-    /// When a process still uses it.
+    /// Fails if a process still uses the disk.
     pub(crate) async fn discard(&self) -> Result<(), String> {
         if self.medium != DiskKind::Plain {
             self.unmount().await?;
@@ -139,15 +136,15 @@ impl Disk {
         self.mounted.join("filled")
     }
 
-    /// Fills the disk to the last byte; says what the system answered to the write after that.
+    /// Fills the disk completely. Returns the error of the first write that did not fit.
     ///
     /// # Errors
     ///
-    /// When it does not get full.
+    /// Fails if the disk cannot be filled.
     pub(crate) fn fill(&self) -> Result<String, String> {
         use std::io::Write;
         if self.medium == DiskKind::Plain {
-            return Err("the node's disk is a directory of this machine's own".to_owned());
+            return Err("the node has no separate disk".to_owned());
         }
         let file = std::fs::File::options().create(true).append(true).open(self.ballast());
         let mut file = file.map_err(|e| e.to_string())?;
@@ -165,7 +162,7 @@ impl Disk {
         }
     }
 
-    /// Makes room again.
+    /// Removes the filler file.
     pub(crate) fn free(&self) {
         let _ = std::fs::remove_file(self.ballast());
     }

@@ -1,5 +1,4 @@
-//! The final phase: what is unsettled is settled, everything is read back, from the leaders and
-//! from each replica.
+//! The final phase: voids unsettled keys, then reads every item from its leader and each replica.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -10,18 +9,17 @@ use crate::observer::Observer;
 use crate::recorder::Recorder;
 use crate::worker::{Context, Placed, Worker};
 
-/// How often a read or a void is tried before it is left.
+/// Attempts per read or void.
 const TRIES: u32 = 12;
 /// The pause between two tries.
 const RETRY_DELAY: Duration = Duration::from_millis(250);
-/// How long everything may take, and how much longer for each item.
+/// The phase's timeout, and its increase per item.
 const PHASE_TIMEOUT: Duration = Duration::from_secs(60);
 const PER_ITEM: Duration = Duration::from_millis(60);
-/// How long the replicas may take to stand at one index.
+/// How long the replicas may take to reach the same index.
 const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Settles and reads, within a time that a cluster that works never needs. Returns what could not
-/// be done, in words.
+/// Runs the phase under a generous timeout. Returns a description if it could not finish.
 pub(crate) async fn phase(
     worker: &mut Worker,
     context: &Context,
@@ -46,8 +44,8 @@ async fn settle_and_read(
     now: &Arc<Mutex<String>>,
 ) -> Option<String> {
     let set_activity =
-        |text: &str| text.clone_into(&mut now.lock().expect("nobody panics with it"));
-    set_activity("settling what is unknown");
+        |text: &str| text.clone_into(&mut now.lock().expect("the lock is not poisoned"));
+    set_activity("voiding unsettled keys");
     settle(worker, context).await;
     note(&context.recorder);
     for (at, item) in items.iter().enumerate() {
@@ -56,7 +54,7 @@ async fn settle_and_read(
             read(worker, action, item).await;
         }
     }
-    set_activity("waiting until the replicas are level");
+    set_activity("waiting for the replicas to converge");
     let converged = observer.wait_until_converged(CONVERGENCE_TIMEOUT).await;
     for node in context.roster.members() {
         set_activity(&format!("reading replica {node}"));
@@ -65,8 +63,7 @@ async fn settle_and_read(
         }
     }
     observer.digests().await;
-    (!converged)
-        .then(|| format!("the replicas did not stand at one index within {CONVERGENCE_TIMEOUT:?}"))
+    (!converged).then(|| format!("the replicas did not converge within {CONVERGENCE_TIMEOUT:?}"))
 }
 
 /// Reads every item from one replica; `false` when it does not answer.
@@ -118,7 +115,7 @@ async fn settle(worker: &mut Worker, context: &Context) {
             return;
         }
         for input in open {
-            // A void that is not answered puts the key back.
+            // An unanswered void returns its key to the unsettled list.
             if let Placed::Unknown = worker.void(input).await {
                 tokio::time::sleep(RETRY_DELAY).await;
             }

@@ -1,8 +1,7 @@
-//! A room: one workload at work on one item after the other.
+//! A client group: the clients of one workload, which share one item at a time.
 //!
-//! An item is used for a bounded number of operations, a *generation*, and then left alone: the
-//! search for a linearization grows with the operations of an item, and a thousand small questions
-//! can be decided where one large one cannot.
+//! Each item serves a bounded number of operations, a *generation*, because the cost of the
+//! linearizability search grows steeply with an item's history.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 
@@ -11,17 +10,17 @@ use crate::profile::Pace;
 use crate::worker::Worker;
 use crate::workload::Workload;
 
-/// Holds that a room remembers for others to work on.
+/// How many holds a group shares among its clients.
 const SHARED_HOLDS_MAX: usize = 64;
 
-/// A hold that somebody in the room has seen.
+/// A hold that a client of the group has observed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct SharedHold {
     pub(crate) id: String,
     pub(crate) key: String,
     pub(crate) buyer: Option<String>,
     pub(crate) quantity: u64,
-    /// When its deadline was said to be, in ms since 1970; for who wants to be late.
+    /// The reported deadline, in Unix ms.
     pub(crate) expires_at: u64,
 }
 
@@ -34,11 +33,11 @@ struct State {
     sold_out: u64,
 }
 
-/// A room.
+/// The shared state of a workload's clients.
 #[derive(Debug)]
 pub(crate) struct ClientGroup {
     pub(crate) workload: Workload,
-    /// Its place among the rooms of this workload.
+    /// The group's number within its workload.
     number: u64,
     pub(crate) pace: Pace,
     state: Mutex<State>,
@@ -46,7 +45,7 @@ pub(crate) struct ClientGroup {
 }
 
 impl ClientGroup {
-    /// Opens a room; the items that it makes are noted in `made`.
+    /// Creates a group, which appends its items to `created`.
     pub(crate) fn new(
         workload: Workload,
         number: u64,
@@ -57,11 +56,10 @@ impl ClientGroup {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("nobody panics with it")
+        self.state.lock().expect("the lock is not poisoned")
     }
 
-    /// The item of this moment; makes the next one when it is used up. `None`: it could not be
-    /// made now.
+    /// Returns the current item, creating the next when it is used up. `None` means retry later.
     pub(crate) async fn item(&self, worker: &mut Worker) -> Option<Value> {
         let plan = {
             let mut state = self.state();
@@ -72,7 +70,7 @@ impl ClientGroup {
                 state.used += 1;
                 return current;
             }
-            // One makes it, the others come back.
+            // One client creates the item while the others retry.
             if state.used == u64::MAX {
                 return None;
             }
@@ -94,11 +92,11 @@ impl ClientGroup {
             used: 1,
             ..State::default()
         };
-        self.created.lock().expect("nobody panics with it").push(created.value.clone());
+        self.created.lock().expect("the lock is not poisoned").push(created.value.clone());
         Some(created.value)
     }
 
-    /// Remembers a hold for others.
+    /// Shares a hold with the other clients.
     pub(crate) fn share_hold(&self, item: &Value, hold: SharedHold) {
         let mut state = self.state();
         if state.item.as_ref().is_some_and(|now| now.item == item.item) {
@@ -109,14 +107,14 @@ impl ClientGroup {
         }
     }
 
-    /// One of the holds that were remembered.
+    /// Returns a random shared hold.
     pub(crate) fn shared_hold(&self, item: &Value, worker: &mut Worker) -> Option<SharedHold> {
         let state = self.state();
         let current = state.item.as_ref().is_some_and(|now| now.item == item.item);
         current.then(|| worker.rng.pick(&state.known).cloned()).flatten()
     }
 
-    /// Takes one of them away, so that nobody else works on it.
+    /// Removes and returns a random shared hold.
     pub(crate) fn take_shared_hold(&self, item: &Value, worker: &mut Worker) -> Option<SharedHold> {
         let mut state = self.state();
         let current = state.item.as_ref().is_some_and(|now| now.item == item.item);
@@ -127,7 +125,7 @@ impl ClientGroup {
         Some(state.known.swap_remove(at))
     }
 
-    /// Notes that the item had nothing left for somebody.
+    /// Counts a refusal that brings the next item closer.
     pub(crate) fn note_sold_out(&self, item: &Value) {
         let mut state = self.state();
         if state.item.as_ref().is_some_and(|now| now.item == item.item) {

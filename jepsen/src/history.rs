@@ -1,9 +1,8 @@
 //! The history of a run: one event a line, in the shape of Jepsen's operations.
 //!
-//! An operation is an `invoke` and, by the same process, an `ok` (done), a `fail` (definitely not
-//! done by this attempt) or an `info` (unknown; the process ends with it and its client goes on
-//! under another number). What clients asked and were told, what the observer saw, the faults with
-//! their proofs and the final reads are all in here: a verdict can be given from the file alone.
+//! An operation is an `invoke` followed, in the same process, by `ok` (done), `fail` (this attempt
+//! had no effect) or `info` (unknown; the client continues as a new process). The file also holds
+//! observations, faults and final reads, so it suffices for checking.
 
 use std::collections::HashMap;
 use std::io::BufRead;
@@ -19,7 +18,7 @@ pub(crate) fn millis(duration: std::time::Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// What an event says of its operation.
+/// The phase or outcome of an operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Kind {
@@ -29,7 +28,7 @@ pub(crate) enum Kind {
     Info,
 }
 
-/// What is done: Jepsen's `f`.
+/// The kind of operation: Jepsen's `f`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Action {
@@ -41,7 +40,7 @@ pub(crate) enum Action {
     Release,
     Return,
     Void,
-    /// Asks what became of a key.
+    /// Reads the receipt of a key.
     Receipt,
     Adjust,
     /// Changes an item's regions.
@@ -56,7 +55,7 @@ pub(crate) enum Action {
     Close,
     /// Moves stock between two buckets.
     Move,
-    /// Reads where an item's stock lies.
+    /// Reads an item's layout.
     Layout,
     /// Reads an item's stock.
     Stock,
@@ -75,20 +74,19 @@ pub(crate) enum Action {
     FaultStop,
     /// The nemesis measured how long after healing a shard committed, or a node was ready.
     Recovered,
-    /// A node's process has ended, and neither the suite nor what it did to the disk had asked for
-    /// that.
+    /// A node exited, and neither a signal nor a disk fault explains it.
     Ended,
-    /// An operation on the nodes has ended, or not.
+    /// A membership operation finished or timed out.
     Operation,
-    /// Who votes, as a node lists them after an operation.
+    /// A node listed the voters after an operation.
     Members,
-    /// What a drained node leads by its own word, when it is drained and before it may lead again.
+    /// A node reported its leaderships at the start or end of its drain.
     Drained,
-    /// A removed node says why it serves nothing.
+    /// A removed node reported its status.
     Removed,
     /// A measurement of how long this machine makes the suite wait.
     Machine,
-    /// Something worth knowing that no checker reads.
+    /// A remark for readers, or the marker of the final reads.
     Note,
 }
 
@@ -99,7 +97,7 @@ impl Action {
         name.as_str().expect("a unit variant").to_owned()
     }
 
-    /// Whether it changes stock, holds or keys.
+    /// Returns whether the operation is a write.
     pub(crate) fn changes(self) -> bool {
         match self {
             Action::Create
@@ -137,7 +135,7 @@ impl Action {
         }
     }
 
-    /// Whether a client asks it of the cluster.
+    /// Returns whether the operation is a client request.
     pub(crate) fn is_call(self) -> bool {
         self.changes()
             || matches!(
@@ -148,7 +146,7 @@ impl Action {
     }
 }
 
-/// Who acts.
+/// The source of an event.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(untagged)]
 pub(crate) enum Process {
@@ -157,18 +155,18 @@ pub(crate) enum Process {
 }
 
 impl Process {
-    /// Whoever makes the faults.
+    /// The process that injects faults.
     pub(crate) fn nemesis() -> Process {
         Process::Named("nemesis".to_owned())
     }
 
-    /// Whoever watches the nodes.
+    /// The process that polls the nodes.
     pub(crate) fn observer() -> Process {
         Process::Named("observer".to_owned())
     }
 }
 
-/// Where a hold stands.
+/// The state of a hold.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum HoldState {
@@ -179,7 +177,7 @@ pub(crate) enum HoldState {
     Returned,
 }
 
-/// A point of a shard's log: Jepsen knows no such thing, Holdfast tells it with every answer.
+/// A position in a shard's log, as Holdfast reports it with every response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Commit {
     pub(crate) shard: u64,
@@ -222,7 +220,7 @@ pub(crate) struct HoldRow {
 
 macro_rules! value {
     ($( $(#[$doc:meta])* $name:ident: $kind:ty; )*) => {
-        /// What was asked and, in the completion, also what was told. Absent members do not apply.
+        /// An operation's input and, in its completion, its output. Absent fields do not apply.
         #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
         #[serde(default, deny_unknown_fields)]
         pub(crate) struct Value {
@@ -234,30 +232,30 @@ macro_rules! value {
 
 value! {
     item: String;
-    /// The idempotency key; of a void or a receipt, the placing key that it is about.
+    /// The idempotency key. For a void or a receipt, the placing key.
     key: String;
     buyer: String;
     region: String;
-    /// The id of the hold that an operation is about.
+    /// The id of the hold that the operation targets.
     hold: String;
     quantity: u64;
     ttl_ms: u64;
     reacquire: bool;
-    /// How an item is created.
+    /// The definition of a new item.
     total: u64;
     limit: u64;
     buckets: u64;
     regions: serde_json::Value;
     delta: i64;
-    /// The item's revision that a change of its regions rests on.
+    /// The item's revision, sent as `If-Match` or received.
     revision: u64;
     /// `local`, `leader` or `linearizable`.
     consistency: String;
-    /// The workload that it belongs to.
+    /// The workload that issued the operation.
     workload: String;
     /// The HTTP status.
     status: u16;
-    /// The hold that was told.
+    /// The hold in the response.
     row: HoldRow;
     rows: Vec<HoldRow>;
     /// `committed`, `voided`, `not_found` or `in_flight`.
@@ -268,11 +266,11 @@ value! {
     sold: u64;
     in_transit: u64;
     written_off: u64;
-    /// What an audit says of the laws.
+    /// Whether an audit found every unit accounted for.
     conserved: bool;
     number: u64;
     home_shard: u64;
-    /// What the observer saw.
+    /// The observer's readings.
     shard: u64;
     applied: u64;
     digest: String;
@@ -283,15 +281,15 @@ value! {
     fault_id: u64;
     nodes: Vec<u64>;
     proof: String;
-    /// Whether the proof shows that the fault did something.
+    /// Whether the fault had a proven effect.
     effective: bool;
     /// Whether a node whose data was damaged or lost took no part.
     stayed_out: bool;
     /// Ms from healing to the first commit of `shard`, or to the readiness of `node`.
     recovery_ms: u64;
-    /// The word of an operation on the nodes; `recovery_ms` is how long it took.
+    /// The kind of a membership operation. `recovery_ms` is its duration.
     operation: String;
-    /// Who votes by a node's word, and who should.
+    /// The voters that a node lists, and the expected voters.
     voters: Vec<u64>;
     wanted: Vec<u64>;
     /// How many shards a node leads, and whether it stays drained.
@@ -312,7 +310,7 @@ value! {
 /// One line of the history.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Event {
-    /// Its place in the history.
+    /// The position in the history.
     pub(crate) index: u64,
     /// Ns since the run began, by the suite's monotonic clock.
     pub(crate) time: u64,
@@ -324,10 +322,10 @@ pub(crate) struct Event {
     /// The node that was asked.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) node: Option<u64>,
-    /// What the answer rests on.
+    /// The log position of the response.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) commit: Option<Commit>,
-    /// The slug of a refusal, or why nothing is known.
+    /// The slug of a refusal, or the reason for a missing response.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) error: Option<String>,
 }
@@ -353,12 +351,12 @@ impl<'a> Op<'a> {
         self.kind() == Kind::Ok
     }
 
-    /// What was asked.
+    /// Returns the request.
     pub(crate) fn input(&self) -> &'a Value {
         &self.invoke.value
     }
 
-    /// What was told, if anything was.
+    /// Returns the response, unless the outcome is unknown.
     pub(crate) fn output(&self) -> Option<&'a Value> {
         self.done.filter(|done| done.kind != Kind::Info).map(|done| &done.value)
     }
@@ -372,18 +370,18 @@ impl<'a> Op<'a> {
         self.done.filter(|done| done.kind != Kind::Info).and_then(|done| done.commit)
     }
 
-    /// The hold that was told.
+    /// The hold in the response.
     pub(crate) fn row(&self) -> Option<&'a HoldRow> {
         self.output().and_then(|output| output.row.as_ref())
     }
 
-    /// Whether this answer was given from a replica's memory that may be old.
+    /// Returns whether this is a local read, which may be stale.
     pub(crate) fn is_local(&self) -> bool {
         self.input().consistency.as_deref() == Some("local")
     }
 
-    /// Whether this very attempt has certainly changed the log. A void does not say whether it was
-    /// the first of its key.
+    /// Returns whether this attempt certainly appended a change. Voids, deletions and mode changes
+    /// may instead repeat or join an earlier attempt.
     pub(crate) fn is_fresh_change(&self) -> bool {
         let replayed = self.output().is_some_and(|output| output.replayed == Some(true));
         let may_repeat = matches!(
@@ -393,12 +391,12 @@ impl<'a> Op<'a> {
         self.is_ok() && self.f().changes() && !may_repeat && !replayed
     }
 
-    /// When it ended; the end of time when that is unknown.
+    /// Returns the completion time, or `u64::MAX` if the outcome is unknown.
     pub(crate) fn ended(&self) -> u64 {
         self.done.filter(|done| done.kind != Kind::Info).map_or(u64::MAX, |done| done.time)
     }
 
-    /// A line for people.
+    /// Formats both events as evidence for a violation.
     pub(crate) fn show(&self) -> String {
         let done = self.done.map(|done| serde_json::to_string(done).expect("plain data"));
         let input = serde_json::to_string(self.invoke).expect("plain data");
@@ -417,7 +415,7 @@ impl History {
     ///
     /// # Errors
     ///
-    /// When the file cannot be read or a line is not an event; names the line.
+    /// Fails if the file is unreadable or a line is not an event. The message names the line.
     pub(crate) fn read(path: &Path) -> Result<History, String> {
         let wrong = |e: &dyn std::fmt::Display| format!("{}: {e}", path.display());
         let file = std::fs::File::open(path).map_err(|e| wrong(&e))?;
@@ -446,7 +444,7 @@ impl History {
         ops
     }
 
-    /// The events of one kind that no client asked for.
+    /// Returns the events of one kind.
     pub(crate) fn seen(&self, action: Action) -> impl Iterator<Item = &Event> {
         self.events.iter().filter(move |event| event.f == action)
     }

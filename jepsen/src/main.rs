@@ -1,18 +1,16 @@
-//! The partition suite of Holdfast: it builds a cluster of real processes, breaks it while clients
-//! work, heals it, reads everything back, and judges. It talks HTTP only and never imports
-//! `holdfast`: the judge shares no code with the judged. See `jepsen/README.md`.
+//! The partition suite: runs a cluster of real processes, injects faults under load, and checks the
+//! history. It uses only HTTP and shares no code with `holdfast`. See `jepsen/README.md`.
 //!
 //! ```text
-//! sandbox      the walls: namespaces that the kernel tears down
-//! run          the course of a run        last      the final reads
-//! cluster      the nodes                  net, disk what they stand on
-//! operator     orders to the cluster      roll      who belongs to it
-//! nemesis/     the faults, with proofs    prober    how long healing takes
-//! workload/    what clients do            room      one item after the other
-//! worker       a client that resolves what is unknown
-//! client, wire HTTP                       recorder, history   what happened
-//! check/       the judge                  model     what should have happened
-//! verdict      the sentence               timeline/ the picture
+//! sandbox, cluster, net, disk, roster   the nodes and their environment
+//! run, race, final_phase                the phases of a run
+//! schedule, nemesis/, operator, delay   faults and their proofs
+//! workload/, group, worker              the clients
+//! client, wire                          HTTP
+//! observer, prober, starvation          measurements
+//! recorder, history, export             the history
+//! check/, model                         the checkers
+//! verdict, timeline/                    the reports
 //! ```
 
 mod check;
@@ -84,7 +82,7 @@ fn main() -> ExitCode {
                     println!("{text}");
                 }
                 if reaped.is_empty() {
-                    println!("nothing was left");
+                    println!("nothing to clean up");
                 }
                 ExitCode::SUCCESS
             }
@@ -93,13 +91,13 @@ fn main() -> ExitCode {
     })
 }
 
-/// Says that the suite itself failed.
+/// Reports a harness failure.
 fn failed(why: &str) -> ExitCode {
     eprintln!("holdfast-jepsen: {why}");
     ExitCode::from(Verdict::HARNESS_FAILURE)
 }
 
-/// Says that the command line is wrong.
+/// Reports a usage error.
 fn usage_error(why: &str) -> ExitCode {
     eprintln!("holdfast-jepsen: {why}");
     ExitCode::from(2)
@@ -117,7 +115,7 @@ fn profile_of(run: &Run) -> Result<Profile, String> {
     }
     match run.nodes {
         Some(nodes @ 3..=9) => profile.nodes = nodes,
-        Some(_) => return Err("a cluster here has 3 to 9 nodes".to_owned()),
+        Some(_) => return Err("--nodes must be from 3 to 9".to_owned()),
         None => {}
     }
     run::named_workloads(run, &mut profile)?;
@@ -139,7 +137,7 @@ fn binaries(named: &[PathBuf], nodes: u64) -> Result<Vec<PathBuf>, String> {
     if details.is_file() {
         return Ok(vec![details]);
     }
-    Err(format!("{} is not there; build it, or say --binary", details.display()))
+    Err(format!("{} does not exist; build it or pass --binary", details.display()))
 }
 
 async fn start(run: Run) -> ExitCode {
@@ -153,7 +151,7 @@ async fn start(run: Run) -> ExitCode {
         Err(why) => return usage_error(&why),
     };
     let Some(scratch) = run.inside.clone() else { return run_supervisor(run, &binaries).await };
-    let Some(seed) = run.seed else { return usage_error("the inside is always told its seed") };
+    let Some(seed) = run.seed else { return usage_error("--inside requires --seed") };
     let isolation =
         if run.mode == Mode::Loopback { Isolation::Loopback } else { Isolation::Namespaces };
     let out = out_dir(&run, seed);
@@ -162,7 +160,7 @@ async fn start(run: Run) -> ExitCode {
         run::RunPlan { profile, seed, isolation, binaries, scratch, out, faults, no_faults, quiet };
     let ended = tokio::select! {
         judged = run::run(&run_plan) => judged,
-        () = supervisor_gone() => Err("the run was ended".to_owned()),
+        () = supervisor_gone() => Err("the run was cancelled".to_owned()),
     };
     match ended {
         Ok(run_report) => {
@@ -181,11 +179,11 @@ async fn start(run: Run) -> ExitCode {
     }
 }
 
-/// Returns when the supervisor is gone or wants the run to end: the other end of our input closes.
+/// Returns when stdin closes, which means that the supervisor has exited or cancelled the run.
 async fn supervisor_gone() {
     use std::io::Read;
     let (gone, waits) = tokio::sync::oneshot::channel();
-    // A thread of its own, which nobody waits for: it may sit in its read until the end.
+    // The read may block forever, so it gets a detached thread.
     std::thread::spawn(move || {
         let mut byte = [0];
         let _ = std::io::stdin().read(&mut byte);
@@ -199,7 +197,7 @@ fn out_dir(run: &Run, seed: u64) -> PathBuf {
     run.out.clone().unwrap_or_else(usual)
 }
 
-/// The supervisor's part: everything that needs no cluster.
+/// Runs the supervisor, outside the sandbox.
 async fn run_supervisor(mut run: Run, binaries: &[PathBuf]) -> ExitCode {
     for text in sandbox::reap() {
         eprintln!("left by an earlier run: {text}");
@@ -224,7 +222,7 @@ async fn run_supervisor(mut run: Run, binaries: &[PathBuf]) -> ExitCode {
         Err(why) => return failed(&why),
     };
     match sandbox::supervise(&launcher, &scratch, seed, run.keep).await {
-        // Only who has written a verdict may end with the code of one.
+        // A verdict's exit code counts only if the verdict was written.
         Ok(code) if out.join("verdict.json").is_file() => ExitCode::from(code),
         Ok(Verdict::HARNESS_FAILURE) => ExitCode::from(Verdict::HARNESS_FAILURE),
         Ok(code) => failed(&format!("the suite ended with {code} and no verdict")),
@@ -232,7 +230,7 @@ async fn run_supervisor(mut run: Run, binaries: &[PathBuf]) -> ExitCode {
     }
 }
 
-/// Makes the directory of a run, and empties it when it is an earlier run's.
+/// Creates the output directory, replacing the output of an earlier run.
 fn empty(out: &Path) -> Result<(), String> {
     let wrong = |e: std::io::Error| format!("{}: {e}", out.display());
     if out.join("history.jsonl").is_file() {
@@ -240,7 +238,7 @@ fn empty(out: &Path) -> Result<(), String> {
     }
     std::fs::create_dir_all(out).map_err(wrong)?;
     if std::fs::read_dir(out).map_err(wrong)?.next().is_some() {
-        return Err(format!("{} is not empty and not an earlier run's", out.display()));
+        return Err(format!("{} contains other files; choose another --out", out.display()));
     }
     Ok(())
 }
@@ -310,7 +308,7 @@ async fn list() -> ExitCode {
     println!("\nthis machine:");
     match sandbox::launcher(Mode::Auto).await {
         Ok(launcher) => match launcher.lacks {
-            None => println!("  network namespaces can be had"),
+            None => println!("  network namespaces are available"),
             Some(lacks) => println!("  ROOTLESS SUBSET: {lacks}"),
         },
         Err(why) => println!("  {why}"),
@@ -323,7 +321,7 @@ async fn list() -> ExitCode {
         ("dumpe2fs", "power cuts"),
     ] {
         if tool::is_installed(name) {
-            println!("  {name} is there");
+            println!("  {name} is installed");
         } else {
             println!("  {name} is MISSING: no {lost}");
         }

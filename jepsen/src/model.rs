@@ -1,16 +1,16 @@
-//! The suite's own model of an item with one bucket: what each operation must answer and do, one
-//! after the other. Written from the contract, not from Holdfast's code.
+//! A sequential model of an item with one bucket, written from the contract and not from Holdfast's
+//! code.
 //!
-//! Time is not in it: that a hold expires is a step of its own, which the caller takes when it may.
+//! The model has no clock. Expiry is a separate step that the caller schedules.
 
 use crate::rng::mix;
 
-/// What a key of the item has made.
+/// The state of a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum KeyState {
-    /// Nothing.
+    /// The key is unused.
     Free,
-    /// Given up.
+    /// The key was voided.
     Voided,
     Held,
     Sold {
@@ -21,12 +21,12 @@ pub(crate) enum KeyState {
     Returned,
 }
 
-/// A key: who asks with it, and for how much.
+/// The key, buyer and quantity of a placement.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Placement {
-    /// Which key, by number.
+    /// The key's number.
     pub(crate) key: usize,
-    /// Which buyer, by number; `None` is nobody.
+    /// The buyer's number, if the placement names one.
     pub(crate) buyer: Option<usize>,
     pub(crate) quantity: u64,
 }
@@ -43,7 +43,7 @@ pub(crate) enum Step {
     Release {
         key: usize,
     },
-    /// Always of everything, and always with one key for each hold.
+    /// Returns all sold units. Each hold has one return key.
     Return {
         key: usize,
     },
@@ -59,21 +59,21 @@ pub(crate) enum Step {
         key: usize,
     },
     Stock,
-    /// An adjustment, by number: each has one effect, however often it is asked.
+    /// A numbered adjustment, which takes effect at most once.
     Adjust {
         number: usize,
         delta: i64,
     },
-    /// The hold's deadline passes. Nobody asks for it.
+    /// The hold's deadline passes, without a request.
     Expire {
         key: usize,
     },
 }
 
-/// What an operation answers.
+/// The result of a step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Reply {
-    /// The hold stands so now.
+    /// The hold's current state.
     Hold(KeyState),
     Voided,
     NotFound,
@@ -91,13 +91,13 @@ pub(crate) enum Reply {
     BuyerLimit,
     KeyVoided,
     KeyReused,
-    /// The hold ended so, and the operation does not fit.
+    /// The hold has ended in a state that forbids the operation.
     Ended(KeyState),
     NotSold,
     Committed,
     /// A field does not fit the hold.
     Invalid,
-    /// It cannot happen now.
+    /// The step is impossible in this state.
     Impossible,
 }
 
@@ -134,7 +134,7 @@ fn slot_hash(key: usize, slot: KeyState) -> u128 {
 }
 
 impl Item {
-    /// A new item with room for so many keys, buyers and adjustments.
+    /// Creates an item with capacity for `keys` keys and `buyers` buyers.
     pub(crate) fn new(total: u64, limit: Option<u64>, keys: usize, buyers: usize) -> Item {
         let nobody = Placement { key: 0, buyer: None, quantity: 0 };
         Item {
@@ -150,17 +150,17 @@ impl Item {
         }
     }
 
-    /// Tells states apart: the figures follow from the slots and the total.
+    /// Hashes the state. The figures follow from the keys' states and the total.
     pub(crate) fn fingerprint(&self) -> u128 {
         self.hash ^ wide(self.total ^ 0xadad)
     }
 
-    /// How the hold of a key stands.
+    /// Returns the state of a key.
     pub(crate) fn slot(&self, key: usize) -> KeyState {
         self.slots[key].0
     }
 
-    /// What the key's hold was placed for.
+    /// Returns the placement of a key.
     pub(crate) fn ask(&self, key: usize) -> Placement {
         self.slots[key].1
     }
@@ -182,7 +182,7 @@ impl Item {
         }
     }
 
-    /// Why so many units cannot be given to this buyer now.
+    /// Returns the refusal, if any, of `quantity` units for this buyer.
     fn refuses(&self, buyer: Option<usize>, quantity: u64) -> Option<Reply> {
         let used = buyer.map_or(0, |buyer| self.used[buyer]);
         if self.limit.is_some_and(|limit| used + quantity > limit) {
@@ -195,7 +195,7 @@ impl Item {
         }
     }
 
-    /// Does one operation.
+    /// Applies one operation.
     pub(crate) fn step(&mut self, step: Step) -> Reply {
         match step {
             Step::Place(ask) => self.place(ask),
@@ -225,7 +225,7 @@ impl Item {
         }
     }
 
-    /// What became of a key.
+    /// Returns the receipt of a key.
     fn receipt(&self, key: usize) -> Reply {
         match self.slot(key) {
             KeyState::Free => Reply::NotFound,

@@ -1,9 +1,9 @@
 //! The network of a run: a bridge in the suite's own network namespace, where the clients are, and
 //! a namespace for each node. All of it vanishes with the suite's last process.
 //!
-//! A cut is a set of ordered pairs (from, to) whose packets vanish silently. With nftables it is a
-//! bridge-family set, swapped atomically, with a counter; without, it is a neighbour entry with an
-//! address that nobody has, which `ip` alone can write. Clients reach every node all the time.
+//! A cut is a set of directed links that silently drop packets. With nftables it is a bridge-family
+//! set with a counter, swapped atomically. Otherwise neighbour entries point to an unused address.
+//! Clients always reach every node.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -13,17 +13,17 @@ use crate::tool;
 
 /// The port on which nodes serve HTTP.
 pub(crate) const HTTP_PORT: u16 = 7101;
-/// The port on which nodes hear each other.
+/// The port for peer connections.
 pub(crate) const PEER_PORT: u16 = 7201;
-/// How long a probe waits for a connection: within it a retransmission would have come.
+/// The connection timeout of a probe.
 const PROBE: Duration = Duration::from_millis(350);
-/// The address that nobody has.
+/// An unused MAC address.
 const UNUSED_MAC: &str = "02:00:00:00:ff:ff";
 
 /// An ordered pair of nodes: packets from the first to the second.
 pub(crate) type Link = (u64, u64);
 
-/// How packets are made to vanish.
+/// The mechanism that drops packets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Cutter {
     /// nftables, bridge family.
@@ -60,11 +60,11 @@ pub(crate) fn enter(node: u64) -> String {
 }
 
 impl Net {
-    /// Lays the network. The caller is in namespaces of its own (see `sandbox`).
+    /// Creates the network. The caller must be inside the sandbox.
     ///
     /// # Errors
     ///
-    /// When `ip` fails; with its words.
+    /// Fails with the message of `ip`.
     pub(crate) async fn create(nodes: u64) -> Result<Net, String> {
         tool::run("mkdir", &["-p", "/run/netns"]).await?;
         tool::run("mount", &["-t", "tmpfs", "tmpfs", "/run/netns"]).await?;
@@ -89,7 +89,7 @@ impl Net {
     ///
     /// # Errors
     ///
-    /// When `ip` fails; with its words.
+    /// Fails with the message of `ip`.
     pub(crate) async fn connect(&mut self, node: u64) -> Result<(), String> {
         tool::run("ip", &["netns", "add", &namespace(node)]).await?;
         let text = format!(
@@ -108,11 +108,11 @@ impl Net {
         Ok(())
     }
 
-    /// Takes a machine away, with its namespace.
+    /// Deletes a node's namespace.
     ///
     /// # Errors
     ///
-    /// When `ip` fails; with its words.
+    /// Fails with the message of `ip`.
     pub(crate) async fn disconnect(&mut self, node: u64) -> Result<(), String> {
         self.nodes.remove(&node);
         tool::run("ip", &["netns", "del", &namespace(node)]).await.map(drop)
@@ -123,11 +123,11 @@ impl Net {
         SocketAddr::new(IpAddr::V4(address(node)), HTTP_PORT)
     }
 
-    /// Makes exactly these ways vanish.
+    /// Cuts exactly these links and restores all others.
     ///
     /// # Errors
     ///
-    /// When the tool fails.
+    /// Fails if `nft` or `ip` does.
     pub(crate) async fn cut(&self, links: &BTreeSet<Link>) -> Result<(), String> {
         match self.cutter {
             Cutter::Nft => {
@@ -162,11 +162,11 @@ impl Net {
         }
     }
 
-    /// Makes so many of a hundred packets between nodes vanish; 0 ends it.
+    /// Drops `percent` of the packets between nodes. Zero ends the loss.
     ///
     /// # Errors
     ///
-    /// When there is no nftables.
+    /// Fails without nftables.
     pub(crate) async fn set_loss(&self, percent: u64) -> Result<(), String> {
         if self.cutter != Cutter::Nft {
             return Err("packet loss needs nftables".to_owned());
@@ -180,7 +180,7 @@ impl Net {
         tool::run_with_input("nft", &["-f", "-"], &text).await.map(drop)
     }
 
-    /// How many packets have vanished by now, as far as it is counted.
+    /// Returns the number of dropped packets, if it is counted.
     pub(crate) async fn dropped(&self) -> Option<u64> {
         if self.cutter != Cutter::Nft {
             return None;

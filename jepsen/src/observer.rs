@@ -1,4 +1,4 @@
-//! The observer: looks at every node all the time, and notes who leads, and the digests.
+//! The observer polls every node and records leaders and digests.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,9 +11,9 @@ use crate::history::{Action, Kind, Process, Value};
 use crate::recorder::{EventDetails, Recorder};
 use crate::roster::Roster;
 
-/// Between two looks at all nodes.
+/// The interval between polls of the leaders.
 const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// Between two looks at their digests.
+/// The interval between polls of the digests.
 const DIGEST_POLL_INTERVAL: Duration = Duration::from_millis(800);
 
 /// The observer.
@@ -21,7 +21,7 @@ const DIGEST_POLL_INTERVAL: Duration = Duration::from_millis(800);
 pub(crate) struct Observer {
     http: HttpClient,
     recorder: Arc<Recorder>,
-    /// The leadership that was last noted of each shard, as its own leader tells it.
+    /// The last recorded term and leader of each shard.
     leaders: BTreeMap<u64, (u64, u64)>,
 }
 
@@ -30,7 +30,7 @@ impl Observer {
         Observer { http: HttpClient::new(roster), recorder, leaders: BTreeMap::new() }
     }
 
-    /// Looks until it is dropped.
+    /// Polls until the future is dropped.
     pub(crate) async fn watch(mut self) {
         let mut digests = Instant::now();
         loop {
@@ -77,7 +77,7 @@ impl Observer {
         self.recorder.note(Kind::Info, Process::observer(), action, value, details);
     }
 
-    /// Notes the digests of every replica; returns them by shard.
+    /// Records every replica's digests and returns them by shard.
     pub(crate) async fn digests(&mut self) -> BTreeMap<u64, Vec<(u64, String)>> {
         let mut found: BTreeMap<u64, Vec<(u64, String)>> = BTreeMap::new();
         for node in self.http.roster().members() {
@@ -101,7 +101,7 @@ impl Observer {
         found
     }
 
-    /// Looks until all replicas of every shard stand at one index; says whether they do.
+    /// Waits until each shard's replicas reach the same index. Returns false on a timeout.
     pub(crate) async fn wait_until_converged(&mut self, within: Duration) -> bool {
         let began = Instant::now();
         let nodes = self.http.roster().members().len();

@@ -1,5 +1,4 @@
-//! The operator: orders that change who belongs to the cluster, given over HTTP as `holdfast node`
-//! gives them, and what the nodes say came of them.
+//! Membership requests over HTTP, as `holdfast node` sends them, and their results.
 
 use std::time::{Duration, Instant};
 
@@ -8,15 +7,15 @@ use serde_json::{Value as Json, json};
 use crate::client::{HttpClient, Request, Response, Timeouts};
 use crate::cluster::Cluster;
 
-/// How long an order is repeated while the cluster cannot take it.
+/// How long a change is retried while the cluster cannot accept it.
 const SUBMIT_TIMEOUT: Duration = Duration::from_secs(25);
 /// How long an operation may take. Half a minute is promised for a million holds.
 pub(crate) const OPERATION_TIMEOUT: Duration = Duration::from_secs(45);
-/// Between two tries, and two looks at an operation.
+/// The interval between retries, and between polls of an operation.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// What a node may take to answer an operator, in ms.
+/// The deadline of an operator's request.
 const DEADLINE_MS: u64 = 2_500;
-/// Rules that hold for a moment only, while a cluster comes back from a fault.
+/// Refusals that are transient while a cluster recovers from a fault.
 const TRANSIENT_RULES: [&str; 5] = [
     "every-shard-has-a-leader",
     "node-answers",
@@ -25,13 +24,13 @@ const TRANSIENT_RULES: [&str; 5] = [
     "somebody-may-lead",
 ];
 
-/// An order.
+/// A membership change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum MemberChange {
     Add,
     AddLearner,
     Promote(u64),
-    /// Also when fewer than three voters are left, or not.
+    /// The flag allows fewer than three voters to remain.
     Demote(u64, bool),
     Drain(u64),
     Undrain(u64),
@@ -48,7 +47,7 @@ pub(crate) struct StartedOperation {
 }
 
 impl MemberChange {
-    /// Its word, as the cluster lists it.
+    /// Returns the operation's kind as the cluster lists it.
     pub(crate) fn label(self) -> &'static str {
         match self {
             MemberChange::Add => "add",
@@ -79,7 +78,7 @@ impl MemberChange {
         Request { method, path: format!("/admin/v1/nodes{path}"), body, ..Request::default() }
     }
 
-    /// Whether an operation in the cluster's list is what this order begins.
+    /// Returns whether a listed operation corresponds to this change.
     fn began(self, operation: &Json) -> bool {
         let about = match self {
             MemberChange::Add | MemberChange::AddLearner => {
@@ -120,7 +119,7 @@ impl Cluster {
         answer.body["operations"].as_array().cloned()
     }
 
-    /// The newest operation; 0 when there was none.
+    /// Returns the id of the newest operation, or 0.
     async fn newest(&mut self) -> Result<u64, String> {
         let began = Instant::now();
         loop {
@@ -134,12 +133,11 @@ impl Cluster {
         }
     }
 
-    /// Gives an order at one node after the other until it is taken, exactly once.
+    /// Submits a change exactly once, trying the nodes in turn.
     ///
     /// # Errors
     ///
-    /// With the rule and its words when it is refused for good; with the last answer when nobody
-    /// takes it in time.
+    /// Returns a permanent refusal, or the last response after a timeout.
     pub(crate) async fn submit(
         &mut self,
         change: MemberChange,
@@ -185,8 +183,7 @@ impl Cluster {
         Err(format!("{} was not taken within {SUBMIT_TIMEOUT:?}: {message}", change.label()))
     }
 
-    /// Finds the operation that an order began which was not answered. One whose token was lost
-    /// with the answer is given up.
+    /// Finds the operation of an unanswered request. Cancels it if its join token was lost.
     async fn adopt(&mut self, change: MemberChange, before: u64) -> Option<StartedOperation> {
         let all = self.operations().await?;
         let newer = |one: &&Json| one["id"].as_u64().is_some_and(|id| id > before);
@@ -204,11 +201,11 @@ impl Cluster {
         None
     }
 
-    /// Gives an order that must be refused; returns the rule that it would break.
+    /// Submits a change that must be refused. Returns the rule that refuses it.
     ///
     /// # Errors
     ///
-    /// With what was said instead.
+    /// Returns the last response if no node refused.
     pub(crate) async fn refused(&mut self, change: MemberChange) -> Result<String, String> {
         let mut message = String::new();
         for node in self.ids() {
@@ -222,11 +219,11 @@ impl Cluster {
         Err(message)
     }
 
-    /// Waits until an operation is done; returns how long that took and what it notes.
+    /// Waits for an operation to finish. Returns its duration and its note.
     ///
     /// # Errors
     ///
-    /// When it is given up or not done in time; with the step that it has come to.
+    /// Fails if the operation is cancelled or times out, and names its current step.
     pub(crate) async fn done(&mut self, id: u64) -> Result<(Duration, String), String> {
         let began = Instant::now();
         let request = Request::get(format!("/admin/v1/operations/{id}"));
@@ -236,7 +233,9 @@ impl Cluster {
                 let note = answer.body["note"].as_str().unwrap_or_default().to_owned();
                 match answer.body["state"].as_str() {
                     Some("done") => return Ok((began.elapsed(), note)),
-                    Some("cancelled") => return Err(format!("it was given up: {note}")),
+                    Some("cancelled") => {
+                        return Err(format!("the operation was cancelled: {note}"));
+                    }
                     Some(_) | None => {
                         let steps = answer.body["steps"].as_array().cloned().unwrap_or_default();
                         let running = steps.into_iter().find(|step| step["state"] == "running");
@@ -249,7 +248,7 @@ impl Cluster {
         Err(format!("not done within {OPERATION_TIMEOUT:?}: {last}"))
     }
 
-    /// The nodes as one of them lists them, with their states.
+    /// Returns the nodes and their states as one node lists them.
     pub(crate) async fn listed_nodes(&mut self, queried: u64) -> Option<Vec<(u64, String)>> {
         let request = Request::get("/admin/v1/nodes");
         let timeouts = Timeouts::of_ms(DEADLINE_MS);
@@ -258,7 +257,7 @@ impl Cluster {
         answer.body["nodes"].as_array()?.iter().map(seat).collect()
     }
 
-    /// How many shards a node leads, by its own word.
+    /// Returns how many shards a node reports leading.
     pub(crate) async fn leads(&mut self, node: u64) -> Option<u64> {
         let view = self.view(node).await?;
         let shards = view["shards"].as_array()?;

@@ -4,31 +4,32 @@ use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
 
-/// What the top of `--help` says.
+/// The introduction of `--help`.
 const ABOUT: &str = "\
-Breaks a Holdfast cluster on purpose and judges what it answered.
+Injects faults into a Holdfast cluster and checks its responses.
 
-`run` starts real `holdfast` processes, each in a network namespace of its own, lets clients work \
-while it cuts, kills, pauses, fills, flips and turns clocks, heals, reads everything back, and \
-says whether the history can be explained. It talks HTTP only and shares no code with Holdfast.";
+`run` starts real `holdfast` processes in network namespaces. While clients work, it disrupts the \
+network, processes, disks and clocks. Then it heals the cluster, reads everything back and checks \
+the history. It uses only HTTP and shares no code with Holdfast.";
 
 const AFTER: &str = "\
 Examples:
   holdfast-jepsen run --profile thin                  does it work here? half a minute
   holdfast-jepsen run --profile fast --seed 7         five minutes, the faults that seed 7 draws
   holdfast-jepsen run --faults kill-leader,pause      only these
+  holdfast-jepsen run --binary OLD --binary NEW       with rolling upgrades and downgrades
   holdfast-jepsen check target/jepsen/fast-7/history.jsonl   judge again, from the file alone
   holdfast-jepsen list                                faults, workloads, profiles, properties
 
-What a run leaves in its directory: history.jsonl (see jepsen/README.md), verdict.json,
+Output of a run: history.jsonl (see jepsen/README.md), verdict.json,
 timeline.html, and the nodes' logs.
 
 Verdicts and exit codes:
-  0  valid            nothing contradicts the contract, and enough was done to say so
-  1  invalid          something does: verdict.json says what
+  0  valid            no property was violated, and every floor was met
+  1  invalid          a property was violated: see verdict.json
   2  (usage)
-  3  insufficient     nothing contradicts it, but a floor was missed: too few operations or faults
-  4  harness-failure  the suite itself could not do its work; says nothing about Holdfast";
+  3  insufficient     the run did too little, or a starved machine made it miss a time limit
+  4  harness-failure  the suite itself failed; this proves nothing about Holdfast";
 
 /// The partition suite of Holdfast.
 #[derive(Debug, Parser)]
@@ -40,15 +41,15 @@ pub(crate) struct Options {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Run a cluster, break it, judge it
+    /// Run a cluster under faults and check its history
     Run(Box<Run>),
-    /// Judge a history that a run has left
+    /// Check the history of an earlier run
     Check(Check),
     /// Write a history to stdout for another checker (see docs/outside-checkers.md)
     Export(Export),
-    /// Tell which faults, workloads, profiles and properties there are, and what this machine lacks
+    /// List faults, workloads, profiles, properties and missing tools
     List,
-    /// Remove what killed runs have left behind: processes and directories with the suite's mark
+    /// Remove the processes and directories of killed runs
     Reap,
     /// Open a connection and close it: the probe that proves a partition
     #[command(hide = true)]
@@ -61,7 +62,7 @@ pub(crate) enum Command {
 /// Where the nodes run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Mode {
-    /// Namespaces where they can be had, else the loopback, loudly
+    /// Use namespaces if possible; otherwise warn and use the loopback
     Auto,
     /// A network namespace for each node: every fault
     Namespaces,
@@ -72,22 +73,22 @@ pub(crate) enum Mode {
 #[derive(Debug, Clone, Args)]
 #[command(args_override_self = true)]
 pub(crate) struct Run {
-    /// How long and how hard: thin, fast, full or soak
+    /// The length and intensity: thin, fast, full or soak
     #[arg(long, default_value = "fast")]
     pub(crate) profile: String,
-    /// Draws faults, workloads and pauses; printed, and random when absent
+    /// The seed for faults, workloads and pauses (default: random)
     #[arg(long)]
     pub(crate) seed: Option<u64>,
     /// The `holdfast` binary (default: beside this program). Repeat it, oldest build first, for
     /// rolling upgrades and downgrades between the faults
     #[arg(long, value_name = "FILE", env = "HOLDFAST_BINARY")]
     pub(crate) binary: Vec<PathBuf>,
-    /// Where history, verdict, timeline and logs go; target/jepsen/PROFILE-SEED when absent
+    /// The output directory (default: target/jepsen/PROFILE-SEED)
     #[arg(long, value_name = "DIR")]
     pub(crate) out: Option<PathBuf>,
     #[arg(long, value_enum, default_value = "auto")]
     pub(crate) mode: Mode,
-    /// Faults go on for so long instead of the profile's time
+    /// How long faults are injected (default: set by the profile)
     #[arg(long, value_name = "SECONDS")]
     pub(crate) seconds: Option<u64>,
     /// Only these faults, by name (see `list`), separated by commas; `none` for none
@@ -96,13 +97,13 @@ pub(crate) struct Run {
     /// Only these workloads, by name, separated by commas
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     pub(crate) workloads: Vec<String>,
-    /// Nodes instead of the profile's number
+    /// The number of nodes, 3 to 9 (default: set by the profile)
     #[arg(long, value_name = "COUNT")]
     pub(crate) nodes: Option<u64>,
     /// Print the verdict as JSON on stdout instead of a table
     #[arg(long)]
     pub(crate) json: bool,
-    /// Say nothing while it runs
+    /// Print no progress
     #[arg(long)]
     pub(crate) quiet: bool,
     /// Keep the nodes' data too
@@ -115,7 +116,7 @@ pub(crate) struct Run {
 
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Check {
-    /// The history
+    /// A run's history.jsonl
     #[arg(value_name = "FILE")]
     pub(crate) history: PathBuf,
     /// Print the report as JSON on stdout instead of a table
@@ -128,10 +129,10 @@ pub(crate) struct Check {
 
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Connect {
-    /// Whom
+    /// The address to connect to
     #[arg(value_name = "ADDRESS")]
     pub(crate) target: std::net::SocketAddr,
-    /// For how long it is tried
+    /// The connection timeout
     #[arg(long, default_value_t = 300)]
     pub(crate) within_ms: u64,
 }

@@ -9,13 +9,13 @@ use crate::recorder::Recorder;
 use crate::worker::Worker;
 use crate::workload::{LONG_MS, read_request};
 
-/// How long a shard is waited for. More than this is as bad as never.
+/// How long the prober waits for a shard.
 pub(crate) const COMMIT_TIMEOUT: Duration = Duration::from_secs(25);
-/// Between two placements that failed.
+/// The pause after a failed placement.
 const POLL_INTERVAL: Duration = Duration::from_millis(15);
-/// Names that are tried for one item on each shard.
+/// How many names are tried to get an item on every shard.
 const NAMES_MAX: u64 = 200;
-/// Units of a probed item: never too few.
+/// The total of a probe item, which must never sell out.
 const UNITS: u64 = 1_000_000;
 /// Placements on one item before the next is taken.
 const GENERATION: u64 = 150;
@@ -32,11 +32,11 @@ pub(crate) struct Prober {
 }
 
 impl Prober {
-    /// Makes an item on each shard.
+    /// Creates an item on each shard.
     ///
     /// # Errors
     ///
-    /// When some shard gets none: the cluster does not work at all, or names do not spread.
+    /// Fails if items cannot be created, or if some shard gets none.
     pub(crate) async fn new(
         worker: Worker,
         recorder: std::sync::Arc<Recorder>,
@@ -53,7 +53,7 @@ impl Prober {
         Ok(prober)
     }
 
-    /// Makes another item, for whichever shard it falls to.
+    /// Creates another item, on whichever shard its name maps to.
     async fn make(&mut self) -> Result<(), String> {
         self.names += 1;
         let input = Value {
@@ -72,19 +72,19 @@ impl Prober {
             created = self.worker.call(Action::Create, input.clone()).await;
         }
         let shard = created.value.home_shard.filter(|_| created.kind == Kind::Ok);
-        let shard = shard.ok_or(format!("no item can be made: {:?}", created.error))?;
+        let shard = shard.ok_or(format!("cannot create a probe item: {:?}", created.error))?;
         self.all.push(created.value.clone());
         self.items.insert(shard, (created.value, 0));
         Ok(())
     }
 
-    /// All items that it made.
+    /// Returns all probe items.
     pub(crate) fn created(&self) -> Vec<Value> {
         self.all.clone()
     }
 
-    /// Waits until every shard has committed a placement, and notes how long each took.
-    /// Says whether all have.
+    /// Waits until every shard commits a placement, and records each wait. Returns false on a
+    /// timeout.
     pub(crate) async fn wait_for_commits(&mut self) -> bool {
         let began = Instant::now();
         let mut waiting: Vec<u64> = (0..self.shards).collect();
@@ -140,7 +140,7 @@ impl Prober {
         completion.kind == Kind::Ok
     }
 
-    /// Takes new items where the old ones are used up, so that their histories stay small.
+    /// Replaces heavily used items, so that their histories stay small.
     async fn renew(&mut self) {
         let spent = |items: &BTreeMap<u64, (Value, u64)>| {
             items.values().any(|(_, used)| *used > GENERATION)

@@ -4,27 +4,27 @@ use std::time::Duration;
 
 use crate::workload::Workload;
 
-/// How fast a room works.
+/// The pace of a workload.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Pace {
-    /// Operations on one item, about.
+    /// The approximate number of turns per item.
     pub(crate) generation: u64,
     /// The mean pause of a client between two operations.
     pub(crate) idle: Duration,
 }
 
-/// What a run must have done for its verdict to count.
+/// The minimum coverage for a `valid` verdict.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Floors {
     pub(crate) operations: u64,
     pub(crate) faults: u64,
     pub(crate) kinds: u64,
     pub(crate) leader_changes: u64,
-    /// Changes of the members that were proven: drained, demoted, resized, removed, replaced.
+    /// Proven membership changes.
     pub(crate) member_changes: u64,
-    /// The most operations of a thousand whose fate may stay unknown, times 1,000.
+    /// The greatest share of operations whose outcome may stay unknown.
     pub(crate) unresolved_per_million: u64,
-    /// The most items of a hundred that the search may leave undecided.
+    /// The greatest share of items that the search may leave undecided.
     pub(crate) undecided_percent: u64,
 }
 
@@ -35,22 +35,21 @@ pub(crate) struct Profile {
     pub(crate) description: &'static str,
     pub(crate) nodes: u64,
     pub(crate) shards: u64,
-    /// How long faults go on.
+    /// How long faults are injected.
     pub(crate) faults_for: Duration,
-    /// How long one fault lasts: at least, at most.
+    /// The shortest and longest duration of a short fault.
     pub(crate) fault_lasts: (Duration, Duration),
     /// The shortest and longest duration of a long fault.
     pub(crate) long_fault_lasts: (Duration, Duration),
-    /// The pause after one has healed: at least, at most.
+    /// The shortest and longest pause between rounds.
     pub(crate) calm: (Duration, Duration),
     pub(crate) pace: Pace,
     /// Workloads and their clients.
     pub(crate) groups: Vec<(Workload, u64)>,
     pub(crate) floors: Floors,
-    /// Buyers of the great race, which is run before the other faults; 0 is none.
+    /// The buyers in the opening race. Zero skips the race.
     pub(crate) racers: u64,
-    /// Bytes of each node's disk: room for its data twice over, since what is damaged at rest is
-    /// damaged on a copy.
+    /// The size of each disk. It must hold the node's data twice, because damage is done to a copy.
     pub(crate) disk_bytes: u64,
 }
 

@@ -1,4 +1,4 @@
-//! The progress display: a line that moves on a terminal, a line now and then elsewhere.
+//! The progress display: a bar on a terminal, periodic lines elsewhere.
 
 use std::io::IsTerminal;
 use std::sync::{Arc, Mutex};
@@ -8,10 +8,10 @@ use indicatif::{ProgressBar, ProgressStyle};
 
 use crate::recorder::Recorder;
 
-/// Between two lines where there is no terminal.
+/// The interval between lines without a terminal.
 const LINE_EVERY: Duration = Duration::from_secs(15);
 
-/// Shows how far a run is until it is dropped.
+/// Shows progress until the future is dropped.
 pub(crate) async fn show(
     recorder: Arc<Recorder>,
     now: Arc<Mutex<String>>,
@@ -24,12 +24,12 @@ pub(crate) async fn show(
     let terminal = std::io::stderr().is_terminal();
     let bar = ProgressBar::new(whole.as_secs());
     let style = ProgressStyle::with_template("{elapsed_precise} [{bar:28}] {wide_msg}");
-    bar.set_style(style.expect("a template that is right"));
+    bar.set_style(style.expect("a valid template"));
     let began = Instant::now();
     let mut message = Instant::now();
     loop {
         let counts = recorder.counts();
-        let doing = now.lock().expect("nobody panics with it").clone();
+        let doing = now.lock().expect("the lock is not poisoned").clone();
         let text = format!(
             "{} ops: {} ok, {} refused, {} unknown; {} faults; {doing}",
             counts.invoked, counts.ok, counts.fail, counts.info, counts.faults

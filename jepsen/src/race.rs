@@ -1,5 +1,4 @@
-//! The great race: thousands of buyers for a hundred units, all at once, at every node, while the
-//! leader of the item is killed in the middle.
+//! The opening race: thousands of buyers compete for 100 units while the leader is killed.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -13,7 +12,7 @@ const UNITS: u64 = 100;
 /// Clients that run at once.
 pub(crate) const RUNNERS: u64 = 24;
 
-/// Makes the item.
+/// Creates the item.
 pub(crate) async fn prepare(worker: &mut Worker) -> Option<Value> {
     let input = Value {
         item: Some("great-race".to_owned()),
@@ -26,7 +25,7 @@ pub(crate) async fn prepare(worker: &mut Worker) -> Option<Value> {
     (created.kind == Kind::Ok).then_some(created.value)
 }
 
-/// Runs until so many buyers have come; every third who got a unit pays, every third gives it back.
+/// Sends `buyers` placements. A third of the winners confirm and a third release.
 pub(crate) async fn run(mut runners: Vec<Worker>, item: Value, buyers: u64) {
     let next = Arc::new(AtomicU64::new(0));
     let mut tasks = Vec::new();

@@ -1,5 +1,4 @@
-//! Writes the history down while it happens: one lock gives every event its place and its time, so
-//! that the order of the lines is the order of the moments.
+//! Records the history. One lock assigns each event its index and time, so lines are in time order.
 
 use std::fs::File;
 use std::io::{BufWriter, Write};
@@ -27,14 +26,14 @@ struct RecorderState {
     broken: Option<String>,
 }
 
-/// The one who writes.
+/// The shared writer of the history.
 #[derive(Debug)]
 pub(crate) struct Recorder {
     began: Instant,
     state: Mutex<RecorderState>,
 }
 
-/// What an event says beyond its operation.
+/// An event's fields other than its operation.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct EventDetails {
     pub(crate) node: Option<u64>,
@@ -47,7 +46,7 @@ impl Recorder {
     ///
     /// # Errors
     ///
-    /// When the file cannot be made.
+    /// Fails if the file cannot be created.
     pub(crate) fn create(path: &Path) -> std::io::Result<Recorder> {
         let file = BufWriter::new(File::create(path)?);
         let state =
@@ -56,10 +55,10 @@ impl Recorder {
     }
 
     fn state(&self) -> MutexGuard<'_, RecorderState> {
-        self.state.lock().expect("nobody panics while writing")
+        self.state.lock().expect("the lock is not poisoned")
     }
 
-    /// Notes an event now.
+    /// Records an event at the current time.
     pub(crate) fn note(
         &self,
         kind: Kind,
@@ -92,12 +91,12 @@ impl Recorder {
         state.events.push(event);
     }
 
-    /// Notes something that the observer or the nemesis says.
+    /// Records an `info` event of the observer or the nemesis.
     pub(crate) fn record_info(&self, process: Process, f: Action, value: Value) {
         self.note(Kind::Info, process, f, value, EventDetails::default());
     }
 
-    /// How much was done.
+    /// Returns the counts so far.
     pub(crate) fn counts(&self) -> Counts {
         self.state().counts
     }
@@ -106,7 +105,7 @@ impl Recorder {
     ///
     /// # Errors
     ///
-    /// When a line could not be written.
+    /// Fails if any line could not be written.
     pub(crate) fn finish(&self) -> Result<History, String> {
         let mut state = self.state();
         let flushed = state.file.flush().map_err(|e| e.to_string());

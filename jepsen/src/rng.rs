@@ -1,11 +1,11 @@
-//! Seeded chance (SplitMix64): the same seed draws the same faults, workloads and pauses.
+//! A seeded generator (SplitMix64): the same seed draws the same faults, workloads and pauses.
 
-/// A source of chance.
+/// A random number generator.
 #[derive(Debug, Clone)]
 pub(crate) struct Rng(u64);
 
 impl Rng {
-    /// Makes one from a seed and a name, so that two parts of one run draw apart.
+    /// Creates a generator. Different names give independent streams for one seed.
     pub(crate) fn new(seed: u64, name: &str) -> Rng {
         let mut state = seed ^ 0x6a09_e667_f3bc_c908;
         for byte in name.bytes() {
@@ -30,23 +30,23 @@ impl Rng {
         low + self.below(high.saturating_sub(low) + 1)
     }
 
-    /// True so many times in a hundred.
+    /// Returns true with a probability of `times` percent.
     pub(crate) fn percent(&mut self, times: u64) -> bool {
         self.below(100) < times
     }
 
-    /// A place within a list of `len`.
+    /// Returns an index below `len`.
     pub(crate) fn index(&mut self, len: usize) -> usize {
         usize::try_from(self.below(len as u64)).expect("below a usize")
     }
 
-    /// One of a list; `None` of an empty one.
+    /// Returns a random element, or `None` for an empty list.
     pub(crate) fn pick<'a, T>(&mut self, list: &'a [T]) -> Option<&'a T> {
         let at = self.index(list.len());
         list.get(at)
     }
 
-    /// Brings a list into another order.
+    /// Shuffles a list.
     pub(crate) fn shuffle<T>(&mut self, list: &mut [T]) {
         for at in (1..list.len()).rev() {
             let other = self.index(at + 1);

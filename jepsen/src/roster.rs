@@ -1,5 +1,4 @@
-//! The roll: which nodes there are, as everybody in the suite knows them. Nodes come and go while
-//! clients work.
+//! The roster: the nodes' addresses and membership, which change while clients work.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -12,26 +11,26 @@ struct Lists {
     removed: BTreeSet<u64>,
 }
 
-/// The roll; all copies are one.
+/// A handle to the roster. Clones share their state.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Roster(Arc<Mutex<Lists>>);
 
 impl Roster {
     fn lists(&self) -> MutexGuard<'_, Lists> {
-        self.0.lock().expect("nobody panics with it")
+        self.0.lock().expect("the lock is not poisoned")
     }
 
-    /// Notes where a node is, before anybody asks it anything.
+    /// Registers a node's address.
     pub(crate) fn register(&self, node: u64, address: SocketAddr) {
         self.lists().addresses.insert(node, address);
     }
 
-    /// Lets clients ask a node.
+    /// Makes a node available to clients.
     pub(crate) fn add_member(&self, node: u64) {
         self.lists().members.insert(node);
     }
 
-    /// Takes a node off: clients ask it no more, but for those whose list is old.
+    /// Marks a node as removed. Only clients that simulate a stale list still use it.
     pub(crate) fn mark_removed(&self, node: u64) {
         let mut lists = self.lists();
         lists.members.remove(&node);
@@ -45,7 +44,7 @@ impl Roster {
         lists.removed.remove(&node);
     }
 
-    /// Where a node is; addresses are never given twice.
+    /// Returns a node's address. Addresses are never reused.
     pub(crate) fn address(&self, node: u64) -> Option<SocketAddr> {
         self.lists().addresses.get(&node).copied()
     }

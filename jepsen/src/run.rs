@@ -1,5 +1,4 @@
-//! A run, from the inside of the walls: the cluster, the clients, the faults, the final reads, the
-//! verdict.
+//! One run inside the sandbox: cluster, clients, faults, final reads and verdict.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -32,7 +31,7 @@ use crate::verdict::{self, FaultCount, RunReport};
 use crate::worker::{Context, Unsettled, Worker};
 use crate::workload::Workload;
 
-/// What a client tells the nodes that it waits for, in ms.
+/// The deadline of a client's request.
 const DEADLINE_MS: u64 = 900;
 /// The mean pause of the freshness workload's clients during handovers.
 const HANDOVER_IDLE: Duration = Duration::from_millis(1);
@@ -40,11 +39,11 @@ const HANDOVER_IDLE: Duration = Duration::from_millis(1);
 const RACE_UNTIL_KILL: Duration = Duration::from_millis(150);
 /// How long clients may take to end their turns.
 const CLIENT_STOP_TIMEOUT: Duration = Duration::from_secs(20);
-/// How often it is asked what this version offers, and the pause between two times.
+/// The attempts to detect a build's features, and the pause between them.
 const TRIALS: u32 = 40;
 const RETRY_DELAY: Duration = Duration::from_millis(250);
 
-/// What a run is to do.
+/// The parameters of a run.
 #[derive(Debug, Clone)]
 pub(crate) struct RunPlan {
     pub(crate) profile: Profile,
@@ -53,13 +52,13 @@ pub(crate) struct RunPlan {
     pub(crate) binaries: Vec<PathBuf>,
     pub(crate) scratch: PathBuf,
     pub(crate) out: PathBuf,
-    /// Only these; all when empty.
+    /// The faults named on the command line. Empty selects the default set.
     pub(crate) faults: Vec<Fault>,
     pub(crate) no_faults: bool,
     pub(crate) quiet: bool,
 }
 
-/// Everybody at work.
+/// The running clients.
 struct Clients {
     context: Context,
     clients: Vec<JoinHandle<()>>,
@@ -72,7 +71,7 @@ struct Clients {
 ///
 /// # Errors
 ///
-/// When the run cannot even begin.
+/// Fails if the run cannot start or its results cannot be written.
 pub(crate) async fn run(run_plan: &RunPlan) -> Result<RunReport, String> {
     let history_file = run_plan.out.join("history.jsonl");
     let recorder = Recorder::create(&history_file).map_err(|e| e.to_string())?;
@@ -161,7 +160,7 @@ fn fault_counts(nemesis: &Nemesis) -> BTreeMap<String, FaultCount> {
     nemesis.scores.iter().map(count).collect()
 }
 
-/// Everything between the founding of the cluster and its end.
+/// Runs the workloads, the faults and the final phase.
 async fn work(
     run_plan: &RunPlan,
     cluster: &mut Cluster,
@@ -170,7 +169,7 @@ async fn work(
     recorder: &Arc<Recorder>,
     skipped: &mut Vec<String>,
 ) -> Result<(), String> {
-    // The prober, whoever reads at the end, and those who race come after the rooms' clients.
+    // The racers, the prober and the final reader are numbered after the workloads' clients.
     let clients = run_plan.profile.clients() + 2 + RUNNERS;
     let context = Context {
         roster: cluster.roster.clone(),
@@ -210,7 +209,7 @@ async fn work(
     nemesis.recover(cluster, &mut prober).await;
     watching.abort();
     let mut observer = Observer::new(&cluster.roster, Arc::clone(recorder));
-    items.extend(running.created.lock().expect("nobody panics with it").iter().cloned());
+    items.extend(running.created.lock().expect("the lock is not poisoned").iter().cloned());
     items.extend(prober.created());
     let level =
         final_phase::phase(&mut reader, &running.context, &mut observer, &items, &nemesis.now)
@@ -219,11 +218,11 @@ async fn work(
     match (late, level) {
         (0, None) => Ok(()),
         (0, Some(why)) => Err(why),
-        (late, _) => Err(format!("{late} clients did not end their turns")),
+        (late, _) => Err(format!("{late} clients did not stop in time")),
     }
 }
 
-/// The great race, in which the leader is killed. Returns its item.
+/// Runs the opening race and kills the leader during it. Returns the item.
 async fn race(
     run_plan: &RunPlan,
     cluster: &mut Cluster,
@@ -240,7 +239,8 @@ async fn race(
     Some(item)
 }
 
-/// The rooms whose workloads this version offers. A cluster that cannot tell is no older version.
+/// Returns the workloads that this build supports. An unavailable cluster is an error, not an older
+/// build.
 async fn supported_workloads(
     run_plan: &RunPlan,
     worker: &mut Worker,
@@ -278,12 +278,12 @@ async fn openapi(worker: &mut Worker) -> Result<String, String> {
     Err("no node gives its OpenAPI document; see the nodes' logs".to_owned())
 }
 
-/// Why this version has no such items; `None` when it has. Whatever else an answer says may be
-/// otherwise a moment later.
+/// Returns why this build does not support such items, or `None` if it does. Responses other than
+/// 404 and 501 are retried.
 ///
 /// # Errors
 ///
-/// With the last answer, when the item can neither be made nor is refused for good.
+/// Returns the last response if no attempt was conclusive.
 pub(crate) async fn unsupported_reason(
     worker: &mut Worker,
     input: &Value,
@@ -336,7 +336,7 @@ fn spawn_clients(
 ///
 /// # Errors
 ///
-/// With the names that there are.
+/// Fails on an unknown name, and lists the known ones.
 pub(crate) fn named_faults(run: &Run) -> Result<(Vec<Fault>, bool), String> {
     if run.faults.iter().any(|name| name == "none") {
         return Ok((Vec::new(), true));
@@ -354,7 +354,7 @@ pub(crate) fn named_faults(run: &Run) -> Result<(Vec<Fault>, bool), String> {
 ///
 /// # Errors
 ///
-/// With the names that there are.
+/// Fails on an unknown name, and lists the known ones.
 pub(crate) fn named_workloads(run: &Run, profile: &mut Profile) -> Result<(), String> {
     if run.workloads.is_empty() {
         return Ok(());

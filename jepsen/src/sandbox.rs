@@ -1,10 +1,9 @@
-//! The walls around a run: a network, mount and process namespace of its own.
+//! The sandbox: a run's own network, mount and process namespaces.
 //!
-//! The program that people start is only the supervisor. It starts itself again inside `unshare`,
-//! as process 1 of a process namespace: whenever that process ends, however it ends, the kernel
-//! ends every other process in there, and with the last one the network namespaces, bridges, rules,
-//! mounts and loop devices are gone. It ends itself when its standard input closes, which the death
-//! of the supervisor does. Nothing is left to clean but a directory, which carries a mark.
+//! The program starts as a supervisor and runs itself again under `unshare`, as process 1. When
+//! that process exits, the kernel kills all others and removes their bridges, rules, mounts and
+//! loop devices. It exits when its stdin closes, so it never outlives the supervisor. Only a marked
+//! directory can remain.
 
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -16,23 +15,22 @@ use crate::cluster::Isolation;
 use crate::options::Mode;
 use crate::tool;
 
-/// How the directories of runs begin.
+/// The name prefix of scratch directories.
 const PREFIX: &str = "holdfast-jepsen-";
-/// The file in them that says whose they are: the supervisor's pid and when it started, then the
-/// programs that run there, one a line.
+/// The marker file: the supervisor's pid and start time, then the run's programs, one per line.
 const MARK: &str = "supervisor";
-/// The file in those that somebody wants to look at: they are never removed.
+/// The file that protects a directory from removal (`--keep`).
 const KEPT: &str = "kept";
-/// How long the inside may take to end by itself.
+/// How long the sandboxed process may take to exit.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// The way into the walls.
+/// How to enter the sandbox.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Launcher {
     pub(crate) isolation: Isolation,
-    /// The command before the suite's own.
+    /// The command that wraps the suite.
     prefix: Vec<String>,
-    /// What is lacking, when the ground is not what it could be.
+    /// The reason for falling back to the loopback.
     pub(crate) lacks: Option<String>,
 }
 
@@ -45,11 +43,11 @@ fn unshare(rootless: bool) -> Vec<String> {
     parts.into_iter().map(str::to_owned).collect()
 }
 
-/// Finds the best way that this machine allows.
+/// Chooses the strongest isolation that this machine allows.
 ///
 /// # Errors
 ///
-/// When namespaces were demanded and cannot be had.
+/// Fails if namespaces are required but unavailable.
 pub(crate) async fn launcher(mode: Mode) -> Result<Launcher, String> {
     let mut lacks = None;
     if mode != Mode::Loopback {
@@ -60,7 +58,7 @@ pub(crate) async fn launcher(mode: Mode) -> Result<Launcher, String> {
                 return Ok(Launcher { isolation: Isolation::Namespaces, prefix, lacks: None });
             }
             Err(why) if mode == Mode::Namespaces => {
-                return Err(format!("namespaces were asked for and cannot be had: {why}"));
+                return Err(format!("namespaces are required but unavailable: {why}"));
             }
             Err(why) => lacks = Some(format!("no partitions and no disks of their own: {why}")),
         }
@@ -83,17 +81,17 @@ async fn probe(prefix: &[String]) -> Result<(), String> {
     tool::run(parts[0], &parts[1..]).await.map(drop)
 }
 
-/// Where directories of runs are made.
+/// Returns the parent of the scratch directories.
 fn root() -> PathBuf {
     std::env::temp_dir()
 }
 
-/// A directory for what a run throws away, with the mark of this process; `binary` is the nodes'
-/// program, `keep` tells whether somebody wants to look at it afterwards.
+/// Creates and marks a scratch directory. `binaries` are the nodes' programs, and `keep` protects
+/// the directory from removal.
 ///
 /// # Errors
 ///
-/// When it cannot be made.
+/// Fails if the directory cannot be created.
 pub(crate) fn scratch(binaries: &[PathBuf], keep: bool) -> Result<PathBuf, String> {
     scratch_in(&root(), binaries, keep)
 }
@@ -101,7 +99,7 @@ pub(crate) fn scratch(binaries: &[PathBuf], keep: bool) -> Result<PathBuf, Strin
 fn scratch_in(root: &Path, binaries: &[PathBuf], keep: bool) -> Result<PathBuf, String> {
     let pid = std::process::id();
     let mut dir = root.join(format!("{PREFIX}{pid}"));
-    // An earlier process of this number may have left what is kept.
+    // An earlier process with this pid may have left a kept directory.
     let mut turn = 0;
     while dir.join(KEPT).exists() {
         turn += 1;
@@ -121,7 +119,7 @@ fn scratch_in(root: &Path, binaries: &[PathBuf], keep: bool) -> Result<PathBuf, 
     Ok(dir)
 }
 
-/// When a process started, in the kernel's ticks: a pid alone may be another's by now.
+/// Returns a process's start time in kernel ticks, which detects a reused pid.
 fn started(pid: u32) -> Option<u64> {
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     stat.rsplit_once(')')?.1.split_whitespace().nth(19)?.parse().ok()
@@ -134,8 +132,7 @@ fn is_alive(mark: &str) -> bool {
     pid.is_some_and(|pid| started(pid).is_some() && started(pid) == began)
 }
 
-/// Whether a process runs one of the programs that a mark names; one that was built anew since
-/// counts too.
+/// Returns whether a process runs a program named in the marker, even if it was rebuilt since.
 fn runs_one_of(process: &Path, mark: &str) -> bool {
     let Ok(program) = std::fs::read_link(process.join("exe")) else { return false };
     let program = program.to_string_lossy();
@@ -143,8 +140,8 @@ fn runs_one_of(process: &Path, mark: &str) -> bool {
     mark.lines().skip(1).any(|line| line == program)
 }
 
-/// Ends the processes of a run that are still there: the suite's and the nodes' that name its
-/// directory in their command line. Whoever else names it only looks at it. Returns how many.
+/// Kills the suite and node processes whose command line names `dir`, and returns their number.
+/// Other programs are left alone.
 fn sweep(dir: &Path) -> usize {
     let programs = std::fs::read_to_string(dir.join(MARK)).unwrap_or_default();
     let Ok(processes) = std::fs::read_dir("/proc") else { return 0 };
@@ -167,8 +164,7 @@ fn sweep(dir: &Path) -> usize {
     ended
 }
 
-/// Removes what runs have left whose supervisor is gone, but for what is to be kept. Says what it
-/// removed.
+/// Cleans up after runs whose supervisor is gone, except kept directories. Returns a report.
 pub(crate) fn reap() -> Vec<String> {
     reap_in(&root())
 }
@@ -197,11 +193,11 @@ fn reap_in(root: &Path) -> Vec<String> {
     parts
 }
 
-/// Starts the suite inside the walls and waits for it. Returns its exit code.
+/// Runs the suite in the sandbox and returns its exit code.
 ///
 /// # Errors
 ///
-/// When it cannot be started, or does not end in a way that has a code.
+/// Fails if the suite cannot start or is killed by a signal.
 pub(crate) async fn supervise(
     launcher: &Launcher,
     scratch: &Path,
@@ -259,7 +255,7 @@ pub(crate) async fn supervise(
 mod tests {
     use super::*;
 
-    /// Makes the directory look like one whose supervisor is gone; these programs ran there.
+    /// Marks the directory as abandoned by a run of these programs.
     fn abandon(dir: &Path, programs: &str) {
         std::fs::write(dir.join(MARK), format!("0 0\n{programs}\n")).expect("written");
     }
@@ -285,7 +281,7 @@ mod tests {
         let mut command = Command::new("tail");
         let mut reader = command.arg("-f").arg(&log).kill_on_drop(true).spawn().expect("started");
         let pid = reader.id().expect("it runs");
-        // On a busy machine the kernel has started a program before it tells its arguments.
+        // On a busy machine a new process may not show its arguments yet.
         while std::fs::read(format!("/proc/{pid}/cmdline")).expect("it runs").is_empty() {
             std::thread::yield_now();
         }

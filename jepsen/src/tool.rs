@@ -1,4 +1,4 @@
-//! Runs the machine's own tools (`ip`, `nft`, `mount`, …) and says what they said when they fail.
+//! Runs system tools such as `ip`, `nft` and `mount`.
 
 use std::process::Stdio;
 
@@ -9,12 +9,12 @@ use tokio::process::Command;
 ///
 /// # Errors
 ///
-/// When it is missing or fails; with the command and its own words.
+/// Returns the command and its message if the tool is missing or fails.
 pub(crate) async fn run(program: &str, arguments: &[&str]) -> Result<String, String> {
     run_with_input(program, arguments, "").await
 }
 
-/// The same, with text on its standard input.
+/// Like [`run`], with `text` on standard input.
 ///
 /// # Errors
 ///
@@ -34,7 +34,7 @@ pub(crate) async fn run_with_input(
         .spawn()
         .map_err(|e| format!("{}: {e}", named()))?;
     let mut stdin = child.stdin.take().expect("it was piped");
-    // A tool that does not read its input closes it: that is no failure.
+    // A tool may close its input without reading it.
     let _ = stdin.write_all(text.as_bytes()).await;
     drop(stdin);
     let output = child.wait_with_output().await.map_err(|e| format!("{}: {e}", named()))?;

@@ -11,22 +11,22 @@ use crate::nemesis::{Family, Fault};
 use crate::profile::Floors;
 use crate::starvation::Starvation;
 
-/// What a run says.
+/// The conclusion of a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Verdict {
-    /// Nothing contradicts the contract, and enough was done to say so.
+    /// No property was violated, and every floor was met.
     Valid,
-    /// Something does.
+    /// A property was violated.
     Invalid,
-    /// Nothing does, but a floor was missed.
+    /// No violation was proven, but a floor was missed or a starved machine broke a time limit.
     Insufficient,
     /// The suite could not do its work.
     HarnessFailure,
 }
 
 impl Verdict {
-    /// The exit code of a run that has no verdict, too.
+    /// Also the exit code of a run without a verdict.
     pub(crate) const HARNESS_FAILURE: u8 = 4;
 
     /// The exit code of a run.
@@ -39,7 +39,7 @@ impl Verdict {
         }
     }
 
-    /// Its name.
+    /// Returns the name used in reports.
     pub(crate) fn label(self) -> &'static str {
         match self {
             Verdict::Valid => "valid",
@@ -65,7 +65,7 @@ impl Floor {
     }
 }
 
-/// What came of one kind of fault.
+/// The counts for one kind of fault.
 #[derive(Debug, Clone, Default, Serialize)]
 pub(crate) struct FaultCount {
     pub(crate) effective: u64,
@@ -77,14 +77,14 @@ pub(crate) struct FaultCount {
 /// Figures of a history.
 #[derive(Debug, Clone, Default, Serialize)]
 pub(crate) struct Figures {
-    /// Operations that reached a node: what found no connection is not counted.
+    /// Operations that reached a node.
     pub(crate) operations: u64,
     pub(crate) ok: u64,
     pub(crate) fail: u64,
     pub(crate) info: u64,
     /// Attempts that found no connection.
     pub(crate) unsent: u64,
-    /// By what was asked: ok, fail, info.
+    /// Counts of ok, fail and info by kind of operation.
     pub(crate) by_act: BTreeMap<String, [u64; 3]>,
     /// Refusals by slug.
     pub(crate) refusals: BTreeMap<String, u64>,
@@ -97,16 +97,16 @@ pub(crate) struct Figures {
     pub(crate) seconds: u64,
     /// Seconds in which the machine withheld processor or disk.
     pub(crate) starved_seconds: u64,
-    /// Ms from healing to the first commit of a shard: half of them below, the worst.
+    /// The median and greatest time from healing to a shard's first commit.
     pub(crate) recovery_p50_ms: u64,
     pub(crate) recovery_max_ms: u64,
 }
 
-/// All of it.
+/// The content of `verdict.json`.
 #[derive(Debug, Clone, Serialize)]
 pub(crate) struct RunReport {
     pub(crate) verdict: Verdict,
-    /// Why it is a harness failure.
+    /// The cause of a harness failure.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) harness: Option<String>,
     pub(crate) profile: String,
@@ -116,8 +116,7 @@ pub(crate) struct RunReport {
     pub(crate) isolation: String,
     /// The builds under test, in the order of `--binary`.
     pub(crate) binaries: Vec<String>,
-    /// What could not be had on this machine, or from this version: it is not passed, it is
-    /// skipped.
+    /// Faults and workloads that this machine or build does not support.
     pub(crate) skipped: Vec<String>,
     pub(crate) figures: Figures,
     pub(crate) floors: Vec<Floor>,
@@ -125,7 +124,7 @@ pub(crate) struct RunReport {
     pub(crate) report: Report,
 }
 
-/// Counts a history.
+/// Computes a history's figures.
 pub(crate) fn count(history: &History, report: &Report) -> Figures {
     let mut figures = Figures { unresolved: report.unresolved, ..Figures::default() };
     let mut leaderships: BTreeSet<(u64, u64, u64)> = BTreeSet::new();
@@ -190,7 +189,7 @@ pub(crate) fn count(history: &History, report: &Report) -> Figures {
     figures
 }
 
-/// Holds the figures against the floors.
+/// Compares the figures with the floors.
 pub(crate) fn floors(figures: &Figures, report: &Report, wanted: &Floors) -> Vec<Floor> {
     let least = Floor::at_least;
     let lacks_verb = |property: &Property| {
@@ -247,7 +246,7 @@ pub(crate) fn floors(figures: &Figures, report: &Report, wanted: &Floors) -> Vec
     ]
 }
 
-/// Gives the verdict.
+/// Decides the verdict. A violation takes precedence over everything else.
 pub(crate) fn decide(report: &Report, floors: &[Floor], harness: Option<&str>) -> Verdict {
     if !report.broken().is_empty() {
         return Verdict::Invalid;
@@ -263,7 +262,7 @@ pub(crate) fn decide(report: &Report, floors: &[Floor], harness: Option<&str>) -
 }
 
 impl RunReport {
-    /// Writes it for people.
+    /// Formats the verdict for a terminal.
     pub(crate) fn table(&self) -> String {
         let mut out = String::new();
         let f = &self.figures;

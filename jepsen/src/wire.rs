@@ -1,7 +1,7 @@
-//! Between the history's words and HTTP: which request an operation is, and what an answer means.
+//! Maps operations to HTTP requests, and responses to outcomes.
 //!
-//! The rule that everything rests on: 2xx is `ok`; a refusal (4xx, or 503 which promises that
-//! nothing was taken) is `fail`; everything else that may have reached a node is `info`.
+//! 2xx is `ok`. A refusal (4xx, or 503, which promises no effect) is `fail`. Any other write that
+//! may have reached a node is `info`.
 
 use serde_json::{Map, Value as Json, json};
 
@@ -18,28 +18,29 @@ pub(crate) struct Completion {
 }
 
 impl Completion {
-    /// The hold that was told.
+    /// The hold in the response.
     pub(crate) fn row(&self) -> Option<&HoldRow> {
         self.value.row.as_ref()
     }
 
-    /// Whether it was refused for this reason.
+    /// Returns whether the operation was refused with this slug.
     pub(crate) fn is(&self, slug: &str) -> bool {
         self.kind == Kind::Fail && self.error.as_deref() == Some(slug)
     }
 
-    /// Whether the same may be asked again at once, nothing having been done.
+    /// Returns whether the node was unavailable, so that the request had no effect and may be
+    /// retried.
     pub(crate) fn was_unavailable(&self) -> bool {
         let status = self.value.status;
         self.kind == Kind::Fail && (status.is_none() || status == Some(503))
     }
 }
 
-/// Writes the request of an operation.
+/// Builds the request of an operation.
 ///
 /// # Panics
 ///
-/// When a member that the operation needs is missing: a defect of the suite.
+/// Panics if a required field is missing, which is a bug in the suite.
 pub(crate) fn request(action: Action, input: &Value) -> Request {
     let item = || encode(input.item.as_deref().expect("names an item"));
     let hold = || encode(input.hold.as_deref().expect("names a hold"));
@@ -123,7 +124,7 @@ pub(crate) fn request(action: Action, input: &Value) -> Request {
         | Action::Drained
         | Action::Removed
         | Action::Machine
-        | Action::Note => unreachable!("nobody asks {action:?} of a node through a client"),
+        | Action::Note => unreachable!("{action:?} is not a client request"),
     }
 }
 
@@ -188,7 +189,7 @@ fn hold_action_body(action: Action, input: &Value) -> Json {
     Json::Object(body)
 }
 
-/// Reads what came of a request.
+/// Converts a response or transport error to a completion.
 pub(crate) fn completion(
     action: Action,
     input: &Value,
@@ -197,7 +198,7 @@ pub(crate) fn completion(
     let response = match received {
         Ok(response) => response,
         Err(SendError::NotSent(why)) => return without_answer(Kind::Fail, input, why),
-        // A read that was not answered has certainly told nothing.
+        // An unanswered read has no effect.
         Err(SendError::Unknown(why)) if !action.changes() => {
             return without_answer(Kind::Fail, input, why);
         }
@@ -211,7 +212,7 @@ fn without_answer(kind: Kind, input: &Value, why: String) -> Completion {
     Completion { kind, value: input.clone(), commit: None, error: Some(why) }
 }
 
-/// Reads one answer: of a call of its own, or one result of a batch.
+/// Interprets one response, or one result of a batch.
 pub(crate) fn interpret(
     action: Action,
     input: &Value,
@@ -230,7 +231,7 @@ pub(crate) fn interpret(
                 Completion { kind: Kind::Ok, value, commit, error: None }
             }
             Err(why) => {
-                let error = Some(format!("an answer that cannot be read: {why}"));
+                let error = Some(format!("unreadable response: {why}"));
                 Completion { kind: Kind::Info, value, commit: None, error }
             }
         },

@@ -1,5 +1,5 @@
-//! A client at work: every attempt is in the history, and what is unknown is resolved the way that
-//! the contract tells services to: the same key again, then a void.
+//! A client that records every attempt. It resolves unknown outcomes as the contract prescribes: by
+//! retrying the key, then by voiding it.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -11,52 +11,52 @@ use crate::rng::Rng;
 use crate::roster::Roster;
 use crate::wire::{self, Completion};
 
-/// Attempts with the same key before it is given up.
+/// Attempts with one key.
 const ATTEMPTS: u32 = 3;
-/// Attempts to void a key while faults go on; what is left is voided at the end.
+/// Attempts to void a key before it is left to the final phase.
 const VOIDS: u32 = 2;
-/// The pause after a node turned a call away.
+/// The mean pause after a node was unavailable.
 const BACKOFF: Duration = Duration::from_millis(120);
 
-/// So many calls of a hundred go to a node that was removed, while one still runs.
+/// The share of calls that go to a removed node while one still runs.
 const STALE_CALLS_PERCENT: u64 = 8;
 
 /// Operations that one client may have in one batch, each a process of its own.
 pub(crate) const LANES: u64 = 6;
 
-/// Keys whose fate is not known yet: the final phase voids them.
+/// Keys with unknown outcomes. The final phase voids them.
 #[derive(Debug, Default)]
 pub(crate) struct Unsettled(Mutex<Vec<Value>>);
 
 impl Unsettled {
     pub(crate) fn add(&self, input: Value) {
-        self.0.lock().expect("nobody panics with it").push(input);
+        self.0.lock().expect("the lock is not poisoned").push(input);
     }
 
     pub(crate) fn take(&self) -> Vec<Value> {
-        std::mem::take(&mut self.0.lock().expect("nobody panics with it"))
+        std::mem::take(&mut self.0.lock().expect("the lock is not poisoned"))
     }
 }
 
-/// What all workers share.
+/// The state that all workers share.
 #[derive(Debug, Clone)]
 pub(crate) struct Context {
     pub(crate) roster: Roster,
     pub(crate) recorder: Arc<Recorder>,
     pub(crate) unsettled: Arc<Unsettled>,
-    /// How many processes there are, lanes of batches included: one that ends goes on under its
-    /// number plus this.
+    /// The number of processes, including batch lanes. After an unknown outcome, a client adds this
+    /// to its process number.
     pub(crate) processes: u64,
 }
 
-/// What became of a placement, all attempts taken together.
+/// The outcome of all attempts at one placement.
 #[derive(Debug, Clone)]
 pub(crate) enum Placed {
-    /// It made this hold, which stands as the row says.
+    /// The key has this hold.
     Hold(HoldRow),
-    /// It made nothing and never will.
+    /// The key has no hold and never will.
     Nothing(Box<Completion>),
-    /// Nobody knows yet.
+    /// The outcome is still unknown.
     Unknown,
 }
 
@@ -73,8 +73,7 @@ pub(crate) struct Worker {
 }
 
 impl Worker {
-    /// Makes client `number`. Its process has that number times [`LANES`] + 1, its lanes the ones
-    /// after.
+    /// Creates client `number`. It owns [`LANES`] + 1 consecutive process numbers.
     pub(crate) fn new(context: &Context, number: u64, rng: Rng, timeouts: Timeouts) -> Worker {
         let http = HttpClient::new(&context.roster);
         let process = number * (LANES + 1);
@@ -82,29 +81,29 @@ impl Worker {
         Worker { rng, process, context: context.clone(), http, timeouts, keys: 0, lanes }
     }
 
-    /// How many processes so many clients are.
+    /// Returns the number of processes that `clients` clients need.
     pub(crate) fn processes(clients: u64) -> u64 {
         clients * (LANES + 1)
     }
 
-    /// A key that nobody has used.
+    /// Returns an unused key.
     pub(crate) fn fresh_key(&mut self) -> String {
         self.keys += 1;
         format!("k{}-{}", self.process % self.context.processes, self.keys)
     }
 
-    /// Any node; now and then one that was removed, as clients do whose list of nodes is old.
+    /// Picks a node. Occasionally picks a removed one, as a client with a stale list would.
     pub(crate) fn any_node(&mut self) -> u64 {
         let removed = self.context.roster.removed();
         if !removed.is_empty() && self.rng.percent(STALE_CALLS_PERCENT) {
-            return *self.rng.pick(&removed).expect("there are some");
+            return *self.rng.pick(&removed).expect("the list is not empty");
         }
         let members = self.context.roster.members();
         *self.rng.pick(&members).expect("a cluster has members")
     }
 
-    /// The text of the OpenAPI document, empty when this version has none; `None` when no node can
-    /// tell now.
+    /// Fetches the OpenAPI document. It is empty if the build has none, and `None` if no node
+    /// responds.
     pub(crate) async fn openapi(&mut self) -> Option<String> {
         let request = crate::client::Request::get("/openapi.json");
         for node in self.context.roster.members() {
@@ -152,8 +151,8 @@ impl Worker {
         }
     }
 
-    /// Several placements in one request: each is an operation of a process of its own, since they
-    /// are done at once: at most [`LANES`].
+    /// Sends up to [`LANES`] placements in one request. They are concurrent, so each has its own
+    /// process.
     pub(crate) async fn batch(&mut self, input: &[Value]) -> Vec<Completion> {
         let node = self.any_node();
         let operations: Vec<serde_json::Value> = input.iter().map(batched).collect();
@@ -187,14 +186,13 @@ impl Worker {
         completions
     }
 
-    /// Places a hold and does not give up before its fate is known, or the key is left to the final
-    /// phase.
+    /// Places a hold and resolves the outcome, or leaves the key to the final phase.
     pub(crate) async fn place(&mut self, input: Value) -> Placed {
         let first = self.call(Action::Place, input.clone()).await;
         self.settle(input, first).await
     }
 
-    /// Goes on with a placement after its first attempt.
+    /// Resolves a placement after its first attempt.
     pub(crate) async fn settle(&mut self, input: Value, first: Completion) -> Placed {
         let (mut completion, mut unknown) = (first, false);
         for attempt in 1..=ATTEMPTS {
@@ -211,11 +209,11 @@ impl Worker {
             }
             completion = self.call(Action::Place, input.clone()).await;
         }
-        // A refusal of a retry does not speak for an attempt that was never answered.
+        // A refused retry does not resolve an earlier unanswered attempt.
         if unknown { self.void(input).await } else { Placed::Nothing(Box::new(completion)) }
     }
 
-    /// Gives up on a key.
+    /// Voids a key.
     pub(crate) async fn void(&mut self, input: Value) -> Placed {
         let scope = scope_of(&input);
         for _ in 0..VOIDS {
@@ -237,7 +235,7 @@ impl Worker {
         self.context.unsettled.add(scope_of(input));
     }
 
-    /// Does something to a hold, with the same key until it is answered.
+    /// Sends an operation, and retries while its outcome is unknown or the node is unavailable.
     pub(crate) async fn finish(&mut self, action: Action, input: Value) -> Completion {
         let mut completion = self.call(action, input.clone()).await;
         for _ in 1..ATTEMPTS {
@@ -251,7 +249,7 @@ impl Worker {
     }
 }
 
-/// What names a placing key.
+/// Returns the fields that identify a placing key.
 pub(crate) fn scope_of(input: &Value) -> Value {
     Value {
         item: input.item.clone(),

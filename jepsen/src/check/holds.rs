@@ -34,7 +34,7 @@ fn nothing_lost(indexed: &HistoryIndex<'_>, report: &mut Report) {
             && found.quantity == newest.row.quantity;
         outcome.expect(on, || {
             let seen = indexed.ops[newest.op].show();
-            format!("hold {id} has fallen back to {found:?} from what was told: {seen}")
+            format!("hold {id} regressed to {found:?} after: {seen}")
         });
     }
 }

@@ -1,4 +1,4 @@
-//! The history, looked up: items, keys, holds, and what the final reads found.
+//! An index of the history by item, key and hold, including the final reads.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -6,44 +6,44 @@ use crate::history::{Action, Commit, Event, History, HoldRow, HoldState, Kind, O
 use crate::starvation::Starvation;
 use crate::workload::{LONG_MS, Workload};
 
-/// What the final phase says before it reads.
+/// The note that marks the start of the final reads.
 pub(crate) const FINAL: &str = "final reads";
 
-/// A sight of a hold.
+/// One observation of a hold.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Observation<'a> {
     pub(crate) row: &'a HoldRow,
     pub(crate) commit: Option<Commit>,
-    /// The operation that told it.
+    /// The operation whose response showed the hold.
     pub(crate) op: usize,
 }
 
-/// An item and what was done with it.
+/// An item and its operations.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ItemHistory<'a> {
     pub(crate) total: u64,
     pub(crate) limit: Option<u64>,
     /// Whether holds may expire within the run.
     pub(crate) timed: bool,
-    /// Whether it has several buckets.
+    /// Whether the item has several buckets.
     pub(crate) spread: bool,
     pub(crate) ttl_ms: u64,
-    /// Its operations, by their place in [`Book::ops`].
+    /// The item's operations, as positions in [`HistoryIndex::ops`].
     pub(crate) ops: Vec<usize>,
-    /// Its holds at the end, as the leader lists them.
+    /// The leader's final list of holds.
     pub(crate) last: Option<&'a [HoldRow]>,
-    /// The same of each replica.
+    /// Each replica's final list of holds.
     pub(crate) replicas: Vec<(u64, &'a [HoldRow])>,
 }
 
-/// What is known of a placing key.
+/// The operations on one placing key.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct KeyHistory {
     pub(crate) places: Vec<usize>,
     pub(crate) voids: Vec<usize>,
 }
 
-/// The history, looked up.
+/// The indexed history.
 #[derive(Debug, Default)]
 pub(crate) struct HistoryIndex<'a> {
     pub(crate) events: &'a [Event],
@@ -51,7 +51,7 @@ pub(crate) struct HistoryIndex<'a> {
     pub(crate) items: BTreeMap<&'a str, ItemHistory<'a>>,
     /// By item and key.
     pub(crate) keys: BTreeMap<(&'a str, &'a str), KeyHistory>,
-    /// By id, in the order of the answers.
+    /// Observations by hold id, in the order of the operations.
     pub(crate) holds: BTreeMap<&'a str, Vec<Observation<'a>>>,
     /// The item of a hold.
     pub(crate) item_of: HashMap<&'a str, &'a str>,
@@ -107,7 +107,7 @@ impl<'a> HistoryIndex<'a> {
         item.spread = spread || input.buckets.is_some() || input.regions.is_some();
     }
 
-    /// Notes every hold that an answer shows.
+    /// Records every hold in a response.
     fn record_holds(&mut self, name: &'a str, at: usize, op: Op<'a>) {
         let Some(done) = op.done.filter(|done| done.kind != Kind::Info) else { return };
         let local = op.is_local();
@@ -127,21 +127,20 @@ impl<'a> HistoryIndex<'a> {
         }
     }
 
-    /// The item, when there is one.
+    /// Looks up an item by name.
     pub(crate) fn item(&self, name: &str) -> Option<&ItemHistory<'a>> {
         self.items.get(name)
     }
 
-    /// Items that were worked on and have no complete list at the end.
+    /// Returns the items that were used but have no complete final list.
     pub(crate) fn unread(&self) -> Vec<String> {
         let unread =
             self.items.iter().filter(|(_, item)| !item.ops.is_empty() && item.last.is_none());
         unread.map(|(name, _)| (*name).to_owned()).collect()
     }
 
-    /// Attempts to change something whose fate is not known at the end: a placement whose key has
-    /// neither a hold nor a void nor a final list that shows its absence, or an operation on a
-    /// hold, or an adjustment, that was never answered.
+    /// Counts the writes whose outcome is still unknown at the end: placements whose key has
+    /// neither a hold nor a void, and unanswered hold operations and adjustments.
     pub(crate) fn unresolved(&self) -> u64 {
         let mut count = 0;
         for ((name, key), known) in &self.keys {
@@ -178,7 +177,7 @@ impl<'a> HistoryIndex<'a> {
         answered.filter_map(|op| Some((op.f(), op.input().key.as_deref()?))).collect()
     }
 
-    /// Whether the end shows what became of the hold that an operation is about.
+    /// Returns whether the final list contains the operation's hold.
     fn is_in_final_list(&self, op: &Op<'_>) -> bool {
         let (Some(name), Some(id)) = (op.input().item.as_deref(), op.input().hold.as_deref())
         else {
@@ -190,7 +189,8 @@ impl<'a> HistoryIndex<'a> {
 }
 
 impl Observation<'_> {
-    /// Sorts sights by the log. One entry may change a hold twice: then the later state counts.
+    /// Orders observations by log position. If one entry changes a hold twice, the later state
+    /// ranks higher.
     pub(crate) fn rank(&self) -> (u64, u8) {
         let rank = match self.row.state {
             HoldState::Held => 0,
@@ -202,7 +202,7 @@ impl Observation<'_> {
     }
 }
 
-/// Whether a hold that stood so may stand so later.
+/// Returns whether a hold can get from state `before` to state `after`.
 pub(crate) fn may_become(before: HoldState, after: HoldState) -> bool {
     match before {
         HoldState::Held => true,

@@ -1,4 +1,4 @@
-//! Keys: one makes at most one hold, a refused one makes none, a voided one never.
+//! Keys: each creates at most one hold, and a refused or voided key creates none.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +12,7 @@ pub(super) fn check(indexed: &HistoryIndex<'_>, report: &mut Report) {
     void_is_final(indexed, report);
 }
 
-/// The ids that every answer ties to a key, by item and key.
+/// Returns the hold ids that responses associate with each item and key.
 fn ids_by_key<'a>(indexed: &HistoryIndex<'a>) -> BTreeMap<(&'a str, &'a str), BTreeSet<&'a str>> {
     let mut ids: BTreeMap<(&str, &str), BTreeSet<&str>> = BTreeMap::new();
     for (id, observations) in &indexed.holds {
@@ -21,7 +21,7 @@ fn ids_by_key<'a>(indexed: &HistoryIndex<'a>) -> BTreeMap<(&'a str, &'a str), BT
             if let Some(key) = observation.row.reference.as_deref() {
                 ids.entry((item, key)).or_default().insert(id);
             }
-            // The answer to a placement, a void or a receipt is about the key that was asked.
+            // The response to a placement, void or receipt concerns the requested key.
             let op = indexed.ops[observation.op];
             let about_key = matches!(op.f(), Action::Place | Action::Void | Action::Receipt);
             if let (Some(key), true) = (op.input().key.as_deref(), about_key) {
@@ -43,7 +43,7 @@ fn one_key_one_hold(indexed: &HistoryIndex<'_>, report: &mut Report) {
         }
     }
     for (id, keys) in &keys_of {
-        outcome.expect(keys.len() == 1, || format!("hold {id} answers to the keys {keys:?}"));
+        outcome.expect(keys.len() == 1, || format!("hold {id} belongs to the keys {keys:?}"));
     }
     for (id, observations) in &indexed.holds {
         let first = observations[0].row;
@@ -63,13 +63,13 @@ fn one_key_one_hold(indexed: &HistoryIndex<'_>, report: &mut Report) {
     }
 }
 
-/// Refusals that say that the key has a hold.
+/// Returns whether a refusal implies that the key has a hold.
 fn implies_hold(slug: &str) -> bool {
     let slugs = ["hold-confirmed", "hold-released", "hold-expired", "idempotency-key-reused"];
     slugs.contains(&slug)
 }
 
-/// Whether every attempt was definitely refused, for want of something else than a hold.
+/// Returns whether every attempt was refused for a reason other than an existing hold.
 fn is_refused(indexed: &HistoryIndex<'_>, key: &KeyHistory) -> bool {
     !key.places.is_empty()
         && key.places.iter().all(|at| {
@@ -95,7 +95,7 @@ fn refused_left_nothing(indexed: &HistoryIndex<'_>, report: &mut Report) {
         for row in item.last.unwrap_or_default() {
             let key = row.reference.as_deref().unwrap_or_default();
             let input = indexed.keys.get(&(*name, key)).is_some_and(|key| !key.places.is_empty());
-            outcome.expect(input, || format!("nobody ever placed {row:?} of {name}"));
+            outcome.expect(input, || format!("no client placed {row:?} of {name}"));
         }
     }
 }

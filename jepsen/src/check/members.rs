@@ -1,5 +1,5 @@
-//! Who belongs to the cluster: operations end, nodes list the same, a drained node leads nothing,
-//! and a removed one serves nothing.
+//! Membership: operations finish, nodes agree on the voters, a drained node leads nothing, and a
+//! removed node serves nothing.
 
 use std::collections::BTreeMap;
 
@@ -9,14 +9,14 @@ use crate::history::{Action, Event, Kind, Op, millis};
 use crate::nemesis::{Family, Fault};
 use crate::operator::OPERATION_TIMEOUT;
 
-/// The most that an operation may take, in ms.
+/// The time limit of a membership operation.
 const OPERATION_MS_MAX: u64 = 30_000;
-/// What a node said of its leadership may have been on its way for so long, in ns.
+/// How stale a node's report of its leadership may be, in ns.
 const REPORT_LAG_NS: u64 = 600_000_000;
-/// A drained node stands for a shard that nobody has led for five leases: so many ns.
+/// A drained node campaigns for a shard that has had no leader for five leases, in ns.
 const VACANCY_NS: u64 = 2_000_000_000;
-/// How long it may take to hand over what it won so, in ns: it offers it at once and again after a
-/// second, and the observer goes round all nodes before it sees the next leader.
+/// How long a drained node may keep such a leadership, in ns. It offers the shard at once and again
+/// after a second, and the observer needs one round to see the successor.
 const HANDOVER_NS_MAX: u64 = 3_500_000_000;
 
 pub(super) fn check(indexed: &HistoryIndex<'_>, report: &mut Report) {
@@ -57,17 +57,17 @@ fn lists(indexed: &HistoryIndex<'_>, report: &mut Report) {
     }
 }
 
-/// A drained node's rest.
+/// The period in which a node is drained.
 #[derive(Debug, Clone, Copy)]
 struct DrainPeriod {
     from: u64,
-    /// Whether something may have kept nodes from hearing each other since: then nobody can say
-    /// what was vacant to the node, nor how soon another could take over.
+    /// Whether a fault may have disrupted communication in this period. If so, neither the vacancy
+    /// nor the handover has a known time limit.
     disturbed: bool,
 }
 
-/// The node's own word at both ends of the time that it is drained, and everybody's between. Only
-/// what nobody else could lead may it lead, until it has handed it over.
+/// Checks a drained node's own reports at both ends of the period, and the observer's in between.
+/// The node may lead only a vacant shard, and only until it has handed over.
 fn drained(indexed: &HistoryIndex<'_>, report: &mut Report) {
     let outcome = report.of(Property::DrainedLeadsNothing);
     let mut periods: BTreeMap<u64, DrainPeriod> = BTreeMap::new();
@@ -79,7 +79,7 @@ fn drained(indexed: &HistoryIndex<'_>, report: &mut Report) {
         }
         let Some(node) = event.node else { continue };
         if event.f == Action::Drained {
-            // A node that does not answer has said nothing.
+            // A missing response proves nothing.
             if let Some(leads) = event.value.leads {
                 outcome.expect_in_time(leads == 0, starved_before(indexed, event.time), || {
                     show(event)
@@ -106,7 +106,7 @@ fn drained(indexed: &HistoryIndex<'_>, report: &mut Report) {
     }
 }
 
-/// Whether a fault begins that may keep a node from hearing the others. A node that ends does not.
+/// Returns whether the event starts a fault that may disrupt communication. A node's exit does not.
 fn disturbs(event: &Event) -> bool {
     let fault = event.value.fault.as_deref().and_then(Fault::named);
     let ends = [Fault::KillOne, Fault::KillLeader, Fault::Transfer];
@@ -115,8 +115,8 @@ fn disturbs(event: &Event) -> bool {
         && fault.is_some_and(|fault| fault.family() != Family::Members && !ends.contains(&fault))
 }
 
-/// Whether another led the shard within so many ns after the event at `at`, in which a drained node
-/// does, or the node led nothing when its rest ended.
+/// Returns whether the drained node elected at event `at` had a successor, or reached the end of
+/// its drain, in the next `within` ns.
 fn handed_over(indexed: &HistoryIndex<'_>, at: usize, within: u64) -> bool {
     let elected = &indexed.events[at];
     let leader = elected.value.leader.or(elected.node);
@@ -126,13 +126,13 @@ fn handed_over(indexed: &HistoryIndex<'_>, at: usize, within: u64) -> bool {
         let by_another = event.f == Action::Leader
             && event.value.shard == elected.value.shard
             && event.value.leader.or(event.node) != leader;
-        // What it says of itself when its rest ends is judged for itself.
+        // The node's report at the end of the drain is checked separately.
         by_another || (event.f == Action::Drained && event.node == leader)
     })
 }
 
-/// Whether another led the shard until just before: it made changes, asked of it less than
-/// [`VACANT`] before anybody knew of the new leadership.
+/// Returns whether another leader committed a request sent less than [`VACANCY_NS`] before the new
+/// leadership was first seen.
 fn was_led(indexed: &HistoryIndex<'_>, elected: &Event) -> bool {
     let value = &elected.value;
     let (Some(shard), Some(term), Some(leader)) = (value.shard, value.term, value.leader) else {
@@ -149,7 +149,7 @@ fn was_led(indexed: &HistoryIndex<'_>, elected: &Event) -> bool {
     })
 }
 
-/// After a node has said that it was removed, it answers nothing but that it does not serve.
+/// Checks that a node refuses every request after it has reported its removal.
 fn removed(indexed: &HistoryIndex<'_>, report: &mut Report) {
     let outcome = report.of(Property::RemovedServesNothing);
     let mut since: BTreeMap<u64, u64> = BTreeMap::new();

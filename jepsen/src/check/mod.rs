@@ -1,9 +1,7 @@
-//! The judge. It reads a history and says which properties hold, how often each was put to the
-//! test, and what breaks them.
+//! The checkers. They report, for each property, how often it was checked and what violates it.
 //!
-//! Two tiers. The first goes over the whole history with what Holdfast tells of its log (shard,
-//! leader, index): cheap, and sharp where the figures are exact. The second believes none of that:
-//! it takes the operations of one item and searches for an order that explains every answer.
+//! The first tier scans the whole history and uses the log positions that Holdfast reports. The
+//! second ignores them and searches each item's operations for a linearization.
 
 mod freshness;
 mod holds;
@@ -28,10 +26,10 @@ use crate::history::{Action, History};
 use index::HistoryIndex;
 use time::LedgerTimes;
 
-/// Violations of one property that are kept; the rest is counted.
+/// How many violations of one property are described. The rest are only counted.
 const KEPT: usize = 12;
 
-/// What must hold.
+/// A property that every history must have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Property {
@@ -97,7 +95,7 @@ impl Property {
         Property::DeletionIsClean,
     ];
 
-    /// What only some faults put to the test.
+    /// Properties that only certain faults exercise.
     pub(crate) const OF_FAULTS: [Property; 5] = [
         Property::DamageStaysOut,
         Property::OperationsEnd,
@@ -117,35 +115,37 @@ impl Property {
     pub(crate) fn sentence(self) -> &'static str {
         match self {
             Property::OneKeyOneHold => "a key makes at most one hold, and a hold has one key",
-            Property::RefusedLeftNothing => "what was refused, or never asked, left no hold",
+            Property::RefusedLeftNothing => {
+                "every hold comes from a placement that was not refused"
+            }
             Property::VoidIsFinal => "a voided key never has a hold",
             Property::NothingLost => {
-                "every hold that was acknowledged is there at the end, as far on"
+                "every acknowledged hold exists at the end, in that state or a later one"
             }
             Property::HoldEndsOnce => "a hold ends once: sold, released or expired",
             Property::NoConfirmAfterExpiry => "nothing is confirmed past its deadline",
             Property::NeverOversold => "held + sold never exceed the total",
             Property::Conservation => "every unit is accounted for at every read",
             Property::BuyerLimit => "no buyer has more than the limit",
-            Property::OneLeaderPerIndex => "a log index has one leader id, whoever tells it",
+            Property::OneLeaderPerIndex => "all nodes report the same leader id for a log index",
             Property::LeadersInOrder => "leader ids never decrease along the log",
-            Property::RealTimeOrder => "what was answered before is below what is asked after",
-            Property::LedgerTime => {
-                "ledger time never goes back along the log, nor far from the time"
+            Property::RealTimeOrder => {
+                "a request observes the log position of every earlier response"
             }
+            Property::LedgerTime => "ledger time never goes back and stays close to real time",
             Property::Replay => "the log, replayed in its order, explains every figure and refusal",
             Property::DigestsEqual => "replicas have one digest at one index",
             Property::ReplicasAgree => "all replicas list the same holds at the end",
             Property::Recovers => {
                 "every shard commits within 10 s of healing, every node comes back"
             }
-            Property::StaysUp => "no node ends unless it is told to, or has lost its disk",
+            Property::StaysUp => "no node exits without a signal or a disk fault",
             Property::DamageStaysOut => "a node whose log is cut or gone takes no part",
-            Property::OperationsEnd => "an operation on the nodes is done within 30 s",
-            Property::MembersAgree => "every node lists the voters that an operation has left",
+            Property::OperationsEnd => "a membership operation finishes within 30 s",
+            Property::MembersAgree => "all nodes list the same voters after a membership operation",
             Property::DrainedLeadsNothing => "a drained node leads nothing",
             Property::RemovedServesNothing => {
-                "a removed node says so, and answers nothing else from then on"
+                "a removed node reports its removal and refuses all requests"
             }
             Property::FreshReads => "a linearizable read includes every hold acknowledged earlier",
             Property::StoppedSellsNothing => "a paused or closed item grants no hold",
@@ -155,20 +155,20 @@ impl Property {
         }
     }
 
-    /// Its name in verdicts.
+    /// Returns the name used in verdicts.
     pub(crate) fn name(self) -> String {
         let name = serde_json::to_value(self).expect("a word");
         name.as_str().expect("a word").to_owned()
     }
 }
 
-/// What became of one property.
+/// The result for one property.
 #[derive(Debug, Clone, Default, Serialize)]
 pub(crate) struct Outcome {
-    /// How often it was put to the test. 0 says nothing.
+    /// How often the property was checked. Zero proves nothing.
     pub(crate) checked: u64,
     pub(crate) violations: u64,
-    /// The first ones, in words.
+    /// Descriptions of the first violations.
     pub(crate) examples: Vec<String>,
     /// Missed time limits that a starved machine explains. They count as neither passed nor failed.
     pub(crate) inconclusive: u64,
@@ -184,7 +184,7 @@ impl Outcome {
         }
     }
 
-    /// Counts a test.
+    /// Counts one check.
     pub(crate) fn expect(&mut self, holds: bool, why: impl FnOnce() -> String) {
         self.checked += 1;
         if !holds {
@@ -196,22 +196,22 @@ impl Outcome {
     }
 }
 
-/// What became of a history.
+/// The result for a whole history.
 #[derive(Debug, Clone, Default, Serialize)]
 pub(crate) struct Report {
     pub(crate) properties: BTreeMap<Property, Outcome>,
-    /// Items that the search looked at, operations in them, items left undecided and why.
+    /// The searched items, their operations, and the items left undecided.
     pub(crate) searched_items: u64,
     pub(crate) searched_operations: u64,
     pub(crate) undecided: Vec<String>,
-    /// Items that the search does not even try, by plan: their generations are too long.
+    /// Items with too many operations to search.
     pub(crate) too_large: Vec<String>,
-    /// Items whose replay is exact, and those where something could not be known.
+    /// Items that were replayed exactly, and items that could not be.
     pub(crate) replayed_items: u64,
     pub(crate) unreplayed: Vec<String>,
     /// Items without a complete final list.
     pub(crate) unread: Vec<String>,
-    /// Changes whose fate nobody ever learnt.
+    /// Writes whose outcome stayed unknown.
     pub(crate) unresolved: u64,
 }
 

@@ -1,4 +1,4 @@
-//! The order of the log against leaders and real time.
+//! Checks log positions against leader ids and real time.
 
 use std::collections::BTreeMap;
 
@@ -41,12 +41,11 @@ fn leaders(indexed: &HistoryIndex<'_>, report: &mut Report) {
     }
 }
 
-/// Whoever asks after an answer was given stands on at least what that answer stood on. Reads of a
-/// replica's memory are left out: they may be old, and a follower may even be a moment ahead of
-/// what its leader has applied, which nobody was told yet.
+/// Checks that a request observes at least the log position of every earlier response. Local reads
+/// are exempt: they may be stale, or briefly ahead of the leader's applied state.
 fn real_time(indexed: &HistoryIndex<'_>, report: &mut Report) {
     let outcome = report.of(Property::RealTimeOrder);
-    // Moments in order: an operation begins (0) or ends (1).
+    // Invocations (0) and completions (1) in time order.
     let mut moments: Vec<(u64, u8, usize)> = Vec::new();
     for (at, op) in indexed.ops.iter().enumerate() {
         if let (Some(_), Some(done), false) = (op.commit(), op.done, op.is_local()) {
@@ -59,7 +58,7 @@ fn real_time(indexed: &HistoryIndex<'_>, report: &mut Report) {
     let mut floors: BTreeMap<usize, (u64, usize)> = BTreeMap::new();
     for (_, moment, at) in moments {
         let op = indexed.ops[at];
-        let commit = op.commit().expect("only those were taken");
+        let commit = op.commit().expect("filtered above");
         if moment == 0 {
             if let Some(floor) = highest.get(&commit.shard) {
                 floors.insert(at, *floor);
@@ -67,7 +66,7 @@ fn real_time(indexed: &HistoryIndex<'_>, report: &mut Report) {
             continue;
         }
         if let Some((floor, other)) = floors.remove(&at) {
-            // Its own entry came after everything that was answered before it began.
+            // A new entry must follow every entry acknowledged before the request.
             let fresh = op.is_fresh_change();
             let fits = commit.index > floor || (commit.index == floor && !fresh);
             outcome.expect(fits, || {

@@ -1,9 +1,7 @@
-//! The first tier's sharpest tool: what each entry of the log did to an item, replayed in the order
-//! of the log, against every figure and every refusal that was told.
+//! Replays each item's changes in log order, and compares every read and refusal with the result.
 //!
-//! Most effects are known to the index. What was never answered is known between two indices, and
-//! widens what may be read there. Items whose holds expire within the run, or that have several
-//! buckets, are left to the others.
+//! Most changes have a known index. An unanswered one lies between two indices and widens the
+//! allowed range there. Items with expiring holds or several buckets are skipped.
 
 use std::collections::BTreeMap;
 
@@ -11,22 +9,22 @@ use super::index::{HistoryIndex, ItemHistory, Observation};
 use super::{Property, Report};
 use crate::history::{Action, HoldState, Kind, Op};
 
-/// What one change did, and between which indices it was.
+/// The effect of one change, and the range of indices that contains it.
 #[derive(Debug, Clone, Default)]
 struct Effect<'a> {
     lowest: u64,
     highest: u64,
-    /// Whether it may not have been at all.
+    /// Whether the change may never have happened.
     maybe: bool,
     available: i64,
     held: i64,
     sold: i64,
     total: i64,
-    /// Units that it adds to what this buyer has.
+    /// The buyer, and the change of that buyer's units.
     buyer: Option<(&'a str, i64)>,
 }
 
-/// Between what and what a figure lies.
+/// The inclusive bounds of a figure.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 struct Bounds {
     least: i64,
@@ -61,7 +59,7 @@ pub(super) fn check(indexed: &HistoryIndex<'_>, report: &mut Report) {
     }
 }
 
-/// Units as a number that can be owed.
+/// Converts units to a signed number.
 pub(super) fn signed(units: u64) -> i64 {
     i64::try_from(units).unwrap_or(i64::MAX / 4)
 }
@@ -77,7 +75,7 @@ impl<'a> Replay<'a> {
         Ok(Replay { total: signed(item.total), effects })
     }
 
-    /// A figure after the whole of the entry at `index`.
+    /// Returns the bounds of a figure after the entry at `index`.
     fn after(&self, index: u64, part: impl Fn(&Effect<'a>) -> i64, start: i64) -> Bounds {
         let mut range = Bounds { least: start, most: start };
         for effect in &self.effects {
@@ -93,8 +91,7 @@ impl<'a> Replay<'a> {
         range
     }
 
-    /// The least that may have been available at some moment of the entry at `index`, with its
-    /// credits or without.
+    /// Returns the lowest possible availability during the entry at `index`, ignoring its credits.
     fn least_within(&self, index: u64) -> i64 {
         let mut least = self.after(index.saturating_sub(1), |e| e.available, self.total).least;
         for effect in &self.effects {
@@ -170,7 +167,7 @@ impl<'a> Replay<'a> {
     }
 }
 
-/// What became of one hold, from every sight of it.
+/// Derives a hold's effects from its observations.
 fn hold_effects<'a>(
     indexed: &HistoryIndex<'a>,
     observations: &[Observation<'a>],

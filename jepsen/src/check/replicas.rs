@@ -1,5 +1,5 @@
-//! Replicas: one digest at one index, one list of holds at the end, up all the time, and back
-//! within time.
+//! Replicas: equal digests at equal indices, equal final lists, no unexpected exits, and timely
+//! recovery.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use super::{Property, Report};
 use crate::history::{Action, HoldRow, HoldState, millis};
 use crate::{cluster, prober};
 
-/// The most that a shard may take from healing to its next commit, in ms.
+/// The time limit from healing to a shard's next commit.
 const RECOVERY_MS_MAX: u64 = 10_000;
 /// Log phrases of a node that exits because its disk or its Raft core made no progress.
 const WATCHDOG_MESSAGES: [&str; 2] = ["disk hangs", "Raft core does not respond"];
@@ -36,7 +36,7 @@ fn digests(indexed: &HistoryIndex<'_>, report: &mut Report) {
             continue;
         };
         match known.get(&(shard, applied)) {
-            // The same node again tells nothing.
+            // A node is not compared with itself.
             Some((_, first)) if *first == node => {}
             Some((other, first)) => outcome.expect(*other == digest, || {
                 format!(
@@ -50,7 +50,7 @@ fn digests(indexed: &HistoryIndex<'_>, report: &mut Report) {
     }
 }
 
-/// What must be equal on all replicas. Whether a deadline has passed depends on the moment.
+/// Returns the fields that must be equal on all replicas. Expiry depends on the time of the read.
 fn shape(row: &HoldRow) -> (&str, HoldState, u64, u64, u64) {
     let state = if row.state == HoldState::Expired { HoldState::Held } else { row.state };
     (&row.id, state, row.quantity, row.sold, row.revision)
@@ -68,7 +68,7 @@ fn lists(indexed: &HistoryIndex<'_>, report: &mut Report) {
             outcome.expect(found == wanted, || {
                 let missing: Vec<_> = wanted.iter().filter(|row| !found.contains(row)).collect();
                 let more: Vec<_> = found.iter().filter(|row| !wanted.contains(row)).collect();
-                format!("node {node} lists {name} otherwise: lacks {missing:?}, has {more:?}")
+                format!("node {node} differs on {name}: lacks {missing:?}, has {more:?}")
             });
         }
     }
@@ -94,7 +94,7 @@ fn recoveries(indexed: &HistoryIndex<'_>, report: &mut Report) {
     }
 }
 
-/// Each time that a node is looked after it runs, or has ended by itself.
+/// Checks that no node was found to have exited unexpectedly.
 fn ends(indexed: &HistoryIndex<'_>, report: &mut Report) {
     let outcome = report.of(Property::StaysUp);
     for event in indexed.events {

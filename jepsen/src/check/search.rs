@@ -1,5 +1,5 @@
-//! The second tier: a search for an order of one item's operations that explains every answer
-//! (Wing and Gong, with Lowe's list and a memory of states seen). It knows nothing of indices.
+//! The second tier: a linearizability search per item (Wing and Gong, with Lowe's linked list and
+//! state cache). It ignores log indices.
 
 use std::collections::HashSet;
 
@@ -13,17 +13,18 @@ use crate::rng::mix;
 /// Steps of the search before an item is left undecided.
 const STEPS_MAX: u64 = 3_000_000;
 
-/// Operations of an item that may still be searched; the first tier alone judges larger ones.
+/// The most operations of a searched item. Only the first tier checks larger items.
 const SEARCHED_MAX: usize = 3_000;
 
-/// What the search found.
+/// The result of a search.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum SearchResult {
-    /// There is such an order.
+    /// A linearization exists.
     MemberChange,
-    /// There is none. The furthest that it came, and the operation that no order explains there.
+    /// No linearization exists. Holds the length of the best prefix and the operation that blocks
+    /// it.
     NoOrder { explained: usize, stuck: Option<usize> },
-    /// It would take too long.
+    /// The step limit was reached.
     Undecided,
 }
 
@@ -63,24 +64,24 @@ pub(super) fn check(indexed: &HistoryIndex<'_>, times: &LedgerTimes, report: &mu
     }
 }
 
-/// An end of an operation in the list of moments.
+/// An invocation or completion in the linked list.
 #[derive(Debug, Clone, Copy)]
 struct Moment {
     entry: usize,
-    /// Whether it begins here.
+    /// Whether this is the invocation.
     begins: bool,
     next: usize,
     before: usize,
 }
 
-/// The moments of all operations, in a list from which an operation can be lifted and put back.
+/// All invocations and completions, linked so that an operation can be removed and restored.
 struct Moments {
     list: Vec<Moment>,
     begin: Vec<usize>,
     end: Vec<Option<usize>>,
 }
 
-/// Stands for the end of the list.
+/// Marks the end of the list.
 const NONE: usize = usize::MAX;
 
 impl Moments {
@@ -95,7 +96,7 @@ impl Moments {
         order.sort_unstable();
         let mut moments =
             Moments { list: vec![], begin: vec![0; entries.len()], end: vec![None; entries.len()] };
-        // Place 0 is the head.
+        // Position 0 is the head.
         let head = Moment { entry: NONE, begins: false, next: NONE, before: NONE };
         moments.list.push(head);
         for (_, ends, entry) in order {
@@ -147,7 +148,7 @@ fn place_hash(entry: usize) -> u128 {
     (u128::from(mix(low)) << 64) | u128::from(low)
 }
 
-/// Searches for an order.
+/// Searches for a linearization.
 pub(super) fn search(item: &ItemHistory<'_>, entries: &Entries) -> SearchResult {
     let list = &entries.list;
     let mut moments = Moments::of(list);
@@ -185,7 +186,7 @@ pub(super) fn search(item: &ItemHistory<'_>, entries: &Entries) -> SearchResult 
             }
             continue;
         }
-        // An operation ended that has no place yet: the last choice was wrong.
+        // An operation completed before it was linearized: backtrack.
         if left < best {
             best = left;
             explained = stack.len();

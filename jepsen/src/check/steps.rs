@@ -1,4 +1,4 @@
-//! From the operations of one item to steps of the model, with what each was told.
+//! Translates one item's operations into model steps with their observed results.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,7 +7,7 @@ use super::time::LedgerTimes;
 use crate::history::{Action, HoldRow, HoldState, Kind, Op};
 use crate::model::{KeyState, Placement, Reply, Step};
 
-/// What an operation was told.
+/// The observed result of an operation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Observed {
     Hold {
@@ -24,9 +24,9 @@ pub(super) enum Observed {
     },
     Done,
     Refused(String),
-    /// Nothing: it may have been done or not.
+    /// The operation may or may not have happened.
     Unknown,
-    /// Nobody asked: the deadline passed, certainly or perhaps.
+    /// The hold's deadline passed.
     Expired,
 }
 
@@ -34,17 +34,17 @@ pub(super) enum Observed {
 #[derive(Debug, Clone)]
 pub(super) struct Entry {
     pub(super) from: u64,
-    /// `u64::MAX`: nobody knows.
+    /// The completion time, or `u64::MAX` if it is unknown.
     pub(super) to: u64,
     pub(super) step: Step,
     pub(super) observed: Observed,
-    /// Whether it has to be somewhere in the order.
+    /// Whether the linearization must include this entry.
     pub(super) must: bool,
-    /// The operation; `None` of a lapse.
+    /// The operation, or `None` for an expiry.
     pub(super) op: Option<usize>,
 }
 
-/// The operations of an item, and how many keys and buyers there are.
+/// An item's entries, and its numbers of keys and buyers.
 #[derive(Debug, Default)]
 pub(super) struct Entries {
     pub(super) list: Vec<Entry>,
@@ -52,7 +52,7 @@ pub(super) struct Entries {
     pub(super) buyers: usize,
 }
 
-/// Numbers for names.
+/// Assigns consecutive numbers to names.
 #[derive(Debug, Default)]
 struct Numbers<'a>(BTreeMap<&'a str, usize>);
 
@@ -147,17 +147,17 @@ fn step(action: Action, ask: Placement, op: &Op<'_>) -> Option<Step> {
     })
 }
 
-/// How everything stood at the end: much of what was never answered is known from it not to have
-/// happened, and each such operation halves the search.
+/// An item's final state. It proves that many unanswered operations had no effect, and each one
+/// removed halves the search.
 struct FinalState<'a> {
-    /// Whether the end is known at all.
+    /// Whether the final list was read.
     known: bool,
     by_key: BTreeMap<&'a str, HoldState>,
     by_hold: BTreeMap<&'a str, HoldState>,
-    /// What was certainly done by an attempt that was answered: placements by key, the ends of
-    /// holds by id. Each happens once, so the attempts that were not answered did nothing.
+    /// Changes made by an acknowledged attempt: placements by key, hold endings by id. Each happens
+    /// once, so unanswered attempts at the same change had no effect.
     done: BTreeSet<(Action, &'a str)>,
-    /// When the hold of a key was first told: its placement was before.
+    /// When each key's hold was first observed. Its placement precedes that time.
     observed: BTreeMap<&'a str, u64>,
     /// How many placements of a key were never answered.
     unanswered: BTreeMap<&'a str, u64>,
@@ -193,7 +193,7 @@ impl<'a> FinalState<'a> {
         }
     }
 
-    /// Whether an operation that was never answered has certainly changed nothing.
+    /// Returns whether an unanswered operation certainly had no effect.
     fn rule_out(&self, op: Op<'a>) -> bool {
         let key = op.input().key.as_deref().unwrap_or_default();
         let hold = op.input().hold.as_deref().unwrap_or_default();
@@ -208,7 +208,7 @@ impl<'a> FinalState<'a> {
         }
         match op.f() {
             Action::Place => self.known && !self.by_key.contains_key(key),
-            // A key that has a hold was never voided. One that is void may be so by this attempt.
+            // A key with a hold was never voided. Any other key may have been, by this attempt.
             Action::Void => self.by_key.contains_key(key),
             Action::Confirm => self.known && !ends_as(&[HoldState::Sold, HoldState::Returned]),
             Action::Release => self.known && !ends_as(&[HoldState::Released]),
@@ -245,8 +245,8 @@ impl<'a> FinalState<'a> {
 }
 
 impl FinalState<'_> {
-    /// Until when a placement that was never answered was certainly done: its key has a hold, and
-    /// no other attempt can have made it.
+    /// Returns the time by which an unanswered placement took effect, if its key has a hold that no
+    /// other attempt can have created.
     fn done_by(&self, op: Op<'_>) -> Option<u64> {
         let key = op.input().key.as_deref()?;
         let only = op.f() == Action::Place && self.unanswered.get(key) == Some(&1);
@@ -272,7 +272,7 @@ fn keys_of_holds<'a>(
     keys
 }
 
-/// What an operation was told; `None` when that says nothing about the item.
+/// Returns an operation's result, or `None` if the result is independent of the item's state.
 fn observed(op: Op<'_>) -> Option<Observed> {
     match op.kind() {
         Kind::Invoke | Kind::Info => op.f().changes().then_some(Observed::Unknown),
@@ -281,7 +281,7 @@ fn observed(op: Op<'_>) -> Option<Observed> {
             if slug == "not-found" {
                 return Some(Observed::NotFound);
             }
-            // Of other operations it may be about what is not in the model.
+            // For other operations this refusal may concern fields outside the model.
             if slug == "validation" && op.f() == Action::Confirm {
                 return Some(Observed::Refused(slug.to_owned()));
             }
@@ -320,8 +320,8 @@ fn observed(op: Op<'_>) -> Option<Observed> {
     }
 }
 
-/// Adds the passing of each deadline: certain for holds that end expired, possible for those that
-/// ended in another way after it.
+/// Adds an expiry step per hold: required if the hold ended expired, optional if it ended
+/// otherwise.
 fn add_expiries<'a>(
     indexed: &HistoryIndex<'a>,
     times: &LedgerTimes,
@@ -329,7 +329,7 @@ fn add_expiries<'a>(
     keys: &mut Numbers<'a>,
     list: &mut Vec<Entry>,
 ) {
-    // The last sight of each hold; lists at the end come last.
+    // The latest observation of each hold. The final lists come last.
     let mut seen: BTreeMap<&str, &HoldRow> = BTreeMap::new();
     let mut first_invoked: BTreeMap<&str, u64> = BTreeMap::new();
     let mut shard = None;
@@ -367,7 +367,7 @@ fn add_expiries<'a>(
     }
 }
 
-/// Whether what the model answers is what was told.
+/// Returns whether the model's reply matches the observed result.
 pub(super) fn fits(reply: Reply, step: Step, observed: &Observed) -> bool {
     match observed {
         Observed::Unknown => true,
@@ -410,7 +410,7 @@ fn refuses(reply: Reply, step: Step, slug: &str) -> bool {
         "hold-not-sold" => reply == Reply::NotSold,
         "stock-committed" => reply == Reply::Committed,
         "validation" => reply == Reply::Invalid,
-        // How often a hold may be extended is not in the model: only that it has not ended.
+        // The model has no extension budget. It only requires an open hold.
         "extend-budget-spent" => {
             matches!((step, reply), (Step::Extend { .. }, Reply::Hold(KeyState::Held)))
         }

@@ -13,8 +13,7 @@ pub(super) fn check(indexed: &HistoryIndex<'_>, report: &mut Report) {
         let (Some(output), true) = (op.output(), reads && op.is_ok()) else { continue };
         let item = op.input().item.as_deref().and_then(|name| indexed.item(name));
         let Some(item) = item else { continue };
-        // What lies on several shards is read there one after the other: its sums hold when nothing
-        // moves.
+        // Shards are read one after another, so their sums are exact only at rest.
         let still = op.invoke.time >= indexed.final_from;
         if !item.spread || still {
             read(*op, output, report);
@@ -38,7 +37,7 @@ fn read(op: Op<'_>, output: &Value, report: &mut Report) {
     outcome.expect(sum == total, || format!("{sum} units of {total}: {}", op.show()));
     if op.f() == Action::Audit {
         let sound = output.conserved == Some(true);
-        outcome.expect(sound, || format!("the audit itself says so: {}", op.show()));
+        outcome.expect(sound, || format!("the audit reports a broken invariant: {}", op.show()));
     }
 }
 

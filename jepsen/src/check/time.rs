@@ -1,5 +1,4 @@
-//! Ledger time, as placements tell it: whether it goes as time does, and what was surely before a
-//! deadline.
+//! Ledger time as placements report it: checks it against real time, and bounds when holds expire.
 
 use std::collections::BTreeMap;
 
@@ -7,24 +6,24 @@ use super::index::HistoryIndex;
 use super::{Property, Report};
 use crate::history::{Action, Commit, HoldRow};
 
-/// How far ledger time may be from where it mostly is. It follows the clocks of a majority, which
-/// agree within 2 s; a node whose clock jumped is wrong by up to an hour.
+/// How far ledger time may stray from its median offset. It follows a majority of clocks, which
+/// agree within 2 s, whereas a faulted clock is wrong by up to an hour.
 const DRIFT_MS_MAX: u64 = 10_000;
 
-/// What one placement tells.
+/// The times of one placement.
 #[derive(Debug, Clone, Copy)]
 struct Stamp {
     /// Ledger time of its entry.
     ms: u64,
-    /// When it was asked, by the suite's clock: its entry was written after that.
+    /// When the placement was sent, by the suite's clock. Its entry was written later.
     invoked_at: u64,
 }
 
-/// What the placements of a history tell of ledger time, by shard.
+/// The placement times of a history, by shard.
 #[derive(Debug)]
 pub(super) struct LedgerTimes {
     by_index: BTreeMap<u64, BTreeMap<u64, Stamp>>,
-    /// In the order of ledger time; each was asked at that moment or, if later, one before it was.
+    /// Sorted by ledger time, with the send times raised to their running maximum.
     by_time: BTreeMap<u64, Vec<Stamp>>,
 }
 
@@ -36,7 +35,7 @@ impl LedgerTimes {
                 let stamp = Stamp { ms: row.placed_at, invoked_at: op.invoke.time };
                 let of_entry = times.entry(commit.shard).or_default().entry(commit.index);
                 let last = of_entry.or_insert(stamp);
-                // Of two in one entry the later was asked closer to it.
+                // Of two placements in one entry, the later one gives the tighter bound.
                 *last = Stamp { invoked_at: last.invoked_at.max(stamp.invoked_at), ..stamp };
             }
         }
@@ -54,17 +53,17 @@ impl LedgerTimes {
         LedgerTimes { by_index: times, by_time }
     }
 
-    /// The greatest time known at or below an index: running, as time must not go back.
+    /// Returns the greatest ledger time known at or below a log position.
     pub(super) fn known_at(&self, commit: Commit) -> u64 {
         let below = self.by_index.get(&commit.shard).map(|times| times.range(..=commit.index));
         below.into_iter().flatten().map(|(_, stamp)| stamp.ms).max().unwrap_or(0)
     }
 
-    /// Returns when, by the suite's clock, the deadline of a hold may have passed at the earliest.
-    /// It was first asked for at `asked_at`, and is on `shard` if that is known.
+    /// Returns the earliest time, by the suite's clock, at which a hold first requested at
+    /// `invoked_at` may have expired.
     ///
-    /// Ledger time may follow the clocks at once when a restarted node leads. But whatever was
-    /// stamped before the deadline was so before it passed, and time is never far astray.
+    /// Ledger time may jump when a restarted node leads. Two bounds still hold: entries stamped
+    /// before the deadline precede the expiry, and ledger time strays only so far.
     pub(super) fn earliest_expiry(
         &self,
         shard: Option<u64>,

@@ -1,9 +1,8 @@
-//! Units over real time: what is certainly taken at a moment never exceeds what there may be then.
+//! Units over real time: the units certainly taken never exceed the greatest possible total.
 //!
-//! Neither the log nor a model is needed for that, so it also judges items of several buckets and
-//! regions, which the replay and the search leave out, and finds one that was oversold for a moment
-//! and is in order again at the end. A hold counts from the first answer that shows it until
-//! anything was asked, or a deadline may have passed, that could have ended it.
+//! This needs neither log positions nor a model, so it covers items of several buckets and regions,
+//! and finds a transient oversell. A hold counts from its first observation until a request or a
+//! deadline may have ended it.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -14,17 +13,17 @@ use super::time::LedgerTimes;
 use super::{Property, Report};
 use crate::history::{Action, HoldState, Kind, Op};
 
-/// A moment at which an item has more or less room than before.
+/// A change of an item's headroom.
 #[derive(Debug, Clone, Copy)]
 struct Change {
     time: u64,
-    /// What there may be, less what is certainly taken, grows by so many units.
+    /// The change of the greatest possible total minus the units certainly taken.
     headroom: i64,
-    /// The operation that shows it.
+    /// The operation that is the evidence.
     op: usize,
 }
 
-/// From when on a hold may have no more than so many units.
+/// From `time` on, a hold may have as few as `units`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct LowerBound {
     time: u64,
@@ -48,8 +47,7 @@ pub(super) fn check(indexed: &HistoryIndex<'_>, times: &LedgerTimes, report: &mu
     for (name, item) in &indexed.items {
         let mut changes = changes.remove(name).unwrap_or_default();
         changes.extend(adjusted(indexed, item));
-        // Of what happens at once, what makes room counts first: nothing is said to be taken for a
-        // moment longer than it certainly was.
+        // At equal times, freed units count first, so that no hold counts for too long.
         changes.sort_by_key(|change| (change.time, Reverse(change.headroom)));
         let mut headroom = signed(item.total);
         for change in changes {
@@ -64,7 +62,7 @@ pub(super) fn check(indexed: &HistoryIndex<'_>, times: &LedgerTimes, report: &mu
     }
 }
 
-/// What may have taken units from each hold since it was asked, whatever came of it.
+/// Returns the requests that may have freed units of each hold, whatever their outcome.
 fn freeing_requests<'a>(indexed: &HistoryIndex<'a>) -> BTreeMap<&'a str, Vec<LowerBound>> {
     let mut found: BTreeMap<&str, Vec<LowerBound>> = BTreeMap::new();
     for op in &indexed.ops {
@@ -79,7 +77,7 @@ fn freeing_requests<'a>(indexed: &HistoryIndex<'a>) -> BTreeMap<&'a str, Vec<Low
     found
 }
 
-/// When a hold certainly takes units, and when they may have gone back.
+/// Returns when a hold certainly takes units, and when it may free them.
 fn taken(
     indexed: &HistoryIndex<'_>,
     times: &LedgerTimes,
@@ -116,7 +114,7 @@ fn taken(
     changes
 }
 
-/// When the deadline of a hold may have passed at the earliest.
+/// Returns the earliest time at which a hold may have expired.
 fn earliest_expiry(
     indexed: &HistoryIndex<'_>,
     times: &LedgerTimes,
@@ -132,7 +130,7 @@ fn earliest_expiry(
     times.earliest_expiry(shard, invoked_at, first.row)
 }
 
-/// Units may have come since it was asked for them, and have gone when that was answered.
+/// Counts an increase from its request, and a decrease from its acknowledgement.
 fn adjusted(indexed: &HistoryIndex<'_>, item: &ItemHistory<'_>) -> Vec<Change> {
     let mut by_key: BTreeMap<&str, Change> = BTreeMap::new();
     for at in &item.ops {

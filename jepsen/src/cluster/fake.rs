@@ -1,4 +1,4 @@
-//! Clusters for tests of the nemesis: plain programs stand in for the nodes, and answer nobody.
+//! Fake clusters for the nemesis tests: ordinary programs act as nodes and serve no requests.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -11,8 +11,7 @@ use crate::client::HttpClient;
 use crate::roster::Roster;
 
 impl Cluster {
-    /// Runs these programs as nodes 1, 2 and so on. What is started anew is `true`, which ends at
-    /// once.
+    /// Runs these programs as nodes 1, 2 and so on. A restart runs `true`, which exits at once.
     pub(crate) async fn of_programs(scratch: &Path, programs: &[&[&str]]) -> Cluster {
         let plan = ClusterPlan {
             binaries: vec!["true".into()],

@@ -26,8 +26,8 @@ impl Nemesis {
         self.skew(cluster, fault, node, before).await
     }
 
-    /// Turns a clock that was `before` ms away. What cannot be proven is undone at once: a fault
-    /// that was not made is not healed.
+    /// Skews a clock whose offset was `before` ms. A failure resets the clock at once, because a
+    /// failed fault is not healed later.
     pub(super) async fn skew(
         &mut self,
         cluster: &mut Cluster,
@@ -54,11 +54,11 @@ impl Nemesis {
         node: u64,
         before: i64,
     ) -> Result<Injection, String> {
-        let jump = *self.rng.pick(&JUMPS_MS).expect("there are some");
+        let jump = *self.rng.pick(&JUMPS_MS).expect("the list is not empty");
         cluster.node(node).set_clock(jump)?;
         let after = offset_ms(cluster, node).await?;
         let moved = after - before;
-        let proof = format!("by its own word node {node}'s clock moved by {moved} ms");
+        let proof = format!("node {node}'s reported time moved by {moved} ms");
         let effective = (moved - jump).abs() < jump.abs() / 2;
         Ok(Injection::new(vec![node], proof, effective, Undo::Clock(node, None)))
     }
@@ -69,7 +69,7 @@ impl Nemesis {
         node: u64,
         before: i64,
     ) -> Result<Injection, String> {
-        let gain = *self.rng.pick(&DRIFTS_MS).expect("there are some");
+        let gain = *self.rng.pick(&DRIFTS_MS).expect("the list is not empty");
         let clock = cluster.node(node).clock();
         let task = tokio::spawn(async move {
             let began = tokio::time::Instant::now();
@@ -91,16 +91,16 @@ impl Nemesis {
         };
         let undo = Undo::Clock(node, Some(task));
         let moved = after - before;
-        let proof = format!("{gain} ms a second; by its own word it moved by {moved} ms");
+        let proof = format!("drift of {gain} ms a second; the reported time moved by {moved} ms");
         let effective = moved.signum() == gain.signum() && moved.abs() >= 30;
         Ok(Injection::new(vec![node], proof, effective, undo))
     }
 }
 
-/// How far a node's wall clock is from this machine's, by its own word.
+/// Returns the offset of a node's reported wall clock from this machine's.
 async fn offset_ms(cluster: &mut Cluster, node: u64) -> Result<i64, String> {
     let view = cluster.view(node).await.ok_or(format!("node {node} does not answer"))?;
-    let reported = wire::unix_ms(&view["wall_clock"]).ok_or("it tells no time")?;
+    let reported = wire::unix_ms(&view["wall_clock"]).ok_or("the node reports no time")?;
     let now = SystemTime::now().duration_since(UNIX_EPOCH).map_err(|e| e.to_string())?;
     let now = i64::try_from(now.as_millis()).unwrap_or(i64::MAX);
     Ok(i64::try_from(reported).unwrap_or(i64::MAX) - now)

@@ -1,6 +1,5 @@
-//! Damage to data at rest. The node's own files are put aside first and put back unharmed, since a
-//! node whose log is damaged must never take part again, and a cluster that loses one each time
-//! would be gone soon. What is judged is that it stays out while it is damaged.
+//! Damage to stored data. A node with a damaged log must refuse to take part. The suite damages a
+//! copy and later restores the originals, so that the cluster does not run out of nodes.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -14,17 +13,16 @@ use crate::tool;
 const WATCH_PERIOD: Duration = Duration::from_millis(2_500);
 /// Bytes that are flipped in a page database.
 const FLIPS: usize = 64;
-/// How a frame of the log begins, at a multiple of so many bytes. Every byte of a frame is under a
-/// checksum.
+/// The magic bytes and alignment of a log frame. A checksum covers every byte of a frame.
 const FRAME: &[u8] = b"HFWL";
 const FRAME_ALIGN: usize = 8;
 
-/// What was done to a node's data.
+/// The state of a damaged node's data.
 #[derive(Debug)]
 pub(crate) enum Damage {
-    /// Its files are here, unharmed; what it runs on is damaged.
+    /// The node runs on a damaged copy, and the originals are at this path.
     Aside(PathBuf),
-    /// It runs on what was damaged, and has to cope.
+    /// The originals are damaged, and the node must recover by itself.
     Kept,
 }
 
@@ -55,7 +53,7 @@ impl Nemesis {
             let injection = Injection::proven(vec![node], proof, Undo::Damage(node, damage));
             return Ok(Injection { stayed_out: Some(true), ..injection });
         }
-        // It serves: then what it runs on now is its data, and the old must never come back.
+        // The node serves from the copy, so the originals are stale and must never return.
         if let Damage::Aside(kept) = damage {
             let _ = std::fs::remove_dir_all(kept);
         }
@@ -70,7 +68,7 @@ impl Nemesis {
             sync(data).await?;
             return Ok((text, Damage::Kept));
         }
-        // The very same files are put aside, and a copy is harmed.
+        // Move the originals aside and damage a copy.
         let kept = data.with_extension("kept");
         std::fs::rename(data, &kept).map_err(|e| e.to_string())?;
         let (from, to) = (kept.to_string_lossy(), data.to_string_lossy());
@@ -80,7 +78,7 @@ impl Nemesis {
             Fault::CutLog if self.rng.percent(50) => lose_tail(data),
             Fault::CutLog => cut_log(data),
             Fault::Wipe => wipe(data),
-            other => Err(format!("{} is no damage", other.name())),
+            other => Err(format!("{} does not damage data", other.name())),
         };
         sync(data).await?;
         match corrupted {
@@ -94,7 +92,7 @@ impl Nemesis {
     }
 }
 
-/// Watches a damaged node: what it says, and whether it stays out.
+/// Polls a damaged node. Returns its status and whether it refused to take part.
 pub(super) async fn watch(cluster: &mut Cluster, node: u64) -> (String, bool) {
     let began = Instant::now();
     let mut message = String::new();
@@ -111,7 +109,7 @@ pub(super) async fn watch(cluster: &mut Cluster, node: u64) -> (String, bool) {
     (message, true)
 }
 
-/// Puts a node's own files back and starts it.
+/// Restores a node's original files and starts it.
 pub(super) async fn repair(
     cluster: &mut Cluster,
     node: u64,
@@ -125,10 +123,10 @@ pub(super) async fn repair(
     }
     sync(&data).await?;
     cluster.start(node)?;
-    Ok("the very same files were put back".to_owned())
+    Ok("the original files were restored".to_owned())
 }
 
-/// Syncs the disk: what the suite did must not be lost by a power cut that it makes next.
+/// Syncs the disk, so that a later power cut cannot undo the suite's own changes.
 async fn sync(path: &Path) -> Result<(), String> {
     tool::run("sync", &["-f", &path.to_string_lossy()]).await.map(drop)
 }
@@ -149,7 +147,7 @@ fn files(dir: &Path) -> Result<Vec<PathBuf>, String> {
     Ok(found)
 }
 
-/// Where the last byte is that is not zero, plus one.
+/// Returns the length without trailing zeros.
 fn written(bytes: &[u8]) -> usize {
     bytes.iter().rposition(|byte| *byte != 0).map_or(0, |at| at + 1)
 }
@@ -183,7 +181,7 @@ fn flip_pages(data: &Path, rng: &mut Rng) -> Result<String, String> {
     Ok(format!("{FLIPS} bits of {extent} bytes of {name} were flipped"))
 }
 
-/// The segments of the log that hold something, with how much.
+/// Returns the non-empty log segments and their written lengths.
 fn segments(data: &Path) -> Result<Vec<(PathBuf, usize)>, String> {
     let mut found = Vec::new();
     for path in files(&data.join("log"))? {
@@ -196,7 +194,7 @@ fn segments(data: &Path) -> Result<Vec<(PathBuf, usize)>, String> {
     Ok(found)
 }
 
-/// Where the first frame of a segment begins, and the last.
+/// Returns the offsets of a segment's first and last frames.
 fn frames(bytes: &[u8]) -> Option<(usize, usize)> {
     let begins = |at: &usize| bytes[*at..].starts_with(FRAME);
     let mut all = (0..bytes.len()).step_by(FRAME_ALIGN).filter(begins);
@@ -204,8 +202,8 @@ fn frames(bytes: &[u8]) -> Option<(usize, usize)> {
     Some((first, all.next_back()?))
 }
 
-/// Flips a bit of a frame that another follows. The node was stopped in order, so every frame was
-/// synced, and the log is read from its first frame on at every start: this must be noticed.
+/// Flips a bit in any frame but the last. The node stopped cleanly and rereads its whole log at
+/// start, so it must detect the damage.
 fn flip_log(data: &Path, rng: &mut Rng) -> Result<String, String> {
     let (path, _) = segments(data)?.pop().ok_or("the log is too short")?;
     let mut bytes = std::fs::read(&path).map_err(|e| e.to_string())?;
@@ -217,8 +215,8 @@ fn flip_log(data: &Path, rng: &mut Rng) -> Result<String, String> {
     Ok(format!("a bit of byte {at} of {name} was flipped, in frames from {first} to {last}"))
 }
 
-/// Overwrites the second half of what was written with zeros. The file is as long as before: only
-/// who knows how far it was synced can tell that something is missing.
+/// Zeroes the second half of the written bytes. The file keeps its length, so only the recorded
+/// sync position reveals the loss.
 fn lose_tail(data: &Path) -> Result<String, String> {
     let (path, extent) = segments(data)?.pop().ok_or("the log is too short")?;
     let mut bytes = std::fs::read(&path).map_err(|e| e.to_string())?;
@@ -226,7 +224,7 @@ fn lose_tail(data: &Path) -> Result<String, String> {
     bytes[half..extent].fill(0);
     std::fs::write(&path, &bytes).map_err(|e| e.to_string())?;
     let name = path.strip_prefix(data).unwrap_or(&path).display();
-    Ok(format!("of {extent} written bytes of {name} those from {half} on are zeros now"))
+    Ok(format!("bytes {half} to {extent} of {name} were zeroed"))
 }
 
 fn cut_log(data: &Path) -> Result<String, String> {
@@ -248,7 +246,7 @@ fn wipe(data: &Path) -> Result<String, String> {
 mod tests {
     use super::*;
 
-    /// Bytes of the frames in a log that is made here.
+    /// The written length of the test log.
     const WRITTEN: usize = 800 * 96;
 
     /// A node's data with a log of one segment: frames of 96 bytes without a zero, then zeros.

@@ -1,4 +1,4 @@
-//! Faults of disks: slow, failing, full, and cut off with what was not synced.
+//! Disk faults: slow, hung, failing and full disks, and power cuts.
 
 use std::path::PathBuf;
 use std::process::Stdio;
@@ -13,7 +13,7 @@ use crate::cluster::{Cluster, POLL_INTERVAL};
 /// How long an injected fault may take to show in the tracer's file.
 const PROOF_TIMEOUT: Duration = Duration::from_millis(2_500);
 
-/// A tracer on a node: system calls fail or take long while it is there.
+/// An attached strace, which delays or fails a node's system calls.
 #[derive(Debug)]
 pub(crate) struct Tracer {
     child: Child,
@@ -41,7 +41,7 @@ impl Nemesis {
             Fault::WriteError => trace(cluster, node, "pwrite64", "error=EIO:when=1+", true).await,
             Fault::DiskFull => {
                 let disk = &cluster.node(node).disk;
-                // A fault that was not made is not undone: what it has left goes now.
+                // A failed fault is not healed later, so clean up now.
                 let proof = disk.fill().inspect_err(|_| disk.free())?;
                 Ok(Injection::proven(vec![node], proof, Undo::Full(node)))
             }
@@ -52,7 +52,7 @@ impl Nemesis {
             Fault::DiskHungLong => hang(cluster, node).await,
             Fault::PowerCut => power_cut(cluster, vec![node]).await,
             Fault::PowerCutAll => power_cut(cluster, cluster.ids()).await,
-            other => Err(format!("{} is no fault of a disk", other.name())),
+            other => Err(format!("{} is not a disk fault", other.name())),
         }
     }
 }
@@ -121,7 +121,7 @@ async fn trace(
     Ok(Injection::new(vec![node], proof, injected > 0, undo))
 }
 
-/// Takes the tracer away. A node whose log has failed exits and must be started again.
+/// Detaches the tracer. A node whose log has failed exits and needs a restart.
 pub(super) async fn untrace(
     cluster: &mut Cluster,
     mut tracer: Tracer,
@@ -130,7 +130,7 @@ pub(super) async fn untrace(
 ) -> Result<String, String> {
     let pid = tracer.child.id().and_then(|pid| i32::try_from(pid).ok()).and_then(Pid::from_raw);
     if let Some(pid) = pid {
-        // Only a tracer that ends by itself lets its process go on.
+        // Only a clean exit of the tracer resumes the traced process.
         let _ = kill_process(pid, Signal::INT);
     }
     if tokio::time::timeout(Duration::from_secs(5), tracer.child.wait()).await.is_err() {
@@ -149,7 +149,7 @@ pub(super) async fn untrace(
     Ok(format!("{hits} calls were hit; the node reports: {message}"))
 }
 
-/// Frees a full disk; starts the node anew when it says that its log has failed.
+/// Frees a full disk, and restarts the node if its log has failed.
 pub(super) async fn make_room(cluster: &mut Cluster, node: u64) -> Result<String, String> {
     let message = cluster.ready(node).await.err().unwrap_or_else(|| "ready".to_owned());
     cluster.node(node).disk.free();
@@ -160,12 +160,12 @@ pub(super) async fn make_room(cluster: &mut Cluster, node: u64) -> Result<String
         cluster.node_mut(node).kill().await;
         cluster.start(node)?;
     }
-    let then = if needs { "; it was started anew" } else { "" };
+    let then = if needs { "; it was restarted" } else { "" };
     Ok(format!("the node reports: {message}{then}"))
 }
 
-/// Cuts the power of nodes: all stand still, their images are copied as they are on the device, the
-/// processes die, and the copies take the images' place.
+/// Simulates a power cut: pauses the nodes, copies their images from the device, kills them, and
+/// mounts the copies.
 async fn power_cut(cluster: &mut Cluster, nodes: Vec<u64>) -> Result<Injection, String> {
     for node in &nodes {
         if !cluster.node_mut(*node).signal(Signal::STOP) {

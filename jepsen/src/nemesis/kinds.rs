@@ -17,17 +17,17 @@ macro_rules! faults {
             /// Every kind.
             pub(crate) const ALL: &'static [Fault] = &[$(Fault::$name,)*];
 
-            /// Its name on the command line and in histories.
+            /// Returns the name used on the command line and in histories.
             pub(crate) const fn name(self) -> &'static str {
                 match self { $(Fault::$name => $label,)* }
             }
 
-            /// What it does.
+            /// Returns a one-line description.
             pub(crate) const fn description(self) -> &'static str {
                 match self { $(Fault::$name => $description,)* }
             }
 
-            /// What it belongs to.
+            /// Returns the fault's family.
             pub(crate) const fn family(self) -> Family {
                 match self { $(Fault::$name => Family::$family,)* }
             }
@@ -35,7 +35,7 @@ macro_rules! faults {
     };
 }
 
-/// What a fault hits. Two of different families can go on at once.
+/// The target of a fault. Faults of different families can overlap.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Family {
     Network,
@@ -44,49 +44,49 @@ pub(crate) enum Family {
     Disk,
     /// Data at rest.
     Corruption,
-    /// Who belongs to the cluster.
+    /// Cluster membership.
     Members,
 }
 
 faults! {
-    PartFollower "part-follower" Network "a node that does not lead is alone";
-    PartLeader "part-leader" Network "the leader is alone, or with a minority";
-    Split "split" Network "two halves, drawn at random";
-    OneWayOut "one-way-out" Network "the leader hears the others and is not heard";
-    OneWayIn "one-way-in" Network "the leader is heard by the others and does not hear";
+    PartFollower "part-follower" Network "a follower is isolated";
+    PartLeader "part-leader" Network "the leader is isolated, alone or with a minority";
+    Split "split" Network "the cluster is split at random";
+    OneWayOut "one-way-out" Network "the leader's outgoing packets are dropped";
+    OneWayIn "one-way-in" Network "the leader's incoming packets are dropped";
     Bridge "bridge" Network "two halves that only one node connects";
     Ring "ring" Network "each node reaches only its neighbours (5 nodes)";
     Flapping "flapping" Network "the leader is cut off and back several times a second";
-    Loss "loss" Network "a third of all packets between nodes vanish";
+    Loss "loss" Network "15 to 40 % of the packets between nodes are dropped";
     KillOne "kill-one" Process "kill -9 of any node";
     KillLeader "kill-leader" Process "kill -9 of the leader";
     KillAll "kill-all" Process "kill -9 of all nodes at once";
-    Pause "pause" Process "a node stands still (SIGSTOP) and goes on";
-    PauseLeader "pause-leader" Process "the leader stands still and goes on";
-    Stutter "stutter" Process "the leader stands still most of the time";
-    Transfer "transfer" Process "the leader is told to stop: it hands over, and comes back";
+    Pause "pause" Process "a node is paused with SIGSTOP";
+    PauseLeader "pause-leader" Process "the leader is paused with SIGSTOP";
+    Stutter "stutter" Process "the leader is paused and resumed several times a second";
+    Transfer "transfer" Process "the leader gets SIGTERM, hands over and restarts";
     RollingRestart "rolling-restart" Process "each node in turn is stopped and started";
     ClockJump "clock-jump" Clock "a node's wall clock jumps, by seconds to an hour";
     ClockJumpLeader "clock-jump-leader" Clock "the leader's wall clock jumps";
     ClockDrift "clock-drift" Clock "a node's wall clock runs at another speed";
     SlowDisk "slow-disk" Disk "every sync of a node takes 30 to 120 ms longer";
-    SlowDiskLeader "slow-disk-leader" Disk "the same on the leader";
+    SlowDiskLeader "slow-disk-leader" Disk "the leader's syncs take 30 to 120 ms longer";
     SyncError "sync-error" Disk "syncs of a node fail (EIO)";
     WriteError "write-error" Disk "writes of a node fail (EIO)";
     DiskFull "disk-full" Disk "a node's disk is full";
-    DiskFullLong "disk-full-long" Disk "a majority's disks are full for 30 s during an election";
-    PowerCut "power-cut" Disk "a node loses power, and what it had not synced";
+    DiskFullLong "disk-full-long" Disk "a majority's disks fill for 30 to 60 s mid-election";
+    PowerCut "power-cut" Disk "a node loses power and its unsynced writes";
     PowerCutAll "power-cut-all" Disk "all nodes lose power at once";
-    FlipPages "flip-pages" Corruption "bytes of a stopped node's pages are flipped";
-    FlipLog "flip-log" Corruption "bits of a stopped node's log are flipped: it must refuse to vote";
-    CutLog "cut-log" Corruption "a stopped node's log is cut short: it must refuse to vote";
+    FlipPages "flip-pages" Corruption "bits of a stopped node's pages are flipped";
+    FlipLog "flip-log" Corruption "a bit of a stopped node's log is flipped: it must not vote";
+    CutLog "cut-log" Corruption "a stopped node's log is cut short: it must not vote";
     Wipe "wipe" Corruption "a stopped node's directory is empty: it must stay out";
-    Drain "drain" Members "a node is drained, mostly the leader: it leads nothing until undrained";
+    Drain "drain" Members "a node, usually the leader, is drained and undrained";
     Demote "demote" Members "a voter becomes a learner, and gets its vote back";
-    Resize "resize" Members "3 nodes become 5 and 3 again, a learner among them: any may go";
-    RemoveLeader "remove-leader" Members "a fresh node comes, and the one that leads most goes";
+    Resize "resize" Members "the cluster grows by one or two nodes, then random nodes leave";
+    RemoveLeader "remove-leader" Members "a new node joins and the leader is removed";
     Replace "replace" Members "a node's log is gone: it is refused, and replaced by a fresh one";
-    HandOver "hand-over" Members "every shard's leadership is ordered to another node";
+    HandOver "hand-over" Members "every shard's leadership is handed to another node";
     Delay "delay" Network "the leader's links have 10 to 300 ms of delay and jitter";
     Reorder "reorder" Network "packets overtake each other on the leader's links";
     DelaySpike "delay-spike" Network "the leader's packets reach one node a second late";
@@ -100,14 +100,14 @@ faults! {
 }
 
 impl Fault {
-    /// Why it cannot be made on this cluster; `None` when it can.
+    /// Returns why this cluster does not support the fault, or `None` if it does.
     #[expect(clippy::wildcard_enum_match_arm, reason = "most kinds lack nothing")]
     pub(crate) fn lacks(self, cluster: &Cluster) -> Option<String> {
         let no = |why: &str| Some(why.to_owned());
         let images = cluster.nodes.values().all(|node| node.disk.medium == DiskKind::Image);
         let plain = cluster.nodes.values().any(|node| node.disk.medium == DiskKind::Plain);
         match self {
-            Fault::Ring if cluster.plan.nodes < 5 => no("a ring of three is everybody"),
+            Fault::Ring if cluster.plan.nodes < 5 => no("needs five nodes"),
             Fault::Loss if cluster.net.as_ref().is_some_and(|n| n.cutter != Cutter::Nft) => {
                 no("needs nft, which is missing")
             }
@@ -176,13 +176,12 @@ impl Fault {
         )
     }
 
-    /// Whether a node that it hits may end by itself and do right: its disk fails, hangs or is
-    /// damaged.
+    /// Returns whether an affected node may exit, because its disk fails, hangs or is damaged.
     pub(crate) fn may_end_nodes(self) -> bool {
         matches!(self.family(), Family::Disk | Family::Corruption) && self != Fault::DiskFullLong
     }
 
-    /// Whether another fault may go on at the same time.
+    /// Returns whether the two faults may overlap.
     pub(crate) fn goes_with(self, other: Fault) -> bool {
         let alone = |fault: Fault| {
             let with_others = [Fault::Drain, Fault::Resize, Fault::HandOver].contains(&fault);

@@ -1,6 +1,5 @@
-//! Changes of who belongs to the cluster, while everybody works: nodes are drained, lose and get
-//! their vote, come, go and are replaced. What proves a change is what every node lists, what the
-//! node itself says, and what it serves.
+//! Membership changes under load: drain, demote, promote, add, remove and replace. The proofs are
+//! every node's list of voters and the affected node's own status.
 
 use std::time::{Duration, Instant};
 
@@ -10,16 +9,15 @@ use crate::history::{Action, Kind, Process, Value};
 use crate::operator::{self, MemberChange};
 use crate::recorder::EventDetails;
 
-/// How long nodes may take to list what an operation has left, and a node to learn its removal.
+/// How long nodes may take to learn of a membership change, including their own removal.
 const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long clients go on asking a removed node.
+/// How long clients keep sending to a removed node.
 const STALE_CLIENT_PERIOD: Duration = Duration::from_millis(900);
-/// Of so many joins one loses the leader on the way.
+/// The share of joins during which the leader is killed.
 const KILLS_PERCENT: u64 = 40;
-/// How long it is dead.
+/// How long that leader stays down.
 const DEAD_FOR: Duration = Duration::from_millis(500);
-/// How long a drained node may lead a shard that nobody else could lead, before it has handed it
-/// over.
+/// How long a drained node may take to hand over a vacant shard that it has won.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(2);
 /// The states of nodes that vote.
 const VOTES: [&str; 3] = ["voter", "drained", "draining"];
@@ -50,7 +48,7 @@ impl Nemesis {
             Fault::RemoveLeader => self.remove_leader(cluster).await,
             Fault::Replace => self.replace(cluster).await,
             Fault::HandOver => self.hand_over(cluster).await,
-            other => Err(format!("{} is no change of members", other.name())),
+            other => Err(format!("{} is not a membership change", other.name())),
         }
     }
 
@@ -59,8 +57,7 @@ impl Nemesis {
         self.recorder.note(Kind::Info, Process::nemesis(), action, value, details);
     }
 
-    /// Notes how an operation ended. One that does not end breaks a promise, and nothing that came
-    /// after it could be judged.
+    /// Records an operation's result. An unfinished operation is a violation and halts the faults.
     fn end(
         &mut self,
         change: MemberChange,
@@ -86,7 +83,7 @@ impl Nemesis {
         }
     }
 
-    /// Gives an order about a node that is there, and waits for its end.
+    /// Submits a change of an existing node and waits for its completion.
     async fn apply_change(
         &mut self,
         cluster: &mut Cluster,
@@ -98,7 +95,7 @@ impl Nemesis {
         self.end(change, begun.node, ended)
     }
 
-    /// Brings a fresh machine in; sometimes the leader dies on the way. Returns its id.
+    /// Joins a new node, and sometimes kills the leader meanwhile. Returns the node's id.
     async fn join_node(
         &mut self,
         cluster: &mut Cluster,
@@ -129,7 +126,7 @@ impl Nemesis {
         Ok((begun.node, format!("{summary}{text}")))
     }
 
-    /// Asks every node who votes, until it lists these; notes the last that each said.
+    /// Polls every node until it lists the `wanted` voters, and records its last response.
     async fn await_voters(&mut self, cluster: &mut Cluster, wanted: &[u64]) -> (String, bool) {
         let mut all = true;
         for node in cluster.ids() {
@@ -155,8 +152,7 @@ impl Nemesis {
         (format!("{label} the voters {}", list(wanted)), all)
     }
 
-    /// Takes a removed node off the roll, and waits until it says that it takes no part. Clients
-    /// whose list is old go on asking it.
+    /// Marks a node as removed and waits until it reports its removal. Some clients keep using it.
     async fn await_removal(&mut self, cluster: &mut Cluster, node: u64) -> Result<String, String> {
         if !cluster.node_mut(node).is_running() {
             cluster.start(node)?;
@@ -181,8 +177,8 @@ impl Nemesis {
         Ok(format!("node {node} reports: {message}"))
     }
 
-    /// What a drained node leads by its own word; `None` when it does not answer in time. At the
-    /// end of its rest it may be handing over what nobody else could lead.
+    /// Records how many shards a drained node leads, or `None` on a timeout. At the end of the
+    /// drain it gets time to hand over a vacant shard.
     async fn note_drained(
         &mut self,
         cluster: &mut Cluster,
@@ -212,8 +208,7 @@ impl Nemesis {
         let led = cluster.leads(node).await.unwrap_or_default();
         let summary = self.apply_change(cluster, MemberChange::Drain(node)).await?;
         let leads = self.note_drained(cluster, node, true).await;
-        let proof =
-            format!("{summary}; by its own word it led {led} shards and {}", describe_leads(leads));
+        let proof = format!("{summary}; it led {led} shards and now {}", describe_leads(leads));
         Ok(Injection::new(vec![node], proof, leads == Some(0), Undo::Drained(node)))
     }
 
@@ -224,7 +219,7 @@ impl Nemesis {
     ) -> Result<String, String> {
         let leads = self.note_drained(cluster, node, false).await;
         let summary = self.apply_change(cluster, MemberChange::Undrain(node)).await?;
-        Ok(format!("to the end it {}; {summary}", describe_leads(leads)))
+        Ok(format!("at the end of the drain it {}; {summary}", describe_leads(leads)))
     }
 
     async fn demote(&mut self, cluster: &mut Cluster) -> Result<Injection, String> {
@@ -234,7 +229,7 @@ impl Nemesis {
         let mut text = String::new();
         if ids.len() == 3 {
             let rule = cluster.refused(MemberChange::Demote(node, false)).await?;
-            text = format!("refused by the rule {rule}, then insisted on; ");
+            text = format!("refused by the rule {rule}, then forced; ");
         }
         text.push_str(&self.apply_change(cluster, MemberChange::Demote(node, true)).await?);
         let (listed, agreed) = self.await_voters(cluster, &without(&ids, node)).await;
@@ -252,7 +247,7 @@ impl Nemesis {
         Ok(format!("{summary}; {listed}"))
     }
 
-    /// Three become five, five six: one comes as a learner and gets its vote later, one at once.
+    /// Grows three nodes to five, or five to six. The first new node joins as a learner.
     async fn grow(&mut self, cluster: &mut Cluster) -> Result<Injection, String> {
         let (first, mut text) = self.join_node(cluster, MemberChange::AddLearner, true).await?;
         let mut joined = vec![first];
@@ -268,7 +263,7 @@ impl Nemesis {
         Ok(Injection::new(joined, proof, agreed, Undo::Grown(count)))
     }
 
-    /// Any of them go, as many as came, and the last of them is started anew to say why once more.
+    /// Removes `count` random nodes, and restarts the last to check that it stays removed.
     pub(super) async fn shrink(
         &mut self,
         cluster: &mut Cluster,
@@ -283,7 +278,7 @@ impl Nemesis {
         }
         let last = gone.last().copied().unwrap_or_default();
         cluster.node_mut(last).kill().await;
-        text.push(format!("started anew, {}", self.await_removal(cluster, last).await?));
+        text.push(format!("after a restart, {}", self.await_removal(cluster, last).await?));
         decommission(cluster, &gone).await?;
         Ok(text.join("; "))
     }
@@ -295,7 +290,7 @@ impl Nemesis {
         Ok(format!("{summary}; {message}; {listed}"))
     }
 
-    /// Another comes, and the node goes that leads most.
+    /// Adds a node, then removes the one that leads the most shards.
     async fn remove_leader(&mut self, cluster: &mut Cluster) -> Result<Injection, String> {
         let (joined, summary) = self.join_node(cluster, MemberChange::Add, true).await?;
         let leader = self.leader_or_any(cluster).await;
@@ -306,8 +301,8 @@ impl Nemesis {
         Ok(Injection::new(vec![joined, leader], proof, effective, Undo::Decommission(vec![leader])))
     }
 
-    /// A node's log is wiped: it is refused under its old id, with the command that helps. Another
-    /// comes in its place. Then the old one comes back with its log, and serves nothing.
+    /// Removes a node's log. The node must refuse to start and name the remedy. After its
+    /// replacement it returns with its log, and must serve nothing.
     async fn replace(&mut self, cluster: &mut Cluster) -> Result<Injection, String> {
         let node = self.any(cluster);
         let disk = &cluster.node(node).disk;
@@ -343,7 +338,7 @@ impl Nemesis {
         Ok(Injection { stayed_out: Some(out), ..injection })
     }
 
-    /// The leadership of every shard goes to another voter, by order.
+    /// Hands every shard's leadership to another voter.
     async fn hand_over(&mut self, cluster: &mut Cluster) -> Result<Injection, String> {
         let (mut text, mut moved) = (Vec::new(), 0);
         let mut nodes = Vec::new();
@@ -369,10 +364,10 @@ impl Nemesis {
     }
 }
 
-/// Takes machines away that were removed.
+/// Deletes the processes, disks and namespaces of removed nodes.
 pub(super) async fn decommission(cluster: &mut Cluster, nodes: &[u64]) -> Result<String, String> {
     for node in nodes {
         cluster.decommission(*node).await?;
     }
-    Ok(format!("the machines of {} were taken away", list(nodes)))
+    Ok(format!("decommissioned node {}", list(nodes)))
 }

@@ -1,8 +1,7 @@
-//! The nemesis: it makes faults, proves that they did something, and undoes them.
+//! The nemesis injects faults, proves their effect, and heals them.
 //!
-//! A fault without a proof of effect counts as skipped: a partition is shown by a connection that
-//! cannot be opened, a kill by a process that is gone, a pause by its state, a clock by what the
-//! node reports, a full disk by a write that fails, an injected error by the tracer's own word.
+//! A fault without a proof counts as skipped. Proofs are a failed connection, a process state, a
+//! node's reported clock, a failed write, or the tracer's output.
 
 mod clock;
 mod corruption;
@@ -31,58 +30,57 @@ use crate::prober::Prober;
 use crate::recorder::Recorder;
 use crate::rng::Rng;
 
-/// A node that stood still for longer may think that its disk hangs, and end: `log.dead_ms`, less a
-/// second.
+/// A node paused for longer may conclude that its disk hangs, and exit: `log.dead_ms` minus 1 s.
 const PAUSE_MAX: Duration = Duration::from_secs(9);
 
 /// How to undo a fault.
 #[derive(Debug)]
 pub(crate) enum Undo {
-    /// The ways of this fault's number are cut.
+    /// Restore the links that this fault cut.
     Cuts,
-    /// They are cut and healed all the time by a task.
+    /// Stop the task that toggles the links, and restore them.
     Flaps(tokio::task::JoinHandle<()>),
     Loss,
     /// Return these links to full speed.
     Slow(Vec<slow::SlowLink>),
-    /// These nodes do not run.
+    /// Start these nodes.
     Start(Vec<u64>),
-    /// These stand still.
+    /// Resume these nodes.
     Continue(Vec<u64>),
-    /// A task stops and continues this one all the time.
+    /// Stop the task that keeps pausing this node.
     Stutter(u64, tokio::task::JoinHandle<()>),
-    /// This one's clock is wrong, perhaps by a task.
+    /// Reset this node's clock, after stopping its drift task if any.
     Clock(u64, Option<tokio::task::JoinHandle<()>>),
-    /// A tracer sits on this one; afterwards it has to be started anew, or not.
+    /// Detach the tracer from this node, and restart the node if the flag is set.
     Trace(disk::Tracer, u64, bool),
     /// Kill the tracer that blocks a node's syncs.
     Hang(disk::Tracer),
-    /// This one's disk is full.
+    /// Free this node's disk.
     Full(u64),
-    /// The disks of these nodes are full, and the nodes must resume without a restart.
+    /// Free these nodes' disks. The nodes must resume without a restart.
     Free(Vec<u64>),
-    /// This one's data was put aside and damaged.
+    /// Restore this node's original files.
     Damage(u64, corruption::Damage),
-    /// This one is drained.
+    /// Undrain this node.
     Drained(u64),
-    /// This one has no vote.
+    /// Promote this node.
     Demoted(u64),
-    /// So many have come.
+    /// Remove this many nodes.
     Grown(usize),
-    /// These were removed and still run.
+    /// Delete these removed nodes.
     Decommission(Vec<u64>),
-    /// It is over already.
+    /// The fault has already ended.
     Nothing,
 }
 
-/// A fault that was made.
+/// An injected fault.
 #[derive(Debug)]
 pub(crate) struct Injection {
     pub(crate) nodes: Vec<u64>,
-    /// What shows that it did something.
+    /// The evidence of its effect.
     pub(crate) proof: String,
     pub(crate) effective: bool,
-    /// Whether a node that must stay out does; `None` of every other fault.
+    /// Whether a damaged node refused to take part. `None` for other faults.
     pub(crate) stayed_out: Option<bool>,
     pub(crate) undo: Undo,
 }
@@ -97,7 +95,7 @@ impl Injection {
     }
 }
 
-/// A fault that goes on.
+/// A fault that is not yet healed.
 #[derive(Debug)]
 struct ActiveFault {
     id: u64,
@@ -108,7 +106,7 @@ struct ActiveFault {
     meanwhile: Option<String>,
 }
 
-/// What has come of one kind.
+/// The counts for one kind of fault.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct FaultTally {
     pub(crate) effective: u64,
@@ -122,16 +120,16 @@ pub(crate) struct Nemesis {
     recorder: Arc<Recorder>,
     cuts: BTreeMap<u64, BTreeSet<Link>>,
     next: u64,
-    /// Nodes that may end by themselves after what was done to them in this round.
+    /// Nodes that this round's faults allow to exit.
     excused: BTreeSet<u64>,
     pub(crate) scores: BTreeMap<Fault, FaultTally>,
-    /// Why kinds were skipped, the last reason of each.
+    /// The latest reason for skipping each kind.
     pub(crate) reasons: BTreeMap<Fault, String>,
-    /// What goes on, for the progress display.
+    /// The current activity, for the progress display.
     pub(crate) now: Arc<std::sync::Mutex<String>>,
     /// A failure of the suite's own tools: no verdict can be given after it.
     pub(crate) broken: Option<String>,
-    /// A shard did not come back: more faults would tell nothing more.
+    /// Set when the cluster failed to recover. No further faults are injected.
     pub(crate) halted: bool,
     /// Set during handovers, when the freshness workload runs at full speed.
     pub(crate) handing_over: Arc<AtomicBool>,
@@ -155,21 +153,21 @@ impl Nemesis {
     }
 
     fn set_activity(&self, text: &str) {
-        text.clone_into(&mut self.now.lock().expect("nobody panics with it"));
+        text.clone_into(&mut self.now.lock().expect("the lock is not poisoned"));
     }
 
-    /// Any member.
+    /// Picks a random member.
     fn any(&mut self, cluster: &Cluster) -> u64 {
         *self.rng.pick(&cluster.ids()).expect("a cluster has members")
     }
 
-    /// Notes that a kind cannot be had here.
+    /// Records that a kind of fault is unsupported.
     pub(crate) fn skip(&mut self, fault: Fault, why: &str) {
         self.scores.entry(fault).or_default().skipped += 1;
         self.reasons.insert(fault, why.to_owned());
     }
 
-    /// Makes these faults at once, lets them last, undoes them, and waits for the cluster.
+    /// Injects the faults together, lets them last, heals them, and waits for recovery.
     pub(crate) async fn round(
         &mut self,
         cluster: &mut Cluster,
@@ -178,7 +176,7 @@ impl Nemesis {
         lasts: Duration,
     ) {
         let names: Vec<&str> = faults.iter().map(|fault| fault.name()).collect();
-        // Who has died in peace is noted before a fault could hide it.
+        // Record unexpected exits before a new fault can hide them.
         self.restart_exited(cluster);
         self.excused.clear();
         self.set_activity(&names.join(" + "));
@@ -343,7 +341,7 @@ impl Nemesis {
             Ok(text) => {
                 Value { proof: (!text.is_empty()).then_some(text), note: meanwhile, ..value }
             }
-            // An operation that does not end is a violation, which the history shows.
+            // The history already records the unfinished operation as a violation.
             Err(why) if self.halted => Value { note: Some(why), ..value },
             Err(why) => {
                 self.broken.get_or_insert(format!("{} could not be undone: {why}", fault.name()));
@@ -353,8 +351,8 @@ impl Nemesis {
         self.recorder.record_info(Process::nemesis(), Action::FaultStop, value);
     }
 
-    /// Starts what does not run, and notes who has ended by itself: a violation, but for nodes that
-    /// have to end after what was done to them (see `docs/deploy/disks.md`).
+    /// Restarts exited nodes. An exit is recorded as a violation unless a fault requires it (see
+    /// `docs/deploy/disks.md`).
     pub(crate) fn restart_exited(&mut self, cluster: &mut Cluster) {
         for id in cluster.ids() {
             self.restart_if_exited(cluster, id);
@@ -368,7 +366,7 @@ impl Nemesis {
         }
         if let Some(how) = node.unexpected_exit() {
             let text = node.log_tail(6);
-            let note = Some(format!("node {id} has ended ({how}); its last words: {text}"));
+            let note = Some(format!("node {id} has ended ({how}); its log ends with: {text}"));
             let value = Value { nodes: Some(vec![id]), note, ..Value::default() };
             let action = if self.excused.contains(&id) { Action::Note } else { Action::Ended };
             self.recorder.record_info(Process::nemesis(), action, value);
@@ -378,14 +376,14 @@ impl Nemesis {
         }
     }
 
-    /// Starts what does not run, and waits until every shard commits and every node is ready.
+    /// Restarts exited nodes, then waits until every shard commits and every node is ready.
     pub(crate) async fn recover(&mut self, cluster: &mut Cluster, prober: &mut Prober) {
         self.restart_exited(cluster);
         self.halted |= !prober.wait_for_commits().await;
         for id in cluster.ids() {
             let mut ready = cluster.wait_until_ready(id).await;
             if !cluster.node_mut(id).is_running() {
-                // Its end is judged for itself; whether it comes back is another question.
+                // The exit and the recovery are checked separately.
                 self.restart_if_exited(cluster, id);
                 ready = cluster.wait_until_ready(id).await;
             }
@@ -396,7 +394,7 @@ impl Nemesis {
                 }
                 Err(why) => {
                     let text = cluster.node(id).log_tail(4);
-                    value.note = Some(format!("{why}; its last words: {text}"));
+                    value.note = Some(format!("{why}; its log ends with: {text}"));
                 }
             }
             self.recorder.record_info(Process::nemesis(), Action::Recovered, value);

@@ -7,10 +7,10 @@ use super::{Fault, Injection, Nemesis, Undo};
 use crate::cluster::Cluster;
 use crate::net::{Link, Net, address};
 
-/// The least and the most that a flapping link is up or down.
+/// The shortest and longest time that a flapping link stays up or down.
 const FLAP_MS: (u64, u64) = (80, 350);
 
-/// Both ways between two groups.
+/// Returns all links between two groups, in both directions.
 fn between(left: &[u64], right: &[u64]) -> BTreeSet<Link> {
     let both = |a: &u64, b: &u64| [(*a, *b), (*b, *a)];
     left.iter().flat_map(|a| right.iter().flat_map(move |b| both(a, b))).collect()
@@ -44,7 +44,7 @@ impl Nemesis {
     }
 
     #[expect(clippy::wildcard_enum_match_arm, reason = "the caller chose by the family")]
-    /// Which ways a fault cuts, and which nodes people would say that it hits.
+    /// Returns the nodes that a partition targets and the links that it cuts.
     fn links(
         &mut self,
         fault: Fault,
@@ -96,7 +96,7 @@ impl Nemesis {
                 }
                 (ids.to_vec(), links)
             }
-            other => return Err(format!("{} is no partition", other.name())),
+            other => return Err(format!("{} is not a partition", other.name())),
         })
     }
 
@@ -128,10 +128,10 @@ impl Nemesis {
         let percent = self.rng.between(15, 40);
         let before = net.dropped().await.unwrap_or(0);
         net.set_loss(percent).await?;
-        // Heartbeats go on all the time: within so long some must have vanished.
+        // Heartbeats alone lose some packets in this time.
         tokio::time::sleep(Duration::from_millis(300)).await;
         let dropped = net.dropped().await.unwrap_or(0).saturating_sub(before);
-        let proof = format!("{percent} % loss; {dropped} packets vanished in 300 ms");
+        let proof = format!("{percent} % loss; {dropped} packets dropped in 300 ms");
         Ok(Injection::new(vec![], proof, dropped > 0, Undo::Loss))
     }
 
@@ -142,8 +142,8 @@ impl Nemesis {
         let dropped = net.dropped().await;
         net.cut(&self.all_cuts()).await?;
         let open = links.difference(&self.all_cuts()).next().copied();
-        // The other end may be down or standing still for other reasons: this is told, not judged.
-        let mut text = dropped.map_or_else(String::new, |n| format!("{n} packets vanished; "));
+        // Another fault may affect the target, so this probe is only informative.
+        let mut text = dropped.map_or_else(String::new, |n| format!("{n} packets dropped; "));
         if let Some((from, to)) = open {
             let reached = net.reaches(from, to).await;
             let can = if reached { "reaches" } else { "does not yet reach" };
@@ -153,9 +153,9 @@ impl Nemesis {
     }
 }
 
-/// Shows that a cut holds: the connections that must fail do.
+/// Proves a cut by connection attempts that must fail.
 async fn prove(net: &Net, links: &BTreeSet<Link>) -> (String, bool) {
-    // One way of each pair of nodes is enough: a connection needs both.
+    // One direction per pair suffices, because a connection needs both.
     let pairs: BTreeSet<Link> = links.iter().map(|(a, b)| (*a.min(b), *a.max(b))).collect();
     let mut text = Vec::new();
     let mut effective = !pairs.is_empty();

@@ -1,4 +1,4 @@
-//! Faults of processes: killed, standing still, told to stop.
+//! Process faults: kills, pauses, restarts and changes of build.
 
 use std::time::Duration;
 
@@ -7,12 +7,12 @@ use rustix::process::{Pid, Signal, kill_process};
 use super::{Fault, Injection, Nemesis, Undo};
 use crate::cluster::{Cluster, POLL_INTERVAL};
 
-/// How long a stuttering process stands still and runs, in ms.
+/// How long a stuttering process is paused, and how long it runs.
 const PAUSED_MS: (u64, u64) = (60, 260);
 const RUNS_MS: (u64, u64) = (10, 60);
 
 impl Nemesis {
-    /// The leader, or any node when nobody says who leads.
+    /// Returns the leader, or a random node if none reports leading.
     pub(super) async fn leader_or_any(&mut self, cluster: &mut Cluster) -> u64 {
         let any = self.any(cluster);
         cluster.leader().await.unwrap_or(any)
@@ -47,7 +47,7 @@ impl Nemesis {
             }
             Fault::Upgrade | Fault::Downgrade => self.change_build(cluster, fault).await,
             Fault::RollingRestart => rolling_restart(cluster).await,
-            other => Err(format!("{} is no fault of a process", other.name())),
+            other => Err(format!("{} is not a process fault", other.name())),
         }
     }
 
@@ -97,12 +97,12 @@ impl Nemesis {
 }
 
 async fn kill(cluster: &mut Cluster, nodes: Vec<u64>) -> Result<Injection, String> {
-    // Whoever is dead already would pass for killed.
+    // A node that has already exited must not count as killed.
     if let Some(dead) = nodes.iter().find(|node| !cluster.node_mut(**node).is_running()) {
         return Err(format!("node {dead} does not run"));
     }
     let pids: Vec<u32> = nodes.iter().filter_map(|node| cluster.node(*node).pid()).collect();
-    // All at once: none has the time to notice another's death.
+    // Signal all nodes first, so that none can react to another's exit.
     for node in &nodes {
         cluster.node_mut(*node).signal(Signal::KILL);
     }
@@ -140,12 +140,12 @@ async fn transfer(cluster: &mut Cluster, node: u64) -> Result<Injection, String>
     let took = cluster.node_mut(node).stop().await?;
     let next = cluster.leader().await;
     let leads = next.map_or_else(|| "nobody leads".to_owned(), |n| format!("node {n} leads"));
-    let proof = format!("node {node} ended with 0 after {} ms; {leads}", took.as_millis());
+    let proof = format!("node {node} exited cleanly after {} ms; {leads}", took.as_millis());
     let effective = next.is_some_and(|next| next != node);
     Ok(Injection::new(vec![node], proof, effective, Undo::Start(vec![node])))
 }
 
-/// Restarts one node after the other, as an upgrade does: the next when the last is ready.
+/// Restarts the nodes in turn, waiting for each to become ready.
 async fn rolling_restart(cluster: &mut Cluster) -> Result<Injection, String> {
     let nodes = cluster.ids();
     let mut text = Vec::new();
@@ -154,7 +154,7 @@ async fn rolling_restart(cluster: &mut Cluster) -> Result<Injection, String> {
         cluster.start(*node)?;
         let ready = cluster.wait_until_ready(*node).await?;
         let (stopped, ready) = (stopped.as_millis(), ready.as_millis());
-        text.push(format!("node {node} ended with 0 after {stopped} ms, ready {ready} ms later"));
+        text.push(format!("node {node} stopped in {stopped} ms and was ready {ready} ms later"));
     }
     Ok(Injection::proven(nodes, text.join("; "), Undo::Nothing))
 }
@@ -169,7 +169,7 @@ pub(super) fn start(cluster: &mut Cluster, nodes: &[u64]) -> Result<String, Stri
     Ok(String::new())
 }
 
-/// Lets nodes go on that stand still.
+/// Resumes paused nodes.
 pub(super) fn resume(cluster: &mut Cluster, nodes: &[u64]) -> Result<String, String> {
     for node in nodes {
         cluster.node_mut(*node).signal(Signal::CONT);

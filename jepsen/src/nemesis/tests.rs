@@ -1,5 +1,4 @@
-//! The nemesis on programs that stand in for nodes: who is found dead, and what is undone when a
-//! fault cannot be proven.
+//! Tests the nemesis on fake nodes: detection of exits, and cleanup after unproven faults.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -20,7 +19,7 @@ fn nemesis(dir: &Path) -> Nemesis {
     Nemesis::new(Rng::new(7, "nemesis"), Arc::new(recorder))
 }
 
-/// The nodes that are said to have ended by themselves.
+/// Returns the nodes with a recorded unexpected exit.
 fn ended(nemesis: &Nemesis) -> Vec<u64> {
     let history = nemesis.recorder.finish().expect("written");
     history

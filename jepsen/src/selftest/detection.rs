@@ -1,4 +1,4 @@
-//! Whether a workload is offered: by a node that answers what it is told to.
+//! Tests workload detection against a node with scripted responses.
 
 use std::sync::Arc;
 
@@ -13,12 +13,12 @@ use crate::run;
 use crate::worker::{Context, Unsettled, Worker};
 use crate::workload::Workload;
 
-/// Answers one request after the other with these, each on a connection of its own.
+/// Serves these statuses in order, one per connection.
 async fn answer(listener: TcpListener, statuses: Vec<u16>) {
     for status in statuses {
         let (mut stream, _) = listener.accept().await.expect("somebody asks");
         let mut request = Vec::new();
-        // The body is JSON, and the last of the request.
+        // The JSON body ends the request.
         while !request.ends_with(b"}") {
             let count = stream.read_buf(&mut request).await.expect("it asks");
             assert!(count > 0, "it asks to the end");
@@ -30,7 +30,7 @@ async fn answer(listener: TcpListener, statuses: Vec<u16>) {
     }
 }
 
-/// What is made of these answers to the making of an item.
+/// Runs the detection against these statuses.
 async fn made_of(statuses: &[u16]) -> Result<Option<String>, String> {
     let dir = tempfile::tempdir().expect("a directory");
     let recorder = Recorder::create(&dir.path().join("history.jsonl")).expect("a file");

@@ -1,5 +1,5 @@
-//! The judge, judged: histories that are valid by construction are accepted, and every property
-//! rejects histories in which exactly it was broken. A check that cannot fail checks nothing.
+//! Tests of the checkers: they must accept histories that are valid by construction, and each
+//! property must reject the mutations that break it.
 
 mod detection;
 mod mutations;
@@ -15,11 +15,11 @@ use crate::check::{self, Property};
 use crate::history::{Action, Event, History};
 use crate::rng::Rng;
 
-/// Valid histories that are judged.
+/// The number of valid histories.
 const VALID: u64 = 60;
-/// Broken ones that every property must reject.
+/// The number of histories per mutation.
 const REJECTED: u64 = 24;
-/// Seeds that are tried to find a history in which a lie can be told.
+/// How many seeds are tried to find histories to which a mutation applies.
 const SEEDS_MAX: u64 = 4_000;
 /// Operations of a history.
 const OPERATIONS: u64 = 260;
@@ -47,7 +47,7 @@ fn valid_histories_are_accepted_and_put_every_property_to_the_test() {
     }
 }
 
-/// Tells a lie in as many histories as needed; every one must be found out, by its property.
+/// Applies each mutation to many histories. The property must reject all of them.
 fn assert_rejected(property: Property, mutations: &[mutations::Mutation]) {
     assert!(!mutations.is_empty(), "no lie is known about {}", property.name());
     for (name, mutation) in mutations {

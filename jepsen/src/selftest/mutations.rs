@@ -1,5 +1,5 @@
-//! Lies: changes of a valid history, each of which breaks one property for certain. A lie says
-//! `None` when this history gives no occasion for it.
+//! Mutations of a valid history, each of which certainly breaks one property. A mutation returns
+//! `None` if it does not apply to the history.
 
 mod nodes;
 mod units;
@@ -26,7 +26,7 @@ const MS: u64 = 1_000_000;
 /// A name and a change.
 pub(super) type Mutation = (&'static str, fn(&mut History, &mut Rng) -> Option<()>);
 
-/// The lies about a property.
+/// Returns the mutations that break a property.
 pub(super) fn about(property: Property) -> Vec<Mutation> {
     match property {
         Property::OneKeyOneHold => {
@@ -102,7 +102,7 @@ pub(super) fn about(property: Property) -> Vec<Mutation> {
     }
 }
 
-/// One of the places where something holds.
+/// Picks a random event that satisfies a predicate.
 fn any(history: &History, rng: &mut Rng, holds: impl Fn(usize, &Event) -> bool) -> Option<usize> {
     let places: Vec<usize> = history
         .events
@@ -114,7 +114,7 @@ fn any(history: &History, rng: &mut Rng, holds: impl Fn(usize, &Event) -> bool) 
     rng.pick(&places).copied()
 }
 
-/// Puts the event at `from` and all behind it off by so many ms.
+/// Delays the event at `from` and all later ones.
 fn later(history: &mut History, from: usize, ms: u64) {
     for event in &mut history.events[from..] {
         event.time += ms * MS;
@@ -147,7 +147,7 @@ fn last_row(history: &History, id: &str) -> Option<HoldRow> {
     rows.into_iter().find(|row| row.id == id).cloned()
 }
 
-/// Changes all last lists.
+/// Changes all final lists.
 fn last_lists(history: &mut History, change: impl Fn(&mut Vec<HoldRow>)) {
     let from = final_at(history);
     for event in history.events[from..].iter_mut().filter(|e| e.f == Action::Holds) {
@@ -414,7 +414,7 @@ fn leaders_back(history: &mut History, rng: &mut Rng) -> Option<()> {
     Some(())
 }
 
-/// Operations with an answer: where they begin, where they end.
+/// Returns the invocation and completion positions of answered operations.
 fn answered(history: &History) -> Vec<(usize, usize)> {
     let mut open: BTreeMap<Process, usize> = BTreeMap::new();
     let mut found = Vec::new();
@@ -457,7 +457,7 @@ fn time_back(history: &mut History, rng: &mut Rng) -> Option<()> {
                     .zip(o.commit)
                     .is_some_and(|(a, b)| a.shard == b.shard && a.index < b.index)
         };
-        // Alone in its entry: another placement of it would tell the true time.
+        // Another placement in the same entry would supply the true time.
         let alone =
             history.events.iter().filter(|o| fresh_place(o) && o.commit == e.commit).count();
         fresh_place(e) && alone == 1 && history.events.iter().any(later)
@@ -466,7 +466,7 @@ fn time_back(history: &mut History, rng: &mut Rng) -> Option<()> {
     Some(())
 }
 
-/// From somewhere on, everything is stamped a minute late.
+/// Ledger time jumps ahead by a minute.
 fn time_leaps(history: &mut History, rng: &mut Rng) -> Option<()> {
     let leaps = any(history, rng, |_, e| fresh_place(e))?;
     let from = row_mut(history, leaps).placed_at;
@@ -482,7 +482,7 @@ fn time_leaps(history: &mut History, rng: &mut Rng) -> Option<()> {
     Some(())
 }
 
-/// A read shows as much available as if most had never been taken.
+/// A read shows all units as available although most are taken.
 fn forgets(history: &mut History, rng: &mut Rng) -> Option<()> {
     let taken = |v: &Value| v.held.unwrap_or(0) + v.sold.unwrap_or(0);
     let at =
@@ -520,7 +520,7 @@ fn false_sold_out(history: &mut History, rng: &mut Rng) -> Option<()> {
     Some(())
 }
 
-/// A read that begins after a sale was answered that stood to the end shows nothing sold.
+/// A read shows nothing sold after an acknowledged sale that was never returned.
 fn stale(history: &mut History, rng: &mut Rng) -> Option<()> {
     let ops = answered(history);
     let sales: Vec<(usize, String, Option<String>)> = ops
@@ -567,7 +567,7 @@ fn unknown(history: &mut History, rng: &mut Rng) -> Option<()> {
     Some(())
 }
 
-/// The placement of a hold that was paid for is told as a refusal, and its key has no other answer.
+/// The only placement of a confirmed hold is reported as refused.
 fn denied(history: &mut History, rng: &mut Rng) -> Option<()> {
     let at = any(history, rng, |at, e| {
         let id = |o: &Event| o.value.row.as_ref().map(|row| row.id.clone());

@@ -1,4 +1,4 @@
-//! Items of several buckets: what is said of their units while they move, told by hand.
+//! Scripted histories of items with several buckets.
 
 use super::{OPERATIONS, VALID, world};
 use crate::check::{self, Property};
@@ -9,12 +9,12 @@ const MS: u64 = 1_000_000;
 /// Units of the item.
 const TOTAL: u64 = 60;
 
-/// A history that is told step by step, a millisecond each.
+/// A history with one event per millisecond.
 #[derive(Debug, Default)]
 struct Script(History);
 
 impl Script {
-    /// Begins with an item of three buckets whose holds live so long.
+    /// Starts with an item of three buckets.
     fn new(ttl_ms: u64) -> Script {
         let input = Value {
             total: Some(TOTAL),
@@ -40,7 +40,7 @@ impl Script {
         self.push(process, f, Kind::Ok, output);
     }
 
-    /// Two units are placed under a key of this number, and it is answered.
+    /// Appends an acknowledged placement of two units.
     fn place(&mut self, number: u64) {
         let input =
             Value { key: Some(format!("k{number}")), quantity: Some(2), ..Value::default() };
@@ -48,7 +48,7 @@ impl Script {
         self.answered(number, Action::Place, input, output);
     }
 
-    /// Something is asked of the first hold, and nothing is ever answered.
+    /// Appends an unanswered operation on the first hold.
     fn ask(&mut self, f: Action, quantity: Option<u64>) {
         let value = Value { hold: Some("hld_0".to_owned()), quantity, ..Value::default() };
         self.push(1_000, f, Kind::Invoke, value);

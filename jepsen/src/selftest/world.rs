@@ -18,7 +18,7 @@ use crate::workload::LONG_MS;
 const PROCESSES: u64 = 6;
 const NODES: u64 = 3;
 const SHARDS: u64 = 2;
-/// When the world began, in ms since 1970.
+/// The start of ledger time, in Unix ms.
 const EPOCH_MS: u64 = 1_700_000_000_000;
 const MS: u64 = 1_000_000;
 
@@ -28,8 +28,7 @@ struct Log {
     index: u64,
     term: u64,
     node: u64,
-    /// When the last entry was decided, and whether an answer rests on it already: then nothing
-    /// more may be added to it.
+    /// When the last entry was decided. Once a read observes it, it is `sealed` against additions.
     decided: u64,
     stamp_ms: u64,
     sealed: bool,
@@ -60,7 +59,7 @@ struct SimItem {
     adjusts: usize,
 }
 
-/// What a client does.
+/// A client's operation in progress.
 #[derive(Debug, Clone)]
 struct Task {
     action: Action,
@@ -68,7 +67,7 @@ struct Task {
     step: Step,
     value: Value,
     invoked: u64,
-    /// Whether it reaches the cluster, and whether its answer comes back.
+    /// Whether the request arrives, and whether the response does.
     arrives: bool,
     answers: bool,
     output: Option<(Kind, Value, Option<Commit>, Option<String>)>,
@@ -81,19 +80,19 @@ enum Phase {
     Complete,
 }
 
-/// The world.
+/// The simulated cluster and its clients.
 #[derive(Debug)]
 pub(super) struct World {
     rng: Rng,
     now: u64,
-    /// By how much ledger time has followed the clocks at once.
+    /// The sum of ledger time's jumps.
     leapt_ms: u64,
     events: Vec<Event>,
     logs: Vec<Log>,
     items: Vec<SimItem>,
     tasks: BTreeMap<u64, Task>,
     process: Vec<u64>,
-    /// What a client has to do next: the retry or the void of what was not answered.
+    /// Each client's pending retry or void of an unanswered operation.
     pending: BTreeMap<u64, Task>,
     wanted: u64,
 }
@@ -101,7 +100,7 @@ pub(super) struct World {
 const BUYERS: usize = 5;
 const KEYS_MAX: usize = 400;
 
-/// Makes a valid history of about so many operations.
+/// Generates a valid history of about `operations` operations.
 pub(super) fn history(seed: u64, operations: u64) -> History {
     let mut world = World::new(seed, operations);
     world.create();
@@ -291,7 +290,7 @@ impl World {
         self.tasks.insert(client, task);
     }
 
-    /// Deadlines that have passed on a shard.
+    /// Expires an item's overdue holds.
     fn expire_overdue(&mut self, sim_item: usize) {
         let now = self.ledger_ms();
         let item = &mut self.items[sim_item];
@@ -379,7 +378,7 @@ impl World {
         })
     }
 
-    /// Words an answer.
+    /// Converts the model's reply to a response.
     fn respond(
         &self,
         task: &Task,
@@ -458,7 +457,7 @@ impl World {
         }
         self.note(Kind::Info, process, task.action, task.value.clone(), lost);
         self.process[at] += PROCESSES;
-        // The same again, or a void.
+        // Retry or void.
         let gives_up = self.rng.percent(50);
         let next = if let (Step::Place(ask), true) = (task.step, gives_up) {
             self.task(task.sim_item, Action::Void, Step::Void(ask))
@@ -468,7 +467,7 @@ impl World {
         self.pending.insert(client, next);
     }
 
-    /// Begins the final phase: clients have settled what was not answered.
+    /// Marks the final phase. Clients have settled all unanswered operations.
     fn settle(&mut self) {
         let value = Value { note: Some(FINAL.to_owned()), ..Value::default() };
         self.record_info(Action::Note, value, None);

@@ -21,8 +21,8 @@ const WIDTH: f64 = 1_400.0;
 const LEFT: f64 = 92.0;
 /// How operations end, with the colour of each.
 const OUTCOMES: [(&str, &str); 4] =
-    [("#58a55c", "ok"), ("#7f9cc0", "refused"), ("#b9b9c4", "turned away"), ("#e0602e", "unknown")];
-/// So many times as many decided as undecided is nearly all.
+    [("#58a55c", "ok"), ("#7f9cc0", "refused"), ("#b9b9c4", "unavailable"), ("#e0602e", "unknown")];
+/// A shard is drawn green from this ratio of decided to undecided writes.
 const HEALTHY_RATIO: u64 = 9;
 /// The height of a lane.
 const LANE: f64 = 22.0;
@@ -45,7 +45,7 @@ fn float(value: u64) -> f64 {
     value
 }
 
-/// The colour of a fault, by what it hits.
+/// Returns the colour of a fault's family.
 fn colour(fault: &str) -> &'static str {
     // Membership operations are drawn under their own names, which are not faults.
     let family = Fault::named(fault).map_or(Family::Members, Fault::family);
@@ -57,7 +57,7 @@ pub(super) fn draw(page: &mut String, series: &Series) {
     legend(page);
     let mut body = String::new();
     let mut chart = Chart { page: &mut body, series, y: 4.0 };
-    chart.heading("what hit each node");
+    chart.heading("Faults on each node");
     for (node, hits) in &series.hits {
         chart.hits(*node, hits);
     }
@@ -66,7 +66,7 @@ pub(super) fn draw(page: &mut String, series: &Series) {
     for (shard, leaders) in &series.leaders {
         chart.leaders(*shard, leaders);
     }
-    chart.heading("does each shard decide (green: nearly all, yellow: some, red: nothing)");
+    chart.heading("Writes decided by each shard (green: nearly all, yellow: some, red: none)");
     for (shard, served) in &series.served {
         chart.served(*shard, served);
     }
@@ -201,12 +201,10 @@ impl Chart<'_> {
 
     fn outcomes(&mut self) {
         const HEIGHT: f64 = 150.0;
-        self.heading(
-            "operations a second: ok, refused, turned away (503 or no connection), unknown",
-        );
+        self.heading("Requests per second");
         let sum = |s: &super::series::Slice| s.ok + s.refused + s.unavailable + s.unknown;
         let seconds = float(self.series.slice) / 1e9;
-        // The race and the final reads come as fast as they can: they would flatten all the rest.
+        // The peaks of the race and the final reads would flatten the chart.
         let mut sums: Vec<u64> = self.series.slices.iter().map(sum).collect();
         sums.sort_unstable();
         let usual = sums.get(sums.len() * 95 / 100).copied().unwrap_or(1);
@@ -243,7 +241,7 @@ impl Chart<'_> {
     /// Latencies on a logarithmic scale, from 0.1 ms to 10 s.
     fn latencies(&mut self) {
         const HEIGHT: f64 = 130.0;
-        self.heading("time to an answer: half within (blue), 99 of 100 within (orange)");
+        self.heading("Response time: median (blue) and 99th percentile (orange)");
         let y = self.y;
         let place = |us: u64| {
             let decades = (float(us.max(100)) / 100.0).log10().min(5.0);

@@ -1,6 +1,5 @@
-//! The picture of a run: one page that needs no network. From top to bottom, over one time axis:
-//! what hit each node, who led each shard, whether each shard answered, how many operations ended
-//! how, and how long they took; then the verdict's tables.
+//! The timeline: a self-contained page with a summary, charts of faults, leaders, availability and
+//! latency, and tables of properties and proofs.
 
 mod charts;
 mod series;

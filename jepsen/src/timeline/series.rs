@@ -1,14 +1,14 @@
-//! What the picture shows, read from a history.
+//! The charts' data, derived from a history.
 
 use std::collections::BTreeMap;
 
 use crate::history::{Action, History, Kind};
 use crate::starvation::Starvation;
 
-/// How many slices of time there are at most.
+/// The greatest number of time slices.
 const SLICES: u64 = 240;
 
-/// A stretch of time of a node or a shard.
+/// An interval in the lane of a node or shard.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Interval {
     pub(super) from: u64,
@@ -19,18 +19,18 @@ pub(super) struct Interval {
     pub(super) node: u64,
 }
 
-/// A slice of time: what ended in it.
+/// The operations that completed in one time slice.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Slice {
     pub(super) ok: u64,
     pub(super) refused: u64,
     pub(super) unavailable: u64,
     pub(super) unknown: u64,
-    /// Latencies of what was answered, in µs.
+    /// Latencies of answered operations, in µs.
     pub(super) latencies: Vec<u64>,
 }
 
-/// What a shard did in a slice: decisions, and attempts that were not decided.
+/// A shard's decided and undecided writes in one slice.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Served {
     pub(super) decided: u64,
@@ -41,7 +41,7 @@ pub(super) struct Served {
 #[derive(Debug, Default)]
 pub(super) struct Series {
     pub(super) end: u64,
-    /// Ns of a slice.
+    /// The length of a slice, in ns.
     pub(super) slice: u64,
     pub(super) slices: Vec<Slice>,
     /// By node.
@@ -108,7 +108,7 @@ impl Series {
                 .commit()
                 .map(|commit| commit.shard)
                 .or_else(|| home.get(op.input().item.as_deref().unwrap_or_default()).copied());
-            // Who finds no connection has asked a dead node, not the shard.
+            // A failed connection concerns a node, not the shard.
             let reached = done.kind != Kind::Fail || done.value.status.is_some();
             let Some(shard) = shard.filter(|_| op.f().changes() && reached) else { continue };
             let served = self.served.entry(shard).or_insert_with(|| vec![Served::default(); count]);
@@ -152,12 +152,12 @@ impl Series {
         }
     }
 
-    /// Operations on the nodes: each is noted at its end, with how long it took.
+    /// Adds membership operations, which are recorded at their end with their duration.
     fn change(&mut self, history: &History) {
         for ended in history.seen(Action::Operation) {
             let Some(node) = ended.node else { continue };
             let took = ended.value.recovery_ms;
-            let caption = took.map_or_else(|| "it did not end".to_owned(), |ms| format!("{ms} ms"));
+            let caption = took.map_or_else(|| "unfinished".to_owned(), |ms| format!("{ms} ms"));
             let interval = Interval {
                 from: ended.time.saturating_sub(took.unwrap_or(45_000) * 1_000_000),
                 to: ended.time,
@@ -169,7 +169,7 @@ impl Series {
         }
     }
 
-    /// Leaderships, from the answers that rest on them and from what the observer saw.
+    /// Derives leaderships from responses and from the observer's events.
     fn lead(&mut self, history: &History) {
         let mut seen: BTreeMap<u64, Vec<(u64, u64, u64)>> = BTreeMap::new();
         for event in &history.events {

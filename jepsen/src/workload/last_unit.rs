@@ -1,4 +1,4 @@
-//! Last unit: many buyers, few units. Whoever gets a hold pays, gives it back or walks away.
+//! Last unit: many buyers compete for few units. Winners confirm, release or abandon their holds.
 
 use super::{new_placement, on_hold_request, place, read_stock, shared_hold};
 use crate::group::ClientGroup;

@@ -5,7 +5,7 @@ use crate::group::ClientGroup;
 use crate::history::{Action, Value};
 use crate::worker::Worker;
 
-/// Few, so that limits are met.
+/// Few enough buyers to reach the limit.
 const BUYERS: u64 = 12;
 
 pub(super) async fn turn(group: &ClientGroup, worker: &mut Worker, item: &Value) {
@@ -62,7 +62,7 @@ async fn continue_hold(group: &ClientGroup, worker: &mut Worker, item: &Value) {
     }
 }
 
-/// Units come and go, but never what is promised.
+/// Raises or lowers the total. Held and sold units cannot be removed.
 async fn adjust(worker: &mut Worker, item: &Value) {
     let size = i64::try_from(worker.rng.between(1, 4)).expect("small");
     let delta = if worker.rng.percent(50) { size } else { -size };

@@ -1,7 +1,6 @@
-//! The workloads: what clients do to the items of a room.
+//! The workloads: the operations that clients send.
 //!
-//! Each is one file with one function: one turn of one client. A turn may be several operations;
-//! every one of them is in the history, whatever came of it.
+//! Each workload's file defines one turn of one client, which may consist of several operations.
 
 mod batches;
 mod expiry;
@@ -21,10 +20,10 @@ use crate::history::{Action, HoldRow, Value};
 use crate::wire::Completion;
 use crate::worker::{Placed, Worker};
 
-/// How long a hold lives where none is meant to expire: longer than any run.
+/// The lifetime of holds that must not expire during a run.
 pub(crate) const LONG_MS: u64 = 24 * 3_600_000;
 
-/// What clients do.
+/// A pattern of client operations.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) enum Workload {
     LastUnit,
@@ -84,18 +83,18 @@ impl Workload {
             Workload::Retries => {
                 "one key at several nodes at once, again later, and reused wrongly"
             }
-            Workload::Storm => "refusals upon refusals, and the one unit that comes back",
+            Workload::Storm => "mostly refusals, while single units are released and resold",
             Workload::Batches => "many placements in one request, each a decision of its own",
-            Workload::Buckets => "an item spread over shards, to its dry tail",
-            Workload::Regions => "quotas of regions, each sold to its end",
-            Workload::ReLayout => "the same while quotas and floors change, regions open and close",
+            Workload::Buckets => "an item spread over shards sells out",
+            Workload::Regions => "each region sells out its quota",
+            Workload::ReLayout => "regions sell while their quotas and floors change",
             Workload::Freshness => "one writer and linearizable readers, fastest during handovers",
             Workload::Operator => "a sale that is paused, resumed and closed while stock is moved",
             Workload::ReCreate => "an item is sold, deleted and created again under its name",
         }
     }
 
-    /// How many clients it has in the usual room.
+    /// Returns the workload's number of clients.
     pub(crate) fn clients(self) -> u64 {
         match self {
             Workload::LastUnit | Workload::LifeCycle => 4,
@@ -109,18 +108,18 @@ impl Workload {
         }
     }
 
-    /// Whether its items have more than one bucket: then the suite's model of one bucket says
-    /// nothing of them, and only the invariants of the whole history do.
+    /// Returns whether all its items have several buckets, which the sequential model does not
+    /// cover.
     pub(crate) fn is_spread(self) -> bool {
         matches!(self, Workload::Buckets | Workload::Regions | Workload::ReLayout)
     }
 
-    /// The path of a call that it needs and an older Holdfast may not have.
+    /// Returns a required route that older builds may lack.
     pub(crate) fn needs(self) -> Option<&'static str> {
         (self == Workload::ReLayout).then_some("/v1/items/{item}/layout")
     }
 
-    /// After so many refusals for want of stock the next item is due.
+    /// Returns the number of refusals after which the next item is created.
     pub(crate) fn refusals_max(self, generation: u64) -> u64 {
         match self {
             Workload::Storm => generation,
@@ -208,7 +207,7 @@ fn new_placement(worker: &mut Worker, item: &Value, quantity: u64) -> Value {
     }
 }
 
-/// An operation on a hold. `word` makes its key: the same word, the same key.
+/// Builds an operation on a hold. Equal labels give equal keys.
 fn on_hold_request(item: &Value, id: &str, label: &str) -> Value {
     Value {
         item: item.item.clone(),
@@ -229,7 +228,7 @@ pub(crate) fn read_request(item: &Value, consistency: &str) -> Value {
     Value { consistency: Some(consistency.to_owned()), ..on_item(item) }
 }
 
-/// Places, and tells the room what came of it.
+/// Places a hold and reports a refusal to the group.
 async fn place(
     group: &ClientGroup,
     worker: &mut Worker,
@@ -265,7 +264,7 @@ fn shared_hold(row: &HoldRow) -> SharedHold {
     }
 }
 
-/// Reads the stock: mostly the truth, sometimes a replica's.
+/// Reads the stock, usually linearizably and sometimes locally.
 async fn read_stock(worker: &mut Worker, item: &Value) {
     let consistency = if worker.rng.percent(75) { "linearizable" } else { "local" };
     worker.call(Action::Stock, read_request(item, consistency)).await;

@@ -1,5 +1,4 @@
-//! Retries: one key at several nodes, at once and later; the same key for something else; keys that
-//! are asked after and given up.
+//! Retries: one key at several nodes, keys reused for other requests, receipts and voids.
 
 use super::{new_placement, note_refusal, on_hold_request, read_stock, shared_hold};
 use crate::group::{ClientGroup, SharedHold};
@@ -29,7 +28,7 @@ pub(super) async fn turn(group: &ClientGroup, worker: &mut Worker, item: &Value)
     }
 }
 
-/// The same attempt at every node, one after the other, as an impatient client does.
+/// Sends the same placement twice, to random nodes.
 async fn send_twice(group: &ClientGroup, worker: &mut Worker, item: &Value) {
     let quantity = worker.rng.between(1, 2);
     let input = new_placement(worker, item, quantity);
@@ -38,7 +37,7 @@ async fn send_twice(group: &ClientGroup, worker: &mut Worker, item: &Value) {
     if first.kind != second.kind && worker.rng.percent(50) {
         worker.call(Action::Receipt, scope_of(&input)).await;
     }
-    // What one of them left unknown stays unknown whatever the other was told.
+    // The second response does not resolve an unknown first outcome.
     let first = if first.kind == crate::history::Kind::Info { first } else { second };
     match worker.settle(input, first).await {
         Placed::Hold(row) => group.share_hold(item, shared_hold(&row)),
@@ -47,7 +46,7 @@ async fn send_twice(group: &ClientGroup, worker: &mut Worker, item: &Value) {
     }
 }
 
-/// A replay, some of them with another quantity.
+/// Repeats a placement, sometimes with another quantity.
 async fn again(worker: &mut Worker, item: &Value, hold: &SharedHold) {
     let wrong = worker.rng.percent(20);
     let input = Value {
@@ -65,7 +64,7 @@ async fn again(worker: &mut Worker, item: &Value, hold: &SharedHold) {
     }
 }
 
-/// A key that is voided before or after its placement; then it is tried all the same.
+/// Voids a key before or after its placement, then tries the key again.
 async fn give_up(group: &ClientGroup, worker: &mut Worker, item: &Value) {
     let input = new_placement(worker, item, 1);
     let placed_first = worker.rng.percent(50);

@@ -1,5 +1,5 @@
-//! Items of several buckets or regions, sold to their dry tail. What is checked of them is what can
-//! be said without knowing which bucket a buyer belongs to.
+//! Sells out items of several buckets or regions. Their checks do not depend on which bucket serves
+//! a buyer.
 
 use serde_json::json;
 

@@ -1,4 +1,4 @@
-//! Lies about nodes: what a replica holds, how long it was away, who belongs to the cluster.
+//! Mutations of replicas, recovery times and membership.
 
 use super::{MS, answered, any, fresh_place, later};
 use crate::history::{Action, Event, History, HoldState, Kind, Process, Value};
@@ -10,7 +10,7 @@ pub(super) fn other_digest(history: &mut History, rng: &mut Rng) -> Option<()> {
     Some(())
 }
 
-/// A replica's own last list that is not empty.
+/// Picks a replica's non-empty final list.
 fn replica_list(history: &History, rng: &mut Rng) -> Option<usize> {
     any(history, rng, |_, e| {
         e.f == Action::Holds
@@ -87,18 +87,18 @@ pub(super) fn drained_leads(history: &mut History, rng: &mut Rng) -> Option<()> 
     Some(())
 }
 
-/// Where the rest of a drained node ends.
+/// Picks the event that ends a drain.
 fn rest_ends(history: &History, rng: &mut Rng) -> Option<usize> {
     any(history, rng, |_, e| e.f == Action::Drained && e.value.drained == Some(false))
 }
 
-/// What the observer says of a new leader of shard 0, beside the event at `at`.
+/// Builds an observation of a new leader of shard 0, at the time of event `at`.
 fn elected(history: &History, at: usize, term: u64, node: Option<u64>) -> Event {
     let value = Value { shard: Some(0), term: Some(term), leader: node, ..Value::default() };
     Event { f: Action::Leader, value, node, ..history.events[at].clone() }
 }
 
-/// The observer sees the drained node lead, a second after it was drained, and nobody else for ten.
+/// The drained node is elected and has no successor for ten seconds.
 pub(super) fn drained_elected(history: &mut History, rng: &mut Rng) -> Option<()> {
     let at = rest_ends(history, rng)?;
     let elected = elected(history, at, 9_999, history.events[at].node);
@@ -131,7 +131,7 @@ pub(super) fn drained_stands(history: &mut History, rng: &mut Rng) -> Option<()>
     Some(())
 }
 
-/// A node that nobody had told to end is found dead.
+/// A node exits unexpectedly.
 pub(super) fn died(history: &mut History, rng: &mut Rng) -> Option<()> {
     let at = any(history, rng, |_, e| e.f == Action::Recovered && e.value.shard.is_none())?;
     let ended = Event { f: Action::Ended, ..history.events[at].clone() };
@@ -145,7 +145,7 @@ pub(super) fn removed_silent(history: &mut History, rng: &mut Rng) -> Option<()>
     Some(())
 }
 
-/// The end of an operation that was asked of a removed node.
+/// Picks the completion of a request to a removed node.
 fn request_to_removed(history: &History, rng: &mut Rng) -> Option<usize> {
     let gone = history.events.iter().find(|e| e.f == Action::Removed)?;
     let (node, from) = (gone.node, gone.index);

@@ -1,11 +1,11 @@
-//! Lies about units that nobody misses at the end.
+//! Mutations of unit counts that leave the final state correct.
 
 use super::{MS, definitions, final_at, invented, later};
 use crate::history::{Action, Event, History, HoldState, Kind, Process, Value};
 use crate::rng::Rng;
 use crate::selftest::verbs::push;
 
-/// An item of several buckets had more held than there ever was, and got it back before the end.
+/// An item of several buckets is oversold, and the excess is released before the end.
 pub(super) fn oversold_for_a_moment(history: &mut History, rng: &mut Rng) -> Option<()> {
     let created: Vec<(String, Value)> = definitions(history).into_iter().collect();
     let (name, created) = rng.pick(&created)?.clone();

@@ -1,11 +1,11 @@
-//! What the clients of the world draw to do next.
+//! Random operations for the simulated clients.
 
 use super::{BUYERS, KEYS_MAX, SimKey, Task, World, id};
 use crate::history::{Action, Value};
 use crate::model::{KeyState, Placement, Step};
 
 impl World {
-    /// Draws something to do.
+    /// Draws the next operation.
     pub(super) fn draw(&mut self) -> Task {
         let sim_item = self.rng.index(self.items.len());
         let known = self.items[sim_item].keys.len();
@@ -37,7 +37,7 @@ impl World {
             }
             _ => (Action::Stock, Step::Stock),
         };
-        // Nobody works on a hold that nobody has seen.
+        // Clients operate only on existing holds.
         let on_hold = matches!(
             action,
             Action::Confirm | Action::Release | Action::Return | Action::Extend | Action::Hold

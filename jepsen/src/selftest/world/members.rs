@@ -1,12 +1,11 @@
-//! What the world's operators do when its clients are done: who belongs to the cluster changes.
+//! Membership changes in the simulated cluster, after its clients finish.
 
 use super::{MS, NODES, SHARDS, World, sent_to};
 use crate::history::{Action, Kind, Process, Value};
 use crate::recorder::EventDetails;
 
 impl World {
-    /// The members change when clients are done: a node is drained and undrained, another comes,
-    /// gets its vote, is removed, and is asked all the same.
+    /// Drains and undrains a node, then adds and removes another and sends requests to it.
     pub(super) fn change_members(&mut self) {
         let (drained, joined) = (self.rng.between(1, NODES), NODES + 1);
         for (label, stays) in [("drain", true), ("undrain", false)] {
