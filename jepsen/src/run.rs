@@ -206,7 +206,10 @@ async fn work(
     for client in running.clients {
         late += u64::from(tokio::time::timeout(CLIENT_STOP_TIMEOUT, client).await.is_err());
     }
-    nemesis.recover(cluster, &mut prober).await;
+    // A halted run has already waited for recovery in vain.
+    if !nemesis.halted {
+        nemesis.recover(cluster, &mut prober).await;
+    }
     watching.abort();
     let mut observer = Observer::new(&cluster.roster, Arc::clone(recorder));
     items.extend(running.created.lock().expect("the lock is not poisoned").iter().cloned());
@@ -322,7 +325,7 @@ fn spawn_clients(
             number += 1;
             running.clients.push(tokio::spawn(async move {
                 while !stop.load(Ordering::Relaxed) {
-                    group.workload.turn(&group, &mut worker, client).await;
+                    Box::pin(group.workload.turn(&group, &mut worker, client)).await;
                     let hurry = group.workload == Workload::Freshness
                         && handing_over.load(Ordering::Relaxed);
                     worker.idle(if hurry { HANDOVER_IDLE } else { group.pace.idle }).await;

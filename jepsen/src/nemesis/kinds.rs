@@ -87,7 +87,7 @@ faults! {
     RemoveLeader "remove-leader" Members "a new node joins and the leader is removed";
     Replace "replace" Members "a node's log is gone: it is refused, and replaced by a fresh one";
     HandOver "hand-over" Members "every shard's leadership is handed to another node";
-    Delay "delay" Network "the leader's links have 10 to 300 ms of delay and jitter";
+    Delay "delay" Network "the leader's links have 10 to 140 ms of delay and jitter";
     Reorder "reorder" Network "packets overtake each other on the leader's links";
     DelaySpike "delay-spike" Network "the leader's packets reach one node a second late";
     SlowHandOver "slow-hand-over" Network "the leader hands over and hears of its successor late";

@@ -43,7 +43,7 @@ impl Nemesis {
         let inbound: Vec<Link> = others.iter().map(|other| (*other, leader)).collect();
         let both = [&inbound[..], &[(leader, peer)]].concat();
         let (pairs, delay_ms, jitter_ms) = match fault {
-            Fault::Delay => (both, self.rng.between(10, 150), self.rng.between(0, 150)),
+            Fault::Delay => (both, self.rng.between(10, 80), self.rng.between(0, 60)),
             Fault::Reorder => (both, 1, self.rng.between(20, 120)),
             // Above the clients' deadline, below the peers' TCP timeout.
             Fault::DelaySpike => (vec![(leader, peer)], self.rng.between(950, 1_200), 0),

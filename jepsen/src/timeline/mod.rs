@@ -139,6 +139,6 @@ th, td { text-align: left; padding: .2em .6em; border-bottom: 1px solid var(--li
 td:first-child, .log td:nth-child(2), .log td:nth-child(4), th { white-space: nowrap; }
 .panels { display: flex; flex-wrap: wrap; gap: 0 3em; } .panels section { flex: 1 1 26em; }
 .panels h2 { margin: .3em 0; } .panels table { font-size: 13.5px; } a { color: inherit; }
-summary { cursor: pointer; }
+summary { cursor: pointer; } .log td:nth-child(3) { width: 24%; }
 code { font-size: 11px; overflow-wrap: anywhere; }
 ";

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::history::{Action, History, Kind};
 use crate::starvation::Starvation;
+use crate::workload::Workload;
 
 /// The greatest number of time slices.
 const SLICES: u64 = 240;
@@ -92,7 +93,11 @@ impl Series {
             }
             let Some(done) = op.done else { continue };
             let at = self.at(done.time);
+            // An operator's pause has the same status and slug as a lost quorum.
+            let paused_on_purpose = op.refusal() == Some("item-paused")
+                && op.input().workload.as_deref() == Some(Workload::Operator.name());
             let unavailable = done.kind == Kind::Fail
+                && !paused_on_purpose
                 && done.value.status.is_none_or(|status| status == 503 || status == 501);
             let slice = &mut self.slices[at];
             match done.kind {
@@ -110,7 +115,10 @@ impl Series {
                 .or_else(|| home.get(op.input().item.as_deref().unwrap_or_default()).copied());
             // A failed connection concerns a node, not the shard.
             let reached = done.kind != Kind::Fail || done.value.status.is_some();
-            let Some(shard) = shard.filter(|_| op.f().changes() && reached) else { continue };
+            let Some(shard) = shard.filter(|_| op.f().changes() && reached && !paused_on_purpose)
+            else {
+                continue;
+            };
             let served = self.served.entry(shard).or_insert_with(|| vec![Served::default(); count]);
             if unavailable || done.kind == Kind::Info {
                 served[at].undecided += 1;

@@ -111,7 +111,7 @@ fn outcome(figures: &Figures, report: &Report) -> Vec<(String, String)> {
     let broken = report.broken().len();
     let rows = [
         ("Promises", format!("{broken} of {exercised} broken, in {checks} checks")),
-        ("Requests", format!("{all} sent: {ok} succeeded, {refused} were refused")),
+        ("Requests", format!("{all} sent: {ok} done, {refused} refused (sold out, paused, …)")),
         ("No answer", format!("{unknown} requests; {unresolved} still unresolved at the end")),
         ("Leaders", format!("changed {} times", figures.leader_changes)),
         ("Recovery", format!("shards sold again after {median} ms (median), {worst} ms (slowest)")),

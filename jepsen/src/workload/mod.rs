@@ -189,7 +189,7 @@ impl Workload {
             Workload::Batches => batches::turn(group, worker, item).await,
             Workload::Buckets => spread::turn(group, worker, item, &[]).await,
             Workload::Regions => spread::turn(group, worker, item, &["eu", "us"]).await,
-            Workload::ReLayout => spread::relayout_turn(group, worker, item).await,
+            Workload::ReLayout => Box::pin(spread::relayout_turn(group, worker, item)).await,
         }
     }
 }
