@@ -1,5 +1,5 @@
-# Everything that this project does, by name. Needs a Rust toolchain, a C compiler and make.
-# CARGO_TARGET_DIR, CARGO and the like are respected as cargo respects them.
+# The project's tasks. Needs a Rust toolchain, a C compiler and make.
+# CARGO_TARGET_DIR, CARGO and cargo's other variables apply.
 
 CARGO ?= cargo
 .DEFAULT_GOAL := help
@@ -37,7 +37,7 @@ test: ## the everyday tests: every law, and real clusters whose leader is killed
 test-long: ## exhaustive models, byte fuzzers and long drills
 	$(TEST) $(LONG)
 
-# A build of its own: the feature puts every node on the simulator's runtime.
+# A separate build: the feature puts every node on the simulator's runtime.
 # More seeds: examples/simulate.
 sim: ## the simulator's tests; ARGS="…" is passed on
 	$(CARGO) test --workspace --features holdfast/sim --test simulation \
@@ -45,22 +45,22 @@ sim: ## the simulator's tests; ARGS="…" is passed on
 
 test-all: test test-long sim ## every test
 
-# Real processes, partitions, power cuts: see jepsen/README.md for what the machine must have.
-jepsen-fast: ## break a cluster on purpose for four minutes and judge it; ARGS="…" is passed on
+# Real processes, partitions, power cuts: see jepsen/README.md for the requirements.
+jepsen-fast: ## inject faults into a cluster for four minutes and check its history; ARGS="…" is passed on
 	$(CARGO) build --release --workspace
 	$(CARGO) run --release --package holdfast-jepsen -- run --profile fast $(ARGS)
 
 # Every test of the ladder against every planted bug: see examples/ladder. Hours with all rungs; the
 # first five take half an hour: ARGS="--to 5".
-ladder: ## break one law after the other and tell which test sees it; ARGS="…" is passed on
+ladder: ## plant each bug in turn and report which test finds it; ARGS="…" is passed on
 	$(CARGO) run --package holdfast --features planted --example ladder -- $(ARGS)
 
-# Needs Python 3 with venv, and a package index for its first run; says so where it lacks them.
+# Needs Python 3 with venv, and a package index for its first run; reports if either is missing.
 fuzz: ## fuzz a cluster's HTTP interface for five minutes; ARGS="--seconds 3600 --seed 7"
 	$(CARGO) build --package holdfast
 	python3 tests/http_fuzz/run.py $(ARGS)
 
-fuzz-bytes: ## bend bytes of every format for FUZZ_SECONDS each (300 when not given)
+fuzz-bytes: ## fuzz every byte format for FUZZ_SECONDS each (default 300)
 	FUZZ_SECONDS=$${FUZZ_SECONDS:-300} $(CARGO) test --package holdfast --test fuzz -- --nocapture
 
 # These two need Python 3 with venv, Node.js 20, and their package indexes for the first run.
@@ -92,7 +92,7 @@ tidy: ## check the house rules only: imports, names, sizes, banned calls
 docs: ## build the API documentation; warnings are errors
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --workspace --no-deps --document-private-items
 
-verify: fmt lint test-all docs ## all that a commit must pass
+verify: fmt lint test-all docs ## every check that a commit must pass
 
 demo: ## start three nodes on this machine and run a small sale; ARGS="…" is passed on
 	$(CARGO) run --release -- demo $(ARGS)

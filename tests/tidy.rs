@@ -1,9 +1,7 @@
-//! The house rules, executed: the import table of the design as data, banned names, sizes, and
-//! calls that only some files may make.
+//! Enforces the house rules: import order, banned names, sizes, and calls restricted to some files.
 //!
-//! Each rule is one function from a file to its faults, one test that holds it against every file,
-//! and one test that feeds it a bad sample, as a check that cannot fail checks nothing. A fault
-//! says where it is and what to do.
+//! Each rule is a function from a file to its faults. One test applies it to every file, and
+//! another proves that it rejects a bad sample. A fault gives its location and the remedy.
 
 #[path = "tidy/cycles.rs"]
 mod cycles;
@@ -45,7 +43,7 @@ const FLOORS: &[(&str, u8)] = &[
     ("config", 1),
     ("clock", 1),
     ("runtime", 1),
-    // Asked by the ledger too; a constant without its feature.
+    // The ledger calls it too. Without its feature it is a constant.
     ("planted", 0),
     // The rule for names, which the ledger and the wire types share.
     ("printable", 0),
@@ -105,10 +103,10 @@ const REAL_TIME: &[&str] = &["src/runtime.rs", "src/runtime/", "src/http/serve",
 const REAL_CLOCK: &[&str] =
     &["src/runtime.rs", "src/http/serve", "src/cli/", "src/storage/pages/sled_store.rs"];
 
-/// Parts of `std` that read the world, which the ledger may not know.
+/// Parts of `std` with side effects, which the ledger may not use.
 const WORLDLY: [&str; 7] = ["time", "fs", "io", "net", "env", "thread", "process"];
 
-/// Words that the ledger may not know: they wait, log, round, or differ between two replicas.
+/// Names that the ledger may not use: they wait, log, round, or differ between replicas.
 const IMPURE: [&str; 19] = [
     "std::sync::atomic",
     "std::sync::mpsc",
@@ -142,8 +140,7 @@ const SLEEPS: [(&str, &str); 4] = [
     ("tests/node/node_parts/", "between two looks at whole nodes, never instead of looking"),
 ];
 
-/// Keys of the configuration that nothing reads yet. A key without effect is a lie: this list stays
-/// empty.
+/// Configuration keys that no code reads. Such a key misleads operators, so this list stays empty.
 const UNREAD_KEYS: &[&str] = &[];
 
 /// Keys that are read through a method of their section: (key, method).
@@ -212,7 +209,7 @@ fn sources(folders: &[&str]) -> Vec<Source> {
     files
 }
 
-/// Tells whether a path without its ending is a module's, or that of one inside it.
+/// Returns whether a path without its extension is this module or one of its submodules.
 fn within(stem: &str, module: &str) -> bool {
     stem.strip_prefix(module).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
@@ -225,7 +222,7 @@ fn all_sources() -> Vec<Source> {
     sources(&["src/", "jepsen/", "tests/"])
 }
 
-/// Holds a rule against files and fails with every fault.
+/// Applies a rule to files and fails with every fault.
 fn hold(rule: fn(&Source) -> Vec<String>, files: &[Source]) {
     let faults: Vec<String> = files.iter().flat_map(rule).collect();
     assert!(faults.is_empty(), "\n{} faults:\n{}\n", faults.len(), faults.join("\n"));
@@ -279,7 +276,7 @@ fn imports_that_climb(file: &Source) -> Vec<String> {
             faults.push(fault(file, at, &words));
         }
     }
-    // As many `super::` as the file is deep reach the crate's root and hide an import.
+    // A chain of `super::` can reach the crate's root and hide an import.
     let face = file.path.ends_with("/mod.rs");
     let depth = file.path.matches('/').count() - usize::from(face);
     let climb = "super::".repeat(depth);
@@ -525,7 +522,7 @@ fn keys_without_effect(toml: &str, files: &[Source], excused: &[&str]) -> Vec<St
     faults
 }
 
-// Each rule, held against every file.
+// Each rule, applied to every file.
 
 #[test]
 fn rooms_import_only_from_lower_floors() {

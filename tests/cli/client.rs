@@ -1,4 +1,4 @@
-//! What the client makes of answers, silence and broken connections (design law 6).
+//! The client's handling of responses, timeouts and broken connections.
 //!
 //! Each test runs the real client over TCP against a scripted server.
 
@@ -116,8 +116,8 @@ async fn giving_up_after_silence_voids_first() {
         json(200, r#"{"state":"voided"}"#),
     ]);
     let mut config = ClientConfig::new([server.url()]);
-    // Three attempts of 200 ms (and the 50 ms that an answer may travel) use up all but the void's
-    // quarter of the second.
+    // Three attempts of 200 ms, each with 50 ms for the response to travel, leave only the quarter
+    // of a second that is reserved for the void.
     config.attempt_within = Duration::from_millis(200);
     config.backoff_first = Duration::from_micros(1);
     let client = Client::new(config).expect("a right URL");
@@ -154,7 +154,7 @@ async fn a_used_key_is_void_before_it_is_said_that_there_is_no_hold() {
     assert!(matches!(placing, Placing::Refused(_)), "{placing:?}");
 }
 
-/// It took ten seconds to say what will never change.
+/// A removal is permanent, so the client must not retry until its deadline.
 #[tokio::test]
 async fn removed_nodes_are_given_up_at_once_when_nobody_else_is_known() {
     let says = "this node takes no part: node 3 was removed from the cluster, for good";

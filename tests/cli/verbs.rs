@@ -73,7 +73,7 @@ fn an_unknown_outcome_exits_3_and_tells_the_key() {
     assert_eq!(stdout(&output), "");
 }
 
-/// It said "nothing was taken" and "the outcome is unknown" of the same run.
+/// One run must not report both "nothing was taken" and "the outcome is unknown".
 #[test]
 fn placing_without_a_quorum_says_one_thing() {
     let pause = || {
@@ -118,7 +118,7 @@ fn creating_an_item_that_exists_changes_nothing() {
     }
 }
 
-/// The command waited for ten minutes for what had taken a second.
+/// The removed node stops reporting progress; the command must not wait for it.
 #[test]
 fn removal_is_followed_to_its_end_though_the_node_that_goes_was_asked() {
     let operation = |state: &str| {
@@ -133,12 +133,12 @@ fn removal_is_followed_to_its_end_though_the_node_that_goes_was_asked() {
         Scripted::start(vec![json(200, &view), json(202, &begun), json(503, &gone)])
     };
     let line = ["node", "remove", "3", "--json"];
-    // Nobody else can be asked: its own word is the end.
+    // With no other node to poll, the removed node's own report ends the wait.
     let alone = leaver("");
     let output = holdfast(&alone.url(), &line);
     assert_eq!(code(&output), 0, "{}", stderr(&output));
     assert_eq!(stdout_json(&output)["state"], "done");
-    // A member tells.
+    // Another member reports the result.
     let member = Scripted::start(vec![json(200, &operation("done"))]);
     let going = leaver(&format!(r#"{{"id":1,"http_addr":"{}"}}"#, member.address));
     let output = holdfast(&going.url(), &line);
@@ -146,7 +146,7 @@ fn removal_is_followed_to_its_end_though_the_node_that_goes_was_asked() {
     assert_eq!(member.got()[0].line, "GET /admin/v1/operations/7");
 }
 
-/// Runs a command whose request is never answered, and presses Ctrl-C once that is there.
+/// Runs a command whose request is never answered, and sends SIGINT once the request arrives.
 fn interrupted(line: &[&str]) -> (Output, Got) {
     let server = Scripted::start(vec![Step::Silence]);
     let command = Command::new(env!("CARGO_BIN_EXE_holdfast"))
@@ -164,7 +164,7 @@ fn interrupted(line: &[&str]) -> (Output, Got) {
     (command.wait_with_output().expect("it ends"), server.got()[0].clone())
 }
 
-/// It said nothing, the change took place, and the same line again made it a second time.
+/// Without the key, running the command again would apply the change twice.
 #[test]
 fn a_command_that_is_interrupted_tells_the_key_of_what_may_still_take_effect() {
     for line in [
@@ -212,7 +212,7 @@ fn only_a_replay_is_called_one() {
     assert!(stderr(&output).contains("nothing was changed now"), "{}", stderr(&output));
 }
 
-/// Long before the ten seconds that an operation may take.
+/// The command fails well before an operation's ten-second deadline.
 #[test]
 fn status_of_a_port_where_nobody_listens_fails_soon() {
     let free = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
@@ -232,7 +232,7 @@ fn status_of_a_node_without_a_cluster_says_so_and_exits_3() {
     assert!(stderr(&output).contains("holdfast cluster init"), "{}", stderr(&output));
 }
 
-/// In the second after a restart the other nodes still missed the node that had come back.
+/// For a second after a node restarts, its peers still report it as missing.
 #[test]
 fn status_looks_again_before_it_tells_of_trouble() {
     let view = |troubles: &str| {
@@ -331,7 +331,7 @@ fn a_wrong_command_line_is_one_json_object_on_stdout_for_programs() {
         (&["status", "--json=yes"], "--json"),
         (&["item", "set", "x", "--total", "7", "--json"], "item adjust x"),
         (&["status", "--url", "http://a:1", "--json", "--colour"], "--colour"),
-        // Not clap's errors: ours look the same.
+        // Errors found after argument parsing have the same format as clap's.
         (&["--json", "--url", "https://secret:1", "status"], "https"),
         (&["serve", "--json", "--set", "http.listne=127.0.0.1:1"], "http.listne"),
     ] {
@@ -346,7 +346,7 @@ fn a_wrong_command_line_is_one_json_object_on_stdout_for_programs() {
         assert_eq!(stdout(&output).lines().count(), 1, "{line:?}");
         assert!(!stderr(&output).is_empty(), "people are told too: {line:?}");
     }
-    // A value is no flag, help is no error, and nobody else gets JSON.
+    // No JSON is printed when `--json` is a value or absent, or for help.
     for (line, expected) in [
         (&["hold", "place", "--quantity", "0", "x", "--", "--json"][..], 2),
         (&["hold", "frobnicate"], 2),
@@ -458,7 +458,7 @@ fn cluster_init_adopts_all_before_any_begins() {
     let begin: Value = serde_json::from_str(&one.got()[2].body).expect("JSON");
     assert_eq!(begin["members"][1]["peer_addr"], "p:2");
     assert!(!plan.exists(), "the secret does not lie about");
-    // It has nothing that an older build wrote: it begins at the newest schema version.
+    // A new cluster has no old data, so it starts at the newest schema version.
     assert!(one.got()[5].line.starts_with("POST /admin/v1/cluster/upgrade"), "{:?}", one.got());
 }
 

@@ -1,5 +1,5 @@
-//! The shipped binary against the real HTTP room and a real ledger (one shard, no Raft): what the
-//! verbs send is understood, and what they read is what is answered.
+//! The shipped binary against the real HTTP handlers and a real ledger (one shard, no Raft). Checks
+//! that the verbs and the server agree on requests and responses.
 
 use std::net::TcpListener;
 use std::process::{Command, Output};
@@ -109,7 +109,7 @@ fn holdfast(url: &str, line: &str) -> Output {
         .expect("the binary runs")
 }
 
-/// Runs a line that must exit so, and returns its JSON.
+/// Runs a command line, checks its exit code and returns its JSON output.
 fn json(url: &str, line: &str, code: i32) -> Value {
     let output = holdfast(url, &format!("{line} --json"));
     let words = String::from_utf8_lossy(&output.stderr).into_owned();
@@ -123,7 +123,7 @@ fn json(url: &str, line: &str, code: i32) -> Value {
 fn an_item_lives_and_ends_through_the_verbs() {
     let url = shop();
     json(&url, "item create x --total 3 --limit-per-buyer 2 --ttl-ms 60000", 0);
-    // Again it is as asked, and another one is refused and changes nothing.
+    // Repeating the definition succeeds; a different one is refused and changes nothing.
     json(&url, "item create x --total 3 --limit-per-buyer 2", 0);
     json(&url, "item create x --total 3 --limit-per-buyer 1", 1);
     json(&url, "item create x --total 4", 1);

@@ -1,9 +1,9 @@
-//! What each schema version wrote to disk is read by this build to the very contents that it had.
+//! This build reads the data of every schema version with unchanged contents.
 //!
-//! `tests/formats/vN.bin` is the data directory of a node of that version (identity, members, log,
-//! both page databases with their seals), zeros left out; `vN.json` is what was in it. They are
-//! never made anew: a change of this build that cannot read them is a change that no running
-//! cluster can be upgraded to. `HOLDFAST_MAKE_FORMATS=vN` makes those of a new version N, once.
+//! `tests/formats/vN.bin` is a data directory of version N (identity, members, log, both page
+//! databases with their seals), without its zero blocks. `vN.json` lists its contents. Never
+//! regenerate them: a build that cannot read them cannot upgrade a running cluster.
+//! `HOLDFAST_MAKE_FORMATS=vN` creates the files of a new version, once.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -14,14 +14,14 @@ use serde_json::{Value, json};
 
 /// The newest schema version of this build.
 const NEWEST: u16 = 4;
-/// Zeros are left out in blocks of so many bytes.
+/// The size of the zero blocks that packing omits, in bytes.
 const BLOCK: usize = 64;
 
 fn formats() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/formats")
 }
 
-/// Every file below a directory, by its path from there.
+/// Lists the relative paths of all files below a directory.
 fn files(dir: &Path) -> Vec<String> {
     fn walk(dir: &Path, under: &str, found: &mut Vec<String>) {
         for entry in fs::read_dir(dir).expect("a directory") {
@@ -41,7 +41,7 @@ fn files(dir: &Path) -> Vec<String> {
     found
 }
 
-/// Packs a directory: of each file its path, its length, and its blocks that are not all zeros.
+/// Packs each file of a directory as its path, its length and its non-zero blocks.
 fn pack(dir: &Path) -> Vec<u8> {
     let mut out = Vec::new();
     let number = |value: usize, out: &mut Vec<u8>| {
@@ -107,7 +107,7 @@ fn directory_that_is_packed_and_unpacked_is_the_same() {
     assert_eq!(fs::read(to.path().join("log/a")).expect("read"), bytes);
 }
 
-/// What is in a data directory, whatever the time is: by the doctor, and by replaying its log.
+/// Returns a data directory's time-independent contents, from the doctor and from a log replay.
 fn contents(data: &Path) -> Value {
     let dir = data.display().to_string();
     let doctor = holdfast(&["doctor", "--json", &dir]);
@@ -145,8 +145,8 @@ async fn ask(fleet: &Fleet, path: &str, key: &str, body: &Value) -> Value {
     answer.body
 }
 
-/// Runs one node through everything that it writes, and stops it with something of each kind in
-/// its log behind the checkpoint.
+/// Makes one node write every kind of record, and stops it with each kind in the log after the
+/// checkpoint.
 async fn make(name: &str) {
     let mut fleet = Fleet::start_empty(
         Plan::new(1, 1)
@@ -155,7 +155,7 @@ async fn make(name: &str) {
             .set("checkpoint.interval_ms", 500),
     )
     .await;
-    // Nothing in it is forgotten for years.
+    // The retention is years long, so no record expires.
     let settings = json!({"shards": 1, "tag_key": "5a".repeat(16), "slots": 16, "sweep_max": 512,
         "receipt_retention_ms": 366 * 86_400_000_u64,
         "sold_retention_ms": 3_660 * 86_400_000_u64});
@@ -238,7 +238,7 @@ async fn add_version_4_records(fleet: &Fleet, round: u32) {
     assert_eq!(set.expect("an answer").status, 200);
 }
 
-/// The data of a version, unpacked, and what was in it.
+/// Returns a version's unpacked directory and its expected contents.
 fn kept(name: &str) -> (tempfile::TempDir, Value) {
     let dir = tempfile::tempdir().expect("a directory");
     unpack(
@@ -267,7 +267,7 @@ async fn goes_on(name: &str, schema: u16) {
     let doctor = holdfast(&["doctor", "--json", &data.display().to_string()]);
     let doctor: Value = serde_json::from_str(&doctor.stdout).expect("JSON");
     assert_eq!(doctor["schema_version"], json!(schema), "{name}");
-    // And a node of this build goes on from it.
+    // A node of this build starts from the directory.
     let mut fleet = Fleet::prepare(Plan::new(1, 1));
     fleet.set_on(1, "node.data_dir", data.display());
     if schema > 1 {
@@ -292,7 +292,7 @@ async fn goes_on(name: &str, schema: u16) {
     assert_eq!(json!(audit.number_of("sold")), replayed["sold"], "{replayed}");
     let placed = ask(&fleet, "/v1/items/ticket/holds", "new", &json!({"quantity": 1})).await;
     assert_eq!(placed["state"], "held");
-    // Then its cluster is taken on to the newest version, and keeps what the older one wrote.
+    // Upgrading to the newest version keeps the old data.
     for next in schema..NEWEST {
         ask(&fleet, "/admin/v1/cluster/upgrade", &format!("up{next}"), &json!({})).await;
     }
@@ -315,7 +315,7 @@ async fn data_of_a_later_version_is_refused_in_clear_words_and_left_as_it_is() {
     let data = dir.path().join("data");
     let file = data.join("identity");
     let mut identity = fs::read(&file).expect("it is there");
-    // Magic and kind stand before the version.
+    // The magic number and the kind precede the version.
     assert_eq!(identity[6..8], [1, 0], "the version of the envelope");
     identity[6] = 2;
     fs::write(&file, &identity).expect("written");

@@ -1,4 +1,4 @@
-//! Who may take part: wiped, damaged, foreign and doubled nodes do not, and say what helps.
+//! Wiped, damaged, foreign and duplicated nodes stay out of the cluster and report the remedy.
 //!
 //! Covers these faults of other systems:
 //! - Case C02: A voter with an empty disk does not vote (databendlabs/openraft #1535).
@@ -29,7 +29,7 @@ async fn sell(fleet: &Fleet, node: usize, count: usize) {
     }
 }
 
-/// Nobody votes for anybody here: for well over an election's time nothing is granted.
+/// Checks that nothing is granted for well over an election timeout.
 async fn no_quorum_comes_about(fleet: &Fleet, node: usize) {
     for n in 0..20 {
         let answer = place(fleet, node, &format!("never-{n}")).await;
@@ -40,7 +40,7 @@ async fn no_quorum_comes_about(fleet: &Fleet, node: usize) {
     assert!(view.shards.iter().all(|shard| shard.paused.is_some()), "{view:?}");
 }
 
-/// Case C02: the log was deleted, the rest is there.
+/// Case C02: only the log was deleted.
 #[tokio::test]
 async fn node_whose_log_is_gone_does_not_start_and_names_the_page_that_helps() {
     let mut fleet = Fleet::start(Plan::new(3, 2)).await;
@@ -52,7 +52,7 @@ async fn node_whose_log_is_gone_does_not_start_and_names_the_page_that_helps() {
     assert!(!status.success(), "{words}");
     assert!(words.contains("docs/operations.md"), "{words}");
     assert!(!words.contains("panicked"), "{words}");
-    // Twice: nothing was made in the first attempt that lets the second one pass.
+    // The first attempt must leave nothing behind that lets the second succeed.
     let (status, words) = fleet.start_refused(3).await;
     assert!(!status.success() && words.contains("docs/operations.md"), "{words}");
     sell(&fleet, 2, 20).await;
@@ -71,7 +71,7 @@ fn segments(dir: &Path) -> Vec<PathBuf> {
     found
 }
 
-/// Flips a bit in the middle of what was written to a file of frames and zeros.
+/// Flips a bit in the middle of a segment's written frames.
 fn damage(path: &Path) {
     let mut file = fs::File::options().read(true).write(true).open(path).expect("a segment");
     let mut bytes = Vec::new();
@@ -103,7 +103,7 @@ async fn node_whose_log_is_damaged_does_not_start_and_the_others_go_on() {
     let (status, words) = fleet.start_refused(3).await;
     assert!(!status.success() && words.contains("docs/operations.md"), "{words}");
     sell(&fleet, 2, 10).await;
-    // As it was: it is let in again.
+    // With its file restored, the node rejoins.
     fs::write(&first, &sound).expect("put back");
     fleet.start_node(3);
     fleet.wait_ready().await;
@@ -111,8 +111,8 @@ async fn node_whose_log_is_damaged_does_not_start_and_the_others_go_on() {
     assert_eq!(fleet.audit("ticket").await.number_of("held"), 60);
 }
 
-/// Case C02: wiped altogether, started under its old address, and talked into being node 3 again by
-/// whoever knows the cluster's id. It gives no vote.
+/// Case C02: a wiped node restarts at its old address and is adopted as node 3 with the right
+/// cluster id. It still does not vote.
 #[tokio::test]
 async fn wiped_node_gives_no_vote_whoever_adopts_it() {
     let mut fleet = Fleet::start(Plan::new(3, 2)).await;
@@ -126,7 +126,7 @@ async fn wiped_node_gives_no_vote_whoever_adopts_it() {
     let blank = fleet.caller(3).get("/readyz").await.expect("an answer");
     assert_eq!(blank.status, 503);
     assert!(blank.text.contains("holdfast cluster init"), "{}", blank.text);
-    // `cluster init` does not take it for a new cluster's, nor the cluster for a new one.
+    // `cluster init` treats neither the node nor the cluster as new.
     let init = fleet.init("second-plan.json");
     assert_eq!(init.code, Some(2), "{}", init.words());
     assert!(init.words().contains("docs/operations.md"), "{}", init.words());
@@ -147,7 +147,7 @@ async fn wiped_node_gives_no_vote_whoever_adopts_it() {
     let members = json!({"members": [address(1), address(2), own]});
     let begun = fleet.caller(3).post("/admin/v1/begin", "k", &members).await.expect("an answer");
     println!("begin: {begun:?}");
-    // With one true node gone, the other and the wiped one are no quorum.
+    // One intact node and the wiped node do not form a quorum.
     fleet.kill(1);
     no_quorum_comes_about(&fleet, 2).await;
     fleet.start_node(1);
@@ -158,7 +158,7 @@ async fn wiped_node_gives_no_vote_whoever_adopts_it() {
     assert_eq!(fleet.audit("ticket").await.number_of("held"), 25);
 }
 
-/// A node of another cluster stands at a member's address, and a member's data at another's.
+/// A foreign node runs at a member's address, and one member's data at another member's address.
 #[tokio::test]
 async fn node_of_another_cluster_is_not_let_in() {
     let mut fleet = Fleet::start_empty(Plan::new(4, 1)).await;
@@ -172,7 +172,7 @@ async fn node_of_another_cluster_is_not_let_in() {
     fleet.put_units("ticket", 1_000).await;
     sell(&fleet, 1, 10).await;
     fleet.kill_all(&[3, 4]);
-    // The stranger takes node 3's place.
+    // The foreign node takes node 3's address.
     let place = fleet.peer(3);
     fleet.set_on(4, "peer.listen", place);
     fleet.start_node(4);
@@ -207,8 +207,8 @@ async fn second_process_on_a_data_directory_is_turned_away() {
     sell(&fleet, 1, 5).await;
 }
 
-/// A data directory was copied to another machine. The copy displaced the original, which was
-/// running, and knew nothing of what that had acknowledged: it was sold again.
+/// A copied data directory must not displace its running original. The copy lacks changes that the
+/// original acknowledged, so units could be sold twice.
 #[tokio::test]
 async fn copy_of_a_node_takes_no_part_beside_it_whichever_came_first() {
     let mut fleet = Fleet::start(Plan::new(3, 4).spares(1)).await;
@@ -224,7 +224,7 @@ async fn copy_of_a_node_takes_no_part_beside_it_whichever_came_first() {
     fleet.wait_ready().await;
     let (status, words) = fleet.start_refused(4).await;
     assert!(!status.success() && words.contains(&runs[0]), "{words}");
-    // While the first one is down, the copy is the node, which has moved.
+    // While the original is down, the copy counts as the same node at a new address.
     fleet.kill(3);
     fleet.start_node(4);
     fleet.wait_ready().await;
@@ -232,7 +232,7 @@ async fn copy_of_a_node_takes_no_part_beside_it_whichever_came_first() {
     sell(&fleet, 4, 10).await;
     let (status, words) = fleet.start_refused(3).await;
     assert!(!status.success() && words.contains(&runs[1]), "{words}");
-    // With nobody to ask it starts where it was, and ends as soon as it hears of the other.
+    // With no peer to ask, the original starts, and stops as soon as it learns of the copy.
     fleet.kill(1);
     fleet.start_node(3);
     fleet.wait_up(3).await;
@@ -273,8 +273,8 @@ async fn cluster_init_on_a_living_cluster_changes_nothing() {
     assert_eq!(fleet.audit("ticket").await.number_of("held"), 20);
 }
 
-/// An interrupted `cluster init` leaves its plan. Run again after two of three disks were lost, it
-/// founded a second cluster of the same name beside the survivor, and the last unit was sold twice.
+/// An interrupted `cluster init` leaves its plan file. Rerunning it after two disks were lost must
+/// not found a second cluster with the same id, which could sell the last unit twice.
 #[tokio::test]
 async fn old_plan_does_not_found_a_second_cluster_beside_the_survivor() {
     let mut fleet = Fleet::start_empty(Plan::new(3, 1)).await;
@@ -305,8 +305,7 @@ async fn old_plan_does_not_found_a_second_cluster_beside_the_survivor() {
     }
 }
 
-/// Found on a busy machine: `cluster init` timed out while a node began, and that node said "it is
-/// starting" for ever, since its start went away with the caller.
+/// If `cluster init` times out, the node's start must continue without its caller.
 #[tokio::test]
 async fn node_begins_though_its_caller_goes_away() {
     let mut fleet = Fleet::start_empty(Plan::new(1, 4)).await;
@@ -320,7 +319,7 @@ async fn node_begins_though_its_caller_goes_away() {
     let members = json!({"members": [own]});
     let mut caller = fleet.caller(1);
     caller.write("POST", "/admin/v1/begin", &[], Some(&members)).await.expect("sent");
-    // It has the request by the time it answers another one.
+    // The node has read the request by the time it answers another.
     assert_eq!(fleet.caller(1).get("/livez").await.expect("an answer").status, 200);
     drop(caller);
     fleet.wait_ready().await;
@@ -328,8 +327,8 @@ async fn node_begins_though_its_caller_goes_away() {
     sell(&fleet, 1, 5).await;
 }
 
-/// Its members begin one after the other: whoever stood for election before the others listened
-/// stands again as soon as they do.
+/// Members start one by one. A candidate whose peers were not listening yet retries as soon as they
+/// are.
 #[tokio::test]
 async fn new_cluster_is_led_without_waiting_for_an_election_timeout() {
     let timeout = Duration::from_secs(45);

@@ -1,4 +1,4 @@
-//! Where the leaders are, and what a node answers by itself.
+//! Leader placement, and the requests that a node answers locally.
 
 use std::collections::BTreeMap;
 
@@ -25,7 +25,7 @@ async fn leaders_of_the_shards_are_spread_over_the_nodes() {
     println!("{leads:?}");
     assert_eq!(leads.values().map(Vec::len).sum::<usize>(), 4, "{leads:?}");
     assert!(leads.values().all(|shards| shards.len() <= 2), "{leads:?}");
-    // All nodes say the same of every shard.
+    // All nodes report the same state for every shard.
     wait_for("all agree", SOON, async || {
         for id in fleet.running() {
             for shard in fleet.view(id).await?.shards {
@@ -55,7 +55,7 @@ async fn node_without_its_cluster_reads_its_own_replica() {
         let path = format!("/v1/items/item-{n}/audit?consistency=local");
         let audit = fleet.caller(3).get(&path).await.expect("an answer");
         assert_eq!((audit.status, audit.number_of("total")), (200, 10 + n), "{audit:?}");
-        // What a quorum said a moment ago holds for that moment longer.
+        // The lease from the last quorum stays valid for a moment.
         let path = format!("/v1/items/item-{n}/availability?consistency=leader");
         wait_for("node 3 knows that it is alone", SOON, async || {
             let truth = fleet.caller(3).get(&path).await.expect("an answer");

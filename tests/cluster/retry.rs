@@ -47,8 +47,8 @@ async fn one_key_sent_at_the_same_moment_to_all_nodes_makes_one_hold() {
     assert_eq!(fleet.audit("ticket").await.number_of("held"), granted);
 }
 
-/// Cases I06, I07: holds and finishing calls that were acknowledged, cut off or answered by a node
-/// that died, are each done once.
+/// Cases I06, I07: each placement, confirm and release takes effect once, whether it was
+/// acknowledged, interrupted or answered by a node that then died.
 #[tokio::test]
 async fn leader_killed_under_load_loses_nothing_and_the_sale_goes_on() {
     let seed = seed();
@@ -109,7 +109,7 @@ async fn retry_after_the_leader_died_with_the_answer_finds_the_same_effect() {
     assert_eq!((sold.status, sold.text_of("state")), (200, "sold"), "{sold:?}");
     let freed = retry(&release, "end", json!({})).await;
     assert_eq!((freed.status, freed.text_of("state")), (200, "released"), "{freed:?}");
-    // The key of a hold that has ended tells the truth of now.
+    // The key of an ended hold replays the hold's current state.
     let ended = retry(placing, "k-2", json!({"quantity": 2, "buyer": "b-2"})).await;
     assert_eq!(ended.slug(), "hold-released", "{ended:?}");
     let other = retry(placing, "k-0", json!({"quantity": 3, "buyer": "b-0"})).await;
@@ -125,21 +125,21 @@ enum Leaving {
     Gone,
 }
 
-/// The trap: a key must not leave the in-flight table because its first caller's deadline passed,
-/// or the retry is proposed a second time.
+/// A key must stay in the in-flight table after its first caller's deadline. Otherwise the retry is
+/// proposed a second time.
 #[tokio::test]
 async fn retry_joins_the_entry_in_flight_after_its_first_callers_deadline() {
     retry_joins_after(Leaving::Deadline).await;
 }
 
-/// The same trap: nor because its first caller went away.
+/// A key must also stay in flight after its first caller disconnects.
 #[tokio::test]
 async fn retry_joins_the_entry_in_flight_after_its_first_caller_went_away() {
     retry_joins_after(Leaving::Gone).await;
 }
 
 async fn retry_joins_after(leaving: Leaving) {
-    // A lease that outlives the pause of both followers: the entry stays this leader's to decide.
+    // The lease outlasts the followers' freeze, so the same leader commits the entry.
     let plan = Plan::new(3, 1)
         .set("raft.heartbeat_ms", 100)
         .set("raft.election_min_ms", 6_000)
@@ -170,7 +170,7 @@ async fn retry_joins_after(leaving: Leaving) {
             })
             .await;
             drop(first);
-            // The node has seen many times that nobody waits there any more.
+            // Give the node ample time to notice that the caller is gone.
             pass(within).await;
         }
     }
@@ -184,7 +184,7 @@ async fn retry_joins_after(leaving: Leaving) {
     let mut other = fleet.caller(leader);
     let reused = json!({"quantity": 2, "buyer": "b"});
     other.write("POST", path, &headers, Some(&reused)).await.expect("sent");
-    // A third one gives up on it in turn: still unknown, never a no.
+    // A third caller times out too, and gets an unknown outcome rather than a refusal.
     let third = fleet.caller(leader).post_within(path, "k", &body, within).await;
     assert_eq!(third.expect("an answer").slug(), "outcome-unknown");
     for follower in fleet.others(leader) {

@@ -3,8 +3,8 @@
 use crate::harness::{Fleet, Plan, SOON, wait_for};
 use serde_json::json;
 
-/// Such a total is lowered in steps. That it has begun changes the revision, and when it was given
-/// up the caller was told of that change, which was his own, and not of what is held.
+/// A spread total is lowered in steps, and the first step changes the revision. An aborted lowering
+/// must report the held units, not a conflict with its own revision.
 #[tokio::test]
 async fn total_set_below_what_is_held_in_several_buckets_is_refused_with_what_is_held() {
     let fleet = Fleet::start(Plan::new(3, 4).calm()).await;

@@ -1,5 +1,5 @@
-//! One campaign: rounds with a seed each for as long as there is time, one campaign at a time so
-//! that memory can be counted; and how bytes are bent.
+//! Runs seeded fuzzing rounds for a fixed time, and mutates bytes. Campaigns run one at a time so
+//! that their memory can be measured.
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::time::{Duration, Instant};
@@ -12,10 +12,10 @@ use rand::{RngExt, SeedableRng};
 #[global_allocator]
 static MEMORY: PeakAlloc = PeakAlloc;
 
-/// The memory of the process is one number, so nothing else may run beside a round.
+/// Memory is measured for the whole process, so rounds must not overlap.
 static TURN: Mutex<()> = Mutex::new(());
 
-/// An ordinary run's time for one campaign.
+/// The default duration of a campaign.
 const SECONDS: u64 = 5;
 
 fn number(variable: &str) -> Option<u64> {
@@ -38,7 +38,7 @@ pub(crate) fn campaign(name: &str, mut round: impl FnMut(&mut SmallRng)) {
     }
     let asked = number("FUZZ_SECONDS");
     let time = Duration::from_secs(asked.unwrap_or(SECONDS));
-    // An ordinary run is the same every time; whoever asks for a long one looks for something new.
+    // The default run is reproducible; a long run explores new seeds.
     let first: u64 = if asked.is_some() { rand::random::<u64>() >> 16 } else { 1 };
     let (began, mut rounds) = (Instant::now(), 0);
     while began.elapsed() < time {
@@ -49,7 +49,7 @@ pub(crate) fn campaign(name: &str, mut round: impl FnMut(&mut SmallRng)) {
     assert!(rounds > 20, "{name}: only {rounds} rounds prove nothing");
 }
 
-/// Runs a step and asserts that it never held more than `bytes_max` beyond what was held before.
+/// Runs a step and asserts that its peak allocation is at most `bytes_max`.
 pub(crate) fn bounded<T>(bytes_max: usize, step: impl FnOnce() -> T) -> T {
     let before = MEMORY.current_usage();
     MEMORY.reset_peak_usage();
@@ -59,7 +59,7 @@ pub(crate) fn bounded<T>(bytes_max: usize, step: impl FnOnce() -> T) -> T {
     done
 }
 
-/// Numbers at which lengths and counters break.
+/// Boundary values for lengths and counters.
 const EDGES: [u64; 14] = [
     0,
     1,
@@ -77,12 +77,12 @@ const EDGES: [u64; 14] = [
     u64::MAX,
 ];
 
-/// A place in something so long.
+/// Picks a random position within `length`.
 pub(crate) fn place(rng: &mut SmallRng, length: usize) -> usize {
     if length == 0 { 0 } else { rng.random_range(0..length) }
 }
 
-/// Bends bytes one to eight times; `others` gives what may be mixed in.
+/// Applies one to eight mutations, which may splice in bytes from `others`.
 pub(crate) fn bend(rng: &mut SmallRng, bytes: &mut Vec<u8>, others: &[Vec<u8>]) {
     for _ in 0..rng.random_range(1..=8) {
         bend_once(rng, bytes, others);

@@ -1,9 +1,9 @@
-//! Hostile bytes: whatever arrives from a disk, a peer, a client or an operator's file is answered
-//! or refused, without a panic and within bounded memory. Valid bytes are bent, cut, mixed and,
-//! where a checksum would stop them at the door, sealed again.
+//! Byte fuzzers. Any input from a disk, peer, client or configuration file is accepted or refused
+//! without a panic and in bounded memory. Valid inputs are mutated, truncated and spliced, and
+//! their checksums are recomputed so that the mutations reach the parsers.
 //!
-//! A few seconds each in an ordinary run. `FUZZ_SECONDS=600 cargo test --test fuzz` gives each so
-//! many; a failure prints its seed, and `FUZZ_SEED=n cargo test --test fuzz NAME` runs that one.
+//! Each target runs for a few seconds, or as set by `FUZZ_SECONDS=600 cargo test --test fuzz`. A
+//! failure prints its seed; `FUZZ_SEED=n cargo test --test fuzz NAME` repeats it.
 #![cfg(not(feature = "sim"))]
 #![allow(missing_docs)]
 

@@ -1,6 +1,6 @@
-//! Whatever comes in is bounded, checked, and answered by the rule that it broke; nothing is done.
-//! The numbers are those of the reported faults. H01, H05 and H06 answer 422 `validation` where the
-//! cases suggest 400: the contract's word for a field that breaks a rule.
+//! Invalid input is refused with the rule that it broke, and changes nothing. H01, H05 and H06
+//! answer 422 `validation` where their reports suggest 400, because the contract uses 422 for an
+//! invalid field.
 //!
 //! Covers these faults of other systems:
 //! - Case H01: Zero and negative quantities (newbee-ltd/newbee-mall #127).
@@ -14,14 +14,14 @@
 //! - Case H13: Slow and silent clients (tokio-rs/axum #2741).
 //! - Case H14: Bodies above their limit (tokio-rs/axum #1703).
 
-// A test that names one answer panics on every other one, known or to come.
+// These tests expect one variant and treat all others alike, including future ones.
 #![allow(clippy::wildcard_enum_match_arm)]
 
 use crate::http_desk::{JSON, Shop};
 use axum::body::Body;
 use axum::http::{Request, StatusCode};
 
-/// Sends it and checks that it is refused with that slug, names that field, and leaves no entry.
+/// Checks that a request is refused with this slug and field, and writes no log entry.
 async fn refused(shop: &Shop, path: &str, body: &str, slug: &str, field: &str) {
     let before = shop.desk.entries();
     let method = if path.matches('/').count() == 3 { "PUT" } else { "POST" };
@@ -42,7 +42,7 @@ async fn refused(shop: &Shop, path: &str, body: &str, slug: &str, field: &str) {
     assert_eq!(shop.desk.entries(), before, "{path} {body} left an entry");
 }
 
-/// The spellings that are JSON and no integer from 1 to 2^53 − 1.
+/// Valid JSON values that are not an integer from 1 to 2^53 − 1.
 const NO_UNITS: [&str; 24] = [
     "-1",
     "-0",
@@ -118,7 +118,7 @@ async fn h01_h05_h06_a_number_is_a_plain_integer_in_range_or_the_field_is_named(
     for spelling in ["01", "+1", "0x1", "1_000", "NaN", "Infinity", "1.", ".5"] {
         refused(&shop, &holds, &format!(r#"{{"quantity":{spelling}}}"#), "malformed", "").await;
     }
-    // In range and too many is the stock's business, not the input's.
+    // A quantity in range but above the stock is a shortage, not invalid input.
     let many = shop.place("shirt", "m", r#"{"quantity":9007199254740991}"#).await;
     assert_eq!(many.slug(), "insufficient-stock");
     let overflow = r#"{"delta":9007199254740991,"reason":"r"}"#;
@@ -250,7 +250,7 @@ async fn unknown_fields_and_null_and_wrong_kinds_are_refused_by_name() {
         refused(&shop, "/v1/items/shirt/adjustments", body, "validation", field).await;
     }
     refused(&shop, "/v1/items/shirt/pause", r#"{"why":1}"#, "validation", "why").await;
-    // Many broken rules are told of, and an answer stays small whatever came in.
+    // The response lists several violations but stays small.
     let many: Vec<String> = (0..5_000).map(|n| format!(r#""f{n}":1"#)).collect();
     let read = shop.place("shirt", "k9", &format!("{{{}}}", many.join(","))).await;
     assert_eq!(read.slug(), "validation");
@@ -335,7 +335,7 @@ async fn h09_ids_are_percent_decoded_exactly_once_and_never_escape_their_segment
         assert_eq!(read.slug(), "malformed", "{wrong}");
         assert_eq!(shop.desk.entries(), before);
     }
-    // An empty name is no item's.
+    // An item name cannot be empty.
     assert_eq!(shop.place("", "k", r#"{"quantity":1}"#).await.slug(), "malformed");
     assert_eq!(shop.get("/v1/items/a/").await.slug(), "not-found");
     assert_eq!(shop.get("/v1//items/a").await.slug(), "not-found");
@@ -443,7 +443,7 @@ async fn h14_a_body_above_the_limit_is_413_and_depth_is_400() {
             assert_eq!(read.header("connection"), Some("close"));
         }
     }
-    // An endless body is given up, not gathered.
+    // An endless body is refused without being buffered.
     let endless =
         futures_util::stream::repeat_with(|| Ok::<_, std::io::Error>(vec![b' '; 1 << 16]));
     let request = Request::builder()
@@ -537,8 +537,7 @@ async fn an_operation_without_its_key_is_told_its_unknown_fields_as_well() {
     assert_eq!(only_key["type"], "/problems/idempotency-key-missing");
 }
 
-/// `make fuzz`, seed 7: a machine came in whose peers were to reach it at `NHR£J`, and the
-/// operation that brought it in waited for it.
+/// A node admitted with an address such as `NHR£J` would stall its join operation.
 #[tokio::test]
 async fn node_comes_from_an_address_that_others_can_reach() {
     let shop = Shop::selling("shirt", 10).await;
@@ -565,8 +564,8 @@ async fn node_comes_from_an_address_that_others_can_reach() {
     }
 }
 
-/// Of the calls of services, those take a key that their own words do not make safe to repeat. The
-/// document says which, and is held to what they answer.
+/// Calls that are not idempotent by themselves need a key. The OpenAPI document must list exactly
+/// those.
 #[tokio::test]
 async fn every_call_that_needs_a_key_says_so_and_no_other_asks_for_one() {
     let shop = Shop::selling("shirt", 10).await;
@@ -592,7 +591,7 @@ async fn every_call_that_needs_a_key_says_so_and_no_other_asks_for_one() {
     assert!(asked.len() >= 15, "{asked:?}");
 }
 
-/// It was passed over, and the definition that it was to protect was replaced.
+/// Ignoring the condition would replace the definition that it protects.
 #[tokio::test]
 async fn a_condition_that_is_not_known_is_refused_and_not_passed_over() {
     let shop = Shop::selling("a", 3).await;

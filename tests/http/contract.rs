@@ -1,5 +1,4 @@
-//! The contract of HTTP v1 against a real ledger: what each call answers, with which status,
-//! headers and problem. The numbers are those of the reported faults.
+//! The contract of HTTP v1 against a real ledger: each call's status, headers, body and problems.
 //!
 //! Covers these faults of other systems:
 //! - Case L11: A lifetime is never endless (woocommerce/woocommerce #21796).
@@ -56,7 +55,7 @@ async fn a_hold_is_placed_extended_confirmed_and_returned() {
     assert_eq!(again.slug(), "extend-budget-spent");
     assert_eq!(again.json()["extends_used"], 1);
 
-    // It lasts as long already: nothing is changed, and no budget is needed for that.
+    // The hold already lasts that long, so the extension changes nothing and uses no budget.
     let shorter = shop.post(&format!("/v1/holds/{id}/extend"), "k3s", r#"{"ttl_ms":1000}"#).await;
     assert_eq!(shorter.status, StatusCode::OK, "{shorter:?}");
     assert_eq!(shorter.json()["expires_at"], "2026-05-01T09:41:00.000Z");
@@ -353,7 +352,7 @@ async fn a_definition_is_read_back_as_it_was_written() {
     let etag = read.header("etag").expect("an ETag");
     let same = shop.call("GET", "/v1/items/shirt", &[("If-None-Match", etag)], "").await;
     assert_eq!((same.status, same.text.as_str()), (StatusCode::NOT_MODIFIED, ""));
-    // One default never breaks a rule that the caller did not name.
+    // A default never conflicts with a rule that the caller set.
     let short = shop.put("short", r#"{"total":1,"hold":{"max_ttl_ms":50}}"#).await;
     assert_eq!(short.json()["hold"]["ttl_ms"], 50);
     let long = shop.put("long", r#"{"total":1,"hold":{"ttl_ms":8000000}}"#).await;
@@ -412,7 +411,7 @@ async fn lists_are_paged_by_a_cursor_and_lose_and_repeat_nothing() {
     }
 }
 
-/// A page of a thousand items with long metadata did not fit between two nodes.
+/// A thousand items with long metadata exceed the size of one peer message.
 #[tokio::test]
 async fn a_long_list_of_items_is_asked_for_in_parts_and_is_whole_and_in_order() {
     let shop = Shop::new();
@@ -629,7 +628,7 @@ async fn i11_every_outcome_has_its_status_and_none_is_a_no_that_is_not_one() {
     assert_eq!(shop.desk.entries(), before);
 }
 
-/// Found by the HTTP fuzzer: a read with a deadline of 1 ms was told that it may have been done.
+/// A read changes nothing, so its timeout is not an unknown outcome.
 #[tokio::test]
 async fn a_read_without_an_answer_is_late_and_never_of_unknown_outcome() {
     let shop = Shop::selling("shirt", 1).await;
@@ -645,8 +644,8 @@ async fn a_read_without_an_answer_is_late_and_never_of_unknown_outcome() {
     }
 }
 
-/// Seed 370 of the simulator: a lowering in steps had begun, its home could not be asked for a
-/// moment, and the caller was told that nothing was taken. The home went on and took it.
+/// The home shard finishes a lowering that has begun, even after a brief outage. The response must
+/// therefore not claim that nothing was taken.
 #[tokio::test]
 async fn a_change_that_has_begun_is_never_told_as_not_taken() {
     let shop = Shop::new();
@@ -658,7 +657,7 @@ async fn a_change_that_has_begun_is_never_told_as_not_taken() {
     let headers = [JSON, ("idempotency-key", "k"), short];
     let call = shop.call("POST", "/v1/items/shirt/adjustments", &headers, lower);
     let cut_off = async {
-        // Its beginning is applied; from the next look on the home has no quorum.
+        // Wait until the first step is applied; the home shard then loses its quorum.
         while shop.desk.entries() < before + 2 {
             tokio::task::yield_now().await;
         }
@@ -717,8 +716,7 @@ async fn readyz_says_why_not_and_what_to_do() {
     assert_eq!(shop.get("/admin/v1/cluster").await.status, StatusCode::OK);
 }
 
-/// Moves by hand were proposed to a cluster of schema version 1, whose older nodes would have
-/// stopped at the entry.
+/// Nodes of schema version 1 would stop at the log entry of a manual transfer.
 #[tokio::test]
 async fn move_by_hand_waits_for_the_schema_version_that_has_it() {
     let shop = Shop::new();
@@ -740,7 +738,7 @@ async fn move_by_hand_waits_for_the_schema_version_that_has_it() {
     assert_eq!(moved.status, StatusCode::OK, "{moved:?}");
 }
 
-/// A removed node's `/v1` answers advised `cluster init`, and its disk was "0 MiB free of 0".
+/// A removed node must not advise `cluster init` or report a disk of 0 MiB.
 #[tokio::test]
 async fn a_removed_node_says_so_on_every_path_and_advises_no_new_cluster() {
     let shop = Shop::new();
@@ -911,7 +909,7 @@ async fn a_layout_keeps_what_its_body_leaves_out() {
     assert_eq!((fewer.status, eu(&fewer)), (StatusCode::OK, [8, 4, 1]), "{fewer:?}");
     let lower = put("2", r#"{"regions":{"eu":{"floor":2}}}"#).await;
     assert_eq!((lower.status, eu(&lower)), (StatusCode::OK, [8, 2, 1]), "{lower:?}");
-    // Nothing is kept of a layout that the caller has not read.
+    // A change cannot build on a layout that the caller has not read.
     let late = put("2", r#"{"regions":{"eu":{"quota":9}}}"#).await;
     assert_eq!(late.slug(), "revision-mismatch");
     let closed = put("3", r#"{"regions":{"eu":{"quota":0}}}"#).await;
@@ -1008,7 +1006,7 @@ async fn the_clients_structs_are_read_by_the_servers_strict_reader() {
     }
 }
 
-/// A read has no key and takes nothing, so its problem speaks of neither.
+/// A read has no key and takes nothing, so its problem mentions neither.
 #[tokio::test]
 async fn a_read_is_never_told_to_retry_with_its_key() {
     let shop = Shop::selling("shirt", 5).await;

@@ -1,4 +1,4 @@
-//! The checked-in contract is the code's, and what it lists is what is mounted.
+//! The checked-in OpenAPI document matches the code and the mounted routes.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,7 @@ use axum::http::StatusCode;
 use holdfast::http::{Route, document_json};
 use serde_json::Value;
 
-/// `make generated` writes it anew.
+/// `make generated` regenerates the document.
 #[test]
 fn the_checked_in_document_equals_the_code() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/openapi.json");
@@ -105,7 +105,7 @@ async fn what_is_not_built_answers_404_and_another_method_405_with_allow() {
     assert!(allow.contains("PUT") && allow.contains("GET") && allow.contains("DELETE"), "{allow}");
 }
 
-/// Every link of the index leads somewhere, and the list of problems names them all.
+/// Every link of the index resolves, and the list of problems is complete.
 #[tokio::test]
 async fn the_root_says_where_to_begin_and_the_problems_are_listed() {
     let shop = Shop::new();

@@ -18,7 +18,7 @@ use holdfast::http::{
 };
 use tokio::sync::oneshot;
 
-/// No wait of these tests is longer.
+/// The deadline of every wait in these tests.
 const PATIENCE: Duration = Duration::from_secs(20);
 
 struct Server {
@@ -76,7 +76,7 @@ impl Server {
         self.thread.take().expect("joined once").join().expect("the server thread ends well");
     }
 
-    /// Waits until so many connections are open.
+    /// Waits until `wanted` connections are open.
     fn until_open(&self, wanted: usize) {
         let began = Instant::now();
         while self.connections.open() != wanted {
@@ -344,15 +344,15 @@ fn a_request_that_does_not_name_its_host_once_and_rightly_is_400_and_nothing_run
         let answer = client.ask(&format!("GET /livez HTTP/1.1\r\nHost: {host}\r\n\r\n"));
         assert!(answer.starts_with("HTTP/1.1 200"), "{host}: {answer}");
     }
-    // HTTP/1.0 knew no Host.
+    // HTTP/1.0 does not require `Host`.
     let mut client = server.connect();
     client.send(b"GET /livez HTTP/1.0\r\n\r\n");
     let answer = client.rest();
     assert!(answer.starts_with("HTTP/1.0 200") || answer.starts_with("HTTP/1.1 200"), "{answer}");
 }
 
-/// RFC 9112 §2.2 allows a recipient to read LF alone as the end of a line. What must not be is that
-/// it hides a second length or a second request from whoever reads CRLF only.
+/// RFC 9112 §2.2 lets a recipient accept a bare LF as a line ending. That must not hide a second
+/// length or request from a proxy that accepts only CRLF.
 #[test]
 fn a_line_that_ends_in_lf_alone_is_read_and_hides_nothing() {
     let server = Server::start(Limits::default());
@@ -418,7 +418,7 @@ fn h14_a_plain_client_reads_its_413_and_its_431() {
     assert!(answer.is_empty() || answer.starts_with("HTTP/1.1 431"), "{answer}");
 }
 
-/// What hyper answers by itself, before any handler sees a request.
+/// Covers the errors that hyper raises before any handler runs.
 #[test]
 fn what_cannot_be_read_as_a_request_is_told_why_in_a_problem() {
     let server = Server::start(Limits::default());
@@ -487,7 +487,7 @@ fn a_client_that_disconnects_after_its_request_finds_its_hold_by_its_key() {
     assert_eq!(server.desk.entries(), before + 2, "one hold, one replay");
 }
 
-/// How a client goes away as soon as it has sent its request.
+/// How a client disconnects right after sending its request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Leaving {
     Close,
@@ -495,8 +495,8 @@ enum Leaving {
     HalfClose,
 }
 
-/// Found by an attack: of such requests a third was lost while it was on its way to another node,
-/// and a client that had only ended its own sending was never answered.
+/// A complete request is processed even if its client disconnects during forwarding. A client that
+/// only half-closes still gets the response.
 #[test]
 fn a_request_sent_whole_is_done_however_its_client_goes_away() {
     let server = Server::start(Limits::default());
@@ -530,7 +530,7 @@ fn a_request_sent_whole_is_done_however_its_client_goes_away() {
             assert!(began.elapsed() < PATIENCE, "{leaving:?}: {arrived} arrived");
             std::thread::yield_now();
         }
-        // The server's one thread has seen by now that the clients went.
+        // These round trips ensure that the server's single thread has seen the disconnects.
         for _ in 0..3 {
             assert!(
                 server.connect().ask("GET /livez HTTP/1.1\r\nhost: h\r\n\r\n").contains("alive")

@@ -1,8 +1,8 @@
 //! The laws of the ledger under random sequences, against an independent model.
 //!
-//! Seeds are fixed, so a run here is a run anywhere; each test prints its own. To try others:
-//! `LAWS_SEED=7 LAWS_CASES=1000 cargo test --test ledger properties`.
-//! proptest shrinks what fails to a short sequence and prints it.
+//! Seeds are fixed and printed. To try others:
+//! `LAWS_SEED=7 LAWS_CASES=1000 cargo test --test ledger properties`. proptest shrinks a failure to
+//! a short sequence and prints it.
 //!
 //! Covers these faults of other systems:
 //! - Case L10: No operation but a hold or a lowering takes stock away (woocommerce/woocommerce
@@ -56,8 +56,8 @@ fn prove<S: Strategy>(cases: u64, floor: u64, strategy: S, run: impl Fn(&S::Valu
     assert!(chosen != cases || answered >= floor, "only {answered} commands were answered");
 }
 
-/// As [`prove`], of runs that tell how often each kind of answer was given: with all cases, those
-/// that must have happened did, five times at least.
+/// As [`prove`], for runs that count their kinds of answers. With the full number of cases, each
+/// required kind must occur at least five times.
 fn prove_all_kinds<S: Strategy<Value = Vec<T>>, T>(
     cases: u64,
     floor: u64,
@@ -235,7 +235,7 @@ fn a_key_is_found_among_thousands_until_its_retention_ends_case_i05() {
     crowds::a_key_is_found_among_thousands_until_its_retention_ends();
 }
 
-/// Law 4.
+/// A buyer's keys and limit are in one bucket.
 #[test]
 fn a_buyer_is_served_by_no_other_bucket_than_its_own() {
     buckets::a_buyer_is_served_by_no_other_bucket_than_its_own();

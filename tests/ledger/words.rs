@@ -1,14 +1,14 @@
-//! The ledger's answers in the words of the golden scripts.
+//! Formats the ledger's answers in the notation of the golden scripts.
 //!
-//! Promises: every field that a rule decides is printed. Never prints what no rule decides: the
-//! wording of a rule, the log index of a hold's last change, the bits of a hold's id.
+//! The notation has every field that a rule decides. It omits message texts, the log index of a
+//! hold's last change, and the bits of a hold's id.
 
 use holdfast::ledger::{
     Answer, Audit, Availability, BucketAudit, Configure, CopyState, Demand, Duty, Foreseen, Found,
     HoldId, HoldState, HoldView, ItemView, Levels, Mode, Receipt, Refusal, SoldOutItem, UnixMs,
 };
 
-/// How a script calls a hold.
+/// Maps a hold's id to its name in the script.
 pub(crate) type Naming<'a> = &'a dyn Fn(&HoldId) -> String;
 
 /// Returns an answer as a script writes it.
@@ -118,7 +118,7 @@ pub(crate) fn view(hold: &HoldView, name: Naming) -> String {
     text
 }
 
-/// Returns the word of a mode.
+/// Returns the name of a mode.
 pub(crate) fn mode(mode: Mode) -> &'static str {
     match mode {
         Mode::Open => "open",
@@ -294,7 +294,7 @@ pub(crate) fn foreseen(foreseen: &Foreseen, name: Naming) -> String {
     }
 }
 
-/// Says whether a refusal is about stock or the buyer's limit.
+/// Returns whether a refusal is about stock or the buyer's limit.
 pub(crate) fn is_about_stock(answer: &Answer) -> bool {
     let Answer::Refused(refusal) = answer else { return false };
     matches!(

@@ -1,6 +1,6 @@
 //! The configuration: precedence, bounds, unknown keys, and the files that ship with it.
 //!
-//! `make generated` writes `config/holdfast.toml` anew.
+//! `make generated` regenerates `config/holdfast.toml`.
 
 use std::path::Path;
 
@@ -155,7 +155,7 @@ fn a_value_at_each_bound_is_taken_and_one_beyond_is_refused() {
         let Some((min, max)) = bounds(&comment) else { continue };
         checked += 1;
         let path = format!("{section}.{name}");
-        // At a bound only a rule between keys may refuse it: never the key's own.
+        // A value at its bound can be refused only by a rule between keys.
         for inside in [min, max] {
             if let Err(error) = from_flags(&[(path.as_str(), &inside.to_string())]) {
                 let own = error.faults.iter().any(|f| !matches!(f, Fault::Contradiction { .. }));
@@ -359,7 +359,7 @@ fn finish_lane_is_a_part_of_the_queue() {
 
 #[test]
 fn environment_of_the_process_holds_only_what_is_ours() {
-    // Set by cargo for every test, and not ours.
+    // Cargo sets this unrelated variable for every test.
     assert!(std::env::var_os("CARGO_MANIFEST_DIR").is_some());
     let environment = holdfast::config::environment();
     assert!(environment.iter().all(|(name, _)| name.starts_with("HOLDFAST_")));

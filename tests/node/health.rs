@@ -1,12 +1,12 @@
-//! Whole nodes in one process, with clocks that lie, disks that fail and a ledger that was tampered
-//! with: what a node does about itself (design §6 Time, §7, §9).
+//! A node's response to wrong clocks, failing disks and a corrupted ledger, with whole nodes in one
+//! process.
 //!
 //! Covers these faults of other systems:
 //! - Case C17: A leader with a hung disk hands over (hashicorp/raft #503).
 //! - Case C20: A clock set back freezes nothing (etcd-io/etcd #12291).
 
 #![cfg(not(feature = "sim"))]
-// A test that names one answer panics on every other one, known or to come.
+// These tests expect one variant and treat all others alike, including future ones.
 #![allow(clippy::wildcard_enum_match_arm)]
 
 use std::collections::BTreeMap;
@@ -111,7 +111,7 @@ impl Cluster {
         self.nodes[node].desk.ask(Request { question, deadline, consistency, hop }).await.outcome
     }
 
-    /// Asks until it is answered: pauses are retried with the same key.
+    /// Submits a command, retrying pauses with the same key.
     async fn answer(&self, node: usize, command: Command) -> Answer {
         eventually("an answer", async || {
             match self.ask(node, Question::from(command.clone())).await {
@@ -225,7 +225,7 @@ async fn a_tampered_leader_hands_over_and_is_built_anew() {
 }
 
 async fn tampered(leads: bool) {
-    // Checkpoints in quick turn, so that the log is purged and a peer's checkpoint is needed.
+    // Frequent checkpoints purge the log, so the repair needs a peer's checkpoint.
     let tune = |config: &mut Config| config.checkpoint.interval_ms = 200;
     let cluster = Plan { nodes: 3, simulated_disks: false, tune }.start().await;
     cluster.open_item().await;
@@ -245,7 +245,7 @@ async fn tampered(leads: bool) {
     let mut key = 0;
     eventually("it is built anew", async || {
         key += 1;
-        // What a tampered leader answers is not to be trusted: its ledger may have noticed itself.
+        // A corrupted leader's answer is unpredictable: its ledger may have detected the damage.
         let question = Question::from(placing(&format!("after {key}"), 600_000));
         drop(cluster.ask((victim + 1) % 3, question).await);
         let digests = &cluster.status(victim).shards[0].digests;
@@ -272,8 +272,8 @@ async fn replicas_of_which_no_majority_is_alike_pause_their_shard() {
     cluster.open_item().await;
     cluster.place(0, "one that will be due", 600_000).await;
     eventually("the pause", async || {
-        // Again and again: a comparison between the two would see one and have it mended, and the
-        // next one the other.
+        // Repeat the corruption, because a comparison between the two writes would repair each
+        // replica separately.
         for (node, units) in [(0, 1), (1, 1 << 20)] {
             let desk = &cluster.nodes[node].desk;
             desk.0.corrupt_for_test(0, |ledger| ledger.corrupt_for_test(&show(), units));

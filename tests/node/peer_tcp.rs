@@ -42,7 +42,7 @@ struct Seen {
     thread: Option<String>,
 }
 
-/// A service that echoes, holds, refuses or drops by the call's kind, and tells the test.
+/// A service that echoes, delays, refuses or drops a call by its kind, and reports it to the test.
 struct Bench {
     seen: mpsc::UnboundedSender<Seen>,
     closed: mpsc::UnboundedSender<()>,
@@ -145,7 +145,7 @@ async fn echo(link: &Link, body: &'static [u8]) -> Result<Bytes, PeerError> {
     link.send(ECHO, Bytes::from_static(body), soon()).await
 }
 
-// Frames by hand: what is on the wire is written down here a second time, on purpose.
+// Frames built by hand, as an independent statement of the wire format.
 
 const HELLO: u8 = 1;
 const WELCOME: u8 = 2;
@@ -207,7 +207,7 @@ async fn ends(socket: &mut TcpStream) -> bool {
     }
 }
 
-/// A raw connection that was welcomed.
+/// Opens a raw connection and completes the handshake.
 async fn welcomed(server: &Server) -> TcpStream {
     let mut socket = TcpStream::connect(server.listener.local_addr()).await.expect("connects");
     socket.write_all(&hello_bytes(&hello())).await.expect("writes");
@@ -276,7 +276,7 @@ async fn a_call_past_its_deadline_is_forgotten_and_its_late_answer_dropped() {
     let (body, reply) = server.held().await;
     assert_eq!(call.await, Err(PeerError::Deadline { sent: true }));
     reply.send(body);
-    // In order behind the late answer.
+    // This answer follows the late one.
     assert_eq!(echo(&link, b"next").await.expect("answered"), "next");
     let counters = network.counters();
     assert_eq!((counters.deadlines, counters.late_answers, counters.dialled), (1, 1, 1));
@@ -389,7 +389,7 @@ async fn a_stranger_is_told_why_and_turned_away() {
     assert_eq!((counters.refused, counters.accepted), (strangers.len() as u64, 0));
 }
 
-/// Whoever takes this for the port of the API saw only a reset connection, and tried again.
+/// A client that mistakes the peer port for the API gets an explanation instead of a reset.
 #[tokio::test]
 async fn an_http_request_is_told_where_the_api_is() {
     let server = server().await;
@@ -459,7 +459,7 @@ async fn a_restarted_peer_is_dialled_again() {
     let error = echo(&link, b"two").await.expect_err("nobody there");
     assert!(matches!(error, PeerError::NotSent(_) | PeerError::Unknown(_)), "{error}");
     let _second = serve(&addr, PeerLimits::default(), spawner_here()).await;
-    // The link may dial once more into the gap; after that it must get through.
+    // One more connection attempt may fail; the next must succeed.
     let mut answered = false;
     for _ in 0..3 {
         answered |= echo(&link, b"three").await.is_ok();
@@ -490,8 +490,8 @@ async fn calls_are_unknown_or_not_sent_as_the_peer_dies() {
 
 #[tokio::test]
 async fn a_frame_that_was_not_written_whole_is_not_sent() {
-    // The peer welcomes and reads no further: so large a body fills the sockets' buffers and
-    // cannot have left as a whole.
+    // The peer stops reading after the handshake. The body exceeds the socket buffers, so it cannot
+    // be sent completely.
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("binds");
     let addr = listener.local_addr().expect("bound").to_string();
     let defaults = PeerLimits::default();
@@ -742,7 +742,7 @@ async fn a_runtime_that_ends_leaves_no_call_waiting() {
     assert!(matches!(sent.await, Err(PeerError::Unknown(_))));
     assert!(matches!(queued.await, Err(PeerError::NotSent(_))));
     shard.join().expect("ends");
-    // Another runtime takes the link up again.
+    // Another runtime can reuse the link.
     echo(&link, b"again").await.expect("answered");
 }
 
@@ -766,7 +766,7 @@ async fn a_conversation_is_held_where_its_service_says() {
     echo(&link, b"where are you?").await.expect("answered");
     let seen = server.seen.recv().await.expect("seen");
     assert_eq!(seen.thread.as_deref(), Some("shard-3"));
-    // The shard's runtime ends: its connections end with it, and the conversation learns of it.
+    // Ending the shard's runtime closes its connections, and the conversation is notified.
     end_to.send(()).expect("the shard waits");
     shard.join().expect("ends");
     server.closed.recv().await.expect("told");

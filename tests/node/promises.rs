@@ -1,5 +1,4 @@
-//! A node that was stopped has forgotten whom it promised what: it waits until that has run out
-//! (design §5, "When memory may answer").
+//! A restarted node has forgotten the leases that it granted, so it waits until they have expired.
 
 #![cfg(not(feature = "sim"))]
 
@@ -26,8 +25,8 @@ async fn leads(node: &Counter) {
     .await;
 }
 
-/// Only the peer port waited: the node itself asked for votes at once, and won them from whoever
-/// had not heard the leader that still counted on this node's last acknowledgement.
+/// Delaying only the peer port is not enough. The node could win an election while the old leader's
+/// lease still relies on this node's last acknowledgement.
 #[tokio::test]
 async fn a_restarted_node_stands_for_election_only_when_its_peer_port_opens() {
     let dir = TempDir::new().expect("a directory");
@@ -41,8 +40,8 @@ async fn a_restarted_node_stands_for_election_only_when_its_peer_port_opens() {
     node.0.stop().await;
 
     let node = open(&config).await;
-    // The port has just opened, and no other task of this thread has had a turn since. A node that
-    // needs no vote but its own would have led long ago.
+    // No other task has run since the port opened. Without the delay, a single voter would already
+    // be leader.
     assert_eq!(node.status().shards[0].role, Role::Follower);
     leads(&node).await;
     node.0.stop().await;

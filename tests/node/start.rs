@@ -1,5 +1,5 @@
-//! A node in this process whose directory is not what it left: it refuses to start, says what
-//! helps, changes nothing, and opens no peer port, so that it votes for nobody (design §7).
+//! A node whose directory was altered refuses to start, reports the remedy and changes nothing. It
+//! opens no peer port, so it cannot vote.
 
 #![cfg(not(feature = "sim"))]
 
@@ -51,7 +51,7 @@ impl Place {
         self.try_open().await.expect("it opens")
     }
 
-    /// Makes a node of a cluster of its own that has written, kept and purged something.
+    /// Creates a single-node cluster that has written, checkpointed and purged entries.
     async fn lived(cluster: &str) -> Place {
         let place = Place::new();
         let desk = place.open().await;
@@ -68,7 +68,8 @@ impl Place {
         place
     }
 
-    /// Starts it: it refuses, in these words, twice, and nothing was changed by it.
+    /// Asserts that the node refuses to start, twice, with these phrases and without changing a
+    /// file.
     async fn refuses(&self, words: &[&str]) {
         let before = contents(self.dir.path());
         for _ in 0..2 {
@@ -91,10 +92,10 @@ impl Place {
         assert_eq!(before.len(), after.len(), "files came or went");
     }
 
-    /// It starts, leads its shard, and has what it had.
+    /// Asserts that the node starts, leads its shard and still has its data.
     async fn starts(&self) {
         let desk = self.open().await;
-        // One that has just begun to lead has not applied its log yet.
+        // A new leader may not have applied its log yet.
         eventually("it serves what it had", async || {
             let shards = desk.status().shards;
             let all = shards.iter().all(|one| one.paused.is_none() && one.figures.items > 0);
@@ -105,7 +106,7 @@ impl Place {
     }
 }
 
-/// Defines an item, until it is answered.
+/// Defines an item, retrying until it is answered.
 async fn define(desk: &Counter, item: &str) {
     let definition = Definition {
         rules: HoldRules { ttl_ms: 600_000, ..HoldRules::default() },
@@ -154,9 +155,7 @@ fn copy_all(from: &Path, to: &Path) {
     }
 }
 
-/// Law 10, seen from the others: whoever comes back under a member's id with another log, wiped or
-/// made anew, is let in on no lane, so that it votes and is appended to nowhere.
-/// Whoever had no part in a cluster, or had one no more, told of a disk of 0 bytes.
+/// A node reports its real disk size before it joins a cluster and after it leaves.
 #[tokio::test]
 async fn the_figures_of_the_disk_are_real_before_during_and_after_a_nodes_part() {
     let place = Place::new();
@@ -175,8 +174,8 @@ async fn the_figures_of_the_disk_are_real_before_during_and_after_a_nodes_part()
     is_real("stopped");
 }
 
-/// Simulator seed 140179: an old word to adopt reached a machine that asked to be let in, which
-/// then entered as one node and went on as another.
+/// A joining machine must refuse a delayed adoption request. Otherwise it joins under one id and
+/// runs under another.
 #[tokio::test]
 async fn machine_that_asks_to_be_let_in_takes_no_other_word_of_who_it_is() {
     let place = Place::new();
@@ -213,7 +212,7 @@ async fn peers_accept_votes_and_appends_from_no_other_pair_of_node_and_log() {
         let shard = (lane != Lane::Forward).then_some(ShardId(0));
         let link = caller.link(to, shard, lane);
         let deadline = holdfast::runtime::now() + Duration::from_secs(20);
-        // No lane knows this kind of call: whoever is let in is told so, or hung up on.
+        // No lane knows this kind of call, so an admitted peer gets an error or is disconnected.
         let answer = link.send(u16::MAX, Vec::new().into(), deadline).await;
         println!("cluster {cluster:x}, node {node}, log {log:x}, {lane:?}: {answer:?}");
         (caller.counters().dial_refusals, answer.err().map(|error| error.to_string()))
@@ -223,7 +222,7 @@ async fn peers_accept_votes_and_appends_from_no_other_pair_of_node_and_log() {
         for (cluster, node, log) in [(0xc1, 2, 3), (0xc1, 3, 2), (0xc1, 2, 0), (0xc2, 2, 2)] {
             let (refusals, words) = ask(cluster, node, log, lane).await;
             let words = words.expect("nobody answers a stranger");
-            // A stranger may ask how it stands, over a connection that is no member's.
+            // A non-member may connect, but only to ask for its own status.
             let is_heard = cluster == 0xc1 && lane == Lane::Forward;
             let at_the_door = u64::from(!is_heard);
             assert_eq!(refusals, at_the_door, "node {node} with log {log} on {lane:?}: {words}");
@@ -233,7 +232,7 @@ async fn peers_accept_votes_and_appends_from_no_other_pair_of_node_and_log() {
     desk.0.stop().await;
 }
 
-/// Knocks at a peer port until it opens, and tells how often it was refused before.
+/// Connects to a peer port until it opens. Returns the number of refused attempts.
 async fn refusals_before_it_opens(place: &Place) -> usize {
     let mut refused = 0;
     eventually("the peer port opens", async || {
@@ -248,8 +247,7 @@ async fn refusals_before_it_opens(place: &Place) -> usize {
     .await
 }
 
-/// It has forgotten whom it promised what, so it waits until every lease has run out that it may
-/// have granted before it stopped.
+/// A restarted node waits until every lease that it may have granted has expired.
 #[tokio::test]
 async fn peer_port_with_a_log_opens_after_the_election_timeout() {
     let mut place = Place::lived("c1").await;
@@ -283,7 +281,7 @@ const NEVER_VOTES: [&str; 2] = ["it must not vote under this id", "docs/operatio
 async fn a_byte_flipped_in_the_synced_log_keeps_the_node_from_starting() {
     let place = Place::lived("c1").await;
     let log = contents(&place.path("log"));
-    // The middle of what was written: synced, and acknowledged.
+    // Damage the middle of the synced, acknowledged data.
     let used = |bytes: &[u8]| bytes.iter().rposition(|byte| *byte != 0).unwrap_or(0);
     let mut segments = log.iter().filter(|(path, _)| path.extension().is_some_and(|e| e == "seg"));
     let (path, sound) = segments.find(|(_, bytes)| used(bytes) > 0).expect("a segment");
@@ -328,13 +326,13 @@ async fn page_databases_of_another_cluster_keep_the_node_from_starting() {
     place.starts().await;
 }
 
-/// Found by an attack: such a node called itself empty, and let itself be founded anew, alone.
+/// A node that took itself for empty could be founded again as a separate cluster.
 #[tokio::test]
 async fn a_node_that_lost_its_members_is_not_taken_for_a_new_one() {
     let place = Place::lived("c1").await;
     fs::rename(place.path("members"), place.path("elsewhere")).expect("it is moved");
     place.refuses(&["`members` is missing", "copy `members` from", "any other node"]).await;
-    // The log alone says it, too.
+    // The log alone also shows that the node is not new.
     fs::rename(place.path("shard-0"), place.path("pages")).expect("it is moved");
     place.refuses(&["`members` is missing"]).await;
     fs::rename(place.path("pages"), place.path("shard-0")).expect("it is moved back");
@@ -355,7 +353,7 @@ async fn a_node_that_was_adopted_and_never_began_starts_and_may_begin() {
     place.starts().await;
 }
 
-/// The words of the refusal rely on it.
+/// The advice in the refusal depends on this.
 #[tokio::test]
 async fn the_members_file_is_the_same_on_every_node() {
     let places = [Place::new(), Place::new(), Place::new()];

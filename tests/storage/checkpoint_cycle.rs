@@ -380,7 +380,7 @@ async fn a_receive_that_a_crash_cut_is_not_there_after_the_restart_c12(site: Sit
     book.checkpoint(&checkpoints).await;
     let mut receiver = checkpoints.begin_receive().await.expect("begins");
     receiver.write(vec![(key(2), vec![1])]).await.expect("writes");
-    // A crash: nothing of this process runs any more.
+    // Simulate a crash: no destructor runs.
     std::mem::forget(receiver);
     let checkpoints = site.open().await;
     assert!(!matches!(checkpoints.place(Turn::B), Place::Good(_)));

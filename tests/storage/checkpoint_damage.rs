@@ -1,4 +1,4 @@
-//! Damage at rest to one page database, on real files: it is seen, named, and costs only itself.
+//! Damage to one page database on real files is detected and reported, and leaves the other usable.
 //!
 //! Covers these faults of other systems:
 //! - Case S07: A torn store is cut, a damaged one refuses (spacejam/sled #1533).
@@ -57,7 +57,7 @@ fn flip(path: &Path, at: u64) {
     file.write_all_at(&[byte[0] ^ 0x20], at).expect("writes");
 }
 
-/// Starts the shard and says whose pages it found: the newer's or the older's.
+/// Starts the shard and returns which database it loaded: the newer or the older.
 async fn start_finds(sound: &Sound, what: &str) -> Option<&'static str> {
     let checkpoints = sound.site.open().await;
     let (turn, _, pages) = start(&checkpoints).await?;
@@ -175,7 +175,7 @@ fn missing_added_emptied_and_swapped_files_are_damage_s07() {
                         length.saturating_sub(4_096),
                     )
                     .expect("x");
-                    // A page of zeros at the end may be what was there: make sure of a difference.
+                    // The last page may already have been zeros, so force a difference.
                     file.write_all_at(&[0xa5], length - 1).expect("x");
                 }),
             ),
@@ -306,8 +306,8 @@ fn leftovers_of_a_crash_are_removed_at_the_start() {
     });
 }
 
-/// What the seal protects from, should it ever be wrong: sled shown damaged bytes. Here each damage
-/// is sealed as if it had been so when the database was closed.
+/// Tests the checks behind the seal: each damaged database is resealed, so sled reads the bad
+/// bytes.
 #[test]
 fn damage_under_a_valid_seal_is_found_by_sled_or_by_the_digest() {
     run(async {

@@ -1,4 +1,4 @@
-//! Crashes, damage, disk errors and given-up futures, by seed.
+//! Seeded crashes, damage, disk errors and dropped futures.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -11,8 +11,7 @@ use holdfast::storage::checkpoint::{CheckpointError, Checkpoints, PageDesk, Plac
 use holdfast::storage::pages::sim_store::SimDamage;
 use holdfast::storage::pages::{PageStore, SimPages};
 
-/// One node's life with one shard: what the log may have been purged up to, and every state that
-/// was ever cut.
+/// The history of one shard: the log's possible purge point, and every state ever cut.
 struct Life {
     site: Site,
     dice: Dice,
@@ -26,8 +25,7 @@ impl Life {
         Life { site, dice: Dice(seed), book: Book::default(), purged: 0, cuts: BTreeMap::new() }
     }
 
-    /// Starts, checks what is found, and goes on from there as if the log had led to the newest
-    /// state again.
+    /// Starts the shard, checks the loaded state, and simulates a log replay to the newest state.
     async fn start(&mut self, seed: u64) -> Checkpoints {
         let checkpoints = self.site.open().await;
         let newest = self.book.clone();
@@ -37,7 +35,7 @@ impl Life {
                 assert_eq!(self.cuts.get(&index), Some(&digest(&pages)), "seed {seed}");
                 assert!(index >= self.purged, "seed {seed}: {index} < {}", self.purged);
                 self.book = Book { index, pages, ..Book::default() };
-                // The log leads on: every page may have changed since.
+                // The replay may have changed any page.
                 for (key, value) in newest.pages {
                     self.book.put(key, value);
                 }
@@ -59,7 +57,7 @@ impl Life {
         self.cuts.insert(self.book.index, digest(&self.book.pages));
     }
 
-    /// Writes a checkpoint and crashes somewhere in it, or not. Returns whether it was finished.
+    /// Writes a checkpoint, possibly with a crash. Returns whether it finished.
     async fn checkpoint(&mut self, checkpoints: &Checkpoints) -> bool {
         self.book.shake(&mut self.dice, 15, 40);
         self.cut();
@@ -95,7 +93,7 @@ async fn live(site: Site, seed: u64, rounds: u64) {
         }
         checkpoints.settle().await.expect("settles");
         let good = |turn| matches!(checkpoints.place(turn), Place::Good(_));
-        // One loss at a time is what two databases survive.
+        // Two databases survive only one loss at a time.
         if let Site::Sim(pages) = &life.site
             && !crashed
             && good(Turn::A)

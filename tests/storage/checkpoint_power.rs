@@ -1,6 +1,6 @@
-//! Power cuts on a real file system: copies of a loop-mounted ext4 image, which hold only what the
-//! file system has really written. Needs root, loop devices and `mkfs.ext4`; without them it says
-//! loudly that it proved nothing.
+//! Power cuts on a real file system. A copy of a loop-mounted ext4 image holds only the data that
+//! reached the device. Needs root, loop devices and `mkfs.ext4`, and reports that it was skipped
+//! without them.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -15,13 +15,13 @@ fn call(program: &str, arguments: &[&str]) {
     assert!(status.success(), "{program} {arguments:?}: {status}");
 }
 
-/// Tells whether a program succeeds; says nothing.
+/// Runs a program silently and returns whether it succeeded.
 fn quiet(program: &str, arguments: &[&std::ffi::OsStr]) -> bool {
     let done = Command::new(program).args(arguments).output();
     done.is_ok_and(|output| output.status.success())
 }
 
-/// Tells whether an image can be made and mounted here.
+/// Returns whether an image can be created and mounted.
 fn can_mount() -> bool {
     let temp = tempfile::tempdir().expect("a directory");
     let image = temp.path().join("image");
@@ -34,7 +34,7 @@ fn can_mount() -> bool {
         && quiet("umount", &["-l".as_ref(), at.as_os_str()])
 }
 
-/// How often a copy of the disk is tried.
+/// The limit on attempts to copy the disk.
 const ATTEMPTS_MAX: usize = 100;
 
 /// An image that is mounted until this is dropped.
@@ -60,9 +60,8 @@ async fn open(at: &Path) -> Checkpoints {
     Checkpoints::open(std::sync::Arc::new(store), origin(), desk).await.expect("opens")
 }
 
-/// Copies a disk that is in use as it is at one moment. The system writes to it whenever it likes,
-/// and a copy takes a while: one that has bytes of different moments is no disk after a power cut.
-/// Two copies in a row that are the same have those of the moment between them.
+/// Takes a point-in-time copy of a mounted image. The kernel may write during a copy, which would
+/// give a state that no power cut produces. Two equal consecutive copies rule that out.
 fn photograph(image: &Path, dir: &Path) -> PathBuf {
     let (first, second) = (dir.join("copy"), dir.join("copy-again"));
     let copy = |to: &Path| {
@@ -78,7 +77,7 @@ fn photograph(image: &Path, dir: &Path) -> PathBuf {
     panic!("the disk was written to all the time")
 }
 
-/// Cuts the power now, starts from what is left, and says what was found.
+/// Simulates a power cut, starts from the remaining data and checks the result.
 async fn after_power_cut(image: &Path, dir: &Path, expected: &Book, what: &str) {
     let copy = photograph(image, dir);
     let mount = Mount::of(&copy, dir.join("after"));

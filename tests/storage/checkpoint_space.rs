@@ -1,4 +1,4 @@
-//! S01 and S02 in small: the databases' files settle though pages are written for ever.
+//! The databases' files stop growing although pages are rewritten indefinitely.
 //!
 //! Covers these faults of other systems:
 //! - Case S01: The disk does not grow without data (spacejam/sled #1333).
@@ -27,7 +27,7 @@ fn files_settle_when_the_same_pages_are_written_for_ever_s01() {
             let header = book.checkpoint(&checkpoints).await;
             let bytes = checkpoints.bytes_on_disk().expect("looks");
             peak = peak.max(bytes[0]).max(bytes[1]);
-            // One checkpoint may pass the bound before the next into that place is written whole.
+            // One checkpoint may exceed the bound before the next rewrites that database.
             let bound = 4 * header.page_bytes + (64 << 20) + 2 * header.page_bytes + (16 << 20);
             assert!(bytes[0] <= bound && bytes[1] <= bound, "at {number}: {bytes:?} > {bound}");
         }

@@ -203,7 +203,7 @@ fn a_start_gives_the_ballast_up_when_a_copy_of_the_largest_database_may_not_fit(
         let did = ballast.release_for_start().expect("looks");
         assert_eq!((did, ballast.is_there()), (given, !given), "{database}, {free}");
     }
-    // As small as the databases are, the room of a ballast is kept free for them.
+    // Even tiny databases have a ballast's worth of space reserved.
     let disk = sim();
     let ballast = Ballast::new(Arc::new(disk.clone()), DIR, 40 << 20);
     assert!(ballast.restore().expect("writes"));

@@ -14,7 +14,7 @@ use holdfast::ledger::ShardId;
 use holdfast::storage::log::Record;
 use holdfast::storage::{Choice, SimDisk};
 
-/// As many subsets are tried exhaustively for one crash point; above it a seeded sample.
+/// Up to this many subsets per crash point are tried exhaustively; more are sampled.
 const SUBSETS_MAX: usize = 256;
 
 /// Calls `each` with every disk that a power cut may leave, or with a sample of them.
@@ -100,7 +100,7 @@ fn s04_everything_acknowledged_survives_a_process_kill_at_every_step() {
             let opened = open(&disk, &small()).unwrap_or_else(|e| panic!("{what}: {e}"));
             let seen = assert_prefix(&opened.observe(), &prefixes, progress, &what);
             drop(opened);
-            // What the first open believed is durable: a power cut right after it changes nothing.
+            // The state recovered by the first open is durable across another power cut.
             each_power_cut(&disk, seed, |after, how| {
                 let again = open(&after, &small()).expect("whole");
                 assert_eq!(again.observe(), seen, "{what}, then {how}");
@@ -123,7 +123,7 @@ fn s13_a_second_and_third_crash_after_a_torn_tail_lose_nothing() {
             let trace = trace(seed * 10 + round, 8, &mut unused);
             let prefixes = prefixes(&model, &trace);
             let before = disk.operations();
-            // How far this round comes is drawn from the seed.
+            // The seed decides where this round crashes.
             disk.power_off_after((seed * 7919 + round * 104_729) % 40);
             let progress = write(&disk, &mut opened, &trace);
             assert!(disk.operations() > before);

@@ -1,5 +1,5 @@
-//! The log at rest, damaged: every flipped byte, every cut, every lost file, another log's files.
-//! Nothing is ever silent, and no refusal changes a byte.
+//! Damage to a closed log: flipped bytes, truncations, lost files and another log's files. No
+//! damage goes unnoticed, and no refusal changes a byte.
 //!
 //! Covers these faults of other systems:
 //! - Case C02: A voter with an empty disk does not vote (databendlabs/openraft #1535).
@@ -42,7 +42,7 @@ fn image(disk: &SimDisk) -> Vec<(PathBuf, Option<Vec<u8>>)> {
     disk.files().into_iter().map(|path| (path.clone(), disk.contents(&path))).collect()
 }
 
-/// What opening a damaged log came to.
+/// The result of opening a damaged log.
 #[derive(Debug, PartialEq, Eq)]
 enum Verdict {
     Intact,
@@ -105,14 +105,14 @@ fn s07_a_flipped_byte_before_the_last_sync_is_found_without_the_side_file() {
     let trace = trace(seed, 12, &mut model);
     let mut opened = open(&disk, &small()).expect("whole");
     write(&disk, &mut opened, &trace);
-    // The power goes before the kernel has written any slot: only the frames know.
+    // The power fails before any sync slot is written, so only the frames record the syncs.
     let bare = disk.after_power_cut(&mut |choice, versions| match choice {
         Choice::Sector(path, _) if path.ends_with("synced") => None,
         Choice::Sector(..) | Choice::Length(_) | Choice::Name(_) => Some(versions - 1),
     });
     let all = prefixes(&Model::default(), &trace);
     let last_group = frames_of(&vec![trace.last().expect("groups").clone()]);
-    // The frames of the very last sync have nobody to vouch for them but the slot that was lost.
+    // Only the lost slot recorded that the last group of frames was synced.
     let expected = &all[all.len() - 1 - last_group..];
     let mut damaged = 0;
     for path in bare.files().iter().filter(|path| is_segment(path)) {
@@ -154,7 +154,7 @@ fn c02_lost_files_are_never_taken_for_an_empty_log() {
         let bad = disk.fork();
         bad.lose(path);
         let verdict = judge(&bad, std::slice::from_ref(&model), &path.display().to_string());
-        // The last is a spare, which nobody misses.
+        // The last segment is a spare and may be missing.
         let right = if place == segments.len() - 1 { Verdict::Intact } else { Verdict::Damaged };
         assert_eq!(verdict, right, "without {}", path.display());
     }

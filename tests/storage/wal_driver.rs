@@ -45,7 +45,7 @@ async fn until(what: &str, condition: impl Fn() -> bool) {
     }
 }
 
-/// Appends and returns what tells of the sync.
+/// Appends an entry and returns the receiver of its sync notification.
 fn append(log: &ShardLog, index: u64, payload: &[u8]) -> oneshot::Receiver<std::io::Result<()>> {
     let (sender, synced) = oneshot::channel();
     let done = Box::new(move |outcome| drop(sender.send(outcome)));
@@ -105,7 +105,7 @@ fn a_drain_costs_one_sync_and_completes_in_the_order_of_the_calls() {
         let last = append(&log, log.state().last.map_or(0, |last| last.index.0 + 1), b"last");
         synced(last).await;
         assert_eq!(*order.lock(), (0..60).collect::<Vec<u64>>());
-        // One for the first, one for the sixty, and one for the last if it came too late for them.
+        // One sync for the first append, one for the sixty, and possibly one for the last.
         let health = node.health();
         assert!((2..=3).contains(&health.syncs), "{health:?}");
         assert!(disk.syncs() - before <= 3, "and nothing else was synced");
@@ -174,7 +174,7 @@ fn s10_a_failed_sync_or_write_ends_the_log_and_is_never_tried_again() {
     }
 }
 
-/// Fills a disk and appends until the log waits for room; returns what was asked and not answered.
+/// Fills a disk and appends until the log waits for space. Returns the pending appends.
 async fn until_it_waits_for_room(
     disk: &SimDisk,
     node: &NodeLog,
@@ -208,7 +208,7 @@ fn s10_a_log_without_room_waits_and_goes_on_by_itself_when_there_is_room() {
         for done in &mut waiting {
             assert!(done.try_recv().is_err(), "told before it was durable");
         }
-        // Half a segment is no room.
+        // Half a segment is not enough space.
         disk.set_capacity(Some(disk.used_bytes() + small().segment_bytes / 2));
         until("it waits on", || {
             node.health().waits_for_room.is_some_and(|time| time > Duration::from_millis(250))
@@ -348,7 +348,7 @@ fn index_truncated_and_appended_in_one_queue_reads_as_the_second() {
         let (sender, done) = oneshot::channel();
         let hang = disk.clone();
         let first = Box::new(move |outcome| {
-            // The next drain stands still: only the first append has been told of its place.
+            // Block the next drain, so that only the first append has a file position.
             hang.set_hung(true);
             drop(sender.send(outcome));
         });
@@ -365,7 +365,7 @@ fn index_truncated_and_appended_in_one_queue_reads_as_the_second() {
         disk.set_hung(false);
         synced(again).await;
         cut.await.expect("no panic").expect("durable");
-        // The tail keeps nothing: this comes from the segment.
+        // The in-memory tail is empty, so this read comes from the segment.
         assert_eq!(log.read(0..1, 100).expect("file"), [entry(1, 0, b"second")]);
         node.close().await.expect("healthy");
     });

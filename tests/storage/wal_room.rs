@@ -1,5 +1,4 @@
-//! What the node's log waits for and what it keeps: the age of what waited for room on a full disk,
-//! and segments that nobody needs.
+//! The age of appends that waited for disk space, and the removal of unused segments.
 
 #![cfg(not(feature = "sim"))]
 
@@ -35,8 +34,8 @@ async fn append(log: &ShardLog, index: u64) {
     synced.await.expect("told").expect("durable");
 }
 
-/// A node whose disk had been full for longer than `log.dead_ms` ended itself when there was room:
-/// what had waited looked like a disk that hangs.
+/// Time spent waiting for space must not count towards `log.dead_ms`. Otherwise the node would stop
+/// for a hung disk just when space returns.
 #[test]
 fn an_append_that_waited_for_room_is_as_old_as_the_room() {
     Rt::new(1).block_on(async {
@@ -45,7 +44,8 @@ fn an_append_that_waited_for_room_is_as_old_as_the_room() {
         let log = node.shard(ShardId(0));
         until("the spare", || node.health().spares == 1).await;
         disk.set_capacity(Some(disk.used_bytes()));
-        // Whoever is told after the wait holds the log's thread, so that there is time to look.
+        // The first callback after the wait blocks the log's thread, so the test can inspect the
+        // log.
         let is_full = Arc::new(AtomicBool::new(false));
         let (held, is_held) = mpsc::channel();
         let mut holders = Vec::new();
@@ -91,8 +91,7 @@ fn an_append_that_waited_for_room_is_as_old_as_the_room() {
     });
 }
 
-/// A shard that lost a long tail to another leader and then fell silent would have kept the
-/// segments of that tail, and all behind them, until it was as long again.
+/// An idle shard whose long tail was truncated must not keep that tail's segments, or later ones.
 #[test]
 fn a_segment_is_not_kept_for_entries_that_were_truncated() {
     let open = |disk: &SimDisk| NodeLog::open(disk.mount(), &dir(), UUID, small()).expect("whole");
@@ -119,7 +118,7 @@ fn a_segment_is_not_kept_for_entries_that_were_truncated() {
             until("removal", || node.health().segments == 1).await;
             node.close().await.expect("healthy");
 
-            // The segment that is left tells of entries that were truncated and are in none.
+            // The remaining segment refers to truncated entries that no segment holds.
             let node = open(&disk);
             let quiet = node.shard(ShardId(1));
             assert_eq!(quiet.state().last, Some(position(1, 2)));

@@ -6,7 +6,7 @@
 pub(super) struct Source {
     /// Its path from the root, with `/`.
     pub(super) path: String,
-    /// As it is.
+    /// The unchanged text.
     pub(super) text: String,
     /// With comments and literals blanked; lines and columns stay where they are.
     pub(super) code: String,
@@ -31,18 +31,18 @@ impl Source {
         String::from_utf8(bytes.collect()).expect("blanked code is ASCII")
     }
 
-    /// Takes the file for one of tests, whatever its name says.
+    /// Treats the whole file as test code, whatever its name.
     pub(super) fn mark_as_tests(&mut self) {
         self.shipped = blank(&self.code, 0, self.code.len());
     }
 }
 
-/// Tells a file that is never shipped by its path.
+/// Returns whether a path belongs to a test-only file.
 fn is_all_tests(path: &str) -> bool {
     path.starts_with("tests/") || path.ends_with("/tests.rs") || path.contains("/tests/")
 }
 
-/// Returns the line (from 1) of a place in the code.
+/// Returns the line number, from 1, of a byte offset.
 pub(super) fn line_of(code: &str, at: usize) -> usize {
     code[..at].bytes().filter(|b| *b == b'\n').count() + 1
 }
@@ -56,8 +56,8 @@ fn blank(code: &str, from: usize, to: usize) -> String {
     String::from_utf8(blanked.collect()).expect("blanked code is ASCII")
 }
 
-/// Returns the code with every comment, string and character literal blanked, and every byte that
-/// is not ASCII replaced, so that places in it are places in the text.
+/// Blanks comments and string and character literals, and replaces non-ASCII bytes. Offsets stay
+/// the same as in the text.
 fn blank_comments_and_literals(text: &str) -> String {
     let bytes = text.as_bytes();
     let mut code: Vec<u8> = bytes.iter().map(|b| if b.is_ascii() { *b } else { b'?' }).collect();
@@ -69,7 +69,7 @@ fn blank_comments_and_literals(text: &str) -> String {
             code[at..end].iter_mut().filter(|b| **b != b'\n').for_each(|b| *b = b' ');
             at = end;
         } else if is_word(bytes[at]) {
-            // A word is passed over whole, so that the `r` of `for"…"` begins no raw string.
+            // Skip whole words, so that the `r` of `for"…"` does not begin a raw string.
             while at < bytes.len() && is_word(bytes[at]) {
                 at += 1;
             }
@@ -80,7 +80,7 @@ fn blank_comments_and_literals(text: &str) -> String {
     String::from_utf8(code).expect("blanked code is ASCII")
 }
 
-/// Tells a byte that may stand in a word.
+/// Returns whether a byte can be part of an identifier.
 pub(super) fn is_word(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || byte == b'_'
 }
@@ -150,7 +150,7 @@ fn block_comment_end(bytes: &[u8], start: usize) -> usize {
     bytes.len()
 }
 
-/// Returns the place behind the bracket that closes the one at `open`.
+/// Returns the offset after the bracket that closes the one at `open`.
 pub(super) fn closing(code: &str, open: usize) -> usize {
     let mut depth = 0_usize;
     for (at, byte) in code.bytes().enumerate().skip(open) {
@@ -168,7 +168,7 @@ pub(super) fn closing(code: &str, open: usize) -> usize {
     code.len()
 }
 
-/// Returns where the item that begins here ends: behind its block or its semicolon.
+/// Returns the offset after the block or semicolon that ends this item.
 fn item_end(code: &str, mut at: usize) -> usize {
     let bytes = code.as_bytes();
     while at < bytes.len() {
@@ -182,7 +182,7 @@ fn item_end(code: &str, mut at: usize) -> usize {
     bytes.len()
 }
 
-/// Returns the attributes `#[cfg(…)]` that stand for tests only: (where, where they end).
+/// Returns the start and end offsets of test-only `#[cfg(…)]` attributes.
 fn test_attributes(code: &str) -> Vec<(usize, usize)> {
     let mut found = Vec::new();
     for (at, _) in code.match_indices("#[cfg(") {
@@ -216,7 +216,7 @@ pub(super) fn test_modules(code: &str) -> Vec<String> {
     names
 }
 
-/// Returns every place where `name` stands as a whole word.
+/// Returns the offsets at which `name` occurs as a whole word.
 pub(super) fn words<'a>(code: &'a str, name: &'a str) -> impl Iterator<Item = usize> + 'a {
     code.match_indices(name).map(|(at, _)| at).filter(move |at| {
         let bytes = code.as_bytes();

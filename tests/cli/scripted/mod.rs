@@ -1,13 +1,13 @@
 //! A tiny HTTP server on the loopback that plays a script: one step a request, in order.
 //!
-//! It keeps every request that it got, so that a test can say what was sent.
+//! The server records every request for the test to inspect.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex, mpsc};
 use std::thread;
 
-/// What the server does with one request.
+/// The server's reaction to one request.
 pub(crate) enum Step {
     /// Answers with a status, headers and a body.
     Answer(u16, Vec<(&'static str, String)>, String),
@@ -17,7 +17,7 @@ pub(crate) enum Step {
     Silence,
 }
 
-/// A request as it came.
+/// A received request.
 #[derive(Debug, Clone)]
 pub(crate) struct Got {
     /// Method and path.
@@ -42,7 +42,7 @@ pub(crate) struct Scripted {
 }
 
 impl Scripted {
-    /// Starts a server that plays these steps; beyond them it breaks every connection.
+    /// Starts a server that plays these steps, then closes every further connection.
     pub(crate) fn start(steps: Vec<Step>) -> Scripted {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port");
         let address = listener.local_addr().expect("an address");
@@ -126,7 +126,7 @@ pub(crate) fn json(status: u16, body: &str) -> Step {
     Step::Answer(status, vec![("content-type", "application/json".into())], body.to_owned())
 }
 
-/// A problem of Holdfast's.
+/// A problem response in Holdfast's format.
 pub(crate) fn problem(status: u16, slug: &str) -> Step {
     let body = format!(r#"{{"type":"/problems/{slug}","status":{status},"detail":"as scripted"}}"#);
     Step::Answer(status, vec![("content-type", "application/problem+json".into())], body)

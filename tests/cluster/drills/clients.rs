@@ -12,18 +12,18 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
-/// How long a node lets a client be slow, in ms.
+/// The node's timeout for slow clients, in ms.
 const PATIENCE_MS: u64 = 1_000;
 
-/// Asks for as many descriptors as the system gives.
+/// Raises the limit on open files as far as the system allows.
 fn many_descriptors() {
     let limit = getrlimit(Resource::Nofile);
     let wanted = Rlimit { current: limit.maximum, maximum: limit.maximum };
-    // Fewer may do as well: the test says so when they do not.
+    // A lower limit may be enough; the test reports it otherwise.
     let _ = setrlimit(Resource::Nofile, wanted);
 }
 
-/// Asks until there is a definite answer: what is shed is asked again, and its time counts.
+/// Retries until the response is definite. Retries of shed requests count towards the latency.
 async fn insist(caller: &mut Caller, path: &str, key: &str, body: &Value) -> Answer {
     let until = Instant::now() + SOON;
     loop {
@@ -35,7 +35,7 @@ async fn insist(caller: &mut Caller, path: &str, key: &str, body: &Value) -> Ans
     }
 }
 
-/// Places and releases for a while, and returns the time that 99 of 100 calls took at most.
+/// Places and releases holds, and returns the p99 latency.
 async fn normal_load(fleet: &Fleet, calls: usize, run: &str) -> Duration {
     let mut tasks = JoinSet::new();
     for task in 0..8_usize {
@@ -66,7 +66,7 @@ async fn normal_load(fleet: &Fleet, calls: usize, run: &str) -> Duration {
     took[took.len() * 99 / 100]
 }
 
-/// What a slow client sends at once, and then byte by byte.
+/// The part of a request at which a client slows down.
 #[derive(Clone, Copy)]
 enum Slow {
     Silent,
@@ -74,7 +74,7 @@ enum Slow {
     Body,
 }
 
-/// Opens a connection, is slow on it, and returns how long the node bore that.
+/// Opens a slow connection and returns how long the node kept it open.
 async fn be_slow(mut caller: Caller, slow: Slow) -> Duration {
     let from = Instant::now();
     let stream = caller.connected().await.expect("the node takes connections");
@@ -92,7 +92,7 @@ async fn be_slow(mut caller: Caller, slow: Slow) -> Duration {
         assert!(from.elapsed() < SOON, "a slow client is borne for ever");
         match timeout(Duration::from_millis(200), stream.read(&mut read)).await {
             Ok(Ok(0) | Err(_)) => alive = false,
-            // Told why, and closed after that.
+            // The node sends an error response before it closes.
             Ok(Ok(_)) => {}
             Err(_) => {
                 let drop = matches!(slow, Slow::Head | Slow::Body);
@@ -132,14 +132,14 @@ async fn silent_and_slow_clients_are_closed_in_time_and_disturb_nobody() {
     assert!(borne[0] >= Duration::from_millis(PATIENCE_MS / 2), "closed before their time");
     assert!(longest < Duration::from_secs(10), "borne for {longest:?}");
     assert!(beside < alone * 10 + Duration::from_millis(100), "{beside:?}, alone {alone:?}");
-    // And afterwards everything is as it was.
+    // Normal service continues afterwards.
     let after = normal_load(&fleet, 800, "after").await;
     assert!(after < alone * 10 + Duration::from_millis(100), "{after:?}, alone {alone:?}");
     fleet.settle().await;
     fleet.audit("ticket").await;
 }
 
-/// Thousands of idle connections within their time are kept, and served when they speak.
+/// Thousands of idle connections stay open until their timeout, and can be used again.
 #[tokio::test]
 async fn thousands_of_idle_connections_are_kept_and_served() {
     many_descriptors();
@@ -148,7 +148,7 @@ async fn thousands_of_idle_connections_are_kept_and_served() {
     let mut idle = Vec::new();
     for n in 0..rounds(2_400) {
         let mut caller = fleet.caller(1 + n % 3);
-        // Idle is who has spoken; who never does is silent, and borne for less long.
+        // A connection is idle only after its first request; until then a shorter timeout applies.
         assert_eq!(caller.get("/livez").await.expect("an answer").status, 200);
         idle.push(caller);
     }

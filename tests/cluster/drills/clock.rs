@@ -1,5 +1,5 @@
-//! A real node whose wall clock lies, by libfaketime. Without that library the tests say loudly
-//! that they prove nothing.
+//! A real node with a wrong wall clock, set by libfaketime. Without that library the tests report
+//! that they were skipped.
 //!
 //! Covers these faults of other systems:
 //! - Case C20: A clock set back freezes nothing (etcd-io/etcd #12291).
@@ -22,7 +22,7 @@ fn faketime() -> Option<PathBuf> {
     paths.into_iter().find(|path| path.is_file())
 }
 
-/// The wall clock of a node, as a file that libfaketime reads at every look.
+/// A node's wall clock: a file that libfaketime reads on every call.
 struct Clock(PathBuf);
 
 impl Clock {
@@ -64,7 +64,7 @@ async fn leads_anything(fleet: &Fleet, node: usize) -> bool {
     false
 }
 
-/// Case C20 on real processes. Everywhere an operator looks it is said.
+/// Case C20 on real processes. Every status report shows the wrong clock.
 #[tokio::test]
 async fn node_with_a_wrong_clock_does_not_lead_and_reports_it() {
     let seed = seed();
@@ -74,7 +74,7 @@ async fn node_with_a_wrong_clock_does_not_lead_and_reports_it() {
     let buying = Buying::start("ticket", fleet.all_http(), 8, seed);
     buying.wait_grants(30).await;
     let leader = fleet.leader_of("ticket").await;
-    // Within the bound nothing happens; then it is set behind by an hour.
+    // An offset within the bound has no effect. The clock is then set back by an hour.
     clocks[leader - 1].set(1);
     buying.wait_grants(30).await;
     assert!(!fleet.words(leader).contains("its clock is"), "{}", fleet.words(leader));
@@ -99,7 +99,7 @@ async fn node_with_a_wrong_clock_does_not_lead_and_reports_it() {
     assert!(fleet.words(leader).contains("set the clock right"), "{}", fleet.words(leader));
     buying.wait_grants(30).await;
 
-    // Of all nodes, by the word of another one.
+    // Another node reports the offset too.
     let other = fleet.others(leader)[0];
     let people = holdfast(&["status", "--url", &fleet.url(other)]);
     println!("{}", people.words());

@@ -1,10 +1,10 @@
-//! Real nodes: what is left of an item of several buckets when it was deleted, and its next life.
+//! Deleting and recreating an item of several buckets, on real nodes.
 
 use crate::harness::{Answer, Fleet, Plan, SOON, wait_for};
 use serde_json::{Value, json};
 
-/// Makes an item over four buckets and lets every node see a buyer of each; returns the buyers
-/// whose buckets are not on the home shard, with a hold of each, given back.
+/// Creates an item of four buckets and routes a buyer of each through every node. Returns the
+/// buyers whose buckets are not on the home shard, each with a released hold.
 async fn make_known(fleet: &Fleet, item: &str) -> Vec<(String, String)> {
     let body = json!({"total": 40, "buckets": 4, "hold": {"ttl_ms": 600_000}});
     fleet.put_item(item, &body).await;
@@ -41,8 +41,8 @@ async fn delete(fleet: &Fleet, id: usize, item: &str, within_ms: &str) -> Answer
     fleet.caller(id).send("DELETE", &path, &headers, None).await.expect("an answer")
 }
 
-/// The other shards hear of a deletion a moment later. A node that still knew the old layout voided
-/// a key there, in the life that was over, while it made a hold in the next one.
+/// Other shards learn of a deletion late. A node with the old layout must not void a key in the
+/// deleted item while the key makes a hold in the new one.
 #[tokio::test]
 async fn a_key_is_voided_in_the_life_that_an_item_has_now() {
     let fleet = Fleet::start(Plan::new(3, 4).calm()).await;
@@ -69,7 +69,7 @@ async fn a_key_is_voided_in_the_life_that_an_item_has_now() {
     }
 }
 
-/// They were told to retry with the same key, for ever.
+/// A retryable error here would make callers retry for ever.
 #[tokio::test]
 async fn changes_of_a_deleted_items_holds_find_nothing_on_any_shard() {
     let fleet = Fleet::start(Plan::new(3, 4).calm()).await;
@@ -88,7 +88,7 @@ async fn changes_of_a_deleted_items_holds_find_nothing_on_any_shard() {
     }
 }
 
-/// It was told that it exists as asked, and a moment later it was gone.
+/// A create must not report success for an item that is about to disappear.
 #[tokio::test]
 async fn an_item_that_is_being_deleted_is_made_anew_when_that_has_ended() {
     let fleet = Fleet::start(Plan::new(3, 4).calm()).await;

@@ -1,5 +1,5 @@
-//! A node whose disk is full. Needs the right to mount a small file system; without it the test
-//! says loudly that it proves nothing.
+//! Nodes with full or hung disks. The tests need permission to mount a small file system, and
+//! report that they were skipped without it.
 //!
 //! Covers these faults of other systems:
 //! - Case C17: A leader with a hung disk hands over (hashicorp/raft #503).
@@ -26,7 +26,7 @@ impl SmallDisk {
         done.then(|| SmallDisk(at.to_owned()))
     }
 
-    /// Takes every free byte but about `left`.
+    /// Fills the disk, leaving about `left` bytes.
     fn fill(&self, left: usize) {
         let mut file = fs::File::create(self.0.join("fill")).expect("a file");
         let zeros = vec![0; 64 << 10];
@@ -42,7 +42,7 @@ impl SmallDisk {
 
 impl Drop for SmallDisk {
     fn drop(&mut self) {
-        // Lazily: a process that was just killed may still be leaving.
+        // Unmount lazily: a killed process may still have files open.
         let _ = Command::new("umount").arg("-l").arg(&self.0).output();
     }
 }
@@ -62,12 +62,11 @@ async fn post_batch(fleet: &Fleet, node: usize, round: usize) -> Option<u16> {
 
 /// Writes a batch at one of the first two nodes.
 async fn write_much(fleet: &Fleet, round: usize) {
-    // Who answers how does not matter here: what is acknowledged stands in the buyers' books.
+    // The response is irrelevant: the buyers' books record the holds that the test checks.
     let _ = post_batch(fleet, 1 + round % 2, round).await;
 }
 
-/// Found by an attack: a node that was killed and found its disk full said that no good checkpoint
-/// was left and that it should be replaced.
+/// A node that restarts on a full disk must not report damaged checkpoints and ask to be replaced.
 #[tokio::test]
 async fn node_killed_on_a_full_disk_starts_by_its_ballast_or_asks_for_space() {
     let plan = |ballast: u64| {
@@ -128,7 +127,7 @@ async fn node_killed_on_a_full_disk_starts_by_its_ballast_or_asks_for_space() {
     }
 }
 
-/// Three nodes, of which some have a small disk of their own; `None` where that is not allowed.
+/// Prepares three nodes, some with their own small disk. Returns `None` if mounting is not allowed.
 async fn with_small_disks(small: &[usize]) -> Option<(Fleet, Vec<SmallDisk>)> {
     let plan =
         Plan::new(3, 2).set("peer.append_bytes_max", 1 << 18).set("log.segment_bytes", 1 << 20);
@@ -147,7 +146,7 @@ async fn with_small_disks(small: &[usize]) -> Option<(Fleet, Vec<SmallDisk>)> {
     Some((fleet, disks))
 }
 
-/// Waits until a node's log waits for room, while somebody writes.
+/// Writes batches until the node's log is waiting for space.
 async fn until_no_room(fleet: &Fleet, node: usize) {
     let mut round = 0;
     let told = wait_for("the full disk is told of", SOON + SOON, async || {
@@ -183,7 +182,7 @@ async fn node_with_a_full_disk_hands_over_and_returns_with_room() {
     let Some((mut fleet, disks)) = with_small_disks(&[3]).await else { return };
     let buying = Buying::start("ticket", fleet.all_http(), 12, seed);
     buying.wait_grants(50).await;
-    // It is the leader that gets into trouble.
+    // The node whose disk fills up must be the leader.
     for shard in 0..2 {
         wait_for("node 3 leads", SOON, async || {
             let shard_word = shard.to_string();
@@ -201,13 +200,13 @@ async fn node_with_a_full_disk_hands_over_and_returns_with_room() {
     println!("others lead {:?} after the disk was full", began.elapsed());
     buying.wait_grants(50).await;
     until_no_room(&fleet, 3).await;
-    // The others go on, and whoever asks the full node is answered.
+    // The other nodes keep selling, and the full node still responds.
     until_led_by_another(&fleet, 3).await;
     buying.wait_grants(50).await;
     let started = tokio::time::Instant::now();
     let asked = fleet.caller(3).get("/v1/items/ticket/availability").await;
     println!("asked of the full node: {:?} after {:?}", asked, started.elapsed());
-    // With room again it takes part again, the same process.
+    // Once space is freed, the node rejoins without a restart.
     disks[0].free();
     fleet.wait_ready().await;
     let words = fleet.words(3)[pid..].to_owned();
@@ -221,8 +220,8 @@ async fn node_with_a_full_disk_hands_over_and_returns_with_room() {
     drop(disks);
 }
 
-/// Case S10: with two full there is no quorum. Refusals are clean, reads go on, and when there is
-/// room again everything goes on.
+/// Case S10: two full disks leave no quorum. Placements are refused, reads continue, and the sale
+/// resumes when space is freed.
 #[tokio::test]
 async fn two_full_disks_of_three_pause_the_sale_and_it_goes_on_when_there_is_room() {
     let seed = seed();
@@ -291,7 +290,7 @@ impl LoopDisk {
         made.then(|| LoopDisk(at.to_owned()))
     }
 
-    /// From now on nothing is written and nothing fails: every write and sync waits.
+    /// Freezes the file system: every write and sync blocks instead of failing.
     fn hang(&self) -> bool {
         tool("fsfreeze", &["-f", &self.0.display().to_string()])
     }
@@ -354,7 +353,7 @@ async fn leader_with_a_hung_disk_hands_over_and_still_answers() {
     .await;
     assert_eq!(told.status, 503);
     assert!(told.text.contains("iostat"), "{}", told.text);
-    // Whoever asks it is answered, soon: that nothing was taken here, or by the new leader.
+    // The node responds promptly, with "nothing was taken" or with the new leader's answer.
     let body = json!({"quantity": 1, "buyer": "b"});
     let within = std::time::Duration::from_millis(1_000);
     let path = "/v1/items/asked/holds";

@@ -1,5 +1,5 @@
-//! `holdfast doctor` on the data directories of real nodes that were stopped and harmed: what it
-//! says, what it exits with, and that it changes nothing.
+//! `holdfast doctor` on damaged data directories of real nodes. Checks its findings and exit codes,
+//! and that it changes nothing.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -12,12 +12,12 @@ use crate::harness::{Finished, Fleet, Plan, SOON, holdfast, wait_for};
 use serde_json::{Value, json};
 use tokio::sync::OnceCell;
 
-/// Data directories of a cluster of three nodes that was stopped in good order after its logs were
-/// purged, and of another cluster's node.
+/// The data directories of three nodes that stopped cleanly after a log purge, and of a node of
+/// another cluster.
 struct Prepared {
     dir: tempfile::TempDir,
     cluster_id: String,
-    /// Where node 1 could be reached.
+    /// The address of node 1.
     first: String,
 }
 
@@ -54,8 +54,7 @@ async fn purged_everywhere(fleet: &Fleet) {
     .await;
 }
 
-/// Ends all nodes at once and copies their directories; again, if one was in the middle of a
-/// checkpoint.
+/// Stops all nodes at once and copies their directories. Repeats if a checkpoint was interrupted.
 async fn end_all(mut fleet: Fleet, to: &Path, names: &[&str]) {
     let finished = |data: &Path| {
         let told = holdfast(&["doctor", "--quick", "--json", &data.display().to_string()]);
@@ -119,7 +118,7 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
-/// A copy of a prepared directory, to be harmed.
+/// Copies a prepared directory for a test to damage.
 fn patient(prepared: &Prepared, which: &str) -> (tempfile::TempDir, PathBuf) {
     let dir = tempfile::tempdir().expect("a directory");
     let data = dir.path().join("data");
@@ -127,7 +126,7 @@ fn patient(prepared: &Prepared, which: &str) -> (tempfile::TempDir, PathBuf) {
     (dir, data)
 }
 
-/// Every name below a directory with what a change would change: kind, bytes, times, rights.
+/// Records the kind, content, times and permissions of every path below a directory.
 fn picture(dir: &Path) -> BTreeMap<PathBuf, (u64, i64, i64, u32, Vec<u8>)> {
     fn walk(dir: &Path, seen: &mut BTreeMap<PathBuf, (u64, i64, i64, u32, Vec<u8>)>) {
         for entry in fs::read_dir(dir).expect("a directory") {
@@ -148,7 +147,7 @@ fn picture(dir: &Path) -> BTreeMap<PathBuf, (u64, i64, i64, u32, Vec<u8>)> {
     seen
 }
 
-/// Runs the doctor for people and for programs; nothing in the directory may change.
+/// Runs the doctor with text and with JSON output, and checks that the directory is unchanged.
 fn examine(data: &Path) -> (Finished, Value) {
     let before = picture(data);
     let dir = data.display().to_string();
@@ -171,7 +170,7 @@ fn act(told: &Value, severity: &str) -> String {
     finding(told, severity)["act"].as_str().expect("what to do").to_owned()
 }
 
-/// The name of the database of a shard that is newer, or older.
+/// Returns the name of a shard's newer or older database.
 fn database(told: &Value, shard: usize, newer: bool) -> String {
     let both = told["shards"][shard]["databases"].as_array().expect("two databases");
     let sequence = |at: usize| both[at]["sequence"].as_u64().expect("a good database");
@@ -248,7 +247,7 @@ async fn lost_log_and_lost_identity_are_told_with_the_command_that_replaces_the_
     fs::remove_file(data.join("identity")).expect("the identity goes");
     let (people, told) = examine(&data);
     assert_eq!(people.code, Some(1), "{}", people.words());
-    // Whose it was is read from the log's own uuid.
+    // The log's UUID identifies the node.
     assert!(act(&told, "broken").contains(&command), "{told}");
 }
 
@@ -263,12 +262,12 @@ async fn one_damaged_database_exits_4_and_the_other_is_what_the_node_starts_from
     assert_eq!(people.code, Some(4), "{}", people.words());
     assert_eq!(told["shards"][1]["starts_from"], json!(older), "{told}");
     assert!(act(&told, "warning").starts_with("nothing"), "{told}");
-    // Without reading every byte that is not seen.
+    // `--quick` does not read every byte, so it misses this damage.
     let quick = holdfast(&["doctor", "--quick", &data.display().to_string()]);
     assert_eq!(quick.code, Some(0), "{}", quick.words());
 }
 
-/// A checkpoint cut short is no damage: nobody is woken for it.
+/// An interrupted checkpoint is not damage and must not raise an alarm.
 #[tokio::test]
 async fn unfinished_checkpoint_is_a_note_and_exits_0() {
     let prepared = prepared().await;

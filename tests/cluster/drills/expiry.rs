@@ -18,12 +18,12 @@ use serde_json::{Value, json};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-/// A hold and the moment at which it lapses, as its buyer was told.
+/// A hold and its deadline, as reported to its buyer.
 #[derive(Debug, Clone)]
 struct Placed {
     id: String,
     lapses: Instant,
-    /// By how much that may be wrong, either way.
+    /// The deadline's uncertainty, in either direction.
     about: Duration,
 }
 
@@ -42,7 +42,7 @@ async fn place_all(fleet: &Fleet, count: usize, ttl_ms: u64, apart: f64) -> Vec<
             .collect();
         let asked = Instant::now();
         let results = fleet.place_batch(2, &operations).await;
-        // They were placed at some moment between the two.
+        // The holds were placed between the request and the response.
         let about = asked.elapsed() / 2;
         let told = asked + about;
         for result in results {
@@ -71,7 +71,7 @@ async fn confirm(caller: &mut Caller, fleet: &[std::net::SocketAddr], id: &str) 
     }
 }
 
-/// Confirms each hold at its deadline, more or less, and returns what each was told.
+/// Confirms each hold close to its deadline and returns the responses.
 async fn confirm_all(
     fleet: &Fleet,
     placed: &[Placed],
@@ -86,7 +86,7 @@ async fn confirm_all(
         tasks.spawn(async move {
             let mut told = Vec::new();
             for hold in mine {
-                // From 40 ms before to 20 ms after: an answer takes its time, too.
+                // From 40 ms before the deadline to 20 ms after it, to allow for latency.
                 let early = hold.about + Duration::from_millis(40);
                 let span = hold.about * 2 + Duration::from_millis(60);
                 let span = u64::try_from(span.as_micros()).expect("not for ever");
@@ -106,7 +106,7 @@ async fn confirm_all(
     told
 }
 
-/// Waits until every hold has ended, and holds their ends against what was told.
+/// Waits until every hold has ended, and compares the final states with the responses.
 async fn judge(fleet: &Fleet, total: u64, told: &BTreeMap<String, Answer>) -> Vec<String> {
     let (mut sold, mut lapsed) = (Vec::new(), Vec::new());
     for (id, answer) in told {
@@ -153,7 +153,7 @@ async fn confirm_and_expire_of_one_hold_never_both_happen() {
     let sold = count - lapsed.len();
     assert!(lapsed.len() > 20 && sold > 20, "{sold} sold, {} lapsed: no race", lapsed.len());
 
-    // What was refused as expired never sells later, but by `reacquire`.
+    // A hold refused as expired can be sold later only by `reacquire`.
     let mut caller = fleet.caller(3);
     let mut again = async |id: &str, verb: &str, key: &str, body: Value| {
         let path = format!("/v1/holds/{id}/{verb}");
@@ -179,7 +179,7 @@ async fn confirm_and_expire_of_one_hold_never_both_happen() {
     assert_eq!(audit.number_of("sold"), (sold + taken) as u64, "{}", audit.text);
 }
 
-/// Case L19, with the leader dying among the deadlines.
+/// Case L19, with the leader killed while holds expire.
 #[tokio::test]
 async fn leader_killed_among_the_deadlines_leaves_each_hold_one_end() {
     let mut dice = Dice(seed());
@@ -194,7 +194,7 @@ async fn leader_killed_among_the_deadlines_leaves_each_hold_one_end() {
     let told = confirm_all(&fleet, &placed[count / 3..], &mut dice).await;
     fleet.start_node(leader);
     fleet.wait_ready().await;
-    // Nobody paid for the first third: they lapsed.
+    // The first third was never confirmed and has expired.
     let mut all = told;
     for hold in &placed[..count / 3] {
         let mut caller = fleet.caller(1);
@@ -205,8 +205,8 @@ async fn leader_killed_among_the_deadlines_leaves_each_hold_one_end() {
     judge(&fleet, count as u64, &all).await;
 }
 
-/// Ledger time passes under load as the clock does: a hold lapses on time, neither late nor early.
-/// Found on a real cluster: each entry lost the time of its commit, and time stood nearly still.
+/// Ledger time keeps pace with the clock under load. If each entry lost its commit latency, holds
+/// would expire far too late.
 #[tokio::test]
 async fn holds_lapse_on_time_under_load() {
     let seed = seed();
@@ -240,9 +240,8 @@ async fn holds_lapse_on_time_under_load() {
     fleet.audit("ticket").await;
 }
 
-/// Ledger time stands still while nothing is written: a sale that opened on a quiet shard stayed
-/// closed until something else happened there. The moment lies behind the last mark that follows
-/// the creation.
+/// Ledger time advances only with entries, yet a sale must open on an idle shard. The opening time
+/// is later than the last time mark that follows the item's creation.
 #[tokio::test]
 async fn sale_opens_and_closes_at_its_moments_though_nothing_else_happens() {
     let fleet = Fleet::start(Plan::new(3, 1)).await;

@@ -1,11 +1,10 @@
-//! Leadership that is handed over: the old leader answers nothing from memory afterwards, and the
-//! sale goes on.
+//! Leadership transfer: the old leader stops answering from memory, and the sale continues.
 
 use std::time::Duration;
 
 use crate::harness::{Fleet, Plan, Witness, rounds};
 
-/// A node that is told to end hands over while a unit goes to and fro and it is asked about it.
+/// A stopping node transfers its leadership while a unit is held, released and queried.
 #[tokio::test]
 async fn transferred_leadership_answers_nothing_from_memory() {
     let mut fleet = Fleet::start(Plan::new(3, 1).undisturbed()).await;

@@ -1,5 +1,5 @@
-//! Nodes that are added, drained, removed and replaced while buyers buy: nothing that was
-//! acknowledged is lost, and whoever dies meanwhile, the operation goes on.
+//! Nodes are added, drained, removed and replaced under load. No acknowledged change is lost, and
+//! operations survive node crashes.
 //!
 //! Covers these faults of other systems:
 //! - Case C02: A voter with an empty disk does not vote (databendlabs/openraft #1535).
@@ -16,15 +16,15 @@ use crate::harness::{self, Buying, Fleet, Plan, SOON, command, holdfast, seed, w
 use serde_json::json;
 use tokio::time::Instant;
 
-/// The grants of a cluster come back within this when its leaders are removed. The promise is one
-/// second on a quiet machine; here others build meanwhile.
+/// The longest pause in grants when leaders are removed. A quiet machine needs one second; the rest
+/// allows for a busy one.
 const PAUSE_MAX: Duration = Duration::from_secs(4);
 
 fn three_and(spares: usize) -> Plan {
     Plan::new(3, 2).spares(spares)
 }
 
-/// Cases C05, C07: three nodes become five and three again, and one of those that go led.
+/// Cases C05, C07: three nodes become five and then three. One of the removed nodes is a leader.
 #[tokio::test]
 async fn three_nodes_become_five_and_three_again_under_load_and_nothing_is_lost() {
     let seed = seed();
@@ -60,8 +60,8 @@ async fn three_nodes_become_five_and_three_again_under_load_and_nothing_is_lost(
     books.verify(&fleet, "ticket").await;
 }
 
-/// Cases C04, C05: the node that leads every shard is removed: its leaderships are handed over
-/// first. It says why it serves nothing, also after a restart.
+/// Cases C04, C05: the leader of every shard transfers its leaderships before its removal. It then
+/// explains why it serves nothing, also after a restart.
 #[tokio::test]
 async fn leader_of_every_shard_is_removed_with_a_short_pause_and_says_why_ever_after() {
     let seed = seed();
@@ -86,7 +86,7 @@ async fn leader_of_every_shard_is_removed_with_a_short_pause_and_says_why_ever_a
     assert!(why.contains("holdfast node add"), "{why}");
     buying.wait_grants(100).await;
     fleet.wait_voters(&[2, 3, 4]).await;
-    // Also after a restart, and when the others are asked nothing.
+    // The node remembers its removal across a restart, without asking its peers.
     fleet.kill(1);
     fleet.start_node(1);
     fleet.wait_up(1).await;
@@ -103,8 +103,8 @@ async fn leader_of_every_shard_is_removed_with_a_short_pause_and_says_why_ever_a
     books.verify(&fleet, "ticket").await;
 }
 
-/// The partition suite, seed 163652: a node that was away while a machine came in, which leads
-/// everything since, refused it as a stranger and could hear of it from nobody else.
+/// A node was down while a new node joined and became leader of every shard. Only that leader can
+/// inform it of the join, so it must not reject the leader as unknown.
 #[tokio::test]
 async fn node_that_was_away_follows_a_leader_that_came_in_meanwhile() {
     let mut fleet = Fleet::start(three_and(1)).await;
@@ -128,8 +128,8 @@ async fn node_that_was_away_follows_a_leader_that_came_in_meanwhile() {
     assert_eq!(fleet.leader_of_shard(0).await.0, 4, "nobody else told node 3 of it");
 }
 
-/// The partition suite, seed 1: the command line of a node that came with `--join` stays as it was.
-/// Restarted with it after its removal, the node ended, or not, by who was first.
+/// A joined node keeps `--join` on its command line. A restart after its removal must have the same
+/// result regardless of timing.
 #[tokio::test]
 async fn removed_node_explains_its_removal_even_with_its_old_token() {
     let mut fleet = Fleet::start(three_and(1)).await;
@@ -138,7 +138,7 @@ async fn removed_node_explains_its_removal_even_with_its_old_token() {
     let token = token.expect("a token");
     fleet.join(4, 1, &token).await;
     fleet.done(operation).await;
-    // Through the node that goes: the others tell how it ended.
+    // The command goes to the departing node; the other nodes report the result.
     let removed = holdfast(&["node", "remove", "4", "--url", &fleet.url(4)]);
     assert_eq!(removed.code, Some(0), "{}", removed.words());
     fleet.says_why(4).await;
@@ -150,8 +150,7 @@ async fn removed_node_explains_its_removal_even_with_its_old_token() {
     }
 }
 
-/// Cases C06, C02: a dead node is replaced; when it comes back all the same it serves nothing, and
-/// says why.
+/// Cases C06, C02: a dead node is replaced. If it returns, it serves nothing and explains why.
 #[tokio::test]
 async fn dead_node_is_replaced_under_load_and_serves_nothing_when_it_comes_back() {
     let seed = seed();
@@ -178,7 +177,7 @@ async fn dead_node_is_replaced_under_load_and_serves_nothing_when_it_comes_back(
     books.verify(&fleet, "ticket").await;
 }
 
-/// Case C04: the leader is removed again and again, down to one: each time the rest elects.
+/// Case C04: the leader is removed until one node is left. The rest elect a leader each time.
 #[tokio::test]
 async fn leader_is_removed_until_one_is_left_and_the_rest_sells_each_time() {
     let mut fleet = Fleet::start(three_and(0)).await;
@@ -202,9 +201,9 @@ async fn leader_is_removed_until_one_is_left_and_the_rest_sells_each_time() {
     assert_eq!(fleet.audit("ticket").await.number_of("held"), 2);
 }
 
-/// Cases C06, C07, C12: one node is dead and its log purged behind; a new machine that dies as soon
-/// as it was let in holds nothing up: it stays a learner, and is taken out; another comes in by a
-/// checkpoint, and the dead one goes.
+/// Cases C06, C07, C12: one node is dead and the log is purged past it. A new node dies right after
+/// joining, stays a learner and is removed. Another joins from a checkpoint, and the dead node is
+/// removed.
 #[tokio::test]
 async fn dead_node_and_a_machine_that_never_answers_hold_nothing_up() {
     let seed = seed();
@@ -229,7 +228,7 @@ async fn dead_node_and_a_machine_that_never_answers_hold_nothing_up() {
     })
     .await;
     fleet.kill(4);
-    // It may have been quick enough to get its vote: then there is nothing to see here.
+    // The node may have become a voter before it died; this check then does not apply.
     let state = fleet.state_of(4).await;
     println!("the machine died as {state}");
     buying.wait_grants(20).await;
@@ -249,8 +248,8 @@ async fn dead_node_and_a_machine_that_never_answers_hold_nothing_up() {
     books.verify(&fleet, "ticket").await;
 }
 
-/// Case C26: a node comes back at other addresses, first a learner, then a voter that led: what it
-/// is stays, and it is found.
+/// Case C26: a node returns at new addresses, first as a learner, then as a former leader. It keeps
+/// its role and its peers reach it.
 #[tokio::test]
 async fn node_at_other_addresses_keeps_its_role_and_is_found() {
     let mut fleet = Fleet::start(three_and(1)).await;
@@ -282,7 +281,7 @@ async fn node_at_other_addresses_keeps_its_role_and_is_found() {
     fleet.settle().await;
 }
 
-/// A leader's death makes a moment without one: an order that comes then is taken, not refused.
+/// A membership request during an election is accepted.
 #[tokio::test]
 async fn order_that_comes_during_an_election_is_taken() {
     let mut fleet = Fleet::start(three_and(0)).await;
@@ -292,8 +291,7 @@ async fn order_that_comes_during_an_election_is_taken() {
     assert!(operation > 0 && token.is_some());
 }
 
-/// Case C02: a node that was wiped and given its old id again is not let in, and names the command
-/// that helps.
+/// Case C02: a wiped node is refused under its old id, and prints the command that replaces it.
 #[tokio::test]
 async fn wiped_node_under_its_old_id_is_refused_with_the_command_that_helps() {
     let mut fleet = Fleet::start(three_and(1)).await;
@@ -311,7 +309,7 @@ async fn wiped_node_under_its_old_id_is_refused_with_the_command_that_helps() {
     let offer = json!({"cluster_id": cluster, "node": 3, "settings": settings});
     let adopted = fleet.caller(3).post("/admin/v1/adopt", "adopt", &offer).await.expect("answered");
     assert_eq!(adopted.status, 200, "{adopted:?}");
-    // Somebody copies the members' file too, as was advised once: its own log is not in it.
+    // Copying the members file does not help: the file does not list the node's new log.
     std::fs::copy(fleet.data_dir(1).join("members"), fleet.data_dir(3).join("members"))
         .expect("the members");
     fleet.kill(3);
@@ -320,15 +318,15 @@ async fn wiped_node_under_its_old_id_is_refused_with_the_command_that_helps() {
     let why = fleet.says_why(3).await;
     assert!(why.contains("holdfast node replace 3"), "{why}");
     fleet.kill(3);
-    // And the command helps.
+    // The printed command works.
     let (operation, token) = fleet.begin("POST", "/admin/v1/nodes/3/replace").await;
     fleet.join(4, 1, &token.expect("a token")).await;
     fleet.done(operation).await;
     fleet.wait_voters(&[1, 2, 4]).await;
 }
 
-/// Law 10: a node whose log is damaged does not start, and names the command that brings its
-/// machine back: the same machine, at the same addresses, under a new id.
+/// A node with a damaged log refuses to start. It prints the command that brings the same machine
+/// back, at the same addresses, under a new id.
 #[tokio::test]
 async fn node_whose_log_is_damaged_comes_back_by_replace_on_the_same_machine() {
     let seed = seed();
@@ -361,8 +359,7 @@ async fn node_whose_log_is_damaged_comes_back_by_replace_on_the_same_machine() {
     books.verify(&fleet, "ticket").await;
 }
 
-/// A replacement is awaited, and the node that it is for is removed meanwhile: the machine comes in
-/// all the same, and nothing is stuck.
+/// A node is removed while its replacement is awaited. The replacement still joins.
 #[tokio::test]
 async fn machine_for_a_node_that_was_removed_meanwhile_comes_in_as_one_more() {
     let mut fleet = Fleet::start(three_and(1)).await;
@@ -378,7 +375,7 @@ async fn machine_for_a_node_that_was_removed_meanwhile_comes_in_as_one_more() {
     fleet.settle().await;
 }
 
-/// A token lets one machine in, once; nothing else does.
+/// A token admits one machine, once. No machine joins without a valid token.
 #[tokio::test]
 async fn token_lets_one_machine_in_once_and_everything_else_is_refused_clearly() {
     let mut fleet = Fleet::start(three_and(2)).await;
@@ -397,13 +394,13 @@ async fn token_lets_one_machine_in_once_and_everything_else_is_refused_clearly()
     fleet.start_node_with(5, &more);
     let status = fleet.wait_exit(5, SOON).await;
     assert!(!status.success() && fleet.words(5).contains("was used"), "{}", fleet.words(5));
-    // The same machine with the same command line goes on as what it is.
+    // The joined machine can restart with the same command line.
     fleet.terminate(4);
     assert!(fleet.wait_exit(4, SOON).await.success());
     fleet.join(4, 1, &token).await;
     fleet.wait_ready().await;
     assert_eq!(fleet.state_of(4).await, "voter");
-    // One that was never used, and is given up, lets nobody in.
+    // The unused token of a cancelled operation is invalid.
     let (operation, token) = fleet.begin("POST", "/admin/v1/nodes").await;
     let path = format!("/admin/v1/operations/{operation}/cancel");
     assert_eq!(fleet.order("POST", &path, &json!({})).await.status, 200);
@@ -414,8 +411,8 @@ async fn token_lets_one_machine_in_once_and_everything_else_is_refused_clearly()
     assert!(!status.success() && fleet.words(5).contains("given up"), "{}", fleet.words(5));
 }
 
-/// What would lose a quorum, or leave too few voters, is refused with the rule and the figures; a
-/// second operator is told of the first; a rehearsal changes nothing.
+/// A change that would lose a quorum or leave too few voters is refused with the rule and the
+/// figures. A concurrent request is refused with the running operation. A dry run changes nothing.
 #[tokio::test]
 async fn preflight_names_rule_figures_and_the_running_operation() {
     let mut fleet = Fleet::start(three_and(1)).await;
@@ -449,7 +446,7 @@ async fn preflight_names_rule_figures_and_the_running_operation() {
         if rule == "quorum" && figures { Ok(()) } else { Err(format!("{answer:?}")) }
     })
     .await;
-    // An operation that waits for a machine which never catches up: others are told of it.
+    // While an operation waits for a node that never catches up, refusals name that operation.
     let (first, token) = fleet.begin("POST", "/admin/v1/nodes").await;
     fleet.join(4, 1, &token.expect("a token")).await;
     wait_for("the machine was let in", SOON, async || {
@@ -468,8 +465,8 @@ async fn preflight_names_rule_figures_and_the_running_operation() {
     fleet.done(first).await;
 }
 
-/// The operator's command is killed half-way, and so is, at each step, the node that drives the
-/// operation: it goes on.
+/// An operation finishes although the operator's command is killed, and so is the coordinating node
+/// at each step.
 #[tokio::test]
 async fn operation_outlives_its_operator_and_every_node_that_drives_it() {
     let seed = seed();
@@ -484,7 +481,7 @@ async fn operation_outlives_its_operator_and_every_node_that_drives_it() {
         .stderr(std::process::Stdio::piped())
         .spawn()
         .expect("the binary starts");
-    // The token stands in its words; the operator dies before the machine comes.
+    // Read the token from the command's output, and kill the command before the machine joins.
     let words = {
         use std::io::BufRead;
         let stderr = operator.stderr.take().expect("piped");
@@ -497,7 +494,7 @@ async fn operation_outlives_its_operator_and_every_node_that_drives_it() {
     let token = words.split_whitespace().find(|word| word.starts_with("hfj-"));
     let token = token.unwrap_or_else(|| panic!("no token in {words}")).to_owned();
     fleet.join(4, 1, &token).await;
-    // Whoever leads shard 0 drives: it dies, again and again, until the operation is done.
+    // The leader of shard 0 coordinates. Kill each leader until the operation is done.
     let mut killed = 0;
     for _ in 0..harness::rounds(4) {
         let (driver, _) = fleet.leader_of_shard(0).await;
@@ -510,7 +507,7 @@ async fn operation_outlives_its_operator_and_every_node_that_drives_it() {
     println!("{killed} drivers were killed");
     fleet.done(1).await;
     fleet.wait_voters(&[1, 2, 3, 4]).await;
-    // And out again, its drivers killed as well.
+    // Remove the node again, also killing the coordinators.
     let (operation, _) = fleet.begin("DELETE", "/admin/v1/nodes/4").await;
     for _ in 0..harness::rounds(2) {
         let (driver, _) = fleet.leader_of_shard(0).await;
@@ -535,8 +532,8 @@ async fn operation_outlives_its_operator_and_every_node_that_drives_it() {
     assert!(listed.stdout.contains("removed"), "{listed:?}");
 }
 
-/// The only node is replaced: nobody could take its leadership before the new one had its vote, so
-/// the operation waited for ever.
+/// The only node cannot transfer its leadership before its replacement votes, so the operation must
+/// not wait for that transfer first.
 #[tokio::test]
 async fn only_node_is_replaced_and_the_new_one_sells_on() {
     let mut fleet = Fleet::start(Plan::new(1, 2).spares(1)).await;
@@ -553,9 +550,8 @@ async fn only_node_is_replaced_and_the_new_one_sells_on() {
     assert_eq!(placed.status, 201, "{placed:?}");
 }
 
-/// One of three is drained, another comes back at other addresses, and the third leads: nobody can
-/// take its leaderships, which went on sending to where that one had been. Without the drained node
-/// two of three had no quorum.
+/// One node is drained, the second moves, and the third leads and cannot transfer its leaderships.
+/// The leader must switch to the new address, or the two active nodes have no quorum.
 #[tokio::test]
 async fn node_that_moved_is_followed_though_nobody_can_take_the_leaderships() {
     let mut fleet = Fleet::start(three_and(0)).await;

@@ -1,5 +1,5 @@
-//! A shard without a quorum: it says so at once, grants nothing, reads on, and sells again when the
-//! others are back.
+//! A shard without a quorum refuses at once, grants nothing, still serves reads, and resumes when
+//! its nodes return.
 //!
 //! Covers these faults of other systems:
 //! - Case I11: A timeout is an unknown outcome (ietf-wg-httpapi/idempotency #41).
@@ -10,10 +10,10 @@ use crate::harness::{Answer, Fleet, Plan, SOON, pass, rounds, try_again, wait_fo
 use serde_json::json;
 use tokio::time::Instant;
 
-/// The longest that a shard may take to notice that its quorum has gone: `pause_after` and a lease,
-/// with room for a debug build.
+/// The time in which a shard must detect a lost quorum: `pause_after` plus a lease, with a margin
+/// for a debug build.
 const NOTICED: Duration = Duration::from_millis(700);
-/// How long a node counts as just started (`src/shard/router.rs`).
+/// How long the router treats its node as just started.
 const NEW_FOR: Duration = Duration::from_millis(1_500);
 
 async fn place(fleet: &Fleet, node: usize, key: &str) -> (Answer, Duration) {
@@ -23,7 +23,7 @@ async fn place(fleet: &Fleet, node: usize, key: &str) -> (Answer, Duration) {
     (answer.expect("a node that runs answers"), asked.elapsed())
 }
 
-/// Sells again: a new key, then every key that was unknown, each with one hold.
+/// Checks that a new key, and each key with an unknown outcome, makes exactly one hold.
 async fn sells_again(fleet: &Fleet, keys: &[String]) {
     for key in keys {
         let first = wait_for(&format!("{key} is answered"), SOON, async || {
@@ -64,7 +64,7 @@ async fn without_a_quorum_nothing_is_granted_and_every_answer_comes_at_once() {
                     assert_eq!(answer.text_of("reason"), "quorum-lost", "{answer:?}");
                     assert!(took < NOTICED, "{key}: said after {took:?}");
                 }
-                // Proposed in the first moment, before anybody could know.
+                // Proposed before the leader detected the loss.
                 "outcome-unknown" => unknown.push(key.clone()),
                 _ => panic!("{key}: {answer:?}"),
             }
@@ -82,7 +82,7 @@ async fn without_a_quorum_nothing_is_granted_and_every_answer_comes_at_once() {
         sells_again(&fleet, &unknown).await;
         granted += unknown.len() as u64;
         fleet.settle().await;
-        // Nothing was granted to those who were told that nothing was taken.
+        // No request answered with "nothing was taken" made a hold.
         assert_eq!(fleet.audit("ticket").await.number_of("held"), granted);
     }
 }
@@ -105,8 +105,8 @@ async fn stale_reads_go_on(fleet: &Fleet, node: usize, held: u64) {
     assert_eq!(paused, 1.0);
 }
 
-/// The followers stand still with their connections open, as in a partition: what was proposed is
-/// unknown at its deadline, what comes later is refused at once.
+/// The followers freeze with their connections open, as in a partition. Proposed requests time out
+/// as unknown; later requests are refused at once.
 #[tokio::test]
 async fn leader_cut_off_from_silent_followers_answers_at_once_and_unknown_keys_resolve() {
     let fleet = Fleet::start(Plan::new(3, 1).undisturbed()).await;
@@ -171,7 +171,7 @@ async fn leader_cut_off_from_silent_followers_answers_at_once_and_unknown_keys_r
     assert_eq!(held, (unknown.len() + rounds(3)) as u64, "one key, one hold");
 }
 
-/// A follower that hears nobody does not send its callers into the void until their deadline.
+/// An isolated follower refuses at once instead of forwarding requests that would time out.
 #[tokio::test]
 async fn lone_follower_says_paused_rather_than_waiting_for_a_silent_leader() {
     let fleet = Fleet::start(Plan::new(3, 1).undisturbed()).await;
@@ -179,7 +179,7 @@ async fn lone_follower_says_paused_rather_than_waiting_for_a_silent_leader() {
     let leader = fleet.leader_of("ticket").await;
     let others = fleet.others(leader);
     let lone = others[0];
-    // A node that has just started gives the first leader a moment to be found.
+    // A node that has just started waits briefly for its first leader.
     pass(NEW_FOR).await;
     fleet.freeze(leader);
     fleet.freeze(others[1]);

@@ -1,5 +1,5 @@
-//! A lost quorum, and the way back: two of three data directories are destroyed, and `holdfast
-//! recover` makes a new cluster of the third.
+//! Recovery from a lost quorum: two of three data directories are destroyed, and `holdfast recover`
+//! makes a new cluster from the third.
 
 use std::fs;
 use std::time::Duration;
@@ -65,14 +65,14 @@ async fn new_cluster_of_the_last_directory_has_every_hold_and_sells_when_it_is_r
     put_spread(&fleet, "spread").await;
     let granted = sell(&fleet).await;
     fleet.settle().await;
-    // What the old cluster wanted of its nodes is nothing to the new one.
+    // The new cluster must ignore the old cluster's roster.
     let drained = holdfast(&["node", "drain", "2", "--url", &fleet.url(1)]);
     assert_eq!(drained.code, Some(0), "{}", drained.words());
     fleet.settle().await;
     let old = fleet.view(1).await.expect("it answers").cluster_id.expect("a cluster");
     let all = fleet.running();
     let dir = fleet.data_dir(3).display().to_string();
-    // While it runs nobody touches it.
+    // Recovery refuses the directory of a running node.
     let refused = holdfast(&["recover", &dir]);
     assert_eq!(refused.code, Some(3), "{}", refused.words());
     fleet.kill_all(&all);
@@ -101,7 +101,7 @@ async fn new_cluster_of_the_last_directory_has_every_hold_and_sells_when_it_is_r
     println!("{}", doctor.words());
     assert_eq!(doctor.code, Some(0), "{}", doctor.words());
 
-    // The old directory is given up: for one new cluster, and not for a second one.
+    // The old directory is retired, so it cannot found a second cluster.
     let second = fleet.dir().join("second").display().to_string();
     let refused = holdfast(&["recover", &dir, "--to", &second, "--accept-loss"]);
     assert_eq!(refused.code, Some(2), "{}", refused.words());
@@ -142,7 +142,7 @@ async fn new_cluster_of_the_last_directory_has_every_hold_and_sells_when_it_is_r
         let fresh = place(&fleet, 3, item, &format!("fresh-{item}")).await;
         assert_eq!(fresh.status, 201, "{fresh:?}");
     }
-    // And it starts again as any node does.
+    // The recovered node restarts normally.
     fleet.terminate(3);
     let status = fleet.wait_exit(3, Duration::from_secs(10)).await;
     assert_eq!(status.code(), Some(0), "{}", fleet.words(3));
@@ -152,8 +152,8 @@ async fn new_cluster_of_the_last_directory_has_every_hold_and_sells_when_it_is_r
     assert_eq!(held + sold, 31, "30 before and one after");
 }
 
-/// The only log that is left is damaged: it is taken up to the damage when the operator says so,
-/// and what was written before it is there.
+/// The only remaining log is damaged. With the operator's consent, recovery keeps every entry
+/// before the damage.
 #[tokio::test]
 async fn damaged_log_is_taken_up_to_the_damage_when_the_operator_says_so() {
     let mut fleet = Fleet::start(Plan::new(3, 1)).await;

@@ -1,4 +1,4 @@
-//! Real nodes that die and come back: all at once, one after the other, in good order and not.
+//! Restarts of real nodes: simultaneous and rolling, graceful and by SIGKILL.
 //!
 //! Covers these faults of other systems:
 //! - Case C09: A node restarts after its log was purged (ROCm/spur #368).
@@ -12,7 +12,7 @@ use crate::harness::{self, Buying, Fleet, Plan, pass, rounds, seed};
 use tokio::net::TcpStream;
 use tokio::time::Instant;
 
-/// Case S04: what was acknowledged is there when every process was killed at once.
+/// Case S04: acknowledged changes survive when all processes are killed at once.
 #[tokio::test]
 async fn all_nodes_killed_at_once_under_load_lose_nothing_acknowledged() {
     let seed = seed();
@@ -37,8 +37,8 @@ async fn all_nodes_killed_at_once_under_load_lose_nothing_acknowledged() {
     books.verify(&fleet, "ticket").await;
 }
 
-/// Cases C25, H18: each node in turn is told to end, ends in good order within its bound, and comes
-/// back; buyers notice nothing that a retry with the same key does not settle.
+/// Cases C25, H18: each node in turn gets SIGTERM, stops cleanly in time and restarts. A retry with
+/// the same key resolves every error that buyers see.
 #[tokio::test]
 async fn rolling_restart_under_load_loses_nothing_and_every_node_ends_in_good_order() {
     let seed = seed();
@@ -101,8 +101,8 @@ async fn node_ends_in_time_beside_half_sent_requests_and_idle_connections() {
     books.verify(&fleet, "ticket").await;
 }
 
-/// A request that waits for frozen followers keeps a node from ending, as long as its deadline and
-/// `http.drain_ms` let it. The first SIGTERM answers it; the second does not wait.
+/// A request that waits for frozen followers delays the shutdown, up to its deadline or
+/// `http.drain_ms`. After one SIGTERM the node answers it; a second SIGTERM stops the node at once.
 #[tokio::test]
 async fn first_sigterm_answers_what_is_under_way_and_the_second_stops_at_once() {
     let plan = Plan::new(3, 1)
@@ -168,7 +168,7 @@ async fn in_flight(fleet: &Fleet, id: usize) {
     .await;
 }
 
-/// Case C09: the log was purged three times over; one after the other and then all start again.
+/// Case C09: after three log purges the nodes restart, first one by one and then together.
 #[tokio::test]
 async fn nodes_start_again_after_their_logs_were_purged() {
     let seed = seed();
@@ -206,7 +206,7 @@ async fn nodes_start_again_after_their_logs_were_purged() {
     books.verify(&fleet, "ticket").await;
 }
 
-/// Knocks at a node's peer port until it opens, and tells how often it was refused before.
+/// Connects to a node's peer port until it opens. Returns the number of refused attempts.
 async fn refusals_before_it_opens(fleet: &Fleet, id: usize) -> usize {
     let mut refused = 0;
     harness::wait_for("the peer port opens", harness::SOON, async || {
@@ -219,8 +219,8 @@ async fn refusals_before_it_opens(fleet: &Fleet, id: usize) -> usize {
     refused
 }
 
-/// Design §5: a node with a log has forgotten whom it promised what. It opens its peer port only
-/// when every lease has run out that it may have granted before it died.
+/// A restarted node has forgotten the leases that it granted. It opens its peer port only after all
+/// of them must have expired.
 #[tokio::test]
 async fn peer_port_with_a_log_waits_for_the_longest_election_timeout() {
     let longest = Duration::from_millis(1_500);
@@ -248,7 +248,7 @@ async fn peer_port_with_a_log_waits_for_the_longest_election_timeout() {
     fleet.settle().await;
 }
 
-/// It has promised nobody anything.
+/// A node without a log has granted no lease.
 #[tokio::test]
 async fn peer_port_of_a_node_without_a_log_opens_at_once() {
     let longest = Duration::from_millis(20_000);

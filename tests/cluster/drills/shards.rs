@@ -1,5 +1,4 @@
-//! Real nodes, real sockets: what the shards of a spread item owe each other's absence, and who
-//! leads them.
+//! The shards of a spread item on real nodes: fault isolation and leader placement.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -35,7 +34,7 @@ fn shards_of(layout: &Answer, region: &str) -> Vec<u16> {
     mine.map(|bucket| shard(bucket).expect("a small number")).collect()
 }
 
-/// The shard of a buyer, by the rule that the layout tells.
+/// Computes a buyer's shard from the published layout.
 fn shard_of_buyer(layout: &Answer, buyer: &str) -> u16 {
     let region = layout.text_of("default_region");
     let shards = shards_of(layout, region);
@@ -54,8 +53,7 @@ async fn attempt(fleet: &Fleet, n: usize, within: Duration) -> Answer {
     sent.expect("a node that lives answers")
 }
 
-/// Timers under which a shard that lost its majority is found out soon, and a busy machine is not
-/// taken for one.
+/// Timers that detect a lost majority quickly but tolerate a busy machine.
 fn patient() -> Plan {
     Plan::new(3, 4)
         .set("raft.heartbeat_ms", 100)
@@ -64,7 +62,7 @@ fn patient() -> Plan {
         .set("raft.pause_after_ms", 1_500)
 }
 
-/// Issue 3: one shard paused (its majority stopped for that group) while the rest sells.
+/// One shard loses its majority and pauses while the others keep selling.
 #[tokio::test]
 async fn a_shard_without_its_majority_pauses_its_own_bucket_and_the_others_sell_on() {
     let (fleet, sluices) = Sluices::start(patient()).await;
@@ -85,7 +83,7 @@ async fn a_shard_without_its_majority_pauses_its_own_bucket_and_the_others_sell_
         if one.slug() == "item-paused" { Ok(()) } else { Err(one.text) }
     })
     .await;
-    // The others sell all that they have, and none of it is said to be the last.
+    // The other shards sell all their stock and never report the item as sold out.
     let (mut granted, mut told) = (0_u64, BTreeMap::<String, u64>::new());
     for n in others {
         let answer = attempt(&fleet, n, Duration::from_secs(2)).await;
@@ -121,7 +119,7 @@ async fn a_shard_without_its_majority_pauses_its_own_bucket_and_the_others_sell_
     })
     .await;
     assert_eq!(audit.body["conserved"], json!(true), "{audit:?}");
-    // An attempt that was unanswered may have been granted: never one more than there are.
+    // An unanswered attempt may have been granted, but never beyond the total.
     assert_eq!((audit.number_of("held"), audit.number_of("available")), (total, 0));
     assert!(granted + rest <= total, "{granted} and {rest}");
 }
@@ -130,7 +128,7 @@ async fn leader_of(fleet: &Fleet, shard: u16) -> usize {
     fleet.leader_of_shard(shard).await.0
 }
 
-/// Design §8: a region's buckets lie on shards led by its nodes, and leadership comes home.
+/// A region's buckets are on shards led by its nodes, and leadership returns to those nodes.
 #[tokio::test]
 async fn regions_buckets_lie_with_its_nodes_and_leadership_comes_home() {
     let mut fleet = Fleet::prepare(patient().set("raft.prefer_every_ms", 300));
@@ -138,7 +136,7 @@ async fn regions_buckets_lie_with_its_nodes_and_leadership_comes_home() {
         fleet.set_on(id, "node.region", region);
     }
     fleet.unite().await;
-    // The meant leaders: shards in turn over the nodes.
+    // Preferred leaders are assigned round-robin.
     for shard in 0..4_u16 {
         let meant = 1 + usize::from(shard) % 3;
         wait_for(&format!("shard {shard} is led by node {meant}"), SOON, async || {
@@ -164,7 +162,7 @@ async fn regions_buckets_lie_with_its_nodes_and_leadership_comes_home() {
     assert_eq!(shards_of(&seen, "us"), [1]);
     assert_eq!(shards_of(&seen, "asia"), [2]);
 
-    // Its leader dies; another leads; back again, it gets its shards when it lacks nothing.
+    // The preferred leader dies, restarts, and regains its shards once it has caught up.
     fleet.kill(1);
     for shard in [0, 3] {
         wait_for(&format!("another leads shard {shard}"), SOON, async || {
@@ -185,7 +183,7 @@ async fn regions_buckets_lie_with_its_nodes_and_leadership_comes_home() {
         })
         .await;
     }
-    // It is counted when whoever handed over has seen it happen.
+    // The old leader counts the transfer only after it sees the result.
     wait_for("a homecoming is counted", SOON, async || {
         let mut counted = 0.0;
         for id in [2, 3] {

@@ -1,5 +1,5 @@
-//! A follower that was away past the purge of the log is rebuilt from a checkpoint, also when it is
-//! killed while that is sent, and when only its pages are gone.
+//! A follower behind the purged log is rebuilt from a checkpoint, even if it is killed during the
+//! transfer. So is a follower that lost only its pages.
 //!
 //! Covers these faults of other systems:
 //! - Case C09: A node restarts after its log was purged (ROCm/spur #368).
@@ -22,7 +22,7 @@ fn plan() -> Plan {
         .set("checkpoint.log_bytes", 65_536)
 }
 
-/// Places `count` holds in batches, each with a reference that makes its record a long one.
+/// Places `count` holds in batches, with long references to enlarge the records.
 async fn write(fleet: &Fleet, node: usize, from: usize, count: usize) -> Vec<String> {
     let mut ids = Vec::new();
     let all: Vec<usize> = (from..from + count).collect();
@@ -41,7 +41,7 @@ async fn write(fleet: &Fleet, node: usize, from: usize, count: usize) -> Vec<Str
     ids
 }
 
-/// Waits until the others have purged their logs past everything that node `away` has.
+/// Waits until the other nodes have purged their logs past index `away_has`.
 async fn wait_purged_past(fleet: &Fleet, away_has: u64, others: &[usize]) {
     for id in others {
         wait_for(&format!("node {id} has purged its log"), SOON, async || {
@@ -80,7 +80,7 @@ async fn follower_behind_the_purge_gets_a_checkpoint_that_replaces_what_it_had()
     fleet.kill(3);
     let had = fleet.view(1).await.expect("it answers").shards[0].last_log;
 
-    // While it is away: holds end in every way, an item goes, and the log is purged.
+    // While the node is down, holds end in every way, an item is deleted, and the log is purged.
     post(&fleet, 1, &format!("/v1/holds/{}/release", early[0]), "end", json!({})).await;
     post(&fleet, 1, &format!("/v1/holds/{}/confirm", early[1]), "end", json!({})).await;
     let headers = [("Idempotency-Key", "retire")];
@@ -93,7 +93,7 @@ async fn follower_behind_the_purge_gets_a_checkpoint_that_replaces_what_it_had()
     fleet.wait_ready().await;
     fleet.settle().await;
     let words = fleet.words(3);
-    // While one is sent the leader's log may be purged once more; it must end all the same.
+    // The leader may purge again during a transfer; the catch-up must still finish.
     let installed = count(&words, INSTALLED);
     assert!((1..=3).contains(&installed), "sent again and again: {words}");
     let audit = fleet.audit("ticket").await;
@@ -113,7 +113,7 @@ async fn follower_behind_the_purge_gets_a_checkpoint_that_replaces_what_it_had()
     let gone = fleet.read(3, "/v1/items/gone?consistency=local").await;
     assert_eq!(gone.status, 404, "{gone:?}");
 
-    // As leader it goes by what it was sent.
+    // As leader, the node answers from the installed checkpoint.
     fleet.kill(1);
     assert_eq!(fleet.leader_of_shard(0).await.0, 3);
     let body = json!({"quantity": 1, "buyer": "b-2", "reference": "r".repeat(120)});
@@ -126,7 +126,7 @@ async fn follower_behind_the_purge_gets_a_checkpoint_that_replaces_what_it_had()
     fleet.audit("ticket").await;
 }
 
-/// Case C12: killed at many moments of the transfer, and of the start after it.
+/// Case C12: the follower is killed at random points of the transfer and of the following start.
 #[tokio::test]
 async fn follower_killed_while_a_checkpoint_is_sent_to_it_catches_up_all_the_same() {
     let mut dice = Dice(seed());
@@ -144,7 +144,7 @@ async fn follower_killed_while_a_checkpoint_is_sent_to_it_catches_up_all_the_sam
         written += 300;
         wait_purged_past(&fleet, had, &[1, 2]).await;
         fleet.start_node(3);
-        // Its peer port opens 400 ms after its start; what it lacks is sent from then on.
+        // The transfer begins when the peer port opens, 400 ms after the start.
         let delay = Duration::from_micros(300_000 + dice.below(1_200_000));
         pass(delay).await;
         let installed = count(&fleet.words(3), INSTALLED);
@@ -158,8 +158,8 @@ async fn follower_killed_while_a_checkpoint_is_sent_to_it_catches_up_all_the_sam
     assert_eq!(audit.number_of("held"), written as u64);
 }
 
-/// Case C09: the log begins behind the purge point and the pages are gone: they are fetched from a
-/// member before the node takes part.
+/// Case C09: a node with a purged log and no pages fetches them from a member before it
+/// participates.
 #[tokio::test]
 async fn node_whose_pages_are_gone_fetches_them_from_a_member() {
     let mut fleet = Fleet::start(plan()).await;

@@ -18,7 +18,7 @@ use crate::harness::{
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
-/// Makes an item over so many buckets.
+/// Creates an item with this many buckets.
 async fn put_spread(fleet: &Fleet, item: &str, total: u64, buckets: u64) {
     let body = json!({"total": total, "buckets": buckets, "hold": {"ttl_ms": 600_000}});
     fleet.put_item(item, &body).await;
@@ -33,7 +33,7 @@ fn buckets_of(layout: &Answer) -> Vec<Value> {
     layout.body["buckets"].as_array().cloned().unwrap_or_default()
 }
 
-/// Waits until the quotas have travelled to the buckets: every bucket has something.
+/// Waits until the quotas are distributed and every bucket has stock.
 async fn wait_spread(fleet: &Fleet, item: &str) -> Answer {
     wait_for("the stock is spread", SOON, async || {
         let seen = layout(fleet, item).await;
@@ -52,7 +52,7 @@ async fn wait_spread(fleet: &Fleet, item: &str) -> Answer {
     .await
 }
 
-/// An item's audit by its leaders, once nothing is under way.
+/// Returns the leaders' audit of an item once no stock is in transit.
 async fn settled_audit(fleet: &Fleet, item: &str) -> Answer {
     let path = format!("/v1/items/{item}/audit");
     wait_for("an audit with nothing under way", SOON, async || {
@@ -105,7 +105,7 @@ async fn place(fleet: &Fleet, id: usize, item: &str, key: &str, body: &Value) ->
     fleet.insist(id, &format!("/v1/items/{item}/holds"), key, body).await
 }
 
-/// Places a hold for which stock has to be gathered; a busy machine may be told to retry.
+/// Places a hold that needs stock from several buckets. Retries, since a busy machine may time out.
 async fn gathered(fleet: &Fleet, item: &str, key: &str, body: &Value) -> Answer {
     wait_for("stock is gathered", SOON, async || {
         let placed = place(fleet, 2, item, key, body).await;
@@ -131,7 +131,7 @@ async fn ten_thousand_buyers_race_for_a_hundred_spread_units_and_none_is_left_be
     let refused = |slug: &str| told.get(&format!("409 {slug}")).copied().unwrap_or(0);
     let (sold_out, insufficient) = (refused("sold-out"), refused("insufficient-stock"));
     assert_eq!(100 + sold_out + insufficient, buyers, "{told:?}");
-    // Less than one in a hundred on a machine of one's own: `bench tail` measures that.
+    // A quiet machine stays below 1 %; `bench tail` measures the rate.
     assert!(insufficient * 10 < buyers, "few are told to retry: {told:?}");
     let audit = settled_audit(&fleet, "ticket").await;
     assert_eq!((audit.number_of("held"), audit.number_of("available")), (100, 0));
@@ -196,7 +196,7 @@ async fn retry_after_exhaustion_takes_no_second_unit() {
     let late = place(&fleet, 2, "ticket", "late", &body).await;
     assert_eq!((late.status, late.slug()), (409, "sold-out"), "{late:?}");
     assert_eq!(late.body["may_return"], json!(true), "{late:?}");
-    // One unit comes back: whoever asks again gets its own hold, and not that unit.
+    // One unit is released. Each retry must return its original hold and leave that unit free.
     let freed = format!("/v1/holds/{}/release", holds[&7]);
     assert_eq!(fleet.insist(3, &freed, "r", &json!({})).await.status, 200);
     for n in (0..40_usize).filter(|n| *n != 7) {
@@ -220,7 +220,7 @@ async fn request_larger_than_any_buckets_rest_is_served_by_all_of_them_together(
     let fleet = Fleet::start(Plan::new(3, 4).calm()).await;
     put_spread(&fleet, "ticket", 40, 4).await;
     wait_spread(&fleet, "ticket").await;
-    // Ten lie in each of four buckets.
+    // Each of the four buckets has ten units.
     gathered(&fleet, "ticket", "all", &json!({"quantity": 39, "buyer": "b"})).await;
     let two = place(&fleet, 2, "ticket", "two", &json!({"quantity": 2, "buyer": "c"})).await;
     assert_eq!((two.status, two.slug()), (409, "insufficient-stock"), "{two:?}");
@@ -230,7 +230,7 @@ async fn request_larger_than_any_buckets_rest_is_served_by_all_of_them_together(
     assert_eq!((audit.number_of("held"), audit.number_of("available")), (40, 0));
 }
 
-/// The bucket of the default region that owns a buyer, as a caller finds it by the layout.
+/// Computes a buyer's bucket in the default region from the published layout.
 fn owner_of(layout: &Answer, buyer: &str) -> Value {
     let region = layout.text_of("default_region");
     let seed = layout.body["regions"][region]["buyers_seed"].as_str().expect("a seed");
@@ -241,8 +241,8 @@ fn owner_of(layout: &Answer, buyer: &str) -> Value {
     mine[usize::try_from(hash % mine.len() as u64).expect("a place")].clone()
 }
 
-/// Each command of a batch finds its bucket as it would alone: the items are so new that the node
-/// that is asked knows the layout of none, or of some.
+/// Each command of a batch is routed as it would be alone, even if the receiving node does not know
+/// some of the layouts yet.
 #[tokio::test]
 async fn every_command_of_a_mixed_batch_finds_its_bucket_whichever_item_it_is_of() {
     let fleet = Fleet::start(Plan::new(3, 4).calm()).await;
@@ -269,7 +269,7 @@ async fn every_command_of_a_mixed_batch_finds_its_bucket_whichever_item_it_is_of
         let results = results.expect("results");
         assert_eq!(results.len(), operations.len());
         for (at, (asked, result)) in operations.iter().zip(&results).enumerate() {
-            // "Moving" is what a command is told whose bucket was not found.
+            // The reason "moving" means that routing did not find the bucket.
             let moving = result["problem"]["reason"] == json!("moving");
             assert!(!moving, "round {round}, place {at}, {asked}: {result}");
             let wanted = if at == 9 || at == 11 {
@@ -281,7 +281,7 @@ async fn every_command_of_a_mixed_batch_finds_its_bucket_whichever_item_it_is_of
             };
             assert_eq!(result["status"], json!(wanted), "{asked}: {result}");
         }
-        // What waited for its stock in vain was told so, and is there at the next try.
+        // Placements that timed out waiting for stock succeed on retry.
         let places: Vec<Value> = (0..60).map(place).collect();
         let placed = fleet.place_batch(1 + (round + 1) % 3, &places).await;
         for item in &items {
@@ -308,7 +308,7 @@ async fn every_command_of_a_mixed_batch_finds_its_bucket_whichever_item_it_is_of
     }
 }
 
-/// Buyers who never stop until they are told that nothing is left, each with a key of its own.
+/// Places holds, each with a new key, until the item is sold out.
 async fn buy_until_sold_out(
     nodes: Vec<std::net::SocketAddr>,
     regions: &'static [&'static str],
@@ -415,7 +415,7 @@ async fn totals_modes_and_the_end_of_a_spread_item_are_the_same_on_all_its_shard
     let more = json!({"delta": 20, "reason": "more"});
     let more = fleet.insist(1, "/v1/items/ticket/adjustments", "more", &more).await;
     assert_eq!((more.status, more.number_of("total")), (200, 120), "{more:?}");
-    // More than any bucket has: it is gathered first.
+    // The decrease exceeds any one bucket's stock, so the stock is gathered first.
     let fewer = json!({"delta": -90, "reason": "fewer"});
     let lowered = fleet.insist(2, "/v1/items/ticket/adjustments", "fewer", &fewer).await;
     assert_eq!((lowered.status, lowered.number_of("total")), (200, 30), "{lowered:?}");
@@ -454,7 +454,7 @@ async fn totals_modes_and_the_end_of_a_spread_item_are_the_same_on_all_its_shard
     assert_eq!(gone.status, 200, "{gone:?}");
     let none = place(&fleet, 2, "ticket", "z", &json!({"quantity": 1, "buyer": "z"})).await;
     assert_eq!(none.status, 404, "{none:?}");
-    // Created again it is another item, and the old one's keys are forgotten with it.
+    // The recreated item does not know the deleted item's keys.
     put_spread(&fleet, "ticket", 8, 4).await;
     let fresh = gathered(&fleet, "ticket", "k", &json!({"quantity": 8, "buyer": "b"})).await;
     assert_ne!(fresh.text_of("id"), hold);
@@ -487,7 +487,7 @@ async fn regions_keep_their_floors_borrow_above_them_and_go_on_answering_when_cl
             .await;
     assert_eq!(kept.status, 201, "{kept:?}");
 
-    // A closed region takes no more holds; what it had goes on.
+    // A closed region refuses new holds and keeps its existing ones.
     let seen = layout(&fleet, "ticket").await;
     let revision = seen.number_of("revision").to_string();
     let closing = json!({"regions": {
@@ -516,7 +516,7 @@ async fn regions_keep_their_floors_borrow_above_them_and_go_on_answering_when_cl
     assert_eq!((again.status, again.text_of("id")), (200, kept.text_of("id")), "{again:?}");
     let released = format!("/v1/holds/{}/release", kept.text_of("id"));
     assert_eq!(fleet.insist(2, &released, "r", &json!({})).await.status, 200);
-    // What the closed region has is for the others now.
+    // The closed region's stock is available to the other regions.
     let body = json!({"quantity": 15, "buyer": "rest", "region": "eu"});
     let rest = wait_for("what came back is sold", SOON, async || {
         let rest = place(&fleet, 2, "ticket", "rest", &body).await;
@@ -528,7 +528,7 @@ async fn regions_keep_their_floors_borrow_above_them_and_go_on_answering_when_cl
     assert_eq!((audit.number_of("held"), audit.number_of("available")), (100, 0));
 }
 
-/// A region that gives quota up gives it from all its buckets, not from bucket 0 alone.
+/// A lowered quota takes stock from all of the region's buckets, not only from bucket 0.
 #[tokio::test]
 async fn changed_quota_brings_stock_from_every_bucket_that_has_more_than_its_share() {
     let fleet = Fleet::start(Plan::new(3, 4).calm()).await;
@@ -549,7 +549,7 @@ async fn changed_quota_brings_stock_from_every_bucket_that_has_more_than_its_sha
     let put = fleet.caller(2).send("PUT", path, &headers, Some(&quotas)).await;
     let put = put.expect("an answer");
     assert_eq!(put.status, 200, "every shard has answered: {put:?}");
-    // What it began can be followed, by whoever asks whichever node.
+    // Any node reports the progress of the resulting operation.
     let operation = format!("{}-{}", put.number_of("number"), put.number_of("version"));
     let path = format!("/v1/items/ticket/operations/{operation}");
     let followed = fleet.read(3, &path).await;
@@ -569,8 +569,8 @@ async fn changed_quota_brings_stock_from_every_bucket_that_has_more_than_its_sha
     settled_audit(&fleet, "ticket").await;
 }
 
-/// What is earmarked for a lower total is sold to nobody; when it is too little it is all for sale
-/// again, and when it is enough it is gone, whoever races for it meanwhile.
+/// Units reserved for lowering a total cannot be sold. They return to sale if the lowering fails
+/// and are written off if it succeeds, even while buyers race for them.
 #[tokio::test]
 async fn units_earmarked_for_a_lower_total_are_sold_to_nobody_and_come_back_if_too_few() {
     let fleet = Fleet::start(Plan::new(3, 4).calm()).await;
@@ -606,7 +606,7 @@ async fn units_earmarked_for_a_lower_total_are_sold_to_nobody_and_come_back_if_t
     assert_eq!(audit.number_of("total"), 400 - gone, "{}", audit.text);
     assert_eq!(audit.number_of("held"), 280 + granted, "{}", audit.text);
     assert_eq!(audit.number_of("available"), 120 - gone - granted, "{}", audit.text);
-    // What is left is sold to the last unit, and nothing of what was written off.
+    // Every remaining unit is sold, and no written-off unit.
     let left = 120 - gone - granted;
     for n in 0..left {
         let body = json!({"quantity": 1, "buyer": format!("last-{n}")});
@@ -629,7 +629,7 @@ async fn operator_moves_stock_once_per_key_though_the_call_is_repeated() {
     let moved = fleet.insist(2, path, "m", &body).await;
     assert_eq!((moved.status, moved.number_of("sent")), (200, 20), "{moved:?}");
     assert_eq!(moved.header("idempotent-replayed"), None, "{moved:?}");
-    // Another move of the pair in between: the key still tells its own outcome.
+    // The key still replays its own outcome after another transfer between the same buckets.
     let other = json!({"from": 1, "to": 2, "quantity": 5});
     assert_eq!(fleet.insist(1, path, "n", &other).await.number_of("sent"), 25);
     for id in [3, 1, 2] {
@@ -694,8 +694,7 @@ async fn last_unit_in_another_bucket_is_sold_to_exactly_one_of_fifty_at_once() {
         // The one unit lies in bucket 0; three of four buyers belong to others.
         put_spread(&fleet, &item, 1, 4).await;
         let told = race(&fleet, &item, 50, 50).await;
-        // On a machine that is busy with other things some may be told to ask again: a bucket did
-        // not answer in time.
+        // On a busy machine a bucket may time out, and some buyers get a retryable error.
         let definite = ["201 ", "409 sold-out", "409 insufficient-stock"];
         assert!(told.keys().all(|what| definite.contains(&what.as_str())), "{round}: {told:?}");
         assert_eq!(told.get("201 "), Some(&1), "round {round}: {told:?}");
@@ -723,7 +722,7 @@ async fn last_unit_in_another_bucket_is_sold_to_exactly_one_of_fifty_at_once() {
     gathered(&fleet, "pair", "both", &json!({"quantity": 2, "buyer": "b"})).await;
 }
 
-/// Sets the regions of an item of two: quotas, and the floor of the second one.
+/// Sets the quotas of both regions and the floor of the second.
 async fn change_regions(fleet: &Fleet, eu: u64, us: u64, floor: u64) -> Answer {
     wait_for("a change of the regions is answered", SOON, async || {
         let revision = layout(fleet, "ticket").await.number_of("revision");
@@ -753,7 +752,7 @@ async fn every_credit_ends_a_regions_sold_out_and_quotas_cover_holds() {
     let hold = json!({"ttl_ms": 600_000});
     let body = json!({"total": 10, "regions": regions, "hold": hold});
     fleet.put_item("ticket", &body).await;
-    // The first bucket of us has the units that its floor keeps: the second one would lend them.
+    // The first bucket of `us` must hold the floor's units; the second would lend them.
     wait_for("the stock is spread", SOON, async || {
         let seen = layout(&fleet, "ticket").await;
         let of = |bucket: &Value| bucket["available"].as_u64().unwrap_or(0);
@@ -786,7 +785,7 @@ async fn every_credit_ends_a_regions_sold_out_and_quotas_cover_holds() {
     let released = format!("/v1/holds/{}/release", theirs.text_of("id"));
     assert_eq!(fleet.insist(1, &released, "r", &json!({})).await.status, 200);
     none("second").await;
-    // It has taken six: no quota below that.
+    // The region has used six units, so a lower quota is refused.
     let set = async |eu, us, floor| change_regions(&fleet, eu, us, floor).await;
     let refused = set(5, 4, 4).await;
     assert_eq!((refused.status, refused.slug()), (409, "stock-committed"), "{refused:?}");
@@ -845,8 +844,8 @@ async fn what_is_taken_in_one_bucket_is_not_given_again_from_another() {
     settled_audit(&fleet, "ticket").await;
 }
 
-/// The buckets of the shards that the dead node did not lead go on selling before anybody has taken
-/// over from it, and the others say so at once.
+/// Before a dead leader is replaced, the other shards keep selling and its own shards refuse at
+/// once.
 #[tokio::test]
 async fn other_buckets_sell_on_while_the_leader_of_one_is_dead() {
     let mut fleet = Fleet::start(Plan::new(3, 4).calm()).await;

@@ -1,8 +1,8 @@
-//! Every operation on the nodes, cut off at every one of its steps: the node that drives it and the
-//! operator who follows it are killed there, and the operation goes on to its end.
+//! Interrupts every membership operation at each of its steps, by killing the coordinating node and
+//! the operator's command. The operation must still finish.
 //!
-//! A step lasts a tenth of a second at least, and is looked for more often than that. One that was
-//! over before it was seen is cut in another round.
+//! A step lasts at least 100 ms and is polled more often. A missed step is interrupted in a later
+//! round.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{BufRead, BufReader};
@@ -13,22 +13,23 @@ use crate::harness::{Buying, Fleet, Plan, SOON, command, holdfast, pass, seed};
 use serde_json::Value;
 use tokio::time::Instant;
 
-/// The longest that an operation may take, cut off as often as it has steps.
+/// The deadline of an operation that is interrupted at every step.
 const OPERATION_MAX: Duration = Duration::from_secs(120);
-/// Rounds of all operations in which every step must have been seen. Six are needed.
+/// The limit on rounds. Six are enough if no step is missed.
 const ROUNDS_MAX: usize = 20;
-/// How often its step is looked for.
+/// The interval between polls of the current step.
 const LOOK_AGAIN: Duration = Duration::from_millis(10);
 
-/// An operator at a terminal, who dies in the middle of it.
+/// An operator's command, to be killed during the operation.
 struct Operator {
     child: Option<Child>,
-    /// He goes on reading.
+    /// Keeps the command's stderr open.
     _words: Option<BufReader<ChildStderr>>,
 }
 
 impl Operator {
-    /// Gives an order and waits until it has begun; returns the operation and the token.
+    /// Runs a verb and waits until its operation has begun. Returns the command, operation and
+    /// token.
     fn begins(fleet: &Fleet, verb: &[&str]) -> (Operator, u64, Option<String>) {
         let urls = urls(fleet);
         let arguments = [&["node"], verb, &["--url", urls.as_str()]].concat();
@@ -49,7 +50,7 @@ impl Operator {
         (operator, id.unwrap_or_else(|| panic!("{verb:?}: {all}")), token)
     }
 
-    /// Another one looks at it.
+    /// Starts another command that follows the operation.
     fn waits(fleet: &Fleet, operation: u64) -> Operator {
         let (urls, operation) = (urls(fleet), operation.to_string());
         let child = command(&["node", "wait", &operation, "--url", &urls])
@@ -78,7 +79,7 @@ fn urls(fleet: &Fleet) -> String {
     fleet.running().into_iter().map(|id| fleet.url(id)).collect::<Vec<_>>().join(",")
 }
 
-/// The step at which an operation is; `None` when it has ended.
+/// Returns an operation's current step, or `None` once it has ended.
 async fn step_of(fleet: &Fleet, operation: u64) -> Option<String> {
     let until = Instant::now() + SOON;
     let path = format!("/admin/v1/operations/{operation}");
@@ -102,7 +103,7 @@ async fn step_of(fleet: &Fleet, operation: u64) -> Option<String> {
     }
 }
 
-/// The operations and the steps at which each is still to be cut, in their order.
+/// The steps of each operation that are still to be interrupted, in order.
 struct Table(BTreeMap<&'static str, VecDeque<&'static str>>);
 
 impl Table {
@@ -132,7 +133,7 @@ impl Table {
     }
 }
 
-/// One cluster, and what is still to be cut in it.
+/// A cluster and its remaining interruptions.
 struct Drill {
     fleet: Fleet,
     buying: Buying,
@@ -141,8 +142,8 @@ struct Drill {
 }
 
 impl Drill {
-    /// Runs an operation to its end. When the step is seen at which it is to be cut next, the node
-    /// that drives it and the operator who follows it are killed. Returns the operation's node.
+    /// Runs an operation to its end, killing the coordinator and the operator's command at the next
+    /// step due for interruption. Returns the operation's node.
     async fn run(&mut self, verb: &'static str, node: Option<u64>, joins: Option<usize>) -> u64 {
         let node = node.map(|node| node.to_string());
         let words: Vec<&str> = std::iter::once(verb).chain(node.as_deref()).collect();
@@ -176,7 +177,7 @@ impl Drill {
         } else if let Some(due) = due {
             println!("{words:?}: {due} was over before it was seen; once more");
         }
-        // Whoever comes late is told that it is done.
+        // Waiting for a finished operation reports its completion.
         let (id, urls) = (operation.to_string(), urls(&self.fleet));
         let last = holdfast(&["node", "wait", &id, "--json", "--url", &urls]);
         assert_eq!(last.code, Some(0), "{words:?}: {}", last.words());
@@ -187,7 +188,7 @@ impl Drill {
         last["node"].as_u64().expect("a node")
     }
 
-    /// The machine of a node that was removed: it says so, and is emptied for another one.
+    /// Checks that a removed node reports its removal, then wipes its machine for reuse.
     async fn empty(&mut self, place: usize) {
         let why = self.fleet.says_why(place).await;
         assert!(why.contains("was removed from the cluster"), "{why}");

@@ -1,4 +1,4 @@
-//! A leader that stood still and goes on answers nothing from the past.
+//! A leader that is frozen and resumed gives no stale answers.
 //!
 //! Covers these faults of other systems:
 //! - Case C24: A deposed leader answers nothing (tikv/tikv #964).
@@ -8,7 +8,7 @@ use std::time::Duration;
 use crate::harness::{Answer, Caller, Fleet, Plan, Witness, pass, rounds};
 use serde_json::json;
 
-/// What is asked of the old leader, and what would be an answer from the past.
+/// A pending request to the old leader.
 struct Asked {
     caller: Caller,
     what: &'static str,
@@ -16,7 +16,7 @@ struct Asked {
 
 const COPIES: usize = 6;
 
-/// Writes to the sockets of a node that stands still: it will read them when it goes on.
+/// Sends requests to a frozen node, which reads them when it resumes.
 async fn ask_the_frozen(fleet: &Fleet, node: usize, round: usize, hold: &str) -> Vec<Asked> {
     let mut asked = Vec::new();
     for copy in 0..COPIES {
@@ -47,8 +47,8 @@ async fn ask_the_frozen(fleet: &Fleet, node: usize, round: usize, hold: &str) ->
     asked
 }
 
-/// Holds an answer of the old leader against what is true by then: `sells` is sold out, `frees` has
-/// its one unit free, and the hold on it is released.
+/// Checks the old leader's answer against the current state: `sells` is sold out, `frees` has one
+/// free unit, and its hold is released.
 fn judge(what: &str, answer: &Answer) {
     if answer.status == 503 || answer.status == 504 {
         return;
@@ -79,7 +79,7 @@ async fn leader_stopped_for_three_seconds_and_continued_answers_nothing_from_the
         assert!(held.status == 201 || held.status == 200, "{held:?}");
         let hold = held.text_of("id");
         let old = fleet.leader_of("sells").await;
-        // The old leader has fresh memory and connections that were used just now.
+        // Warm the old leader's cached state and connections.
         let seen = fleet.read(old, "/v1/items/sells/availability?consistency=leader").await;
         assert_eq!(seen.number_of("available"), left);
         fleet.freeze(old);
@@ -105,7 +105,7 @@ async fn leader_stopped_for_three_seconds_and_continued_answers_nothing_from_the
         let path = "/v1/items/sells/availability?consistency=leader";
         let now = fleet.read(old, path).await;
         assert_eq!(now.number_of("available"), 0);
-        // Back to stock for the next round: what was sold out, goes on being sold.
+        // Restore the stock for the next round.
         let path = format!("/v1/holds/{}/release", sold.text_of("id"));
         let freed = fleet.insist(other, &path, "freed", &json!({})).await;
         assert_eq!(freed.text_of("state"), "released", "{freed:?}");
@@ -121,7 +121,7 @@ async fn leader_stopped_for_three_seconds_and_continued_answers_nothing_from_the
     }
 }
 
-/// Short pauses around the lease, while a unit goes to and fro and everybody is asked about it.
+/// Freezes of about one lease, while a unit is held, released and queried on every node.
 #[tokio::test]
 async fn pauses_around_the_lease_never_let_an_answer_from_the_past_out() {
     let fleet = Fleet::start(Plan::new(3, 1)).await;

@@ -1,8 +1,8 @@
-//! Nodes of two schema versions in one cluster: it goes on selling while they are brought to the
-//! newer one, writes that only when every node reads it, and an older one is refused afterwards.
+//! Rolling upgrades between schema versions. The cluster keeps selling, writes a new version only
+//! when every node reads it, and then refuses older nodes.
 //!
-//! The older build is this one held back by `node.schema_max`: it announces, reads and writes
-//! version 1 only, and stops where it meets the second.
+//! `node.schema_max` makes this build act as an older one: it announces, reads and writes only
+//! version 1, and stops on data of version 2.
 
 use crate::harness::{Buying, Fleet, Plan, SOON, holdfast, seed, wait_for};
 use serde_json::{Value, json};
@@ -43,7 +43,7 @@ async fn rolling_upgrade_under_load_ends_with_the_new_version_active() {
     fleet.put_units("ticket", 1_000_000).await;
     let buying = Buying::start("ticket", fleet.all_http(), 4, seed);
     buying.wait_grants(50).await;
-    // All are old: there is nothing to go on to, and what needs the new one is refused.
+    // With only old nodes, no upgrade is possible and new features are refused.
     let told = fleet.order("POST", UPGRADE, &json!({})).await;
     assert_eq!(told.status, 200, "{told:?}");
     assert!(told.text_of("done").contains("is 1, the newest that any node reads"), "{told:?}");
@@ -51,7 +51,7 @@ async fn rolling_upgrade_under_load_ends_with_the_new_version_active() {
     for id in 1..=3 {
         let why = refused(&fleet, "/admin/v1/nodes", &for_a_region, "schema-version").await;
         assert!(why.contains("needs schema version 2") && why.contains("writes 1"), "{why}");
-        // SIGTERM, the other binary, on again.
+        // Restart the node as the newer build.
         fleet.terminate(id);
         assert!(fleet.wait_exit(id, SOON).await.success(), "{}", fleet.words(id));
         fleet.set_on(id, "node.schema_max", 2);
@@ -68,7 +68,7 @@ async fn rolling_upgrade_under_load_ends_with_the_new_version_active() {
             wait_active(&fleet, 1).await;
         }
     }
-    // A rehearsal changes nothing; the order does.
+    // A dry run changes nothing; the real request upgrades.
     let url = fleet.url(1);
     let plan = holdfast(&["cluster", "upgrade", "--dry-run", "--url", &url]);
     assert!(plan.words().contains("no way back"), "{}", plan.words());
@@ -82,7 +82,7 @@ async fn rolling_upgrade_under_load_ends_with_the_new_version_active() {
     buying.wait_grants(20).await;
     let status = holdfast(&["status", "--url", &url]);
     assert!(status.stdout.contains("schema version 2"), "{}", status.words());
-    // Now an old machine is not let in, and of the new ones only that of the region.
+    // An old build can no longer join, and a new one only in the requested region.
     let answer = fleet.order("POST", "/admin/v1/nodes", &for_a_region).await;
     assert_eq!(answer.status, 202, "{answer:?}");
     let token = answer.body["token"].as_str().expect("a token").to_owned();
@@ -103,7 +103,7 @@ async fn rolling_upgrade_under_load_ends_with_the_new_version_active() {
     fleet.done(answer.body["operation"]["id"].as_u64().expect("an id")).await;
     fleet.wait_voters(&[1, 2, 3, 4]).await;
     wait_active(&fleet, 2).await;
-    // Nor does a node that goes back to the old build start.
+    // A downgraded node refuses to start.
     fleet.terminate(3);
     assert!(fleet.wait_exit(3, SOON).await.success());
     fleet.set_on(3, "node.schema_max", 1);
@@ -121,8 +121,8 @@ async fn rolling_upgrade_under_load_ends_with_the_new_version_active() {
     books.verify(&fleet, "ticket").await;
 }
 
-/// The log and the pages say it too: a node that went back before it had written the version down
-/// stops where it meets it.
+/// The log and the pages carry the version too. A node downgraded before it recorded the version
+/// stops when it reads them.
 #[tokio::test]
 async fn older_build_stops_at_the_entry_and_at_the_page_of_the_new_version() {
     let mut fleet = Fleet::start(Plan::new(3, 1)).await;
@@ -163,7 +163,7 @@ async fn older_build_stops_at_the_entry_and_at_the_page_of_the_new_version() {
             let why = fleet.says_why(3).await;
             assert!(why.contains("schema version is 2, and this node reads 1 to 1"), "{why}");
             fleet.kill(3);
-            // It has written it down now.
+            // The node has now recorded the version.
             let (status, words) = fleet.start_refused(3).await;
             assert!(!status.success(), "{words}");
         }

@@ -1,4 +1,4 @@
-//! What buyers were told, kept outside of the cluster, and a load that keeps such books.
+//! A load generator that records every response, to check the cluster against afterwards.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -14,7 +14,7 @@ use super::fleet::{Fleet, try_again};
 use super::wire::{Answer, Caller, Sent};
 use super::{Dice, pass};
 
-/// How a hold stands, by the last thing that its buyer was told.
+/// A hold's state according to the last response to its buyer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Ended {
     Held,
@@ -38,7 +38,7 @@ pub(crate) struct Kept {
     pub(crate) id: String,
     pub(crate) buyer: String,
     pub(crate) state: Ended,
-    /// Something was asked for afterwards, and never answered.
+    /// A later request that was never answered.
     pub(crate) open: Option<Ended>,
 }
 
@@ -48,17 +48,17 @@ pub(crate) struct Books {
     pub(crate) kept: Vec<Kept>,
     /// Buyers whose placement was never answered: at most one hold each.
     pub(crate) open: BTreeSet<String>,
-    /// Buyers who were told no, and had no attempt before it that was not answered.
+    /// Buyers who were refused and had no earlier unanswered attempt.
     pub(crate) refused: BTreeSet<String>,
     /// Problems by slug, over all answers.
     pub(crate) told: BTreeMap<String, u64>,
     /// The longest time between a request and its answer.
     pub(crate) longest: Duration,
-    /// When each grant came.
+    /// The time of each grant.
     pub(crate) grants: Vec<Instant>,
 }
 
-/// A load of buyers under way.
+/// A running load of buyers.
 #[derive(Debug)]
 pub(crate) struct Buying {
     books: Arc<Mutex<Books>>,
@@ -76,14 +76,14 @@ struct Shop {
     granted: Arc<AtomicU64>,
 }
 
-/// How long a buyer retries one thing.
+/// How long a buyer retries one request.
 const RETRY_FOR: Duration = Duration::from_secs(20);
 /// The pause before a retry.
 const RETRY_AFTER: Duration = Duration::from_millis(20);
 
 impl Buying {
-    /// Sets `tasks` buyers at a time going, over these nodes. Each buyer places one unit; of those
-    /// who get it a third confirms, a third releases, and a third does nothing.
+    /// Starts `tasks` concurrent buyers on these nodes. Each places one unit. A third of the holds
+    /// are confirmed, a third released, and a third abandoned.
     pub(crate) fn start(item: &str, nodes: Vec<SocketAddr>, tasks: usize, seed: u64) -> Buying {
         let shop = Shop {
             item: item.to_owned(),
@@ -105,7 +105,7 @@ impl Buying {
         self.granted.load(Ordering::Acquire)
     }
 
-    /// Waits for so many grants more, and tells how long that took.
+    /// Waits for `more` further grants and returns the time taken.
     pub(crate) async fn wait_grants(&self, more: u64) -> Duration {
         let from = Instant::now();
         let wanted = self.granted() + more;
@@ -117,7 +117,7 @@ impl Buying {
         from.elapsed()
     }
 
-    /// Lets every buyer finish what they have begun, and closes the books.
+    /// Waits for the buyers' pending requests and returns the books.
     pub(crate) async fn finish(mut self) -> Books {
         self.stop.store(true, Ordering::Release);
         while let Some(done) = self.buyers.join_next().await {
@@ -162,7 +162,7 @@ impl Shop {
         }
     }
 
-    /// A refusal of a retry does not speak for the first attempt.
+    /// Records a refusal. A refused retry does not settle an unanswered earlier attempt.
     fn refused(&self, buyer: String, was_unknown: bool) {
         let mut books = lock(&self.books);
         let known = if was_unknown { &mut books.open } else { &mut books.refused };
@@ -187,8 +187,8 @@ impl Shop {
         }
     }
 
-    /// Asks until there is a definite answer, always with the same key, on whichever node answers.
-    /// Tells also whether an attempt before it may have been done.
+    /// Retries with the same key on any node until the answer is definite. Also returns whether an
+    /// earlier attempt had an unknown outcome.
     async fn insist(
         &self,
         caller: &mut Caller,
@@ -232,12 +232,12 @@ impl Shop {
 }
 
 impl Books {
-    /// Holds the books against every running node's own replica: each acknowledged hold is there as
-    /// its buyer was told, no buyer has two, and nobody has one who was told no.
+    /// Compares the books with every running node's replica. Each acknowledged hold has its
+    /// reported state, no buyer has two holds, and no refused buyer has one.
     ///
     /// # Panics
     ///
-    /// When they differ.
+    /// If a replica differs from the books.
     pub(crate) async fn verify(&self, fleet: &Fleet, item: &str) {
         fleet.settle().await;
         fleet.audit(item).await;
@@ -265,7 +265,7 @@ impl Books {
         }
     }
 
-    /// How long nothing was granted after a moment.
+    /// Returns the length of the pause in grants after `moment`.
     pub(crate) fn outage_after(&self, moment: Instant) -> Duration {
         let next = self.grants.iter().filter(|at| **at > moment).min();
         next.map(|at| *at - moment).expect("there were grants after it")

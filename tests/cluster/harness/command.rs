@@ -2,7 +2,7 @@
 
 use std::process::{Command, Stdio};
 
-/// What a finished command said.
+/// The result of a finished command.
 #[derive(Debug)]
 pub(crate) struct Finished {
     pub(crate) code: Option<i32>,
@@ -11,14 +11,13 @@ pub(crate) struct Finished {
 }
 
 impl Finished {
-    /// Its words, wherever it said them.
+    /// Returns stdout and stderr together.
     pub(crate) fn words(&self) -> String {
         format!("{}{}", self.stdout, self.stderr)
     }
 }
 
-/// A command line of the built binary, with nothing of this process's environment that could
-/// change it.
+/// Builds a command for the binary under test, isolated from this process's environment.
 pub(crate) fn command(arguments: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_holdfast"));
     for (name, _) in std::env::vars() {

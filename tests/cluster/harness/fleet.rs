@@ -1,4 +1,4 @@
-//! The processes of one cluster: started, killed, stopped in their tracks, continued, asked to end.
+//! Starts, kills, freezes, resumes and stops the processes of one cluster.
 
 use std::fs::{self, File};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
@@ -18,14 +18,14 @@ use super::view::{Digests, NodeView, ShardView};
 use super::wire::{Answer, Caller, Lost, Sent};
 use super::{Finished, Metrics, SOON, wait_for};
 
-/// What a cluster is made of.
+/// The size and configuration of a test cluster.
 #[derive(Debug, Clone)]
 pub(crate) struct Plan {
     pub(crate) nodes: usize,
     pub(crate) shards: u16,
-    /// Of the nodes, the last that are there for later: `start` starts and founds the others.
+    /// The number of trailing nodes that `start` leaves for later.
     pub(crate) spares: usize,
-    /// More configuration of every node.
+    /// Extra configuration for every node.
     pub(crate) set: Vec<(String, String)>,
     undisturbed: bool,
 }
@@ -38,7 +38,7 @@ impl Plan {
         Plan { nodes, shards, spares: 0, set: set.into(), undisturbed: false }
     }
 
-    /// Chooses places for more nodes, which are not started.
+    /// Reserves addresses for more nodes without starting them.
     pub(crate) fn spares(mut self, spares: usize) -> Plan {
         self.nodes += spares;
         self.spares = spares;
@@ -56,8 +56,7 @@ impl Plan {
         Plan { undisturbed: true, ..self }
     }
 
-    /// Timers with room for a machine that is busy with other things, for tests that say nothing
-    /// about how fast a failover is.
+    /// Lengthens the timers for a busy machine. For tests that do not check failover time.
     pub(crate) fn calm(self) -> Plan {
         self.set("raft.heartbeat_ms", 100)
             .set("raft.election_min_ms", 6_000)
@@ -66,7 +65,7 @@ impl Plan {
     }
 }
 
-/// One node: where it is, and its process while it runs.
+/// One node's addresses and, while it runs, its process.
 #[derive(Debug)]
 struct Place {
     http: SocketAddr,
@@ -81,7 +80,7 @@ struct Place {
     open_files: Option<(u32, u32)>,
 }
 
-/// A cluster of processes. All end when it is dropped.
+/// A cluster of processes, all killed on drop.
 #[derive(Debug)]
 pub(crate) struct Fleet {
     places: Vec<Place>,
@@ -96,7 +95,7 @@ fn own_address() -> IpAddr {
     let next = NEXT.fetch_add(1, Ordering::Relaxed);
     let [_, b, c, d] = (std::process::id() << 8 | (2 + next % 250)).to_be_bytes();
     let own = IpAddr::V4(Ipv4Addr::new(127, b, c, d));
-    // Where only 127.0.0.1 is the loopback, that has to do.
+    // Fall back to 127.0.0.1 where it is the only loopback address.
     match TcpListener::bind((own, 0)) {
         Ok(_) => own,
         Err(_) => IpAddr::V4(Ipv4Addr::LOCALHOST),
@@ -111,7 +110,7 @@ impl Fleet {
         fleet
     }
 
-    /// Runs `holdfast cluster init`, again when it says that somebody did not answer in time.
+    /// Runs `holdfast cluster init`, and retries after a timeout.
     pub(crate) async fn found(&self) {
         wait_for("cluster init", SOON, async || {
             let init = self.init("plan.json");
@@ -153,7 +152,7 @@ impl Fleet {
         let dir = tempfile::Builder::new().prefix("holdfast-cluster-").tempdir();
         let dir = dir.expect("a temporary directory");
         let own = own_address();
-        // All are open until all are chosen, so that no two are the same.
+        // Keep every listener open until all ports are chosen, so that they differ.
         let open = || TcpListener::bind((own, 0)).expect("a free port");
         let listeners: Vec<_> = (0..plan.nodes).map(|_| (open(), open())).collect();
         let address = |listener: &TcpListener| listener.local_addr().expect("it is bound");
@@ -267,7 +266,7 @@ impl Fleet {
         self.start_node_with(id, &[]);
     }
 
-    /// Starts one node's process with more on its command line.
+    /// Starts one node's process with extra arguments.
     pub(crate) fn start_node_with(&mut self, id: usize, more: &[String]) {
         let mut arguments = self.serve_arguments(id);
         arguments.extend_from_slice(more);
@@ -292,7 +291,7 @@ impl Fleet {
         place.child = Some(child);
     }
 
-    /// Runs one node to its end: for a node that must not start.
+    /// Runs a node that must refuse to start. Returns its exit status and output.
     pub(crate) async fn start_refused(&mut self, id: usize) -> (ExitStatus, String) {
         let before = self.words(id).len();
         self.start_node(id);
@@ -300,7 +299,7 @@ impl Fleet {
         (status, self.words(id)[before..].to_owned())
     }
 
-    /// What a node has said on stderr since its first start.
+    /// Returns a node's stderr since its first start.
     pub(crate) fn words(&self, id: usize) -> String {
         let file = self.places[id - 1].dir.join("node.log");
         let bytes = fs::read(file).unwrap_or_default();
@@ -324,7 +323,7 @@ impl Fleet {
         }
     }
 
-    /// Waits until every running node says that it is ready.
+    /// Waits until every running node is ready.
     pub(crate) async fn wait_ready(&mut self) {
         for id in self.running() {
             self.wait_up(id).await;
@@ -353,7 +352,7 @@ impl Fleet {
         child.wait().expect("a child of ours");
     }
 
-    /// Kills several at once: none is waited for before all are killed.
+    /// Kills several nodes, signalling all before waiting for any.
     pub(crate) fn kill_all(&mut self, ids: &[usize]) {
         for id in ids {
             kill_process(self.pid(*id), Signal::KILL).expect("a child of ours");
@@ -363,17 +362,17 @@ impl Fleet {
         }
     }
 
-    /// Stops a node in its tracks, as a long pause of its machine would.
+    /// Freezes a node with SIGSTOP, like a long pause of its machine.
     pub(crate) fn freeze(&self, id: usize) {
         kill_process(self.pid(id), Signal::STOP).expect("a child of ours");
     }
 
-    /// Lets it go on.
+    /// Resumes a frozen node.
     pub(crate) fn thaw(&self, id: usize) {
         kill_process(self.pid(id), Signal::CONT).expect("a child of ours");
     }
 
-    /// Tells a node to end, with SIGTERM.
+    /// Sends SIGTERM to a node.
     pub(crate) fn terminate(&self, id: usize) {
         kill_process(self.pid(id), Signal::TERM).expect("a child of ours");
     }
@@ -400,7 +399,7 @@ impl Fleet {
         serde_json::from_value(answer.body).map_err(|error| format!("node {id}: {error}"))
     }
 
-    /// Finds the node that leads a shard, by its own word, and its view of it.
+    /// Returns the node that reports itself as a shard's leader, and its view of the shard.
     pub(crate) async fn leader_of_shard(&self, shard: u16) -> (usize, ShardView) {
         wait_for(&format!("somebody leads shard {shard}"), SOON, async || {
             let mut leading = None;
@@ -450,7 +449,7 @@ impl Fleet {
         Metrics(answer.text)
     }
 
-    /// Makes an item, and waits until it is there: the first calls may meet an election.
+    /// Creates an item, retrying through elections.
     pub(crate) async fn put_item(&self, item: &str, body: &Value) {
         let path = format!("/v1/items/{item}");
         let headers = [("Idempotency-Key", "made-by-the-test")];
@@ -466,13 +465,13 @@ impl Fleet {
         .await;
     }
 
-    /// Makes an item of so many units, with holds that outlive the test.
+    /// Creates an item of `total` units, whose holds outlive the test.
     pub(crate) async fn put_units(&self, item: &str, total: u64) {
         self.put_item(item, &json!({"total": total, "hold": {"ttl_ms": 600_000}})).await;
     }
 
-    /// Asks one node, always with the same key, until there is a definite answer: a machine that is
-    /// busy with other things may cost a shard its quorum for a moment.
+    /// Retries on one node with the same key until the answer is definite. On a busy machine a
+    /// shard can briefly lose its quorum.
     pub(crate) async fn insist(&self, id: usize, path: &str, key: &str, body: &Value) -> Answer {
         let within = Duration::from_millis(1_000);
         wait_for(&format!("{path} is answered"), SOON, async || {
@@ -482,7 +481,7 @@ impl Fleet {
         .await
     }
 
-    /// Places many holds in one batch, again until every one of them is there.
+    /// Places a batch of holds, retrying until all exist.
     pub(crate) async fn place_batch(&self, id: usize, operations: &[Value]) -> Vec<Value> {
         let body = json!({"operations": operations});
         wait_for("a batch is placed", SOON, async || {
@@ -501,7 +500,7 @@ impl Fleet {
         .await
     }
 
-    /// Reads until the answer is neither "not now" nor "nobody".
+    /// Reads a path, retrying after temporary errors and lost connections.
     pub(crate) async fn read(&self, id: usize, path: &str) -> Answer {
         wait_for(path, SOON, async || match self.caller(id).get(path).await {
             Ok(answer) if answer.status < 500 => Ok(answer),
@@ -510,8 +509,7 @@ impl Fleet {
         .await
     }
 
-    /// Waits until all running nodes have applied the same whole log, and holds their digests
-    /// against each other.
+    /// Waits until all running nodes have applied the whole log, then compares their digests.
     ///
     /// # Panics
     ///
@@ -571,7 +569,7 @@ impl Fleet {
         .await;
     }
 
-    /// Holds an item's audit against the laws, on every running node's own replica.
+    /// Checks an item's audit on every running node's own replica.
     ///
     /// # Panics
     ///
@@ -604,7 +602,7 @@ impl Drop for Fleet {
         }
         for place in &mut self.places {
             if let Some(mut child) = place.child.take() {
-                // A child that has gone already is what is wanted.
+                // The child may have exited already.
                 let _ = child.kill();
                 let _ = child.wait();
             }
@@ -612,7 +610,7 @@ impl Drop for Fleet {
     }
 }
 
-/// Whether a caller may try the same again with the same key.
+/// Returns whether the request may be retried with the same key.
 pub(crate) fn try_again(sent: &Sent) -> bool {
     match sent {
         Ok(answer) => answer.is_not_taken() || answer.is_unknown(),

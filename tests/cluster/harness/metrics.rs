@@ -1,4 +1,4 @@
-//! What `/metrics` says.
+//! Reads values from `/metrics`.
 
 /// One reading of a node's metrics.
 #[derive(Debug)]
@@ -10,7 +10,7 @@ impl Metrics {
     ///
     /// # Panics
     ///
-    /// When there is no such line: a test that reads nothing proves nothing.
+    /// If no line matches, so that a misspelled name cannot pass a test.
     pub(crate) fn sum(&self, name: &str, labels: &[&str]) -> f64 {
         let of_name = self.0.lines().filter(|line| {
             line.strip_prefix(name).is_some_and(|rest| rest.starts_with([' ', '{']))

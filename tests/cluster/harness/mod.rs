@@ -1,9 +1,8 @@
 //! Real nodes for the cluster tests: `serve` processes of the built binary on the loopback.
 //!
-//! Each test has a cluster of its own, with a data directory, a loopback address and ports of its
-//! own, so tests never meet. What is waited for is looked at until a deadline. The processes of a
-//! cluster die with their test, however it ends. `HOLDFAST_CLUSTER_ROUNDS` multiplies the sizes for
-//! long runs; the seed of every run is printed.
+//! Each test has its own cluster, directory, loopback address and ports. Waits poll until a
+//! deadline. A cluster's processes end with their test, even if it fails. `HOLDFAST_CLUSTER_ROUNDS`
+//! multiplies the sizes for long runs. Every run prints its seed.
 
 #![allow(dead_code, unused_imports, reason = "each test file uses its own part")]
 
@@ -32,10 +31,10 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// How long a cluster may take for what should be done soon: generous, since a machine may be busy.
+/// The default deadline of a wait. It is generous because the machine may be busy.
 pub(crate) const SOON: Duration = Duration::from_secs(30);
 
-/// Pause between two looks at a process.
+/// The interval between polls.
 const LOOK_AGAIN: Duration = Duration::from_millis(10);
 
 /// A size, multiplied by `HOLDFAST_CLUSTER_ROUNDS`.
@@ -52,11 +51,11 @@ pub(crate) fn seed() -> u64 {
     seed
 }
 
-/// Looks until `found` finds something.
+/// Polls until `found` succeeds.
 ///
 /// # Panics
 ///
-/// With what it was last told, when `within` has passed.
+/// With the last error, once `within` has passed.
 pub(crate) async fn wait_for<T>(
     what: &str,
     within: Duration,
@@ -73,7 +72,7 @@ pub(crate) async fn wait_for<T>(
     }
 }
 
-/// Lets a measured time pass while processes under test run or stand still.
+/// Sleeps for a fixed time while the processes under test run or are frozen.
 pub(crate) async fn pass(time: Duration) {
     tokio::time::sleep(time).await;
 }

@@ -1,4 +1,4 @@
-//! Nodes that come and go: orders to a cluster, and what becomes of them.
+//! Starts membership operations and waits for their results.
 
 use serde_json::{Value, json};
 
@@ -6,13 +6,13 @@ use super::fleet::Fleet;
 use super::wire::Answer;
 use super::{SOON, wait_for};
 
-/// An order is taken, or refused with what is wrong; others are asked again.
+/// Returns whether a request was accepted or finally refused. Other answers are retried.
 fn is_definite(answer: &Answer) -> bool {
     answer.status < 500
 }
 
 impl Fleet {
-    /// Gives an order, to whichever running node takes it.
+    /// Sends an admin request to the running nodes until one gives a definite answer.
     pub(crate) async fn order(&self, method: &str, path: &str, body: &Value) -> Answer {
         wait_for(path, SOON, async || {
             for id in self.running() {
@@ -28,7 +28,7 @@ impl Fleet {
         .await
     }
 
-    /// Gives an order that must be taken, and returns the operation's id and its token.
+    /// Starts an operation that must be accepted. Returns its id and token.
     pub(crate) async fn begin(&self, method: &str, path: &str) -> (u64, Option<String>) {
         let answer = self.order(method, path, &json!({})).await;
         assert_eq!(answer.status, 202, "{path}: {answer:?}");
@@ -36,7 +36,7 @@ impl Fleet {
         (id, answer.body["token"].as_str().map(str::to_owned))
     }
 
-    /// Waits until an operation has ended, and returns it. Says each step when it is first seen.
+    /// Waits until an operation has ended, printing each new step, and returns it.
     pub(crate) async fn ended(&self, operation: u64) -> Value {
         let path = format!("/admin/v1/operations/{operation}");
         let mut said = String::new();
@@ -79,7 +79,7 @@ impl Fleet {
         self.wait_up(id).await;
     }
 
-    /// Brings a spare node in, to vote, and returns when it does.
+    /// Adds a spare node and waits until it votes.
     pub(crate) async fn add(&mut self, id: usize) {
         let (operation, token) = self.begin("POST", "/admin/v1/nodes").await;
         let by = *self.running().first().expect("a node runs");
@@ -87,21 +87,21 @@ impl Fleet {
         self.done(operation).await;
     }
 
-    /// The nodes as the roster has them.
+    /// Returns the roster's nodes.
     pub(crate) async fn nodes(&self) -> Vec<Value> {
         let answer = self.order("GET", "/admin/v1/nodes", &Value::Null).await;
         assert_eq!(answer.status, 200, "{answer:?}");
         answer.body["nodes"].as_array().cloned().unwrap_or_default()
     }
 
-    /// What a node is.
+    /// Returns a node's state in the roster.
     pub(crate) async fn state_of(&self, id: usize) -> String {
         let nodes = self.nodes().await;
         let node = nodes.iter().find(|node| node["id"] == json!(id));
         node.and_then(|node| node["state"].as_str()).unwrap_or("absent").to_owned()
     }
 
-    /// Waits until every running node but those sees these voters in every shard.
+    /// Waits until the running members see these voters in every shard.
     pub(crate) async fn wait_voters(&self, voters: &[u64]) {
         wait_for(&format!("the voters are {voters:?}"), SOON, async || {
             for id in self.running() {
@@ -118,7 +118,7 @@ impl Fleet {
         .await;
     }
 
-    /// Waits until every running node is ready that was not removed and is not drained.
+    /// Waits until every running node is ready, except removed and drained ones.
     pub(crate) async fn wait_ready_but_removed(&self) {
         for id in self.running() {
             wait_for(&format!("node {id} is ready"), SOON, async || {
@@ -133,8 +133,8 @@ impl Fleet {
         }
     }
 
-    /// Waits until a node says that its part has ended, in its readiness and in every answer, and
-    /// returns why.
+    /// Waits until a node reports its removal in its readiness and its responses. Returns the
+    /// reason.
     pub(crate) async fn says_why(&self, id: usize) -> String {
         wait_for(&format!("node {id} says that it takes no part"), SOON, async || {
             let ready = self.caller(id).get("/readyz").await.map_err(|lost| format!("{lost:?}"))?;

@@ -1,8 +1,7 @@
-//! A sluice in front of each node's peer port: it lets connections between nodes through, or cuts
-//! those of one shard, while the nodes and their other shards go on.
+//! A proxy (sluice) in front of each peer port. It can cut the connections of one shard while the
+//! other shards continue.
 //!
-//! The nodes know each other by the sluices' addresses. Each connection says in its first frame
-//! which shard it is for.
+//! The nodes advertise the proxies' addresses. A connection's first frame names its shard.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -15,15 +14,15 @@ use tokio::task::JoinSet;
 
 use super::{Fleet, Plan};
 
-/// Bytes of a frame's header, and where in it the length of the body stands.
+/// The size of a frame's header, and the offset of the body length in it.
 const HEADER_BYTES: usize = 24;
 const LENGTH_AT: std::ops::Range<usize> = 16..20;
-/// Bytes behind a frame's body.
+/// The bytes after a frame's body.
 const TRAILER_BYTES: usize = 4;
 
-/// The sluices of a cluster. Dropped, they cut everything.
+/// The proxies of a cluster. Dropping them cuts every connection.
 ///
-/// They have a thread of their own: a test blocks its own while a command runs.
+/// They run on their own thread, because a test blocks its thread while a command runs.
 #[derive(Debug)]
 pub(crate) struct Sluices {
     shut: watch::Sender<BTreeSet<u16>>,
@@ -48,7 +47,7 @@ impl Sluices {
         (fleet, Sluices { shut })
     }
 
-    /// Cuts all connections of a shard, those to come too.
+    /// Cuts a shard's current and future connections.
     pub(crate) fn shut(&self, shard: u16) {
         self.shut.send_modify(|shut| {
             shut.insert(shard);
@@ -75,7 +74,7 @@ fn serve_all(
             let listener = TcpListener::from_std(listener).expect("it does not block");
             serving.spawn(serve(listener, peer, shut.clone()));
         }
-        // It never holds: the wait ends with the sluices.
+        // The condition is never true, so the wait ends when the proxies are dropped.
         let _ = shut.wait_for(|_| false).await;
     });
 }
@@ -85,7 +84,7 @@ async fn serve(listener: TcpListener, node: SocketAddr, shut: watch::Receiver<BT
     while let Ok((caller, _)) = listener.accept().await {
         let shut = shut.clone();
         connections.spawn(async move {
-            // However it ends, both ends are closed: that is all that a sluice tells.
+            // On any error the proxy just closes both ends.
             let _ = carry(caller, node, shut).await;
         });
         while connections.try_join_next().is_some() {}
@@ -109,7 +108,7 @@ async fn carry(
     callee.set_nodelay(true)?;
     let cut = async {
         let is_shut = |shut: &BTreeSet<u16>| said.shard.is_some_and(|one| shut.contains(&one.0));
-        // The sluices are gone: so is this.
+        // An error means that the proxies were dropped, which also ends the connection.
         let _ = shut.wait_for(is_shut).await;
     };
     tokio::select! {

@@ -8,7 +8,7 @@ const PER_TWO_CORES: usize = 3;
 static TAKEN: Mutex<usize> = Mutex::new(0);
 static FREED: Condvar = Condvar::new();
 
-/// The right to run a cluster, given back when it is dropped.
+/// A permit to run a cluster, returned on drop.
 #[derive(Debug)]
 pub(crate) struct Turn {
     shares: usize,

@@ -2,7 +2,7 @@
 
 use serde::Deserialize;
 
-/// `/admin/v1/cluster`, as far as tests look at it.
+/// The fields of `/admin/v1/cluster` that tests read.
 #[derive(Debug, Clone, Deserialize)]
 pub(crate) struct NodeView {
     pub(crate) cluster_id: Option<String>,
@@ -11,7 +11,7 @@ pub(crate) struct NodeView {
     pub(crate) stopped: Option<String>,
 }
 
-/// One shard in it.
+/// One shard of a [`NodeView`].
 #[derive(Debug, Clone, Deserialize)]
 pub(crate) struct ShardView {
     pub(crate) shard: u16,
@@ -31,7 +31,7 @@ pub(crate) struct Digests {
     pub(crate) shards: Vec<ShardDigest>,
 }
 
-/// One shard in it.
+/// One shard of [`Digests`].
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub(crate) struct ShardDigest {
     pub(crate) shard: u16,

@@ -1,5 +1,5 @@
-//! A plain HTTP/1.1 client on one kept connection. It shares nothing with the product's client, it
-//! never retries, and it tells apart what was certainly not sent.
+//! A plain HTTP/1.1 client on one persistent connection. It shares no code with the product's
+//! client, never retries, and distinguishes unsent requests from unanswered ones.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -9,12 +9,12 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-/// How long a connection may take.
+/// The connect timeout.
 const CONNECT_WITHIN: Duration = Duration::from_secs(2);
-/// How long an answer may take, beyond any deadline that a test names: later is a hang.
+/// The response timeout. It exceeds every deadline that a test sets, so reaching it means a hang.
 const ANSWER_WITHIN: Duration = Duration::from_secs(35);
 
-/// An answer.
+/// An HTTP response.
 #[derive(Debug, Clone)]
 pub(crate) struct Answer {
     pub(crate) status: u16,
@@ -35,41 +35,41 @@ impl Answer {
         found.map(|(_, value)| value.as_str())
     }
 
-    /// A member that is text.
+    /// Returns a string member of the body.
     pub(crate) fn text_of(&self, member: &str) -> &str {
         self.body.get(member).and_then(Value::as_str).unwrap_or_default()
     }
 
-    /// A member that is a number.
+    /// Returns a numeric member of the body.
     pub(crate) fn number_of(&self, member: &str) -> u64 {
         let number = self.body.get(member).and_then(Value::as_u64);
         number.unwrap_or_else(|| panic!("no number {member} in {self:?}"))
     }
 
-    /// Whether the node says that nothing was taken and that it may be asked again.
+    /// Returns whether the request took nothing and may be retried.
     pub(crate) fn is_not_taken(&self) -> bool {
         self.status == 503
     }
 
-    /// Whether it may have been done.
+    /// Returns whether the outcome is unknown.
     pub(crate) fn is_unknown(&self) -> bool {
         self.status == 504
     }
 }
 
-/// No answer.
+/// A request without a response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Lost {
-    /// It was never sent.
+    /// The request was never sent.
     NotSent(String),
-    /// It was sent, and may have been done.
+    /// The request was sent and may have taken effect.
     Unknown(String),
 }
 
-/// What came of sending.
+/// The result of a request.
 pub(crate) type Sent = Result<Answer, Lost>;
 
-/// One caller on one kept connection to one node.
+/// A client with one persistent connection to one node.
 #[derive(Debug)]
 pub(crate) struct Caller {
     pub(crate) at: SocketAddr,
@@ -81,24 +81,24 @@ impl Caller {
         Caller { at, stream: None }
     }
 
-    /// Turns to another node.
+    /// Switches to another node.
     pub(crate) fn turn_to(&mut self, at: SocketAddr) {
         if self.at != at {
             *self = Caller::new(at);
         }
     }
 
-    /// Asks for something to be read.
+    /// Sends a GET.
     pub(crate) async fn get(&mut self, path: &str) -> Sent {
         self.send("GET", path, &[], None).await
     }
 
-    /// Asks for something to be done, under a key, with the default deadline.
+    /// Sends a POST with an idempotency key and the default deadline.
     pub(crate) async fn post(&mut self, path: &str, key: &str, body: &Value) -> Sent {
         self.send("POST", path, &[("Idempotency-Key", key)], Some(body)).await
     }
 
-    /// The same with a deadline.
+    /// Sends a POST with an idempotency key and this deadline.
     pub(crate) async fn post_within(
         &mut self,
         path: &str,
@@ -150,7 +150,7 @@ impl Caller {
         Ok(())
     }
 
-    /// Reads the answer to what was written.
+    /// Reads the response to the request sent last.
     pub(crate) async fn read(&mut self) -> Sent {
         let Some(mut stream) = self.stream.take() else {
             return Err(Lost::Unknown("the connection has gone".to_owned()));
@@ -167,12 +167,12 @@ impl Caller {
         Ok(answer)
     }
 
-    /// Whether it has a connection.
+    /// Returns whether the connection is open.
     pub(crate) fn is_connected(&self) -> bool {
         self.stream.is_some()
     }
 
-    /// Connects, when it is not connected.
+    /// Returns the connection, opening it if necessary.
     pub(crate) async fn connected(&mut self) -> Result<&mut BufReader<TcpStream>, Lost> {
         if self.stream.is_none() {
             let dialled = timeout(CONNECT_WITHIN, TcpStream::connect(self.at)).await;

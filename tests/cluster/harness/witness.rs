@@ -1,5 +1,5 @@
-//! A unit that goes to and fro, and those who ask about it meanwhile: whoever is told something
-//! that was true at no moment between question and answer has been answered from the past.
+//! Detects stale reads. One task holds and releases a single unit while others query it. An answer
+//! is stale if it was true at no moment between the request and the response.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -14,28 +14,28 @@ use super::fleet::try_again;
 use super::pass;
 use super::wire::{Answer, Caller};
 
-/// The least time that the unit stays where it is.
+/// The minimum time between two moves of the unit.
 const DWELL: Duration = Duration::from_millis(25);
-/// The unit waits for an answer about it, but at most so many times [`DWELL`]: the node that is
-/// asked may be down.
+/// A move waits for a reader's answer for at most this many [`DWELL`]s, since the queried node may
+/// be down.
 const DWELLS_MAX: usize = 8;
 /// How long one move may take, with its retries.
 const MOVE_WITHIN: Duration = Duration::from_secs(20);
 
-/// Where the unit is, with a count of moves in the upper bits.
+/// The unit's state, with a count of moves in the upper bits.
 const MOVING: u64 = 0;
 const FREE: u64 = 1;
 const TAKEN: u64 = 2;
 const COUNT: u64 = 4;
 
-/// What the askers were told.
+/// Counts of the readers' answers.
 #[derive(Debug, Default, Clone, Copy)]
 pub(crate) struct Told {
     /// Definite answers while the unit stayed free.
     pub(crate) free: u64,
     /// Definite answers while it stayed taken.
     pub(crate) taken: u64,
-    /// "Not now", and answers that never came.
+    /// Temporary errors and lost responses.
     pub(crate) indefinite: u64,
     /// The longest time without a move.
     pub(crate) longest_pause: Duration,
@@ -49,11 +49,11 @@ struct Shared {
     stop: AtomicBool,
     told: Mutex<Told>,
     moves: AtomicU64,
-    /// Keys are never used twice, not by a later witness either.
+    /// Makes this witness's keys distinct from those of later ones.
     name: u64,
 }
 
-/// The unit and its askers, under way.
+/// The running tasks that move and query the unit.
 #[derive(Debug)]
 pub(crate) struct Witness {
     shared: Arc<Shared>,
@@ -61,7 +61,7 @@ pub(crate) struct Witness {
 }
 
 impl Witness {
-    /// Sets it going, with an item of one unit: moved through `movers`, asked about at `asked`.
+    /// Starts moving an item's only unit through `movers` and querying it at `asked`.
     pub(crate) fn start(item: &str, movers: Vec<SocketAddr>, asked: &[SocketAddr]) -> Witness {
         let shared = Arc::new(Shared {
             item: item.to_owned(),
@@ -85,7 +85,7 @@ impl Witness {
         self.shared.moves.load(Ordering::Acquire)
     }
 
-    /// Waits for so many moves more.
+    /// Waits for `more` further moves.
     pub(crate) async fn wait_moves(&self, more: u64) {
         let wanted = self.moves() + more;
         super::wait_for("the unit moves", super::SOON, async || {
@@ -94,7 +94,7 @@ impl Witness {
         .await;
     }
 
-    /// Waits for more than so many definite answers about each place of the unit.
+    /// Waits for more than `floor` definite answers about each state of the unit.
     pub(crate) async fn wait_answers(&self, floor: u64) {
         super::wait_for("enough answers", super::SOON, async || match self.shared.answers() {
             [free, taken] if free > floor && taken > floor => Ok(()),
@@ -103,11 +103,11 @@ impl Witness {
         .await;
     }
 
-    /// Stops it.
+    /// Stops the tasks and returns the counts.
     ///
     /// # Panics
     ///
-    /// When an answer came from the past.
+    /// If an answer was stale.
     pub(crate) async fn finish(mut self) -> Told {
         self.shared.stop.store(true, Ordering::Release);
         while let Some(done) = self.tasks.join_next().await {
@@ -201,7 +201,7 @@ impl Shared {
         }
     }
 
-    /// Asks one question of several kinds, and tells whether the unit is free by the answer.
+    /// Sends one of several kinds of query. Returns whether the answer shows the unit as free.
     async fn ask_once(
         &self,
         caller: &mut Caller,
@@ -211,7 +211,7 @@ impl Shared {
     ) -> (String, Option<bool>) {
         let item = &self.item;
         let sent = match n % 3 {
-            // Two of one: always refused, and how it is refused tells where the unit is.
+            // A request for two units is always refused, and the refusal reveals the unit's state.
             0 => {
                 let body = json!({"quantity": 2, "buyer": "asker"});
                 let key = format!("asker-{:x}-{asker}-{n}", self.name);
@@ -238,7 +238,7 @@ impl Shared {
     }
 }
 
-/// Asks with one key until there is a definite answer.
+/// Retries with one key until the answer is definite.
 async fn insist(
     caller: &mut Caller,
     nodes: &[SocketAddr],

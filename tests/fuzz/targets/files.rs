@@ -14,7 +14,7 @@ use crate::campaign::{bend, bounded, campaign, place};
 use crate::http_desk::settings;
 use crate::wal_world::{Model, create, open, position, small, trace, write};
 
-/// Seals an envelope again over whatever its payload has become.
+/// Reseals an envelope around its mutated payload.
 fn sealed_again(rng: &mut SmallRng, bytes: &mut Vec<u8>, others: &[Vec<u8>]) {
     if rng.random_bool(0.3) || bytes.len() < codec::ENVELOPE_HEADER_BYTES {
         return bend(rng, bytes, others);
@@ -79,7 +79,7 @@ fn identities_are_read_or_refused() {
             sealed_again(rng, &mut bytes, &[]);
             file.set_len(0).expect("a healthy disk");
             file.write_at(0, &bytes).expect("a healthy disk");
-            // Read or refused: both are answers.
+            // Success and refusal are both acceptable.
             let _ = bounded(4 << 20, || Identity::read(&*disk, dir));
         }
     });
@@ -88,7 +88,7 @@ fn identities_are_read_or_refused() {
 const FRAME: [u8; 4] = *b"HFWL";
 const FRAME_HEADER: usize = 80;
 
-/// Gives every frame that still looks like one the checksums that its bytes need.
+/// Recomputes the checksums of every recognisable frame.
 fn resealed(bytes: &mut [u8]) {
     let mut at = 0;
     while at + FRAME_HEADER <= bytes.len() {
@@ -110,7 +110,7 @@ fn resealed(bytes: &mut [u8]) {
     }
 }
 
-/// Any files make a log that can be read, written and opened again, or none.
+/// Arbitrary files are either refused or form a log that can be read, written and reopened.
 #[test]
 fn files_of_a_log_are_read_or_refused() {
     campaign("files_of_a_log", |rng| {
@@ -137,7 +137,7 @@ fn files_of_a_log_are_read_or_refused() {
             let bound = all.iter().map(Vec::len).sum::<usize>() * 16 + (4 << 20);
             let Ok(mut log) = bounded(bound, || open(&bad, &small())) else { continue };
             for (shard, index) in &log.shards {
-                // What a forged frame names may not be there: an error then.
+                // A forged frame may refer to missing entries, which is an error.
                 let _ = bounded(bound, || log.log.read(*shard, index, 0..u64::MAX, 1 << 20));
             }
             let vote = Record::Vote(bytes::Bytes::from_static(b"a vote after all"));

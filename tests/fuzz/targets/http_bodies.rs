@@ -1,4 +1,4 @@
-//! Requests made from the OpenAPI document, and bent: every operation answers or refuses.
+//! Mutated requests generated from the OpenAPI document. Every operation answers or refuses.
 
 use axum::body::Body;
 use axum::http::{Request, StatusCode};
@@ -10,7 +10,7 @@ use serde_json::{Map, Value, json};
 use crate::campaign::{bend, bounded, campaign, place};
 use crate::http_desk::{JSON, Read, Shop};
 
-/// How deep a made value nests where its schema does not say.
+/// The nesting limit of generated values where the schema sets none.
 const DEPTH_MAX: usize = 4;
 
 fn word(rng: &mut SmallRng) -> String {
@@ -41,7 +41,7 @@ fn anything(rng: &mut SmallRng, depth: usize) -> Value {
     }
 }
 
-/// A value of a schema, mostly.
+/// Generates a value that usually matches the schema.
 fn value_of(rng: &mut SmallRng, document: &Value, schema: &Value, depth: usize) -> Value {
     if depth > 8 || rng.random_bool(0.04) {
         return anything(rng, depth.min(DEPTH_MAX));

@@ -1,4 +1,4 @@
-//! Log entries and pages: what a ledger is made of.
+//! Fuzzes the ledger's log entries and pages.
 
 use std::collections::BTreeMap;
 
@@ -88,7 +88,7 @@ fn command(rng: &mut SmallRng, holds: &[HoldId]) -> Command {
     other.unwrap_or_else(|| Command::Place(placement(rng)))
 }
 
-/// A ledger with some life behind it, and its entries.
+/// Returns a ledger with a random history, and its entries.
 fn lived(rng: &mut SmallRng, entries: u64) -> (Ledger, Vec<Batch>) {
     let mut ledger = Ledger::new(ShardId(0), settings());
     let (mut now, mut holds, mut batches) = (START.0, Vec::new(), Vec::new());
@@ -128,8 +128,7 @@ fn pages_of(ledger: &mut Ledger) -> Vec<(PageKey, Vec<u8>)> {
     pages
 }
 
-/// Both readings of an entry, the plain and the packed one, say the same of any bytes, and what
-/// they read is applied alike.
+/// The plain and the packed decoder agree on any bytes, and their entries have the same effect.
 #[test]
 fn log_entries_are_read_alike_in_both_forms_or_refused() {
     campaign("log_entries", |rng| {
@@ -151,7 +150,7 @@ fn log_entries_are_read_alike_in_both_forms_or_refused() {
             assert_eq!(one.is_some(), two.is_some(), "one form reads what the other refuses");
             let (Some(one), Some(two)) = (one, two) else { continue };
             let index = LogIndex(index.0 + 1 + turn);
-            // A leader's stamp is within reason: a hostile one only sweeps everything at once.
+            // Bound the stamp, since an extreme one would just expire everything.
             let stamp = UnixMs(one.stamp.0.min(START.0 + (1 << 40)));
             plain.apply(index, &Batch { stamp, ..one });
             packed.apply(index, &BatchOf { stamp, ..two });
@@ -160,7 +159,7 @@ fn log_entries_are_read_alike_in_both_forms_or_refused() {
     });
 }
 
-/// A ledger is made of any pages or none is; what was made writes pages that make it again.
+/// Arbitrary pages are either refused or load into a ledger whose own pages load again.
 #[test]
 fn pages_make_a_ledger_or_are_refused() {
     campaign("pages_make", |rng| {

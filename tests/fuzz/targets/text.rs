@@ -1,4 +1,4 @@
-//! What an operator may have written: the configuration.
+//! Fuzzes the configuration file.
 
 use holdfast::config::Config;
 use rand::RngExt;
@@ -27,7 +27,7 @@ const WORDS: [&str; 16] = [
 
 fn text_of(rng: &mut SmallRng, whole: &str) -> String {
     if rng.random_bool(0.5) {
-        // Another value behind a key.
+        // Replace the value of one key.
         let mut lines: Vec<String> = whole.lines().map(str::to_owned).collect();
         for _ in 0..rng.random_range(1..5) {
             let at = place(rng, lines.len());
@@ -43,7 +43,7 @@ fn text_of(rng: &mut SmallRng, whole: &str) -> String {
     String::from_utf8_lossy(&bytes).into_owned()
 }
 
-/// A configuration is valid, or every fault is told; a valid one can be written and read again.
+/// An invalid configuration reports every fault; a valid one can be written and read again.
 #[test]
 fn configurations_are_valid_or_their_faults_are_told() {
     let whole = Config::default().to_toml_documented();

@@ -1,4 +1,4 @@
-//! Frames from peers: a listener outlives whatever is sent to it.
+//! Fuzzes peer frames. The listener survives any input.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Shutdown, TcpStream};
@@ -17,7 +17,7 @@ use rand::rngs::SmallRng;
 use crate::campaign::{bend, bounded, campaign, place};
 
 const CLUSTER: [u8; 16] = [7; 16];
-/// No answer takes longer.
+/// The response timeout.
 const PATIENCE: Duration = Duration::from_secs(20);
 /// Bytes before a frame's body.
 const HEADER: usize = 24;
@@ -58,7 +58,7 @@ fn frame(role: u8, kind: u16, correlation: u64, body: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// Gives a frame the checksums that its bytes need; a length that lies goes on lying.
+/// Recomputes a frame's checksums, leaving a wrong length as it is.
 fn sealed(frame: &mut [u8]) {
     if frame.len() < HEADER + 4 {
         return;
@@ -81,7 +81,7 @@ fn hello(lane: Lane) -> Hello {
     }
 }
 
-/// What a peer might say: a hello and some calls, of which something is wrong.
+/// Generates a hello and some calls, with a mutation.
 fn said(rng: &mut SmallRng) -> Vec<u8> {
     let lane = [Lane::Vote, Lane::Append, Lane::Snapshot, Lane::Forward][place(rng, 4)];
     let hello = holdfast::codec::encode(&hello(lane)).expect("small");
@@ -90,7 +90,7 @@ fn said(rng: &mut SmallRng) -> Vec<u8> {
         let body: Vec<u8> = (0..rng.random_range(0..300)).map(|_| rng.random()).collect();
         frames.push(frame(4, rng.random_range(0..9), call, &body));
     }
-    // Mostly a call: a hello that is wrong is soon out.
+    // Usually mutate a call, since a bad hello ends the connection early.
     let at = if rng.random_bool(0.2) { 0 } else { place(rng, frames.len()) };
     let others = frames.clone();
     bend(rng, &mut frames[at], &others);
@@ -118,13 +118,13 @@ fn listening() -> String {
     address.recv().expect("it listens")
 }
 
-/// Says all of it and returns what comes back until the other side closes.
+/// Sends the bytes and reads until the listener closes.
 fn answered(address: &str, bytes: &[u8]) -> Vec<u8> {
     let mut socket = TcpStream::connect(address).expect("it listens");
     socket.set_read_timeout(Some(PATIENCE)).expect("a socket option");
     socket.set_write_timeout(Some(PATIENCE)).expect("a socket option");
     let mut heard = Vec::new();
-    // It may close before it has heard everything.
+    // The listener may close before it has read everything.
     let _ = socket.write_all(bytes).and_then(|()| socket.shutdown(Shutdown::Write));
     match socket.read_to_end(&mut heard) {
         Err(error) if error.kind() == ErrorKind::WouldBlock => {
@@ -134,7 +134,7 @@ fn answered(address: &str, bytes: &[u8]) -> Vec<u8> {
     }
 }
 
-/// Says all of it and returns what comes back until that ends in the frame of the echo.
+/// Sends the bytes and reads up to the echo frame.
 fn echoed(address: &str, bytes: &[u8]) -> Vec<u8> {
     let mut socket = TcpStream::connect(address).expect("it listens");
     socket.set_read_timeout(Some(PATIENCE)).expect("a socket option");

@@ -1,5 +1,5 @@
-//! A desk with a real ledger behind it, for the HTTP tests: one shard, no Raft, a clock that the
-//! test moves, and outcomes that the test may force.
+//! A backend for the HTTP tests: a real ledger of one shard, no Raft, a manual clock, and outcomes
+//! that a test can force.
 #![allow(dead_code, missing_docs, unreachable_pub)]
 
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -27,7 +27,7 @@ pub const START: UnixMs = UnixMs(1_777_627_800_000);
 
 pub struct LedgerDesk {
     state: Arc<Mutex<State>>,
-    /// Whether questions are taken up; those that wait are lost when nobody waits with them.
+    /// Whether requests are processed. A waiting request is lost if its future is dropped.
     taking: tokio::sync::watch::Sender<bool>,
     arrived: AtomicU64,
 }
@@ -112,40 +112,40 @@ impl LedgerDesk {
         state.apply(&packed(Command::Advance));
     }
 
-    /// The next question gets this answer, and nothing is done.
+    /// Answers the next request with this outcome, without applying it.
     pub fn force(&self, outcome: Outcome) {
         self.state().forced = Some(outcome);
     }
 
-    /// The next question is answered at once, and its answer is handed out only when the sender
-    /// speaks or is dropped.
+    /// Applies the next request at once, but delays its answer until the sender fires or is
+    /// dropped.
     pub fn hold_back(&self) -> tokio::sync::oneshot::Sender<()> {
         let (sender, receiver) = tokio::sync::oneshot::channel();
         self.state().held_back = Some(receiver);
         sender
     }
 
-    /// Lets questions wait before anything is done, or takes them up again.
+    /// Suspends or resumes the processing of requests.
     pub fn take_up(&self, takes: bool) {
         self.taking.send_replace(takes);
     }
 
-    /// How many single questions came.
+    /// Returns the number of single requests received.
     pub fn arrived(&self) -> u64 {
         self.arrived.load(Ordering::SeqCst)
     }
 
-    /// How many log entries there are.
+    /// Returns the number of log entries.
     pub fn entries(&self) -> u64 {
         self.state().index
     }
 
-    /// How the last question was asked.
+    /// Returns the consistency and hop of the last request.
     pub fn last_asked(&self) -> (Consistency, Hop) {
         *self.state().asked.last().expect("something was asked")
     }
 
-    /// Changes what the node says of itself.
+    /// Changes the node's reported status.
     pub fn set_status(&self, change: impl FnOnce(&mut NodeStatus)) {
         change(&mut self.state().status);
     }
@@ -245,13 +245,13 @@ impl Desk for LedgerDesk {
     }
 }
 
-/// A router on a fresh desk.
+/// An HTTP router on a fresh backend.
 pub struct Shop {
     pub desk: Arc<LedgerDesk>,
     pub router: Router,
 }
 
-/// An answer, read to its end.
+/// A fully read response.
 #[derive(Debug)]
 pub struct Read {
     pub status: StatusCode,

@@ -1,7 +1,7 @@
-//! The machine of an item whose regions change while it sells: regions open, close and open again,
-//! floors rise, fall and travel, the item is deleted, and a collector judges for one region whether
-//! anything is left that it may take. The real ledger makes the layouts, the images and the copies;
-//! the net delivers every image and every word of stock ever said, at any time, in any order.
+//! Models an item whose regions change during a sale. Regions open, close and reopen; floors rise,
+//! fall and move; the item is deleted; and a collector decides whether one region is sold out. The
+//! real ledger makes the layouts, images and copies. The network delivers any message ever sent, at
+//! any time and in any order.
 
 use std::collections::HashSet;
 use std::rc::Rc;
@@ -15,12 +15,12 @@ mod verdict;
 
 use verdict::{Collect, Request};
 
-/// Revisions that are told apart.
+/// The number of distinct revisions.
 const REVISIONS: usize = 8;
-/// Units that are ever sent from one bucket to another, at most.
+/// The limit on units sent from one bucket to another.
 const SENT_MAX: usize = 4;
 
-/// What may happen in a run.
+/// The events allowed in a run.
 #[derive(Debug, Clone)]
 pub(crate) struct Scene {
     pub(crate) called: &'static str,
@@ -30,7 +30,7 @@ pub(crate) struct Scene {
     /// Ordered pairs that trade one unit at a time, and how often.
     pub(crate) pairs: Vec<(usize, usize)>,
     pub(crate) sends: u8,
-    /// Where the units are at the beginning.
+    /// The initial stock of each bucket.
     pub(crate) stock: [u8; BUCKETS],
     pub(crate) release: bool,
     pub(crate) deletion: bool,
@@ -44,14 +44,14 @@ pub(crate) struct State {
     ledgers: [u32; BUCKETS],
     /// Per pair, by S: 0, or 1 + F.
     said: [[u8; SENT_MAX]; BUCKETS * BUCKETS],
-    /// Per pair, R that were answered, as bits.
+    /// Per pair, a bit for each acknowledged value of R.
     heard: [u8; BUCKETS * BUCKETS],
     /// By revision, 1 + the image that home made.
     images: [u8; REVISIONS],
     /// By revision, 1 + the charter in force.
     charters: [u8; REVISIONS],
     changes: u8,
-    /// What copies have answered: a bit for each (revision, held).
+    /// The copies' answers: a bit for each (revision, held).
     answers: [u32; BUCKETS],
     deleted: bool,
     collect: Collect,
@@ -109,7 +109,7 @@ impl Charter {
         (next, said)
     }
 
-    /// Home's ledger has changed: what it tells the copies is in the net from now on.
+    /// Adds the home shard's new image to the network after its ledger changed.
     fn told(&mut self, before: &State, mut next: State, charter: u8) -> State {
         let home = self.read(&next, 0);
         if !home.present || home.config == self.read(before, 0).config {
@@ -127,7 +127,7 @@ impl Charter {
         next
     }
 
-    /// The charter that was in force at a revision; its last change up to there.
+    /// Returns the charter in force at a revision.
     fn charter_at(state: &State, revision: u8) -> usize {
         let known = state.charters[..=usize::from(revision).min(REVISIONS - 1)].iter();
         usize::from(known.rev().find(|charter| **charter > 0).map_or(1, |charter| *charter)) - 1
@@ -181,8 +181,8 @@ impl Charter {
         Ok(next)
     }
 
-    /// What a region keeps after it has lent: each bucket its share of the floor, and all of them
-    /// together theirs, unless one had less than its share before.
+    /// Checks a region after lending. Each bucket keeps its share of the floor, and the region
+    /// keeps the whole floor unless a bucket was already below its share.
     fn lent(&self, state: &State, from: usize) -> Result<(), String> {
         let readings = self.readings(state);
         let donor = &readings[from];
@@ -234,8 +234,8 @@ impl Charter {
         self.ask(state, from, Step::Settle { life: 1, to: to as u8, accepted }).0
     }
 
-    /// Nobody does anything else: home's newest image and what donors know not to be accepted are
-    /// repeated until nobody has anything to say.
+    /// Redelivers the newest image and all unacknowledged transfers, with no other events, until no
+    /// message remains.
     fn quiet(&mut self, state: &State) -> State {
         let mut now = *state;
         loop {
@@ -269,7 +269,7 @@ impl Charter {
         if !home.present || (self.scene.trap.is_none() && self.settles.contains(&known)) {
             return Ok(());
         }
-        // From here on, whoever goes on by itself brings every copy up and settles every pair.
+        // From this state, background work alone must update every copy and settle every pair.
         let forged = self.is(Trap::FloorGrantedByAnOldImage);
         let end = if forged { *state } else { self.quiet(state) };
         let readings = self.readings(&end);
@@ -313,8 +313,8 @@ impl Charter {
         self.floors(state, &readings)
     }
 
-    /// Each region's floor is where it was granted, or travels: what its buckets keep of it, less
-    /// what its first one owes, is the floor of the revision which that one knows.
+    /// Checks that floors are conserved. A region's shares, including those in transit and less its
+    /// first bucket's debt, equal the floor of the revision that this bucket knows.
     fn floors(&self, state: &State, readings: &[Rc<Reading>]) -> Result<(), String> {
         for region in 0..self.buckets() {
             let mine = |at: &usize| self.scene.plan.region(*at) == region;
@@ -388,7 +388,7 @@ impl Charter {
             }
         }
         if self.scene.deletion {
-            // What is begun and given up for ever has no end.
+            // Without a bound, repeated begin and abort would make the state space infinite.
             let left = self.scene.changes - state.changes;
             let begins = (!home.deleting && usize::from(home.config + left) + 2 < REVISIONS)
                 .then_some(Step::DeleteBegin { life: 1 });
@@ -488,7 +488,7 @@ impl Machine for Charter {
     }
 }
 
-/// The place of an ordered pair.
+/// Returns the index of an ordered pair.
 fn pair(from: usize, to: usize) -> usize {
     from * BUCKETS + to
 }

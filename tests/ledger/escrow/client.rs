@@ -1,10 +1,10 @@
-//! The machine of one client that retries: attempts that sit in some socket until their deadline, a
-//! refusal of one while another is on its way, and a void.
+//! Models one retrying client: attempts delayed until their deadline, a refusal while another
+//! attempt is in flight, and a void.
 //!
-//! A refusal ends an operation only if it answers the last attempt, and that was sent after every
-//! earlier unanswered attempt of its key was past its deadline, which the leader enforces;
-//! otherwise a void does. (The late refusal of an earlier attempt says nothing while a later one is
-//! on its way: the search finds that too.)
+//! A refusal is final only if it answers the last attempt, and that attempt was sent after the
+//! deadline of every earlier unanswered one. The leader enforces those deadlines. Otherwise the
+//! client must void the key. The search also shows that a late refusal proves nothing while a later
+//! attempt is in flight.
 
 use super::search::{Machine, Moves};
 use super::shelf::{Key, Plan, Said, Shelf, Step};
@@ -16,7 +16,7 @@ const ATTEMPTS: usize = 3;
 pub(crate) struct State {
     ledger: u32,
     attempts: [Attempt; ATTEMPTS],
-    /// Whether a void is on its way.
+    /// Whether a void is in flight.
     voiding: bool,
     belief: Belief,
 }
@@ -24,12 +24,12 @@ pub(crate) struct State {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 enum Attempt {
     Unsent,
-    /// May arrive at any time, any number of times. Whether all earlier ones were over when it was
-    /// sent.
+    /// May arrive at any time, repeatedly. Records whether all earlier attempts had ended when it
+    /// was sent.
     OnItsWay {
         alone: bool,
     },
-    /// The client has its refusal.
+    /// The client received a refusal.
     Refused,
     Over,
 }
@@ -52,7 +52,7 @@ pub(crate) enum Move {
     VoidArrives,
 }
 
-/// One unit, which another holds, and one client with one key.
+/// One unit held by another buyer, and one client with one key.
 pub(crate) struct Client {
     pub(crate) shelf: Shelf,
     trap: Option<Trap>,
@@ -133,7 +133,7 @@ impl Machine for Client {
             let (ledger, _) = self.shelf.ask(state.ledger, Step::Void { key: OWN });
             let unheard = State { ledger, ..*state };
             out.push((Move::VoidArrives, Ok(unheard)));
-            // A void returns the hold that there is, or ends the matter.
+            // A void returns the existing hold, or prevents any.
             let without = self.shelf.read(ledger, 1).keys[usize::from(OWN)] == Key::Ended;
             let belief = if without { Belief::Without } else { state.belief };
             out.push((Move::VoidArrives, Ok(State { belief, ..unheard })));

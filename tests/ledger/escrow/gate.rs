@@ -1,10 +1,9 @@
-//! The machine of one bucket's leaders: what is in flight, what is committed and not yet applied
-//! here, and when a gate may say that all is sold out.
+//! Models when a bucket's leader may answer "sold out", given entries in flight and entries
+//! committed but not yet applied.
 //!
-//! Two replicas apply one log at their own pace. A leader admits, entries commit or die with it,
-//! and it refuses from what it has applied. A refusal is right if at some moment of its request
-//! nothing was free, in some order of what was concurrent: of a committed entry nobody has an
-//! answer yet either may be so.
+//! Two replicas apply one log at their own pace. A leader admits entries, which commit or are lost
+//! with it, and refuses from its applied state. A refusal is correct if nothing was free at some
+//! moment of its request. A committed but unanswered entry may be ordered before or after it.
 
 use super::search::{Machine, Moves};
 use super::shelf::{Plan, Said, Shelf, Step};
@@ -82,7 +81,7 @@ impl Gate {
         Some(next)
     }
 
-    /// The gate's word to the request that waits.
+    /// Returns the gate's refusal of the waiting request, if any.
     fn refuse(&self, state: &State) -> Option<Result<State, String>> {
         let Request::Waits { empty } = state.request else { return None };
         let own = state.applied[usize::from(state.leader)];
@@ -156,7 +155,7 @@ impl Machine for Gate {
                 found.push((Move::Apply(replica), Some(next)));
             }
         }
-        // What was in flight dies; what is committed is not lost.
+        // Entries in flight are lost; committed entries survive.
         let changed = State { leader: 1 - state.leader, in_flight: NOTHING, ..*state };
         let changed = self.commit(&changed, None);
         found.push((Move::NewLeader, changed.map(|next| State { first: state.length, ..next })));

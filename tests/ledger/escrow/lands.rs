@@ -1,4 +1,4 @@
-//! What is played with regions that change.
+//! Scenarios with changing regions.
 
 use super::charter::Scene;
 use super::shelf::{BUCKETS, Plan};
@@ -114,7 +114,7 @@ fn collected() -> Scene {
     }
 }
 
-/// The same with a unit in each of the others, of which one is always for lending.
+/// As [`collected`], with a unit in each other region, one of which can always be lent.
 fn swapped() -> Scene {
     Scene {
         called: "sold out for a region beside floors that are swapped",
@@ -149,7 +149,7 @@ fn closed() -> Scene {
     }
 }
 
-/// The rules as they are.
+/// The scenarios for the correct rules.
 pub(crate) fn right() -> Vec<Scene> {
     vec![
         closing(),
@@ -163,7 +163,7 @@ pub(crate) fn right() -> Vec<Scene> {
     ]
 }
 
-/// Each wrong reading and the scene in which it shows.
+/// Each trap and the scenario that exposes it.
 pub(crate) fn traps() -> Vec<(Trap, Scene)> {
     vec![
         (Trap::FloorLentTwice, travelling()),

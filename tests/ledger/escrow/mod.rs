@@ -1,15 +1,14 @@
 //! The escrow protocol, checked exhaustively on small models that drive the real ledger.
 //!
-//! Two or three buckets on as many shards, a handful of units; leaders that lose whatever is not in
-//! a ledger; a network that delivers anything ever said at any time, in any order, any number of
-//! times. Every state that can be reached is visited (up to the limit of a scene) and held against
-//! the laws: conservation with stock in transit counted once, nothing oversold, floors, an audit
-//! without a consistent cut, no false sold-out, none for a region either, nothing held of a deleted
-//! item; and from every state quiet delivery settles S = A = R. Each trap of the protocol is set
-//! once and must be found.
+//! A model has two or three buckets on separate shards and a few units. Leaders lose all state
+//! outside the ledger, and the network delays, reorders and duplicates any message. The search
+//! visits every reachable state, up to a limit, and checks: conservation with stock in transit
+//! counted once, no oversell, floors, an audit without a consistent cut, no false sold-out for an
+//! item or region, and no holds on a deleted item. From every state, redelivery alone must reach S
+//! = A = R (sent, acknowledged, received). Each trap, a deliberately wrong rule, must be found.
 //!
-//! `ESCROW_MODEL_STATES=2000000 cargo test --test ledger escrow` goes further; what is printed is
-//! how many states were visited.
+//! `ESCROW_MODEL_STATES=2000000 cargo test --test ledger escrow` raises the limit. The tests print
+//! the number of visited states.
 
 mod charter;
 mod client;
@@ -32,7 +31,7 @@ use tail::Tail;
 use trade::{Scene, Trade};
 use traps::Trap;
 
-/// States that a scene may take in CI, unless the environment says otherwise.
+/// The default limit on states per scenario.
 const STATES: usize = 120_000;
 
 fn limit() -> usize {
@@ -49,14 +48,14 @@ fn run<M: Machine>(called: &str, machine: &mut M, limit: usize) -> Report {
     report
 }
 
-/// A machine under its right rules has no fault; returns how many states it has.
+/// Asserts that a model with the correct rules has no fault. Returns its number of states.
 fn is_right<M: Machine>(called: &str, mut machine: M) -> usize {
     let report = run(called, &mut machine, limit());
     assert!(report.fault.is_none(), "{called}: {:#?}", report.fault);
     report.states
 }
 
-/// A machine with a trap has a fault, and the same machine without it has none as far as that.
+/// Asserts that a model has a fault with the trap, and none within the same bound without it.
 fn finds<M: Machine>(trap: Trap, machine: impl Fn(Option<Trap>) -> M) {
     let called = format!("{trap:?}");
     let report = run(&called, &mut machine(Some(trap)), limit());
@@ -112,7 +111,7 @@ fn last_units_reach_those_who_wait_or_they_are_told() {
     println!("{states} states in all");
 }
 
-/// A trap is found in the machine and the scene in which it shows.
+/// Asserts that a trap is found in its model and scenario.
 fn is_found(trap: Trap) {
     if let Some((_, scene)) = scenes::traps().into_iter().find(|(known, _)| *known == trap) {
         return finds(trap, |trap| Trade::new(Scene { trap, ..scene.clone() }));

@@ -1,4 +1,4 @@
-//! What may happen next to buckets that trade.
+//! The transitions of the trading model.
 
 use super::*;
 
@@ -93,7 +93,7 @@ impl Trade {
             assert_eq!(said, Said::Copy { revision: 1, held: 0 }, "configured");
             let answered = Step::Answered { life, shard: shard as u8, revision: 1, held: 0 };
             state = self.ask(&next, 0, answered).0;
-            // The answer is said, so it may come again.
+            // The answer was sent, so the network may deliver it again.
             state.answers[shard] |= 1 << 4;
         }
         state
@@ -116,7 +116,7 @@ impl Trade {
                 let next = self.deliver(state, from, to, sent as u8);
                 out.push((Move::Deliver { from: f, to: t, sent: sent as u8 }, Ok(next)));
                 if self.is(Trap::BucketNumberUsedAgain) {
-                    // Bucket 2 is called as bucket 1 was.
+                    // Bucket 2 reuses the number of bucket 1.
                     let floor = state.said[at][sent] - 1;
                     let step = Step::Accept { life: 1, from: f, sent: sent as u8, floor };
                     let other = if to == 1 { 2 } else { to };
@@ -133,7 +133,7 @@ impl Trade {
         self.old_moves(state, out);
     }
 
-    /// R of a pair at the beginning, which a pull may name too.
+    /// Returns a pair's initial R, which a pull may also name.
     fn first_named(&self, from: usize, to: usize) -> u8 {
         if from == 0 { self.scene.stock[to] } else { 0 }
     }
@@ -169,7 +169,7 @@ impl Trade {
         }
     }
 
-    /// A receiver's counters start again.
+    /// Resets a receiver's counters.
     fn forget(&self, state: &State, to: usize) -> State {
         let mut next = *state;
         for (from, _) in self.scene.pairs.iter().filter(|(_, other)| *other == to) {
@@ -178,7 +178,7 @@ impl Trade {
         next
     }
 
-    /// What was said in the first life comes in the second.
+    /// Delivers messages of the deleted item to the recreated one.
     fn old_moves(&mut self, state: &State, out: &mut Found) {
         let life = if self.is(Trap::MessageWithoutItemNumber) { 2 } else { 1 };
         for (from, to) in self.scene.pairs.clone() {
@@ -215,7 +215,7 @@ impl Trade {
         let mut steps: Vec<Step> = (0..self.scene.raises).map(|op| Step::Raise { op }).collect();
         if self.scene.lower > 0 {
             let units = self.scene.lower;
-            // What is begun and given up for ever has no end.
+            // Without a bound, repeated begin and abort would make the state space infinite.
             let begin = Step::LowerBegin { units };
             steps.extend((home.revision < REVISIONS_MAX).then_some(begin));
             steps.extend([Step::LowerCommit, Step::LowerAbort]);
@@ -337,7 +337,7 @@ impl Trade {
         }
     }
 
-    /// The collector reads one bucket; two rounds of nothing make a verdict.
+    /// The collector reads one bucket. Two empty rounds mean sold out.
     fn collect(&self, state: &State, bucket: usize) -> Result<State, String> {
         let mut next = *state;
         let reading = self.read(state, bucket);

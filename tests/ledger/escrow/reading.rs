@@ -1,11 +1,11 @@
-//! What is read of a ledger, in small numbers.
+//! Compact summaries of a ledger's state.
 
 use super::*;
 
-/// What can be read of one ledger's bucket.
+/// The observable state of one ledger's bucket.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Reading {
-    /// Whether the life asked for is there and not deleted.
+    /// Whether the requested incarnation of the item exists and is not deleted.
     pub(crate) present: bool,
     pub(crate) sellable: u8,
     pub(crate) lendable: u8,
@@ -33,12 +33,12 @@ pub(crate) struct Reading {
     pub(crate) lowering: bool,
     /// The revision that home wants of its copies.
     pub(crate) config: u8,
-    /// Keys by what became of them: never placed, live, sold, ended or void.
+    /// The state of each key: never placed, live, sold, ended or void.
     pub(crate) keys: Vec<Key>,
     pub(crate) law_holds: bool,
 }
 
-/// What became of a placing key.
+/// The state of a placing key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Key {
     Unknown,
@@ -48,14 +48,14 @@ pub(crate) enum Key {
 }
 
 impl Reading {
-    /// Units that are its own.
+    /// Returns the units that the bucket owns.
     pub(crate) fn units(&self) -> u8 {
         self.sellable + self.earmarked + self.held + self.sold
     }
 }
 
 impl Shelf {
-    /// What a ledger says of a life of the item.
+    /// Reads one incarnation of the item from a ledger.
     pub(super) fn read_ledger(&self, shard: usize, ledger: &Ledger, life: u8) -> Reading {
         let small = |units: u64| u8::try_from(units).expect("a small model");
         let Found::Levels(levels) = ledger.query(&Query::Levels(self.item(life))) else {
@@ -104,7 +104,7 @@ impl Shelf {
         reading
     }
 
-    /// What is read by the item's name.
+    /// Adds the fields that are queried by the item's name.
     fn read_more(&self, shard: usize, ledger: &Ledger, reading: &mut Reading) {
         let small = |units: u64| u8::try_from(units).expect("a small model");
         if let Found::Audit(audit) = ledger.query(&Query::Audit(self.name.clone())) {

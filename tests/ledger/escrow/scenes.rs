@@ -1,4 +1,4 @@
-//! What is played: small items, and what may happen to each.
+//! Scenarios: small items and the events allowed for each.
 
 use super::shelf::{BUCKETS, Plan};
 use super::trade::Scene;
@@ -69,7 +69,7 @@ fn regions() -> Scene {
     }
 }
 
-/// The rules as they are.
+/// The scenarios for the correct rules.
 pub(crate) fn right() -> Vec<Scene> {
     let keyed = |keys: Vec<(u8, u8)>| Plan { keys, ..two().plan };
     vec![
@@ -148,7 +148,7 @@ pub(crate) fn right() -> Vec<Scene> {
     ]
 }
 
-/// A collector while a lowering begins and is given up.
+/// A collector while a lowering begins and aborts.
 fn lowered() -> Scene {
     Scene {
         called: "sold out with a lowering given up",
@@ -160,7 +160,7 @@ fn lowered() -> Scene {
     }
 }
 
-/// Two lives of one name, and messages of the first in the second.
+/// A recreated item receives messages of its predecessor.
 fn lives() -> Scene {
     Scene {
         called: "two lives",
@@ -196,7 +196,7 @@ fn moving() -> Scene {
     }
 }
 
-/// A collector while holds fall due and nobody sweeps them.
+/// A collector while expired holds remain unswept.
 fn due() -> Scene {
     Scene {
         plan: Plan { total: 1, keys: vec![(1, 1)], unswept: true, ..two().plan },
@@ -208,7 +208,7 @@ fn due() -> Scene {
     }
 }
 
-/// Each wrong reading and the scene in which it shows.
+/// Each trap and the scenario that exposes it.
 pub(crate) fn traps() -> Vec<(Trap, Scene)> {
     let one_way = || Scene { pairs: vec![(0, 1)], ..two() };
     let deleted = || Scene { pairs: Vec::new(), second_life: false, ..lives() };

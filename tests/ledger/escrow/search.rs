@@ -1,33 +1,33 @@
 //! Breadth-first search over the states of a machine, with the path to the first fault.
 //!
-//! Promises: visits every state that can be reached within the limit once, nearest first, in the
-//! same order in every run. Never decides what is right: the machine does.
+//! Visits each reachable state within the limit once, nearest first, in a deterministic order. The
+//! machine defines what is correct.
 
 use std::collections::HashMap;
 use std::fmt::Debug;
 use std::hash::Hash;
 
-/// What a search needs to know.
+/// A state machine that can be searched.
 pub(crate) trait Machine {
     /// A state, small enough to keep many.
     type State: Copy + Eq + Hash;
-    /// What leads from one to the next.
+    /// A transition between states.
     type Move: Copy + Debug;
 
     /// The first state.
     fn start(&mut self) -> Self::State;
 
-    /// Everything that may happen next; an error is a move that breaks a rule.
+    /// Lists every possible transition. An error is a transition that breaks a rule.
     fn moves(&mut self, state: &Self::State, out: &mut Moves<Self>);
 
-    /// What must be so in every state.
+    /// Checks the invariants of a state.
     fn check(&mut self, state: &Self::State) -> Result<(), String>;
 }
 
 /// Moves and where they lead.
 pub(crate) type Moves<M> = Vec<(<M as Machine>::Move, Result<<M as Machine>::State, String>)>;
 
-/// What a search has found.
+/// The result of a search.
 #[derive(Debug)]
 pub(crate) struct Report {
     /// States that were visited.
@@ -36,7 +36,7 @@ pub(crate) struct Report {
     pub(crate) moves: u64,
     /// The greatest number of moves to a state.
     pub(crate) depth: u32,
-    /// Whether there was nothing left to visit.
+    /// Whether the search was exhaustive.
     pub(crate) whole: bool,
     /// The nearest fault: why, and the moves to it.
     pub(crate) fault: Option<(String, Vec<String>)>,

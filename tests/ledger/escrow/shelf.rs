@@ -1,10 +1,10 @@
-//! Every ledger that a search meets, kept once: real ledgers, driven by [`Ledger::apply`].
+//! Interns the real ledgers that a search reaches through [`Ledger::apply`].
 //!
-//! A ledger is kept as its pages under its digest, and is loaded for each command that it is asked
-//! for the first time, so every step is also a restart. Promises: same ledger and same step, same
-//! ledger and same answer, by looking it up. Never changes a rule: what a model forges is a step.
+//! A ledger is stored as its pages, keyed by digest. It is loaded for each new command, so every
+//! step also tests a restart. Results are cached by ledger and step. Traps forge steps and never
+//! change the ledger's rules.
 
-// A test that asks for one answer means every other one by the rest, known or to come.
+// These tests expect one variant and treat all others alike, including future ones.
 #![allow(clippy::wildcard_enum_match_arm)]
 
 use std::collections::{BTreeMap, HashMap};
@@ -109,7 +109,7 @@ pub(crate) enum Step {
     },
 }
 
-/// What was answered, as far as a model asks.
+/// The parts of an answer that the models use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Said {
     Done,
@@ -128,7 +128,7 @@ pub(crate) enum Said {
     Dry,
 }
 
-/// What an item is like.
+/// The definition of the modelled item.
 #[derive(Debug, Clone)]
 pub(crate) struct Plan {
     pub(crate) buckets: usize,
@@ -139,18 +139,18 @@ pub(crate) struct Plan {
     pub(crate) floors: [u8; BUCKETS],
     /// Keys: the bucket that owns each, and how many units it asks for.
     pub(crate) keys: Vec<(u8, u8)>,
-    /// Whether holds that are due wait to be swept by who needs them.
+    /// Whether expired holds stay unswept until a command needs their units.
     pub(crate) unswept: bool,
     /// The most units in transit out of a bucket.
     pub(crate) bound: u8,
-    /// What the regions may become while the item lives; the first is how it is made, and buckets
-    /// belong to regions as `lands` says. None: the regions stay.
+    /// The possible region settings, beginning with the initial one. `lands` maps buckets to
+    /// regions. Empty if the regions never change.
     pub(crate) charters: Vec<Charter>,
     /// The region of each bucket where there are charters.
     pub(crate) lands: [u8; BUCKETS],
 }
 
-/// Each region's quota and floor; those that are not there are not opened.
+/// Each region's quota and floor. Unlisted regions are not opened.
 pub(crate) type Charter = Vec<(u8, u8)>;
 
 impl Plan {
@@ -214,7 +214,7 @@ impl Shelf {
             infos.push(region_info(region, floor));
             regions.insert(called, RegionPlan { quota: quota.max(floor), floor, buckets });
         }
-        // Quotas say where stock is meant to lie; here only their sum matters.
+        // Only the sum of the quotas matters here.
         let others: u64 = regions.values().skip(1).map(|plan| plan.quota).sum();
         regions.get_mut("r0").expect("there is one").quota = u64::from(plan.total) - others;
         for bucket in 0..shards {
@@ -245,7 +245,7 @@ impl Shelf {
         shelf
     }
 
-    /// Finds texts for the keys that the buckets own; the same in each life.
+    /// Finds key strings that hash to the planned buckets in every incarnation of the item.
     fn find_keys(&mut self) {
         let mut home = Ledger::new(self.shard_id(0), self.settings.clone());
         let define = vec![Command::DefineSpread(self.define())];
@@ -311,8 +311,8 @@ impl Shelf {
         format!("r{}", self.plan.region(bucket.into()))
     }
 
-    /// What home would send to the shard of that bucket now: an image, and its revision. `None`
-    /// when home has no copy there.
+    /// Returns the image and revision that the home shard would send to this bucket's shard, or
+    /// `None` if that shard has no copy.
     pub(crate) fn image_of(&mut self, home: u32, bucket: usize) -> Option<(u8, u8)> {
         let query = Query::Copy { item: self.item(1), shard: self.shard_id(bucket) };
         let Found::Copy(image) = self.load(home).query(&query) else { return None };
@@ -372,17 +372,17 @@ impl Shelf {
         id
     }
 
-    /// How many different ledgers there are, and how many commands they were asked.
+    /// Returns the numbers of distinct ledgers and of applied commands.
     pub(crate) fn counts(&self) -> (usize, usize) {
         (self.kept.len(), self.done.len())
     }
 
-    /// What a ledger says of a life of the item.
+    /// Reads one incarnation of the item from a ledger.
     pub(crate) fn read(&self, id: u32, life: u8) -> Rc<Reading> {
         Rc::clone(&self.kept[id as usize].readings[usize::from(life) - 1])
     }
 
-    /// Asks a ledger. What cannot be asked of it (the end of a hold that is not there) is refused.
+    /// Applies a step to a ledger. An impossible step, such as ending a missing hold, is refused.
     pub(crate) fn ask(&mut self, id: u32, step: Step) -> (u32, Said) {
         if let Some(known) = self.done.get(&(id, step)) {
             return *known;
@@ -562,7 +562,7 @@ impl Plan {
     }
 }
 
-/// A charter as it is asked for.
+/// Converts a charter to the region plans of a command.
 fn plans_of(charter: &Charter, plan: &Plan) -> Vec<RegionPlan> {
     let regions = charter.iter().enumerate().map(|(region, (quota, floor))| {
         let mine = (0..plan.buckets).filter(|at| plan.region(*at) == region);

@@ -1,23 +1,22 @@
-//! The machine of the tail: the last units are in the wrong buckets, and everybody waits for more
-//! than is there.
+//! Models the end of a sale: the last units are in the wrong buckets, and every waiter needs more
+//! than its bucket has.
 //!
-//! Thirst is ranked by an order that stays while it lasts (here: by bucket). A donor whose own
-//! waiters can be served keeps their part; one whose waiters cannot gives all to a better-ranked
-//! puller and nothing to a worse one. The best-ranked gathers everything; if that is too little it
-//! is told so, and the next one pulls. From every state, rounds in which all leaders act at once
-//! serve or answer every waiter.
+//! Waiting buckets have a stable rank, here their number. A donor keeps the units of waiters that
+//! it can serve. Otherwise it gives everything to a higher-ranked puller and nothing to a lower
+//! one. The highest-ranked bucket gathers all stock; if that is too little, its waiter is refused
+//! and the next bucket pulls. From every state, simultaneous rounds serve or refuse every waiter.
 
 use super::search::{Machine, Moves};
 use super::shelf::{BUCKETS, Key, Plan, Said, Shelf, Step};
 use super::traps::Trap;
 
-/// Rounds after which a waiter waits for ever.
+/// A waiter that remains after this many rounds counts as starved.
 const ROUNDS: usize = 24;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) struct State {
     ledgers: [u32; BUCKETS],
-    /// Waiters that were told that too little is left.
+    /// Waiters refused for insufficient stock.
     told: u8,
 }
 
@@ -36,7 +35,7 @@ pub(crate) struct Tail {
 }
 
 impl Tail {
-    /// Three buckets with so many units, and a waiter at each for `wants`.
+    /// Creates three buckets with this stock, each with a waiter for `wants` units.
     pub(crate) fn new(stock: [u8; BUCKETS], wants: [u8; BUCKETS], trap: Option<Trap>) -> Tail {
         let waiters = (0..BUCKETS as u8).map(|at| (at, wants[usize::from(at)]));
         let plan = Plan {
@@ -67,7 +66,7 @@ impl Tail {
         (unknown && state.told & 1 << key == 0).then_some((key, *units))
     }
 
-    /// What a donor gives to a puller.
+    /// Returns the units that a donor gives to a puller.
     fn gives(&self, state: &State, donor: usize, puller: usize) -> u8 {
         let has = self.has(state, donor);
         let Some((_, own)) = self.waiter(state, donor) else { return has };
@@ -80,7 +79,7 @@ impl Tail {
         }
     }
 
-    /// Whether a thirsty bucket may pull now: nothing is on its way to it.
+    /// A waiting bucket may pull only while no stock is in transit to it.
     fn pull(&mut self, state: &State, from: usize, to: usize, units: u8) -> Option<State> {
         let sent = self.shelf.read(state.ledgers[from], 1).sent[to];
         let step = Step::Send { to: to as u8, units, if_sent: sent, acked: sent };
@@ -103,7 +102,7 @@ impl Tail {
         Some(next)
     }
 
-    /// The best-ranked waiter that has gathered everything is told if that is too little.
+    /// Refuses the highest-ranked waiter if it has gathered all stock and still has too little.
     fn tell(&self, state: &State, bucket: usize) -> Option<State> {
         let (key, units) = self.waiter(state, bucket)?;
         let best = (0..bucket).all(|other| self.waiter(state, other).is_none());
@@ -112,7 +111,7 @@ impl Tail {
         (best && gathered && all < units).then_some(State { told: state.told | 1 << key, ..*state })
     }
 
-    /// One round in which every leader acts on what it saw at its beginning.
+    /// Runs one round in which every leader acts on the state at the round's start.
     fn round(&mut self, state: &State) -> State {
         let seen = *state;
         let mut now = *state;

@@ -1,9 +1,9 @@
-//! The machine of buckets that trade: leaders that forget, a network that delivers anything ever
-//! said at any time and any number of times, buyers, lowerings, modes, deletions, a collector that
-//! judges whether all is sold out, and an auditor. Every rule but the trap is the ledger's own.
+//! Models buckets that trade stock, with leader changes, delayed and duplicated messages, buyers,
+//! lowerings, modes, deletions, a sold-out collector and an auditor. Every rule except the trap is
+//! the real ledger's.
 //!
-//! A message says a value that a counter has had. Since every leader may say its counters at any
-//! time, the net holds, for each pair, every value that S and R ever had.
+//! A message carries a past value of a counter. A leader may send its counters at any time, so the
+//! network holds every value that each pair's S and R ever had.
 
 use std::collections::HashSet;
 
@@ -14,11 +14,11 @@ use super::traps::Trap;
 #[path = "moves.rs"]
 mod moves;
 
-/// Nobody has read this bucket.
+/// Marks a bucket that has not been read.
 const UNREAD: u32 = u32::MAX;
 const PAIRS: usize = BUCKETS * BUCKETS;
 
-/// What may happen in a run.
+/// The events allowed in a run.
 #[derive(Debug, Clone)]
 pub(crate) struct Scene {
     pub(crate) called: &'static str,
@@ -50,23 +50,23 @@ pub(crate) struct Scene {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) struct State {
     ledgers: [u32; BUCKETS],
-    /// Per pair, by S: 0, or 1 + what goes with it (F; the quantity where a trap says so).
+    /// Per pair, by S: 0, or 1 + the payload (F, or the quantity under some traps).
     said: [[u8; 8]; PAIRS],
-    /// Per pair, R that were answered, as bits.
+    /// Per pair, a bit for each acknowledged value of R.
     heard: [u8; PAIRS],
-    /// What a trap remembers of a pair.
+    /// A trap's extra state for each pair.
     extra: [u8; PAIRS],
     /// By revision: 0 none, 1 go, 2 stop.
     images: [u8; 8],
-    /// What copies have answered: a bit for each (revision, held).
+    /// The copies' answers: a bit for each (revision, held).
     answers: [u32; BUCKETS],
     life: u8,
-    /// What was said in the first life.
+    /// The messages of the item's first incarnation.
     old: [u8; PAIRS],
     collect: Collect,
     request: Request,
     audit: [u32; BUCKETS],
-    /// The total that an operator was told.
+    /// The total reported to the operator.
     told: u8,
 }
 
@@ -76,16 +76,16 @@ struct Collect {
     round: u8,
     read: u8,
     credits: [u8; BUCKETS],
-    /// Whether it began after the request came.
+    /// Whether the collect began after the request arrived.
     fresh: bool,
-    /// What the credits were when their leader began, where a trap counts from there.
+    /// The credits when each leader took over, for the trap that counts from there.
     began: [u8; BUCKETS],
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 enum Request {
     Coming,
-    /// Whether at some moment since it came nothing was free.
+    /// Whether nothing was free at some moment since the request arrived.
     Waits {
         empty: bool,
     },
@@ -148,7 +148,7 @@ impl Trade {
         (0..self.buckets()).map(|bucket| self.read(state, bucket)).collect()
     }
 
-    /// Asks a ledger and notes what follows for the messages.
+    /// Applies a step to a ledger and records the resulting messages.
     fn ask(&mut self, state: &State, bucket: usize, step: Step) -> (State, Said) {
         let (ledger, said) = self.shelf.ask(state.ledgers[bucket], step);
         let mut next = *state;
@@ -182,7 +182,7 @@ impl Trade {
         next
     }
 
-    /// The message of a pair that says `sent`.
+    /// Delivers the pair's message that carries `sent`.
     fn deliver(&mut self, state: &State, from: usize, to: usize, sent: u8) -> State {
         let at = pair(from, to);
         let word = state.said[at][usize::from(sent)] - 1;
@@ -212,7 +212,7 @@ impl Trade {
         next
     }
 
-    /// The donor hears that the receiver has accepted up to `accepted`.
+    /// Acknowledges to the donor that the receiver has accepted up to `accepted`.
     fn settle(&mut self, state: &State, from: usize, to: usize, accepted: u8) -> State {
         let mut accepted = accepted;
         let sent = self.read(state, from).sent[to];
@@ -229,8 +229,7 @@ impl Trade {
         self.ask(state, from, Step::Settle { life, to: to as u8, accepted: accepted.min(sent) }).0
     }
 
-    /// Nobody does anything else, and whatever was said is lost: donors say again what they know
-    /// not to be accepted, and are answered, until nobody has anything to say.
+    /// Drops all old messages, then lets donors resend unacknowledged transfers until none remain.
     fn quiet(&mut self, state: &State) -> State {
         let mut now = *state;
         loop {
@@ -264,7 +263,7 @@ impl Trade {
         }
     }
 
-    /// From here on everything settles, if nobody does anything else.
+    /// Checks that redelivery alone settles every transfer from this state.
     fn check_settles(&mut self, state: &State) -> Result<(), String> {
         let trapped = self.scene.trap.is_some();
         let alive = self.readings(state).iter().all(|reading| reading.present);
@@ -304,7 +303,7 @@ impl Trade {
             + i16::from(self.taken_back(state, to, from))
     }
 
-    /// Units that nobody holds or has bought, wherever they are.
+    /// Returns the units that are neither held nor sold, including those in transit.
     fn free(&self, state: &State) -> i16 {
         let readings = self.readings(state);
         let pairs = self.scene.pairs.iter();
@@ -384,7 +383,7 @@ impl Trade {
     }
 }
 
-/// The place of an ordered pair.
+/// Returns the index of an ordered pair.
 pub(crate) fn pair(from: usize, to: usize) -> usize {
     from * BUCKETS + to
 }

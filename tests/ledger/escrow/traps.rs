@@ -1,5 +1,5 @@
-//! The wrong readings of the protocol, each of which once lost or doubled a unit, told a buyer what
-//! was not so, or went on for ever. A machine takes one and must then find its fault.
+//! Wrong variants of the protocol. Each loses or duplicates a unit, gives a false answer, or never
+//! terminates. The search must find the fault of each.
 
 /// One wrong rule.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -10,7 +10,7 @@ pub(crate) enum Trap {
     RefusalNotLogged,
     /// The donor takes a parcel back after a while.
     TakeBackByTimeout,
-    /// A settle that does not say how much: all that was sent.
+    /// A settle carries no amount and covers everything sent.
     SettleWithoutHowMuch,
     /// A sequence chosen when the send is proposed: two leaders, one number.
     SequenceChosenAtProposal,
@@ -24,8 +24,8 @@ pub(crate) enum Trap {
     SentAtProposal,
     /// The message carries the difference.
     MessageCarriesDifference,
-    /// A pull that does not name R drains the donor as often as it is delivered: no unit is lost,
-    /// but the bound on what is in transit is all that holds it.
+    /// A pull without R drains the donor on every redelivery. No unit is lost, but only the
+    /// in-transit limit stops it.
     PullWithoutCounter,
     /// The total is lowered first, the units gathered later.
     TotalLoweredFirst,
@@ -47,34 +47,34 @@ pub(crate) enum Trap {
     DueHoldsLeftOut,
     /// The collector does not ask bucket 0.
     BucketZeroLeftOut,
-    /// The collector does not look at what is in transit.
+    /// The collector ignores stock in transit.
     InTransitLeftOut,
     /// An answer of the first round is taken for one of the second.
     AnswerOfAnotherRound,
     /// The audit adds what donors call in transit.
     AuditByDonorsCounters,
-    /// Stock moves within its region without its share of the floor: who gave it has less to keep,
-    /// and who got it has none, so that both lend it.
+    /// Stock moves within its region without its share of the floor, so both donor and receiver can
+    /// lend it.
     FloorLentTwice,
     /// An old image is taken again: a floor that was taken back is granted once more.
     FloorGrantedByAnOldImage,
     /// A region that closes is erased, with the stock that is still in it.
     StockOfClosedRegionLost,
-    /// What arrives at a closed region is thrown away, and told as accepted.
+    /// Stock that arrives at a closed region is acknowledged and discarded.
     LateTransferToClosedRegion,
-    /// A deletion passes over a copy that has never answered: one of a region just opened.
+    /// A deletion skips the copy of a newly opened region, which has never answered.
     CopyThatNeverAnsweredPassedOver,
     /// The collector does not ask the buckets of closed regions.
     ClosedRegionsLeftOut,
     /// The collector does not count a floor that is lifted as a credit.
     LiftedFloorIsNoCredit,
-    /// A refusal on what is available less what is in flight.
+    /// The gate subtracts placements in flight before it refuses.
     RefusalOnInFlight,
     /// A new leader refuses before it has applied an entry of its own.
     RefusalBeforeOwnEntry,
-    /// A client takes the refusal of a retry for the end of its operation.
+    /// A client treats the refusal of a retry as final.
     RefusalEndsTheOperation,
-    /// Donors give all that they have to whoever asks.
+    /// Donors give all their stock to any puller.
     DonorsGiveAll,
     /// Donors keep everything for their own waiters, whether that serves them or not.
     DonorsKeepForTheirOwn,

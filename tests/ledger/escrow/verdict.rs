@@ -1,23 +1,23 @@
-//! The collector that judges for one region whether anything is left that it may take: the free
-//! units of its own buckets, and of the others' what is above their floors.
+//! The collector that decides whether a region is sold out. A region can take its own free units,
+//! and other regions' units above their floors.
 
 use super::*;
 
-/// How far a verdict is.
+/// The progress of a verdict.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub(super) struct Collect {
     /// 0: none; 1, 2: which round is being read.
     round: u8,
     read: u8,
     credits: [u8; BUCKETS],
-    /// Whether it began after the request came.
+    /// Whether the collect began after the request arrived.
     fresh: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Request {
     Coming,
-    /// Whether at some moment since it came there was nothing for it.
+    /// Whether the region had nothing to take at some moment since the request arrived.
     Waits {
         empty: bool,
     },
@@ -31,13 +31,13 @@ impl Request {
 }
 
 impl Charter {
-    /// What a bucket could give to the region that asks.
+    /// Returns the units that a bucket could give to the requesting region.
     fn gives(&self, of: usize, to: usize, reading: &Reading) -> u8 {
         let own = self.scene.plan.region(of) == self.scene.plan.region(to);
         if own { reading.sellable } else { reading.lendable }
     }
 
-    /// Everything that the region could take now, wherever it is; what travels may arrive.
+    /// Returns all units that the region could take, including those in transit.
     fn within_reach(&self, state: &State, to: usize) -> i16 {
         let readings = self.readings(state);
         let lies = readings.iter().enumerate().map(|(of, one)| i16::from(self.gives(of, to, one)));
@@ -47,7 +47,7 @@ impl Charter {
         lies.sum::<i16>() + travels.sum::<i16>()
     }
 
-    /// Notes whether there was a moment at which nothing was left for the request that waits.
+    /// Records whether nothing is left for the waiting request in this state.
     pub(super) fn looked_at(&self, mut state: State) -> State {
         if let (Some(to), Request::Waits { empty: false }) = (self.scene.collector, state.request) {
             state.request = Request::Waits { empty: self.within_reach(&state, to) == 0 };
@@ -78,7 +78,7 @@ impl Charter {
         out.push((Move::NewCollector, Ok(State { collect: Collect::default(), ..*state })));
     }
 
-    /// One bucket is read; two rounds of nothing for the region make a verdict.
+    /// Reads one bucket. Two empty rounds mean that the region is sold out.
     fn collect(&self, state: &State, to: usize, bucket: usize) -> Result<State, String> {
         let mut next = *state;
         let reading = self.read(state, bucket);
@@ -88,7 +88,7 @@ impl Charter {
             (gives, leaves, credits) = (0, false, 0);
         }
         if self.is(Trap::LiftedFloorIsNoCredit) {
-            // Nothing else is a credit where nothing moves.
+            // Without transfers, there are no other credits.
             credits = 0;
         }
         let collect = &mut next.collect;

@@ -1,4 +1,4 @@
-//! Golden scripts: every rule of the ledger as a text that a person can read, with the answers.
+//! Golden scripts: each rule of the ledger as readable commands with their expected answers.
 //!
 //! Each file under `tests/golden/` is one rule; its name is the rule as a sentence. The language is
 //! described in `script.rs`. `GOLDEN=write cargo test --test ledger golden` rewrites the
@@ -23,7 +23,8 @@ fn scripts() -> Vec<PathBuf> {
     scripts
 }
 
-/// Runs one script; returns it as it should read, and every difference as `file:line: …`.
+/// Runs one script. Returns its text with the actual answers, and each difference as
+/// `file:line: …`.
 fn run(path: &Path) -> (String, Vec<String>) {
     let text = fs::read_to_string(path).expect("a readable script");
     let file = path.file_name().expect("a file").to_string_lossy().into_owned();

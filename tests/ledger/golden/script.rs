@@ -1,7 +1,7 @@
-//! The language of the golden scripts: parses a line, asks the ledger, says what it answered.
+//! The language of the golden scripts: parses a line, runs it on the ledger and formats the answer.
 //!
-//! A script is read from top to bottom. `#` begins a comment. Lines after a command that begin with
-//! `->` are what the ledger answered, compared to the letter (`GOLDEN=write` rewrites them).
+//! A script runs from top to bottom. `#` begins a comment. Lines that begin with `->` are the
+//! expected answer to the preceding command, compared exactly (`GOLDEN=write` rewrites them).
 //!
 //! ```text
 //! settings sweep_max=2 …        before anything else; the cluster has one shard, or `shards=3` …
@@ -17,9 +17,9 @@
 //! lawless shop/x                the item's law may be broken from here on (units nobody sent)
 //! ```
 //!
-//! After every entry the runner checks, unasked: the laws on every item (law 1 over both shards
-//! too), that a ledger loaded from a whole cut has the same digest, and that what was foreseen of a
-//! lone command is what was answered.
+//! After every entry the runner checks the laws on every item, including conservation across
+//! shards. It also checks that a reloaded ledger has the same digest, and that `foresee` predicted
+//! a lone command's answer.
 
 use std::collections::BTreeMap;
 
@@ -45,7 +45,7 @@ pub(crate) struct World {
     lawless: Vec<ItemName>,
     /// Images of copies that the script has named.
     images: Vec<(String, Configure)>,
-    /// What each shard's copy of each item answered last.
+    /// The last answer of each shard's copy of each item.
     copies: BTreeMap<(ItemRef, ShardId), CopyState>,
 }
 
@@ -55,7 +55,7 @@ struct Shard {
     index: u64,
 }
 
-/// One line of a script, cut at spaces: a verb, places and `name=value` words.
+/// One script line, split into a verb, positional arguments and `name=value` pairs.
 struct Line<'a> {
     verb: &'a str,
     places: Vec<&'a str>,
@@ -162,7 +162,7 @@ impl World {
             .collect();
     }
 
-    /// Runs one line and returns what was answered: nothing for a line that only sets the scene.
+    /// Runs one line and returns its answers. Setup lines have none.
     pub(crate) fn run(&mut self, text: &str) -> Result<Vec<String>, String> {
         let line = Line::parse(text)?;
         match line.verb {
@@ -338,7 +338,7 @@ impl World {
         )
     }
 
-    /// Finds a hold by its name; `tag=wrong`, `seq=+1` and `slot=+1` make it another's guess.
+    /// Finds a hold by name. `tag=wrong`, `seq=+1` and `slot=+1` turn its id into a forged one.
     fn hold(&self, line: &Line) -> Result<HoldId, String> {
         let name = line.place(0)?;
         let known = self.holds.iter().find(|(known, _)| known == name);
@@ -488,7 +488,7 @@ impl World {
         })
     }
 
-    /// Reads `if_rev=now` or `if_rev=stale`: the item's revision now, or one that it has no more.
+    /// Parses `if_rev=now` or `if_rev=stale` into the item's current or an outdated revision.
     fn revision(&self, line: &Line, name: &ItemName) -> Result<Option<u64>, String> {
         let Some(word) = line.values.get("if_rev") else { return Ok(None) };
         let found = self.shards[self.on].ledger.query(&Query::Item(name.clone()));

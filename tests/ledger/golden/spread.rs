@@ -13,9 +13,9 @@
 //! levels shop/x | duties           questions
 //! ```
 //!
-//! `number=` names another life of the item.
+//! `number=` selects another incarnation of the item.
 
-// A test that asks for one answer means every other one by the rest, known or to come.
+// These tests expect one variant and treat all others alike, including future ones.
 #![allow(clippy::wildcard_enum_match_arm)]
 
 use super::*;

@@ -1,6 +1,6 @@
-//! Law 4: a buyer is served by the bucket that its hash names, or by none.
+//! A buyer is served only by the bucket that the buyer's hash selects.
 
-// A test that names one answer panics on every other one, known or to come.
+// These tests expect one variant and treat all others alike, including future ones.
 #![allow(clippy::wildcard_enum_match_arm)]
 
 use std::collections::BTreeMap;
@@ -77,7 +77,7 @@ impl Halves {
         }))
     }
 
-    /// Places one unit for each buyer; tells which bucket served it, `None` when none is here.
+    /// Places one unit for each buyer. Returns the serving buckets, with `None` for a remote one.
     fn served(&mut self, key: &str) -> Vec<Option<u16>> {
         let bucket = |answer| match answer {
             Answer::Placed(placed) => Some(placed.id.bucket.0),
@@ -103,21 +103,21 @@ impl Halves {
     }
 }
 
-/// Falling through to another bucket, when the own one is elsewhere or dry, would let a retry take
-/// a second unit, and the buyer's limit would be counted in two places.
+/// Falling back to another bucket would let a retry take a second unit, and would count the buyer's
+/// limit in two places.
 pub(crate) fn a_buyer_is_served_by_no_other_bucket_than_its_own() {
     let mut halves = Halves::new();
     halves.open(1, 0, BUYERS as u64);
     let first = halves.served("k");
     let here = first.iter().filter(|served| served.is_some()).count();
     assert!((8..BUYERS - 8).contains(&here), "half of them, more or less: {here} of {BUYERS}");
-    // With the other half here too, everybody is served, and by one bucket only.
+    // With both halves on this shard, exactly one bucket serves each buyer.
     halves.open(2, 1, 1_000);
     let both = halves.served("k");
     for (buyer, (alone, now)) in first.iter().zip(&both).enumerate() {
         assert_eq!(*now, Some(alone.unwrap_or(2)), "buyer {buyer} moved");
     }
-    // Bucket 1 is dry, bucket 2 is not: its buyers are refused all the same.
+    // The buyers of dry bucket 1 are refused although bucket 2 has stock.
     let left = halves.stock(1);
     halves.send_away(1, left);
     assert_eq!(halves.stock(1), 0);
@@ -130,7 +130,7 @@ pub(crate) fn a_buyer_is_served_by_no_other_bucket_than_its_own() {
             other => panic!("buyer {buyer}: {other:?}"),
         }
     }
-    // And a retry finds the first one's unit where it was.
+    // A retry finds its hold in the original bucket.
     assert_eq!(halves.served("k"), both);
     laws::audit(&halves.ledger, &halves.name);
 }

@@ -1,5 +1,5 @@
-//! Two shards and three buckets that trade stock over a network that loses, repeats, delays and
-//! reorders every message (`escrow.md`). No unit is ever created or lost.
+//! Two shards and three buckets trade stock over a network that loses, duplicates, delays and
+//! reorders messages. No unit is created or lost.
 //!
 //! A message is a fact about a counter at one moment; the net keeps every message ever sent
 //! and delivers any of them at any time, any number of times.
@@ -12,7 +12,7 @@ use proptest::prelude::*;
 
 use super::laws;
 
-/// One step: what happens, to which pair of buckets, and how much of it.
+/// One step: an action, a pair of buckets and an amount.
 #[derive(Debug, Clone)]
 pub(crate) struct Turnover {
     op: u8,
@@ -47,7 +47,7 @@ struct Exchange {
     holds: Vec<(usize, HoldId)>,
     /// Two databases a shard, and whether the next checkpoint into it writes everything.
     stores: [[Store; 2]; 2],
-    /// S, R as the answers told them, by pair.
+    /// S and R of each pair, as the answers reported them.
     sent: [u64; 6],
     accepted: [u64; 6],
     now: u64,
@@ -172,7 +172,8 @@ impl Exchange {
                 let shard = usize::from(step.pair % 2);
                 let (id, ledger) = &mut self.shards[shard];
                 *ledger = laws::reload(*id, &self.settings, ledger);
-                // What is loaded does not know what its databases have.
+                // A reloaded ledger does not know its databases' contents, so it must write every
+                // page.
                 self.stores[shard].iter_mut().for_each(|store| store.1 = true);
             }
             91..=93 => self.checkpoint(usize::from(step.pair % 2), usize::from(step.amount % 2)),
@@ -269,7 +270,7 @@ impl Exchange {
         assert!(known, "{answer:?}");
     }
 
-    /// Writes what is dirty for one database, which then loads to the same digest.
+    /// Writes one database's dirty pages and checks that it loads to the same digest.
     fn checkpoint(&mut self, shard: usize, turn: usize) {
         let (id, ledger) = &mut self.shards[shard];
         let (store, whole) = &mut self.stores[shard][turn];
@@ -306,7 +307,7 @@ impl Exchange {
         audits
     }
 
-    /// Delivers the newest word of every pair: nothing is in transit any more.
+    /// Delivers each pair's newest message, leaving nothing in transit.
     fn heal(&mut self) {
         for (pair, (donor, _)) in PAIRS.into_iter().enumerate() {
             let newest = self.said.iter().rfind(|(p, _)| *p == pair).copied();

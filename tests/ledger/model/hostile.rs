@@ -1,5 +1,5 @@
-//! Arbitrary commands with extreme values: the ledger is total (case C22). Whatever it is asked, it
-//! answers, keeps its own equations, and can be loaded again.
+//! Arbitrary commands with extreme values (case C22). The ledger answers each, keeps its equations,
+//! and can be reloaded.
 //!
 //! Covers these faults of other systems:
 //! - Case C22: No request stops the replicas (tigerbeetle/tigerbeetle #3867).
@@ -57,7 +57,7 @@ fn region() -> BoxedStrategy<Option<String>> {
         .boxed()
 }
 
-/// A hold that exists (chosen when it is asked), changed a little or not, or any numbers at all.
+/// A hold id: an existing one chosen at run time, a slightly altered one, or arbitrary numbers.
 #[derive(Debug, Clone)]
 enum Guess {
     Known(u8),
@@ -304,10 +304,9 @@ fn aim(command: &mut Command, guess: &Guess, holds: &[HoldId]) {
     }
 }
 
-/// Fires one sequence and returns how many commands were answered. With `forged`, accepts of units
-/// that nobody sent are fired too: they make units from nothing, so only each bucket's own sums can
-/// be asked for then.
-/// The ledger is shard 0's of so many.
+/// Runs one sequence on shard 0 of `shards`, and returns the number of answered commands. `forged`
+/// adds accepts of units that were never sent. These create units, so only each bucket's own sums
+/// are checked then.
 pub(crate) fn run(shots: &[Shot], forged: bool, shards: u16, schema: SchemaVersion) -> u64 {
     let shard = ShardId(0);
     let settings = Settings { sweep_max: 1, ..laws::settings(shards) };
@@ -320,7 +319,7 @@ pub(crate) fn run(shots: &[Shot], forged: bool, shards: u16, schema: SchemaVersi
             command = Command::Advance;
         }
         let stamp = UnixMs(ledger.now().0.saturating_add(shot.wait));
-        // At the end of time everything is forgotten at once, also between entries of one stamp.
+        // At the maximum time every record expires at once, even between entries with one stamp.
         let time_goes_on = stamp.0 < 1 << 63;
         let foreseen = (shot.wait == 0 && time_goes_on).then(|| ledger.foresee(&command));
         let batch = Batch { stamp, commands: vec![command] };
@@ -354,10 +353,9 @@ pub(crate) fn run(shots: &[Shot], forged: bool, shards: u16, schema: SchemaVersi
     shots.len() as u64
 }
 
-/// Makes units from nothing by a forged accept. Writing off more than the item ever had is refused;
-/// selling more than it ever had breaks the law, which pauses the item. The ledger loads again
-/// then, and also after an operator has resumed the item: in vain while the law is broken, and for
-/// good once the missing units have come in.
+/// Creates units with a forged accept. Writing off more than the total is refused; selling more
+/// breaks the law and pauses the item. The ledger must still reload, also after a resume. Resuming
+/// has a lasting effect only once the missing units have been added.
 pub(crate) fn break_a_law_and_resume() {
     let shard = ShardId(0);
     let settings = laws::settings(1);

@@ -1,14 +1,14 @@
-//! The laws of design §3 as checks on what a ledger says of itself.
+//! Checks of the ledger's invariants.
 //!
-//! Promises: reads a ledger only through its public face, adds up again, panics with the figures
-//! when a law is broken. Never changes the ledger it looks at, except to cut its pages.
+//! The checks use only the public API, recompute every sum, and panic with the figures. They change
+//! nothing in the ledger except to cut its pages.
 
 use holdfast::ledger::{
     Answer, Audit, BucketAudit, Command, Found, ItemName, ItemView, Ledger, Levels, LogIndex,
     PageKey, Query, Refusal, SchemaVersion, Settings, ShardId, Turn, UnixMs,
 };
 
-/// Settings that every test ledger shares unless it says otherwise.
+/// The default settings of test ledgers.
 pub(crate) fn settings(shards: u16) -> Settings {
     Settings {
         shards,
@@ -20,14 +20,14 @@ pub(crate) fn settings(shards: u16) -> Settings {
     }
 }
 
-/// Whether a lone command was answered as was foreseen. One is not: the gate keeps out a change of
-/// a total that has the key of a lowering under way, and an entry that holds it is applied as ever.
+/// Returns whether a lone command was answered as foreseen. One difference is allowed: the gate
+/// refuses a change of total that reuses a running lowering's key, but an entry still applies it.
 pub(crate) fn is_as_foreseen(command: &Command, known: &Answer, answer: &Answer) -> bool {
     let told = matches!(known, Answer::Refused(Refusal::KeyReused { .. } | Refusal::LowerInSteps));
     known == answer || (told && matches!(command, Command::Adjust(_)))
 }
 
-/// Returns all pages of a whole cut. The cut is left as not durable, so no dirt is lost by looking.
+/// Returns all pages. The cut is not marked durable, so dirty pages stay dirty.
 pub(crate) fn pages(ledger: &mut Ledger) -> Vec<(PageKey, Vec<u8>)> {
     ledger.begin_cut(Turn::A, true);
     let mut pages = Vec::new();
@@ -115,8 +115,8 @@ fn availability_agrees(ledger: &Ledger, name: &ItemName, audit: &Audit) {
     }
 }
 
-/// Checks law 1 for a whole item, which lies on several shards: what all buckets have and what is
-/// between them sums to the total. Reads R from the receiver and S from the donor (`escrow.md`).
+/// Checks conservation across shards: the buckets' units plus those in transit equal the total.
+/// Reads R from the receiver and S from the donor.
 pub(crate) fn item_adds_up(audits: &[Audit]) {
     let buckets = || audits.iter().flat_map(|audit| &audit.buckets);
     let mut sum: i128 = buckets().map(|b| i128::from(b.available + b.held + b.sold)).sum();
@@ -135,9 +135,8 @@ pub(crate) fn item_adds_up(audits: &[Audit]) {
     assert_eq!(sum, i128::from(total), "law 1: the item does not add up: {audits:?}");
 }
 
-/// Checks that the floors of an item's regions are where its home shard granted them: the shares of
-/// a region's buckets, and what is between them, less what is owed. Says nothing while a copy is
-/// behind the home shard.
+/// Checks that each region's floor equals its buckets' shares, plus shares in transit, less debts.
+/// Skips the check while a copy lags behind the home shard.
 pub(crate) fn floors_add_up(item: &ItemView, levels: &[Levels]) {
     if levels.iter().any(|levels| levels.revision < item.config) {
         return;

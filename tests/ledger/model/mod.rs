@@ -1,9 +1,9 @@
 //! An independent model of the ledger: items of one bucket, written naively from the laws.
 //!
-//! Promises: vectors and linear scans only, sums computed anew from the holds at each question, no
-//! code of the ledger but the types of its questions. It answers in the words of the golden scripts
-//! (hold number 3 is `h3`). It never sweeps: a hold is dead when its deadline has come (law 7).
-//! It does not model forgetting, sale windows, references and transfers; golden scripts do.
+//! The model uses vectors and linear scans, recomputes sums for each query, and shares only types
+//! with the ledger. It answers in the notation of the golden scripts (hold 3 is `h3`). It never
+//! sweeps: a hold is expired from its deadline on. Golden scripts cover retention, sale windows,
+//! references and transfers instead.
 
 use holdfast::ledger::*;
 
@@ -52,7 +52,7 @@ struct Item {
     gone: bool,
 }
 
-/// The model: everything that ever was, in order.
+/// The model's complete history, in order.
 #[derive(Default)]
 pub(crate) struct Model {
     is_version_4: bool,
@@ -63,7 +63,7 @@ pub(crate) struct Model {
     revisions: Vec<(u64, u64, u64)>,
 }
 
-/// What is answered; `Err` is a refusal (or what is known already) that ends the matter early.
+/// An answer. `Err` is an early return: a refusal or a replay.
 type Said = Result<String, String>;
 
 fn no<T>(why: &str) -> Result<T, String> {

@@ -1,9 +1,9 @@
 //! Random sequences of commands against the model, on two ledgers at once.
 //!
-//! The *first* ledger is checkpointed all the time: copy-before-write cuts in slices, in turns,
-//! some given up. The *second* is now and then replaced by one that was loaded from a whole cut.
-//! After every entry: both answer what the model says, their digests are equal, the laws hold, the
-//! stock is the model's, and a completed cut loads to the digest of the index at which it began.
+//! The *first* ledger is checkpointed continuously, in copy-on-write slices, with some cuts
+//! abandoned. The *second* is occasionally reloaded from its pages. After every entry both must
+//! match the model's answers and stock, have equal digests and keep the laws. A completed cut must
+//! load to the digest at its starting index.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use proptest::prelude::*;
 use super::{Model, laws};
 use crate::words;
 
-/// One step: what to do, small numbers to choose with, and how long before it.
+/// One step: an action, random parameters and a delay.
 #[derive(Debug, Clone)]
 pub(crate) struct Step {
     op: u8,
@@ -183,7 +183,7 @@ impl World {
         let ttls = [None, Some(1), Some(500), Some(3_000), Some(60_000), Some(20_000), None];
         let ttl_ms = ttls[usize::from(pick[4] % 7)];
         let (hold, tenant) = self.hold(pick);
-        // A key is used with one wish about `reacquire` only: the model does not know that field.
+        // Each key always has the same `reacquire` value, since the model ignores that field.
         let few = |verb: char| format!("{verb}{}", pick[2] % 6);
         match step.op {
             0..=31 => {
@@ -310,7 +310,7 @@ impl World {
         }
     }
 
-    /// Asks the gate what is left to each buyer.
+    /// Compares each buyer's remaining limit at the gate with the model.
     fn compare_buyers(&self) {
         for name in names() {
             for buyer in ["b0", "b1", "b2", "b3"] {
@@ -347,7 +347,7 @@ impl World {
             if pick % 32 != 2 {
                 return;
             }
-            // Falls through: the cut under way is given up for a new one.
+            // Falls through: a new cut replaces the running one.
         }
         let turn = usize::from(self.index.is_multiple_of(2));
         let whole = pick % 16 == 3;
@@ -396,7 +396,7 @@ fn kind(command: &Command, said: &str) -> String {
     format!("{verb} {what}")
 }
 
-/// Returns the id of a hold that nobody has.
+/// Returns the id of a hold that does not exist.
 pub(crate) fn nobodys_hold() -> HoldId {
     HoldId {
         home: SHARD,

@@ -3,7 +3,7 @@
 use super::*;
 
 impl World {
-    /// The leaders do their duties until there are none: everything settles, every copy is home's.
+    /// Runs the leaders' duties until all transfers are settled and all copies are current.
     pub(super) fn heal(&mut self) {
         for _ in 0..64 {
             let mut quiet = true;
@@ -29,7 +29,7 @@ impl World {
         panic!("the leaders never come to an end");
     }
 
-    /// Says whether a duty is nothing that must be over at the end.
+    /// Runs a duty. Returns whether it may remain unfinished at the end.
     fn do_duty(&mut self, duty: Duty) -> bool {
         let life = |item: ItemNumber| item.0 as usize - 1;
         let place = |shard: ShardId, home: u16| {

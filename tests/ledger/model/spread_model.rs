@@ -1,13 +1,12 @@
 //! An independent model of an item of several buckets, written naively from the protocol.
 //!
-//! Promises: signed numbers, vectors and linear scans; a bucket's share of its floor may be
-//! negative (then it owes), which the ledger must show as none. No code of the ledger but the types
-//! of its questions. Time stands still: what expiry does is the other models' part. Which bucket
-//! owns a key is told by the driver.
+//! The model uses signed numbers, vectors and linear scans, and shares only types with the ledger.
+//! A negative floor share is a debt, which the ledger must show as zero. Time does not pass; other
+//! models cover expiry. The driver assigns keys to buckets.
 
 use holdfast::ledger::*;
 
-/// What becomes of an answer: its words, in short.
+/// An answer in short notation.
 type Said = String;
 
 #[derive(Clone, Debug)]
@@ -36,7 +35,7 @@ pub(crate) struct Bucket {
     pub(crate) pairs: Vec<[i64; 5]>,
 }
 
-/// A shard's copy, or what an image makes of it; the home shard's own is the life itself.
+/// A shard's copy of the item, or an image of it. The home shard has the original instead.
 #[derive(Clone, Debug)]
 pub(crate) struct Copy {
     pub(crate) life: usize,
@@ -56,7 +55,7 @@ pub(crate) struct Life {
     pub(crate) regions: Vec<Region>,
     pub(crate) buckets: Vec<Bucket>,
     pub(crate) copies: Vec<Option<Copy>>,
-    /// What home knows of each: revision and held units.
+    /// The revision and held units that each copy last reported to the home shard.
     pub(crate) answered: Vec<Option<(i64, i64)>>,
     pub(crate) deleting: Option<Mode>,
     pub(crate) lowering: Option<(String, Change, i64, Option<usize>)>,
@@ -130,7 +129,7 @@ impl Life {
         self.buckets.iter().filter(|b| b.shard == shard).map(Bucket::held).sum()
     }
 
-    /// Whether a bucket can be asked for anything.
+    /// Returns whether a bucket accepts commands.
     fn trades(&self, bucket: usize) -> bool {
         let Some(b) = self.buckets.get(bucket) else { return false };
         let erased = self.copies[b.shard].as_ref().is_some_and(|copy| copy.erased);
@@ -278,7 +277,7 @@ impl Life {
         self.lowering.is_some().then(|| no("under-way operation=lowering"))
     }
 
-    /// New plans for the regions that there are, and perhaps a region more, with one bucket.
+    /// Changes the plans of existing regions, and optionally adds a region of one bucket.
     pub(crate) fn lay_out(
         &mut self,
         plans: &[RegionPlan],
@@ -324,7 +323,7 @@ impl Life {
         self.changed(true)
     }
 
-    /// The floors of a shard's first buckets change by what is granted more or less.
+    /// Applies changes of the regions' floors to their first buckets on this shard.
     fn grant(&mut self, shard: usize, before: &[Region]) {
         let (_, regions, _) = self.known_at(shard);
         let regions: Vec<i64> = regions.iter().map(|region| region.plan.floor as i64).collect();
@@ -461,7 +460,7 @@ impl Life {
         }
     }
 
-    /// What home would say of a copy now.
+    /// Returns the image that the home shard would send now.
     pub(crate) fn image(&self, life: usize) -> Copy {
         Copy {
             life,

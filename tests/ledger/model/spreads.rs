@@ -1,11 +1,11 @@
 //! Random sequences on an item of several buckets over three shards, against the model of
 //! `spread_model.rs`, with a network that delivers any message ever sent at any time.
 //!
-//! After every command: the answer is the model's, every bucket is the model's, the laws hold over
-//! all shards, and floors are where they were granted. Now and then a shard is loaded from its
-//! pages. At the end the network heals, and everything settles.
+//! After every command, the answer and every bucket match the model, the laws hold across shards,
+//! and floors are conserved. Shards are occasionally reloaded from their pages. At the end the
+//! network heals and all transfers settle.
 
-// A test that asks for one answer means every other one by the rest, known or to come.
+// These tests expect one variant and treat all others alike, including future ones.
 #![allow(clippy::wildcard_enum_match_arm)]
 
 use std::collections::BTreeMap;
@@ -20,7 +20,7 @@ use super::spread_model::{Bucket, Copy, Life, Region, Spread, State};
 #[path = "spread_healing.rs"]
 mod healing;
 
-/// One step: what to do, and small numbers to choose with.
+/// One step: an action and random parameters.
 #[derive(Debug, Clone)]
 pub(crate) struct Turn {
     op: u8,
@@ -37,7 +37,7 @@ const SHARDS: usize = 3;
 const TOTAL: u64 = 24;
 const BOUND: u64 = 6;
 
-/// A message, with what it means to the model: which life, and where it goes.
+/// A message, with its item incarnation and destination.
 #[derive(Clone)]
 enum Message {
     Accept { life: usize, from: usize, to: usize, sent: u64, floor: u64 },
@@ -115,7 +115,7 @@ impl World {
         BucketRef { home, item, bucket: BucketId(bucket as u16) }
     }
 
-    /// Asks a shard, and holds its answer against the model's.
+    /// Applies a command to a shard and compares the answer with the model's.
     fn ask(&mut self, shard: usize, command: Command, expected: &str) -> Answer {
         self.index += 1;
         let ledger = &mut self.shards[shard];
@@ -254,7 +254,8 @@ impl World {
         let [a, b, c, d] = step.pick;
         let bucket = usize::from(a) % self.now().buckets.len();
         let shard = self.now().buckets[bucket].shard;
-        // A placement names no life: until the new copy is made, the old one answers (paused).
+        // A placement names no incarnation, so the old, paused copy answers until the new one
+        // exists.
         let (now, before) = self.model.lives.split_last().expect("it was created");
         let alive = |life: &Life| life.copies[shard].as_ref().is_some_and(|copy| !copy.erased);
         if now.copies[shard].is_none() && before.iter().any(alive) {
@@ -356,7 +357,7 @@ impl World {
         if self.net.is_empty() {
             return;
         }
-        // Mostly what was said lately; sometimes anything ever said.
+        // Usually deliver a recent message, sometimes any older one.
         let near = if b % 4 == 0 { self.net.len() } else { self.net.len().min(6) };
         let at = self.net.len() - 1 - (usize::from(a) % near);
         self.bring(self.net[at].clone());
@@ -498,7 +499,7 @@ impl World {
         }
     }
 
-    /// Every bucket is the model's, and the laws hold over all shards.
+    /// Checks every bucket against the model, and the laws across shards.
     fn check(&mut self) {
         let life = self.life();
         if self.now().gone {
@@ -540,7 +541,7 @@ impl World {
     }
 }
 
-/// An answer in the words of the model.
+/// Formats an answer in the model's notation.
 fn short(answer: &Answer) -> String {
     match answer {
         Answer::Hold { hold, replayed } => {

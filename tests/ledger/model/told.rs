@@ -1,14 +1,13 @@
-//! What the model knows, says and is told: its figures, its words, and the names that the ledger
-//! gives to its things.
+//! The model's queries and answer notation, and the ids that it learns from the ledger.
 
 use holdfast::ledger::{HoldId, ItemName, Mode, Place};
 
 use super::{Model, State, no};
 
-/// What an item has: available, held, sold, total.
+/// An item's available, held, sold and total units.
 pub(crate) type Stock = (u64, u64, u64, u64);
 
-/// Who is counted: whether it is a buyer or the key that stands for one, and the name.
+/// Returns whether a placement names a buyer, and that buyer or else its key.
 fn buyer_of(place: &Place) -> (bool, &str) {
     place.buyer.as_deref().map_or((false, place.key.as_str()), |buyer| (true, buyer))
 }
@@ -18,14 +17,14 @@ impl Model {
         self.now = self.now.max(stamp);
     }
 
-    /// Learns which id the ledger gave to the youngest hold.
+    /// Records the id that the ledger gave to the newest hold.
     pub(crate) fn learn_hold(&mut self, id: HoldId) {
         if let Some(hold) = self.holds.iter_mut().find(|hold| hold.id.is_none()) {
             hold.id = Some(id);
         }
     }
 
-    /// Learns what number the ledger gives to the state that an item is in now.
+    /// Records the ledger's revision for an item's current state.
     pub(crate) fn learn_revision(&mut self, name: &ItemName, revision: u64) {
         if let Ok(at) = self.find(name) {
             let (number, changes) = (self.items[at].number, self.items[at].changes);
@@ -40,7 +39,7 @@ impl Model {
         at.map_or("a hold that the model does not know".into(), |at| format!("h{at}"))
     }
 
-    /// Every hold that was ever made and how it reads now; `None` when its item is gone.
+    /// Lists every hold ever made with its current state, or `None` if its item was deleted.
     pub(crate) fn holds(&self) -> impl Iterator<Item = (HoldId, Option<String>)> + '_ {
         (0..self.holds.len()).filter_map(|at| {
             let id = self.holds[at].id?;
@@ -86,7 +85,7 @@ impl Model {
         })
     }
 
-    /// Says whether a key of an operation is known; refuses it when it was used with other content.
+    /// Returns whether an operation's key is known. Refuses a key reused with different content.
     pub(super) fn known(
         &self,
         at: usize,
@@ -122,7 +121,7 @@ impl Model {
         if open { self.holds[at].placed.quantity } else { 0 }
     }
 
-    /// Refuses with how a hold ended, unless it is live.
+    /// Refuses with the hold's final state unless it is live.
     pub(super) fn live(&self, at: usize) -> Result<(), String> {
         let how = match self.holds[at].state {
             State::Held if self.dead(at) => "expired",

@@ -1,5 +1,4 @@
-//! What the tests of whole nodes in this process share: what a node is made of, how it is adopted,
-//! and patience.
+//! Shared setup for in-process nodes: their parts, adoption and polling.
 
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::sync::Arc;
@@ -13,7 +12,7 @@ use holdfast::peer::{Network, PeerLimits, Spawner};
 use holdfast::shard::{Adopt, Desk, MemberSpec};
 use holdfast::storage::{Disk, PageDesk};
 
-/// How long anything here may take on a busy machine.
+/// The deadline of every wait, sized for a busy machine.
 const PATIENCE: Duration = Duration::from_secs(60);
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
@@ -38,19 +37,19 @@ pub(crate) fn parts(disk: Arc<dyn Disk>, offset: &Arc<AtomicI64>) -> Parts {
     }
 }
 
-/// A free port of a loopback address that no other test uses. Whoever connects to it there comes
-/// from another address, so the kernel never connects a socket to itself while nobody listens.
+/// Returns a free port on a loopback address that no other test uses. Clients connect from another
+/// address, so a TCP self-connection cannot occur while the port is closed.
 pub(crate) fn free_address() -> SocketAddr {
     static NEXT: AtomicU32 = AtomicU32::new(1);
     let next = NEXT.fetch_add(1, Ordering::Relaxed);
     let [_, b, c, d] = (std::process::id() << 8 | (2 + next % 250)).to_be_bytes();
     let own = TcpListener::bind((Ipv4Addr::new(127, b, c, d), 0));
-    // Where only 127.0.0.1 is the loopback, that has to do.
+    // Fall back to 127.0.0.1 where it is the only loopback address.
     let bound = own.or_else(|_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)));
     bound.expect("a free port").local_addr().expect("bound")
 }
 
-/// What an empty node is told to be in a cluster of one shard, whose id is `cluster` 16 times.
+/// Builds the adoption request for a one-shard cluster whose id is `cluster` repeated 16 times.
 pub(crate) fn offer(cluster: &str, node: u64) -> Adopt {
     let settings = Settings {
         shards: 1,
@@ -75,7 +74,7 @@ pub(crate) async fn adopt(desk: &Counter, cluster: &str, node: u64) -> MemberSpe
     }
 }
 
-/// Looks again and again until `look` finds something.
+/// Polls until `look` returns a value.
 pub(crate) async fn eventually<T>(what: &str, mut look: impl AsyncFnMut() -> Option<T>) -> T {
     let deadline = Instant::now() + PATIENCE;
     loop {

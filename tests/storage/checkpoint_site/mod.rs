@@ -66,7 +66,7 @@ pub(crate) fn digest<'a>(pages: impl IntoIterator<Item = (&'a PageKey, &'a Vec<u
     pages.into_iter().map(hash).fold(0, u128::wrapping_add)
 }
 
-/// Where a shard's databases are; it survives the "node" that has them open.
+/// The location of a shard's databases, which outlives the node that opens them.
 pub(crate) enum Site {
     Sled(tempfile::TempDir),
     Sim(SimPages),
@@ -105,7 +105,7 @@ impl Site {
     }
 }
 
-/// A ledger: a map of pages that knows what is dirty for which turn.
+/// A stand-in for the ledger: a map of pages with a dirty set for each turn.
 #[derive(Clone, Default)]
 pub(crate) struct Book {
     pub(crate) index: u64,
@@ -159,7 +159,7 @@ impl Book {
         }
     }
 
-    /// What a checkpoint into `turn` must write.
+    /// Returns the changes that a checkpoint into `turn` must write.
     pub(crate) fn cut(&self, turn: Turn, whole: bool) -> Vec<PageChange> {
         let page = |key: &PageKey| (key.clone(), self.pages.get(key).cloned());
         if whole {
@@ -172,7 +172,7 @@ impl Book {
         self.dirty[at(turn)].clear();
     }
 
-    /// Writes one checkpoint where it is due.
+    /// Writes one checkpoint into the database whose turn it is.
     pub(crate) async fn checkpoint(&mut self, checkpoints: &Checkpoints) -> Arc<CheckpointHeader> {
         let (turn, whole) = checkpoints.next_turn();
         let mut writer = checkpoints.begin(turn, whole).await.expect("begins");
@@ -188,7 +188,7 @@ pub(crate) fn position(index: u64) -> LogPosition {
     LogPosition { leader: LeaderId { term: 3, node: NodeId(1) }, index: LogIndex(index) }
 }
 
-/// The start of a shard: the newest database whose digest is its header's. What is not is marked.
+/// Loads the newest database whose digest matches its header, and marks mismatches as damaged.
 pub(crate) async fn start(
     checkpoints: &Checkpoints,
 ) -> Option<(Turn, Arc<CheckpointHeader>, Pages)> {

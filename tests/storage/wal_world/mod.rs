@@ -1,4 +1,4 @@
-//! What the log's tests share: a model of what a log must hold, and traces to write into one.
+//! Shared by the log's tests: a model of the log's contents, and traces to write.
 #![allow(dead_code, unreachable_pub)] // each test file uses its part
 
 use std::collections::BTreeMap;
@@ -38,7 +38,7 @@ pub fn entry(term: u64, index: u64, payload: &[u8]) -> LogEntry {
     LogEntry { position: position(term, index), payload: Bytes::copy_from_slice(payload) }
 }
 
-/// What one shard's log must hold.
+/// The expected contents of one shard's log.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ShardModel {
     pub vote: Option<Bytes>,
@@ -60,7 +60,7 @@ impl ShardModel {
     }
 }
 
-/// What a node's log must hold. Shards that hold nothing are not in it.
+/// The expected contents of a node's log. Empty shards are omitted.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Model(pub BTreeMap<u16, ShardModel>);
 
@@ -134,8 +134,7 @@ impl Opened {
 /// Requests in groups; each group is one drain of the queue.
 pub type Trace = Vec<Vec<(ShardId, Record)>>;
 
-/// Makes a trace of mixed records over three shards that `model` allows, and leaves in `model` what
-/// it makes of it.
+/// Generates a valid trace of mixed records over three shards, and applies it to `model`.
 pub fn trace(seed: u64, groups: usize, model: &mut Model) -> Trace {
     let mut rng = SmallRng::seed_from_u64(seed);
     (0..groups)
@@ -182,7 +181,7 @@ fn any_record(rng: &mut SmallRng, model: Option<&ShardModel>) -> Record {
     }
 }
 
-/// How far a trace came.
+/// The progress of writing a trace.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Progress {
     /// Frames whose sync returned.
@@ -216,7 +215,7 @@ pub fn write(disk: &SimDisk, opened: &mut Opened, trace: &Trace) -> Progress {
     progress
 }
 
-/// Splits a record into what survives a power cut whole or not at all: single entries.
+/// Splits a record into single entries, the units that survive a power cut atomically.
 fn frames(record: &Record) -> Vec<Record> {
     match record {
         Record::Entries(entries) => {
@@ -244,8 +243,8 @@ pub fn prefixes(begin: &Model, trace: &Trace) -> Vec<Model> {
     all
 }
 
-/// Asserts that `seen` is what some number of frames makes, between those acknowledged and those
-/// handed over; returns that model.
+/// Asserts that `seen` matches a prefix between the acknowledged and the submitted frames. Returns
+/// that prefix's model.
 pub fn assert_prefix(seen: &Model, prefixes: &[Model], progress: Progress, what: &str) -> Model {
     let allowed = &prefixes[progress.acknowledged..=progress.handed];
     assert!(allowed.contains(seen), "{what}: {progress:?}\nfound {seen:?}\nof {allowed:?}");
