@@ -26,7 +26,7 @@ use super::{Failure, GlobalArgs};
 use crate::api::{Adopt, Adopted, Begin, ClusterSettings, Member};
 use crate::client::{CallError, Client, Problem};
 use crate::collect::CollectTree;
-use crate::config::{self, Config};
+use crate::config::{self, NodeConfig};
 use crate::runtime::{now, sleep};
 
 /// The interval between polls of a new cluster.
@@ -77,8 +77,9 @@ impl ClusterVerb {
             ClusterVerb::Init(init) => init,
             ClusterVerb::Upgrade { dry_run } => return upgrade(&global, dry_run).await,
         };
-        let proposed = Config::load(init.config.as_deref(), std::env::vars(), [])
+        let proposed = NodeConfig::load(init.config.as_deref(), std::env::vars(), [])
             .map_err(|e| Failure::Usage(e.to_string()))?
+            .base
             .cluster;
         // Only an explicit shard count is compared with an existing cluster.
         let asked = init.shards.or(init.config.is_some().then_some(proposed.shards));

@@ -15,7 +15,7 @@ use tracing_subscriber::util::SubscriberInitExt;
 use super::Failure;
 use super::output::is_interactive;
 use super::parse::pair;
-use crate::config::{Config, LogFormat, LogLevel};
+use crate::config::{Config, LogFormat, LogLevel, NodeConfig};
 use crate::node::Node;
 
 /// The longest `--stop-delay-ms`: ten minutes, as for `http.drain_ms`.
@@ -66,10 +66,10 @@ pub(super) struct Serve {
 
 impl Serve {
     pub(super) fn run(self) -> Result<(), Failure> {
-        let config = Config::load(self.config.as_deref(), std::env::vars(), self.set)
+        let config = NodeConfig::load(self.config.as_deref(), std::env::vars(), self.set)
             .map_err(|e| Failure::Usage(e.to_string()))?;
-        allocator::configure(&config);
-        init_logging(&config)?;
+        allocator::configure(&config.base);
+        init_logging(&config.base)?;
         crate::node::install_panic_hook();
         let join = self.token.filter(|_| !self.join.is_empty()).map(|token| (self.join, token));
         run_node(config, join, self.stop_with_stdin, Duration::from_millis(self.stop_delay_ms))
@@ -106,7 +106,7 @@ const FORCED_EXIT_CODE: i32 = 130;
 
 /// Runs a node until it receives a stop signal or fails.
 fn run_node(
-    mut config: Config,
+    mut config: NodeConfig,
     join: Option<(Vec<String>, String)>,
     stop_with_stdin: bool,
     stop_delay: Duration,
@@ -116,11 +116,11 @@ fn run_node(
             eprintln!("{confession}");
         }
         // An absolute path in the log reveals a start in the wrong working directory.
-        config.node.data_dir = std::path::absolute(&config.node.data_dir)?;
-        let (version, data_dir) = (super::version(), config.node.data_dir.display());
+        config.base.node.data_dir = std::path::absolute(&config.base.node.data_dir)?;
+        let (version, data_dir) = (super::version(), config.base.node.data_dir.display());
         tracing::info!("holdfast {version}, data in {data_dir}");
         let mut signals = StopSignals::listen()?;
-        let mut starting = Box::pin(Node::start(config));
+        let mut starting = Box::pin(Node::start_with(config));
         let node = tokio::select! {
             started = &mut starting => started.map_err(|e| Failure::Unavailable(e.to_string()))?,
             why = signals.next(false) => {

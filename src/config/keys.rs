@@ -6,6 +6,7 @@
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 
+use super::NodeConfig;
 use super::rule::{LogFormat, LogLevel, Rule, Setting, Switch, Value};
 
 /// A key's name, rule and accessors.
@@ -16,8 +17,8 @@ pub(super) struct ConfigKey {
     pub(super) docs: &'static [&'static str],
     pub(super) rule: Rule,
     /// Sets the field. Returns `false` if the value does not fit its type.
-    pub(super) set: fn(&mut Config, &Value) -> bool,
-    pub(super) get: fn(&Config) -> Value,
+    pub(super) set: fn(&mut NodeConfig, &Value) -> bool,
+    pub(super) get: fn(&NodeConfig) -> Value,
 }
 
 const fn integer(min: u64, max: u64) -> Rule {
@@ -35,7 +36,7 @@ const MINUTE_MS: u64 = 60_000;
 const DAY_MS: u64 = 86_400_000;
 
 macro_rules! keys {
-    ($(
+    ($(#[doc = $table_doc:literal])+ $vis:vis $Table:ident in $part:ident; $(
         $(#[doc = $section_doc:literal])+
         $section:ident: $Section:ident {
             $(
@@ -44,17 +45,17 @@ macro_rules! keys {
             )+
         }
     )+) => {
-        /// A node's configuration. Loading checks every bound and every constraint between keys.
+        $(#[doc = $table_doc])+
         #[derive(Debug, Clone, Default, PartialEq, Eq)]
-        pub struct Config {
-            $($(#[doc = $section_doc])+ pub $section: $Section,)+
+        $vis struct $Table {
+            $($(#[doc = $section_doc])+ $vis $section: $Section,)+
         }
 
         $(
             $(#[doc = $section_doc])+
             #[derive(Debug, Clone, PartialEq, Eq)]
-            pub struct $Section {
-                $($(#[doc = $doc])+ pub $name: $kind,)+
+            $vis struct $Section {
+                $($(#[doc = $doc])+ $vis $name: $kind,)+
             }
 
             impl Default for $Section {
@@ -76,15 +77,20 @@ macro_rules! keys {
                 docs: &[$($doc),+],
                 rule: $rule,
                 set: |config, value| {
-                    <$kind>::from_value(value).map(|value| config.$section.$name = value).is_some()
+                    let field = &mut config.$part.$section.$name;
+                    <$kind>::from_value(value).map(|value| *field = value).is_some()
                 },
-                get: |config| config.$section.$name.to_value(),
+                get: |config| config.$part.$section.$name.to_value(),
             },
         )+)+];
     };
 }
+pub(super) use keys;
 
 keys! {
+    /// A node's configuration. Loading checks every bound and every constraint between keys.
+    pub Config in base;
+
     /// Settings that are fixed for the life of the cluster. Only `holdfast cluster init --config
     /// FILE` applies them; without a file it uses the defaults. Afterwards each node reads them
     /// from its identity file and ignores this section.

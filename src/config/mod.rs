@@ -16,6 +16,7 @@ mod constraints;
 mod error;
 mod keys;
 mod rule;
+mod server_keys;
 
 use crate::collect::CollectTree;
 use std::collections::BTreeMap;
@@ -25,22 +26,25 @@ use std::path::{Path, PathBuf};
 pub use compat::*;
 use constraints::contradictions;
 pub use error::{ConfigError, ConfigFault, ConfigSource};
+use keys::ConfigKey;
 pub use keys::{
     Batch, Checkpoint, Cluster, Config, Http, Log, LogOutput, Memory, Node, Peer, Raft,
 };
-use keys::{ConfigKey, KEYS, SECTIONS};
-pub(crate) use rule::is_authority;
+pub(crate) use rule::{AccessMode, HttpPlain, PeerPlain, is_authority};
 pub use rule::{LogFormat, LogLevel, Switch};
 use rule::{Rule, Value};
+pub(crate) use server_keys::ServerConfig;
 
 /// The prefix of Holdfast's environment variables.
 pub const ENV_PREFIX: &str = "HOLDFAST_";
 
 /// Variables with the prefix that belong to the command line and are not configuration keys.
-const CLI_VARIABLES: [&str; 6] = [
+const CLI_VARIABLES: [&str; 8] = [
     "HOLDFAST_URL",
     "HOLDFAST_CONFIG",
     "HOLDFAST_TENANT",
+    "HOLDFAST_TOKEN_FILE",
+    "HOLDFAST_CA",
     "HOLDFAST_SEED",
     "HOLDFAST_JOIN_TOKEN",
     "HOLDFAST_STOP_DELAY_MS",
@@ -55,26 +59,34 @@ pub fn environment() -> Vec<(String, String)> {
     all.map(|(name, value)| (text(name), text(value))).collect()
 }
 
-impl Config {
-    /// Builds a configuration from TOML text, environment variables and flags (`section.key`,
-    /// value), in rising priority over the defaults. Ignores variables without [`ENV_PREFIX`].
-    ///
-    /// # Errors
-    ///
-    /// [`ConfigError`] lists every fault.
-    pub fn from_parts(
+/// Every setting of a node.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct NodeConfig {
+    pub(crate) base: Config,
+    pub(crate) server: ServerConfig,
+}
+
+impl From<Config> for NodeConfig {
+    fn from(base: Config) -> NodeConfig {
+        NodeConfig { base, server: ServerConfig::default() }
+    }
+}
+
+impl NodeConfig {
+    /// Like [`Config::from_parts`], for all keys.
+    pub(crate) fn from_parts(
         toml: Option<&str>,
         env: impl IntoIterator<Item = (String, String)>,
         flags: impl IntoIterator<Item = (String, String)>,
-    ) -> Result<Config, ConfigError> {
-        let mut config = Config::default();
+    ) -> Result<NodeConfig, ConfigError> {
+        let mut config = NodeConfig::default();
         let mut faults = Vec::new();
         if let Some(text) = toml {
             read_file(&mut config, text, &mut faults);
         }
         read_environment(&mut config, env, &mut faults);
         for (name, text) in flags {
-            match KEYS.iter().find(|key| key.path() == name) {
+            match all_keys().find(|key| key.path() == name) {
                 Some(key) => key.set_value(
                     &mut config,
                     key.rule.parse(&text),
@@ -85,9 +97,65 @@ impl Config {
             }
         }
         if faults.is_empty() {
-            faults.extend(contradictions(&config));
+            faults.extend(contradictions(&config.base));
         }
         if faults.is_empty() { Ok(config) } else { Err(ConfigError { faults }) }
+    }
+
+    /// Like [`Config::load`], for all keys.
+    pub(crate) fn load(
+        file: Option<&Path>,
+        env: impl IntoIterator<Item = (String, String)>,
+        flags: impl IntoIterator<Item = (String, String)>,
+    ) -> Result<NodeConfig, ConfigError> {
+        let Some(path) = file else { return NodeConfig::from_parts(None, env, flags) };
+        let text = std::fs::read_to_string(path).map_err(|error| ConfigError {
+            faults: vec![ConfigFault::Unreadable { path: path.to_owned(), why: error.to_string() }],
+        })?;
+        NodeConfig::from_parts(Some(&text), env, flags)
+    }
+
+    /// Refuses server keys instead of dropping them, so that no node is left open by accident.
+    /// `http.hosts` passes, because programs load the files of `config/cluster`, which set it.
+    fn into_base(self) -> Result<Config, ConfigError> {
+        let defaults = NodeConfig::default();
+        let faults: Vec<_> = server_keys::KEYS
+            .iter()
+            .filter(|key| (key.get)(&self) != (key.get)(&defaults) && key.path() != "http.hosts")
+            .map(|key| ConfigFault::Invalid {
+                origin: ConfigSource::File,
+                key: key.path(),
+                found: (key.get)(&self).to_string(),
+                rule: "its default, because only `holdfast serve` applies this key".to_owned(),
+            })
+            .collect();
+        if faults.is_empty() { Ok(self.base) } else { Err(ConfigError { faults }) }
+    }
+}
+
+fn all_keys() -> impl Iterator<Item = &'static ConfigKey> {
+    keys::KEYS.iter().chain(server_keys::KEYS)
+}
+
+fn sections() -> impl Iterator<Item = &'static (&'static str, &'static [&'static str])> {
+    let is_new = |name| keys::SECTIONS.iter().all(|(known, _)| *known != name);
+    keys::SECTIONS.iter().chain(server_keys::SECTIONS.iter().filter(move |(name, _)| is_new(*name)))
+}
+
+impl Config {
+    /// Builds a configuration from TOML text, environment variables and flags (`section.key`,
+    /// value), in rising priority over the defaults. Ignores variables without [`ENV_PREFIX`].
+    ///
+    /// # Errors
+    ///
+    /// [`ConfigError`] lists every fault. Keys of TLS, access control and tracing must have their
+    /// defaults, and `http.hosts` is ignored: only `holdfast serve` applies them.
+    pub fn from_parts(
+        toml: Option<&str>,
+        env: impl IntoIterator<Item = (String, String)>,
+        flags: impl IntoIterator<Item = (String, String)>,
+    ) -> Result<Config, ConfigError> {
+        NodeConfig::from_parts(toml, env, flags)?.into_base()
     }
 
     /// Reads `file`, then builds the configuration as [`Config::from_parts`] does.
@@ -100,11 +168,7 @@ impl Config {
         env: impl IntoIterator<Item = (String, String)>,
         flags: impl IntoIterator<Item = (String, String)>,
     ) -> Result<Config, ConfigError> {
-        let Some(path) = file else { return Config::from_parts(None, env, flags) };
-        let text = std::fs::read_to_string(path).map_err(|error| ConfigError {
-            faults: vec![ConfigFault::Unreadable { path: path.to_owned(), why: error.to_string() }],
-        })?;
-        Config::from_parts(Some(&text), env, flags)
+        NodeConfig::load(file, env, flags)?.into_base()
     }
 
     /// Returns a small configuration for a test: data under `data_dir`, ports chosen by the system,
@@ -128,8 +192,9 @@ impl Config {
     /// [`ConfigError`] lists every broken rule.
     pub fn validate(&self) -> Result<(), ConfigError> {
         let mut faults = Vec::new();
-        for key in KEYS {
-            let value = (key.get)(self);
+        let config = NodeConfig::from(self.clone());
+        for key in all_keys() {
+            let value = (key.get)(&config);
             if !key.rule.allows(&value) {
                 let (key, found, rule) = (key.path(), value.to_string(), key.rule.to_string());
                 faults.push(ConfigFault::Invalid { origin: ConfigSource::Flag, key, found, rule });
@@ -142,14 +207,14 @@ impl Config {
     /// Renders this configuration as TOML, with each key's description, unit, bounds, default and
     /// variable. `config/holdfast.toml` is the output for the defaults.
     pub fn to_toml_documented(&self) -> String {
-        let defaults = Config::default();
+        let (config, defaults) = (NodeConfig::from(self.clone()), NodeConfig::default());
         let mut text = String::from(FILE_HEAD);
-        for (section, docs) in SECTIONS {
+        for (section, docs) in sections() {
             text += &format!("\n{}[{section}]\n", comment(docs));
-            for key in KEYS.iter().filter(|key| key.section == *section) {
+            for key in all_keys().filter(|key| key.section == *section) {
                 let (rule, unit, default) = (key.rule, key.unit(), (key.get)(&defaults));
                 text += &format!("\n{}# {rule}{unit} · default {default}\n", comment(key.docs));
-                text += &format!("# {}\n{} = {}\n", key.variable(), key.name, (key.get)(self));
+                text += &format!("# {}\n{} = {}\n", key.variable(), key.name, (key.get)(&config));
             }
         }
         text
@@ -237,7 +302,7 @@ impl ConfigKey {
 
     fn set_value(
         &self,
-        config: &mut Config,
+        config: &mut NodeConfig,
         value: Result<Value, String>,
         origin: ConfigSource,
         faults: &mut Vec<ConfigFault>,
@@ -252,7 +317,7 @@ impl ConfigKey {
     }
 }
 
-fn read_file(config: &mut Config, text: &str, faults: &mut Vec<ConfigFault>) {
+fn read_file(config: &mut NodeConfig, text: &str, faults: &mut Vec<ConfigFault>) {
     let table = match toml::from_str::<toml::Table>(text) {
         Ok(table) => table,
         Err(error) => {
@@ -260,13 +325,13 @@ fn read_file(config: &mut Config, text: &str, faults: &mut Vec<ConfigFault>) {
         }
     };
     for (section, content) in table {
-        let is_known = SECTIONS.iter().any(|(name, _)| *name == section);
+        let is_known = sections().any(|(name, _)| *name == section);
         let Some(keys) = content.as_table().filter(|_| is_known) else {
             faults.push(unknown(ConfigSource::File, &section));
             continue;
         };
         for (name, value) in keys {
-            match KEYS.iter().find(|key| key.section == section && key.name == name) {
+            match all_keys().find(|key| key.section == section && key.name == name) {
                 Some(key) => {
                     key.set_value(config, Value::from_toml(value), ConfigSource::File, faults)
                 }
@@ -277,7 +342,7 @@ fn read_file(config: &mut Config, text: &str, faults: &mut Vec<ConfigFault>) {
 }
 
 fn read_environment(
-    config: &mut Config,
+    config: &mut NodeConfig,
     env: impl IntoIterator<Item = (String, String)>,
     faults: &mut Vec<ConfigFault>,
 ) {
@@ -287,7 +352,7 @@ fn read_environment(
         .collect_tree();
     let mut seen = Vec::new();
     for (variable, text) in ours {
-        let Some(key) = KEYS.iter().find(|key| key.is_named_by(&variable)) else {
+        let Some(key) = all_keys().find(|key| key.is_named_by(&variable)) else {
             faults.push(unknown(ConfigSource::Environment, &variable));
             continue;
         };
@@ -311,11 +376,11 @@ fn is_foreign_variable(name: &str, text: &str) -> bool {
 
 fn unknown(origin: ConfigSource, key: &str) -> ConfigFault {
     let known: Vec<String> = match origin {
-        ConfigSource::Environment => KEYS.iter().map(ConfigKey::variable).collect(),
+        ConfigSource::Environment => all_keys().map(ConfigKey::variable).collect(),
         ConfigSource::File if !key.contains('.') => {
-            SECTIONS.iter().map(|(name, _)| (*name).to_owned()).collect()
+            sections().map(|(name, _)| (*name).to_owned()).collect()
         }
-        ConfigSource::File | ConfigSource::Flag => KEYS.iter().map(ConfigKey::path).collect(),
+        ConfigSource::File | ConfigSource::Flag => all_keys().map(ConfigKey::path).collect(),
     };
     // Bounds the cost of a very long key.
     let prefix: String = key.chars().take(100).collect();

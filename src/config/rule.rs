@@ -75,6 +75,8 @@ pub(super) enum Rule {
     OptionalAuthority,
     /// A directory's path.
     Path,
+    /// Text of up to 1,024 bytes, or empty for none.
+    OptionalText,
     /// One of these words.
     OneOf(&'static [&'static str]),
 }
@@ -106,6 +108,7 @@ impl Rule {
             (Rule::Path, Value::Text(text)) => {
                 !text.is_empty() && text.len() <= 1024 && !text.contains('\0')
             }
+            (Rule::OptionalText, Value::Text(text)) => text.len() <= 1024 && !text.contains('\0'),
             (Rule::OneOf(words), Value::Text(text)) => words.contains(&text.as_str()),
             (Rule::Integer { .. }, Value::Text(_)) | (_, Value::Integer(_)) => false,
         }
@@ -142,6 +145,7 @@ impl fmt::Display for Rule {
                 f.write_str("a host and a port, as in \"n1:7201\", or empty")
             }
             Rule::Path => f.write_str("a path, 1–1024 bytes"),
+            Rule::OptionalText => f.write_str("up to 1024 bytes, or empty"),
             Rule::OneOf(words) => write!(f, "one of {}", words.join(", ")),
         }
     }
@@ -192,13 +196,13 @@ impl Setting for String {
     }
 }
 
-impl Setting for Option<String> {
+impl<T: Setting> Setting for Option<T> {
     fn from_value(value: &Value) -> Option<Self> {
-        text_of(value).map(|text| (!text.is_empty()).then(|| text.to_owned()))
+        if text_of(value)?.is_empty() { Some(None) } else { T::from_value(value).map(Some) }
     }
 
     fn to_value(&self) -> Value {
-        Value::Text(self.clone().unwrap_or_default())
+        self.as_ref().map_or_else(|| Value::Text(String::new()), T::to_value)
     }
 }
 
@@ -223,21 +227,21 @@ impl Setting for SocketAddr {
 }
 
 macro_rules! keyword_enum {
-    ($(#[$doc:meta])* $name:ident {
+    ($(#[$doc:meta])* $vis:vis $name:ident {
         $($(#[$variant_doc:meta])* $variant:ident = $word:literal),+
     }) => {
         $(#[$doc])*
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-        pub enum $name {
+        $vis enum $name {
             $($(#[$variant_doc])* $variant),+
         }
 
         impl $name {
             /// All keywords, in order.
-            pub const WORDS: &'static [&'static str] = &[$($word),+];
+            $vis const WORDS: &'static [&'static str] = &[$($word),+];
 
             /// Returns the keyword used in configuration files.
-            pub fn as_str(self) -> &'static str {
+            $vis fn as_str(self) -> &'static str {
                 match self {
                     $($name::$variant => $word),+
                 }
@@ -261,7 +265,7 @@ macro_rules! keyword_enum {
 
 keyword_enum! {
     /// The verbosity of a node's log. Each level includes those before it.
-    LogLevel {
+    pub LogLevel {
         /// Failures.
         Error = "error",
         /// Conditions that an operator should check.
@@ -277,7 +281,7 @@ keyword_enum! {
 
 keyword_enum! {
     /// An option that is on or off.
-    Switch {
+    pub Switch {
         /// Enabled.
         On = "on",
         /// Disabled.
@@ -287,10 +291,25 @@ keyword_enum! {
 
 keyword_enum! {
     /// The format of log messages.
-    LogFormat {
+    pub LogFormat {
         /// Plain text.
         Text = "text",
         /// One JSON object per line.
         Json = "json"
     }
+}
+
+keyword_enum! {
+    /// The clients that may connect without TLS to an API that has a certificate.
+    pub(crate) HttpPlain { Nobody = "nobody", Loopback = "loopback", All = "all" }
+}
+
+keyword_enum! {
+    /// Whether a node that has a certificate talks to peers without TLS.
+    pub(crate) PeerPlain { Refuse = "refuse", Allow = "allow" }
+}
+
+keyword_enum! {
+    /// Whether calls need a token.
+    pub(crate) AccessMode { Open = "open", Required = "required" }
 }

@@ -19,7 +19,7 @@ use super::descriptors::DescriptorBudget;
 use super::memory::warm;
 use super::startup_log::log_startup;
 use crate::clock::WallClock;
-use crate::config::Config;
+use crate::config::{Config, NodeConfig};
 use crate::http::{self, ServiceStage};
 use crate::ledger::ShardId;
 use crate::node::NodeError;
@@ -124,6 +124,12 @@ impl Node {
     ///
     /// [`NodeError`], whose message names the remedy.
     pub async fn start(config: Config) -> Result<Node, NodeError> {
+        Node::start_with(config.into()).await
+    }
+
+    /// Like [`Node::start`], with the settings for TLS, access control and tracing.
+    pub(crate) async fn start_with(config: NodeConfig) -> Result<Node, NodeError> {
+        let NodeConfig { base: config, server } = config;
         if cfg!(feature = "sim") {
             let message = "this binary was built for the simulator, which runs no real node";
             return Err(NodeError::Mismatch(message.to_owned()));
