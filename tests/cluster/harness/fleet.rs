@@ -62,6 +62,7 @@ impl Plan {
             .set("raft.election_min_ms", 6_000)
             .set("raft.election_max_ms", 8_000)
             .set("raft.pause_after_ms", 5_000)
+            .set("batch.queue_age_ms_max", 30_000)
     }
 }
 
