@@ -3,6 +3,7 @@
 //! The nemesis starts one in each sending node's namespace and directs packets to its netfilter
 //! queue. The program prints a line when it is ready and another when it has had an effect. When
 //! its input closes, it releases all packets and prints its totals. It drops no packet.
+//! Each line of input stalls the link for [`STALL_MS`], including the packets in transit.
 #![cfg_attr(not(target_os = "linux"), allow(dead_code))]
 
 use std::collections::BTreeMap;
@@ -12,6 +13,8 @@ use crate::rng::Rng;
 
 /// The netfilter queue. Every network namespace has its own set.
 pub(crate) const QUEUE: u16 = 77;
+/// The length of a stall: about as long as a leader's lease.
+const STALL_MS: u64 = 400;
 
 /// How a link treats packets.
 #[derive(Debug, Clone, Copy, clap::Args)]
@@ -31,6 +34,7 @@ struct DelayLine<P> {
     rng: Rng,
     /// By due time in ms, then by order of arrival.
     packets: BTreeMap<(u64, u64), P>,
+    stalled_until: u64,
     arrived: u64,
     newest_released: u64,
     released: u64,
@@ -40,7 +44,16 @@ struct DelayLine<P> {
 impl<P> DelayLine<P> {
     fn new(shape: Shape) -> Self {
         let (rng, packets) = (Rng::new(shape.jitter_ms, "jitter"), BTreeMap::new());
-        DelayLine { shape, rng, packets, arrived: 0, newest_released: 0, released: 0, overtaken: 0 }
+        DelayLine {
+            shape,
+            rng,
+            packets,
+            stalled_until: 0,
+            arrived: 0,
+            newest_released: 0,
+            released: 0,
+            overtaken: 0,
+        }
     }
 
     fn push(&mut self, now_ms: u64, packet: P) {
@@ -56,7 +69,10 @@ impl<P> DelayLine<P> {
 
     /// Removes the next packet that is due.
     fn pop(&mut self, now_ms: u64) -> Option<P> {
-        let first = self.packets.first_entry().filter(|first| first.key().0 <= now_ms)?;
+        let first = self
+            .packets
+            .first_entry()
+            .filter(|first| first.key().0.max(self.stalled_until) <= now_ms)?;
         let ((_, number), packet) = first.remove_entry();
         self.released += 1;
         self.overtaken += u64::from(number < self.newest_released);
@@ -88,7 +104,10 @@ pub(crate) fn serve(shape: Shape) -> io::Result<()> {
     queue.set_fail_open(QUEUE, true)?;
     queue.set_nonblocking(true);
     println!("ready");
-    let input = std::thread::spawn(|| io::copy(&mut io::stdin(), &mut io::sink()));
+    let (stall, stalls) = std::sync::mpsc::channel();
+    let input = std::thread::spawn(move || {
+        io::stdin().lines().map_while(Result::ok).try_for_each(|_| stall.send(()))
+    });
     let (began, mut line, mut reported) = (Instant::now(), DelayLine::new(shape), false);
     loop {
         let (closing, now_ms) = (input.is_finished(), crate::history::millis(began.elapsed()));
@@ -98,6 +117,9 @@ pub(crate) fn serve(shape: Shape) -> io::Result<()> {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
                 Err(error) => return Err(error),
             }
+        }
+        if stalls.try_recv().is_ok() {
+            line.stalled_until = now_ms + STALL_MS;
         }
         while let Some(mut packet) = line.pop(if closing { u64::MAX } else { now_ms }) {
             packet.set_verdict(nfq::Verdict::Accept);

@@ -6,15 +6,14 @@ use std::time::{Duration, Instant};
 
 use super::members::list;
 use super::{Injection, Undo};
-use crate::client::{HttpClient, Timeouts};
 use crate::cluster::Cluster;
 
 /// How long the disks stay full after the leader's restart.
 pub(super) const FULL_FOR: Duration = Duration::from_secs(30);
 /// How long it may take to use up the segments that the logs have prepared.
 const FILL_TIMEOUT: Duration = Duration::from_secs(60);
-/// Writes between two polls of the nodes.
-const WRITES_PER_POLL: u32 = 20;
+/// How long the writers run between two polls of the nodes.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Fills the disks of a majority that excludes `leader`, then restarts `leader`.
 pub(super) async fn inject(cluster: &mut Cluster, leader: u64) -> Result<Injection, String> {
@@ -41,9 +40,8 @@ pub(super) fn free(cluster: &Cluster, nodes: &[u64]) {
     nodes.iter().for_each(|node| cluster.node(*node).disk.free());
 }
 
-/// Redefines an item until every log waits. Definitions lengthen the log but not the ledger.
+/// Redefines items until every log waits. Definitions lengthen the log but not the ledger.
 async fn fill_logs(cluster: &mut Cluster, leader: u64, nodes: &[u64]) -> Result<(), String> {
-    let mut http = HttpClient::new(&cluster.roster);
     let began = Instant::now();
     while began.elapsed() < FILL_TIMEOUT {
         let mut all_wait = true;
@@ -55,13 +53,7 @@ async fn fill_logs(cluster: &mut Cluster, leader: u64, nodes: &[u64]) -> Result<
         if all_wait {
             return Ok(());
         }
-        for _ in 0..WRITES_PER_POLL {
-            let request = super::long::filler(0, began.elapsed().as_nanos());
-            let answer = http.send(leader, &request, Timeouts::of_ms(200)).await;
-            if !answer.is_ok_and(|answer| answer.status < 300) {
-                break;
-            }
-        }
+        super::long::flood(cluster, &[leader], POLL_INTERVAL).join_all().await;
     }
     Err(format!("the logs of nodes {} did not fill within {FILL_TIMEOUT:?}", list(nodes)))
 }

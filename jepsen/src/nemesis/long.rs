@@ -21,7 +21,7 @@ const WRITES: u64 = 160;
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Builds a request that adds 4 KB to a log but nothing to a ledger, by redefining an item.
-pub(super) fn filler(item: u64, unique: u128) -> Request {
+fn filler(item: u64, unique: u128) -> Request {
     let body = Some(json!({"total": 1, "metadata": {"padding": format!("{unique:04000}")}}));
     Request { method: "PUT", body, ..Request::get(format!("/v1/items/log-filler-{item}")) }
 }
@@ -38,10 +38,7 @@ impl Nemesis {
         let began = Instant::now();
         let mut healthy = cluster.ids();
         healthy.retain(|node| !affected.contains(node));
-        let mut writers = JoinSet::new();
-        for (item, node) in (0..WRITERS).zip(healthy.iter().cycle()) {
-            writers.spawn(write(HttpClient::new(&cluster.roster), *node, item, began + lasts));
-        }
+        let writers = flood(cluster, &healthy, lasts);
         sleep_until(began + lasts / 2).await;
         let mut handovers = 0;
         for shard in 0..cluster.plan.shards {
@@ -54,6 +51,14 @@ impl Nemesis {
         sleep_until(began + lasts).await;
         format!("meanwhile {written} writes of 4 KB and {handovers} handovers")
     }
+}
+
+/// Starts the writers at `nodes`. They stop after `lasts`, or when their writes are done.
+pub(super) fn flood(cluster: &Cluster, nodes: &[u64], lasts: Duration) -> JoinSet<u64> {
+    let until = Instant::now() + lasts;
+    let writer =
+        |(item, node): (u64, &u64)| write(HttpClient::new(&cluster.roster), *node, item, until);
+    (0..WRITERS).zip(nodes.iter().cycle()).map(writer).collect()
 }
 
 /// Returns the number of acknowledged writes.

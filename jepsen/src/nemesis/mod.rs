@@ -205,12 +205,14 @@ impl Nemesis {
         &mut self,
         cluster: &mut Cluster,
         prober: &mut Prober,
-        active: &ActiveFault,
+        active: &mut ActiveFault,
         lasts: Duration,
     ) -> Option<String> {
         let (fault, nodes) = (active.fault, &active.injection.nodes);
-        if fault == Fault::SlowHandOver {
-            let handovers = self.race_handovers(cluster, prober, nodes[0]).await;
+        if fault == Fault::SlowHandOver
+            && let Undo::Slow(links) = &mut active.injection.undo
+        {
+            let handovers = self.race_handovers(cluster, prober, nodes[0], links).await;
             return Some(format!("meanwhile {handovers} handovers"));
         }
         self.handing_over.store(false, Ordering::Relaxed);

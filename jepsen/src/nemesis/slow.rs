@@ -3,7 +3,7 @@
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
-use tokio::io::{AsyncBufReadExt, BufReader, Lines};
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdout, Command};
 
 use super::members::without;
@@ -77,13 +77,14 @@ impl Nemesis {
 
     /// Hands over each shard that `old` leads, writes at the successor and reads at `old` at once.
     ///
-    /// The links to `old` are slow, so it has not yet heard of its successor and still has a lease.
-    /// Returns the number of handovers.
+    /// The slow `links` to `old` stall as soon as the successor campaigns, so `old` has not heard
+    /// of the election and still has a lease. Returns the number of handovers.
     pub(super) async fn race_handovers(
         &mut self,
         cluster: &mut Cluster,
         prober: &mut Prober,
         old: u64,
+        links: &mut [SlowLink],
     ) -> u64 {
         let mut http = HttpClient::new(&cluster.roster);
         let mut handovers = 0;
@@ -92,7 +93,7 @@ impl Nemesis {
                 continue;
             }
             let new = *self.rng.pick(&without(&cluster.ids(), old)).expect("several nodes");
-            let led_before = cluster.leads(new).await;
+            let Some((old_term, _)) = term_and_lead(cluster, new, shard).await else { continue };
             let request = async {
                 for _ in 0..HANDOVER_ATTEMPTS {
                     if operator::hand_over(&mut http, old, shard, new).await == "done" {
@@ -102,9 +103,14 @@ impl Nemesis {
                 }
             };
             let probe = async {
-                let began = Instant::now();
+                let (began, mut stalled) = (Instant::now(), false);
                 while began.elapsed() < HANDOVER_TIMEOUT {
-                    if cluster.leads(new).await > led_before {
+                    let (term, leads) =
+                        term_and_lead(cluster, new, shard).await.unwrap_or_default();
+                    if term > old_term && !std::mem::replace(&mut stalled, true) {
+                        stall(links).await;
+                    }
+                    if leads {
                         prober.write_then_read(shard, new, old).await;
                         return 1;
                     }
@@ -115,6 +121,20 @@ impl Nemesis {
             handovers += tokio::join!(request, probe).1;
         }
         handovers
+    }
+}
+
+/// Returns a node's term for a shard, and whether it serves as that shard's leader.
+async fn term_and_lead(cluster: &mut Cluster, node: u64, shard: u64) -> Option<(u64, bool)> {
+    let view = cluster.view(node).await?;
+    let replica = view["shards"].as_array()?.iter().find(|replica| replica["shard"] == shard)?;
+    Some((replica["term"].as_u64()?, replica["role"] == "leader" && replica["paused"].is_null()))
+}
+
+async fn stall(links: &mut [SlowLink]) {
+    for input in links.iter_mut().filter_map(|link| link.program.stdin.as_mut()) {
+        // A program that has exited shows up when its link is restored.
+        let _ = input.write_all(b"\n").await;
     }
 }
 
