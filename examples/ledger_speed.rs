@@ -1,4 +1,4 @@
-//! How fast the pure ledger is alone: one thread, no log, no network, no disk.
+//! Measures the ledger alone, on one thread without log, network or disk.
 //!
 //! ```text
 //! cargo run --release --example ledger_speed            # a million holds, some 3 GiB at most
@@ -6,13 +6,11 @@
 //! cargo run --release --example ledger_speed -- bench   # as `holdfast bench` names its holds
 //! ```
 //!
-//! Prints one line a measurement: the mean of all units, then the median, the 99th percentile and
-//! the longest of the calls, as wall time. On a busy machine the longest call is somebody else's
-//! turn on the core: read it on a quiet one, and the median otherwise.
-//! The load is the design's: one hot item in one bucket of 256 slots, keys of 36 bytes, a buyer of
-//! 12 bytes a hold, a limit per buyer. Memory is what the process keeps resident, from
-//! `/proc/self/statm`. Panics when an answer is not the expected one, or when a loaded ledger has
-//! another digest: a number is printed only for work that was done.
+//! Each line shows the mean wall time of a unit, then the median, 99th percentile and maximum of
+//! the calls. On a busy machine the maximum measures preemption, so rely on the median there.
+//! The load is one hot item in one bucket of 256 slots, with a limit per buyer, keys of 36 bytes
+//! and a buyer of 12 bytes for each hold. Memory is the resident size from `/proc/self/statm`.
+//! An unexpected answer or a wrong digest after a load panics, so every figure is of real work.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -23,16 +21,16 @@ use holdfast::ledger::*;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// Commands an entry where entries are full.
+/// Commands in a full entry.
 const ENTRY: u64 = 1_000;
-/// Pages a slice of a checkpoint.
+/// Pages in one slice of a checkpoint.
 const SLICE: usize = 32;
 /// Lifetime of every hold in ms: longer than the placements take.
 const TTL_MS: u64 = 3_600_000;
-/// Ledger time of the beginning: 2026.
+/// Ledger time at the start: 2026-01-01.
 const BEGIN_MS: u64 = 1_767_225_600_000;
 
-/// Times of calls.
+/// The durations of calls.
 #[derive(Default)]
 struct Clock {
     units: u64,
@@ -49,8 +47,7 @@ impl Clock {
         done
     }
 
-    /// The longest of the fastest tenth of the calls: what a call costs while nobody else has the
-    /// core.
+    /// Returns the 10th percentile, which estimates the cost of a call on an uncontended core.
     fn tenth(&mut self) -> Duration {
         self.calls.sort();
         self.calls.get(self.calls.len() / 10).copied().unwrap_or_default()
@@ -137,7 +134,7 @@ fn place(item: &str, n: u64, quantity: u64) -> Command {
     })
 }
 
-/// A ledger and the log it would have.
+/// A ledger and its position in an imaginary log.
 struct Shard {
     ledger: Ledger,
     index: u64,
@@ -278,7 +275,7 @@ fn checkpoint(shard: &mut Shard) {
     free.print("drop");
 }
 
-/// Ends holds, 1,000 an entry, and cuts what that has dirtied.
+/// Ends holds, 1,000 in each entry, and cuts the dirty pages.
 fn ends(shard: &mut Shard, ids: &[HoldId]) {
     let (confirmed, released) = ids.split_at(ids.len() / 2);
     let (tenant, key) = ("shop".to_string(), "0123456789abcdef".to_string());
@@ -331,7 +328,7 @@ fn ends(shard: &mut Shard, ids: &[HoldId]) {
     cut.print(&format!("cut of the {pages} pages so dirtied"));
 }
 
-/// The audit counts everything anew.
+/// Times an audit, which recounts every hold.
 fn audit(shard: &Shard) {
     let mut clock = Clock::default();
     let found = clock.time(1, || shard.ledger.query(&Query::Audit(name("hot"))));
@@ -340,7 +337,7 @@ fn audit(shard: &Shard) {
     clock.print("query of an audit");
 }
 
-/// Everything falls due at once, and the buyers come back for all of a sold-out item.
+/// Expires all holds at once, then lets the buyers reserve the sold-out item again.
 fn expiry(shard: &mut Shard) {
     let tight = 100_000;
     shard.untimed(vec![define("tight", tight)]);
@@ -357,7 +354,7 @@ fn expiry(shard: &mut Shard) {
     let mut clock = Clock::default();
     for first in (tight..tight + 20 * ENTRY).step_by(ENTRY as usize) {
         let commands = (first..first + ENTRY).map(|n| {
-            // The buyer who held one, under a new key.
+            // The same buyer returns with a new key.
             let Command::Place(again) = place("tight", n - tight, 3) else { unreachable!() };
             Command::Place(Place { key: format!("again-{n:030}"), ..again })
         });
@@ -382,18 +379,18 @@ fn expiry(shard: &mut Shard) {
     );
 }
 
-/// CPU time that this thread has had, in ns, up to the last tick of the scheduler.
+/// Returns this thread's CPU time in ns, as of the scheduler's last tick.
 fn cpu_ns() -> u64 {
     let stat = std::fs::read_to_string("/proc/thread-self/schedstat").expect("Linux");
     stat.split(' ').next().and_then(|first| first.parse().ok()).expect("a number")
 }
 
-/// The texts of the placements that `holdfast bench` sends, from a number on: keys and buyers.
+/// Returns the keys and buyers that `holdfast bench` sends for a range of placements.
 fn bench_texts(from: u64, until: u64) -> Vec<(String, String)> {
     (from..until).map(|n| (format!("bench-0123abcd-{n}"), format!("b{n}"))).collect()
 }
 
-/// The placement of one unit that `holdfast bench` sends: no limit, a lifetime asked for.
+/// Returns a placement as `holdfast bench` sends it: one unit with an explicit lifetime.
 fn bench_place((key, buyer): &(String, String)) -> CommandOf<PlaceRef<'_>> {
     CommandOf::Place(PlaceRef {
         name: NameRef { tenant: "shop", item: "bench-0123abcd" },
@@ -406,8 +403,8 @@ fn bench_place((key, buyer): &(String, String)) -> CommandOf<PlaceRef<'_>> {
     })
 }
 
-/// Holds up to `most`, in entries of so many as `holdfast bench` makes them, with answers or
-/// without. Prints the cost of the placements from each of a few sizes on.
+/// Places `most` holds, `entry` at a time, with or without answers. Prints the cost of a placement
+/// at several sizes of the ledger.
 fn bench_places(most: u64, entry: u64, answered: bool) {
     let ledger = Ledger::new(ShardId(0), settings());
     let mut shard = Shard { ledger, index: 0, now: BEGIN_MS };
@@ -421,8 +418,8 @@ fn bench_places(most: u64, entry: u64, answered: bool) {
         if from > most {
             break;
         }
-        // Growing is part of the way, and of the cost: it is timed up to the size, and then the
-        // next tenth is timed alone.
+        // Growth is part of the cost, so it is timed up to the size. The next tenth is then timed
+        // alone.
         for until in [from, from + from / 10] {
             let mut clock = Clock::default();
             let (mut cpu, first) = (0, placed);

@@ -1,7 +1,7 @@
-//! Three whole nodes in one thread of virtual time, driven by a seed, in CI. Run with
-//! `--features sim`; the command for more, `examples/simulate`, shares all of it.
+//! The simulator's tests: three nodes in one thread of virtual time, driven by a seed. They need
+//! `--features sim`. `examples/simulate` runs the same code over more seeds.
 //!
-//! `SIM_SEEDS=n` runs so many seeds, `SIM_FIRST=n` begins at another. A failing seed prints the
+//! `SIM_SEEDS` sets the number of seeds and `SIM_FIRST` the first one. A failing seed prints the
 //! command that replays it.
 #![cfg(feature = "sim")]
 
@@ -19,9 +19,9 @@ use simulation::cut::{Cut, Keep};
 use simulation::shrink::shrink;
 use simulation::trace::Trace;
 use simulation::verdict::Verdict;
-use simulation::{run, scale, stage};
+use simulation::{long_faults, run, scale, stage};
 
-/// Seeds of an ordinary run.
+/// The default number of seeds.
 const SEEDS: u64 = 260;
 /// Threads that run seeds.
 const THREADS: usize = 2;
@@ -97,14 +97,14 @@ fn hash_elsewhere(seed: u64) -> String {
         .expect("this test runs, so it can run again");
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     let found = text.lines().find_map(|line| line.split("trace hash ").nth(1));
-    found.unwrap_or_else(|| panic!("seed {seed} told no hash: {text}")).trim().to_owned()
+    found.unwrap_or_else(|| panic!("seed {seed} printed no hash: {text}")).trim().to_owned()
 }
 
 #[test]
 fn trace_is_decided_by_the_seed_and_by_what_is_left_out_of_it() {
     let plain = quietly(7);
     assert_eq!(plain.hash, quietly(7).hash, "the same seed again, on a thread that ran others");
-    assert_ne!(plain.hash, quietly(8).hash, "the hash sees something");
+    assert_ne!(plain.hash, quietly(8).hash, "another seed has another trace");
     let cut = Cut { faults: Keep::only([0, 2]), decisions: Keep::only(0..40), ..Cut::default() };
     let smaller = run(7, &cut, Trace::new(false));
     assert!(smaller.fault_count() <= 2 && smaller.decisions <= 40, "{smaller:?}");
@@ -129,7 +129,7 @@ fn failing_run_is_shrunk_to_what_it_needs() {
     assert_eq!(verdict.law().as_deref(), Some("a unit is missing:"));
 }
 
-/// Plays a scene under some seeds; `simulate scene` replays one.
+/// Plays a scene under several seeds; `simulate scene` replays one.
 fn play(name: &str) {
     play_seeds(name, 24);
 }
@@ -182,8 +182,41 @@ fn sale_resumes_after_two_disks_were_full_for_30_seconds() {
     play_seeds("long-full-disk", 4);
 }
 
-/// The judges judge: units that no entry made are seen at the next entry, whether one replica has
-/// them, which another digest tells, or all, where the sums do not add up.
+#[test]
+fn linearizable_reads_are_fresh_through_handovers() {
+    play_seeds("freshness", 8);
+}
+
+#[test]
+fn restarted_replicas_forget_as_running_ones_do_after_26_hours() {
+    play_seeds("beyond-retention", 8);
+}
+
+#[test]
+fn every_node_resumes_after_a_fault_of_10_to_60_seconds() {
+    play_seeds("long-faults", 8);
+}
+
+/// No status shows the queue's length, but its limit changes a trace only if the queue fills.
+#[test]
+fn long_faults_fill_the_queue_of_the_log() {
+    let hash = |seed, queue_max| long_faults::with_queue(seed, queue_max, Trace::new(false)).hash;
+    let mut one_full_disk = (0..64).step_by(8);
+    assert!(one_full_disk.any(|seed| hash(seed, long_faults::SHORT_QUEUE) != hash(seed, 4_096)));
+}
+
+#[test]
+fn late_and_reordered_messages_break_no_law() {
+    play_seeds("slow-links", 6);
+}
+
+#[test]
+fn items_are_deleted_created_again_and_closed_under_faults() {
+    play_seeds("item-lifecycle", 10);
+}
+
+/// Tests the checks: corrupt stock is detected at the next entry, by the digest if one replica has
+/// it and by the sums if all do.
 #[test]
 fn units_from_nowhere_are_seen_at_once() {
     let one = stage::units_from_nowhere(1).broken;
@@ -193,7 +226,7 @@ fn units_from_nowhere_are_seen_at_once() {
     assert!(all.iter().any(|law| sums.iter().any(|word| law.contains(word))), "{all:?}");
 }
 
-/// By the model that `simulate scale-out` prints.
+/// Uses the cost model that `simulate scale-out` describes.
 #[test]
 fn eight_buckets_sell_six_times_what_one_sells_and_seldom_trade() {
     let figures = scale::measure();

@@ -1,4 +1,4 @@
-//! The simulator's command: many seeds, one seed with its trace, and a failing seed made small.
+//! The simulator's command: sweeps over seeds, replays one, and shrinks a failing one.
 //!
 //! ```text
 //! cargo run --release --features sim --example simulate -- run --seeds 5000 [--from N]
@@ -8,12 +8,11 @@
 //! cargo run --release --features sim --example simulate -- scale-out
 //! ```
 //!
-//! It lives here, and not in the binary, because a node of a simulated build runs on virtual time:
-//! the feature `sim` makes another program of the crate. What a seed draws, does and checks is
-//! `tests/simulation/`, the same files that the tests include.
+//! This is not a verb of `holdfast`, because the feature `sim` puts every node on virtual time.
+//! The simulator itself is in `tests/simulation/`.
 //!
-//! Exit codes: 0, every law was kept; 1, one was broken, or a trace was not the same in a second
-//! process; 2, the command was not understood.
+//! Exit codes: 0, no violation; 1, a violation or a different trace in a second process; 2, a
+//! usage error.
 
 #[path = "../../tests/simulation/mod.rs"]
 mod simulation;
@@ -33,7 +32,7 @@ use simulation::trace::Trace;
 use simulation::verdict::{Verdict, replay_command};
 use simulation::{run, scale, shrink, stage};
 
-/// Runs whole clusters in virtual time: the same seed does the same thing, always.
+/// Runs whole clusters in virtual time. A seed always produces the same run.
 #[derive(Parser)]
 #[command(name = "simulate")]
 struct Cli {
@@ -45,17 +44,17 @@ struct Cli {
 enum Verb {
     /// Run many seeds, in as many processes as there are cores.
     Run(sweep::Options),
-    /// Run one seed and print its trace: virtual time, who, what.
+    /// Run one seed and print its trace: virtual time, actor and event.
     Replay(Replay),
     /// Find a smaller run that fails as this seed does, and print the command that replays it.
     Shrink(Shrink),
-    /// Play a scene that is written by hand, under a seed, and print its trace.
+    /// Play a scripted scene under a seed and print its trace.
     Scene(Scene),
-    /// Measure, by a model, how one item sells on one bucket and on eight.
+    /// Compare an item's throughput on one bucket and on eight, under a cost model.
     ScaleOut(ScaleOut),
-    /// Run the seeds that come on standard input, one a line, and print a verdict for each.
+    /// Read one seed a line from standard input and print a verdict for each.
     #[command(hide = true)]
-    Worker,
+    Worker { scene: Option<String> },
 }
 
 #[derive(Args)]
@@ -68,13 +67,13 @@ struct Replay {
     /// Keep only these decisions of clients.
     #[arg(long)]
     decisions: Option<Keep>,
-    /// With so many clients at most.
+    /// Use at most this many clients.
     #[arg(long)]
     clients: Option<u64>,
-    /// Without these disturbances: impatience, wire, unrest, sync, checkpoints.
+    /// Disable these disturbances: impatience, wire, unrest, sync, checkpoints.
     #[arg(long, value_delimiter = ',')]
     calm: Vec<Unease>,
-    /// Draw anew what is drawn on the way.
+    /// Keep the plan, but vary the random choices during the run.
     #[arg(long, default_value_t = 0)]
     salt: u64,
     /// Print the verdict only.
@@ -83,7 +82,7 @@ struct Replay {
     /// Print the verdict as JSON.
     #[arg(long)]
     json: bool,
-    /// Tell on standard error what the nodes log, as they log it: `info`, `debug`, or a filter.
+    /// Print the nodes' logs on standard error: `info`, `debug`, or a filter.
     #[arg(long, value_name = "FILTER")]
     log: Option<String>,
 }
@@ -92,7 +91,7 @@ struct Replay {
 struct Shrink {
     /// The seed.
     seed: u64,
-    /// How long to go on, in minutes.
+    /// The time limit, in minutes.
     #[arg(long, default_value_t = 5)]
     minutes: u64,
     /// Print the smallest run as JSON.
@@ -102,7 +101,7 @@ struct Shrink {
 
 #[derive(Args)]
 struct Scene {
-    /// Which one.
+    /// The scene.
     #[arg(value_parser = stage::SCENES.map(|(name, _)| name))]
     name: String,
     /// The seed.
@@ -123,7 +122,7 @@ fn main() -> ExitCode {
         Verb::Shrink(shrink) => shrink.run(),
         Verb::Scene(scene) => scene.run(),
         Verb::ScaleOut(wanted) => wanted.run(),
-        Verb::Worker => worker::serve(),
+        Verb::Worker { scene } => worker::serve(scene.as_deref()),
     };
     if is_clean { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
@@ -135,7 +134,7 @@ fn to_json<T: serde::Serialize>(value: &T) -> String {
 impl Replay {
     fn run(self) -> bool {
         if let Some(filter) = &self.log {
-            // What it tells has no time: that of this process is not the nodes'.
+            // Timestamps would show real time, not the nodes' virtual time.
             let format = tracing_subscriber::fmt().without_time().with_writer(std::io::stderr);
             format.with_env_filter(filter).with_ansi(false).init();
         }
@@ -160,7 +159,7 @@ impl Replay {
 
 impl Shrink {
     fn run(self) -> bool {
-        // Panics are expected here, again and again: the verdict tells of them.
+        // Shrinking repeats a panic many times, and the verdict already reports it.
         std::panic::set_hook(Box::new(|_| ()));
         let limit = Duration::from_secs(self.minutes * 60);
         let mut told = |cut: &Cut, verdict: &Verdict| {

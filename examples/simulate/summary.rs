@@ -1,4 +1,4 @@
-//! What many seeds did, in words and as figures.
+//! The summary of a sweep, as text and as JSON.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use crate::simulation::verdict::Verdict;
 
-/// What many seeds did.
+/// Totals over the seeds of a sweep.
 #[derive(Default)]
 pub(crate) struct Summary {
     pub(crate) seeds: u64,
     /// Seeds that were run in a second process, too.
     pub(crate) repeated: u64,
-    /// What went wrong with the command itself.
+    /// Errors of the command itself.
     pub(crate) trouble: Vec<String>,
     failed: Vec<Verdict>,
     calls: Vec<u64>,
@@ -27,7 +27,7 @@ pub(crate) struct Summary {
     virtual_ms: u64,
 }
 
-/// How often something was drawn, how often it changed something, and in how many seeds.
+/// How often a fault or order was drawn, how often it took effect, and in how many seeds.
 #[derive(serde::Serialize, Default, Clone, Copy)]
 struct Coverage {
     drawn: u64,
@@ -43,7 +43,7 @@ impl Coverage {
     }
 }
 
-/// The figures, for other programs.
+/// The summary in its JSON form.
 #[derive(serde::Serialize)]
 pub(crate) struct Figures {
     from: u64,
@@ -55,7 +55,7 @@ pub(crate) struct Figures {
     seconds: f64,
     seeds_per_hour: f64,
     calls: Spread,
-    /// Of the seeds that have faults.
+    /// Counts only seeds that have faults.
     faults: Spread,
     without_faults: u64,
     faults_by_kind: BTreeMap<String, Coverage>,
@@ -68,7 +68,7 @@ pub(crate) struct Figures {
     virtual_seconds: u64,
 }
 
-/// The least, the median and the sum of a figure of each seed.
+/// The minimum, median and sum of a figure over all seeds.
 #[derive(serde::Serialize, Default)]
 struct Spread {
     least: u64,
@@ -94,7 +94,7 @@ fn per_hour(seeds: u64, took: Duration) -> f64 {
 }
 
 impl Summary {
-    /// Adds what one seed did.
+    /// Adds one seed's verdict.
     pub(crate) fn add(&mut self, verdict: Verdict) {
         self.seeds += 1;
         self.calls.push(verdict.calls);
@@ -117,12 +117,12 @@ impl Summary {
         }
     }
 
-    /// Tells whether every law was kept.
+    /// Returns whether every law was kept.
     pub(crate) fn is_clean(&self) -> bool {
         self.failed.is_empty() && self.trouble.is_empty()
     }
 
-    /// Says how it goes.
+    /// Returns the progress line.
     pub(crate) fn progress(&self, took: Duration) -> String {
         let faults: u64 = self.faults.iter().map(|one| u64::from(*one)).sum();
         let calls: u64 = self.calls.iter().sum();
@@ -161,12 +161,12 @@ impl Summary {
         }
     }
 
-    /// Says what was done and found.
+    /// Returns the final report.
     pub(crate) fn words(&self, from: u64, processes: usize, took: Duration) -> String {
         let hurt = self.faults.iter().filter(|one| **one > 0).map(|one| u64::from(*one));
         let (calls, faults) = (Spread::of(self.calls.clone()), Spread::of(hurt.collect()));
         let mut words = String::new();
-        // One in full; the others were told in a line each.
+        // One failure is printed in full. The sweep has printed a line for each.
         if let Some(verdict) = self.failed.iter().min_by_key(|one| one.seed) {
             writeln!(words, "{}", verdict.report()).expect("a string takes everything");
         }
@@ -178,9 +178,8 @@ impl Summary {
              calls: {} in all, {} at least, {} in the median\n\
              faults: {} in all, {} at least, {} in the median; {} seeds have none\n\
              {kinds}{orders}\
-             {} machines came in in the place of a lost node; {} entries, at each of which conservation was looked at; {} leaderships; {} units \
-             went from bucket to bucket; {} starts on a damaged log were refused; {} s of virtual \
-             time",
+             {} nodes replaced; {} entries checked for conservation; {} leaderships; {} units \
+             moved between buckets; {} starts on a damaged log refused; {} s of virtual time",
             self.seeds,
             took.as_secs_f64(),
             per_hour(self.seeds, took),
@@ -205,7 +204,7 @@ impl Summary {
     }
 }
 
-/// What the swarm covered, a line a kind.
+/// Formats the coverage, one line for each kind.
 fn table(of: &str, rows: &BTreeMap<String, Coverage>) -> String {
     let mut words = format!("{of:<16} {:>8} {:>12} {:>8}\n", "drawn", "took effect", "seeds");
     for (name, Coverage { drawn, took_effect, seeds }) in rows {
@@ -215,7 +214,7 @@ fn table(of: &str, rows: &BTreeMap<String, Coverage>) -> String {
     words
 }
 
-/// Says how a single run ended.
+/// Prints the verdict of a single run.
 pub(crate) fn tell_one(verdict: &Verdict) {
     let end = if verdict.is_clean() { "every law was kept" } else { "BROKEN" };
     println!(

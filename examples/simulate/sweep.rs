@@ -1,4 +1,4 @@
-//! Many seeds, in several processes, with a display of how far it is.
+//! Runs many seeds in several processes and shows the progress.
 
 use std::io::IsTerminal as _;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -8,28 +8,32 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
 
-use crate::simulation::verdict::{Verdict, replay_command};
+use crate::simulation::stage::SCENES;
+use crate::simulation::verdict::Verdict;
 use crate::summary::Summary;
 use crate::worker::Worker;
 
-/// Every so many seeds, one is run in a second process, which must leave the same trace.
+/// One seed in this many is repeated in a second process, which must produce the same trace.
 const REPEAT_EVERY: u64 = 100;
-/// How often a line is printed where there is no terminal to draw on.
+/// The interval between progress lines when stderr is not a terminal.
 const LINE_EVERY: Duration = Duration::from_secs(30);
 
-/// What to run.
+/// The options of a sweep.
 #[derive(Args)]
 pub(crate) struct Options {
-    /// How many seeds.
+    /// The number of seeds.
     #[arg(long, default_value_t = 500)]
     seeds: u64,
-    /// The first of them.
+    /// The first seed.
     #[arg(long, default_value_t = 1)]
     from: u64,
-    /// How many processes; as many as there are cores when absent.
+    /// Play this scene under each seed, instead of the seed's own run.
+    #[arg(long, value_parser = SCENES.map(|(name, _)| name))]
+    scene: Option<String>,
+    /// The number of processes; one for each core by default.
     #[arg(long)]
     jobs: Option<usize>,
-    /// Go on after a failure, and collect them all.
+    /// Continue after a failure and collect all failures.
     #[arg(long)]
     keep_going: bool,
     /// Print the summary as JSON.
@@ -37,7 +41,7 @@ pub(crate) struct Options {
     json: bool,
 }
 
-/// What the threads share.
+/// The state that the threads share.
 struct Sweep<'a> {
     options: &'a Options,
     next: AtomicU64,
@@ -87,7 +91,7 @@ impl Sweep<'_> {
     }
 
     fn work(&self) {
-        let mut worker = match Worker::start() {
+        let mut worker = match Worker::start(self.options.scene.as_deref()) {
             Ok(worker) => worker,
             Err(error) => return self.give_up(&format!("a worker does not start: {error}")),
         };
@@ -96,10 +100,10 @@ impl Sweep<'_> {
             if seed >= self.options.from + self.options.seeds {
                 return;
             }
-            let mut verdict = worker.run(seed);
+            let mut verdict = Verdict { scene: self.options.scene.clone(), ..worker.run(seed) };
             if !verdict.is_clean() {
-                // Whatever state it was left in.
-                match Worker::start() {
+                // A failure may have corrupted the worker's state.
+                match Worker::start(self.options.scene.as_deref()) {
                     Ok(fresh) => worker = fresh,
                     Err(error) => self.give_up(&format!("a worker does not start: {error}")),
                 }
@@ -112,7 +116,7 @@ impl Sweep<'_> {
 
     /// Runs a seed again in a process of its own: the trace must be the same.
     fn repeat(&self, verdict: &mut Verdict) {
-        let again = match Worker::start() {
+        let again = match Worker::start(self.options.scene.as_deref()) {
             Ok(mut other) => other.run(verdict.seed),
             Err(error) => return self.give_up(&format!("a worker does not start: {error}")),
         };
@@ -134,7 +138,7 @@ impl Sweep<'_> {
             if !self.options.keep_going {
                 self.stop.store(true, Ordering::Relaxed);
             }
-            let replay = replay_command(verdict.seed, &Default::default());
+            let replay = verdict.replay_command();
             let words = format!("seed {} breaks: {}\n  {replay}", verdict.seed, verdict.broken[0]);
             self.bar.suspend(|| eprintln!("{words}"));
         }

@@ -1,4 +1,4 @@
-//! A process that runs the seeds that it is given, and its handle in the process that gives them.
+//! A worker process that runs seeds, and its handle in the parent.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::{Child, ChildStdin, Command, Stdio};
@@ -6,18 +6,19 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use crate::simulation::cut::Cut;
-use crate::simulation::run;
 use crate::simulation::trace::Trace;
 use crate::simulation::verdict::Verdict;
+use crate::simulation::{run, stage};
 
-/// The longest that a seed may take by a real clock: virtual time that stands still would hang it.
+/// The real-time limit of a seed. It catches a loop in which virtual time does not advance.
 const SEED_MAX: Duration = Duration::from_secs(300);
 
 /// Answers each seed on standard input with a line of JSON.
-pub(crate) fn serve() -> bool {
+pub(crate) fn serve(scene: Option<&str>) -> bool {
     let seeds = std::io::stdin().lines().map_while(Result::ok);
     for seed in seeds.filter_map(|line| line.trim().parse::<u64>().ok()) {
-        let verdict = run(seed, &Cut::default(), Trace::new(false));
+        let played = scene.and_then(|name| stage::scene(name, seed, Trace::new(false)));
+        let verdict = played.unwrap_or_else(|| run(seed, &Cut::default(), Trace::new(false)));
         let line = serde_json::to_string(&verdict).expect("a verdict is JSON");
         if writeln!(std::io::stdout(), "{line}").is_err() {
             return false;
@@ -35,9 +36,10 @@ pub(crate) struct Worker {
 
 impl Worker {
     /// Starts a process.
-    pub(crate) fn start() -> std::io::Result<Worker> {
+    pub(crate) fn start(scene: Option<&str>) -> std::io::Result<Worker> {
         let mut process = Command::new(std::env::current_exe()?)
             .arg("worker")
+            .args(scene)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::null())
@@ -56,7 +58,7 @@ impl Worker {
         Ok(Worker { process, seeds, verdicts })
     }
 
-    /// Runs a seed there. A process that dies or hangs breaks a law, too.
+    /// Runs a seed in the worker. A crash or a hang counts as a violation.
     pub(crate) fn run(&mut self, seed: u64) -> Verdict {
         let sent = writeln!(self.seeds, "{seed}").and_then(|()| self.seeds.flush());
         let line = sent
@@ -74,7 +76,7 @@ impl Worker {
 
 impl Drop for Worker {
     fn drop(&mut self) {
-        // It may have ended already.
+        // The process may have exited already.
         self.process.kill().ok();
         self.process.wait().ok();
     }

@@ -6,5 +6,6 @@ mod log;
 mod model;
 mod properties;
 mod replay;
+mod retention;
 mod version_4;
 mod words;

@@ -1,5 +1,4 @@
-//! What the clients were told: every key, every hold, every change of a total, with what is still
-//! unknown of each.
+//! The clients' history: every key, hold and adjustment, with its known and unknown outcomes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,12 +11,12 @@ use super::plan::{ItemPlan, Plan};
 /// Microseconds of virtual time.
 pub(crate) type Us = u64;
 
-/// Returns the present moment.
+/// Returns the current virtual time.
 pub(crate) fn moment() -> Us {
     u64::try_from(now().elapsed_since_start().as_micros()).unwrap_or(u64::MAX)
 }
 
-/// A placing key.
+/// The history of one placement key.
 #[derive(Debug, Clone)]
 pub(crate) struct KeyBook {
     pub(crate) item: usize,
@@ -26,24 +25,24 @@ pub(crate) struct KeyBook {
     pub(crate) first_sent: Us,
     /// Attempts whose outcome is unknown.
     pub(crate) unknown: u32,
-    /// Where its hold was placed, as a 201 said.
+    /// The shard and index of the placement, from its 201.
     pub(crate) placed_at: Option<(u16, u64)>,
-    /// Where it was refused, without a hold.
+    /// The shard and index of each refusal that carried no hold.
     pub(crate) refused_at: Vec<(u16, u64)>,
-    /// The hold that it made, as far as anybody was told.
+    /// The key's hold, if any response named one.
     pub(crate) hold: Option<String>,
-    /// Whether a 201 that is no replay was given.
+    /// Whether a 201 arrived that was not a replay.
     pub(crate) granted: bool,
-    /// Since when it is voided, as acknowledged.
+    /// When a void was first acknowledged.
     pub(crate) voided: Option<Us>,
     /// Whether a void was ever sent.
     pub(crate) void_sent: bool,
 }
 
-/// A hold, as its buyer was told of it.
+/// The history of one hold, as its buyer saw it.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct HoldBook {
-    /// Units sold by an acknowledged confirm, and where in the log when it is no replay.
+    /// Units sold by an acknowledged confirm.
     pub(crate) confirmed: Option<u64>,
     pub(crate) confirmed_since: Us,
     pub(crate) confirmed_at: Option<(u16, u64)>,
@@ -54,9 +53,9 @@ pub(crate) struct HoldBook {
     pub(crate) release_maybe: bool,
     pub(crate) returned: u64,
     pub(crate) return_maybe: u64,
-    /// The first moment by which it was known to hold nothing any more.
+    /// When a response first showed that the hold had given up its units.
     pub(crate) gone_by: Option<Us>,
-    /// Where `hold-expired` was answered to a confirm without re-acquiring.
+    /// Log positions at which a confirm without `reacquire` got `hold-expired`.
     pub(crate) refused_as_expired: Vec<(u16, u64)>,
 }
 
@@ -67,23 +66,23 @@ pub(crate) struct Adjustment {
     pub(crate) delta: i64,
     pub(crate) sent: Us,
     pub(crate) acked: Option<Us>,
-    /// Since when it is certain that it changed nothing.
+    /// When the adjustment was known to have had no effect.
     pub(crate) refused: Option<Us>,
 }
 
-/// A placement that was refused for want of stock.
+/// A placement that was refused for lack of stock.
 #[derive(Debug, Clone)]
 pub(crate) struct Refusal {
     pub(crate) item: usize,
     pub(crate) sent: Us,
     pub(crate) answered: Us,
-    /// Units that must have been missing: free < this, at some moment.
+    /// The refusal is correct if fewer units than this were free at some moment.
     pub(crate) wanted: u64,
-    #[expect(dead_code, reason = "it is told by Debug, when the refusal was false")]
+    #[expect(dead_code, reason = "Debug prints it if the refusal was wrong")]
     pub(crate) words: String,
 }
 
-/// A time in which an item was certainly paused.
+/// An interval during which an item was certainly paused.
 #[derive(Debug, Clone)]
 pub(crate) struct Pause {
     pub(crate) item: usize,
@@ -91,7 +90,7 @@ pub(crate) struct Pause {
     pub(crate) until: Option<Us>,
 }
 
-/// All that the clients know.
+/// The history of all clients.
 #[derive(Debug, Default)]
 pub(crate) struct Books {
     pub(crate) keys: BTreeMap<String, KeyBook>,
@@ -99,23 +98,23 @@ pub(crate) struct Books {
     pub(crate) adjustments: Vec<Adjustment>,
     pub(crate) refusals: Vec<Refusal>,
     pub(crate) pauses: Vec<Pause>,
-    /// Items of which a pause or resume may still come from a socket.
+    /// Items for which a delayed pause or resume may still arrive.
     pub(crate) modes_unsure: BTreeMap<usize, bool>,
-    /// Items that lie on several buckets.
+    /// Items with several buckets.
     pub(crate) spread: BTreeSet<usize>,
-    /// Items of which a region may keep units that another's buyers do not get.
+    /// Items whose regions may withhold units from each other.
     pub(crate) walled: BTreeSet<usize>,
     /// Grants: item, sent, answered.
     pub(crate) grants: Vec<(usize, Us, Us)>,
 }
 
-/// What an answer is about, in which state.
+/// Parses a body as a hold.
 pub(crate) fn hold_of(body: &serde_json::Value) -> Option<Hold> {
     serde_json::from_value(body.clone()).ok()
 }
 
 impl Books {
-    /// Opens the books of a shop.
+    /// Returns an empty history for the plan's items.
     pub(crate) fn of(plan: &Plan) -> Books {
         let which = |chosen: fn(&ItemPlan) -> bool| {
             (0..).zip(&plan.items).filter(|(_, item)| chosen(item)).map(|(at, _)| at).collect()
@@ -127,7 +126,7 @@ impl Books {
         }
     }
 
-    /// Notes a key before its first attempt.
+    /// Records a key before its first attempt.
     pub(crate) fn open_key(&mut self, key: &str, item: usize, buyer: &str, quantity: u64) {
         let book = KeyBook {
             item,
@@ -145,7 +144,7 @@ impl Books {
         self.keys.insert(key.to_owned(), book);
     }
 
-    /// Notes that a key made this hold, and how it stood at some moment since `sent`.
+    /// Records that a key made this hold, whose state was read at some moment after `sent`.
     pub(crate) fn see_hold(&mut self, key: &str, sent: Us, hold: &Hold) -> Result<(), String> {
         let Some(book) = self.keys.get_mut(key) else {
             return Err(format!("a hold for a key that nobody sent: {hold:?}"));
@@ -157,7 +156,7 @@ impl Books {
             || hold.buyer.as_ref() != Some(&book.buyer)
             || hold.reference.as_deref() != Some(key)
         {
-            return Err(format!("the hold of key {key} is not what was asked: {hold:?}"));
+            return Err(format!("the hold of key {key} differs from the request: {hold:?}"));
         }
         let known = self.holds.entry(hold.id.clone()).or_default();
         let ended = matches!(hold.state, HoldState::Released | HoldState::Expired);
@@ -167,7 +166,7 @@ impl Books {
         known.check(sent, hold)
     }
 
-    /// Notes what an attempt to place was told.
+    /// Records the result of one attempt to place.
     pub(crate) fn place_told(&mut self, key: &str, sent: Us, told: &Told) -> Result<(), String> {
         let answer = match told {
             Told::Refused => return Ok(()),
@@ -180,7 +179,7 @@ impl Books {
         self.place_answered(key, sent, answer)
     }
 
-    /// Notes one answer to a placement.
+    /// Records one answer to a placement.
     pub(crate) fn place_answered(
         &mut self,
         key: &str,
@@ -218,14 +217,14 @@ impl Books {
             book.refused_at.extend(answer.commit.map(|commit| (commit.shard, commit.index)));
         }
         let wanted = match answer.slug() {
-            // What other regions keep is free and not for everybody.
+            // Other regions may have free units that this buyer cannot get.
             "sold-out" if self.walled.contains(&item) => return Ok(()),
             "sold-out" => 1,
-            // Of a spread item it claims nothing: stock may be on its way.
+            // For a spread item this refusal proves nothing: stock may be in transit.
             "insufficient-stock" if self.spread.contains(&item) => return Ok(()),
             "insufficient-stock" => quantity,
             "key-voided" if !book.void_sent => {
-                return Err(format!("key {key} is called voided and nobody voided it"));
+                return Err(format!("key {key} is reported as voided without a void"));
             }
             _ => return Ok(()),
         };
@@ -236,7 +235,7 @@ impl Books {
 }
 
 impl HoldBook {
-    /// Compares a sight of the hold with what was acknowledged of it before it was asked for.
+    /// Checks a read of the hold against the operations acknowledged before `sent`.
     fn check(&self, sent: Us, hold: &Hold) -> Result<(), String> {
         let state = hold.state;
         let sold = self.confirmed.is_some() && self.confirmed_since < sent;
@@ -249,7 +248,7 @@ impl HoldBook {
         Ok(())
     }
 
-    /// Compares the hold at the end with everything that was said of it.
+    /// Checks the hold's final state against its whole history.
     pub(crate) fn check_end(&self, hold: &Hold) -> Result<(), String> {
         self.check(Us::MAX, hold)?;
         let is_sale = matches!(hold.state, HoldState::Sold | HoldState::Returned);

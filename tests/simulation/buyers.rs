@@ -1,5 +1,5 @@
-//! The clients: each decides one thing after another, sends it to any node, and sends it again
-//! under the same key until it knows what came of it.
+//! The clients. Each draws one decision after another, sends it to a random node, and retries under
+//! the same key until it knows the outcome.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use super::judge::parsed;
 use super::plan::{ItemPlan, NODES, decision_stream, stream};
 use super::world::World;
 
-/// How often a decision is sent before its client gives up on it.
+/// Attempts before a client gives up on a decision.
 const TRIES: u32 = 8;
 
 /// One client.
@@ -25,23 +25,23 @@ pub(crate) struct Client {
     pub(super) world: Arc<World>,
     pub(super) books: Arc<Mutex<Books>>,
     number: u64,
-    /// The randomness of the present decision.
+    /// The random stream of the current decision.
     pub(super) rng: SmallRng,
     decision: u32,
     made: u64,
 }
 
-/// What became of a decision.
+/// The outcome of a decision.
 pub(super) enum Outcome {
-    /// An answer that ends it, and whether an earlier attempt may still change something.
+    /// A final response, and whether an earlier attempt may still take effect.
     Answer(Answer, bool),
-    /// No attempt was ever answered for certain.
+    /// An attempt may have taken effect, and no response was final.
     Unknown,
-    /// Every attempt was certainly not taken.
+    /// No attempt took effect.
     NotTaken,
 }
 
-/// Which way a hold is ended.
+/// An operation on a granted hold.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Step {
     Confirm { reacquire: bool, fewer: bool },
@@ -64,8 +64,8 @@ impl Client {
         Client { world, books, number, rng, decision: 0, made: 0 }
     }
 
-    /// Works until the clients together have done what the plan wants. Each decision is drawn from
-    /// randomness of its own, whichever client makes it.
+    /// Works until the plan is fulfilled. Each decision has its own random stream, whichever client
+    /// makes it.
     pub(crate) async fn run(mut self) {
         while let Some(number) = self.world.next_decision() {
             self.begin_decision(number);
@@ -75,7 +75,7 @@ impl Client {
             } else {
                 self.trade().await;
             }
-            // When only faults are waited for, nobody hurries.
+            // Clients slow down when the run only waits for more faults.
             let think = match self.world.has_calls() {
                 true => self.world.plan.think.max(Duration::from_millis(200)),
                 false => self.world.plan.think,
@@ -120,7 +120,7 @@ impl Client {
         runtime::sleep(Duration::from_millis(ms)).await;
     }
 
-    /// Sends the same thing to any node until an answer ends it. `hear` is told of each attempt.
+    /// Retries a request on random nodes until a response is final.
     pub(super) async fn insist(&mut self, ask: &Ask) -> Outcome {
         let mut unknown = false;
         for attempt in 0..TRIES {
@@ -137,7 +137,7 @@ impl Client {
         if unknown { Outcome::Unknown } else { Outcome::NotTaken }
     }
 
-    /// Places a hold and sees it to its end, or not.
+    /// Places a hold, then completes or abandons it.
     async fn buy(&mut self) {
         let item = self.rng.random_range(0..self.world.plan.items.len());
         let buyer = format!("b{}", self.rng.random_range(0..self.world.plan.buyers));
@@ -165,7 +165,7 @@ impl Client {
     fn echo(&mut self, key: &str, ask: &Ask) {
         let (world, books) = (Arc::clone(&self.world), Arc::clone(&self.books));
         let (node, key, ask) = (self.any_node(), key.to_owned(), ask.clone());
-        // It counts as unknown until its answer is read.
+        // The copy counts as unknown until its response arrives.
         {
             let mut books = books.lock();
             let book = books.keys.get_mut(&key).expect("opened");
@@ -187,7 +187,7 @@ impl Client {
         }));
     }
 
-    /// Insists on a placement; gives up on it only by a void.
+    /// Retries a placement, and usually voids the key if the outcome stays unknown.
     async fn place(&mut self, key: &str, ask: &Ask) -> Option<Hold> {
         for attempt in 0..TRIES {
             let node = self.any_node();
@@ -200,7 +200,7 @@ impl Client {
                 Told::Answer(answer) => match answer.status {
                     200 | 201 => return hold_of(&answer.body),
                     503 | 504 => {}
-                    // A refusal of a retry does not speak for an earlier attempt.
+                    // A refused retry does not resolve an earlier attempt.
                     _ if self.books.lock().keys[key].unknown > 0 => break,
                     _ => return None,
                 },
@@ -250,10 +250,10 @@ impl Client {
             ReceiptState::Voided => {
                 let book = books.keys.get_mut(key).expect("opened");
                 if book.hold.is_some() {
-                    return Err(format!("key {key} has a hold and is called voided"));
+                    return Err(format!("key {key} has a hold and is reported as voided"));
                 }
                 if !book.void_sent {
-                    return Err(format!("key {key} is called voided and nobody voided it"));
+                    return Err(format!("key {key} is reported as voided without a void"));
                 }
                 book.voided.get_or_insert_with(moment);
                 Ok(())
@@ -264,7 +264,7 @@ impl Client {
         }
     }
 
-    /// What happens to a hold after it was granted.
+    /// Confirms, releases, extends, returns or abandons a granted hold.
     async fn live(&mut self, item: usize, hold: Hold) {
         let ttl = self.world.plan.items[item].ttl_ms;
         let longest = ttl.min(4_000) * 13 / 10;
@@ -331,7 +331,7 @@ impl Client {
             Outcome::NotTaken => {}
             Outcome::Unknown => self.with_book(hold, maybe),
             Outcome::Answer(answer, unsure) => {
-                // A refusal of a retry does not speak for an earlier attempt.
+                // A refused retry does not resolve an earlier attempt.
                 if answer.status != 200 && unsure {
                     self.with_book(hold, maybe);
                 }
@@ -395,7 +395,7 @@ impl Client {
         books.see_hold(&key, sent, &seen)
     }
 
-    /// Reads a hold where it must be found.
+    /// Reads an acknowledged hold, which must exist.
     async fn read(&mut self, hold: &Hold) {
         let node = self.any_node();
         let query = if self.rng.random_ratio(1, 2) { "" } else { "?consistency=linearizable" };
@@ -414,7 +414,7 @@ impl Client {
         }
     }
 
-    /// Places several holds in one batch; what is not certain of them is left to the end.
+    /// Places several holds in one batch. The final check resolves unknown outcomes.
     async fn buy_together(&mut self) {
         let mut operations = Vec::new();
         let mut keys = Vec::new();
@@ -500,14 +500,14 @@ impl Client {
         }
         let state = answer.body.get("state").and_then(|state| state.as_str()).unwrap_or_default();
         if sure && state != "committed" {
-            let words = format!("key {key} had made a hold at {sent}, and is said to be {state}");
+            let words = format!("key {key} had made a hold at {sent}, and is reported as {state}");
             self.world.broken(words);
         }
         let checked = self.hear_receipt(&key, sent, &answer, false);
         self.note(checked);
     }
 
-    /// Reads what any node shows.
+    /// Sends a random read to a random node.
     async fn look(&mut self) {
         let item = self.rng.random_range(0..self.world.plan.items.len());
         let name = &self.world.plan.items[item].name;

@@ -1,5 +1,4 @@
-//! A client's way to a node: what it sends over HTTP, how that may be late or lost, and what comes
-//! back.
+//! HTTP calls from a client to a node, including delayed requests and lost responses.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -14,14 +13,14 @@ use tower::ServiceExt as _;
 
 use super::world::World;
 
-/// What a client sends.
+/// A request.
 #[derive(Debug, Clone)]
 pub(crate) struct Ask {
     pub(crate) method: &'static str,
     pub(crate) path: String,
     pub(crate) key: Option<String>,
     pub(crate) body: Option<serde_json::Value>,
-    /// The revision that a change stands on.
+    /// The revision to send in `If-Match`.
     pub(crate) if_match: Option<u64>,
     pub(crate) deadline_ms: u64,
 }
@@ -46,18 +45,28 @@ impl Ask {
     }
 }
 
-/// What came back.
+/// The result of a call.
 #[derive(Debug, Clone)]
 pub(crate) enum Told {
     /// No connection: nothing was sent.
     Refused,
-    /// It was sent, and no answer came.
+    /// The request was sent, and no response arrived.
     Lost,
-    /// An answer.
+    /// A response arrived.
     Answer(Answer),
 }
 
-/// An answer of a node.
+impl Told {
+    /// Returns the response's status, if a response arrived.
+    pub(crate) fn status(&self) -> Option<u16> {
+        match self {
+            Told::Answer(answer) => Some(answer.status),
+            Told::Refused | Told::Lost => None,
+        }
+    }
+}
+
+/// A node's response.
 #[derive(Debug, Clone)]
 pub(crate) struct Answer {
     pub(crate) status: u16,
@@ -66,7 +75,7 @@ pub(crate) struct Answer {
     pub(crate) body: serde_json::Value,
 }
 
-/// What a `Holdfast-Commit` says.
+/// A parsed `Holdfast-Commit` header.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Commit {
     pub(crate) shard: u16,
@@ -101,21 +110,20 @@ impl Answer {
         kind.strip_prefix("/problems/").unwrap_or(kind)
     }
 
-    /// Whether this says for certain that this attempt changed nothing.
+    /// Returns whether the outcome of this attempt is known.
     pub(crate) fn is_definite(&self) -> bool {
         self.status != 504 && self.status != 500
     }
 }
 
 impl World {
-    /// Sends a request to a node and waits for what comes, but no longer than its deadline and a
-    /// while.
+    /// Sends a request to a node and waits until shortly after its deadline.
     pub(crate) async fn call(self: &Arc<World>, at: usize, ask: Ask) -> Told {
         self.tally.calls.fetch_add(1, Ordering::Relaxed);
         let patience = Duration::from_millis(ask.deadline_ms + 200);
         let (there, back) = (self.draw(50..3_000), self.draw(50..3_000));
         let late = self.draw(0..1_000) < self.impatience();
-        // A late one sits in some socket, and nobody waits for its answer any more.
+        // A late request may arrive after its client has stopped waiting.
         let there = if late { self.draw(1_000..6_000_000) } else { there };
         let lost = self.draw(0..1_000) < self.impatience() / 4;
         let (world, asked) = (Arc::clone(self), ask);
@@ -132,7 +140,7 @@ impl World {
         }
     }
 
-    /// Lets a node answer a request that has arrived.
+    /// Delivers a request to a node without delay and checks the response.
     pub(crate) async fn carry_out(self: &Arc<World>, at: usize, ask: Ask) -> Told {
         let (life, router) = {
             let node = self.machines[at].node.lock();
@@ -143,7 +151,7 @@ impl World {
         };
         let request = ask.request();
         let arrived = now();
-        // A stopped process keeps no deadline.
+        // A stopped process cannot meet a deadline.
         let (stops, was_stopped) = (life.stops(), life.is_stopped());
         let is_undisturbed = || !was_stopped && life.stops() == stops && !life.is_stopped();
         let (done, answered) = oneshot::channel();
@@ -153,7 +161,7 @@ impl World {
             let body = body.collect().await.expect("a body in memory").to_bytes();
             done.send((head, body)).ok();
         }));
-        // No call hangs: it is answered by its deadline.
+        // Every call must be answered by its deadline.
         let limit = Duration::from_millis(ask.deadline_ms);
         let Ok(answered) = runtime::timeout_at(arrived + limit + GRACE, answered).await else {
             if is_undisturbed() {
@@ -195,7 +203,7 @@ impl World {
     }
 }
 
-/// How long after its deadline an answer is waited for before it counts as missing.
+/// The wait beyond the deadline before a response counts as missing.
 const GRACE: Duration = Duration::from_millis(100);
 
 impl Ask {

@@ -1,29 +1,29 @@
-//! What is left out of a seed's run, so that a failing one can be made small.
+//! Omits parts of a seed's run, for shrinking.
 //!
-//! Faults and decisions are numbered in the order in which they are drawn, and each is drawn from
-//! randomness of its own: leaving one out changes nothing of what the others are. (It changes when
-//! they meet what, so a smaller run may well not fail any more.)
+//! Faults and decisions are numbered in the order of drawing, and each has its own random stream,
+//! so omitting one does not change the others. It does change their timing, so a smaller run may
+//! pass.
 
 use std::collections::BTreeSet;
 use std::fmt;
 use std::str::FromStr;
 
-/// Which numbers are kept: all, or these. Written as `0-4,9`, or `none`.
+/// A selection of numbers, written as `all`, `0-4,9` or `none`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Keep(pub(crate) Option<BTreeSet<u32>>);
 
-/// A disturbance that goes on all the time and can be left out as a whole.
+/// A continuous disturbance that can be disabled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Unease {
     /// Answers and requests that are lost or late.
     Impatience,
     /// A slow and spiky network.
     Wire,
-    /// Tasks that let others go first.
+    /// Tasks that yield at random.
     Unrest,
-    /// Syncs that take their time.
+    /// Slow syncs.
     Sync,
-    /// Checkpoints at every turn.
+    /// Frequent checkpoints.
     Checkpoints,
 }
 
@@ -54,33 +54,33 @@ impl FromStr for Unease {
     }
 }
 
-/// What is left out of a run. The default leaves nothing out.
+/// The parts of a run to keep. The default keeps everything.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Cut {
     /// The faults that are kept.
     pub(crate) faults: Keep,
     /// The clients' decisions that are kept.
     pub(crate) decisions: Keep,
-    /// How many clients there are.
+    /// The maximum number of clients.
     pub(crate) clients: Option<u64>,
-    /// What is calm.
+    /// The disabled disturbances.
     pub(crate) calm: BTreeSet<Unease>,
-    /// Another draw of what is drawn during the run, for the same plan.
+    /// Varies the random choices during the run, for the same plan.
     pub(crate) salt: u64,
 }
 
 impl Keep {
-    /// Keeps these.
+    /// Keeps only these numbers.
     pub(crate) fn only(numbers: impl IntoIterator<Item = u32>) -> Keep {
         Keep(Some(numbers.into_iter().collect()))
     }
 
-    /// Tells whether a number is kept.
+    /// Returns whether a number is kept.
     pub(crate) fn has(&self, number: u32) -> bool {
         self.0.as_ref().is_none_or(|kept| kept.contains(&number))
     }
 
-    /// Tells whether nothing from this number on is kept.
+    /// Returns whether nothing from this number on is kept.
     pub(crate) fn is_over(&self, number: u32) -> bool {
         self.0.as_ref().is_some_and(|kept| kept.range(number..).next().is_none())
     }
@@ -129,7 +129,7 @@ impl FromStr for Keep {
 }
 
 impl fmt::Display for Cut {
-    /// Writes it as the options of the command that replays it.
+    /// Writes the options of the `replay` command.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.faults.0.is_some() {
             write!(f, " --faults {}", self.faults)?;

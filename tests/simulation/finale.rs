@@ -1,5 +1,5 @@
-//! The beginning and the end of a run: the cluster is founded; everything is healed, every shard
-//! must commit again, and everything that was ever said is compared with what is found.
+//! The start and end of a run: founding the cluster, healing it, and checking its final state
+//! against the clients' history.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use holdfast::api::{Adopted, Audit, Digests, Hold, HoldList, HoldState};
-use holdfast::ledger::{ItemName, SchemaVersion, home_shard};
+use holdfast::ledger::{ItemName, home_shard};
 use holdfast::runtime::{self, now};
 use serde_json::json;
 
@@ -19,19 +19,18 @@ use super::judge::parsed;
 use super::plan::{ItemPlan, NODES};
 use super::world::World;
 
-/// After healing, every shard commits within this.
+/// Every shard must commit within this time after healing.
 const COMMIT_WITHIN: Duration = Duration::from_secs(10);
-/// And every replica has caught up within this.
+/// Every replica must catch up within this time.
 const LEVEL_WITHIN: Duration = Duration::from_secs(60);
-/// The longest that a client's request may sit in a socket.
+/// The longest delay of a client's request.
 const SOCKET_MAX: Duration = Duration::from_secs(7);
 
-/// How old the moment may be at which nothing of a spread item was free, by the default of
-/// `stock.sold_out_age_ms_max`.
+/// The maximum age of a spread item's sold-out verdict: the default `stock.sold_out_age_ms_max`.
 const SOLD_OUT_AGE_US: u64 = 100_000;
 
-/// Asks until there is an answer of this status, but not for ever.
-async fn ask_until(
+/// Retries on one node until a response has one of these statuses or the time limit passes.
+pub(super) async fn ask_until(
     world: &Arc<World>,
     at: usize,
     ask: Ask,
@@ -52,6 +51,26 @@ async fn ask_until(
     }
 }
 
+/// Retries on random nodes until a response decides the request. Its status must be `expected`.
+pub(super) async fn decided(
+    world: &Arc<World>,
+    ask: &Ask,
+    expected: &[u16],
+) -> Result<Answer, String> {
+    let begun = now();
+    while now() - begun < LEVEL_WITHIN {
+        match world.call(world.pick(NODES), ask.clone()).await {
+            Told::Answer(answer) if expected.contains(&answer.status) => return Ok(answer),
+            Told::Answer(answer) if answer.status < 500 => {
+                return Err(format!("the status is not in {expected:?}: {ask:?}: {answer:?}"));
+            }
+            Told::Answer(_) | Told::Refused | Told::Lost => {}
+        }
+        runtime::sleep(Duration::from_millis(50)).await;
+    }
+    Err(format!("no node decides {ask:?}"))
+}
+
 /// Returns an item name whose home is this shard.
 fn probe_of(world: &World, shard: u16) -> String {
     let name = |n: u32| format!("probe-{n}");
@@ -63,7 +82,7 @@ fn probe_of(world: &World, shard: u16) -> String {
     name(found.expect("some name hashes to every shard"))
 }
 
-/// Makes a cluster of three empty nodes and fills its shop.
+/// Founds a cluster of three empty nodes and creates the plan's items.
 pub(crate) async fn found(world: &Arc<World>) -> Result<(), String> {
     (0..NODES).for_each(|at| world.start(at));
     let mut members = Vec::new();
@@ -81,10 +100,7 @@ pub(crate) async fn found(world: &Arc<World>) -> Result<(), String> {
         let ask = Ask::post("/admin/v1/begin", "begin", json!({ "members": members }));
         ask_until(world, at, ask, &[200]).await?;
     }
-    // Half of the seeds begin at the newest schema version; operators upgrade the others.
-    let newest = SchemaVersion::NEWEST.0;
-    let schema = [1, newest - 1, newest, newest][(world.plan.seed / 4 % 4) as usize];
-    for _ in 1..schema {
+    for _ in 1..world.plan.schema {
         ask_until(world, 0, Ask::new("POST", "/admin/v1/cluster/upgrade".to_owned()), &[200])
             .await?;
     }
@@ -122,7 +138,7 @@ async fn put(world: &Arc<World>, item: &str, body: serde_json::Value) -> Result<
     Ok(())
 }
 
-/// Takes every fault back.
+/// Ends every fault.
 pub(crate) fn heal(world: &Arc<World>) {
     world.trace.say("world", "everything is healed");
     world.note_healing();
@@ -145,7 +161,7 @@ pub(crate) fn heal(world: &Arc<World>) {
     }
 }
 
-/// Every shard commits again soon, whatever operators had asked of the nodes.
+/// Checks that every shard commits again soon, whatever the operators ordered.
 pub(crate) async fn commit_everywhere(world: &Arc<World>) -> Result<(), String> {
     let healed = now();
     for shard in 0..world.plan.shards {
@@ -170,7 +186,7 @@ pub(crate) async fn commit_everywhere(world: &Arc<World>) -> Result<(), String> 
     Ok(())
 }
 
-/// Lets what sits in sockets arrive, opens every item, and waits until all replicas are level.
+/// Waits for delayed requests, resumes every item, and waits for all replicas to catch up.
 pub(crate) async fn settle(world: &Arc<World>) -> Result<(), String> {
     runtime::sleep(SOCKET_MAX).await;
     world.close_the_door();
@@ -181,8 +197,8 @@ pub(crate) async fn settle(world: &Arc<World>) -> Result<(), String> {
     level(world).await
 }
 
-/// Waits until all replicas of members have applied the same.
-async fn level(world: &Arc<World>) -> Result<(), String> {
+/// Waits until all members have applied the same entries.
+pub(super) async fn level(world: &Arc<World>) -> Result<(), String> {
     let begun = now();
     loop {
         let mut applied = Vec::new();
@@ -206,15 +222,14 @@ async fn level(world: &Arc<World>) -> Result<(), String> {
     }
 }
 
-/// The most units that are bought up at the end of a run.
+/// The largest item that is sold out at the end of a run.
 const SELL_OUT_MAX: u64 = 60;
-/// The longest that the last units of an item may take to reach those who ask for them.
+/// The time limit for selling an item's last units.
 const SELL_OUT_WITHIN: Duration = Duration::from_secs(20);
 
-/// Nothing is left behind in a bucket: what is free of an item can be bought to the last unit by
-/// whoever comes, wherever it lies, and then it is sold out.
+/// Checks that no bucket strands stock: any buyers can take all free units, and then get sold-out.
 pub(crate) async fn sell_out(world: &Arc<World>, books: &Arc<Mutex<Books>>) -> Result<(), String> {
-    // Holds that end bring units back, and it is never sold out.
+    // Short holds would expire and return their units before the item sells out.
     let open = |item: &ItemPlan| {
         item.regions.is_empty() && item.total <= SELL_OUT_MAX && item.ttl_ms >= 600_000
     };
@@ -250,7 +265,7 @@ pub(crate) async fn sell_out(world: &Arc<World>, books: &Arc<Mutex<Books>>) -> R
     Ok(())
 }
 
-/// Reads everything back and compares it with everything that was said.
+/// Reads every hold and checks it against the clients' history.
 pub(crate) async fn read_back(world: &Arc<World>, books: &mut Books) -> Result<(), String> {
     let mut found = BTreeMap::new();
     for at in 0..world.plan.items.len() {
@@ -294,7 +309,7 @@ async fn list(world: &Arc<World>, at: usize) -> Result<Vec<Hold>, String> {
     }
 }
 
-/// The holds are the sums, on every replica.
+/// Checks every replica's counters against the listed holds.
 async fn check_sums(world: &Arc<World>, at: usize, holds: &[Hold]) -> Result<(), String> {
     let name = &world.plan.items[at].name;
     let sold: u64 = holds.iter().map(|hold| hold.sold).sum();
@@ -331,8 +346,8 @@ fn check_limit(world: &World, at: usize, holds: &[Hold]) -> Result<(), String> {
     }
 }
 
-/// A confirm that did not re-acquire came before the deadline, by ledger time; a refusal as expired
-/// did not.
+/// Checks by ledger time that a confirm without `reacquire` succeeded only before the deadline, and
+/// got `hold-expired` only after it.
 fn check_time(world: &World, books: &Books, hold: &Hold) -> Result<(), String> {
     let book = &books.holds[&hold.id];
     if let Some((shard, index)) = book.confirmed_at.filter(|_| !book.reacquire_sent)
@@ -350,7 +365,7 @@ fn check_time(world: &World, books: &Books, hold: &Hold) -> Result<(), String> {
     Ok(())
 }
 
-/// Every key has the effect that was told, and no other; and none was refused where its hold was.
+/// Checks that each key had exactly its reported effect and was not refused after its placement.
 fn check_keys(books: &Books, found: &BTreeMap<String, Hold>) -> Result<(), String> {
     for (key, book) in &books.keys {
         let blind = book.placed_at.and_then(|(shard, placed)| {
@@ -378,11 +393,11 @@ fn check_keys(books: &Books, found: &BTreeMap<String, Hold>) -> Result<(), Strin
     Ok(())
 }
 
-/// Nothing was granted while an item was certainly paused.
+/// Checks that nothing was granted while an item was certainly paused.
 fn check_pauses(books: &Books) -> Result<(), String> {
     for pause in books.pauses.iter() {
         let Some(until) = pause.until else { continue };
-        // A resume in some socket may have opened it meanwhile.
+        // A delayed resume may have opened the item meanwhile.
         if books.modes_unsure.contains_key(&pause.item) {
             continue;
         }
@@ -397,8 +412,8 @@ fn check_pauses(books: &Books) -> Result<(), String> {
     Ok(())
 }
 
-/// A refusal for want of stock was true at some moment of its request: even if everything that was
-/// ever granted and might have been there then was there, less was free than it says.
+/// Checks that a refusal for lack of stock can have been true at some moment of its request,
+/// counting every hold that may have been open then.
 fn check_refusal(
     world: &World,
     books: &Books,
@@ -407,7 +422,7 @@ fn check_refusal(
 ) -> Result<(), String> {
     let item = &world.plan.items[refusal.item];
     let mut total = i128::from(item.total);
-    // Of a spread item it was true at some moment up to so long before.
+    // A spread item's verdict may be this much older than the request.
     let age_us = if item.buckets > 1 { SOLD_OUT_AGE_US } else { 0 };
     let sent = refusal.sent.saturating_sub(age_us);
     // A lowering of a spread item sets units aside until it is given up.
@@ -428,7 +443,7 @@ fn check_refusal(
         if book.item != refusal.item || book.first_sent > refusal.answered {
             continue;
         }
-        // After it had gone it may have come back only by re-acquiring.
+        // An ended hold takes units again only through `reacquire`.
         let held = &books.holds[&hold.id];
         let gone = held.gone_by.filter(|_| !held.reacquire_sent).unwrap_or(u64::MAX);
         if gone >= sent {

@@ -1,4 +1,4 @@
-//! What every single answer must agree with: the order of the logs, ledger time, digests, sums.
+//! Checks on every response and entry: log order, ledger time, digests and sums.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,12 +10,12 @@ use super::call::{Answer, Ask, Commit};
 
 /// The wall clock at the beginning of every run: 2026-01-01T00:00:00Z.
 const EPOCH_MS: u64 = 1_767_225_600_000;
-/// Ledger time is slewed by at most one part in so many.
+/// Ledger time is slewed by at most one part in this many.
 const SLEW_PART: u64 = 100;
-/// How far apart clocks may be that agree, and some.
+/// The allowed difference between clocks, plus a margin.
 const SKEW_MS: u64 = 2_500;
 
-/// Checks each answer against all others that were heard, whoever gave them.
+/// Checks each response against all earlier ones, from any node.
 #[derive(Default)]
 pub(crate) struct Judge {
     state: Mutex<State>,
@@ -34,33 +34,33 @@ struct State {
 }
 
 impl Judge {
-    /// Notes that a law is broken.
+    /// Records that a law is broken.
     pub(crate) fn broken(&self, law: &str) {
         self.state.lock().broken.push(law.to_owned());
     }
 
-    /// Tells whether a law was broken.
+    /// Returns whether a law was broken.
     pub(crate) fn is_broken(&self) -> bool {
         !self.state.lock().broken.is_empty()
     }
 
-    /// Returns what was broken.
+    /// Returns the violations.
     pub(crate) fn verdict(&self) -> Vec<String> {
         self.state.lock().broken.clone()
     }
 
-    /// Notes that more than one clock is wild: then no majority may be right.
+    /// Records that several clocks are wrong, so a correct majority may not exist.
     pub(crate) fn several_wild(&self) {
         self.state.lock().several_wild = true;
     }
 
-    /// Returns the greatest ledger time that was heard of an index before this one.
+    /// Returns the latest ledger time observed before this index.
     pub(crate) fn time_before(&self, shard: u16, index: u64) -> Option<u64> {
         let state = self.state.lock();
         state.times.range((shard, 0)..(shard, index)).next_back().map(|(_, time)| *time)
     }
 
-    /// Returns the least ledger time that was heard of this index or a later one.
+    /// Returns the earliest ledger time observed at or after this index.
     pub(crate) fn time_from(&self, shard: u16, index: u64) -> Option<u64> {
         let state = self.state.lock();
         state.times.range((shard, index)..=(shard, u64::MAX)).next().map(|(_, time)| *time)
@@ -73,11 +73,7 @@ impl Judge {
         all.len()
     }
 
-    /// Takes in that a replica of a node has applied an entry.
-    ///
-    /// # Errors
-    ///
-    /// The law that it breaks.
+    /// Checks an entry that a replica has applied. The error describes the violation.
     pub(crate) fn see_entry(
         &self,
         node: u64,
@@ -101,11 +97,7 @@ impl Judge {
         Ok(())
     }
 
-    /// Takes an answer in.
-    ///
-    /// # Errors
-    ///
-    /// The law that it breaks.
+    /// Checks a response. The error describes the violation.
     pub(crate) fn hear(&self, ask: &Ask, answer: &Answer) -> Result<(), String> {
         if answer.status == 500 {
             return Err(format!("{} {}: a 500: {}", ask.method, ask.path, answer.body));
@@ -128,7 +120,7 @@ impl Judge {
         }
     }
 
-    /// One leader id at each index, and none less than one before it.
+    /// Checks that each index has one leader id, and that the ids never decrease.
     fn hear_commit(&self, commit: Commit) -> Result<(), String> {
         let mut state = self.state.lock();
         let at = (commit.shard, commit.index);
@@ -148,7 +140,7 @@ impl Judge {
         Ok(())
     }
 
-    /// Ledger time is one at each index and never goes back.
+    /// Checks that each index has one ledger time, and that the time never decreases.
     fn hear_time(&self, shard: u16, index: u64, time: u64) -> Result<(), String> {
         let mut state = self.state.lock();
         let at = (shard, index);
@@ -179,8 +171,8 @@ impl Judge {
         if !audit.conserved || !audit.broken.is_empty() {
             return Err(format!("the audit fails: {}", answer.body));
         }
-        // Buckets of several shards are read one after the other: a unit that travelled meanwhile
-        // is seen on its way, or in both and minus once on its way.
+        // Shards are read in turn. A unit that moves meanwhile appears in transit, or in both
+        // buckets and as minus one in transit.
         let units = i128::from(audit.available + audit.held + audit.sold);
         let (total, in_transit) = (i128::from(audit.total), i128::from(audit.in_transit));
         let taken = i128::from(audit.held + audit.sold);
@@ -195,7 +187,7 @@ impl Judge {
 
     fn hear_availability(&self, answer: &Answer) -> Result<(), String> {
         let stock: api::Availability = parsed(answer)?;
-        // Of several shards it is no picture of one moment.
+        // Figures from several shards are not a snapshot.
         let is_one_picture = answer.commit.is_some();
         if is_one_picture && stock.held + stock.sold > stock.total {
             return Err(format!("oversold: {}", answer.body));
@@ -213,7 +205,7 @@ impl Judge {
         }
     }
 
-    /// Digests are equal at equal indices, whichever replica tells them.
+    /// Checks that all replicas report the same digest at the same index.
     fn hear_digests(&self, answer: &Answer) -> Result<(), String> {
         let digests: api::Digests = parsed(answer)?;
         for one in digests.shards.iter().filter(|one| one.applied > 0) {
@@ -226,7 +218,7 @@ impl Judge {
     }
 }
 
-/// Reads an answer as what it must be.
+/// Parses a response's body as the expected type.
 pub(crate) fn parsed<T: serde::de::DeserializeOwned>(answer: &Answer) -> Result<T, String> {
     serde_json::from_value(answer.body.clone())
         .map_err(|error| format!("not the answer of this call: {error}: {}", answer.body))

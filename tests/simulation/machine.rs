@@ -1,7 +1,7 @@
-//! A machine and the node that runs on it: started, stopped, killed, damaged, emptied.
+//! Starts, stops, kills, damages and wipes the node on a machine.
 //!
-//! A machine outlives its node: its disk, its page databases and its wall clock. Each life of the
-//! node gets a mount of the disk, an end of the wire and tasks of its own; all three die with it.
+//! A machine's disk, page databases and wall clock outlive its node. Each life of the node has its
+//! own disk mount, network endpoint and tasks, which end with it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
@@ -28,22 +28,22 @@ use super::world::World;
 
 /// One machine.
 pub(crate) struct Machine {
-    /// Its number, from 1.
+    /// The machine's number, from 1.
     pub(crate) id: u64,
-    /// The id of the node that is here, or was: the machine's number, until its node is replaced.
+    /// The id of the current or last node. It equals the machine's number until a replacement.
     node_id: AtomicU64,
     pub(crate) disk: SimDisk,
     pub(crate) pages: Vec<SimPages>,
     pub(crate) offset_ms: Arc<AtomicI64>,
     pub(super) node: Mutex<NodeNow>,
-    /// Its log was damaged or lost: whatever runs here is no member any more (law 10).
+    /// The log was damaged or lost, so the node is no longer a member (law 10).
     pub(super) lost: AtomicBool,
-    /// The token with which the empty machine comes in under a new id.
+    /// The token with which the empty machine joins under a new id.
     token: Mutex<Option<String>>,
 }
 
 impl Machine {
-    /// A machine with an empty disk, of so many from 0.
+    /// Returns the machine with index `at` (from 0), with an empty disk.
     pub(super) fn new(at: usize, plan: &Plan, seed: u64) -> Machine {
         let disk = SimDisk::new();
         disk.set_sync_delay(plan.sync);
@@ -61,7 +61,7 @@ impl Machine {
         }
     }
 
-    /// Returns the id of the node that is here, or was.
+    /// Returns the id of the current or last node.
     pub(crate) fn node_id(&self) -> NodeId {
         NodeId(self.node_id.load(Ordering::Relaxed))
     }
@@ -70,19 +70,19 @@ impl Machine {
 /// The node that runs on a machine now.
 #[derive(Default)]
 pub(super) struct NodeNow {
-    /// Counts its lives.
+    /// The number of starts.
     number: u64,
     pub(super) life: Option<Life>,
     pub(super) open: Option<(Arc<Office>, axum::Router)>,
-    /// It does not come back by itself.
+    /// The node is not restarted automatically.
     kept_down: bool,
-    /// A bit of its disk was flipped: it may refuse to start.
+    /// A bit on the disk was flipped, so the node may refuse to start.
     flipped: bool,
-    /// How often in a row it did not start.
+    /// Consecutive failed starts.
     failures: u32,
 }
 
-/// After so many failed starts a node whose disk has a flipped bit is given up.
+/// A node with a flipped bit counts as lost after this many failed starts.
 const FAILURES_MAX: u32 = 12;
 
 impl World {
@@ -98,9 +98,10 @@ impl World {
         config.peer.listen.set_port(7_200 + id);
         config.log.segment_bytes = self.plan.segment_bytes;
         if self.plan.segment_bytes < 1 << 20 {
-            // Four of the largest appends go into a segment.
+            // A segment must hold four of the largest appends.
             (config.batch.entry_bytes_max, config.peer.append_bytes_max) = (4 << 10, 16 << 10);
         }
+        config.log.queue_max = self.plan.log_queue_max;
         config.log.memory_tail_bytes = 1 << 20;
         config.raft.pause_after_ms = self.plan.pause_after_ms;
         config.checkpoint.commands = self.plan.checkpoint_commands;
@@ -126,7 +127,7 @@ impl World {
         }
     }
 
-    /// Starts the node of a machine, again and again until it opens or is kept down.
+    /// Starts a machine's node, and retries until it opens or is kept down.
     pub(crate) fn start(self: &Arc<World>, at: usize) {
         let world = Arc::clone(self);
         drop(life::spawn_in_the_world(async move {
@@ -153,7 +154,7 @@ impl World {
         drop(life.spawn(async move {
             done.send(Office::open(config, parts, here()).await).ok();
         }));
-        // Dropped unanswered: its life ended while it opened, and another start is on its way.
+        // The node was killed while it opened, and another start will follow.
         let Ok(opened) = opened.await else { return true };
         match opened {
             Ok(office) => {
@@ -176,7 +177,7 @@ impl World {
                     node.failures += 1;
                     (node.flipped, node.failures)
                 };
-                // A disk that errs for a while lets it open later.
+                // After a transient disk error the node opens at a later attempt.
                 let is_loss = is_loss(&error) || (is_flipped && failures > FAILURES_MAX);
                 if is_loss && !is_flipped && !self.is_lost(at) {
                     self.broken(format!("n{} lost its log to a crash: {error}", machine.id));
@@ -184,7 +185,7 @@ impl World {
                 self.end_life(at, false);
                 machine.disk.process_kill();
                 if is_loss {
-                    // It refuses, as it must: nobody but an operator can help.
+                    // The refusal is correct, and only an operator can resolve it.
                     self.tally.refused_starts.fetch_add(1, Ordering::Relaxed);
                     machine.lost.store(true, Ordering::Relaxed);
                     machine.node.lock().kept_down = true;
@@ -194,7 +195,7 @@ impl World {
         }
     }
 
-    /// Ends the life of a node, if one lives; tells whether one did.
+    /// Ends a node's life. Returns whether the node was running.
     fn end_life(&self, at: usize, dark: bool) -> bool {
         let machine = &self.machines[at];
         let (life, open) = {
@@ -212,7 +213,7 @@ impl World {
         true
     }
 
-    /// Cuts a machine's power; tells whether a process ended by it.
+    /// Cuts a machine's power. Returns whether its node was running.
     pub(crate) fn power_cut(&self, at: usize) -> bool {
         let lived = self.end_life(at, true);
         let seed = self.draw(0..u64::MAX);
@@ -220,17 +221,16 @@ impl World {
         lived
     }
 
-    /// Kills a node's process; tells whether there was one.
+    /// Kills a node's process. Returns whether it was running.
     pub(crate) fn kill(&self, at: usize) -> bool {
         let lived = self.end_life(at, false);
         self.machines[at].disk.process_kill();
         lived
     }
 
-    /// Stops a node's process as an operator does, and as SIGTERM does: leaderships are handed
-    /// over, then it ends. Tells whether there was one.
+    /// Stops a node as SIGTERM does, handing over its leaderships. Returns whether it was running.
     pub(crate) async fn stop_in_order(&self, at: usize) -> bool {
-        /// The longest that an operator waits.
+        /// The wait before the process is killed.
         const PATIENCE: Duration = Duration::from_secs(5);
         let running = {
             let node = self.machines[at].node.lock();
@@ -249,16 +249,15 @@ impl World {
         self.kill(at)
     }
 
-    /// Flips a bit of a machine's log or of what else its node keeps, at rest; tells whether there
-    /// was one of a member.
+    /// Flips a bit in a stopped member's log or other files. Returns whether a bit was flipped.
     pub(crate) fn flip_a_bit(&self, at: usize) -> bool {
         let machine = &self.machines[at];
         if machine.lost.load(Ordering::Relaxed) {
             return false;
         }
         let files = machine.disk.files();
-        // A machine on its way in has nothing of a member's. It says so when what it notes of its
-        // way is damaged, and waits for an operator to empty it.
+        // A joining machine has no member's data yet. It reports a damaged join record and waits
+        // for an operator to wipe it.
         if !files.iter().any(|path| path.ends_with("identity")) {
             return false;
         }
@@ -271,7 +270,7 @@ impl World {
             return false;
         }
         let (length, path) = &files[self.pick(files.len())];
-        // Logs are mostly zeros that are not written yet: most flips hit what is.
+        // Segments are mostly unwritten zeros, so most flips aim at the written part.
         let used = machine.disk.contents(path).unwrap_or_default();
         let used = used.iter().rposition(|byte| *byte != 0).map_or(*length, |last| last + 1);
         let offset = self.pick(if self.draw(0..8) == 0 { *length } else { used });
@@ -282,7 +281,7 @@ impl World {
         true
     }
 
-    fn pick(&self, of: usize) -> usize {
+    pub(super) fn pick(&self, of: usize) -> usize {
         usize::try_from(self.draw(0..of as u64)).expect("less than a usize")
     }
 
@@ -303,10 +302,10 @@ impl World {
         self.trace.say_of(machine.id, "lost everything");
     }
 
-    /// Tells the empty node of a wiped machine that it is its old self, as somebody may who knows
-    /// the cluster's id. The others must not believe it.
+    /// Adopts a wiped node under its old id, which needs only the cluster's id. The other members
+    /// must reject it.
     pub(crate) async fn adopt_again(self: &Arc<World>, at: usize) {
-        // One with a token is told by the cluster who it is.
+        // A machine with a token gets its id from the cluster.
         if self.is_coming(at) {
             return;
         }
@@ -320,8 +319,7 @@ impl World {
         self.call(at, begin).await;
     }
 
-    /// Brings a machine that has lost everything in as another node, with a token that an operator
-    /// was given: it is emptied, started, and asks until it is let in.
+    /// Wipes a lost machine and starts it with a join token, to become a new node.
     pub(crate) fn bring_in(self: &Arc<World>, at: usize, token: &str) {
         self.kill(at);
         self.wipe(at);
@@ -329,8 +327,7 @@ impl World {
         self.start(at);
     }
 
-    /// Asks one member after the other to let an empty machine in, as `serve --join` does, for as
-    /// long as this life of it lasts.
+    /// Asks random members to admit an empty machine, as `serve --join` does, until this life ends.
     async fn ask_in(self: Arc<World>, at: usize, number: u64) {
         let machine = &self.machines[at];
         loop {
@@ -373,7 +370,7 @@ impl World {
                     return;
                 }
                 if (400..429).contains(&answer.status) {
-                    // The token was given up: an operator may get another.
+                    // The token was revoked. An operator may request another.
                     return *machine.token.lock() = None;
                 }
             }
@@ -381,19 +378,19 @@ impl World {
         }
     }
 
-    /// Lets nobody in any more who is not in yet.
+    /// Stops all pending joins.
     pub(crate) fn close_the_door(&self) {
         for machine in self.machines.iter().filter(|one| one.lost.load(Ordering::Relaxed)) {
             *machine.token.lock() = None;
         }
     }
 
-    /// Tells whether a machine without a member waits to be let in, or is about to.
+    /// Returns whether the machine has a join token.
     pub(crate) fn is_coming(&self, at: usize) -> bool {
         self.machines[at].token.lock().is_some()
     }
 
-    /// What tells a node which it is.
+    /// Returns the body of the request that gives a node its identity.
     pub(crate) fn adoption(&self, at: usize) -> serde_json::Value {
         let hex = |n: u64| format!("{n:032x}");
         serde_json::json!({
@@ -427,7 +424,7 @@ impl World {
         }
     }
 
-    /// Tells whether a node answers HTTP now.
+    /// Returns whether a node answers HTTP now.
     pub(crate) fn is_up(&self, at: usize) -> bool {
         self.machines[at].node.lock().open.is_some()
     }
@@ -439,7 +436,7 @@ impl World {
         }
     }
 
-    /// What a node says of itself, if it answers.
+    /// Returns a node's status, if the node is open.
     pub(crate) fn status(&self, at: usize) -> Option<holdfast::shard::NodeStatus> {
         use holdfast::shard::Desk as _;
         let office = {
@@ -449,7 +446,7 @@ impl World {
         Some(Counter(office).status())
     }
 
-    /// Returns how many shards a node leads, as it sees it.
+    /// Returns the number of shards that a node believes it leads.
     pub(crate) fn leads(&self, at: usize) -> usize {
         let is_leader = |shard: &&holdfast::shard::ShardStatus| shard.role == Role::Leader;
         self.status(at).map_or(0, |status| status.shards.iter().filter(is_leader).count())
@@ -460,7 +457,7 @@ impl World {
         self.status(at).map_or(0, |status| status.stock.sends)
     }
 
-    /// Puts units from nowhere into a node's memory, as no entry does: the judges must see it.
+    /// Corrupts a node's memory with extra units, which the checks must detect.
     #[cfg(test)]
     pub(crate) fn conjure(&self, at: usize, shard: usize, item: &str, units: u64) {
         let office = self.machines[at].node.lock().open.as_ref().map(|(one, _)| Arc::clone(one));
@@ -471,7 +468,7 @@ impl World {
         }
     }
 
-    /// Tells why a node takes no part any more.
+    /// Returns the reason why a node has failed, if it has.
     pub(crate) fn failure(&self, at: usize) -> Option<String> {
         let status = self.status(at)?;
         let failed = status.shards.iter().find_map(|shard| shard.failed.clone());
@@ -479,14 +476,13 @@ impl World {
     }
 }
 
-/// Whether a node found less on its disk than it had synced. (A disk that errs or is full lets it
-/// open later.)
+/// Returns whether a node has lost synced data, as opposed to meeting a failing or full disk.
 fn is_loss(error: &NodeError) -> bool {
     let NodeError::Log { error } = error else { return matches!(error, NodeError::Identity(_)) };
     matches!(error, LogError::Damaged { .. } | LogError::Lost { .. } | LogError::Foreign { .. })
 }
 
-/// Everything runs on this thread.
+/// Returns a spawner for the current thread.
 pub(crate) fn here() -> Spawner {
     Arc::new(|work| drop(runtime::spawn(work)))
 }

@@ -1,28 +1,30 @@
-//! Three whole nodes in one thread of virtual time, driven by a seed: clients over HTTP, faults of
-//! every kind, and everything that was answered and applied compared with the laws.
+//! Three nodes in one thread of virtual time, with HTTP clients and faults drawn from a seed. Every
+//! response and every applied entry is checked against the laws.
 //!
-//! The tests (`tests/simulation.rs`) and the command (`examples/simulate`) are two crates that
-//! include this one folder: a seed that fails in one is replayed by the other.
+//! The tests (`tests/simulation.rs`) and the command (`examples/simulate`) both include this
+//! folder, so either replays a failure of the other.
 //!
-//! A run is decided by its seed and its [`Cut`] alone: the same two give the same trace, in any
-//! process.
+//! A seed and a [`Cut`] determine the trace, in any process.
 
 pub(crate) mod books;
 pub(crate) mod buyers;
 pub(crate) mod call;
 pub(crate) mod cut;
 pub(crate) mod finale;
+pub(crate) mod freshness;
 pub(crate) mod full_disk;
 pub(crate) mod judge;
+pub(crate) mod lifecycle;
+pub(crate) mod long_faults;
 pub(crate) mod machine;
 pub(crate) mod nemesis;
 pub(crate) mod operators;
 pub(crate) mod plan;
+pub(crate) mod retention;
 pub(crate) mod scale;
-
 pub(crate) mod shrink;
+pub(crate) mod slow_links;
 pub(crate) mod stage;
-
 pub(crate) mod stock;
 pub(crate) mod trace;
 pub(crate) mod verdict;
@@ -32,6 +34,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use holdfast::raft::bear_witness;
 use holdfast::runtime::{self, Rt, life};
 use openraft_rt::AsyncRuntime as _;
@@ -49,9 +52,26 @@ use world::World;
 /// The longest that a run may take, in virtual time.
 const RUN_MAX: Duration = Duration::from_secs(1_800);
 
-/// Runs what is left of a seed after a cut.
+/// Runs the parts of a seed that `cut` keeps.
 pub(crate) fn run(seed: u64, cut: &Cut, trace: Trace) -> Verdict {
-    let plan = Plan::draw(seed, cut);
+    run_with(Plan::draw(seed, cut), cut, trace, |world, stop| async move {
+        Nemesis::new(&world, &stop).run().await;
+        Ok(())
+    })
+}
+
+/// Runs a plan's clients beside `faults`, then heals and checks everything. The flag that `faults`
+/// receives is set when the clients have finished.
+fn run_with<F>(
+    plan: Plan,
+    cut: &Cut,
+    trace: Trace,
+    faults: impl FnOnce(Arc<World>, Arc<AtomicBool>) -> F,
+) -> Verdict
+where
+    F: Future<Output = Result<(), String>> + Send + 'static,
+{
+    let seed = plan.seed;
     let mut runtime = Rt::with_seed(seed);
     life::take_panics();
     life::unrest(seed, plan.unrest_per_thousand);
@@ -60,7 +80,9 @@ pub(crate) fn run(seed: u64, cut: &Cut, trace: Trace) -> Verdict {
             let world = World::new(plan, cut.clone(), trace);
             bear_witness(Some(world.witness()));
             let books = Arc::new(Mutex::new(Books::of(&world.plan)));
-            let played = runtime::timeout(RUN_MAX, play(&world, &books)).await;
+            let stop = Arc::new(AtomicBool::new(false));
+            let faults = Box::pin(faults(Arc::clone(&world), Arc::clone(&stop)));
+            let played = runtime::timeout(RUN_MAX, play(&world, &books, faults, &stop)).await;
             if let Err(law) = played.unwrap_or_else(|_| Err("the run does not end".to_owned())) {
                 world.broken(law);
             }
@@ -82,11 +104,23 @@ pub(crate) fn run(seed: u64, cut: &Cut, trace: Trace) -> Verdict {
     })
 }
 
-async fn play(world: &Arc<World>, books: &Arc<Mutex<Books>>) -> Result<(), String> {
+async fn play(
+    world: &Arc<World>,
+    books: &Arc<Mutex<Books>>,
+    faults: BoxFuture<'static, Result<(), String>>,
+    stop: &AtomicBool,
+) -> Result<(), String> {
     world.plan.lines().into_iter().for_each(|line| world.trace.say("plan", line));
     finale::found(world).await?;
-    let stop = Arc::new(AtomicBool::new(false));
-    let nemesis = life::spawn_in_the_world(Nemesis::new(world, &stop).run());
+    let nemesis = life::spawn_in_the_world({
+        let world = Arc::clone(world);
+        async move {
+            if let Err(law) = faults.await {
+                world.broken(law);
+            }
+            world.faults_are_over();
+        }
+    });
     let clients: Vec<_> = (0..world.plan.clients)
         .map(|number| life::spawn_in_the_world(Client::new(world, books, number).run()))
         .collect();

@@ -1,5 +1,4 @@
-//! The nemesis: inflicts the faults that the seed draws, one after the other or together, and takes
-//! each back after a while.
+//! The nemesis injects the seed's faults, in sequence or overlapping, and ends each one.
 
 use std::io;
 use std::sync::Arc;
@@ -15,7 +14,7 @@ use holdfast::storage::Fault;
 use super::plan::{FaultPlan, Kind, NODES};
 use super::world::World;
 
-/// Inflicts faults until it is told to stop.
+/// Injects faults until `stop` is set.
 pub(crate) struct Nemesis {
     world: Arc<World>,
     stop: Arc<AtomicBool>,
@@ -64,14 +63,14 @@ impl Nemesis {
     }
 }
 
-/// One fault under way.
+/// One active fault.
 struct Inflicted {
     world: Arc<World>,
     plan: FaultPlan,
 }
 
 impl Inflicted {
-    /// Inflicts it and takes it back; tells whether it changed anything.
+    /// Injects the fault and ends it. Returns whether it had an effect.
     async fn run(&self) -> bool {
         match self.plan.kind {
             Kind::PowerCut
@@ -101,7 +100,7 @@ impl Inflicted {
         }
     }
 
-    /// The node that leads the most shards, by its own word.
+    /// Returns the node that claims the most leaderships.
     fn leader(&self) -> usize {
         let at = self.plan.at;
         let leader = (0..NODES).max_by_key(|one| (self.world.leads(*one), *one == at));
@@ -139,7 +138,7 @@ impl Inflicted {
         ended
     }
 
-    /// A bit of the victim's log or identity is another when it starts again.
+    /// Restarts the victim with a flipped bit in its log or identity.
     async fn flip_a_bit(&self) -> bool {
         let (world, at) = (&self.world, self.world.plan.victim);
         world.kill(at);
@@ -149,7 +148,7 @@ impl Inflicted {
         flipped
     }
 
-    /// The victim comes back with nothing, and is even told that it was a member.
+    /// Restarts the victim on an empty disk, and sometimes adopts it under its old id.
     async fn wipe(&self) -> bool {
         let (world, at) = (&self.world, self.world.plan.victim);
         if world.is_lost(at) {
@@ -166,7 +165,7 @@ impl Inflicted {
         true
     }
 
-    /// A process does nothing for a while; the machine and its network go on.
+    /// Stops a process while its machine and network keep running.
     async fn hold_up(&self) -> bool {
         let at = if self.plan.kind == Kind::StopLeader { self.leader() } else { self.plan.at };
         let Some(life) = self.world.life(at) else { return false };
@@ -242,7 +241,7 @@ impl Inflicted {
             Kind::Loss => after.dropped > before.dropped,
             Kind::Spikes => after.delivered > before.delivered,
             Kind::Reset => after.broken > before.broken,
-            // What met the cut.
+            // A partition took effect if it held back a packet or a dial.
             _ => after.held + after.dials_held > before.held + before.dials_held,
         }
     }
@@ -295,7 +294,7 @@ impl Inflicted {
         }
     }
 
-    /// Half of the seeds have one machine at most whose clock is wild: then a majority is right.
+    /// In half of the seeds at most one clock is wrong, so a majority is correct.
     fn clock(&self) -> (usize, &AtomicI64) {
         let is_one = self.world.plan.seed.is_multiple_of(2);
         let at = if is_one { self.world.plan.victim } else { self.plan.at };

@@ -1,5 +1,4 @@
-//! The operators: they change totals, pause items, change regions and move stock, in the middle of
-//! everything.
+//! The operators change totals, modes, regions and members, and move stock, during the faults.
 
 use std::time::Duration;
 
@@ -24,7 +23,7 @@ fn is_done(outcome: &Outcome) -> bool {
 }
 
 impl Client {
-    /// Does what an operator does.
+    /// Sends one random order.
     pub(super) async fn operate(&mut self) {
         match self.rng.random_range(0..15) {
             0..4 => self.adjust().await,
@@ -36,9 +35,8 @@ impl Client {
         }
     }
 
-    /// Moves a leadership, asks for a checkpoint, drains a node or lets it lead again, makes a
-    /// voter a learner or a learner a voter, or has a lost node replaced. The cluster says what it
-    /// can do now.
+    /// Orders a handover, checkpoint, drain, undrain, demotion, promotion or replacement. The
+    /// cluster may refuse the order.
     async fn change_nodes(&mut self) {
         let machine = self.rng.random_range(0..NODES);
         let node = self.world.machines[machine].node_id().0;
@@ -48,7 +46,7 @@ impl Client {
         if is_replacing && self.world.is_lost(victim) && !self.world.is_coming(victim) {
             return self.replace(victim).await;
         }
-        // The victim may be lost for good, and of two voters none may: only it becomes a learner.
+        // Two voters survive no loss. If the victim may be lost, only the victim is demoted.
         let loses = |kind: &Kind| matches!(kind, Kind::Wipe | Kind::BitFlip);
         let may_demote = machine == victim || !self.world.plan.kinds.iter().any(loses);
         let of_shard = |word: &str| format!("/admin/v1/shards/{shard}/{word}");
@@ -70,7 +68,7 @@ impl Client {
         self.world.ordered(word, was_taken(&told));
     }
 
-    /// Lets an empty machine take the place of the node that was lost on it.
+    /// Replaces a lost node with its wiped machine.
     async fn replace(&mut self, lost: usize) {
         let node = self.world.machines[lost].node_id().0;
         let ask = Ask::new("POST", format!("/admin/v1/nodes/{node}/replace"));
@@ -104,8 +102,7 @@ impl Client {
         }
     }
 
-    /// Moves a quota from one region to another: opens one that is new or closed, closes one, or
-    /// only shifts.
+    /// Moves quota between two regions, which may open one or close the other.
     async fn change_regions(&mut self) {
         let Some((item, layout)) = self.layout().await else { return };
         let plans = self.world.plan.items[item].regions.clone();
@@ -137,7 +134,7 @@ impl Client {
         let path = format!("/v1/items/{}/layout", layout.item);
         let mut ask = Ask::put(path, json!({ "regions": wanted }));
         ask.if_match = Some(layout.revision);
-        // Sent once: the revision that it stands on makes a second copy harmless, and useless.
+        // Sent once, because `If-Match` would reject a second copy.
         let node = self.any_node();
         let told = self.world.call(node, ask).await;
         self.world.ordered("layout", was_taken(&told));
@@ -204,7 +201,7 @@ impl Client {
             Outcome::Answer(answer, _) if answer.status == 200 => {
                 books.adjustments[at].acked = Some(moment());
             }
-            // A refusal of a retry does not speak for an earlier attempt.
+            // A refused retry does not resolve an earlier attempt.
             Outcome::Answer(_, true) | Outcome::Unknown => {}
             Outcome::Answer(_, false) | Outcome::NotTaken => {
                 books.adjustments[at].refused = Some(moment());
@@ -212,7 +209,7 @@ impl Client {
         }
     }
 
-    /// Pauses an item for a while and lets it go on.
+    /// Pauses an item briefly and resumes it.
     async fn pause(&mut self) {
         let item = self.rng.random_range(0..self.world.plan.items.len());
         if self.books.lock().modes_unsure.insert(item, true).is_some() {
@@ -221,7 +218,7 @@ impl Client {
         let name = self.world.plan.items[item].name.clone();
         let word = |word: &str| Ask::new("POST", format!("/v1/items/{name}/{word}"));
         let (pause, resume) = (word("pause"), word("resume"));
-        // Sent once: a copy in some socket could pause the item again later.
+        // Sent once, because a delayed copy could pause the item again later.
         let node = self.any_node();
         let told = self.world.call(node, pause).await;
         self.world.ordered("pause", was_taken(&told));

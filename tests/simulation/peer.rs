@@ -54,10 +54,10 @@ fn value(body: &Bytes) -> u64 {
     u64::from_le_bytes(body[..8].try_into().expect("eight bytes"))
 }
 
-/// What a node's service saw, in order: the bodies' numbers.
+/// The numbers in the bodies that a node's service received, in order.
 type Journal = Arc<Mutex<Vec<u64>>>;
 
-/// Notes every call; echoes it, or hands it to the test.
+/// Records every call, then echoes it or passes it to the test.
 struct Bench {
     journal: Journal,
     held: mpsc::UnboundedSender<(Bytes, ReplyTo)>,
@@ -180,7 +180,7 @@ fn what_meets_a_one_way_cut_arrives_late_when_it_heals_in_time() {
         assert_eq!(*server.journal.lock().expect("one thread"), [1]);
         assert_eq!(sim.counters().held, 1);
         sim.partition(NodeId(2), NodeId(1), false);
-        // An unknown outcome did happen after all.
+        // The call with the unknown outcome did arrive.
         link.send(ECHO, number(3), in_ms(2_000)).await.expect("answered");
         assert_eq!(*server.journal.lock().expect("one thread"), [1, 2, 3]);
         assert_eq!(client.counters().late_answers, 1);
@@ -200,7 +200,7 @@ fn a_one_way_cut_breaks_the_connection_after_the_user_timeout() {
         let took = now() - begin;
         let limit = PeerLimits::default().tcp_user_timeout;
         assert!(took >= limit && took < limit + Duration::from_millis(100), "{took:?}");
-        // Dials are cut as well; nothing of it reaches the service.
+        // The cut blocks dials too, so nothing reaches the service.
         let error = link.send(ECHO, number(3), in_ms(60_000)).await.expect_err("cut");
         assert!(matches!(error, PeerError::NotSent(_)), "{error}");
         assert!(sim.counters().dials_held >= 1 && sim.counters().dropped >= 1);
@@ -235,7 +235,7 @@ fn a_crashed_node_is_gone_until_it_starts_again() {
         let back = server.network.link(address_of(2), Some(ShardId(0)), Lane::Vote);
         sim.crash(NodeId(1));
         assert_eq!(sim.connections(), 0);
-        // Its process may still turn for a moment; nothing leaves the machine any more.
+        // The process may run for another moment, but the machine sends nothing.
         reply.send(body);
         assert!(matches!(call.await, Err(PeerError::Unknown(_))));
         let error = back.send(ECHO, number(2), in_ms(500)).await.expect_err("down");
@@ -266,7 +266,7 @@ fn a_power_cut_tells_nobody_until_the_user_timeout() {
         let took = now() - begin;
         assert!(took > Duration::from_secs(1) && took < Duration::from_secs(2), "{took:?}");
         assert_eq!(*server.journal.lock().expect("one thread"), [1]);
-        // A machine that is back answers what it does not know with a reset, well before that.
+        // A restarted machine resets unknown connections well before that timeout.
         let second = start(&sim, 1, Journal::default()).await;
         link.send(ECHO, number(3), in_ms(5_000)).await.expect("answered");
         sim.power_off(NodeId(1));
@@ -295,7 +295,7 @@ fn a_lost_packet_breaks_its_connection_and_the_link_dials_again() {
     });
 }
 
-/// What a random run came to.
+/// The result of a random run.
 struct Story {
     trace: u64,
     answered: usize,
@@ -305,8 +305,7 @@ struct Story {
     held: u64,
 }
 
-/// Three nodes call each other while the network is cut, loses, breaks and crashes at random. Each
-/// call has a number of its own.
+/// Three nodes exchange numbered calls under random partitions, losses, resets and crashes.
 async fn random_story(seed: u64) -> Story {
     let sim = SimNetwork::new(seed, SimDefaults::default());
     let mut rng = SmallRng::seed_from_u64(seed ^ 0x5eed);
@@ -379,7 +378,7 @@ fn links_of(nodes: &[Node]) -> Vec<Vec<Link>> {
     nodes.iter().map(|from| (1..=3).map(|to| link(from, to)).collect()).collect()
 }
 
-/// Returns what a service saw, which must be no call twice.
+/// Returns the calls that a service received, and checks that none arrived twice.
 fn journal_of(journal: &Journal) -> BTreeSet<u64> {
     let journal = journal.lock().expect("one thread");
     let seen: BTreeSet<u64> = journal.iter().copied().collect();

@@ -1,8 +1,10 @@
-//! What a seed decides before the run begins: the shop, the crowd, and which faults come how hard.
+//! The plan that a seed draws before the run: items, clients and faults.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use holdfast::config::Config;
+use holdfast::ledger::SchemaVersion;
 use holdfast::peer::SimDefaults;
 use rand::rngs::SmallRng;
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
@@ -29,31 +31,31 @@ macro_rules! kinds {
 }
 
 kinds! {
-    /// A machine loses its power, and what it had not synced as the disk's seed decides.
+    /// A machine loses power and a random part of its unsynced writes.
     PowerCut,
-    /// A process is killed; what it wrote stays written.
+    /// A process is killed. Its writes survive.
     Kill,
     /// The process that leads the most shards is killed.
     KillLeader,
     /// Every machine loses its power.
     PowerCutAll,
-    /// The disk stops in the middle of what it does, and the power goes a little later.
+    /// The disk stops in the middle of an operation, and the power fails a little later.
     PowerCutMidway,
     /// A process is asked to stop: it hands its leaderships over, stops, and is started again.
     Restart,
-    /// A process stops for a while, as by SIGSTOP, and goes on as if no time had passed.
+    /// A process is stopped, as by SIGSTOP, and later continued.
     Stop,
     /// The process that leads the most shards stops for a while.
     StopLeader,
-    /// A process stops and goes on many times, for some ms each: a starved machine.
+    /// A process is stopped many times for milliseconds, as on an overloaded machine.
     Stutter,
-    /// A node hears and reaches nobody.
+    /// A node is cut off in both directions.
     Isolate,
-    /// A node hears everybody and reaches nobody, or the other way round.
+    /// A node can only send or only receive.
     OneWay,
     /// Two nodes do not reach each other.
     Pair,
-    /// Nodes lose and find each other several times a second.
+    /// A node's links fail and recover several times a second.
     Flap,
     /// Packets are lost, and their connections break.
     Loss,
@@ -90,11 +92,11 @@ pub(crate) struct RegionPlan {
     pub(crate) quota: u64,
     pub(crate) floor: u64,
     pub(crate) buckets: u16,
-    /// It is not there at the creation; an operator may open it.
+    /// The item is created without this region. An operator may open it.
     pub(crate) late: bool,
 }
 
-/// An item of the shop.
+/// An item on sale.
 #[derive(Debug, Clone)]
 pub(crate) struct ItemPlan {
     pub(crate) name: String,
@@ -102,14 +104,14 @@ pub(crate) struct ItemPlan {
     pub(crate) limit_per_buyer: Option<u64>,
     pub(crate) ttl_ms: u64,
     pub(crate) max_extends: u32,
-    /// Over how many shards it is spread, without regions.
+    /// The number of buckets of an item without regions.
     pub(crate) buckets: u16,
-    /// Its regions; none when it has the default one only.
+    /// Empty if the item has only the default region.
     pub(crate) regions: Vec<RegionPlan>,
 }
 
 impl ItemPlan {
-    /// Tells whether it has several buckets, or may get them.
+    /// Returns whether the item has or may get several buckets.
     pub(crate) fn is_spread(&self) -> bool {
         self.buckets > 1 || !self.regions.is_empty()
     }
@@ -128,16 +130,16 @@ impl ItemPlan {
 /// One fault, as drawn.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct FaultPlan {
-    /// How long after the last one it comes.
+    /// The delay after the previous fault.
     pub(crate) pause: Duration,
     pub(crate) kind: Kind,
     pub(crate) at: usize,
-    /// Which other node, counted from the first.
+    /// The second node, as an offset from `at`.
     pub(crate) other: usize,
-    /// How hard, of a thousand.
+    /// The severity, from 0 to 999.
     pub(crate) hard: u64,
     pub(crate) length: Duration,
-    /// The next one does not wait for its end.
+    /// The next fault may begin before this one ends.
     pub(crate) overlaps: bool,
 }
 
@@ -150,47 +152,50 @@ pub(crate) struct Plan {
     pub(crate) items: Vec<ItemPlan>,
     pub(crate) buyers: u32,
     pub(crate) clients: u64,
-    /// Calls that all clients make together, at least.
+    /// The minimum number of calls by all clients together.
     pub(crate) calls: u64,
     /// The longest pause of a client between two decisions.
     pub(crate) think: Duration,
-    /// The swarm: the kinds of this seed.
+    /// The kinds of fault that this seed uses.
     pub(crate) kinds: Vec<Kind>,
-    /// Faults, at least.
+    /// The minimum number of faults.
     pub(crate) faults: u32,
     /// The longest pause between two faults.
     pub(crate) fault_gap: Duration,
-    /// The longest that a fault stays.
+    /// The maximum length of a fault.
     pub(crate) fault_length: Duration,
     pub(crate) wire: SimDefaults,
     pub(crate) sync: Duration,
     pub(crate) checkpoint_commands: u64,
     pub(crate) checkpoint_interval_ms: u64,
-    /// How many of a thousand calls are sent by a client that does not wait for the answer.
+    /// Calls in a thousand that may be delayed beyond the client's patience.
     pub(crate) impatience: u64,
-    /// How many of a thousand turns of a node's tasks are put off.
+    /// Polls in a thousand at which a node's task is deferred.
     pub(crate) unrest_per_thousand: u32,
-    /// Of a hundred decisions, how many are an operator's.
+    /// The percentage of decisions that are an operator's.
     pub(crate) operators: u32,
     /// The age of the last acknowledgement at which a leader pauses, less than the lease.
     pub(crate) pause_after_ms: u64,
-    /// The size of a segment of the log. In small ones some runs need a second, and a full disk has
-    /// no room for it.
+    /// The size of a log segment. With small ones a run needs new segments, so a full disk matters.
     pub(crate) segment_bytes: u64,
-    /// The only machine whose pages, log or disk are lost: somebody must have good ones.
+    /// The most requests that wait for a node's log.
+    pub(crate) log_queue_max: usize,
+    /// The schema version at which the clients begin.
+    pub(crate) schema: u16,
+    /// The only machine that may lose its pages, log or disk, so that good copies remain.
     pub(crate) victim: usize,
 }
 
-/// Returns a stream of randomness of its own for a purpose.
+/// Returns an independent random stream for each purpose.
 pub(crate) fn stream(seed: u64, purpose: u64) -> SmallRng {
     SmallRng::seed_from_u64(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ (purpose << 32 | purpose))
 }
 
-/// Streams of faults and decisions are numbered from here on.
+/// The first stream numbers of faults and of decisions.
 const FAULT_STREAMS: u64 = 1 << 16;
 const DECISION_STREAMS: u64 = 1 << 17;
 
-/// Returns the randomness of one decision.
+/// Returns the random stream of one decision.
 pub(crate) fn decision_stream(seed: u64, number: u32) -> SmallRng {
     stream(seed, DECISION_STREAMS + u64::from(number))
 }
@@ -210,7 +215,7 @@ impl Plan {
         let items = (0..count).map(|at| draw_item(seed, at, shards)).collect();
         let mut kinds = Kind::ALL.to_vec();
         kinds.shuffle(rng);
-        // One seed in twelve has no fault at all; the others have some kinds, seldom most.
+        // One seed in twelve has no faults. The others have one to eight kinds.
         let many = if rng.random_ratio(1, 12) { 0 } else { rng.random_range(1..=8) };
         kinds.truncate(many);
         kinds.sort_unstable();
@@ -242,12 +247,19 @@ impl Plan {
             victim: rng.random_range(0..NODES),
             pause_after_ms: one_of(rng, &[300, 300, 150, 399]),
             segment_bytes: one_of(rng, &[1 << 20, 64 << 10]),
+            log_queue_max: Config::default().log.queue_max,
+            schema: first_schema(seed),
         };
         plan.leave_out(cut);
         plan
     }
 
-    /// A plan without clients or faults on a good network, for a scene that is written by hand.
+    /// Draws a plan for a scene that brings its own faults. The clients work until these end.
+    pub(crate) fn scripted(seed: u64) -> Plan {
+        Plan { kinds: Vec::new(), faults: 1, ..Plan::draw(seed, &Cut::default()) }
+    }
+
+    /// Returns a plan without clients or faults, on a good network, for a scripted scene.
     pub(crate) fn bare(seed: u64, shards: u16, items: Vec<ItemPlan>) -> Plan {
         Plan {
             seed,
@@ -272,6 +284,8 @@ impl Plan {
             victim: 0,
             pause_after_ms: 300,
             segment_bytes: 1 << 20,
+            log_queue_max: Config::default().log.queue_max,
+            schema: first_schema(seed),
         }
     }
 
@@ -307,7 +321,7 @@ impl Plan {
         })
     }
 
-    /// Says it in lines.
+    /// Describes the plan for the trace.
     pub(crate) fn lines(&self) -> Vec<String> {
         let mut lines = vec![
             format!(
@@ -345,6 +359,12 @@ impl Plan {
         lines.extend(self.items.iter().map(ItemPlan::line));
         lines
     }
+}
+
+/// Half of the seeds begin at the newest schema version; operators upgrade the others.
+fn first_schema(seed: u64) -> u16 {
+    let newest = SchemaVersion::NEWEST.0;
+    [1, newest - 1, newest, newest][(seed / 4 % 4) as usize]
 }
 
 fn calm_wire() -> SimDefaults {

@@ -1,13 +1,11 @@
-//! How one item sells on one bucket and on eight, by a model of what costs time.
+//! An item's throughput on one bucket and on eight, under a cost model.
 //!
-//! What is modelled: a command keeps the thread of its shard busy for [`COMMAND`], and a sync of a
-//! node's log takes [`SYNC`]; the shards of a node share its log and its syncs, as they do. The
-//! code is the shipped one, from the HTTP handlers to the ledger, on three nodes.
+//! A command occupies its shard's thread for [`COMMAND`], and a sync takes [`SYNC`]. The shards of
+//! a node share its log and syncs. Three nodes run the real code, from HTTP handlers to ledger.
 //!
-//! What is not: the work of HTTP threads, JSON and routing, the bandwidth of networks and disks,
-//! and that cores are shared. All of these take no time here. So the figure says whether anything
-//! in the *design* (a lock, a queue, the shared log, the travel of stock) keeps buckets from
-//! selling side by side; it does not say how many a second real machines sell.
+//! HTTP, JSON, routing, bandwidth and contention for cores cost nothing. So the result shows
+//! whether the design (a lock, a queue, the shared log, transfers) keeps buckets from selling in
+//! parallel. It does not predict the throughput of real machines.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -24,47 +22,47 @@ use super::plan::{ItemPlan, NODES, Plan};
 use super::trace::Trace;
 use super::world::World;
 
-/// What a command costs the thread of its shard.
+/// The time for which a command occupies its shard's thread.
 const COMMAND: Duration = Duration::from_micros(2);
-/// What a sync of a node's log takes.
+/// The duration of a sync of a node's log.
 const SYNC: Duration = Duration::from_micros(300);
 /// Shards of the cluster, and buckets of the spread item.
 const SHARDS: u16 = 8;
-/// Placements of a request.
+/// Placements in each request.
 const BATCH: usize = 1_000;
-/// Requests under way for each bucket.
+/// Concurrent requests for each bucket.
 const REQUESTS_A_BUCKET: u64 = 8;
-/// The time that is measured.
+/// The length of the measurement.
 const WINDOW: Duration = Duration::from_millis(100);
-/// What the spread item must sell, in multiples of the other.
+/// The required speed-up of eight buckets over one.
 const RATIO_MIN: f64 = 6.0;
-/// Transfers that a sold unit may cost.
+/// The allowed transfers for each unit sold.
 const TRANSFERS_MAX: f64 = 0.05;
 
-/// What was measured.
+/// The results of the measurement.
 #[derive(Debug, serde::Serialize)]
 pub(crate) struct Figures {
-    /// Units a second of virtual time that the item on one bucket sold.
+    /// Units sold per virtual second on one bucket.
     pub(crate) one_bucket: f64,
-    /// Units a second that the item on eight buckets of eight shards sold.
+    /// Units sold per virtual second on eight buckets of eight shards.
     pub(crate) eight_buckets: f64,
-    /// The second in multiples of the first.
+    /// `eight_buckets` divided by `one_bucket`.
     pub(crate) ratio: f64,
-    /// Units of an item on eight buckets that was sold from the first to the last.
+    /// The total of an item on eight buckets that was sold out.
     pub(crate) sold_out_units: u64,
-    /// Transfers that it took, the first spreading and the last units included.
+    /// The transfers of that sale, from the first distribution to the last unit.
     pub(crate) transfers: u64,
     /// Transfers for each unit.
     pub(crate) transfers_a_unit: f64,
 }
 
 impl Figures {
-    /// Tells whether the goals are met.
+    /// Returns whether the goals are met.
     pub(crate) fn is_good(&self) -> bool {
         self.ratio >= RATIO_MIN && self.transfers_a_unit <= TRANSFERS_MAX
     }
 
-    /// Says it, and what it is.
+    /// Describes the results and the model.
     pub(crate) fn words(&self) -> String {
         format!(
             "one bucket:    {:>9.0} units/s\n\
@@ -98,7 +96,7 @@ fn item(buckets: u16, total: u64) -> ItemPlan {
     }
 }
 
-/// Measures.
+/// Runs the three measurements.
 pub(crate) fn measure() -> Figures {
     let one_bucket = units_a_second(1);
     let eight_buckets = units_a_second(SHARDS);
@@ -115,7 +113,7 @@ pub(crate) fn measure() -> Figures {
     }
 }
 
-/// Runs something in a world with one item.
+/// Runs `play` in a world with one item.
 fn in_a_world<T, F>(item: ItemPlan, play: impl FnOnce(Arc<World>) -> F) -> T
 where
     F: Future<Output = Result<T, String>>,
@@ -137,10 +135,10 @@ where
 }
 
 fn units_a_second(buckets: u16) -> f64 {
-    /// More than is sold: nothing runs out.
+    /// Large enough that no bucket runs out.
     const TOTAL: u64 = 40_000_000;
     in_a_world(item(buckets, TOTAL), async |world| {
-        // The stock is spread before anybody comes.
+        // Waits for the stock to reach the buckets.
         runtime::sleep(Duration::from_secs(8)).await;
         let stop = Arc::new(AtomicBool::new(false));
         let sold = Arc::new(AtomicU64::new(0));

@@ -1,9 +1,8 @@
-//! Makes a failing run small: leaves out faults, decisions, clients and disturbances as long as the
-//! same law is broken.
+//! Shrinks a failing run by omitting faults, decisions, clients and disturbances while the same law
+//! stays broken.
 //!
-//! Leaving something out changes when everything after it happens, so that most smaller runs are
-//! other runs altogether. Each candidate is therefore tried under a few salts, too, which draw anew
-//! what is drawn on the way.
+//! An omission shifts the timing of all later events, so most candidates are quite different runs.
+//! Each is therefore tried with several salts.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -11,16 +10,16 @@ use std::time::{Duration, Instant};
 use super::cut::{Cut, Keep, Unease};
 use super::verdict::Verdict;
 
-/// What a candidate is judged by: [`super::run`], or a stand-in for it in a test.
+/// Runs a candidate: [`super::run`], or a substitute in a test.
 pub(crate) type Try<'a> = &'a mut dyn FnMut(&Cut) -> Verdict;
 
-/// Is told of each smaller run that fails the same way.
+/// Receives each smaller run that fails in the same way.
 pub(crate) type Told<'a> = &'a mut dyn FnMut(&Cut, &Verdict);
 
-/// Salts that a candidate is tried under, at most.
+/// The number of salts to try for each candidate.
 const SALTS: u64 = 3;
 
-/// A failing run that gets smaller.
+/// The smallest failing run so far.
 struct Shrinking<'a> {
     law: String,
     cut: Cut,
@@ -30,8 +29,8 @@ struct Shrinking<'a> {
     told: Told<'a>,
 }
 
-/// Shrinks what `attempt` runs, for as long as `limit` allows. Returns the smallest cut found and
-/// its verdict; the first run's when it is clean.
+/// Shrinks a run within `limit`. Returns the smallest cut and its verdict, or the original ones if
+/// the run passes.
 pub(crate) fn shrink(
     attempt: Try<'_>,
     from: Cut,
@@ -48,7 +47,7 @@ pub(crate) fn shrink(
 
 impl Shrinking<'_> {
     fn run(&mut self) {
-        // From the lists that were used to explicit ones: nothing changes yet.
+        // Lists the decisions explicitly, without omitting any yet.
         self.end_at(self.verdict.decisions);
         let mut smaller = true;
         while smaller && Instant::now() < self.until {

@@ -1,5 +1,4 @@
-//! Scenes that are written by hand: an order of events that once broke a model or a prototype,
-//! played on whole nodes, with what may vary drawn from a seed.
+//! Scenes: scripted sequences of events that random runs rarely reach. A seed varies their details.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -28,7 +27,7 @@ use super::world::World;
 pub(crate) type Scene = fn(u64, Trace) -> Verdict;
 
 /// Every scene by its name.
-pub(crate) const SCENES: [(&str, Scene); 8] = [
+pub(crate) const SCENES: [(&str, Scene); 13] = [
     ("retry-after-exhaustion", retry_after_exhaustion),
     ("stopped-leader", stopped_leader),
     ("attempt-after-its-void", attempt_after_its_void),
@@ -37,6 +36,11 @@ pub(crate) const SCENES: [(&str, Scene); 8] = [
     ("another-machine", another_machine),
     ("failover", failover),
     ("long-full-disk", super::full_disk::drill),
+    ("freshness", super::freshness::scene),
+    ("beyond-retention", super::retention::scene),
+    ("long-faults", super::long_faults::scene),
+    ("slow-links", super::slow_links::scene),
+    ("item-lifecycle", super::lifecycle::scene),
 ];
 
 /// Plays a scene by its name.
@@ -46,7 +50,7 @@ pub(crate) fn scene(name: &str, seed: u64, trace: Trace) -> Option<Verdict> {
 }
 
 /// The name of the only item.
-const ITEM: &str = "ticket";
+pub(super) const ITEM: &str = "ticket";
 
 pub(super) fn ticket(total: u64, buckets: u16) -> ItemPlan {
     ItemPlan {
@@ -60,7 +64,7 @@ pub(super) fn ticket(total: u64, buckets: u16) -> ItemPlan {
     }
 }
 
-/// Plays a scene in a world with one item, heals the world, and lets every law be checked.
+/// Plays a scene in a world with one item, then heals the world and checks it.
 fn play<F>(
     (seed, trace): (u64, Trace),
     shards: u16,
@@ -83,7 +87,7 @@ where
     F: Future<Output = Result<(), String>>,
 {
     let seed = plan.seed;
-    // As near to the lease as a configuration may bring it.
+    // 399 ms is the closest to the lease that the configuration allows.
     plan.pause_after_ms = if seed.is_multiple_of(4) { 399 } else { 300 };
     plan.unrest_per_thousand = u32::try_from(seed % 3 * 200).unwrap_or(0);
     life::take_panics();
@@ -94,7 +98,7 @@ where
         bear_witness(Some(world.witness()));
         let played = async {
             finale::found(&world).await?;
-            // Stock that is spread is where it belongs.
+            // Waits for spread stock to reach its buckets.
             runtime::sleep(Duration::from_millis(600)).await;
             scene(Arc::clone(&world)).await?;
             finale::heal(&world);
@@ -125,13 +129,13 @@ fn release(hold: &Hold) -> Ask {
     Ask::post(format!("/v1/holds/{}/release", hold.id), &format!("r-{}", hold.id), json!({}))
 }
 
-/// The hold that an answer tells of, live or ended.
+/// Returns the live or ended hold in a response.
 fn hold_in(told: &Told) -> Option<Hold> {
     let Told::Answer(answer) = told else { return None };
     hold_of(&answer.body).or_else(|| answer.body.get("hold").and_then(hold_of))
 }
 
-/// Asks one node after the other until there is this status; 60 s at most.
+/// Asks the nodes in turn, up to 600 times, until a response has this status.
 pub(super) async fn until(world: &Arc<World>, ask: &Ask, status: u16) -> Result<Told, String> {
     let mut last = Told::Refused;
     for attempt in 0..600 {
@@ -154,8 +158,8 @@ pub(super) async fn leader(world: &Arc<World>) -> Result<usize, String> {
     Err("nobody leads".to_owned())
 }
 
-/// A buyer's first attempt ends in the unknown, its bucket is sold out, and then units lie in the
-/// other bucket: whatever the retries are told, and by whom, the key has one hold at most.
+/// A buyer's first attempt has an unknown outcome, its bucket sells out, and then units return to
+/// the other bucket. The key must make at most one hold, whichever nodes get the retries.
 fn retry_after_exhaustion(seed: u64, trace: Trace) -> Verdict {
     play((seed, trace), 2, ticket(6, 2), async |world: Arc<World>| {
         let mut rng = stream(seed, 50);
@@ -184,7 +188,7 @@ fn retry_after_exhaustion(seed: u64, trace: Trace) -> Verdict {
         }
         let told = attempt.await.map_err(|error| error.to_string())?;
         holds.extend(hold_in(&told).map(|hold| hold.id));
-        // Others take everything that they can get.
+        // Other buyers take all remaining units.
         let mut others = Vec::new();
         let mut dry = 0;
         for number in 0..400 {
@@ -226,15 +230,15 @@ fn retry_after_exhaustion(seed: u64, trace: Trace) -> Verdict {
     })
 }
 
-/// A leader stands still for seconds and goes on as if no time had passed. Meanwhile another leads,
-/// and the unit that was held is free again: the old one must not answer from what it remembers.
+/// A leader is stopped for seconds, while its successor releases the only unit. When it continues,
+/// the old leader must not answer from its stale memory.
 fn stopped_leader(seed: u64, trace: Trace) -> Verdict {
     play((seed, trace), 1, ticket(1, 1), async |world: Arc<World>| {
         let mut rng = stream(seed, 51);
         let old = leader(&world).await?;
         let told = until(&world, &place("a", "a", 2_000), 201).await?;
         let hold = hold_in(&told).ok_or("a 201 without its hold")?;
-        // It knows that nothing is left.
+        // The old leader now knows that the item is sold out.
         world.call(old, place("b", "b", 2_000)).await;
         let Some(life) = world.life(old) else { return Err("the leader is gone".to_owned()) };
         life.stop();
@@ -246,7 +250,7 @@ fn stopped_leader(seed: u64, trace: Trace) -> Verdict {
             let told = world.call(old, place(&key, &key, 60)).await;
             let Told::Answer(answer) = told else { continue };
             if matches!(answer.slug(), "sold-out" | "insufficient-stock") {
-                return Err(format!("refused from the past: {answer:?}"));
+                return Err(format!("a stale refusal: {answer:?}"));
             }
             if !answer.is_definite() || answer.status == 201 {
                 break;
@@ -254,15 +258,15 @@ fn stopped_leader(seed: u64, trace: Trace) -> Verdict {
             let read = world.call(old, Ask::get(format!("/v1/holds/{}", hold.id))).await;
             let state = hold_in(&read).map(|hold| hold.state);
             if state.is_some_and(|state| state != HoldState::Released) {
-                return Err(format!("read from the past: {read:?}"));
+                return Err(format!("a stale read: {read:?}"));
             }
         }
         Ok(())
     })
 }
 
-/// The first attempt sits in a socket while a retry is told sold-out. A unit comes back, the client
-/// gives its key up by a void, and then the first attempt arrives: it makes no hold.
+/// The first attempt is delayed, and a retry gets sold-out. A unit returns and the client voids the
+/// key. The first attempt then arrives and must make no hold.
 fn attempt_after_its_void(seed: u64, trace: Trace) -> Verdict {
     play((seed, trace), 2, ticket(2, 2), async |world: Arc<World>| {
         let mut rng = stream(seed, 52);
@@ -297,9 +301,8 @@ fn attempt_after_its_void(seed: u64, trace: Trace) -> Verdict {
     })
 }
 
-/// One of three nodes is drained, another is cut off and lags, and the third, which leads, loses
-/// everything: the drained one alone has all that was acknowledged (seed 24131). The shard is led
-/// again, and not by the drained one for long.
+/// One node is drained, another is cut off, and the leader is wiped. Only the drained node has
+/// every acknowledged entry, so it must take the leadership and then hand it over.
 fn newest_on_the_drained(seed: u64, trace: Trace) -> Verdict {
     play((seed, trace), 1, ticket(20, 1), async |world: Arc<World>| {
         let mut rng = stream(seed, 53);
@@ -321,7 +324,7 @@ fn newest_on_the_drained(seed: u64, trace: Trace) -> Verdict {
             holds.push(hold_in(&told).ok_or("a 201 without its hold")?);
         }
         if world.leads(lost) == 0 {
-            return Err("another leads by now: the scene is not what it was to be".to_owned());
+            return Err("the leader changed before the scene could wipe it".to_owned());
         }
         world.kill(lost);
         world.wipe(lost);
@@ -335,11 +338,11 @@ fn newest_on_the_drained(seed: u64, trace: Trace) -> Verdict {
             }
             runtime::sleep(Duration::from_millis(50)).await;
         }
-        Err("the drained node goes on to lead".to_owned())
+        Err("the drained node keeps the leadership".to_owned())
     })
 }
 
-/// Asks some nodes in turn until one releases a hold, and tells when it was known.
+/// Asks two nodes in turn until one releases the hold. Returns the time of the response.
 async fn released(world: &Arc<World>, by: [usize; 2], hold: &Hold) -> Result<Instant, String> {
     for attempt in 0..2_000 {
         let ask = Ask { deadline_ms: 100, ..release(hold) };
@@ -352,10 +355,9 @@ async fn released(world: &Arc<World>, by: [usize; 2], hold: &Hold) -> Result<Ins
     Err("nobody releases the hold".to_owned())
 }
 
-/// The disk of a follower is slow, longer than a lease in half of the seeds, and in the middle of a
-/// burst of entries the leader is cut off, or stands still and goes on. Whatever the follower's
-/// late acknowledgements are taken for: once another has released the only unit, the old leader
-/// refuses nobody and tells no hold from its memory.
+/// A follower's syncs are slow, longer than a lease in half of the seeds. During a burst of entries
+/// the leader is cut off or stopped. Once a successor has released the only unit, late
+/// acknowledgements must not let the old leader refuse or read from memory.
 fn late_acknowledgement(seed: u64, trace: Trace) -> Verdict {
     play((seed, trace), 1, ticket(1, 1), async |world: Arc<World>| {
         let mut rng = stream(seed, 54);
@@ -384,13 +386,13 @@ fn late_acknowledgement(seed: u64, trace: Trace) -> Verdict {
             Some(life) => life.stop(),
             None => others.iter().for_each(|at| world.wire.partition(node(old), node(*at), true)),
         }
-        // What a follower has sent still arrives for a while.
+        // The followers' messages still arrive for a while.
         runtime::sleep(us(rng.random_range(0..500_000))).await;
         if stopped.is_none() {
             others.iter().for_each(|at| world.wire.partition(node(*at), node(old), true));
         }
         if restarts {
-            // It promised nobody anything that it still knows of.
+            // A restarted follower has forgotten the lease that it granted.
             let other = others[rng.random_range(0..2)];
             world.kill(other);
             world.start(other);
@@ -426,22 +428,21 @@ fn late_acknowledgement(seed: u64, trace: Trace) -> Verdict {
                 && answer.commit.is_some_and(|commit| commit.leader() == deposed)
                 && is_late()
             {
-                return Err(format!("refused from the past: {answer:?}"));
+                return Err(format!("a stale refusal: {answer:?}"));
             }
             let asked = Ask { deadline_ms: 20, ..Ask::get(format!("/v1/holds/{}", hold.id)) };
             let read = world.call(old, asked).await;
             let state = hold_in(&read).map(|hold| hold.state);
             if state == Some(HoldState::Held) && is_late() {
-                return Err(format!("read from the past: {read:?}"));
+                return Err(format!("a stale read: {read:?}"));
             }
         }
         Ok(())
     })
 }
 
-/// A node loses everything, and its empty machine comes in as another one. Callers of the new node
-/// are served by whoever leads (seed 40206: the members took it for a stranger for as long as its
-/// first connections lasted), and it votes: the death of one more node stops nothing.
+/// A wiped machine joins as a new node. Members must serve its forwarded calls, even on connections
+/// made before they knew of it. It must also vote, so the cluster survives another loss.
 fn another_machine(seed: u64, trace: Trace) -> Verdict {
     play((seed, trace), 2, ticket(20, 2), async |world: Arc<World>| {
         let mut rng = stream(seed, 55);
@@ -464,7 +465,7 @@ fn another_machine(seed: u64, trace: Trace) -> Verdict {
                 }
                 runtime::sleep(Duration::from_millis(50)).await;
             }
-            Err("whoever calls the new node is not served".to_owned())
+            Err("the new node serves no calls".to_owned())
         };
         served().await?;
         until_idle(&world).await?;
@@ -474,7 +475,7 @@ fn another_machine(seed: u64, trace: Trace) -> Verdict {
     })
 }
 
-/// Waits until no operation on the nodes is under way; 30 s at most.
+/// Waits about 30 s at most for all membership operations to finish.
 async fn until_idle(world: &Arc<World>) -> Result<(), String> {
     for attempt in 0..600 {
         let told = world.call(attempt % NODES, Ask::get("/admin/v1/operations")).await;
@@ -489,15 +490,14 @@ async fn until_idle(world: &Arc<World>) -> Result<(), String> {
     Err("an operation on the nodes does not end".to_owned())
 }
 
-/// Makes an entry in the log that the only item is in, and touches nothing of it.
+/// Returns a request that writes an entry to the item's shard without touching the item.
 fn probe(number: u32) -> Ask {
     let key = format!("burst-{number}");
     let ask = Ask::post("/v1/items/probe-0/holds", &key, json!({"quantity": 1}));
     Ask { deadline_ms: 200, ..ask }
 }
 
-/// Units that no entry made appear in the memory of one node (or of all). Not a scene: the judges
-/// must find it.
+/// Corrupts the stock in the memory of `nodes` nodes. The checks must detect it.
 #[cfg(test)]
 pub(crate) fn units_from_nowhere(nodes: usize) -> Verdict {
     play((1, Trace::new(false)), 1, ticket(9, 1), async |world: Arc<World>| {

@@ -1,12 +1,12 @@
-//! Conservation across shards, looked at whenever any shard applies an entry for the first time.
+//! Conservation across shards, checked whenever any shard applies an entry for the first time.
 //!
-//! Each shard's history is one; the witness keeps the newest state of each that any replica has
+//! Each shard has one history; the witness keeps the newest state of each that any replica has
 //! reached. A message about stock leaves a shard only after its entry was applied somewhere, so at
-//! every such moment, with what is on its way counted once (S by the donor, R by the receiver):
+//! every such moment, with stock in transit counted once (S by the donor, R by the receiver):
 //!
 //! - each bucket: received + accepted = available + held + sold + written off + sent;
 //! - each pair: S ≥ R ≥ A, and each of the three only grows;
-//! - each item: the buckets and what is on its way sum to the total, and held + sold are no more.
+//! - each item: the buckets and stock in transit sum to the total, and held + sold do not exceed it.
 
 use std::collections::BTreeMap;
 
@@ -24,7 +24,7 @@ pub(crate) struct Stocks {
     newest: BTreeMap<ShardId, u64>,
     /// Entries seen for the first time.
     pub(crate) entries: u64,
-    /// Times at which an item was summed up.
+    /// The number of conservation checks.
     pub(crate) sums: u64,
 }
 
@@ -44,7 +44,7 @@ struct Pair {
 }
 
 impl Stocks {
-    /// Makes the books of a shop.
+    /// Returns the empty state of these items.
     pub(crate) fn of(items: &[ItemPlan]) -> Stocks {
         let items = items.iter().map(|item| ItemStock {
             name: ItemName { tenant: "default".to_owned(), item: item.name.clone() },
@@ -55,11 +55,8 @@ impl Stocks {
         Stocks { items: items.collect(), ..Stocks::default() }
     }
 
-    /// Takes in a shard's state after an entry; only the first sight of it counts.
-    ///
-    /// # Errors
-    ///
-    /// The law that is broken.
+    /// Checks a shard's state the first time that any replica applies an entry. The error describes
+    /// the violation.
     pub(crate) fn see(
         &mut self,
         shard: ShardId,
@@ -78,14 +75,14 @@ impl Stocks {
         Ok(())
     }
 
-    /// Units that ever went from one bucket to another.
+    /// Returns the units moved between buckets so far.
     pub(crate) fn moved(&self) -> u64 {
         self.items.iter().flat_map(|item| item.pairs.values()).map(|pair| pair.accepted).sum()
     }
 }
 
 impl ItemStock {
-    /// Returns whether there was anything to sum up.
+    /// Returns whether the shard has a part of the item.
     fn see(&mut self, shard: ShardId, ledger: &Ledger) -> Result<bool, String> {
         let Some(number) = self.number.or_else(|| find(ledger, &self.name)) else {
             return Ok(false);
@@ -129,7 +126,7 @@ impl ItemStock {
         }
         let Some(total) = self.shards.values().find_map(|one| one.total) else { return Ok(()) };
         if units + travelling != total {
-            return Err(format!("{units} there and {travelling} on their way are not {total}"));
+            return Err(format!("{units} in buckets and {travelling} in transit are not {total}"));
         }
         if taken > total {
             return Err(format!("{taken} of {total} are held or sold"));
@@ -138,7 +135,7 @@ impl ItemStock {
     }
 }
 
-/// Notes what one bucket says of its trade with another.
+/// Records one bucket's transfer counters for a peer, which must not decrease.
 fn note(
     pairs: &mut BTreeMap<(BucketId, BucketId), Pair>,
     own: BucketId,
@@ -147,14 +144,14 @@ fn note(
     if known.sent > 0 {
         let pair = pairs.entry((own, known.peer)).or_default();
         if known.sent < pair.sent || known.acked < pair.acked {
-            return Err(format!("what {own} sent to {} goes back from {pair:?}", known.peer));
+            return Err(format!("the total that {own} sent to {} fell from {pair:?}", known.peer));
         }
         (pair.sent, pair.acked) = (known.sent, known.acked);
     }
     if known.accepted > 0 {
         let pair = pairs.entry((known.peer, own)).or_default();
         if known.accepted < pair.accepted {
-            return Err(format!("what {own} took of {} goes back from {pair:?}", known.peer));
+            return Err(format!("the total that {own} took of {} fell from {pair:?}", known.peer));
         }
         pair.accepted = known.accepted;
     }

@@ -1,5 +1,4 @@
-//! What happened, as lines with the virtual time at which it did: hashed, and the last of it kept
-//! for the reader of a failure.
+//! The events of a run. All are hashed, and the last ones are kept for a failure report.
 
 use std::collections::VecDeque;
 
@@ -9,10 +8,10 @@ use xxhash_rust::xxh3::Xxh3;
 
 const TAIL_LINES: usize = 40;
 
-/// The trace of one run: each line is a virtual time, who, and what.
+/// The trace of one run. Each line has a virtual time, an actor and an event.
 pub(crate) struct Trace {
     state: Mutex<State>,
-    /// Whether each line is printed as it comes.
+    /// Whether each line is also printed.
     is_loud: bool,
 }
 
@@ -22,13 +21,13 @@ struct State {
 }
 
 impl Trace {
-    /// A trace that is hashed, and its end kept; a loud one is printed, too.
+    /// Returns an empty trace, which prints its lines if `is_loud`.
     pub(crate) fn new(is_loud: bool) -> Trace {
         let state = State { hash: Xxh3::new(), tail: VecDeque::new() };
         Trace { state: Mutex::new(state), is_loud }
     }
 
-    /// Adds a line about somebody.
+    /// Adds an event of this actor.
     pub(crate) fn say(&self, who: &str, what: impl AsRef<str>) {
         let ms = since_start_ms();
         let line = format!("{:>4}.{:03} {who:<8} {}", ms / 1_000, ms % 1_000, what.as_ref());
@@ -49,7 +48,7 @@ impl Trace {
         self.say(&format!("n{node}"), what);
     }
 
-    /// Returns the hash of everything said so far.
+    /// Returns the hash of all lines so far.
     pub(crate) fn hash(&self) -> u64 {
         self.state.lock().hash.digest()
     }

@@ -1,4 +1,4 @@
-//! What a run leaves: what was broken, and what it did.
+//! The result of a run: its violations and statistics.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -8,11 +8,15 @@ use holdfast::runtime::since_start_ms;
 use super::plan::Kind;
 use super::world::World;
 
-/// What a run leaves.
+const SIMULATE: &str = "cargo run --release --features sim --example simulate --";
+
+/// The result of a run.
 #[derive(Debug, Clone, Default, serde::Serialize, serde::Deserialize)]
 pub(crate) struct Verdict {
     pub(crate) seed: u64,
-    /// The laws that were broken, in the order in which it was seen.
+    /// The scene that was played, if any.
+    pub(crate) scene: Option<String>,
+    /// The violations, in the order of detection.
     pub(crate) broken: Vec<String>,
     /// The hash of the whole trace, in hex.
     pub(crate) hash: String,
@@ -24,25 +28,25 @@ pub(crate) struct Verdict {
     pub(crate) decisions: u32,
     /// Faults by kind.
     pub(crate) faults: BTreeMap<String, u32>,
-    /// Of these, those that changed something.
+    /// Faults that had an effect, by kind.
     pub(crate) effects: BTreeMap<String, u32>,
-    /// Orders of operators: how many were sent, and how many were taken.
+    /// Operators' orders by verb: the numbers sent and accepted.
     pub(crate) orders: BTreeMap<String, (u32, u32)>,
-    /// Empty machines that came in in the place of a lost node.
+    /// Empty machines that replaced a lost node.
     pub(crate) joins: u32,
     /// Leaderships that wrote entries, over all shards.
     pub(crate) leaderships: usize,
-    /// Entries, each counted once, at each of which conservation was looked at.
+    /// Distinct entries. Conservation was checked at each.
     pub(crate) entries: u64,
-    /// Units that went from bucket to bucket.
+    /// Units moved between buckets.
     pub(crate) moved: u64,
-    /// Nodes that refused to start on what was left of their log.
+    /// Starts that were refused because of a damaged log.
     pub(crate) refused_starts: u32,
     pub(crate) virtual_ms: u64,
 }
 
 impl Verdict {
-    /// Tells what became of a world. Must be called inside the simulation.
+    /// Collects the result of a run. Must be called inside the simulation.
     pub(crate) fn of(world: &World) -> Verdict {
         let broken = world.judge.verdict();
         let faults = world.tally.faults.lock();
@@ -54,6 +58,7 @@ impl Verdict {
         let stocks = world.stocks.lock();
         Verdict {
             seed: world.plan.seed,
+            scene: None,
             hash: format!("{:016x}", world.trace.hash()),
             tail: if broken.is_empty() { Vec::new() } else { world.trace.tail() },
             broken,
@@ -71,12 +76,12 @@ impl Verdict {
         }
     }
 
-    /// Tells that a run ended in a panic.
+    /// Returns the verdict of a run that panicked.
     pub(crate) fn of_a_panic(seed: u64, words: String) -> Verdict {
         Verdict { seed, broken: vec![format!("the run panicked: {words}")], ..Verdict::default() }
     }
 
-    /// Tells whether all laws were kept.
+    /// Returns whether all laws were kept.
     pub(crate) fn is_clean(&self) -> bool {
         self.broken.is_empty()
     }
@@ -86,7 +91,7 @@ impl Verdict {
         self.faults.values().sum()
     }
 
-    /// Names the first broken law without its particulars: runs with the same name fail alike.
+    /// Returns the first violation without its details, to recognise runs that fail alike.
     pub(crate) fn law(&self) -> Option<String> {
         let first = self.broken.first()?;
         let words: Vec<&str> = first
@@ -100,15 +105,23 @@ impl Verdict {
         Some(if words.is_empty() { first.chars().take(12).collect() } else { words.join(" ") })
     }
 
-    /// Says what was broken, after what, and how to see it again.
+    /// Formats the trace's tail, the violations and the replay command.
     pub(crate) fn report(&self) -> String {
         let (tail, broken) = (self.tail.join("\n"), self.broken.join("\n  "));
-        let (seed, replay) = (self.seed, replay_command(self.seed, &super::cut::Cut::default()));
+        let (seed, replay) = (self.seed, self.replay_command());
         format!("{tail}\n\nseed {seed} breaks:\n  {broken}\nreplay it with: {replay}\n")
+    }
+
+    /// Returns the command that replays this seed or scene in full.
+    pub(crate) fn replay_command(&self) -> String {
+        match &self.scene {
+            Some(scene) => format!("{SIMULATE} scene {scene} {}", self.seed),
+            None => replay_command(self.seed, &super::cut::Cut::default()),
+        }
     }
 }
 
 /// The command that replays a run.
 pub(crate) fn replay_command(seed: u64, cut: &super::cut::Cut) -> String {
-    format!("cargo run --release --features sim --example simulate -- replay {seed}{cut}")
+    format!("{SIMULATE} replay {seed}{cut}")
 }

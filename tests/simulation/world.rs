@@ -1,5 +1,4 @@
-//! The simulated world of one seed: three machines, the wire between them, the judges, and how much
-//! was done. What a machine is and does is `machine.rs`; how a client reaches a node is `call.rs`.
+//! The simulated world of one seed: three machines, their network, the checks and the statistics.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -31,30 +30,30 @@ pub(crate) struct World {
     pub(crate) machines: Vec<Machine>,
     pub(crate) stocks: Mutex<Stocks>,
     pub(crate) tally: Tally,
-    /// The members, as they were told at the founding.
+    /// The founding members.
     pub(crate) members: Mutex<Vec<serde_json::Value>>,
     rng: Mutex<SmallRng>,
     faults_over: AtomicBool,
-    /// From the healing on no call is late or lost on its way.
+    /// After the healing, no call is delayed or lost.
     healed: AtomicBool,
 }
 
-/// What a run did.
+/// The statistics of a run.
 #[derive(Default)]
 pub(crate) struct Tally {
     pub(crate) calls: AtomicU64,
     pub(crate) decisions: AtomicU32,
     pub(crate) faults: Mutex<BTreeMap<Kind, u32>>,
-    /// Faults that changed something, each by its own proof.
+    /// Faults with an observed effect.
     pub(crate) effects: Mutex<BTreeMap<Kind, u32>>,
-    /// Orders of operators by their word: how many were sent, and how many were taken.
+    /// Operators' orders by verb: the numbers sent and accepted.
     pub(crate) orders: Mutex<BTreeMap<&'static str, (u32, u32)>>,
     pub(crate) refused_starts: AtomicU32,
-    /// Empty machines that came in as another node.
+    /// Empty machines that joined as a new node.
     pub(crate) joins: AtomicU32,
 }
 
-/// Decisions of a run, at most.
+/// The maximum number of decisions in a run.
 const DECISIONS_MAX: u32 = 5_000;
 
 impl World {
@@ -78,7 +77,7 @@ impl World {
         })
     }
 
-    /// Returns what shall see every entry that any replica applies.
+    /// Returns the callback that checks every entry that any replica applies.
     pub(crate) fn witness(self: &Arc<World>) -> Witness {
         let world = Arc::downgrade(self);
         Rc::new(move |shard, position, ledger| {
@@ -99,7 +98,7 @@ impl World {
         })
     }
 
-    /// Notes that a law is broken.
+    /// Records that a law is broken.
     pub(crate) fn broken(&self, law: impl AsRef<str>) {
         self.trace.say("BROKEN", law.as_ref());
         self.judge.broken(law.as_ref());
@@ -109,17 +108,22 @@ impl World {
         self.rng.lock().random_range(range)
     }
 
-    /// Notes that a fault begins.
+    /// Cuts or restores one direction of the link between two machines.
+    pub(crate) fn cut_link(&self, from: usize, to: usize, on: bool) {
+        self.wire.partition(self.machines[from].node_id(), self.machines[to].node_id(), on);
+    }
+
+    /// Records that a fault begins.
     pub(crate) fn begin_fault(&self, kind: Kind) {
         *self.tally.faults.lock().entry(kind).or_default() += 1;
     }
 
-    /// Notes that a fault changed something.
+    /// Records that a fault had an effect.
     pub(crate) fn took_effect(&self, kind: Kind) {
         *self.tally.effects.lock().entry(kind).or_default() += 1;
     }
 
-    /// Notes an order of an operator, and whether it was taken.
+    /// Records an operator's order and whether it was accepted.
     pub(crate) fn ordered(&self, word: &'static str, taken: bool) {
         let mut orders = self.tally.orders.lock();
         let (sent, done) = orders.entry(word).or_default();
@@ -127,22 +131,22 @@ impl World {
         *done += u32::from(taken);
     }
 
-    /// Notes that everything is healed.
+    /// Records that everything is healed.
     pub(crate) fn note_healing(&self) {
         self.healed.store(true, Ordering::Relaxed);
     }
 
-    /// How many calls of a thousand sit in a socket for longer than their callers wait.
+    /// Returns how many calls in a thousand may be delayed beyond the client's patience.
     pub(crate) fn impatience(&self) -> u64 {
         if self.healed.load(Ordering::Relaxed) { 0 } else { self.plan.impatience }
     }
 
-    /// Notes that no more faults come.
+    /// Records that no more faults come.
     pub(crate) fn faults_are_over(&self) {
         self.faults_over.store(true, Ordering::Relaxed);
     }
 
-    /// Tells whether the clients have made as many calls as the plan wants.
+    /// Returns whether the clients have made as many calls as the plan wants.
     pub(crate) fn has_calls(&self) -> bool {
         self.tally.calls.load(Ordering::Relaxed) >= self.plan.calls
     }
@@ -173,7 +177,7 @@ impl World {
         }
     }
 
-    /// Tells whether what runs on a machine is no member any more.
+    /// Returns whether the machine's node is no longer a member.
     pub(crate) fn is_lost(&self, at: usize) -> bool {
         self.machines[at].lost.load(Ordering::Relaxed)
     }

@@ -311,6 +311,7 @@ pub(crate) fn run(shots: &[Shot], forged: bool, shards: u16, schema: SchemaVersi
     let shard = ShardId(0);
     let settings = Settings { sweep_max: 1, ..laws::settings(shards) };
     let mut ledger = laws::ledger_of(shard, &settings, schema);
+    let mut never_loaded = laws::ledger_of(shard, &settings, schema);
     let (mut holds, mut names) = (Vec::new(), Vec::<ItemName>::new());
     for (at, shot) in shots.iter().enumerate() {
         let mut command = shot.command.clone();
@@ -323,7 +324,10 @@ pub(crate) fn run(shots: &[Shot], forged: bool, shards: u16, schema: SchemaVersi
         let time_goes_on = stamp.0 < 1 << 63;
         let foreseen = (shot.wait == 0 && time_goes_on).then(|| ledger.foresee(&command));
         let batch = Batch { stamp, commands: vec![command] };
-        let answers = batch.shown(ledger.apply(LogIndex(at as u64 + 1), &batch));
+        let index = LogIndex(at as u64 + 1);
+        let answers = batch.shown(ledger.apply(index, &batch));
+        assert_eq!(batch.shown(never_loaded.apply(index, &batch)), answers, "{batch:?}");
+        assert_eq!(never_loaded.digest(), ledger.digest(), "{batch:?}");
         assert_eq!(answers.len(), 1);
         if let Some(Foreseen::Answer(known)) = foreseen {
             let is_right = laws::is_as_foreseen(&batch.commands[0], &known, &answers[0]);
