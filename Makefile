@@ -50,9 +50,8 @@ jepsen-fast: ## inject faults into a cluster for four minutes and check its hist
 	$(CARGO) build --release --workspace
 	$(CARGO) run --release --package holdfast-jepsen -- run --profile fast $(ARGS)
 
-# Every test of the ladder against every planted bug: see examples/ladder. Hours with all rungs; the
-# first five take half an hour: ARGS="--to 5".
-ladder: ## plant each bug in turn and report which test finds it; ARGS="…" is passed on
+# Tries each bug's known test first: see examples/ladder. ARGS=--climb runs whole suites, for hours.
+ladder: ## enable each planted bug and report the test that catches it; ARGS="…" is passed on
 	$(CARGO) run --package holdfast --features planted --example ladder -- $(ARGS)
 
 # Needs Python 3 with venv, and a package index for its first run; reports if either is missing.

@@ -1,145 +1,126 @@
-//! Climbing: for each fault the first suite that fails, with a pass of that suite without the fault
-//! before it.
+//! Finds a test that passes without a fault and fails with it.
 
 use std::collections::BTreeMap;
-use std::ops::RangeInclusive;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use holdfast::planted::Fault;
 
-use crate::Voice;
 use crate::report::{Catch, Row};
-use crate::rungs::{APART, RUNGS, Rung, Suite};
-use crate::suites::{Built, Failed, Ran};
+use crate::rungs::{SUITES, Suite};
+use crate::suites::{Failure, Outcome, Runner};
+use crate::{OUT, Options, Progress};
 
-/// A suite under a fault may take so many times as long as without, and a minute.
-const SLOWER: u32 = 4;
+const KNOWN: &str = include_str!("known.txt");
+/// The time limit of a run without a fault.
+const BASELINE_MAX: Duration = Duration::from_secs(1_800);
+/// A run with a fault may take this many times as long as its baseline, plus [`MARGIN`].
+const SLOWDOWN_MAX: u32 = 4;
+const MARGIN: Duration = Duration::from_secs(120);
 
-/// What is known of a suite without a fault.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Clean {
-    Passes(Duration),
-    /// It fails anyway: what it says of a fault is worth nothing.
-    Fails,
-    /// It cannot judge on this machine.
-    Unable,
-}
-
-/// The ladder, built.
 pub(crate) struct Ladder<'a> {
-    voice: &'a Voice,
-    out: PathBuf,
-    rungs: Vec<Rung>,
-    built: Built,
-    clean: BTreeMap<&'static str, Clean>,
-    broken: Vec<(String, String)>,
-    skipped: Vec<(String, String)>,
+    progress: &'a Progress,
+    suites: Vec<Suite>,
+    always_climbs: bool,
+    runner: Runner,
+    /// The duration of each suite or test without a fault; `None` if it did not pass.
+    baselines: BTreeMap<String, Option<Duration>>,
+    /// Suites and tests that fail without a fault, with their messages.
+    pub(crate) broken: Vec<(String, String)>,
 }
 
 impl<'a> Ladder<'a> {
-    /// Builds what the rungs need.
-    pub(crate) fn build(
-        voice: &'a Voice,
-        out: &Path,
-        rungs: RangeInclusive<u8>,
-    ) -> Result<Ladder<'a>, String> {
-        let rungs: Vec<Rung> =
-            RUNGS.iter().copied().filter(|rung| rungs.contains(&rung.number)).collect();
-        let suites: Vec<Suite> = rungs.iter().flat_map(|rung| rung.suites).copied().collect();
-        voice.now("building");
-        let built = Built::new(&suites)?;
-        for test in built.tests() {
-            let climbed =
-                RUNGS.iter().flat_map(|rung| rung.suites).any(|suite| suite.binary() == test);
-            if !climbed && !APART.contains(&test) {
-                voice.say(&format!("no rung has the test `{test}`: add it to rungs.rs"));
-            }
+    pub(crate) fn new(progress: &'a Progress, options: &Options) -> Ladder<'a> {
+        let rungs = options.from..=options.to;
+        Ladder {
+            progress,
+            suites: SUITES.iter().copied().filter(|suite| rungs.contains(&suite.rung)).collect(),
+            always_climbs: options.climb,
+            runner: Runner::new(options.old_binary.clone()),
+            baselines: BTreeMap::new(),
+            broken: Vec::new(),
         }
-        let out = out.to_path_buf();
-        let (clean, broken, skipped) = (BTreeMap::new(), Vec::new(), Vec::new());
-        Ok(Ladder { voice, out, rungs, built, clean, broken, skipped })
     }
 
-    /// Suites that fail without any fault, and what they say.
-    pub(crate) fn broken(&self) -> &[(String, String)] {
-        &self.broken
-    }
-
-    /// Suites that could not judge here.
-    pub(crate) fn skipped(&self) -> &[(String, String)] {
-        &self.skipped
-    }
-
-    /// Climbs until something catches the fault.
-    pub(crate) fn climb(&mut self, fault: Fault) -> Result<Row, String> {
+    /// Tries the fault's known tests, then every suite from the lowest rung.
+    pub(crate) fn catch(&mut self, fault: Fault) -> Result<Row, String> {
         let began = Instant::now();
-        for rung in self.rungs.clone() {
-            for suite in rung.suites {
-                let Some(usual) = self.pass_without(*suite)? else { continue };
-                self.voice.now(&format!("{fault}: {}", suite.name));
-                let within = usual * SLOWER + Duration::from_secs(60);
-                let Ran { failed, .. } = self.built.run(*suite, Some(fault), None, Some(within))?;
-                let Some(failed) = failed else { continue };
-                let again = self.fails_again(*suite, fault, &failed, within)?;
-                self.keep(fault, suite.name, &failed)?;
-                let Failed { test, why, after, .. } = failed;
-                let (rung, suite) = (rung.number, suite.name.to_owned());
-                let catch = Catch { rung, suite, test, why, after, again };
-                return Ok(Row { fault, catch: Some(catch), took: began.elapsed() });
+        let mut catch = if self.always_climbs { None } else { self.try_known(fault)? };
+        for suite in self.suites.clone() {
+            if catch.is_none() {
+                catch = self.attempt(fault, suite, None)?;
             }
         }
-        Ok(Row { fault, catch: None, took: began.elapsed() })
+        Ok(Row { fault, catch, took: began.elapsed() })
     }
 
-    /// Runs a suite without a fault, once; returns how long it takes, `None` if it does not count.
-    fn pass_without(&mut self, suite: Suite) -> Result<Option<Duration>, String> {
-        let known = match self.clean.get(suite.name) {
-            Some(known) => *known,
-            None => {
-                self.voice.now(&format!("no fault: {}", suite.name));
-                let Ran { took, failed, unable } = self.built.run(suite, None, None, None)?;
-                let clean = match (failed, unable) {
-                    (Some(failed), _) => {
-                        let words = format!("{}: {}", failed.test, failed.why);
-                        self.broken.push((suite.name.to_owned(), words));
-                        Clean::Fails
-                    }
-                    (None, Some(why)) => {
-                        self.skipped.push((suite.name.to_owned(), why));
-                        Clean::Unable
-                    }
-                    (None, None) => Clean::Passes(took),
-                };
-                self.voice.say(&format!("without a fault: {} {clean:?}", suite.name));
-                self.clean.insert(suite.name, clean);
-                clean
+    fn try_known(&mut self, fault: Fault) -> Result<Option<Catch>, String> {
+        for mut columns in KNOWN.lines().map(str::split_whitespace) {
+            if columns.next() != Some(fault.name()) {
+                continue;
             }
-        };
-        Ok(match known {
-            Clean::Passes(took) => Some(took),
-            Clean::Fails | Clean::Unable => None,
-        })
+            let name = columns.next();
+            let suite = self.suites.iter().copied().find(|suite| Some(suite.name) == name);
+            let Some(suite) = suite else { continue };
+            // libtest matches substrings, so the function's name selects it in any module.
+            if let Some(catch) = self.attempt(fault, suite, columns.next())? {
+                return Ok(Some(catch));
+            }
+            self.progress.print(&format!("{fault}: known.txt names {}, which missed", suite.name));
+        }
+        Ok(None)
     }
 
-    /// Runs the test that failed once more; `None` when it is not one test.
-    fn fails_again(
-        &self,
-        suite: Suite,
+    /// Runs a suite, or `only` one of its tests, with the fault.
+    fn attempt(
+        &mut self,
         fault: Fault,
-        failed: &Failed,
-        within: Duration,
-    ) -> Result<Option<bool>, String> {
-        let is_one = suite.build != crate::rungs::Build::Partition && !failed.test.starts_with('(');
-        if !is_one {
+        suite: Suite,
+        only: Option<&str>,
+    ) -> Result<Option<Catch>, String> {
+        let Some(baseline) = self.baseline(suite, only)? else { return Ok(None) };
+        self.progress.show(&format!("{fault}: {}", suite.name));
+        let limit = baseline * SLOWDOWN_MAX + MARGIN;
+        let Outcome::Failed(failure) = self.runner.run(suite, Some(fault), only, limit)? else {
+            return Ok(None);
+        };
+        let Failure { test, why, after, output } = failure;
+        let path = Path::new(OUT).join(format!("{fault}-{}.log", suite.name));
+        std::fs::write(&path, output).map_err(|error| format!("{}: {error}", path.display()))?;
+        // A second failure distinguishes a catch from a flaky test.
+        let again = if suite.is_partition() || test.starts_with('(') {
+            None
+        } else {
+            let outcome = self.runner.run(suite, Some(fault), Some(&test), limit)?;
+            Some(matches!(outcome, Outcome::Failed(_)))
+        };
+        if again == Some(false) {
+            self.progress.print(&format!("{fault}: {test} failed only once and does not count"));
             return Ok(None);
         }
-        let ran = self.built.run(suite, Some(fault), Some(&failed.test), Some(within))?;
-        Ok(Some(ran.failed.is_some()))
+        Ok(Some(Catch { rung: suite.rung, suite: suite.name, test, why, after, again }))
     }
 
-    fn keep(&self, fault: Fault, suite: &str, failed: &Failed) -> Result<(), String> {
-        let path = self.out.join(format!("{fault}-{suite}.log"));
-        std::fs::write(&path, &failed.output).map_err(|error| format!("{path:?}: {error}"))
+    /// Runs a suite or test without a fault, once. Returns its duration if it passes.
+    fn baseline(&mut self, suite: Suite, only: Option<&str>) -> Result<Option<Duration>, String> {
+        let name = only.map_or(suite.name.to_owned(), |test| format!("{} {test}", suite.name));
+        if let Some(known) = self.baselines.get(&name) {
+            return Ok(*known);
+        }
+        self.progress.show(&format!("building and running without a fault: {name}"));
+        let took = match self.runner.run(suite, None, only, BASELINE_MAX)? {
+            Outcome::Passed(took) => Some(took),
+            Outcome::Failed(Failure { test, why, .. }) => {
+                self.progress.print(&format!("NOT COUNTED: {test} fails without a fault: {why}"));
+                self.broken.push((name.clone(), format!("{test}: {why}")));
+                None
+            }
+            Outcome::Skipped(why) => {
+                self.progress.print(&format!("SKIPPED: {name}: {why}"));
+                None
+            }
+        };
+        self.baselines.insert(name, took);
+        Ok(took)
     }
 }

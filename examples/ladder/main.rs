@@ -1,21 +1,18 @@
-//! The ladder, run against planted bugs: which rung of the proof catches which fault.
+//! Runs the tests against each planted bug and reports which test catches it.
 //!
 //! ```text
-//! make ladder                                  # all faults, all rungs; an hour or two
+//! make ladder                                  # every fault, known tests first
 //! make ladder ARGS="--only no-sync,key-dropped"
-//! make ladder ARGS="--to 6 --json"             # without the partition suite
+//! make ladder ARGS="--climb --to 6 --json"     # whole suites, without the partition suite
 //! ```
 //!
-//! One build with the feature `planted` serves all: `PLANTED_FAULT` names the fault in every
-//! process that a test starts. For each fault the rungs are climbed in order, the cheap ones first,
-//! and the first test that fails has caught it; the same test is then run once more, so that a
-//! coincidence is told from a catch. Before a suite counts it must pass without a fault: one that
-//! fails anyway catches nothing. A fault that nothing catches needs a new test, on the lowest rung
-//! that can see it.
+//! `PLANTED_FAULT` selects the fault in every process that a test starts, so one build serves all
+//! faults. A test catches a fault if it passes without it and fails twice with it. The ladder
+//! first tries the tests in `known.txt`. If they miss, it climbs the rungs from the cheapest. An
+//! uncaught fault needs a new test, on the lowest rung that can detect it.
 //!
-//! The report is a table on stdout (`--json`, `--markdown`), and always in
-//! `target/ladder/report.json`; what each failing test said is beside it. Exit code 0: all are
-//! caught and every suite passed without a fault.
+//! The table goes to stdout. `target/ladder` keeps `report.json` and each failing test's output.
+//! The exit code is 0 if every fault is caught and nothing failed without a fault.
 
 mod catches;
 mod report;
@@ -32,7 +29,10 @@ use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use catches::Ladder;
 use report::Row;
 
-/// Runs the ladder of tests against each planted fault and tells which rung catches it.
+/// The directory for the report and the output of failing tests.
+const OUT: &str = "target/ladder";
+
+/// Runs the ladder of tests against each planted fault and reports which rung catches it.
 #[derive(Debug, Parser)]
 struct Options {
     /// Only these faults, separated by commas (see --list).
@@ -44,6 +44,12 @@ struct Options {
     /// The last rung; 7 is the partition suite, which takes minutes a fault.
     #[arg(long, default_value_t = 7, value_parser = clap::value_parser!(u8).range(1..=7))]
     to: u8,
+    /// Ignore the known tests and run whole suites, from the first rung. This can take hours.
+    #[arg(long)]
+    climb: bool,
+    /// A release that reads schema versions up to 3, for the mixed cluster on rung 7.
+    #[arg(long, value_name = "PATH")]
+    old_binary: Option<PathBuf>,
     /// Print JSON instead of a table.
     #[arg(long)]
     json: bool,
@@ -55,11 +61,11 @@ struct Options {
     list: bool,
 }
 
-/// What a run shows while it goes on: one line that moves for people, a line an event for others.
-pub(crate) struct Voice(ProgressBar);
+/// A progress bar on a terminal, and one line for each event elsewhere.
+pub(crate) struct Progress(ProgressBar);
 
-impl Voice {
-    fn new(faults: u64) -> Voice {
+impl Progress {
+    fn new(faults: u64) -> Progress {
         let bar = ProgressBar::new(faults);
         if !std::io::IsTerminal::is_terminal(&std::io::stderr()) {
             bar.set_draw_target(ProgressDrawTarget::hidden());
@@ -67,16 +73,16 @@ impl Voice {
         let style = "{bar:24.cyan/dim} {pos}/{len} {elapsed}  {msg}";
         bar.set_style(ProgressStyle::with_template(style).expect("the template is constant"));
         bar.enable_steady_tick(std::time::Duration::from_millis(200));
-        Voice(bar)
+        Progress(bar)
     }
 
-    /// Shows what goes on now.
-    pub(crate) fn now(&self, words: &str) {
+    /// Shows the current step.
+    pub(crate) fn show(&self, words: &str) {
         self.0.set_message(words.to_owned());
     }
 
-    /// Says something that stays.
-    pub(crate) fn say(&self, words: &str) {
+    /// Prints a permanent line.
+    pub(crate) fn print(&self, words: &str) {
         if self.0.is_hidden() { eprintln!("{words}") } else { self.0.println(words) }
     }
 }
@@ -87,15 +93,14 @@ fn chosen(names: &[String]) -> Result<Vec<Fault>, String> {
     }
     let find = |name: &String| {
         let found = Fault::ALL.iter().copied().find(|fault| fault.name() == name);
-        found.ok_or_else(|| format!("`{name}` is no fault; --list names them"))
+        found.ok_or_else(|| format!("`{name}` is not a fault; --list names them"))
     };
     names.iter().map(find).collect()
 }
 
 fn list() {
-    for rung in rungs::RUNGS {
-        let suites: Vec<&str> = rung.suites.iter().map(|suite| suite.name).collect();
-        println!("rung {}  {}: {}", rung.number, rung.name, suites.join(", "));
+    for suite in rungs::SUITES {
+        println!("rung {}  {:16} {}", suite.rung, suite.name, suite.args);
     }
     for fault in Fault::ALL {
         println!("{:24} {}", fault.name(), fault.rule());
@@ -107,35 +112,32 @@ fn run(options: &Options) -> Result<bool, String> {
     if std::env::var_os(VARIABLE).is_some() {
         return Err(format!("{VARIABLE} is set: a suite must first pass without a fault"));
     }
-    let voice = Voice::new(faults.len() as u64);
-    let out = PathBuf::from("target/ladder");
+    let progress = Progress::new(faults.len() as u64);
+    let out = PathBuf::from(OUT);
     std::fs::create_dir_all(&out).map_err(|error| format!("{}: {error}", out.display()))?;
-    let mut ladder = Ladder::build(&voice, &out, options.from..=options.to)?;
+    let mut ladder = Ladder::new(&progress, options);
     let mut rows: Vec<Row> = Vec::new();
     for fault in faults {
-        let row = ladder.climb(fault)?;
-        voice.say(&report::line(&row));
-        voice.0.inc(1);
+        let row = ladder.catch(fault)?;
+        progress.print(&report::line(&row));
+        progress.0.inc(1);
         rows.push(row);
-        report::write(&out.join("report.json"), &rows, ladder.broken())?;
+        report::write(&out.join("report.json"), &rows, &ladder.broken)?;
     }
-    voice.0.finish_and_clear();
+    progress.0.finish_and_clear();
+    for (suite, why) in &ladder.broken {
+        eprintln!("{suite} fails without a fault: {why}");
+    }
+    let missed = rows.iter().filter(|row| row.catch.is_none()).count();
+    eprintln!("{} of {} faults are caught", rows.len() - missed, rows.len());
     if options.json {
-        println!("{}", report::json(&rows, ladder.broken()));
+        println!("{}", report::json(&rows, &ladder.broken));
     } else if options.markdown {
         print!("{}", report::markdown(&rows));
     } else {
         println!("{}", report::table(&rows));
     }
-    for (suite, why) in ladder.broken() {
-        eprintln!("NOT COUNTED: {suite} fails without any fault: {why}");
-    }
-    for (suite, why) in ladder.skipped() {
-        eprintln!("SKIPPED: {suite}: {why}");
-    }
-    let missed = rows.iter().filter(|row| row.catch.is_none()).count();
-    eprintln!("{} of {} faults are caught", rows.len() - missed, rows.len());
-    Ok(missed == 0 && ladder.broken().is_empty())
+    Ok(missed == 0 && ladder.broken.is_empty())
 }
 
 fn main() -> ExitCode {

@@ -1,4 +1,4 @@
-//! What the ladder found: as a line, a table, Markdown and JSON.
+//! Formats the ladder's results as a line, a table, Markdown and JSON.
 
 use std::path::Path;
 use std::time::Duration;
@@ -7,96 +7,65 @@ use comfy_table::{ContentArrangement, Table};
 use holdfast::planted::Fault;
 use serde_json::{Value, json};
 
-/// What caught a fault.
+/// The test that caught a fault.
 #[derive(Debug)]
 pub(crate) struct Catch {
     pub(crate) rung: u8,
-    pub(crate) suite: String,
+    pub(crate) suite: &'static str,
     pub(crate) test: String,
     pub(crate) why: String,
-    /// How long the suite had run.
+    /// The time from the start of the run to the failure.
     pub(crate) after: Duration,
-    /// Whether the same test failed again; `None` when it is not one test.
+    /// Whether the same test failed again; `None` if it cannot be run alone.
     pub(crate) again: Option<bool>,
 }
 
-/// One fault.
+/// The result for one fault.
 #[derive(Debug)]
 pub(crate) struct Row {
     pub(crate) fault: Fault,
     pub(crate) catch: Option<Catch>,
-    /// How long the climb took.
+    /// The time spent on this fault, including builds and baselines.
     pub(crate) took: Duration,
 }
 
 fn seconds(time: Duration) -> String {
-    format!("{:.1} s", time.as_secs_f64())
+    format!("{:.1}", time.as_secs_f64())
 }
 
-fn test_of(catch: &Catch) -> String {
-    let seen = match catch.again {
-        Some(false) => ", not the second time",
-        Some(true) | None => "",
+const HEADER: [&str; 4] = ["fault", "rung", "test", "seconds"];
+
+/// Returns a row's cells, with `quote` around names.
+fn cells(row: &Row, quote: &str) -> [String; 4] {
+    let fault = format!("{quote}{}{quote}", row.fault);
+    let Some(catch) = &row.catch else {
+        return [fault, "-".to_owned(), "NOT CAUGHT".to_owned(), seconds(row.took)];
     };
-    format!("{}: {}{seen}", catch.suite, catch.test)
+    let function = catch.test.rsplit("::").next().unwrap_or_default();
+    let test = format!("{} {quote}{function}{quote}", catch.suite);
+    [fault, catch.rung.to_string(), test, seconds(catch.after)]
 }
 
-/// One line about a fault.
+/// Formats a fault's progress line, with the start of the failure's message.
 pub(crate) fn line(row: &Row) -> String {
-    match &row.catch {
-        Some(catch) => format!(
-            "{:24} rung {} after {:>8}  {}",
-            row.fault.name(),
-            catch.rung,
-            seconds(catch.after),
-            test_of(catch)
-        ),
-        None => format!("{:24} NOT CAUGHT in {}", row.fault.name(), seconds(row.took)),
-    }
+    let [fault, rung, _, seconds] = cells(row, "");
+    let why = row.catch.as_ref().map_or("NOT CAUGHT", |catch| &catch.why);
+    format!("{fault:22} rung {rung} {seconds:>6} s  {}", short(why, 120))
 }
 
-/// A table for people.
 pub(crate) fn table(rows: &[Row]) -> Table {
     let mut table = Table::new();
     table.set_content_arrangement(ContentArrangement::Dynamic);
-    table.set_header(["fault", "rung", "caught by", "after", "what it said"]);
-    for row in rows {
-        let name = row.fault.name().to_owned();
-        table.add_row(match &row.catch {
-            Some(catch) => [
-                name,
-                catch.rung.to_string(),
-                test_of(catch),
-                seconds(catch.after),
-                short(&catch.why, 120),
-            ],
-            None => [name, "-".into(), "NOT CAUGHT".into(), seconds(row.took), String::new()],
-        });
-    }
+    table.set_header(HEADER).add_rows(rows.iter().map(|row| cells(row, "")));
     table
 }
 
-/// The same for a document.
 pub(crate) fn markdown(rows: &[Row]) -> String {
-    let mut text =
-        String::from("| fault | breaks | rung | caught by | after |\n|---|---|---|---|---|\n");
-    for row in rows {
-        let (name, rule) = (row.fault.name(), row.fault.rule());
-        text += &match &row.catch {
-            Some(catch) => format!(
-                "| `{name}` | {rule} | {} | `{}` `{}` | {} |\n",
-                catch.rung,
-                catch.suite,
-                catch.test,
-                seconds(catch.after)
-            ),
-            None => format!("| `{name}` | {rule} | none | **not caught** | |\n"),
-        };
-    }
+    let mut text = format!("| {} |\n|---|---|---|---|\n", HEADER.join(" | "));
+    text.extend(rows.iter().map(|row| format!("| {} |\n", cells(row, "`").join(" | "))));
     text
 }
 
-/// The same for programs.
 pub(crate) fn json(rows: &[Row], broken: &[(String, String)]) -> Value {
     let one = |row: &Row| {
         let catch = row.catch.as_ref().map(|catch| {

@@ -1,124 +1,70 @@
-//! The rungs as data: which suites, in which order. A rung is cheaper and blinder than the next.
+//! The suites, in the order in which the ladder climbs them.
+//!
+//! A suite is a whole test binary, so a new test module is on the ladder at once.
 
-/// How a suite is built.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+/// The way a suite is built and run.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Build {
-    /// The package's unit tests.
+    /// The library's unit tests.
     Units,
-    /// An integration test.
-    Test,
-    /// An integration test on the simulator's runtime.
+    /// The integration test of this name.
+    Test(&'static str),
+    /// The simulator's tests.
     Simulated,
     /// The partition suite, against the planted binary.
     Partition,
+    /// The partition suite, against the planted binary and an older release.
+    Mixed,
 }
 
-/// A test binary, or one module of it, named `binary::module`.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Suite {
+    pub(crate) rung: u8,
     pub(crate) name: &'static str,
     pub(crate) build: Build,
+    /// Arguments that select the suite's tests or faults, separated by spaces.
+    pub(crate) args: &'static str,
 }
 
 impl Suite {
-    /// Returns the name of the test binary.
-    pub(crate) fn binary(self) -> &'static str {
-        self.name.split_once("::").map_or(self.name, |(binary, _)| binary)
-    }
-
-    /// Returns the filter that selects the suite's tests; `None` for a whole binary.
-    pub(crate) fn filter(self) -> Option<String> {
-        self.name.split_once("::").map(|(_, module)| format!("{module}::"))
+    pub(crate) fn is_partition(self) -> bool {
+        matches!(self.build, Build::Partition | Build::Mixed)
     }
 }
 
-/// A rung.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Rung {
-    pub(crate) number: u8,
-    pub(crate) name: &'static str,
-    pub(crate) suites: &'static [Suite],
+const fn test(rung: u8, name: &'static str) -> Suite {
+    Suite { rung, name, build: Build::Test(name), args: "" }
 }
 
-const fn test(name: &'static str) -> Suite {
-    Suite { name, build: Build::Test }
+const fn partition(name: &'static str, args: &'static str) -> Suite {
+    Suite { rung: 7, name, build: Build::Partition, args }
 }
 
-/// Tests that say nothing about what a fault could break.
-pub(crate) const APART: [&str; 1] = ["tidy"];
-
-/// All rungs, from the lowest.
-pub(crate) const RUNGS: &[Rung] = &[
-    Rung {
-        number: 1,
-        name: "rules",
-        suites: &[
-            test("ledger::golden"),
-            Suite { name: "holdfast", build: Build::Units },
-            test("ledger::properties"),
-        ],
+/// Every test binary except `tidy`, which runs no product code.
+pub(crate) const SUITES: &[Suite] = &[
+    Suite { args: "--skip escrow::", ..test(1, "ledger") },
+    Suite { build: Build::Units, ..test(1, "unit") },
+    Suite { name: "escrow", args: "escrow::", ..test(2, "ledger") },
+    test(3, "storage"),
+    test(3, "node"),
+    test(3, "fuzz"),
+    Suite { build: Build::Simulated, ..test(4, "simulation") },
+    test(5, "http"),
+    test(5, "cli"),
+    test(6, "cluster"),
+    partition("re-create", "--profile thin --seconds 5 --faults none --workloads re-create"),
+    partition(
+        "freshness",
+        "--profile thin --seconds 10 --faults slow-hand-over --workloads freshness",
+    ),
+    partition("slow-network", "--profile thin --seconds 20 --faults delay-spike"),
+    Suite {
+        build: Build::Mixed,
+        ..partition("mixed", "--profile thin --seconds 20 --faults hand-over")
     },
-    Rung { number: 2, name: "escrow model", suites: &[test("ledger::escrow")] },
-    Rung {
-        number: 3,
-        name: "files",
-        suites: &[
-            test("storage::wal_crash"),
-            test("storage::wal_damage"),
-            test("storage::wal_driver"),
-            test("storage::checkpoint_cycle"),
-            test("storage::checkpoint_faults"),
-            test("storage::checkpoint_damage"),
-            test("storage::checkpoint_space"),
-            test("storage::checkpoint_power"),
-            test("storage::identity"),
-            test("cluster::formats"),
-            test("node::start"),
-            test("fuzz"),
-        ],
-    },
-    Rung {
-        number: 4,
-        name: "simulator",
-        suites: &[Suite { name: "simulation", build: Build::Simulated }],
-    },
-    Rung {
-        number: 5,
-        name: "faces",
-        suites: &[
-            test("http::contract"),
-            test("http::bad_input"),
-            test("http::serve"),
-            test("cli::client"),
-            test("node::peer_tcp"),
-            test("node::health"),
-        ],
-    },
-    Rung {
-        number: 6,
-        name: "cluster",
-        suites: &[
-            test("cluster::retry"),
-            test("cluster::stopped"),
-            test("cluster::quorum"),
-            test("cluster::restart"),
-            test("cluster::identity"),
-            test("cluster::disk"),
-            test("cluster::snapshot"),
-            test("cluster::race"),
-            test("cluster::expiry"),
-            test("cluster::handover"),
-            test("cluster::clients"),
-            test("cluster::clock"),
-            test("cluster::membership"),
-            test("cluster::recover"),
-            test("cluster::layout"),
-            test("cluster::spread"),
-        ],
-    },
-    Rung {
-        number: 7,
-        name: "partition suite",
-        suites: &[Suite { name: "holdfast-jepsen", build: Build::Partition }],
-    },
+    partition(
+        "long-faults",
+        "--profile thin --seconds 5 --faults disk-full-long --workloads last-unit",
+    ),
+    partition("partitions", "--profile fast --seconds 75"),
 ];

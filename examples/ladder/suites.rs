@@ -1,155 +1,128 @@
-//! Building the suites once, and running one of them with or without a fault.
+//! Builds a suite and runs it, with or without a fault.
 
-use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read};
 use std::os::unix::process::CommandExt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{RecvTimeoutError, sync_channel};
 use std::time::{Duration, Instant};
 
 use holdfast::planted::{Fault, VARIABLE};
 
+use crate::OUT;
 use crate::rungs::{Build, Suite};
 
-/// How long a suite may take whose time without a fault is not known yet.
-const FIRST_MAX: Duration = Duration::from_secs(900);
-/// How long a test binary may go on after its first failure, to say why.
-const LAST_WORDS: Duration = Duration::from_secs(45);
-/// The partition suite under a fault: faults go on for so long.
-const PARTITION_SECONDS: &str = "75";
-/// Lines of a suite that may wait to be read.
+/// The time that a test binary gets after its first failure, to print the reason.
+const REPORT_MAX: Duration = Duration::from_secs(45);
+/// Lines of output that may wait to be read.
 const LINES_MAX: usize = 1 << 16;
 
-/// The test binaries that were built.
-#[derive(Debug, Default)]
-pub(crate) struct Built {
-    tests: BTreeMap<(Build, String), PathBuf>,
-    /// The `holdfast` binary that carries the faults.
-    binary: Option<PathBuf>,
+/// The result of one run of a suite.
+#[derive(Debug)]
+pub(crate) enum Outcome {
+    Passed(Duration),
+    Failed(Failure),
+    /// The suite reached no verdict, for this reason.
+    Skipped(String),
 }
 
-/// How a run of a suite ended.
+/// The first failure of a run.
 #[derive(Debug)]
-pub(crate) struct Ran {
-    pub(crate) took: Duration,
-    /// The first test that failed, and what it said; `None` when all passed.
-    pub(crate) failed: Option<Failed>,
-    /// Why the suite could not judge, when it could not.
-    pub(crate) unable: Option<String>,
-}
-
-/// A failure.
-#[derive(Debug)]
-pub(crate) struct Failed {
+pub(crate) struct Failure {
+    /// The test or property. A hang or a crash has a description in parentheses instead.
     pub(crate) test: String,
     pub(crate) why: String,
     pub(crate) after: Duration,
     pub(crate) output: String,
 }
 
-fn cargo(words: &[&str], optimised: bool) -> Result<String, String> {
-    let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-    let mut command = Command::new(cargo);
-    command.args(words).arg("--message-format=json").stderr(Stdio::inherit());
-    if optimised {
-        command.args(["--config", "tests/simulation/profile.toml"]);
-    }
-    let output = command.output().map_err(|error| format!("cargo: {error}"))?;
-    if !output.status.success() {
-        return Err(format!("cargo {} failed", words.join(" ")));
-    }
-    String::from_utf8(output.stdout).map_err(|error| error.to_string())
+/// Builds each suite when it is needed, and runs it.
+pub(crate) struct Runner {
+    old_binary: Option<PathBuf>,
+    /// Only the latest build is usable: the simulator's replaces the `holdfast` executable that
+    /// other tests start, and cargo puts it back at their next build.
+    latest: Option<(Build, PathBuf)>,
 }
 
-impl Built {
-    /// Builds what these suites need.
-    pub(crate) fn new(suites: &[Suite]) -> Result<Built, String> {
-        let mut built = Built::default();
-        let needs = |build| suites.iter().any(|suite| suite.build == build);
-        if needs(Build::Units) || needs(Build::Test) || needs(Build::Partition) {
-            let words =
-                ["build", "--package", "holdfast", "--features", "planted", "--lib", "--bins"];
-            built.learn(&cargo(&[&words[..], &["--tests"]].concat(), false)?, Build::Test);
-        }
-        if needs(Build::Simulated) {
-            let words = ["build", "--package", "holdfast", "--features", "sim,planted"];
-            let words = [&words[..], &["--test", "simulation"]].concat();
-            built.learn(&cargo(&words, true)?, Build::Simulated);
-        }
-        if needs(Build::Partition) {
-            let words = ["build", "--release", "--package", "holdfast-jepsen"];
-            built.learn(&cargo(&words, false)?, Build::Partition);
-        }
-        Ok(built)
+impl Runner {
+    pub(crate) fn new(old_binary: Option<PathBuf>) -> Runner {
+        Runner { old_binary, latest: None }
     }
 
-    /// The names of the integration tests.
-    pub(crate) fn tests(&self) -> impl Iterator<Item = &str> {
-        let names = self.tests.keys().filter(|(build, _)| *build == Build::Test);
-        names.map(|(_, name)| name.as_str())
-    }
-
-    fn learn(&mut self, messages: &str, build: Build) {
-        for line in messages.lines() {
-            let Ok(message) = serde_json::from_str::<serde_json::Value>(line) else { continue };
-            let Some(path) = message["executable"].as_str().map(PathBuf::from) else { continue };
-            let name = message["target"]["name"].as_str().unwrap_or_default().to_owned();
-            let kind = message["target"]["kind"][0].as_str().unwrap_or_default();
-            let is_test = message["profile"]["test"].as_bool() == Some(true);
-            match (build, kind, is_test) {
-                (Build::Test, "bin", false) => self.binary = Some(path),
-                (Build::Test, "lib", true) => {
-                    self.tests.insert((Build::Units, name), path);
-                }
-                (Build::Test | Build::Simulated, "test", true)
-                | (Build::Partition, "bin", false) => {
-                    self.tests.insert((build, name), path);
-                }
-                (Build::Units | Build::Test | Build::Simulated | Build::Partition, _, _) => {}
+    fn build(&mut self, build: Build) -> Result<PathBuf, String> {
+        if let Some((_, path)) = self.latest.as_ref().filter(|(latest, _)| *latest == build) {
+            return Ok(path.clone());
+        }
+        let test = "test --no-run --package holdfast --features planted";
+        let path = match build {
+            Build::Units => cargo(&format!("{test} --lib"), "lib"),
+            Build::Test(name) => cargo(&format!("{test} --test {name}"), "test"),
+            Build::Simulated => {
+                let profile = "--config tests/simulation/profile.toml";
+                cargo(&format!("{test},sim --test simulation {profile}"), "test")
             }
-        }
+            Build::Partition | Build::Mixed => cargo("build --package holdfast-jepsen", "bin"),
+        }?;
+        self.latest = Some((build, path.clone()));
+        Ok(path)
     }
 
-    /// Runs a suite, only its test `only` if one is named, for at most `within`.
+    /// Runs a suite, or the tests whose names contain `only`, for at most `within`.
     pub(crate) fn run(
-        &self,
+        &mut self,
         suite: Suite,
         fault: Option<Fault>,
         only: Option<&str>,
-        within: Option<Duration>,
-    ) -> Result<Ran, String> {
-        let key = (suite.build, suite.binary().to_owned());
-        let path = self.tests.get(&key).ok_or_else(|| format!("{} was not built", suite.name))?;
-        let mut command = Command::new(path);
+        within: Duration,
+    ) -> Result<Outcome, String> {
+        if suite.build == Build::Mixed && self.old_binary.is_none() {
+            return Ok(Outcome::Skipped("it needs --old-binary".to_owned()));
+        }
+        let mut command = Command::new(self.build(suite.build)?);
         command.env("CARGO_MANIFEST_DIR", env!("CARGO_MANIFEST_DIR"));
-        command.env_remove(VARIABLE).stdin(Stdio::null());
+        command.envs(fault.map(|fault| (VARIABLE, fault.name()))).stdin(Stdio::null());
         command.stdout(Stdio::piped()).stderr(Stdio::piped()).process_group(0);
-        if let Some(fault) = fault {
-            command.env(VARIABLE, fault.name());
+        if !suite.is_partition() {
+            command.args(only.unwrap_or(suite.args).split_whitespace());
+            return watch(command, within);
         }
-        let within = within.unwrap_or(FIRST_MAX);
-        if suite.build == Build::Partition {
-            let binary = self.binary.as_deref().ok_or("the planted binary was not built")?;
-            return judge_partitions(command, binary, fault, within);
+        let out = format!("{OUT}/{}-{}", suite.name, fault.map_or("none", Fault::name));
+        command
+            .args(["run", "--quiet", "--json", "--seed", "1", "--out", &out])
+            .args(suite.args.split_whitespace());
+        if suite.build == Build::Mixed {
+            command.arg("--binary").args(&self.old_binary);
         }
-        match only {
-            Some(test) => command.args([test, "--exact"]),
-            None => command.args(suite.filter()),
-        };
-        watch(command, within)
+        let planted = cargo("build --package holdfast --features planted --bin holdfast", "bin")?;
+        command.arg("--binary").arg(planted);
+        judge_partitions(command, within)
     }
 }
 
-/// Runs a test binary to its end, or to some time after its first failure.
-fn watch(mut command: Command, within: Duration) -> Result<Ran, String> {
+/// Runs cargo and returns the executable that it built for a target of this kind.
+fn cargo(args: &str, kind: &str) -> Result<PathBuf, String> {
+    let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    command.args(args.split(' ')).args(["--quiet", "--message-format=json-render-diagnostics"]);
+    let output =
+        command.stderr(Stdio::inherit()).output().map_err(|error| format!("cargo: {error}"))?;
+    String::from_utf8_lossy(&output.stdout)
+        .lines()
+        .filter_map(|line| serde_json::from_str::<serde_json::Value>(line).ok())
+        .filter(|message| message["target"]["kind"][0] == kind)
+        .find_map(|message| message["executable"].as_str().map(PathBuf::from))
+        .filter(|_| output.status.success())
+        .ok_or_else(|| format!("`cargo {args}` failed"))
+}
+
+/// Runs a test binary to its end, or until shortly after its first failure.
+fn watch(mut command: Command, within: Duration) -> Result<Outcome, String> {
     let began = Instant::now();
     let mut child = command.spawn().map_err(|error| format!("{command:?}: {error}"))?;
     let (sender, lines) = sync_channel::<String>(LINES_MAX);
     for pipe in pipes(&mut child) {
         let sender = sender.clone();
         std::thread::spawn(move || {
-            // A test may print anything; what is not text is of no interest.
+            // A test may print bytes that are not UTF-8.
             let mut reader = BufReader::new(pipe);
             let mut bytes = Vec::new();
             while matches!(reader.read_until(b'\n', &mut bytes), Ok(read) if read > 0) {
@@ -173,7 +146,7 @@ fn watch(mut command: Command, within: Duration) -> Result<Ran, String> {
                 let failed = line.strip_prefix("test ").and_then(|l| l.strip_suffix(" ... FAILED"));
                 if let Some(test) = failed.filter(|_| first.is_none()) {
                     first = Some((test.to_owned(), began.elapsed()));
-                    until = until.min(Instant::now() + LAST_WORDS);
+                    until = until.min(Instant::now() + REPORT_MAX);
                 }
                 output.push_str(&line);
                 output.push('\n');
@@ -188,23 +161,19 @@ fn watch(mut command: Command, within: Duration) -> Result<Ran, String> {
     end(&child);
     let status = child.wait().map_err(|error| error.to_string())?;
     let took = began.elapsed();
-    let failed = match first {
-        Some((test, after)) => {
-            Some(Failed { why: why_of(&output, &test), test, after, output: output.clone() })
-        }
-        None if late => {
-            let why = format!("it hangs: not done after {} s", within.as_secs());
-            Some(Failed { test: "(hangs)".into(), why, after: took, output: output.clone() })
-        }
+    let (why, test, after) = match first {
+        Some((test, after)) => (why_of(&output, &test), test, after),
+        None if late => (format!("not done after {} s", within.as_secs()), "(hangs)".into(), took),
         None if !status.success() => {
             let why = format!("{status}; {}", last_panic(&output).unwrap_or_default());
-            Some(Failed { test: "(ends badly)".into(), why, after: took, output: output.clone() })
+            (why, "(crashes)".into(), took)
         }
-        None => None,
+        None if output.contains("running 0 tests") => {
+            return Ok(Outcome::Skipped("no test matches".to_owned()));
+        }
+        None => return Ok(Outcome::Passed(took)),
     };
-    let is_empty = failed.is_none() && !output.contains(" passed");
-    let unable = is_empty.then(|| "it ran no test".to_owned());
-    Ok(Ran { took, failed, unable })
+    Ok(Outcome::Failed(Failure { test, why, after, output }))
 }
 
 fn pipes(child: &mut Child) -> Vec<Box<dyn Read + Send>> {
@@ -213,16 +182,16 @@ fn pipes(child: &mut Child) -> Vec<Box<dyn Read + Send>> {
     out.into_iter().chain(err).collect()
 }
 
-/// Ends a suite and whatever it started: they are one process group.
+/// Kills a suite's process group, which includes the nodes that it started.
 fn end(child: &Child) {
     let group = i32::try_from(child.id()).ok().and_then(rustix::process::Pid::from_raw);
     if let Some(group) = group {
-        // It may have ended by itself.
+        // The group may have exited already.
         let _ = rustix::process::kill_process_group(group, rustix::process::Signal::KILL);
     }
 }
 
-/// What a test said: the seed, and the words of its panic.
+/// Extracts a failed test's seed and violation, or its panic message.
 fn why_of(output: &str, test: &str) -> String {
     let head = format!("---- {test} stdout ----");
     let said = output.split_once(&head).map_or(output, |(_, rest)| rest);
@@ -237,7 +206,7 @@ fn why_of(output: &str, test: &str) -> String {
     }
 }
 
-/// The words of the last panic.
+/// Extracts the message of the last panic.
 fn last_panic(output: &str) -> Option<String> {
     let at = output.rfind("panicked at ")?;
     let words = output[at..].split_once('\n')?.1;
@@ -245,25 +214,16 @@ fn last_panic(output: &str) -> Option<String> {
     Some(line.join(" "))
 }
 
-/// Runs the partition suite; only the verdict `invalid` catches anything, and only `valid` and
-/// `insufficient` pass.
-fn judge_partitions(
-    mut command: Command,
-    binary: &Path,
-    fault: Option<Fault>,
-    within: Duration,
-) -> Result<Ran, String> {
-    let name = fault.map_or("none", Fault::name);
-    let out = format!("target/ladder/partition-{name}");
-    command.args(["run", "--profile", "fast", "--seconds", PARTITION_SECONDS, "--seed", "4"]);
-    command.args(["--quiet", "--json", "--out", &out, "--binary"]).arg(binary);
+/// Runs the partition suite. `invalid` fails. `valid` passes, and so does `insufficient`, because
+/// these short runs may miss their profile's minimum of operations or faults.
+fn judge_partitions(mut command: Command, within: Duration) -> Result<Outcome, String> {
     let began = Instant::now();
     let mut child = command.spawn().map_err(|error| format!("{command:?}: {error}"))?;
     let mut readers = Vec::new();
     for mut pipe in pipes(&mut child) {
         readers.push(std::thread::spawn(move || {
             let mut bytes = Vec::new();
-            // What was read before an error is kept.
+            // After an error, the bytes read so far remain.
             let _ = pipe.read_to_end(&mut bytes);
             String::from_utf8_lossy(&bytes).into_owned()
         }));
@@ -280,19 +240,18 @@ fn judge_partitions(
     };
     let output: String = readers.into_iter().filter_map(|reader| reader.join().ok()).collect();
     let took = began.elapsed();
-    let told = serde_json::from_str::<serde_json::Value>(&output).unwrap_or_default();
-    let ran = |failed, unable| Ok(Ran { took, failed, unable });
-    match status.code() {
-        Some(0 | 3) => ran(None, None),
+    // The verdict is on stdout, and stderr follows it in `output`.
+    let mut values = serde_json::Deserializer::from_str(&output).into_iter::<serde_json::Value>();
+    let verdict = values.next().and_then(Result::ok).unwrap_or_default();
+    Ok(match status.code() {
+        Some(0 | 3) => Outcome::Passed(took),
         Some(1) => {
-            let broken = told["properties"].as_array().into_iter().flatten().find(|property| {
-                property["violations"].as_array().is_some_and(|all| !all.is_empty())
-            });
-            let test = broken.and_then(|it| it["name"].as_str()).unwrap_or("verdict").to_owned();
-            let first = broken.map(|it| it["violations"][0].to_string()).unwrap_or_default();
-            let why = format!("seed 4: invalid; {first}");
-            ran(Some(Failed { test, why, after: took, output }), None)
+            let mut properties = verdict["report"]["properties"].as_object().into_iter().flatten();
+            let broken = properties.find(|(_, it)| it["violations"].as_u64() > Some(0));
+            let test = broken.map_or("verdict", |(name, _)| name).to_owned();
+            let why = broken.map(|(_, it)| it["examples"][0].to_string()).unwrap_or_default();
+            Outcome::Failed(Failure { test, why, after: took, output })
         }
-        _ => ran(None, Some(format!("{status}: {}", output.lines().last().unwrap_or_default()))),
-    }
+        _ => Outcome::Skipped(format!("{status}: {}", output.lines().last().unwrap_or_default())),
+    })
 }

@@ -89,7 +89,7 @@ async fn hand_over(world: &Arc<World>, history: &History) -> Result<(), String> 
     let mut rng = stream(world.plan.seed, 56);
     let mut moved = 0;
     for _ in 0..HANDOVERS * 10 {
-        runtime::sleep(Duration::from_millis(rng.random_range(100..300))).await;
+        runtime::sleep(Duration::from_millis(rng.random_range(50..150))).await;
         let old = leader(world).await?;
         let new = (old + rng.random_range(1..NODES)) % NODES;
         let order = Ask {

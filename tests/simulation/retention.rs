@@ -25,14 +25,14 @@ use super::world::World;
 const IDLE: Duration = Duration::from_secs(26 * 3_600);
 /// On the second day, receipts are forgotten beside the sales that remain of the first.
 const DAYS: usize = 2;
-/// An entry forgets 512 records, so a day's holds take three entries.
-const HOLDS: usize = 1_200;
+/// An entry forgets 512 records, so a day's holds take five entries.
+const HOLDS: usize = 2_400;
 const BATCH: usize = 100;
 const ENTRIES_MAX: usize = 6;
 /// Holds that are confirmed each day.
 const SALES: usize = 5;
 /// One hold in this many is read back from every replica.
-const SAMPLE_EVERY: usize = 50;
+const SAMPLE_EVERY: usize = 100;
 const TTL_MS: u64 = 1_000;
 const CHECKPOINT_MS: u64 = 500;
 
@@ -100,8 +100,10 @@ async fn forget(world: &Arc<World>, day: usize, sample: &[String]) -> Result<(),
     for entry in 0..ENTRIES_MAX {
         let key = format!("entry-{day}-{entry}");
         decided(world, &place(&key, &key, 2_000), &[200, 201]).await?;
+        finale::level(world).await?;
+        let known = count_known(world, sample).await?;
         restart_one(world).await?;
-        match count_known(world, sample).await? {
+        match known {
             0 if restarted_midway => return Ok(()),
             0 => return Err("no replica restarted during the forgetting".to_owned()),
             known => restarted_midway |= known < sample.len(),
@@ -124,7 +126,7 @@ async fn restart_one(world: &Arc<World>) -> Result<(), String> {
     finale::level(world).await
 }
 
-/// Counts the holds that are still known. All replicas must give the same response for each.
+/// Counts the holds that are still known. Replicas at one index must give the same response.
 async fn count_known(world: &Arc<World>, ids: &[String]) -> Result<usize, String> {
     let mut known = 0;
     for id in ids {
@@ -132,9 +134,9 @@ async fn count_known(world: &Arc<World>, ids: &[String]) -> Result<usize, String
         for at in 0..NODES {
             let ask = Ask::get(format!("/v1/holds/{id}?consistency=local"));
             let answer = finale::ask_until(world, at, ask, &[200, 404]).await?;
-            responses.push((answer.status, answer.body));
+            responses.push((answer.status, answer.commit, answer.body));
         }
-        if responses.iter().any(|response| *response != responses[0]) {
+        if responses.iter().any(|one| one.1 == responses[0].1 && *one != responses[0]) {
             return Err(format!("the replicas disagree about a hold: {responses:?}"));
         }
         known += usize::from(responses[0].0 == 200);

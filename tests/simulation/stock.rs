@@ -6,7 +6,7 @@
 //!
 //! - each bucket: received + accepted = available + held + sold + written off + sent;
 //! - each pair: S ≥ R ≥ A, and each of the three only grows;
-//! - each item: the buckets and stock in transit sum to the total, and held + sold do not exceed it.
+//! - each item: buckets and stock in transit sum to the total, and held + sold do not exceed it.
 
 use std::collections::BTreeMap;
 
