@@ -225,11 +225,15 @@ impl Group {
     ///
     /// A message if this node does not lead or no quorum responds by `deadline`.
     pub async fn read_index(&self, deadline: Instant) -> Result<(), String> {
-        let policy =
-            if planted(Fault::LeaseRead) { ReadPolicy::LeaseRead } else { ReadPolicy::ReadIndex };
-        // Boxed because this large, rarely used future would otherwise enlarge every request's
-        // future.
-        let asked = Box::pin(self.raft.ensure_linearizable(policy));
+        if planted(Fault::LeaseRead)
+            && let Some(acked) = self.leadership().and_then(|leadership| leadership.acked)
+            && runtime::now()
+                < acked + Duration::from_millis(self.raft.config().election_timeout_max)
+        {
+            return Ok(());
+        }
+        // Boxed so that this large, rarely used future does not enlarge every request's future.
+        let asked = Box::pin(self.raft.ensure_linearizable(ReadPolicy::ReadIndex));
         match runtime::timeout_at(deadline, asked).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(error)) => Err(error.to_string()),
