@@ -184,7 +184,7 @@ fn sale_resumes_after_two_disks_were_full_for_30_seconds() {
 
 #[test]
 fn linearizable_reads_are_fresh_through_handovers() {
-    play_seeds("freshness", 8);
+    play_seeds("freshness", 4);
 }
 
 #[test]

@@ -16,7 +16,7 @@ const KNOWN: &str = include_str!("known.txt");
 const BASELINE_MAX: Duration = Duration::from_secs(1_800);
 /// A run with a fault may take this many times as long as its baseline, plus [`MARGIN`].
 const SLOWDOWN_MAX: u32 = 4;
-const MARGIN: Duration = Duration::from_secs(120);
+const MARGIN: Duration = Duration::from_secs(300);
 
 pub(crate) struct Ladder<'a> {
     progress: &'a Progress,

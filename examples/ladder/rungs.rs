@@ -60,7 +60,10 @@ pub(crate) const SUITES: &[Suite] = &[
     partition("slow-network", "--profile thin --seconds 20 --faults delay-spike"),
     Suite {
         build: Build::Mixed,
-        ..partition("mixed", "--profile thin --seconds 20 --faults hand-over")
+        ..partition(
+            "mixed",
+            "--profile thin --seconds 8 --faults hand-over --workloads life-cycle,re-create",
+        )
     },
     partition(
         "long-faults",

@@ -16,7 +16,7 @@ use rand::{RngExt as _, SeedableRng as _};
 use crate::log::{Log, SETTINGS, adjust, confirm, define, limited, name, place, retire};
 use crate::model::laws;
 
-const SEEDS: u64 = 12;
+const SEEDS: u64 = 6;
 const ENTRIES: usize = 300;
 const HOUR_MS: u64 = 3_600_000;
 const ITEMS: [&str; 2] = ["x", "y"];

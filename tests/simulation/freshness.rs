@@ -7,9 +7,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-use futures_util::future::{try_join_all, try_join3};
+use futures_util::future::{join, try_join_all, try_join3};
 use holdfast::api::Availability;
 use holdfast::runtime;
+use holdfast::shard::Role;
 use rand::RngExt as _;
 use serde_json::json;
 
@@ -24,6 +25,8 @@ use super::world::World;
 const HANDOVERS: u32 = 6;
 /// Short, so that the writer finds a new leader while the old one still has its lease.
 const DEADLINE_MS: u64 = 30;
+/// The wait for a successor to stand, or to win.
+const ELECTION_MAX: Duration = Duration::from_millis(20);
 /// A run with fewer writes, or fewer reads on any node, proves too little.
 const OPERATIONS_MIN: u64 = 30;
 
@@ -83,8 +86,7 @@ async fn read(world: &Arc<World>, history: &History, at: usize) -> Result<(), St
     if reads < OPERATIONS_MIN { Err(format!("n{node} served only {reads} reads")) } else { Ok(()) }
 }
 
-/// Moves the leadership. Often the link back from the successor stalls, so that the old leader
-/// learns of the election late.
+/// Moves the leadership until enough handovers have succeeded.
 async fn hand_over(world: &Arc<World>, history: &History) -> Result<(), String> {
     let mut rng = stream(world.plan.seed, 56);
     let mut moved = 0;
@@ -96,14 +98,12 @@ async fn hand_over(world: &Arc<World>, history: &History) -> Result<(), String> 
             body: Some(json!({"node": new + 1})),
             ..Ask::new("POST", "/admin/v1/shards/0/leader")
         };
-        let (stalls, after_us) = (rng.random_ratio(2, 3), rng.random_range(0..1_000));
-        let stall = async {
-            runtime::sleep(Duration::from_micros(after_us)).await;
-            world.cut_link(new, old, stalls);
-            runtime::sleep(Duration::from_millis(150)).await;
-            world.cut_link(new, old, false);
-        };
-        futures_util::future::join(world.carry_out(old, order), stall).await;
+        if rng.random_ratio(2, 3) {
+            join(world.carry_out(old, order), hide_election(world, old, new)).await;
+        } else {
+            world.call(old, order).await;
+            runtime::sleep(ELECTION_MAX).await;
+        }
         moved += u32::from(world.leads(new) > 0);
         if moved == HANDOVERS {
             history.is_over.store(true, Relaxed);
@@ -111,4 +111,19 @@ async fn hand_over(world: &Arc<World>, history: &History) -> Result<(), String> 
         }
     }
     Err(format!("only {moved} handovers succeeded"))
+}
+
+/// Stalls the links to the old leader once its successor stands, so that it learns of the election
+/// late. An earlier stall would only delay the handover.
+async fn hide_election(world: &World, old: usize, new: usize) {
+    let follows = || world.status(new).is_some_and(|node| node.shards[0].role == Role::Follower);
+    let deadline = runtime::now() + ELECTION_MAX;
+    while follows() && runtime::now() < deadline {
+        // Half the shortest delay of a packet.
+        runtime::sleep(Duration::from_micros(50)).await;
+    }
+    let stall = |on| (1..NODES).for_each(|step| world.cut_link((old + step) % NODES, old, on));
+    stall(true);
+    runtime::sleep(Duration::from_millis(150)).await;
+    stall(false);
 }

@@ -45,7 +45,7 @@ pub(super) fn scene(seed: u64, trace: Trace) -> Verdict {
         decided(&world, &create, &[201]).await?;
         let (mut ids, mut sales) = (BTreeSet::new(), Vec::new());
         for day in 0..DAYS {
-            let holds = place_all(&world, &mut ids).await?;
+            let holds = place_all(&world, day, &mut ids).await?;
             for id in &holds[..SALES] {
                 let confirm = Ask::post(format!("/v1/holds/{id}/confirm"), "pay", json!({}));
                 decided(&world, &confirm, &[200]).await?;
@@ -60,16 +60,21 @@ pub(super) fn scene(seed: u64, trace: Trace) -> Verdict {
                 return Err("a sale was forgotten with its receipts".to_owned());
             }
         }
-        place_all(&world, &mut ids).await.map(drop)
+        place_all(&world, DAYS, &mut ids).await.map(drop)
     })
 }
 
 /// Places the same keys every day. Each must make a new hold whose id is not yet in `ids`.
-async fn place_all(world: &Arc<World>, ids: &mut BTreeSet<String>) -> Result<Vec<String>, String> {
+async fn place_all(
+    world: &Arc<World>,
+    day: usize,
+    ids: &mut BTreeSet<String>,
+) -> Result<Vec<String>, String> {
+    // A sale keeps its placement's key, so the holds that will be sold need new keys.
+    let key = |n: usize| if n < SALES { format!("sale-{day}-{n}") } else { format!("k{n}") };
     let mut holds = Vec::new();
     for first in (0..HOLDS).step_by(BATCH) {
-        let one =
-            |n| json!({"op": "place", "key": format!("k{n}"), "item": "daily", "quantity": 1});
+        let one = |n| json!({"op": "place", "key": key(n), "item": "daily", "quantity": 1});
         let operations: Vec<_> = (first..first + BATCH).map(one).collect();
         let body = Some(json!({ "operations": operations }));
         let answer =
