@@ -92,6 +92,8 @@ faults! {
     EarlyFormat "early-format" "5: entries use a newer format before the cluster is upgraded",
     LateAnswer "late-answer" "6: a peer's late response is matched to the next request",
     DeletesHeld "deletes-held" "5: an item is deleted although it has open holds",
+    StaleLayout "stale-layout" "8: a buyer waits for stock at the bucket of a deleted item",
+    UpgradeMissed "upgrade-missed" "3: a leader applies a new command under the old schema's rules",
 }
 
 impl fmt::Display for Fault {

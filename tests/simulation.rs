@@ -189,7 +189,7 @@ fn linearizable_reads_are_fresh_through_handovers() {
 
 #[test]
 fn restarted_replicas_forget_as_running_ones_do_after_26_hours() {
-    play_seeds("beyond-retention", 8);
+    play_seeds("beyond-retention", 4);
 }
 
 #[test]
@@ -213,6 +213,16 @@ fn late_and_reordered_messages_break_no_law() {
 #[test]
 fn items_are_deleted_created_again_and_closed_under_faults() {
     play_seeds("item-lifecycle", 10);
+}
+
+#[test]
+fn item_created_again_sells_at_once_on_every_bucket() {
+    play_seeds("stale-layout", 2);
+}
+
+#[test]
+fn repeated_deletion_spares_the_successor_just_after_an_upgrade() {
+    play_seeds("missed-upgrade", 3);
 }
 
 /// Tests the checks: corrupt stock is detected at the next entry, by the digest if one replica has

@@ -9,9 +9,11 @@ use futures_util::future::{BoxFuture, join_all};
 use tokio::sync::watch;
 
 use crate::duties::{Comparison, Maintenance, MaintenanceConfig};
-use crate::ledger::{NodeId, ShardId};
+use crate::ledger::{Command, NodeId, ShardId};
 use crate::membership::{Coordinator, Reconciler};
 use crate::peer::Network;
+use crate::planted::{Fault, planted};
+use crate::raft::PackedCommand;
 use crate::routing::{
     MemberSpec, Positioned, Routed, Router, ShardGroups, is_misrouted, no_such_shard,
 };
@@ -120,8 +122,18 @@ impl Service {
         questions: Vec<(Question, Consistency)>,
         deadline: Instant,
     ) -> Vec<Reply> {
-        if self.router.shard(shard).is_none() {
+        let Some(handle) = self.router.shard(shard) else {
             return vec![no_such_shard(); questions.len()];
+        };
+        // The sender of a conditional deletion has checked that the cluster writes its version.
+        // This node may lag, and under the older rules a successor would reuse the revision.
+        for (question, _) in &questions {
+            if let Question::Command(PackedCommand::Other(command)) = question
+                && matches!(**command, Command::DeleteBegin(_))
+                && !planted(Fault::UpgradeMissed)
+            {
+                handle.write_as(command.since());
+            }
         }
         let address = |(question, consistency)| Addressed { shard, question, consistency };
         let mut questions: Vec<_> = questions.into_iter().map(address).collect();

@@ -10,8 +10,9 @@ use futures_util::future::join_all;
 
 use super::exchange::StockExchange;
 use super::waiters::WaiterNotice;
-use crate::ledger::{Answer, BucketRef, Refusal, ShardId, home_shard};
-use crate::routing::{Routed, SpreadLayout, is_dry};
+use crate::ledger::{Answer, BucketRef, NameRef, Refusal, ShardId, home_shard};
+use crate::planted::{Fault, planted};
+use crate::routing::{Routed, is_dry};
 use crate::runtime::{self, Instant};
 use crate::shard::{Addressed, Outcome, Question, Reply, time_between};
 
@@ -61,17 +62,18 @@ impl StockExchange {
         let Some(place) = command.placing() else { return last };
         let (arrived, shard) = (runtime::now(), asked.shard);
         let (name, quantity, scope) = (place.name, place.quantity, place.key_scope());
-        let owned =
-            |layout: &Arc<SpreadLayout>| layout.owner(scope).filter(|one| one.shard == shard);
         // This shard owns the buyer, so a layout that disagrees is stale.
-        let mut layout = self.router.directory.named(name).filter(|layout| owned(layout).is_some());
-        if layout.is_none() {
+        let locate = || {
+            let layout = self.router.directory.named(name)?;
+            let owner = layout.owner(scope).filter(|owner| owner.shard == shard)?;
+            Some((layout.bucket(owner.bucket), layout))
+        };
+        let mut found = locate();
+        if found.is_none() {
             self.router.learn(name, deadline).await;
-            layout = self.router.directory.named(name);
+            found = locate();
         }
-        let Some(layout) = layout else { return last };
-        let Some(owner) = owned(&layout) else { return last };
-        let bucket = layout.bucket(owner.bucket);
+        let Some((mut bucket, mut layout)) = found else { return last };
         // A close deadline shortens the wait.
         let left = time_between(arrived, deadline).saturating_sub(REPLY_MARGIN);
         let until = arrived + self.waiters.limits.wait_max.min(left);
@@ -80,6 +82,17 @@ impl StockExchange {
             if let Some(notice) = self.cached_verdict(shard, bucket) {
                 self.meter.waited(true);
                 return self.final_reply(&asked, last, notice, deadline).await;
+            }
+            // The layout may be that of a deleted item of this name. A pull for its bucket would
+            // end at once, and this loop would spin.
+            if !self.is_current(shard, name, bucket) && !planted(Fault::StaleLayout) {
+                self.router.learn(name, deadline).await;
+                match locate() {
+                    Some(found) if self.is_current(shard, name, found.0) => {
+                        (bucket, layout) = found
+                    }
+                    Some(_) | None => return last,
+                }
             }
             let Some(mut wait) = self.waiters.wait(bucket, quantity, since, arrived) else {
                 return last;
@@ -117,6 +130,11 @@ impl StockExchange {
             Some(notice) => self.final_reply(&asked, last, notice, deadline).await,
             None => last,
         }
+    }
+
+    fn is_current(&self, shard: ShardId, name: NameRef<'_>, bucket: BucketRef) -> bool {
+        let handle = self.router.shard(shard);
+        handle.is_some_and(|handle| handle.replica.read().ledger.is_bucket_of(name, bucket))
     }
 
     /// Returns whether a placement's item is known to have several buckets.

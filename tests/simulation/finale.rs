@@ -72,7 +72,7 @@ pub(super) async fn decided(
 }
 
 /// Returns an item name whose home is this shard.
-fn probe_of(world: &World, shard: u16) -> String {
+pub(super) fn probe_of(world: &World, shard: u16) -> String {
     let name = |n: u32| format!("probe-{n}");
     let home = |item: String| {
         let name = ItemName { tenant: "default".to_owned(), item };

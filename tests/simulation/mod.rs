@@ -20,6 +20,7 @@ pub(crate) mod machine;
 pub(crate) mod nemesis;
 pub(crate) mod operators;
 pub(crate) mod plan;
+pub(crate) mod recreation;
 pub(crate) mod retention;
 pub(crate) mod scale;
 pub(crate) mod shrink;

@@ -127,7 +127,11 @@ async fn restart_one(world: &Arc<World>) -> Result<(), String> {
         _ => world.stop_in_order(at).await,
     };
     world.start(at);
-    decided(world, &Ask::get("/v1/items/daily?consistency=linearizable"), &[200]).await?;
+    // Batches are not retried, so every node must reach the leader again.
+    for at in 0..NODES {
+        finale::ask_until(world, at, Ask::get("/v1/items/daily?consistency=linearizable"), &[200])
+            .await?;
+    }
     finale::level(world).await
 }
 

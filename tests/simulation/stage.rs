@@ -27,7 +27,7 @@ use super::world::World;
 pub(crate) type Scene = fn(u64, Trace) -> Verdict;
 
 /// Every scene by its name.
-pub(crate) const SCENES: [(&str, Scene); 13] = [
+pub(crate) const SCENES: [(&str, Scene); 15] = [
     ("retry-after-exhaustion", retry_after_exhaustion),
     ("stopped-leader", stopped_leader),
     ("attempt-after-its-void", attempt_after_its_void),
@@ -41,6 +41,8 @@ pub(crate) const SCENES: [(&str, Scene); 13] = [
     ("long-faults", super::long_faults::scene),
     ("slow-links", super::slow_links::scene),
     ("item-lifecycle", super::lifecycle::scene),
+    ("stale-layout", super::recreation::stale_layout),
+    ("missed-upgrade", super::recreation::missed_upgrade),
 ];
 
 /// Plays a scene by its name.

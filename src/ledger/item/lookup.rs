@@ -15,6 +15,11 @@ impl Ledger {
         Some((*key, self.items.get(key)?))
     }
 
+    /// Returns whether `bucket` belongs to the item that now has this name on this shard.
+    pub(crate) fn is_bucket_of(&self, name: NameRef<'_>, bucket: BucketRef) -> bool {
+        self.named(name).is_some_and(|(key, _)| key == (bucket.home, bucket.item))
+    }
+
     /// Returns the item of this name on this shard.
     pub(in crate::ledger) fn item_named(
         &self,

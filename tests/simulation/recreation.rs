@@ -1,0 +1,105 @@
+//! An item is deleted and created again while a shard's leader has outdated knowledge.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::{join, join_all};
+use holdfast::api::Hold;
+use holdfast::ledger::SchemaVersion;
+use holdfast::runtime;
+use serde_json::json;
+
+use super::call::{Ask, Told};
+use super::finale::{ask_until, decided, probe_of};
+use super::judge::parsed;
+use super::plan::{NODES, Plan};
+use super::stage::{play_plan, until};
+use super::trace::Trace;
+use super::verdict::Verdict;
+use super::world::World;
+
+const ROUNDS: usize = 8;
+const BUYERS: usize = 9;
+
+/// Buyers reach the empty buckets of a new item while their leaders still cache the layout of its
+/// deleted predecessor. The buckets must pull stock for them all the same.
+pub(super) fn stale_layout(seed: u64, trace: Trace) -> Verdict {
+    play_plan(Plan::bare(seed, 3, Vec::new()), trace, async |world: Arc<World>| {
+        spread_leaders(&world).await?;
+        let path = "/v1/items/again";
+        for round in 0..ROUNDS {
+            let create = Ask::put(path, json!({"total": 600, "buckets": 3}));
+            world.carry_out(round % NODES, create).await;
+            let place = |buyer: usize| {
+                let body = json!({"quantity": 20, "buyer": format!("b{buyer}")});
+                world.carry_out(buyer % NODES, Ask::post(format!("{path}/holds"), "k", body))
+            };
+            for told in join_all((0..BUYERS).map(place)).await {
+                let hold: Hold = match &told {
+                    Told::Answer(answer) if answer.status == 201 => parsed(answer)?,
+                    Told::Answer(_) | Told::Refused | Told::Lost => {
+                        return Err(format!("a new item does not sell: {told:?}"));
+                    }
+                };
+                let release = Ask::post(format!("/v1/holds/{}/release", hold.id), "r", json!({}));
+                decided(&world, &release, &[200]).await?;
+            }
+            decided(&world, &Ask::new("DELETE", path), &[200]).await?;
+        }
+        Ok(())
+    })
+}
+
+/// The leader of shard 1 misses the upgrade that makes revisions unique. A conditional deletion
+/// that another node forwards to it twice must still spare the item's successor.
+pub(super) fn missed_upgrade(seed: u64, trace: Trace) -> Verdict {
+    let version = SchemaVersion::DELETE_AT_REVISION;
+    let plan = Plan { schema: version.0 - 1, ..Plan::bare(seed, 2, Vec::new()) };
+    play_plan(plan, trace, async |world: Arc<World>| {
+        spread_leaders(&world).await?;
+        let last_log = || world.status(0).map(|node| node.shards[0].last_log);
+        let before = last_log();
+        let delete_twice = async {
+            // The upgrade first polls every node, so the link is cut only when its entry appears.
+            wait_for(|| last_log() > before).await?;
+            world.cut_link(0, 1, true);
+            let knows = |at| world.status(at).is_some_and(|node| node.schema.active >= version);
+            wait_for(|| knows(2)).await?;
+            let path = format!("/v1/items/{}", probe_of(&world, 1));
+            let delete = Ask { if_match: Some(1), ..Ask::new("DELETE", &path) };
+            ask_until(&world, 2, delete.clone(), &[200]).await?;
+            if knows(1) {
+                return Err("the upgrade reached the leader of shard 1".to_owned());
+            }
+            ask_until(&world, 2, Ask::put(path, json!({"total": 10})), &[201]).await?;
+            match ask_until(&world, 2, delete, &[200, 412]).await?.status {
+                412 => Ok(()),
+                _ => Err("a repeated deletion took the item's successor".to_owned()),
+            }
+        };
+        join(world.carry_out(0, Ask::new("POST", "/admin/v1/cluster/upgrade")), delete_twice)
+            .await
+            .1
+    })
+}
+
+/// Makes each machine the leader of the shard with its index.
+async fn spread_leaders(world: &Arc<World>) -> Result<(), String> {
+    for shard in 0..world.plan.shards {
+        let order = Ask::new("POST", format!("/admin/v1/shards/{shard}/leader"));
+        until(world, &Ask { body: Some(json!({"node": shard + 1})), ..order }, 200).await?;
+    }
+    runtime::sleep(Duration::from_millis(300)).await;
+    Ok(())
+}
+
+/// Polls more often than a packet can travel, for a second at most.
+async fn wait_for(condition: impl Fn() -> bool) -> Result<(), String> {
+    for _ in 0..20_000 {
+        if condition() {
+            return Ok(());
+        }
+        runtime::sleep(Duration::from_micros(50)).await;
+    }
+    Err("the upgrade does not proceed".to_owned())
+}
