@@ -55,7 +55,7 @@ pub(crate) const SUITES: &[Suite] = &[
     partition("re-create", "--profile thin --seconds 5 --faults none --workloads re-create"),
     partition(
         "freshness",
-        "--profile thin --seconds 10 --faults slow-hand-over --workloads freshness",
+        "--profile thin --seconds 20 --faults slow-hand-over --workloads freshness",
     ),
     partition("slow-network", "--profile thin --seconds 20 --faults delay-spike"),
     Suite {
