@@ -12,6 +12,7 @@ use super::key::hashes::SlotHasher;
 use super::page::digest::DigestSum;
 use super::page::dirty::DirtyPages;
 use super::page::{NAME_BYTES, PageId};
+use super::totals::RunningTotals;
 use super::{BucketRef, EntryBudget, LogIndex, Prefetched, Settings, ShardId, UnixMs};
 
 #[derive(Debug)]
@@ -25,6 +26,7 @@ pub(super) struct Bookkeeping {
     pub(super) index: LogIndex,
     pub(super) pages: DirtyPages,
     pub(super) digest: DigestSum,
+    pub(super) totals: RunningTotals,
     /// Buckets by the earliest deadline of a live hold.
     pub(super) due: BTreeSet<(u64, BucketRef)>,
     /// Buckets by the time at which their oldest records reach the end of their retention.
@@ -69,6 +71,7 @@ impl Bookkeeping {
             index: LogIndex(0),
             pages: DirtyPages::new(),
             digest: DigestSum::default(),
+            totals: RunningTotals::default(),
             due: BTreeSet::new(),
             forget: BTreeSet::new(),
             unsettled: BTreeSet::new(),

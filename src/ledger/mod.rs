@@ -39,6 +39,7 @@ mod schema;
 mod slot;
 #[cfg(test)]
 mod tests;
+mod totals;
 mod v4_fields;
 mod validate;
 
@@ -211,28 +212,6 @@ impl Ledger {
     /// Returns the digest: the wrapping sum of the 128-bit hashes of all records.
     pub fn digest(&self) -> u128 {
         self.books.digest.sum()
-    }
-
-    /// Returns counts for metrics, at a cost that does not grow with the number of holds.
-    pub fn figures(&self) -> Figures {
-        let mut figures = Figures {
-            items: self.names.len() as u64,
-            expired: self.books.expired,
-            pages_dirty: self.books.pages.dirty_count(),
-            ..Figures::default()
-        };
-        for bucket in self.buckets.values() {
-            let add = |sum: &mut u64, units: u64| *sum = sum.saturating_add(units);
-            add(&mut figures.holds_held, bucket.counts.held);
-            add(&mut figures.holds_sold, bucket.counts.sold);
-            add(&mut figures.holds_ended, bucket.counts.ended);
-            add(&mut figures.units_held, bucket.stock.held);
-            add(&mut figures.units_sold, bucket.stock.sold);
-            add(&mut figures.units_available, bucket.stock.available);
-        }
-        let broken = self.items.values().filter(|item| item.record.invariant_broken);
-        figures.invariant_broken = broken.count() as u64;
-        figures
     }
 
     /// Adds `units` to an item's first local bucket without accounting for them. Tests use this to

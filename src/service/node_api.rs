@@ -21,8 +21,8 @@ pub trait NodeApi: Send + Sync + 'static {
     /// Returns the status of the node and its shards.
     fn status(&self) -> NodeStatus;
 
-    /// Returns the ids of the node's shards. Prefer this to [`NodeApi::status`], which walks every
-    /// bucket under the ledger's lock.
+    /// Returns the ids of the node's shards. Prefer this to [`NodeApi::status`], which collects
+    /// every metric.
     fn shards(&self) -> Vec<ShardId> {
         self.status().shards.iter().map(|shard| shard.shard).collect()
     }

@@ -18,9 +18,12 @@ use super::limits::ShardLimits;
 use super::meter::{LaneLimits, Meter};
 use super::pending_calls::ShardSender;
 use super::status::{DigestStatus, ShardStatus};
-use crate::ledger::{NodeId, PauseReason, SchemaVersion, ShardId, UnixMs};
+use crate::ledger::{LogIndex, NodeId, PauseReason, SchemaVersion, ShardId, UnixMs};
 use crate::raft::{Group, Replica};
-use crate::runtime;
+use crate::runtime::{self, Instant};
+
+/// The longest time for which the status reuses the size of the page databases.
+const SIZE_AGE_MAX: Duration = Duration::from_millis(250);
 
 /// A shared handle to an open shard.
 #[derive(Debug, Clone)]
@@ -35,6 +38,8 @@ pub struct ShardHandle {
     digests: Arc<Mutex<DigestStatus>>,
     pub(super) heartbeat: Duration,
     preference: Arc<Preference>,
+    /// The time, checkpoint and result of the last measurement of the page databases.
+    measured: Arc<Mutex<Option<(Instant, LogIndex, u64)>>>,
 }
 
 /// A shard's preferred leader, and the number of handovers from this node to it.
@@ -89,6 +94,7 @@ pub(super) fn assemble(
         digests: Arc::default(),
         heartbeat: limits.heartbeat,
         preference: Arc::default(),
+        measured: Arc::default(),
     };
     (handle, Batcher::new(group, gate, limits, clock), receiver)
 }
@@ -164,12 +170,27 @@ impl ShardHandle {
         self.replica.read().time()
     }
 
-    /// Returns the shard's status.
+    /// Returns the size of the page databases. Measuring lists directories, so it is cached.
+    fn checkpoint_bytes(&self, checkpoint: LogIndex) -> u64 {
+        let (now, last) = (runtime::now(), *self.measured.lock());
+        if let Some((at, index, bytes)) = last
+            && index == checkpoint
+            && now < at + SIZE_AGE_MAX
+        {
+            return bytes;
+        }
+        let bytes = self.group.checkpoints().bytes_on_disk().map_or(0, |[a, b]| a + b);
+        *self.measured.lock() = Some((now, checkpoint, bytes));
+        bytes
+    }
+
+    /// Returns the shard's status, at a cost that does not grow with the ledger.
     pub fn status(&self) -> ShardStatus {
         let state = self.group.state();
         let checkpoints = self.group.checkpoints();
         let checkpoint = checkpoints.current().and_then(|(_, header)| header.state.position);
-        let bytes = checkpoints.bytes_on_disk().map(|[a, b]| a + b).unwrap_or_default();
+        let checkpoint = checkpoint.map(|at| at.index).unwrap_or_default();
+        let bytes = self.checkpoint_bytes(checkpoint);
         let read = self.replica.read();
         // A leader counts as paused until it has applied its whole log.
         let paused = match self.fence.may_answer(read.applied) {
@@ -201,7 +222,7 @@ impl ShardHandle {
             digest: format!("{:032x}", read.ledger.digest()),
             figures: read.ledger.figures(),
             traffic: self.meter.traffic(),
-            checkpoint: checkpoint.map(|at| at.index).unwrap_or_default(),
+            checkpoint,
             checkpoint_age_ms: self.replica.checkpoint_age().map(millis),
             checkpoint_bytes: bytes,
             checkpoint_failures,

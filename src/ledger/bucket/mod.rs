@@ -25,6 +25,7 @@ use super::slot::buyer_counts::BuyerShare;
 use super::slot::chunk::chunk_of;
 use super::slot::segment::segment_of;
 use super::slot::{HoldSlot, chunk};
+use super::totals::TotalsShare;
 use super::{BucketRef, RegionOrdinal};
 use crate::planted::{Fault, planted};
 
@@ -110,6 +111,7 @@ pub(super) struct Bucket {
     pub(super) forget_at: Option<u64>,
     /// The hash currently included in the digest.
     pub(super) digest_share: u128,
+    pub(super) totals_share: TotalsShare,
     /// Whether the current entry has made a change.
     pub(super) touched: bool,
     /// Whether a record may have a key in quotes. Only saves lookups.

@@ -212,6 +212,7 @@ impl Bucket {
     fn erase(&mut self, books: &mut Bookkeeping) {
         self.touch(books);
         books.digest.replace(self.digest_share, 0);
+        books.totals.remove_bucket(self);
         let mut pages: Vec<u16> = self.pairs.keys().map(|peer| peer / PAIRS_PER_PAGE).collect();
         pages.dedup();
         for page in pages {

@@ -48,6 +48,7 @@ impl Ledger {
             books.digest.replace(std::mem::replace(&mut bucket.digest_share, hash), hash);
             let item_key = (key.home, key.item);
             let Some(item) = items.get(&item_key) else { continue };
+            books.totals.count_bucket(bucket, &item.record.name.tenant, books.now);
             // `fault` is not stored, so clear it to match a replica that loads from pages.
             let holds = is_conserved(bucket, item);
             bucket.fault = false;
@@ -60,6 +61,7 @@ impl Ledger {
             let Ledger { items, books, .. } = self;
             let Some(item) = items.get_mut(&key) else { continue };
             item.touched = false;
+            books.totals.count_item(key, item);
             let name = PageId::of_item(PageKind::Item, key, 0);
             let hash = books.hash(name, |out| value::encode(&item.record, out));
             books.digest.replace(std::mem::replace(&mut item.digest_share, hash), hash);
@@ -75,5 +77,6 @@ impl Ledger {
         let hash = self.books.hash(PageId::META, |out| value::encode(&meta, out));
         self.books.digest.replace(old, hash);
         self.meta_digest_share = hash;
+        debug_assert!(self.totals_are_exact(), "a bucket changed without `touch`");
     }
 }

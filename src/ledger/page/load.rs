@@ -279,6 +279,7 @@ impl PageLoader {
             ledger.schedule_forgetting(key);
         }
         ledger.books.swept = 0;
+        ledger.load_totals();
         ledger.expect_next_entry();
         Ok(self.ledger)
     }

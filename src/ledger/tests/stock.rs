@@ -20,6 +20,10 @@ fn a_broken_law_pauses_the_item_in_that_entry_and_nothing_stops() {
     let database = whole(&mut shard.ledger);
     let back = loaded(&database, settings()).expect("a known broken law loads");
     assert_eq!(back.digest(), shard.ledger.digest());
+    assert_eq!(
+        back.figures(),
+        Figures { pages_dirty: back.figures().pages_dirty, ..shard.ledger.figures() }
+    );
     // Resuming does not end the pause while the equation is broken, here and in the loaded ledger.
     let open = Command::SetMode(SetMode { name: name(), mode: Mode::Open });
     let batch = Batch { stamp: UnixMs(1_003), commands: vec![open, place("b", "k3", 1)] };
