@@ -79,6 +79,7 @@ scripts: $(PYTHON_BIN)/pytest node_modules/.package-lock.json ## lint and type-c
 	$(PYTHON_BIN)/mypy
 	npx eslint .
 	npx tsc --project clients/typescript --noEmit
+	npx tsc --project src/http/dashboard
 
 clients: $(PYTHON_BIN)/pytest node_modules/.package-lock.json ## run the three clients' shared cases on a real cluster
 	$(CARGO) build --workspace --bins --example client_driver

@@ -8,6 +8,7 @@ export default defineConfig(
   { ignores: ["target/"] },
   js.configs.recommended,
   { files: ["**/*.mjs"], languageOptions: { globals: globals.node } },
+  { files: ["src/**/*.js", "tests/**/*.js"], languageOptions: { globals: globals.browser } },
   {
     files: ["clients/**/*.ts"],
     extends: [typescript.configs.recommendedTypeChecked],

@@ -34,6 +34,12 @@ impl WallClock {
     }
 }
 
+/// Returns the machine's Unix time in ns, for traces.
+pub(crate) fn unix_ns() -> u64 {
+    let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
+    u64::try_from(since.unwrap_or_default().as_nanos()).unwrap_or(u64::MAX)
+}
+
 /// Returns Unix time in ms. The simulator counts virtual time from a fixed date.
 fn base_ms() -> u64 {
     #[cfg(feature = "sim")]

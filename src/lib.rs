@@ -58,6 +58,7 @@
 //! | [`routing`] | finds a request's shard and forwards it to the leader |
 //! | [`shard`] | one Raft group's gate, batcher and leadership fence |
 //! | [`raft`] | the adapter to openraft |
+//! | `trace` | OpenTelemetry traces of sampled requests |
 //! | [`storage`], [`peer`], [`client`] | log and checkpoints; node connections; client library |
 //! | [`clock`] | the wall clock |
 //! | [`ledger`] | the deterministic state machine: items, holds and buckets |
@@ -90,4 +91,5 @@ pub mod service;
 pub mod shard;
 pub mod steward;
 pub mod storage;
+mod trace;
 pub mod transfer;

@@ -34,6 +34,7 @@ const FLOORS: &[(&str, u8)] = &[
     ("routing", 5),
     ("shard", 4),
     ("raft", 3),
+    ("trace", 3),
     ("storage", 2),
     ("peer", 2),
     ("client", 2),

@@ -1,5 +1,6 @@
 //! `holdfast demo`: starts a local cluster and runs a small sale with a failover.
 
+mod live;
 mod report;
 mod sale;
 
@@ -16,6 +17,7 @@ use sale::DemoSale;
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   holdfast demo                    # runs until Ctrl-C, so that you can try it with curl
+  holdfast demo --live             # keeps selling, for the dashboard in your browser
   holdfast demo --http-port 8101   # on ports 8101 to 8103
   holdfast demo --once --json      # for scripts: sells, audits, exits 0
 
@@ -27,6 +29,9 @@ pub(super) struct Demo {
     /// Exit after the sale and its audit.
     #[arg(long)]
     once: bool,
+    /// After the audit, keep a paced sale going for the dashboard, and kill a leader now and then.
+    #[arg(long, conflicts_with = "once")]
+    live: bool,
     /// Keep the data in this directory. Default: a temporary directory, removed on exit.
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
@@ -95,7 +100,12 @@ impl Demo {
             return cluster.stop().await;
         }
         console.message(&hints(&cluster.urls()[0], &outcome.item));
-        let why = serve::stop_signal().await?;
+        let hint = if self.live { "a sale is running" } else { "--live keeps a sale running" };
+        console.message(&format!("\nDashboard: {} ({hint})", cluster.urls()[0]));
+        let why = tokio::select! {
+            why = serve::stop_signal() => why?,
+            failed = live::run(&client, &mut cluster, global, kill), if self.live => return failed,
+        };
         console.message(&format!("{why}: stopping"));
         cluster.stop().await
     }

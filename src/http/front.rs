@@ -1,8 +1,8 @@
 //! The router and the steps of every request: read the body, call the handler, turn a failure into
 //! a problem, and record metrics.
 
-use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, OnceLock};
 
 use axum::extract::Request;
 use axum::response::Response;
@@ -21,11 +21,14 @@ use super::{Limits, holds};
 use crate::api::{self, ProblemKind};
 use crate::runtime;
 use crate::service::NodeApi;
+use crate::trace::{Recorder, TraceParent, TracedCall, Tracer};
 
 /// The state that all requests to one node share.
 pub struct Front {
     pub(crate) node: Arc<dyn NodeApi>,
     pub(crate) limits: Limits,
+    /// Set at startup if `trace.endpoint` is configured.
+    pub(crate) tracer: OnceLock<Tracer>,
     pub(crate) counts: HttpCounters,
     pub(crate) lifecycle: Lifecycle,
     /// Caches that [`SchemaVersion::WIDE_NAMES`] is active.
@@ -47,7 +50,14 @@ pub fn router(front: &Arc<Front>) -> Router {
         let front = front.clone();
         let handler = on(route.filter(), move |request: Request| {
             let front = front.clone();
-            async move { front.run(*route, request).await }
+            async move {
+                if let Some(tracer) = front.tracer.get()
+                    && let Some(parent) = tracer.admit(request.headers())
+                {
+                    return Box::pin(front.run_traced(*route, request, tracer, parent)).await;
+                }
+                front.run(*route, request).await
+            }
         });
         if *route == Route::BatchHolds {
             // Some clients percent-encode the colon.
@@ -100,6 +110,7 @@ impl Front {
         Arc::new(Front {
             node,
             limits,
+            tracer: OnceLock::new(),
             counts: HttpCounters::new(),
             lifecycle: Lifecycle::default(),
             wide_names: AtomicBool::new(false),
@@ -109,6 +120,21 @@ impl Front {
     /// Returns the connections of the node, which its HTTP threads share.
     pub fn connections(&self) -> crate::http::Connections {
         self.counts.connections.clone()
+    }
+
+    /// Handles a sampled request, and queues its trace.
+    async fn run_traced(
+        &self,
+        route: Route,
+        request: Request,
+        tracer: &Tracer,
+        parent: TraceParent,
+    ) -> Response {
+        let began_unix_ns = crate::clock::unix_ns();
+        let (response, timings) = Recorder::record(Box::pin(self.run(route, request))).await;
+        let (method, route, status) = (route.method(), route.path(), response.status().as_u16());
+        tracer.submit(TracedCall { parent, method, route, status, began_unix_ns, timings });
+        response
     }
 
     /// Handles one request.

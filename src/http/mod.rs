@@ -13,6 +13,7 @@
 mod admin;
 mod backend;
 mod batch;
+mod dashboard;
 mod front;
 mod health;
 mod holds;

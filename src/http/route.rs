@@ -9,12 +9,12 @@ use futures_util::future::BoxFuture;
 use super::admin::{self, bootstrap, nodes};
 use super::front::Front;
 use super::holds::{self, HoldAction, receipts};
-use super::items::{self, adjustments, audit, layout, operation, stock, transfers};
+use super::items::{self, adjustments, audit, layout, operation, overview, stock, transfers};
 use super::openapi::route_doc::RouteDoc;
 use super::problem::pages;
 use super::request::HttpCall;
 use super::response::HandlerResult;
-use super::{batch, health, metrics, openapi};
+use super::{batch, dashboard, health, metrics, openapi};
 use crate::ledger::{Mode, OperationKind};
 
 macro_rules! routes {
@@ -122,11 +122,12 @@ routes! {
     Livez GET "/livez" livez => health::livez;
     Readyz GET "/readyz" readyz => health::readyz;
     Metrics GET "/metrics" metrics => metrics::read;
-    Index GET "/" index => pages::root;
+    Index GET "/" index => dashboard::root;
     ProblemIndex GET "/problems/" list_problems => pages::index;
     ProblemPage GET "/problems/{slug}" read_problem => pages::read;
     OpenApi GET "/openapi.json" openapi => openapi::read;
     ListAdjustments GET "/v1/items/{item}/adjustments" list_adjustments => adjustments::list;
+    ListStock GET "/v1/stock" list_stock => overview::list;
 }
 
 impl Route {

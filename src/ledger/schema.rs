@@ -44,6 +44,8 @@ impl SchemaVersion {
     pub const BUYER_REQUIRED: SchemaVersion = SchemaVersion(4);
     /// The first in which a deletion may depend on a revision.
     pub const DELETE_AT_REVISION: SchemaVersion = SchemaVersion(4);
+    /// Leaders return the timings of traced requests.
+    pub(crate) const TRACED_FORWARD: SchemaVersion = SchemaVersion(5);
     /// The first with commands in envelopes.
     pub(crate) const ENVELOPES: SchemaVersion = SchemaVersion(5);
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 
-use super::forward::forward;
+use super::forward::{forward, forward_traced};
 use super::replies::{
     PartialReplies, Routed, is_dry, is_misrouted, is_moving, no_such_shard, select,
 };
@@ -12,6 +12,7 @@ use super::router::Router;
 use crate::ledger::{Command, PauseReason, ShardId};
 use crate::runtime::{self, Instant};
 use crate::shard::{Addressed, Consistency, Hop, Outcome, Question, Reply};
+use crate::trace::Recorder;
 
 /// The period after startup in which requests wait for a leader. The peer port opens late, and
 /// elections follow.
@@ -89,6 +90,7 @@ impl Router {
             return Routed::all(Outcome::Overloaded, count);
         };
         let Ok(replies) = sent.answers.await else { return Routed::all(Outcome::Unknown, count) };
+        sent.call.record_spans(&replies);
         let question_at = |at: usize| sent.call.questions[at].clone();
         Routed {
             dry: select(&replies, is_dry, question_at),
@@ -127,7 +129,16 @@ impl Router {
         handle.meter.forwarded(count);
         let questions: Vec<_> =
             questions.into_iter().map(|one| (one.question, one.consistency)).collect();
-        let replies = forward(&link, shard, &questions, deadline).await;
+        let replies = match Recorder::current() {
+            None => forward(&link, shard, &questions, deadline).await,
+            Some(recorder) => {
+                let (began, schema) = (runtime::now(), handle.replica.schema.version());
+                let (replies, timings) =
+                    Box::pin(forward_traced(&link, shard, &questions, deadline, schema)).await;
+                recorder.hop(leader.node, shard, began, timings);
+                replies
+            }
+        };
         let misrouted = select(&replies, is_misrouted, |at| {
             let (question, consistency) = questions[at].clone();
             Addressed { shard, question, consistency }
@@ -140,7 +151,9 @@ impl Router {
         let Some(sent) = self.pending_calls().send(vec![asked], deadline) else {
             return Reply::bare(Outcome::Overloaded);
         };
-        sent.answers.await.unwrap_or_default().pop().unwrap_or_else(Reply::unknown)
+        let mut replies = sent.answers.await.unwrap_or_default();
+        sent.call.record_spans(&replies);
+        replies.pop().unwrap_or_else(Reply::unknown)
     }
 
     /// Submits an internal command to a shard on this node, without forwarding.

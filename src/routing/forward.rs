@@ -6,16 +6,20 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::codec;
-use crate::ledger::{PauseReason, ShardId};
+use crate::ledger::{PauseReason, SchemaVersion, ShardId};
 use crate::peer::{Link, PeerError};
 use crate::runtime::{self, Instant};
 use crate::shard::{Consistency, Outcome, Question, Reply, millis, time_between};
+use crate::trace::SpanTimings;
 
 /// The frame kind of forwarded questions.
 pub const FORWARD_FRAME: u16 = 32;
+/// As [`FORWARD_FRAME`], but the leader's timings follow its replies.
+pub(crate) const TRACED_FORWARD_FRAME: u16 = 48;
 
 /// A request to the leader of a shard, as it travels between nodes.
 #[derive(Debug, Serialize, Deserialize)]
@@ -45,20 +49,52 @@ pub(crate) async fn forward(
     questions: &[(Question, Consistency)],
     deadline: Instant,
 ) -> Vec<Reply> {
-    let count = questions.len();
-    let all = |outcome: Outcome| vec![Reply::bare(outcome); count];
-    let Some(body) = ShardEnvelope::encode(shard, questions, deadline) else {
-        return all(Outcome::Overloaded);
-    };
-    match link.send(FORWARD_FRAME, body, deadline).await {
-        Ok(bytes) => match codec::decode::<Vec<Reply>>(&bytes) {
-            Ok(replies) if replies.len() == count => replies,
-            Ok(_) | Err(_) => all(Outcome::Unknown),
-        },
+    one_for_each(exchange(link, FORWARD_FRAME, shard, questions, deadline).await, questions.len())
+}
+
+/// As [`forward`], with the leader's timings if every member can return them. An older build would
+/// refuse the frame, which the caller would see as a lost quorum.
+pub(super) async fn forward_traced(
+    link: &Link,
+    shard: ShardId,
+    questions: &[(Question, Consistency)],
+    deadline: Instant,
+    schema: SchemaVersion,
+) -> (Vec<Reply>, SpanTimings) {
+    if schema < SchemaVersion::TRACED_FORWARD {
+        return (forward(link, shard, questions, deadline).await, SpanTimings::default());
+    }
+    let (result, timings) =
+        match exchange(link, TRACED_FORWARD_FRAME, shard, questions, deadline).await {
+            Ok((replies, timings)) => (Ok(replies), timings),
+            Err(outcome) => (Err(outcome), SpanTimings::default()),
+        };
+    (one_for_each(result, questions.len()), timings)
+}
+
+/// Sends one frame and decodes its response. A failure is the outcome of every question.
+async fn exchange<T: DeserializeOwned>(
+    link: &Link,
+    kind: u16,
+    shard: ShardId,
+    questions: &[(Question, Consistency)],
+    deadline: Instant,
+) -> Result<T, Outcome> {
+    let body = ShardEnvelope::encode(shard, questions, deadline).ok_or(Outcome::Overloaded)?;
+    match link.send(kind, body, deadline).await {
+        Ok(bytes) => codec::decode(&bytes).or(Err(Outcome::Unknown)),
         Err(error) => {
             tracing::debug!(%error, "a forwarded question was not answered");
-            all(failure_outcome(&error))
+            Err(failure_outcome(&error))
         }
+    }
+}
+
+fn one_for_each(result: Result<Vec<Reply>, Outcome>, count: usize) -> Vec<Reply> {
+    match result {
+        Ok(replies) if replies.len() == count => replies,
+        Ok(_) => vec![Reply::unknown(); count],
+        Err(outcome) => vec![Reply::bare(outcome); count],
     }
 }
 

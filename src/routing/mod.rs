@@ -17,7 +17,7 @@ pub(crate) use bucket_rpc::{
 pub use bucket_rpc::{Rank, TransferRequest};
 pub(crate) use directory::{SpreadLayout, item_of};
 pub use forward::FORWARD_FRAME;
-pub(crate) use forward::ShardEnvelope;
+pub(crate) use forward::{ShardEnvelope, TRACED_FORWARD_FRAME};
 pub use leader_preference::LeaderPreference;
 pub use member::{MemberSpec, uuid_bytes, uuid_hex};
 pub(crate) use replies::{Positioned, Routed, ShardGroups, is_dry, is_misrouted, no_such_shard};

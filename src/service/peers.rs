@@ -11,9 +11,11 @@ use crate::membership::MEMBER_RPC_FRAME;
 use crate::peer::{Conversation, ReplyTo};
 use crate::routing::{
     BUCKET_RPC_FRAME, BucketRequest, BucketResponse, FORWARD_FRAME, ShardEnvelope,
+    TRACED_FORWARD_FRAME,
 };
 use crate::runtime;
 use crate::shard::{Consistency, Question};
+use crate::trace::Recorder;
 
 /// The maximum number of questions in one frame.
 const QUESTIONS_MAX: usize = 1024;
@@ -34,7 +36,7 @@ impl Conversation for ForwardConversation {
     fn frame(&mut self, kind: u16, body: Bytes, reply_to: ReplyTo) {
         let service = Arc::clone(&self.service);
         match kind {
-            FORWARD_FRAME => serve_forwarded(service, &body, reply_to),
+            FORWARD_FRAME | TRACED_FORWARD_FRAME => serve_forwarded(service, kind, &body, reply_to),
             BUCKET_RPC_FRAME => serve_bucket_rpc(service, &body, reply_to),
             MEMBER_RPC_FRAME => serve_member_rpc(service, &body, reply_to),
             _ => reply_to.refuse("this connection carries forwarded questions only"),
@@ -42,7 +44,7 @@ impl Conversation for ForwardConversation {
     }
 }
 
-fn serve_forwarded(service: Arc<Service>, body: &Bytes, reply_to: ReplyTo) {
+fn serve_forwarded(service: Arc<Service>, kind: u16, body: &Bytes, reply_to: ReplyTo) {
     let call: ShardEnvelope<Vec<(Question, Consistency)>> = match codec::decode(body) {
         Ok(call) => call,
         Err(error) => return reply_to.refuse(error.to_string()),
@@ -52,7 +54,12 @@ fn serve_forwarded(service: Arc<Service>, body: &Bytes, reply_to: ReplyTo) {
     }
     runtime::spawn(async move {
         let deadline = call.deadline();
-        respond(reply_to, &service.answer_forwarded(call.shard, call.request, deadline).await);
+        let answer = || service.answer_forwarded(call.shard, call.request, deadline);
+        if kind == TRACED_FORWARD_FRAME {
+            respond(reply_to, &Recorder::record(Box::pin(answer())).await);
+        } else {
+            respond(reply_to, &answer().await);
+        }
     });
 }
 

@@ -4,15 +4,16 @@
 //! unknown. Both threads change the stage by compare-and-swap, so a caller that abandons a queued
 //! question knows that it will never be proposed.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use tokio::sync::mpsc;
 
 use super::question::{Consistency, Question, Reply};
 use crate::ledger::{PlaceRef, Query, ShardId};
 use crate::raft::PackedCommand;
-use crate::runtime::Instant;
+use crate::runtime::{self, Instant};
+use crate::trace::{Recorder, SpanStage};
 
 /// The progress of a question.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -92,6 +93,37 @@ pub(crate) struct ShardCall {
     /// The call's slot and its generation.
     pub(crate) slot: (u32, u32),
     pub(crate) sent_at: Instant,
+    pub(super) trace: Option<Box<CallTrace>>,
+}
+
+/// The state of a traced call.
+#[derive(Debug)]
+pub(super) struct CallTrace {
+    recorder: Arc<Recorder>,
+    /// The position of the first proposed question, and the time of its proposal.
+    proposed: OnceLock<(usize, Instant)>,
+}
+
+impl CallTrace {
+    /// Returns `None` unless the running request is traced.
+    pub(super) fn begin() -> Option<Box<CallTrace>> {
+        Some(Box::new(CallTrace { recorder: Recorder::current()?, proposed: OnceLock::new() }))
+    }
+}
+
+impl ShardCall {
+    /// Records the spans of a call that has just been answered, if it is traced.
+    pub(crate) fn record_spans(&self, replies: &[Reply]) {
+        let Some(CallTrace { recorder, proposed }) = self.trace.as_deref() else { return };
+        let (proposed, now) = (proposed.get().copied(), runtime::now());
+        let (position, waited_until) = proposed.unwrap_or((0, now));
+        let shard = self.questions[position].shard;
+        recorder.span(SpanStage::Waiting, shard, self.sent_at, waited_until);
+        if proposed.is_some() {
+            let entry = replies.get(position).and_then(|reply| reply.commit.as_deref().copied());
+            recorder.span(SpanStage::Commit(entry), shard, waited_until, now);
+        }
+    }
 }
 
 /// A reference to one question of a call.
@@ -160,7 +192,13 @@ impl QueuedQuestion {
     /// Marks the question as proposed. Returns `false` if it was abandoned and must not be
     /// proposed.
     pub(crate) fn propose(&self) -> bool {
-        self.advance(QuestionStage::Queued, QuestionStage::Proposed)
+        let is_proposed = self.advance(QuestionStage::Queued, QuestionStage::Proposed);
+        if let Some(trace) = &self.call.trace
+            && is_proposed
+        {
+            trace.proposed.get_or_init(|| (self.at(), runtime::now()));
+        }
+        is_proposed
     }
 
     /// Marks the question as joined. Returns `false` if it was abandoned.

@@ -13,8 +13,8 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 
 use super::call::{
-    Addressed, CallBatch, GateLane, Inbox, QuestionStage, QuestionStages, QueuedQuestion,
-    ReplyAddress, ShardCall,
+    Addressed, CallBatch, CallTrace, GateLane, Inbox, QuestionStage, QuestionStages,
+    QueuedQuestion, ReplyAddress, ShardCall,
 };
 use super::deadline::time_between;
 use super::meter::{LaneLimits, Meter};
@@ -129,7 +129,8 @@ impl PendingCalls {
         let (answer, answers) = oneshot::channel();
         let mut slots = self.slots.lock();
         let slot = slots.reserve()?;
-        let call = Arc::new(ShardCall { questions, stages, inbox, slot, sent_at });
+        let trace = CallTrace::begin();
+        let call = Arc::new(ShardCall { questions, stages, inbox, slot, sent_at, trace });
         let replies = std::iter::repeat_with(|| None).take(count).collect();
         let waiting =
             PendingCall { until, call: Arc::clone(&call), replies, missing: count, answer };
@@ -440,6 +441,7 @@ mod tests {
                     inbox: Inbox { sender: mpsc::channel(1).0 },
                     slot,
                     sent_at: now,
+                    trace: None,
                 });
                 let until = now + Duration::from_secs(after);
                 let waiting = PendingCall { until, call, replies: vec![None], missing: 1, answer };

@@ -15,6 +15,7 @@ use crate::planted::{Fault, planted};
 use crate::routing::{Routed, is_dry};
 use crate::runtime::{self, Instant};
 use crate::shard::{Addressed, Outcome, Question, Reply, time_between};
+use crate::trace::{Recorder, SpanStage};
 
 /// A wait ends this long before the deadline, so that the reply arrives in time.
 const REPLY_MARGIN: Duration = Duration::from_millis(30);
@@ -100,7 +101,12 @@ impl StockExchange {
             if wait.begins_pull {
                 runtime::spawn(Arc::clone(self).pull_for(shard, Arc::clone(&layout), bucket));
             }
-            match runtime::timeout_at(until, wait.notice()).await {
+            let traced = Recorder::current().map(|recorder| (recorder, runtime::now()));
+            let notice = runtime::timeout_at(until, wait.notice()).await;
+            if let Some((recorder, began)) = traced {
+                recorder.span(SpanStage::WaitingForStock, shard, began, runtime::now());
+            }
+            match notice {
                 Ok(Some(WaiterNotice::Retry)) => {
                     last = self.router.submit(asked.clone(), deadline).await;
                     if !is_dry(&last) {

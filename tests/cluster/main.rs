@@ -10,4 +10,5 @@ mod layout;
 mod monitoring;
 mod race;
 mod retry;
+mod stock;
 mod total;

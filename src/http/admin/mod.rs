@@ -21,7 +21,8 @@ pub(crate) async fn cluster(front: &Front, call: &HttpCall) -> HandlerResult {
     response::ok(&view(&status))
 }
 
-fn view(status: &NodeStatus) -> api::Cluster {
+/// Returns how many more nodes may fail before some shard loses its quorum.
+pub(super) fn failures_tolerated(status: &NodeStatus) -> u64 {
     let tolerated = |shard: &ShardStatus| match shard.leader {
         Some(_) if shard.failed.is_none() => {
             let alive = shard.voters.iter().filter(|voter| answers(status, **voter)).count();
@@ -29,7 +30,10 @@ fn view(status: &NodeStatus) -> api::Cluster {
         }
         Some(_) | None => 0,
     };
-    let failures_tolerated = status.shards.iter().map(tolerated).min().unwrap_or(0);
+    status.shards.iter().map(tolerated).min().unwrap_or(0) as u64
+}
+
+fn view(status: &NodeStatus) -> api::Cluster {
     api::Cluster {
         cluster_id: status.cluster_id.clone(),
         node: status.node.0,
@@ -38,7 +42,7 @@ fn view(status: &NodeStatus) -> api::Cluster {
         data_dir: status.data_dir.clone(),
         nodes: status.members.iter().map(|member| node(member, status)).collect(),
         shards: status.shards.iter().map(shard).collect(),
-        failures_tolerated: u64::try_from(failures_tolerated).unwrap_or(u64::MAX),
+        failures_tolerated: failures_tolerated(status),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         schema: api::Schema { active: status.schema.active.0, reads: range(status.schema.reads) },
         disk: disk(&status.log),
@@ -80,9 +84,10 @@ fn disk(log: &LogStatus) -> api::NodeDisk {
     }
 }
 
-/// Returns whether a node has responded in the last few seconds. True for the local node.
+/// Returns whether a node has responded recently and has not been silent since.
 fn answers(status: &NodeStatus, node: NodeId) -> bool {
-    node == status.node || status.clocks.offset_ms.iter().any(|(other, _)| *other == node)
+    let responded = status.clocks.offset_ms.iter().any(|(other, _)| *other == node);
+    node == status.node || (responded && !status.clocks.silent.contains(&node))
 }
 
 fn node(member: &MemberSpec, status: &NodeStatus) -> api::Node {

@@ -6,6 +6,7 @@ pub(super) mod conditions;
 pub(super) mod layout;
 mod multi_step;
 pub(super) mod operation;
+pub(super) mod overview;
 mod region_change;
 pub(super) mod spread;
 pub(super) mod stock;

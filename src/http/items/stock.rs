@@ -47,7 +47,7 @@ pub(crate) async fn availability(front: &Front, call: &HttpCall) -> HandlerResul
     Ok(response::json(StatusCode::OK, &answer, &home_origin))
 }
 
-fn sum_stock(
+pub(super) fn sum_stock(
     item: String,
     home: Availability,
     read: &[(ShardId, Availability)],

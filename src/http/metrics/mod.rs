@@ -14,6 +14,7 @@ use prometheus_client::encoding::prometheus_text;
 
 use self::counters::{DURATION_BOUNDS_MICROS, HttpCounters, STATUSES};
 use self::families::Scrape;
+use super::admin::failures_tolerated;
 use super::front::Front;
 use super::health;
 use super::problem::HttpError;
@@ -24,6 +25,7 @@ use crate::api::ProblemKind;
 use crate::ledger::PauseReason;
 use crate::service::{LogStatus, NodeStatus};
 use crate::shard::{Histogram, Role, ShardStatus};
+use crate::trace::TraceCounters;
 use crate::transfer::StockTraffic;
 
 /// `GET /metrics`
@@ -35,6 +37,8 @@ pub(crate) async fn read(front: &Front, call: &HttpCall) -> HandlerResult {
     node_metrics(&mut scrape, &status);
     log_metrics(&mut scrape, &status.log, front.node.log_sync_seconds());
     transfer_metrics(&mut scrape, &status.stock);
+    let traces = front.tracer.get().map(|tracer| tracer.counters.clone());
+    trace_metrics(&mut scrape, &traces.unwrap_or_default());
     scrape.each(&status.shards, |scrape, shard| {
         scrape.labelled(&[("shard", &shard.shard.to_string())], |scrape| {
             replica_metrics(scrape, shard);
@@ -90,6 +94,8 @@ fn node_metrics(m: &mut Scrape, status: &NodeStatus) {
         m.gauge("node_info", "Always 1; the labels identify the node", 1);
     });
     m.flag("ready", "Whether /readyz reports ready", health::reasons(status).is_empty());
+    let help = "Nodes that may still fail before a shard loses its quorum";
+    m.gauge("failures_tolerated", help, failures_tolerated(status));
     m.millis("uptime_seconds", "Time since the node started", status.uptime_ms);
     m.flag("stopped", "Whether the node has stopped serving its cluster", status.stopped.is_some());
     m.flag("abstains", "Whether the node declines to be elected", status.abstains.is_some());
@@ -103,6 +109,17 @@ fn node_metrics(m: &mut Scrape, status: &NodeStatus) {
             m.float("clock_offset_seconds", "A peer's clock minus this node's", *ms as f64 / 1e3);
         });
     });
+}
+
+fn trace_metrics(m: &mut Scrape, traces: &TraceCounters) {
+    let TraceCounters { exported, over_rate, queue_full, export_failed } = traces;
+    m.counter("traces_exported", "Traces sent to the collector", exported.load(Ordering::Relaxed));
+    for (reason, count) in [("rate", over_rate), ("queue", queue_full), ("export", export_failed)] {
+        let count = count.load(Ordering::Relaxed);
+        m.labelled(&[("reason", reason)], |m| {
+            m.counter("traces_dropped", "Sampled requests without an exported trace", count);
+        });
+    }
 }
 
 fn log_metrics(m: &mut Scrape, log: &LogStatus, syncs: Option<Histogram>) {

@@ -7,10 +7,12 @@ use utoipa::openapi::path::Parameter;
 use utoipa::openapi::schema::{Object, Type};
 
 use super::parameter::{
-    consistency, cursor, dry_run, id, integer, item_in_query, one_of, query, text, unicode_name,
+    consistency, cursor, dry_run, id, integer, item_in_query, limit, one_of, query, text,
+    unicode_name,
 };
 use super::route_doc::RouteDoc;
 use crate::api::{self, ProblemKind as K};
+use crate::http::items::overview::StockList;
 
 const PROPAGATING: &str = "Applied on the home shard; still propagating to the other shards.";
 const NOT_MODIFIED: &str = "The ETag matches If-None-Match.";
@@ -128,6 +130,17 @@ pub(crate) fn list_sold_out() -> RouteDoc {
         .with(cursor())
         .returns::<api::SoldOut>(200, "A page.")
         .returns_text(304, NOT_MODIFIED)
+}
+
+pub(crate) fn list_stock() -> RouteDoc {
+    let order = "`name` by default. `busy` lists the items whose holds changed most recently, on \
+                 one page and without `cursor` or `prefix`.";
+    RouteDoc::read("items", "Lists items with their stock, from this node's replicas")
+        .with(limit())
+        .with(cursor())
+        .with(query("prefix", unicode_name(), "Filters by the beginning of the name."))
+        .with(query("order", one_of(&["name", "busy"]), order))
+        .returns::<StockList>(200, "A page.")
 }
 
 pub(crate) fn place_hold() -> RouteDoc {
@@ -321,7 +334,8 @@ pub(crate) fn metrics() -> RouteDoc {
 }
 
 pub(crate) fn index() -> RouteDoc {
-    RouteDoc::new("node", "Lists the entry points").returns::<api::Index>(200, "Their paths.")
+    RouteDoc::new("node", "Lists the entry points; a browser gets the dashboard instead")
+        .returns::<api::Index>(200, "Their paths.")
 }
 
 pub(crate) fn list_problems() -> RouteDoc {

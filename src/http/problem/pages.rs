@@ -11,7 +11,7 @@ use crate::http::front::Front;
 use crate::http::request::HttpCall;
 use crate::http::response::{self, HandlerResult};
 
-/// `GET /`
+/// `GET /`, for programs.
 pub(crate) async fn root(_: &Front, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
     let index = api::Index {

@@ -26,10 +26,10 @@ pub(crate) enum NameRule {
 }
 
 impl NameRule {
-    /// Returns the rule of a field or parameter. A `cursor` is the name of an item.
+    /// Returns the rule of a field or parameter. A `cursor` or `prefix` is an item's name.
     pub(crate) fn of(field: &str) -> NameRule {
         match field {
-            "item" | "buyer" | "cursor" => NameRule::Unicode,
+            "item" | "buyer" | "cursor" | "prefix" => NameRule::Unicode,
             "key" => NameRule::Key,
             _ => NameRule::Plain,
         }

@@ -2,6 +2,7 @@
 //!
 //! A hold reads as expired exactly when its units read as available.
 
+use std::collections::BTreeSet;
 use std::ops::Bound;
 
 use crate::ledger::bucket::escrow::in_transit;
@@ -13,7 +14,7 @@ use crate::ledger::record::{HoldRecord, RecordStatus};
 use crate::ledger::{
     Audit, Availability, BucketAudit, BucketId, BucketStock, CountMismatch, Found, HoldId,
     HoldState, ItemName, KeyScope, Ledger, Mode, NameRef, PauseReason, Query, Receipt, Recount,
-    SoldOutItem, UnixMs,
+    ShardId, SoldOutItem, UnixMs,
 };
 
 /// After this many holds, a recount stops at the end of the current slot.
@@ -49,7 +50,9 @@ impl Ledger {
             Query::Items { tenant, after, limit } => {
                 self.find_items(tenant, after.as_deref(), *limit)
             }
-            Query::Availability(name) => self.find_availability(named(name)?),
+            Query::Availability(name) => {
+                Found::Availability(Box::new(self.availability(named(name)?)))
+            }
             Query::Audit(name) => self.find_audit(named(name)?, AuditSource::Records),
             Query::Sums(name) => self.find_audit(named(name)?, AuditSource::SlotSums),
             Query::Recount { name, from } => Found::Recount(self.recount(named(name)?.0, *from)),
@@ -120,7 +123,38 @@ impl Ledger {
         Found::Items(items.take(bounded(limit)).collect())
     }
 
-    fn find_availability(&self, (key, item): (ItemKey, &StoredItem)) -> Found {
+    /// Returns up to `limit` names of items at home here that begin with `prefix`, in order.
+    pub(crate) fn names_at_home(
+        &self,
+        tenant: &str,
+        prefix: &str,
+        after: Option<&str>,
+        limit: usize,
+    ) -> Vec<String> {
+        let first = prefix.max(after.unwrap_or_default());
+        self.names
+            .range(ItemName { tenant: tenant.to_owned(), item: first.to_owned() }..)
+            .take_while(|(name, _)| name.tenant == tenant && name.item.starts_with(prefix))
+            .filter(|(name, key)| key.0 == self.books.shard && after != Some(name.item.as_str()))
+            .map(|(name, _)| name.item.clone())
+            .take(limit)
+            .collect()
+    }
+
+    /// Returns an item's stock on this shard, and the other shards that have buckets of it.
+    pub(crate) fn stock_here(
+        &self,
+        name: NameRef<'_>,
+    ) -> Option<(Availability, BTreeSet<ShardId>)> {
+        let (key, item) = self.named(name)?;
+        let shards = item.record.layout.iter().map(|bucket| bucket.shard);
+        let others = shards.filter(|shard| *shard != self.books.shard);
+        let mut distinct = BTreeSet::new();
+        distinct.extend(others);
+        Some((self.availability((key, item)), distinct))
+    }
+
+    fn availability(&self, (key, item): (ItemKey, &StoredItem)) -> Availability {
         let now = self.books.now.0;
         let buckets = self.buckets_of(key).map(|bucket| BucketStock {
             bucket: bucket.key.bucket,
@@ -131,7 +165,7 @@ impl Ledger {
             in_transit_out: in_transit(bucket),
             earmarked: bucket.earmarked(now),
         });
-        Found::Availability(Box::new(Availability {
+        Availability {
             number: key.1,
             total: item.record.home.as_ref().map(|home| home.total),
             mode: item.record.mode,
@@ -140,7 +174,7 @@ impl Ledger {
             closes_at: item.record.definition.closes_at,
             buckets: buckets.collect(),
             as_of: self.books.now,
-        }))
+        }
     }
 
     fn find_audit(&self, (key, item): (ItemKey, &StoredItem), counted: AuditSource) -> Found {

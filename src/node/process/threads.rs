@@ -34,6 +34,7 @@ use crate::peer::{SimDefaults, SimNetwork};
 use crate::runtime::{self, vital};
 use crate::storage::read_only::RETIRED_FILE;
 use crate::storage::{DataDir, Disk, PageWorker, RealDisk};
+use crate::trace::Tracer;
 
 /// A running node of this process.
 pub struct Node {
@@ -165,6 +166,11 @@ impl Node {
             NodeController::prepare(config.clone(), parts, Arc::clone(&control))?;
         let front =
             http::Front::new(Arc::new(NodeHandle(Arc::clone(&controller))), limits::http(&config));
+        if let Some(endpoint) = &server.trace.endpoint {
+            let tracer =
+                Tracer::start(endpoint, config.http.advertised()).map_err(NodeError::Mismatch)?;
+            front.tracer.get_or_init(|| tracer);
+        }
         front.connections().set_ceiling(budget.clients());
         if members.is_some() {
             front.lifecycle.enter(ServiceStage::Loading);

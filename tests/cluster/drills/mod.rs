@@ -2,6 +2,7 @@
 
 mod clients;
 mod clock;
+mod dashboard;
 mod deletion;
 mod disk;
 mod doctor;
@@ -17,4 +18,5 @@ mod snapshot;
 mod spread;
 mod steps;
 mod stopped;
+mod traces;
 mod versions;

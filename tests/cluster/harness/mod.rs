@@ -7,6 +7,7 @@
 #![allow(dead_code, unused_imports, reason = "each test file uses its own part")]
 
 mod books;
+mod browser;
 mod command;
 mod fleet;
 mod metrics;
@@ -19,6 +20,7 @@ mod witness;
 
 pub(crate) use crate::dice::Dice;
 pub(crate) use books::{Books, Buying, Ended, Kept, all_holds};
+pub(crate) use browser::Browser;
 pub(crate) use command::{Finished, command, holdfast};
 pub(crate) use fleet::{Fleet, Plan, try_again};
 pub(crate) use metrics::Metrics;

@@ -1,0 +1,105 @@
+//! `holdfast demo --live`: a paced sale for the dashboard, with a killed leader now and then.
+
+use std::time::Duration;
+
+use http::Method;
+use serde_json::json;
+
+use crate::cli::local_cluster::LocalCluster;
+use crate::cli::request::{create_trial_item, item_path};
+use crate::cli::{Failure, GlobalArgs};
+use crate::client::{Client, NewHold, Placing, Step};
+use crate::runtime::{now, sleep, spawn, timeout};
+
+/// Each item's name, units and buyers a second. The items sell out one after the other.
+const ITEMS: [(&str, u32, u32); 4] = [
+    ("festival-pass", 9_000, 24),
+    ("day-ticket", 2_400, 12),
+    ("camping-pitch", 900, 6),
+    ("backstage-tour", 60, 2),
+];
+/// The length of a sale. The items are then deleted, which bounds the nodes' memory.
+const ROUND: Duration = Duration::from_secs(600);
+const TTL_MS: u64 = 20_000;
+/// The time from a node's return to the next kill.
+const KILL_AFTER: Duration = Duration::from_secs(25);
+/// The time for which a killed node stays down.
+const DOWN_FOR: Duration = Duration::from_secs(15);
+
+/// Sells until the future is dropped.
+pub(super) async fn run(
+    client: &Client,
+    cluster: &mut LocalCluster,
+    global: &GlobalArgs,
+    kill: bool,
+) -> Result<(), Failure> {
+    tokio::select! {
+        failed = sell(client) => failed,
+        failed = kill_leaders(client, cluster, global), if kill => failed,
+    }
+}
+
+async fn sell(client: &Client) -> Result<(), Failure> {
+    loop {
+        for (item, total, _) in ITEMS {
+            // The item may be missing or still have a hold. The sale can go on in both cases.
+            let path = item_path(item, "");
+            client.send::<()>(Method::DELETE, &path, None, None, client.deadline()).await.ok();
+            create_trial_item(client, item, json!({"total": total}), TTL_MS).await?;
+        }
+        let queues = ITEMS.map(|(item, _, rate)| admit_buyers(client, item, rate));
+        timeout(ROUND, futures_util::future::join_all(queues)).await.ok();
+        sleep(Duration::from_millis(TTL_MS + 1_000)).await;
+    }
+}
+
+async fn admit_buyers(client: &Client, item: &'static str, per_second: u32) {
+    for buyer in 1..u32::MAX {
+        spawn(buy(client.clone(), item, buyer));
+        sleep(Duration::from_secs(2).mul_f64(rand::random()) / per_second).await;
+    }
+}
+
+/// Of ten buyers, seven pay after some seconds, two release the hold and one abandons it.
+async fn buy(client: Client, item: &'static str, buyer: u32) {
+    let (new, key) = (NewHold::new(1, format!("buyer-{buyer}")), format!("order-{buyer}"));
+    let deadline = || now() + Duration::from_millis(TTL_MS);
+    let Placing::Placed { hold, .. } = client.place(item, &new, &key, deadline()).await else {
+        return;
+    };
+    let step = match buyer % 10 {
+        0..=6 => Step::Confirm { quantity: None, reacquire: false, reference: None },
+        7 | 8 => Step::Release { reason: None },
+        _ => return,
+    };
+    sleep(Duration::from_millis(rand::random_range(2_000..8_000))).await;
+    // A hold whose step fails expires like an abandoned one.
+    let _ = client.change(&hold.id, &step, &client.fresh_key(), deadline()).await;
+}
+
+/// Kills and restarts the leader of the first item. Node 1 serves the dashboard and must stay, so
+/// the leadership is moved to the victim first.
+async fn kill_leaders(
+    client: &Client,
+    cluster: &mut LocalCluster,
+    global: &GlobalArgs,
+) -> Result<(), Failure> {
+    for id in cluster.ids().skip(1).cycle() {
+        sleep(KILL_AFTER).await;
+        // Skip a turn if the item is being recreated, or the victim cannot lead yet.
+        let Ok(item) = client.get(&item_path(ITEMS[0].0, "")).await else { continue };
+        let path = format!("/admin/v1/shards/{}/leader", item.body["layout"]["home_shard"]);
+        let body = json!({"node": id});
+        if client.send(Method::POST, &path, Some(&body), None, client.deadline()).await.is_err() {
+            continue;
+        }
+        // Let the dashboard see the new leader.
+        sleep(Duration::from_secs(3)).await;
+        global.console().message(&format!("kill -9 of node {id}, a leader"));
+        cluster.kill(id)?;
+        sleep(DOWN_FOR).await;
+        cluster.restart(id, global).await?;
+        global.console().message(&format!("node {id} is back"));
+    }
+    std::future::pending().await
+}

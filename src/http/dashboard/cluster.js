@@ -1,0 +1,192 @@
+// The cluster view, the verdict above every view, and the list of events.
+import { ReadError, read } from "./api.js";
+import { clock, count, el, numbered, plural, show } from "./dom.js";
+
+/**
+ * @typedef {{id: number, http_addr: string, region: string, answers: boolean,
+ *   leads: number[]}} Member
+ * @typedef {{shard: number, leader?: number, term: number, voters: number[], paused?: string,
+ *   failed?: string}} Shard
+ * @typedef {{severity: string, what: string, why: string, act: string}} Trouble
+ * @typedef {{node: number, nodes: Member[], shards: Shard[], failures_tolerated: number,
+ *   troubles: Trouble[]}} Cluster
+ * @typedef {{kind: string, node: number, state: string, note?: string, begun_at: string,
+ *   steps: {title: string, state: string, detail?: string}[]}} Operation
+ * @typedef {{tone: "good" | "warn" | "bad", headline: string, detail: string}} Verdict
+ */
+
+const EVENTS_MAX = 8;
+const OUTAGES_MAX = 32;
+
+/** @type {Record<string, string>} */
+const PAUSES = {
+  "quorum-lost": "No majority",
+  moving: "Changing leader",
+  restoring: "Catching up",
+};
+
+/** @param {Shard} shard */
+const isSelling = (shard) => shard.leader !== undefined && !shard.paused && !shard.failed;
+
+export class ClusterView {
+  /** @type {Cluster | undefined} */
+  cluster;
+  /** @type {Verdict | undefined} */
+  verdict;
+  /** Whether the token is a tenant's, which may not see the cluster. */
+  isForbidden = false;
+  /** @type {import("./chart.js").Outage[]} */
+  outages = [];
+  /** @type {{at: number, text: string}[]} */
+  events = [];
+  /** @type {Map<number, {leader: number, before?: number}>} The last two leaders of each shard. */
+  #leaders = new Map();
+
+  async poll() {
+    if (this.isForbidden) {
+      this.verdict = await readiness();
+      return;
+    }
+    /** @type {Cluster | ReadError} */
+    const cluster = await read("admin/v1/cluster");
+    if (cluster instanceof ReadError) {
+      this.isForbidden = cluster.status === 403;
+      this.verdict = this.isForbidden
+        ? await readiness()
+        : { tone: "warn", headline: "The cluster’s state is unknown.", detail: cluster.message };
+      return;
+    }
+    this.#noteOutages(cluster);
+    this.#noteLeaders(cluster);
+    [this.cluster, this.verdict] = [cluster, this.#judge(cluster)];
+    show("nodes", ...cluster.nodes.map((member) => nodeCard(member, cluster)));
+    show("shards", ...cluster.shards.map(shardRow));
+    show("troubles", ...orNone(cluster.troubles.map(troubleRow)));
+    const events = this.events.map(({ at, text }) => el("li", el("span.quiet", clock(at)), text));
+    show("events", ...events);
+  }
+
+  /** @param {string} text */
+  #log(text) {
+    this.events = [{ at: Date.now(), text }, ...this.events].slice(0, EVENTS_MAX);
+  }
+
+  /** @param {Cluster} cluster */
+  #noteOutages({ nodes }) {
+    const open = this.outages.filter((outage) => !outage.until);
+    for (const outage of open) {
+      const member = nodes.find(({ id }) => id === outage.node);
+      if (member && !member.answers) continue;
+      outage.until = Date.now();
+      this.#log(`Node ${outage.node} ${member ? "is back" : "has left the cluster"}.`);
+    }
+    for (const { id, answers } of nodes) {
+      if (answers || open.some((outage) => outage.node === id)) continue;
+      if (this.outages.push({ node: id, from: Date.now() }) > OUTAGES_MAX) this.outages.shift();
+      this.#log(`Node ${id} does not answer.`);
+    }
+  }
+
+  /** @param {Cluster} cluster */
+  #noteLeaders({ shards }) {
+    for (const { shard, leader } of shards) {
+      const before = this.#leaders.get(shard)?.leader;
+      if (leader === undefined || leader === before) continue;
+      this.#leaders.set(shard, { leader, before });
+      if (before) this.#log(`Node ${leader} took over shard ${shard} from node ${before}.`);
+    }
+  }
+
+  /** @param {Cluster} cluster @returns {Verdict} */
+  #judge({ node, nodes, shards, failures_tolerated, troubles }) {
+    const down = nodes.filter((member) => !member.answers).map((member) => member.id);
+    const absence = down.length
+      ? `${numbered("Node", down)} ${down.length === 1 ? "is" : "are"} down. ` : "";
+    const stopped = shards.filter((shard) => !isSelling(shard));
+    if (stopped.length) {
+      const lacksMajority = stopped.some(({ voters }) =>
+        voters.filter((id) => down.includes(id)).length * 2 >= voters.length);
+      const isElection = stopped.every((shard) => !shard.failed && shard.paused !== "invariant");
+      const cause = isElection ? "The nodes are choosing a new leader." : "See the cluster view.";
+      const extent = stopped.length === shards.length ? "Sales are" : "Some sales are";
+      return {
+        tone: "bad",
+        headline: `${absence}${extent} paused.`,
+        detail: lacksMajority
+          ? `Node ${node} reaches no majority, so it pauses rather than sell a unit twice. If `
+            + "it is only cut off, the other nodes still sell and these figures are old."
+          : cause,
+      };
+    }
+    const margin = failures_tolerated
+      ? `Sales would survive the loss of ${plural(failures_tolerated, "node")}.`
+      : `${down.length ? "Another" : "A"} failure would pause sales.`;
+    const [trouble] = troubles;
+    if (trouble && (!down.length || trouble.severity === "broken")) {
+      const tone = trouble.severity === "broken" ? "bad" : "warn";
+      return { tone, headline: `${absence}Needs attention:`, detail: `${trouble.what}.` };
+    }
+    if (!down.length) return { tone: "good", headline: "All nodes are up.", detail: margin };
+    const moved = [...this.#leaders.values()].filter(({ before = 0 }) => down.includes(before));
+    const heirs = [...new Set(moved.map(({ leader }) => leader))].sort((a, b) => a - b);
+    const takeover = heirs.length ? `${numbered("Node", heirs)} took over as leader. ` : "";
+    const detail = `${takeover}Confirmed sales are safe on the other nodes. ${margin}`;
+    return { tone: "warn", headline: `${absence}The sale goes on.`, detail };
+  }
+}
+
+/**
+ * Judges the node without access to the cluster.
+ * @returns {Promise<Verdict>}
+ */
+async function readiness() {
+  return await read("readyz") instanceof ReadError
+    ? { tone: "bad", headline: "Sales may be paused.", detail: "This node is not ready." }
+    : { tone: "good", headline: "Holdfast is ready to sell.", detail: "" };
+}
+
+/** Reads and shows the membership operations. The node asks every other node for this. */
+export async function pollOperations() {
+  /** @type {{operations: Operation[]} | ReadError} */
+  const list = await read("admin/v1/operations");
+  if (list instanceof ReadError) show("operations", el("li", list.message));
+  else show("operations", ...orNone(list.operations.reverse().map(operationRow)));
+}
+
+/** @param {HTMLElement[]} rows */
+const orNone = (rows) => rows.length ? rows : [el("li", "None.")];
+
+/** @param {Member} member @param {Cluster} cluster */
+function nodeCard({ id, answers, leads, http_addr, region }, cluster) {
+  const role = leads.length ? `Leads ${numbered("shard", leads)}` : "Leads no shard";
+  const facts = [http_addr, `region ${region}`, ...(id === cluster.node ? ["this page"] : [])];
+  const badge = answers ? el("span.badge.good", "Up") : el("span.badge.bad", "Down");
+  return el("li.card",
+    el("h3", `Node ${id} `, badge),
+    el("p", answers ? role : `Does not answer node ${cluster.node}`),
+    el("p.quiet", facts.join(" · ")));
+}
+
+/** @param {Shard} shard */
+function shardRow(shard) {
+  const pause = shard.paused ? PAUSES[shard.paused] ?? `Paused: ${shard.paused}` : "No leader";
+  const state = isSelling(shard)
+    ? el("span.badge.good", "Selling") : el("span.badge.bad", shard.failed ? "Failed" : pause);
+  const leader = shard.leader ? `Node ${shard.leader}` : "None";
+  const cells = [String(shard.shard), leader, shard.voters.join(", "), count(shard.term), state];
+  return el("tr", ...cells.map((cell) => el("td", cell)));
+}
+
+/** @param {Trouble} trouble */
+function troubleRow({ severity, what, why, act }) {
+  const badge = el(`span.badge.${severity === "broken" ? "bad" : "warn"}`, severity);
+  return el("li", badge, " ", el("b", what), el("p", `Impact: ${why}`), el("p", `Remedy: ${act}`));
+}
+
+/** @param {Operation} operation */
+function operationRow({ kind, node, state, note, begun_at, steps }) {
+  const step = steps.find((one) => one.state === "running");
+  const progress = step && `step ${steps.indexOf(step) + 1} of ${steps.length}: ${step.title}`;
+  const facts = [`Begun ${clock(begun_at)}`, progress, step?.detail, note].filter(Boolean);
+  return el("li", el("b", `${kind} node ${node}: ${state}`), el("p.quiet", facts.join(" · ")));
+}
