@@ -63,6 +63,7 @@
 //! | [`clock`] | the wall clock |
 //! | [`ledger`] | the deterministic state machine: items, holds and buckets |
 //! | [`api`], [`codec`], [`config`] | JSON types; binary encoding; configuration |
+//! | `tls` | certificates and encrypted connections |
 //! | [`runtime`] | tasks and timers, real or simulated |
 //! | [`planted`], [`printable`], `collect` | injected faults; safe text; sorted collections |
 //!
@@ -91,5 +92,6 @@ pub mod service;
 pub mod shard;
 pub mod steward;
 pub mod storage;
+mod tls;
 mod trace;
 pub mod transfer;

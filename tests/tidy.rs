@@ -44,6 +44,7 @@ const FLOORS: &[(&str, u8)] = &[
     ("config", 1),
     ("clock", 1),
     ("runtime", 1),
+    ("tls", 1),
     // The ledger calls it too. Without its feature it is a constant.
     ("planted", 0),
     // The rule for names, which the ledger and the wire types share.

@@ -14,6 +14,7 @@ mod resize;
 mod rolling;
 mod routes;
 mod run;
+mod security;
 mod tally;
 mod testbed;
 mod timeline;
@@ -63,6 +64,7 @@ pub(super) enum Workload {
   holdfast bench --cluster 3 --connections 64
   holdfast bench batch --batch 1000 --connections 8 --cluster 3 --data /mnt/disk/bench
   holdfast bench sold-out --compare-empty --cluster 3
+  holdfast bench unary --tls --token --cluster 3
   holdfast bench unary --kill-leader --cluster 3
   holdfast bench restart --holds 1000000 --cluster 3
   holdfast bench rolling --rate 5000 --cluster 3
@@ -145,6 +147,13 @@ pub(super) struct Bench {
     /// throughput kept in the following second (needs --cluster).
     #[arg(long, requires = "cluster")]
     kill_leader: bool,
+    /// Use TLS on both ports of the local cluster. For a remote one, use an https --url and --ca.
+    #[arg(long)]
+    tls: bool,
+    /// Make the local cluster require tokens, and sell with a `sell` token. For a remote one, use
+    /// --token-file with the scopes `configure` and `sell`.
+    #[arg(long)]
+    token: bool,
 }
 
 /// Parses whole or fractional seconds, up to one day.
@@ -162,7 +171,7 @@ impl Bench {
         self.buckets > 1 || self.regions > 1
     }
 
-    pub(super) async fn run(self, global: GlobalArgs) -> Result<(), Failure> {
+    pub(super) async fn run(mut self, mut global: GlobalArgs) -> Result<(), Failure> {
         let needs_cluster = matches!(
             self.mode,
             Workload::Preload | Workload::Restart | Workload::Rolling | Workload::Resize
@@ -175,6 +184,7 @@ impl Bench {
                 format!("`tail` sells every unit: set --total to at most {TAIL_UNITS_MAX}");
             return Err(Failure::Usage(message));
         }
+        let _secrets = security::prepare(&mut self, &mut global)?;
         // Ctrl-C drops the run, which kills a local cluster.
         tokio::select! {
             done = self.measure(&global) => done,

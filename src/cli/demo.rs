@@ -59,7 +59,9 @@ fn count_from(least: i64) -> clap::builder::RangedI64ValueParser<u32> {
 }
 
 impl Demo {
-    pub(super) async fn run(self, global: GlobalArgs) -> Result<(), Failure> {
+    pub(super) async fn run(self, mut global: GlobalArgs) -> Result<(), Failure> {
+        // Credentials in the environment belong to another cluster.
+        global.credentials = Default::default();
         let console = global.console();
         // Ctrl-C drops the demo, which kills its cluster.
         tokio::select! {

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::credentials::CredentialArgs;
 use super::json::read_file;
 use super::output::Console;
 use super::output::progress::spinner;
@@ -63,6 +64,7 @@ pub(super) struct LocalCluster {
     layout: LocalLayout,
     data: PathBuf,
     temporary: bool,
+    credentials: CredentialArgs,
     set: Vec<(String, String)>,
     children: Vec<Option<Child>>,
 }
@@ -94,7 +96,9 @@ impl LocalCluster {
             }
         };
         let children = layout.nodes.iter().map(|_| None).collect();
-        let mut cluster = LocalCluster { layout, data, temporary, set: wanted.set, children };
+        let credentials = global.credentials.clone();
+        let mut cluster =
+            LocalCluster { layout, data, temporary, credentials, set: wanted.set, children };
         let bar = spinner("starting the nodes");
         for id in cluster.ids() {
             cluster.start_node(id)?;
@@ -116,7 +120,7 @@ impl LocalCluster {
 
     /// Returns the nodes' base URLs, in id order.
     pub(super) fn urls(&self) -> Vec<String> {
-        self.layout.nodes.iter().map(|ports| format!("http://{}", ports.http)).collect()
+        self.layout.nodes.iter().map(|ports| self.credentials.url_of(ports.http)).collect()
     }
 
     /// Returns the data directory.
@@ -178,6 +182,7 @@ impl LocalCluster {
         }
         // With separate process groups, Ctrl-C reaches only the parent, which stops the children.
         let child = command
+            .env_remove("HOLDFAST_CA")
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
             .stderr(log)

@@ -7,6 +7,7 @@
 mod audit;
 mod bench;
 mod cluster;
+mod credentials;
 mod demo;
 mod doctor;
 mod failure;
@@ -23,6 +24,7 @@ mod request;
 mod serve;
 mod shard;
 mod status;
+mod tls;
 
 use std::ffi::OsString;
 use std::pin::pin;
@@ -92,6 +94,8 @@ struct GlobalArgs {
     /// The tenant. Default: the server's default tenant.
     #[arg(long, global = true, env = "HOLDFAST_TENANT", value_name = "NAME")]
     tenant: Option<String>,
+    #[command(flatten)]
+    credentials: credentials::CredentialArgs,
     /// Print JSON on stdout instead of tables.
     #[arg(long, global = true)]
     json: bool,
@@ -112,7 +116,7 @@ impl GlobalArgs {
     }
 
     fn client_for(&self, nodes: &[String]) -> Result<Client, Failure> {
-        Ok(Client::new(self.client_config(nodes))?)
+        Ok(self.credentials.client(self.client_config(nodes))?)
     }
 
     fn client_config(&self, nodes: &[String]) -> ClientConfig {
@@ -127,7 +131,8 @@ impl GlobalArgs {
 
     /// Returns a client that retries closed ports only for as long as `patience`.
     fn impatient_client(&self, nodes: &[String], patience: Duration) -> Result<Client, CallError> {
-        Client::new(ClientConfig { unreachable_within: patience, ..self.client_config(nodes) })
+        self.credentials
+            .client(ClientConfig { unreachable_within: patience, ..self.client_config(nodes) })
     }
 
     fn console(&self) -> Console {
@@ -184,6 +189,9 @@ enum CliVerb {
     Shard(shard::ShardVerb),
     /// Show the health of the nodes and shards.
     Status(status::Status),
+    /// Create a certificate authority and node certificates.
+    #[command(subcommand)]
+    Tls(tls::TlsVerb),
     /// Inspect a stopped node's data directory without changing it.
     Doctor(doctor::Doctor),
     /// Build a new cluster, with every item paused, from the data of one that lost its quorum.
@@ -228,7 +236,7 @@ fn run_verb(line: CommandLine) -> ExitCode {
     let CommandLine { global, verb } = line;
     let console = global.console();
     let done = match verb {
-        CliVerb::Serve(serve) => serve.run(),
+        CliVerb::Serve(serve) => serve.run(global.credentials.ca),
         CliVerb::Demo(demo) => block_on(demo.run(global)),
         CliVerb::Cluster(cluster) => block_on(cluster.run(global)),
         CliVerb::Item(item) => item
@@ -238,6 +246,7 @@ fn run_verb(line: CommandLine) -> ExitCode {
         CliVerb::Node(node) => block_on(node.run(global)),
         CliVerb::Shard(shard) => block_on(with_wait_notice(console, shard.run(global))),
         CliVerb::Status(status) => block_on(status.run(global)),
+        CliVerb::Tls(tls) => tls.run(console),
         CliVerb::Doctor(doctor) => doctor.run(&global),
         CliVerb::Recover(recover) => block_on(recover.run(global)),
         CliVerb::Audit(audit) => block_on(with_wait_notice(console, audit.run(global))),

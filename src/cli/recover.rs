@@ -28,6 +28,7 @@ cluster with every item paused: start it, audit it, and resume the items one by 
 
 The command first queries every address that the directories list, and refuses if the old cluster
 has or can form a majority. It cannot distinguish a partitioned node from a lost one: you must.
+If the old cluster uses TLS or tokens, pass --ca and --token-file.
 
 Pass all surviving directories. If they are a majority, start those nodes instead.
 Recovery marks the directories and refuses to use them a second time.")]
@@ -76,7 +77,7 @@ impl Recover {
         let scratch = self.scratch.unwrap_or_else(std::env::temp_dir);
         let recovery = ClusterRecovery::read(&self.dirs, &scratch, self.damaged_log)?;
         let left = recovery.left().clone();
-        let survey = OldClusterSurvey::take(&recovery, &global).await;
+        let survey = OldClusterSurvey::take(&recovery, &global).await?;
         let consent =
             RecoverOverrides { again: self.again, despite_majority: self.despite_majority };
         let objection = survey.objection(&left, consent);

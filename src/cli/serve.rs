@@ -13,8 +13,10 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 
 use super::Failure;
+use super::credentials::CredentialArgs;
 use super::output::is_interactive;
 use super::parse::pair;
+use crate::client::Credentials;
 use crate::config::{Config, LogFormat, LogLevel, NodeConfig};
 use crate::node::Node;
 
@@ -42,7 +44,8 @@ pub(super) struct Serve {
     /// Set a configuration key, overriding the file and the environment (repeatable).
     #[arg(long, value_name = "KEY=VALUE", value_parser = pair)]
     set: Vec<(String, String)>,
-    /// If this node is empty, join the cluster at one of these URLs.
+    /// If this node is empty, join the cluster at one of these URLs. https trusts --ca, or else
+    /// `peer.tls_ca`.
     #[arg(long, value_name = "URL", value_delimiter = ',', requires = "token")]
     join: Vec<String>,
     /// The single-use join token from `holdfast node add`.
@@ -65,13 +68,18 @@ pub(super) struct Serve {
 }
 
 impl Serve {
-    pub(super) fn run(self) -> Result<(), Failure> {
+    pub(super) fn run(self, ca: Option<PathBuf>) -> Result<(), Failure> {
         let config = NodeConfig::load(self.config.as_deref(), std::env::vars(), self.set)
             .map_err(|e| Failure::Usage(e.to_string()))?;
         allocator::configure(&config.base);
         init_logging(&config.base)?;
         crate::node::install_panic_hook();
-        let join = self.token.filter(|_| !self.join.is_empty()).map(|token| (self.join, token));
+        let ca = ca.or_else(|| config.server.peer.tls_ca.clone());
+        let mut join = None;
+        if let Some(token) = self.token.filter(|_| !self.join.is_empty()) {
+            let credentials = CredentialArgs::new(None, ca).load(&self.join)?;
+            join = Some((self.join, token, credentials));
+        }
         run_node(config, join, self.stop_with_stdin, Duration::from_millis(self.stop_delay_ms))
     }
 }
@@ -107,7 +115,7 @@ const FORCED_EXIT_CODE: i32 = 130;
 /// Runs a node until it receives a stop signal or fails.
 fn run_node(
     mut config: NodeConfig,
-    join: Option<(Vec<String>, String)>,
+    join: Option<(Vec<String>, String, Credentials)>,
     stop_with_stdin: bool,
     stop_delay: Duration,
 ) -> Result<(), Failure> {
@@ -133,8 +141,8 @@ fn run_node(
         let office = std::sync::Arc::clone(node.office());
         // This future completes only if joining fails.
         let refused = async move {
-            if let Some((urls, token)) = join
-                && let Err(why) = office.join(&urls, &token).await
+            if let Some((urls, token, credentials)) = join
+                && let Err(why) = office.join_with(&urls, &token, credentials).await
             {
                 return why;
             }

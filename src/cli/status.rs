@@ -56,9 +56,12 @@ impl Status {
     pub(super) async fn run(self, mut global: GlobalArgs) -> Result<(), Failure> {
         if let Some(dir) = self.data_dir {
             let members = members_in(&dir).map_err(|error| Failure::file(&dir, error))?;
-            global.url = members.iter().map(|one| format!("http://{}", one.http_addr)).collect();
+            global.url =
+                members.iter().map(|one| global.credentials.url_of(&one.http_addr)).collect();
         }
         let console = global.console();
+        // Polls omit the nodes that fail, so report invalid flags first.
+        global.credentials.load(&global.url)?;
         let mut seen = ClusterPoll::fetch(&global).await?;
         if seen.needs_second_poll() {
             sleep(SECOND_POLL_DELAY).await;

@@ -17,6 +17,8 @@ const HINTS_MAX: usize = 4_096;
 pub(super) struct NodeAddresses {
     nodes: Vec<String>,
     turn: AtomicUsize,
+    /// The `http` nodes that are known to accept plain requests.
+    plain: Mutex<BTreeSet<String>>,
     hints: Mutex<BTreeMap<String, String>>,
     by_id: Mutex<BTreeMap<u64, String>>,
 }
@@ -30,6 +32,7 @@ impl NodeAddresses {
         Ok(NodeAddresses {
             nodes,
             turn: AtomicUsize::new(0),
+            plain: Mutex::default(),
             hints: Mutex::default(),
             by_id: Mutex::default(),
         })
@@ -60,9 +63,35 @@ impl NodeAddresses {
         self.nodes.iter().all(|node| nodes.contains(node))
     }
 
+    pub(super) fn mixes_schemes(&self) -> bool {
+        self.nodes.iter().any(|node| is_https(node) != is_https(&self.nodes[0]))
+    }
+
+    /// Returns the base URL for an address in a response. A response cannot downgrade `https`.
+    pub(super) fn learned_url(&self, address: &str) -> Option<String> {
+        let url = base_url(address).ok()?;
+        let keeps_tls = self.nodes.iter().any(|node| is_https(node));
+        Some(if keeps_tls { url.replacen("http://", "https://", 1) } else { url })
+    }
+
+    /// Returns whether a token would cross the network in clear text to a node that may refuse it.
+    pub(super) fn needs_plain_check(&self, node: &str) -> bool {
+        let Some(address) = node.strip_prefix("http://") else { return false };
+        let is_local = address.starts_with("localhost:")
+            || address.parse::<std::net::SocketAddr>().is_ok_and(|at| at.ip().is_loopback());
+        !is_local && !self.plain.lock().contains(node)
+    }
+
+    pub(super) fn record_plain(&self, node: &str) {
+        let mut plain = self.plain.lock();
+        if plain.len() < HINTS_MAX {
+            plain.insert(node.to_owned());
+        }
+    }
+
     /// Records each node's address, so that a hint can be a node id.
     pub(super) fn learn_nodes(&self, nodes: impl IntoIterator<Item = (u64, String)>) {
-        let known = nodes.into_iter().filter_map(|(id, at)| Some((id, base_url(&at).ok()?)));
+        let known = nodes.into_iter().filter_map(|(id, at)| Some((id, self.learned_url(&at)?)));
         *self.by_id.lock() = known.collect_tree();
     }
 
@@ -71,7 +100,7 @@ impl NodeAddresses {
         let Some(route) = route else { return };
         let leader = match leader.parse::<u64>() {
             Ok(id) => self.by_id.lock().get(&id).cloned(),
-            Err(_) => base_url(leader).ok(),
+            Err(_) => self.learned_url(leader),
         };
         let Some(leader) = leader else { return };
         let mut hints = self.hints.lock();
@@ -82,27 +111,28 @@ impl NodeAddresses {
     }
 }
 
-/// Normalises `http://host:port` or `host:port` to `http://host:port` without a path.
+pub(crate) fn is_https(url: &str) -> bool {
+    url.starts_with("https://")
+}
+
+/// Reduces an `http` or `https` URL to its scheme and authority. A bare `host:port` means `http`.
 ///
 /// # Errors
 ///
 /// [`CallError::Invalid`] for any other form.
-pub(super) fn base_url(text: &str) -> Result<String, CallError> {
+fn base_url(text: &str) -> Result<String, CallError> {
     let invalid =
         || CallError::Invalid(format!("{text:?} is not a URL like http://127.0.0.1:7101"));
+    let scheme = if is_https(text) { "https" } else { "http" };
     let rest = match text.split_once("://") {
-        Some(("http", rest)) => rest,
-        Some(("https", _)) => {
-            let reason = format!("{text:?} is not a URL of holdfast: it has no TLS, write http://");
-            return Err(CallError::Invalid(reason));
-        }
+        Some(("http" | "https", rest)) => rest,
         Some(_) => return Err(invalid()),
         None if text.contains(':') => text,
         None => return Err(invalid()),
     };
     let authority = rest.split(['/', '?']).next().unwrap_or_default();
     match authority.parse::<http::uri::Authority>() {
-        Ok(parsed) if !parsed.host().is_empty() => Ok(format!("http://{authority}")),
+        Ok(parsed) if !parsed.host().is_empty() => Ok(format!("{scheme}://{authority}")),
         Ok(_) | Err(_) => Err(invalid()),
     }
 }
@@ -136,7 +166,7 @@ mod tests {
 
     #[test]
     fn what_is_not_an_http_url_is_refused_by_name() {
-        for bad in ["", "a", "https://a:1", "ftp://a:1", "http://", "http://a b:1"] {
+        for bad in ["", "a", "https://", "ftp://a:1", "http://", "http://a b:1"] {
             let error = base_url(bad).expect_err(bad).to_string();
             assert!(error.contains("is not a URL"), "{bad}: {error}");
         }

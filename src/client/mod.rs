@@ -9,6 +9,8 @@
 
 mod addresses;
 mod backoff;
+mod connector;
+mod credentials;
 mod encoding;
 mod holds;
 mod problem;
@@ -23,6 +25,8 @@ use http::Method;
 use serde::Serialize;
 use serde_json::Value;
 
+pub(crate) use addresses::is_https;
+pub use credentials::Credentials;
 pub use encoding::path_segment;
 pub use holds::{Changed, Placing, Step, Voiding};
 pub use problem::{Problem, WAS_REMOVED};
@@ -40,7 +44,7 @@ use retry::{ClientRequest, RetryEnd};
 /// The addresses, timeouts and backoff of a client.
 #[derive(Debug, Clone)]
 pub struct ClientConfig {
-    /// Base URLs of the nodes, `http://host:port`; at least one.
+    /// Base URLs of the nodes, `http://host:port` or `https://host:port`; at least one.
     pub nodes: Vec<String>,
     /// The tenant, sent as `Holdfast-Tenant`; the server's default when absent.
     pub tenant: Option<String>,
@@ -127,6 +131,7 @@ struct ClientShared {
     transport: Arc<dyn Transport>,
     addresses: NodeAddresses,
     config: ClientConfig,
+    credentials: Credentials,
     rng: ClientRng,
     wall: WallClock,
 }
@@ -138,7 +143,8 @@ impl std::fmt::Debug for Client {
 }
 
 impl Client {
-    /// Creates a TCP client. It connects on the first call.
+    /// Creates a TCP client. It connects on the first call. `https` trusts the system's
+    /// authorities.
     ///
     /// # Errors
     ///
@@ -147,19 +153,50 @@ impl Client {
         Client::over(Arc::new(Tcp::new()), config)
     }
 
+    /// Creates a TCP client with a bearer token, its own authorities, or both.
+    ///
+    /// If the URLs are `https`, the client also uses `https` for redirects and leader hints. Before
+    /// it first sends the token by `http` to another machine, it checks with one extra request that
+    /// the node does not require TLS.
+    ///
+    /// # Errors
+    ///
+    /// [`CallError::Invalid`] as [`Client::new`], or if a token is given with mixed schemes.
+    pub fn with_credentials(
+        config: ClientConfig,
+        credentials: Credentials,
+    ) -> Result<Client, CallError> {
+        Client::build(Arc::new(Tcp::trusting(credentials.clone())), config, credentials)
+    }
+
     /// Makes a client over any transport.
     ///
     /// # Errors
     ///
     /// [`CallError::Invalid`] as [`Client::new`].
     pub fn over(transport: Arc<dyn Transport>, config: ClientConfig) -> Result<Client, CallError> {
+        Client::build(transport, config, Credentials::default())
+    }
+
+    fn build(
+        transport: Arc<dyn Transport>,
+        config: ClientConfig,
+        credentials: Credentials,
+    ) -> Result<Client, CallError> {
         let addresses = NodeAddresses::new(&config.nodes)?;
+        if credentials.authorization.is_some() && addresses.mixes_schemes() {
+            return Err(CallError::Invalid(
+                "with a token, all URLs must be https if one is".into(),
+            ));
+        }
         if let Some(tenant) = &config.tenant {
             transport::header(tenant)?;
         }
         let rng = ClientRng::new(config.seed);
         let wall = WallClock::system();
-        Ok(Client { shared: Arc::new(ClientShared { transport, addresses, config, rng, wall }) })
+        Ok(Client {
+            shared: Arc::new(ClientShared { transport, addresses, config, credentials, rng, wall }),
+        })
     }
 
     /// Returns a new idempotency key: 128 random bits in hex.

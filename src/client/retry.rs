@@ -7,10 +7,10 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::{CONTENT_TYPE, HeaderName, IF_MATCH, LOCATION};
+use http::header::{AUTHORIZATION, CONTENT_TYPE, HeaderName, IF_MATCH, LOCATION};
 use http::{HeaderMap, HeaderValue, Method};
 
-use super::addresses::base_url;
+use super::connector::TLS_REJECTED;
 use super::transport::header;
 use super::{CallError, Client, Failure, Incoming, Outgoing, Problem};
 use crate::api;
@@ -85,7 +85,7 @@ enum Attempt {
     },
     /// The connection could not be opened.
     Unreachable(String),
-    /// The address belongs to a removed node or a peer port.
+    /// The address belongs to a removed node or a peer port, or its TLS settings do not match.
     WrongEndpoint(String),
 }
 
@@ -171,6 +171,12 @@ impl Client {
         until: Instant,
         overall: Instant,
     ) -> Attempt {
+        if self.shared.credentials.authorization.is_some()
+            && self.shared.addresses.needs_plain_check(node)
+            && let Some(failed) = self.check_plain(node, until).await
+        {
+            return failed;
+        }
         let headers = match self.headers(request, until, overall) {
             Ok(headers) => headers,
             Err(e) => return Attempt::Done(RetryEnd::Invalid(e.to_string())),
@@ -184,6 +190,9 @@ impl Client {
         };
         // The server may respond right at the deadline, so allow time for transit.
         match self.shared.transport.send(outgoing, until + GRACE).await {
+            Err(Failure::NotSent(reason)) if reason.contains(TLS_REJECTED) => {
+                Attempt::WrongEndpoint(format!("{node}: {reason}"))
+            }
             Err(Failure::NotSent(reason)) => Attempt::Unreachable(format!("{node}: {reason}")),
             Err(Failure::Unanswered(reason)) => {
                 Attempt::Retry { last: format!("{node}: {reason}"), pause: None, unanswered: true }
@@ -192,12 +201,32 @@ impl Client {
         }
     }
 
+    /// Asks without the token whether a node accepts plain HTTP, so that a wrong scheme does not
+    /// expose the token. Returns the failure, if any.
+    async fn check_plain(&self, node: &str, until: Instant) -> Option<Attempt> {
+        let answer = self.shared.transport.send(Outgoing::get(node, "/livez"), until).await;
+        match answer.map(|answer| Problem::read(&answer)) {
+            Err(failure) => Some(Attempt::Unreachable(format!("{node}: {failure}"))),
+            Ok(problem) if problem.slug == "tls-required" => {
+                Some(Attempt::WrongEndpoint(format!("{node}: {problem}")))
+            }
+            // A node at its connection limit responds before it applies `http.plain`.
+            Ok(problem) if problem.slug == "overloaded" => {
+                Some(Attempt::Unreachable(format!("{node}: {problem}")))
+            }
+            Ok(_) => {
+                self.shared.addresses.record_plain(node);
+                None
+            }
+        }
+    }
+
     fn classify(&self, request: &ClientRequest, node: &str, answer: Incoming) -> Attempt {
         if answer.status.is_redirection() {
             let leader = answer.headers.get(LOCATION).and_then(|value| value.to_str().ok());
-            return match leader.map(base_url) {
-                Some(Ok(leader)) => Attempt::Redirect(leader),
-                Some(Err(_)) | None => Attempt::Retry {
+            return match leader.and_then(|url| self.shared.addresses.learned_url(url)) {
+                Some(leader) => Attempt::Redirect(leader),
+                None => Attempt::Retry {
                     last: format!("{node}: a redirect without an address"),
                     pause: None,
                     unanswered: false,
@@ -254,6 +283,9 @@ impl Client {
         }
         if let Some(tenant) = &self.shared.config.tenant {
             headers.insert(TENANT, header(tenant)?);
+        }
+        if let Some(authorization) = &self.shared.credentials.authorization {
+            headers.insert(AUTHORIZATION, authorization.clone());
         }
         Ok(headers)
     }

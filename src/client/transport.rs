@@ -10,16 +10,14 @@ use futures_util::future::BoxFuture;
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper_util::client::legacy::Client as Pool;
-use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 
-use super::CallError;
+use super::connector::Connector;
+use super::{CallError, Credentials};
 use crate::runtime::{Instant, timeout_at};
 
 /// The largest response body, in bytes.
 const ANSWER_BYTES_MAX: usize = 16 << 20;
-/// Shorter than the default attempt timeout, so that a slow connect fails as `NotSent`.
-const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_000);
 /// How long an unused connection is kept.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -36,6 +34,14 @@ pub struct Outgoing {
     pub headers: HeaderMap,
     /// The body: JSON, or empty.
     pub body: Bytes,
+}
+
+impl Outgoing {
+    /// Returns a GET request without headers, and so without a token.
+    pub(crate) fn get(node: &str, path: &str) -> Outgoing {
+        let (node, path) = (node.to_owned(), path.to_owned());
+        Outgoing { method: Method::GET, node, path, headers: HeaderMap::new(), body: Bytes::new() }
+    }
 }
 
 /// A node's response.
@@ -80,7 +86,7 @@ pub trait Transport: Send + Sync + 'static {
 /// HTTP/1.1 over TCP, with a connection pool.
 #[derive(Debug, Clone)]
 pub struct Tcp {
-    pool: Pool<HttpConnector, Full<Bytes>>,
+    pool: Pool<Connector, Full<Bytes>>,
 }
 
 impl Default for Tcp {
@@ -92,13 +98,15 @@ impl Default for Tcp {
 impl Tcp {
     /// Creates a transport with an empty pool.
     pub fn new() -> Tcp {
-        let mut connector = HttpConnector::new();
-        connector.set_nodelay(true);
-        connector.set_connect_timeout(Some(CONNECT_TIMEOUT));
+        Tcp::trusting(Credentials::default())
+    }
+
+    /// Creates a transport whose `https` trusts the authorities of `credentials`.
+    pub(crate) fn trusting(credentials: Credentials) -> Tcp {
         let pool = Pool::builder(TokioExecutor::new())
             .pool_idle_timeout(IDLE_TIMEOUT)
             .pool_timer(TokioTimer::new())
-            .build(connector);
+            .build(Connector::new(credentials));
         Tcp { pool }
     }
 }
@@ -129,7 +137,7 @@ fn build(request: Outgoing) -> Result<http::Request<Full<Bytes>>, Failure> {
 }
 
 async fn exchange(
-    pool: Pool<HttpConnector, Full<Bytes>>,
+    pool: Pool<Connector, Full<Bytes>>,
     request: http::Request<Full<Bytes>>,
 ) -> Result<Incoming, Failure> {
     let answer = match pool.request(request).await {

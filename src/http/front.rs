@@ -21,6 +21,7 @@ use super::{Limits, holds};
 use crate::api::{self, ProblemKind};
 use crate::runtime;
 use crate::service::NodeApi;
+use crate::tls::port::NodeTls;
 use crate::trace::{Recorder, TraceParent, TracedCall, Tracer};
 
 /// The state that all requests to one node share.
@@ -31,6 +32,8 @@ pub struct Front {
     pub(crate) tracer: OnceLock<Tracer>,
     pub(crate) counts: HttpCounters,
     pub(crate) lifecycle: Lifecycle,
+    /// The node's certificates, for metrics and trouble reports.
+    pub(crate) tls: OnceLock<NodeTls>,
     /// Caches that [`SchemaVersion::WIDE_NAMES`] is active.
     pub(super) wide_names: AtomicBool,
 }
@@ -113,6 +116,7 @@ impl Front {
             tracer: OnceLock::new(),
             counts: HttpCounters::new(),
             lifecycle: Lifecycle::default(),
+            tls: OnceLock::new(),
             wide_names: AtomicBool::new(false),
         })
     }

@@ -33,10 +33,10 @@ pub(crate) use health::reasons as unready;
 pub use openapi::{document, document_json};
 pub use problem::pages::page;
 pub use route::Route;
-pub(crate) use server::TURNED_AWAY_MAX;
 pub use server::connections::Connections;
 pub use server::listen::{bind, listen};
 pub use server::serve;
+pub(crate) use server::{TURNED_AWAY_MAX, serve_with};
 
 use std::time::Duration;
 

@@ -15,12 +15,16 @@ use super::hello::{
 use super::link::LinkShared;
 use super::transport::Socket;
 use super::{NetworkShared, transport};
+use crate::tls;
 
 /// The first four bytes of the HTTP methods and of the HTTP/2 preface.
 const HTTP_PREFIXES: [&[u8]; 8] =
     [b"GET ", b"PUT ", b"POST", b"HEAD", b"DELE", b"PATC", b"OPTI", b"PRI "];
 /// The most bytes of a misdirected HTTP request that are drained after the response.
 const UNREAD_MAX: usize = 64 << 10;
+/// The refusal of a correct hello without TLS. It proves to `recover` that the member is running.
+pub(crate) const MEMBER_NEEDS_TLS: &str =
+    "a member connected without TLS: set its `peer.tls_cert`, or use `peer.plain = \"allow\"`";
 
 /// A failed dial. No call was sent.
 pub(super) enum DialError {
@@ -32,6 +36,12 @@ pub(super) enum DialError {
 
 impl From<FrameError> for DialError {
     fn from(error: FrameError) -> DialError {
+        // In TLS 1.3 the client learns at its first read that its certificate was rejected.
+        if let FrameError::Io(error) = &error
+            && let Some(cause) = tls::rejection(error)
+        {
+            return DialError::Refused(format!("TLS failed: {cause}"));
+        }
         DialError::Failed(error.to_string())
     }
 }
@@ -41,7 +51,10 @@ pub(super) async fn dial(link: &LinkShared) -> Result<Socket, DialError> {
     let network = &link.network;
     let mut socket = transport::dial(&network.transport, link.to.node, &link.to.addr)
         .await
-        .map_err(|error| DialError::Failed(format!("{}: {error}", link.to.addr)))?;
+        .map_err(|error| match tls::rejection(&error) {
+            Some(cause) => DialError::Refused(format!("TLS failed: {cause}")),
+            None => DialError::Failed(format!("{}: {error}", link.to.addr)),
+        })?;
     let hello = Hello {
         version: HELLO_VERSION,
         cluster_id: network.local.cluster_id,
@@ -79,8 +92,14 @@ pub(super) async fn receive(
     if role != FrameRole::Hello {
         return Err(FrameError::UnexpectedRole(role));
     }
-    Ok(decode::<Hello>("hello", &body)
-        .and_then(|hello| hello.check(&network.local).map(|()| hello)))
+    let checked = decode::<Hello>("hello", &body)
+        .and_then(|hello| hello.check(&network.local).map(|()| hello));
+    if socket.lacks_required_tls() {
+        // The usual reasons would reveal the cluster's id to an unauthenticated caller.
+        let reason = if checked.is_ok() { MEMBER_NEEDS_TLS } else { "the peer port requires TLS" };
+        return Ok(Err(reason.to_owned()));
+    }
+    Ok(checked)
 }
 
 /// Sends a refusal and closes the connection.

@@ -19,7 +19,7 @@ use super::handshake;
 use super::hello::Hello;
 use super::inbound::InboundConnection;
 use super::service::{AcceptedConnection, ConnectionHandler, ReplyQueue};
-use super::transport::{self, Acceptor, Socket};
+use super::transport::{self, Acceptor, RawSocket, Socket};
 use crate::runtime;
 
 /// The pause after a failed accept, for instance when the process has no more descriptors.
@@ -185,10 +185,23 @@ impl Drop for Registration {
     }
 }
 
-async fn shake_hands(shared: &Arc<ListenerShared>, number: u64, mut socket: Socket) {
+async fn shake_hands(shared: &Arc<ListenerShared>, number: u64, socket: RawSocket) {
     let network = &shared.network;
     let limit = network.limits.handshake_timeout;
-    let Ok(received) = runtime::timeout(limit, handshake::receive(&mut socket, network)).await
+    let deadline = runtime::now() + limit;
+    let negotiation = transport::negotiate(&network.transport, socket);
+    let mut socket = match runtime::timeout_at(deadline, negotiation).await {
+        Ok(Ok(socket)) => socket,
+        Ok(Err(error)) => {
+            return match crate::tls::rejection(&error) {
+                Some(cause) => report_refusal(shared, &format!("TLS failed: {cause}")),
+                None => report_bad_hello(network, &error.into()),
+            };
+        }
+        Err(_) => return add(&network.counters.silent, 1),
+    };
+    let Ok(received) =
+        runtime::timeout_at(deadline, handshake::receive(&mut socket, network)).await
     else {
         return add(&network.counters.silent, 1);
     };
@@ -212,16 +225,21 @@ async fn shake_hands(shared: &Arc<ListenerShared>, number: u64, mut socket: Sock
             }
         }
         Err(reason) => {
-            add(&network.counters.refused, 1);
-            let previous = shared.refused.lock().replace(reason.clone());
-            if previous.as_ref() == Some(&reason) {
-                tracing::debug!(%reason, "a connection was refused");
-            } else {
-                tracing::warn!(%reason, "connections are refused");
-            }
+            report_refusal(shared, &reason);
             // Best effort: the connection closes either way.
             let _ = runtime::timeout(limit, handshake::refuse(&mut socket, &reason)).await;
         }
+    }
+}
+
+/// Counts a refusal, and logs a warning unless the previous one had the same reason.
+fn report_refusal(shared: &ListenerShared, reason: &str) {
+    add(&shared.network.counters.refused, 1);
+    let previous = shared.refused.lock().replace(reason.to_owned());
+    if previous.as_deref() == Some(reason) {
+        tracing::debug!(%reason, "a connection was refused");
+    } else {
+        tracing::warn!(%reason, "connections are refused");
     }
 }
 

@@ -41,6 +41,7 @@ use std::sync::Arc;
 pub use call::{PeerError, Pending};
 pub use compat::*;
 pub use counters::PeerCounters;
+pub(crate) use handshake::MEMBER_NEEDS_TLS;
 pub use hello::{Address, HELLO_VERSION, Hello, Lane, LocalIdentity, PeerId};
 pub use limits::{LaneBytes, PeerLimits};
 pub use link::Link;
@@ -70,7 +71,17 @@ impl Network {
     /// Creates a TCP endpoint.
     #[cfg(not(feature = "sim"))]
     pub fn tcp(local: LocalIdentity, limits: PeerLimits) -> Network {
-        Network::new(tcp::Transport::new(&limits), local, limits)
+        Network::tcp_with(local, limits, None)
+    }
+
+    /// Creates a TCP endpoint that uses mutual TLS if it has a certificate.
+    #[cfg(not(feature = "sim"))]
+    pub(crate) fn tcp_with(
+        local: LocalIdentity,
+        limits: PeerLimits,
+        tls: Option<Arc<crate::tls::port::PortTls>>,
+    ) -> Network {
+        Network::new(tcp::Transport::new(&limits, tls), local, limits)
     }
 
     /// Creates a simulated endpoint. [`SimNetwork::crash`] disables it permanently, so a restarted

@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use tokio::sync::oneshot;
 
@@ -20,6 +21,9 @@ use super::timer::{DeadlineTimer, earlier};
 use super::transport::Socket;
 use crate::planted::{Fault, planted};
 use crate::runtime::{self, Instant};
+
+/// How long an outdated connection waits for an idle moment before it holds new calls back.
+const RENEWAL_PATIENCE: Duration = Duration::from_secs(1);
 
 /// One connection of a link.
 pub(super) struct OutboundConnection<'a> {
@@ -40,6 +44,8 @@ pub(super) struct OutboundConnection<'a> {
     partial_since: Option<Instant>,
     /// Whether the peer has answered any call.
     answered: bool,
+    /// The time at which this connection noticed a certificate reload.
+    outdated_since: Option<Instant>,
     /// The error text for calls that are outstanding when the connection ends.
     close_reason: String,
 }
@@ -55,6 +61,8 @@ struct SentCall {
 enum CloseCause {
     /// The link's owner closed it.
     Closed,
+    /// The certificate files were reloaded, and no call is in flight.
+    Renewal,
     /// A call timed out and the peer has been silent for too long.
     Unresponsive,
     /// The connection failed, or the peer broke the protocol.
@@ -78,16 +86,19 @@ impl<'a> OutboundConnection<'a> {
             timed_out: false,
             partial_since: None,
             answered: false,
+            outdated_since: None,
             close_reason: "the link's runtime has ended".to_owned(),
         }
     }
 
-    /// Runs until the connection ends, then fails the remaining calls. Returns whether the peer
-    /// answered any call.
+    /// Runs until the connection ends, then fails the remaining calls. Returns whether the link may
+    /// dial again without a pause.
     pub(super) async fn run(mut self) -> bool {
         let close_reason = poll_fn(|cx| self.poll(cx)).await;
         let LinkShared { network, to, shard, lane, .. } = self.link;
         self.close_reason = match close_reason {
+            // Queued calls wait for the next connection.
+            CloseCause::Renewal => return true,
             CloseCause::Closed => "the link was closed".to_owned(),
             CloseCause::Unresponsive => {
                 add(&network.counters.given_up, 1);
@@ -117,6 +128,9 @@ impl<'a> OutboundConnection<'a> {
             if let Err(error) = self.poll_io(cx) {
                 return Poll::Ready(CloseCause::Broken(error));
             }
+            if self.outdated_since.is_some() && self.in_flight.is_empty() {
+                return Poll::Ready(CloseCause::Renewal);
+            }
             if let Some(close_reason) = ready!(self.poll_deadlines(cx)) {
                 return Poll::Ready(close_reason);
             }
@@ -135,7 +149,9 @@ impl<'a> OutboundConnection<'a> {
                 self.take_answers()?;
                 progressed = true;
             }
-            self.load();
+            if !self.drains_for_renewal() {
+                self.load();
+            }
             if !self.outbox.is_empty()
                 && let Poll::Ready(wrote) = self.outbox.poll_write(cx, &mut self.socket, counters)
             {
@@ -146,6 +162,15 @@ impl<'a> OutboundConnection<'a> {
                 return Ok(());
             }
         }
+    }
+
+    /// Returns whether new calls should wait for a connection with the reloaded certificate.
+    fn drains_for_renewal(&mut self) -> bool {
+        if !self.socket.is_outdated() {
+            return false;
+        }
+        let since = *self.outdated_since.get_or_insert_with(runtime::now);
+        self.in_flight.is_empty() || runtime::now() >= since + RENEWAL_PATIENCE
     }
 
     /// Moves calls from the queue to the outbox, within the bound on calls in flight.

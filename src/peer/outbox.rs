@@ -27,11 +27,13 @@ pub(super) struct Outbox {
     /// The total number of bytes queued since the connection opened.
     pushed: u64,
     written: u64,
+    /// The offset up to which TLS holds nothing back.
+    flushed: u64,
 }
 
 impl Outbox {
     pub(super) fn is_empty(&self) -> bool {
-        self.pushed == self.written
+        self.pushed == self.flushed
     }
 
     /// Returns whether the caller should stop adding frames.
@@ -101,6 +103,8 @@ impl Outbox {
             add(&counters.bytes_out, taken as u64);
             self.advance(taken);
         }
+        ready!(Pin::new(socket).poll_flush(cx))?;
+        self.flushed = self.written;
         Poll::Ready(Ok(()))
     }
 

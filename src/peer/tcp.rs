@@ -1,34 +1,44 @@
 //! TCP sockets for peers. Every connection has `TCP_NODELAY`, keepalive and a user timeout.
 
+mod socket;
+
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::{TcpListener, TcpStream};
 
+pub(super) use self::socket::{Socket, attach, detach};
 use super::limits::PeerLimits;
 use crate::ledger::NodeId;
+use crate::tls::port::{PlainClients, PortTls};
+
+/// A connection before any TLS handshake.
+pub(super) type RawSocket = TcpStream;
 
 /// The time between keepalive probes.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The options of this node's connections.
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 pub(super) struct Transport {
     tcp_user_timeout: Duration,
     keepalive_idle: Duration,
+    tls: Option<Arc<PortTls>>,
 }
 
 impl Transport {
     /// Takes the options from the node's limits.
-    pub(super) fn new(limits: &PeerLimits) -> Transport {
+    pub(super) fn new(limits: &PeerLimits, tls: Option<Arc<PortTls>>) -> Transport {
         Transport {
             tcp_user_timeout: limits.tcp_user_timeout,
             keepalive_idle: limits.keepalive_idle,
+            tls,
         }
     }
 
-    fn configure(&self, stream: TcpStream) -> io::Result<Socket> {
+    fn configure(&self, stream: TcpStream) -> io::Result<RawSocket> {
         stream.set_nodelay(true)?;
         let socket = SockRef::from(&stream);
         let keepalive =
@@ -40,14 +50,23 @@ impl Transport {
     }
 }
 
-/// Connects to a peer and sets the socket options.
+/// Connects to a peer with TLS if this node has a certificate. During a change-over it falls back
+/// to plain TCP if the peer hangs up, but not if a certificate is rejected.
 pub(super) async fn dial(transport: &Transport, _to: NodeId, addr: &str) -> io::Result<Socket> {
-    transport.configure(TcpStream::connect(addr).await?)
+    if let Some(tls) = &transport.tls {
+        let stream = transport.configure(TcpStream::connect(addr).await?)?;
+        match Socket::dialled(stream, tls).await {
+            Err(error)
+                if tls.plain == PlainClients::All && crate::tls::rejection(&error).is_none() => {}
+            dialled => return dialled,
+        }
+    }
+    transport.configure(TcpStream::connect(addr).await?).map(Socket::plain)
 }
 
 /// Binds an address.
 pub(super) async fn bind(transport: &Transport, addr: &str) -> io::Result<Acceptor> {
-    Ok(Acceptor { listener: TcpListener::bind(addr).await?, transport: *transport })
+    Ok(Acceptor { listener: TcpListener::bind(addr).await?, transport: transport.clone() })
 }
 
 /// A bound address.
@@ -63,7 +82,7 @@ impl Acceptor {
     }
 
     /// Waits for the next connection. Fails if, for example, the process is out of descriptors.
-    pub(super) async fn accept(&mut self) -> io::Result<Socket> {
+    pub(super) async fn accept(&mut self) -> io::Result<RawSocket> {
         loop {
             let (stream, from) = self.listener.accept().await?;
             match self.transport.configure(stream) {
@@ -75,17 +94,12 @@ impl Acceptor {
     }
 }
 
-/// A connected socket, registered with one runtime.
-pub(super) type Socket = TcpStream;
-
-/// Deregisters a socket from this thread's runtime, so that it can move to another.
-pub(super) fn detach(socket: Socket) -> io::Result<std::net::TcpStream> {
-    socket.into_std()
-}
-
-/// Registers a detached socket with this thread's runtime.
-pub(super) fn attach(socket: std::net::TcpStream) -> io::Result<Socket> {
-    TcpStream::from_std(socket)
+/// Performs the TLS handshake of an accepted connection, if the caller begins one.
+pub(super) async fn negotiate(transport: &Transport, stream: RawSocket) -> io::Result<Socket> {
+    match &transport.tls {
+        Some(tls) => Socket::accepted(stream, tls).await,
+        None => Ok(Socket::plain(stream)),
+    }
 }
 
 #[cfg(test)]
@@ -95,13 +109,13 @@ mod tests {
     #[tokio::test]
     async fn both_ends_of_a_connection_have_every_option() {
         let limits = PeerLimits::default();
-        let transport = Transport::new(&limits);
+        let transport = Transport::new(&limits, None);
         let mut acceptor = bind(&transport, "127.0.0.1:0").await.expect("binds");
         let addr = acceptor.local_addr().expect("bound");
         let (dialled, accepted) =
             tokio::join!(dial(&transport, NodeId(1), &addr), acceptor.accept());
-        for socket in [dialled.expect("dialled"), accepted.expect("accepted")] {
-            let socket = SockRef::from(&socket);
+        for socket in [dialled.expect("dialled"), Socket::plain(accepted.expect("accepted"))] {
+            let socket = SockRef::from(socket.stream.tcp());
             assert!(socket.tcp_nodelay().expect("readable"));
             assert!(socket.keepalive().expect("readable"));
             assert_eq!(socket.tcp_keepalive_time().expect("readable"), limits.keepalive_idle);

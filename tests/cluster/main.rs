@@ -11,4 +11,5 @@ mod monitoring;
 mod race;
 mod retry;
 mod stock;
+mod tls;
 mod total;

@@ -3,13 +3,15 @@
 //! The load generator may share its cores with the cluster under test, so it builds no header map,
 //! allocates nothing per request, and parses only the status and the headers that it needs.
 
-use std::net::SocketAddr;
+use std::net::{SocketAddr, ToSocketAddrs};
 use std::ops::Range;
+use std::sync::Arc;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use self::ExchangeError::Unanswered;
+use crate::tls::stream::MaybeTls;
 
 /// The size limit of a response.
 const RESPONSE_BYTES_MAX: usize = 16 << 20;
@@ -35,19 +37,38 @@ pub(super) struct ResponseHead {
     close: bool,
 }
 
+/// The TLS settings of a load.
+#[derive(Debug, Clone)]
+pub(super) struct LoadTls {
+    pub(super) config: Arc<rustls::ClientConfig>,
+    /// The name to verify at each address. Other addresses must be in the certificate themselves.
+    pub(super) hosts: Vec<(SocketAddr, String)>,
+}
+
 pub(super) struct HttpConnection {
     pub(super) address: SocketAddr,
     /// Whether the last response announced that the server closes the connection.
     pub(super) is_closed: bool,
-    stream: TcpStream,
+    stream: MaybeTls,
     buffer: Vec<u8>,
     filled: usize,
 }
 
 impl HttpConnection {
-    pub(super) async fn connect(address: SocketAddr) -> std::io::Result<HttpConnection> {
+    pub(super) async fn connect(
+        address: SocketAddr,
+        tls: Option<&LoadTls>,
+    ) -> std::io::Result<HttpConnection> {
         let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
+        let stream = match tls {
+            None => MaybeTls::Plain(stream),
+            Some(tls) => {
+                let named = tls.hosts.iter().find(|(at, _)| *at == address);
+                let host = named.map_or_else(|| address.ip().to_string(), |(_, host)| host.clone());
+                MaybeTls::connect(stream, Arc::clone(&tls.config), &host).await?
+            }
+        };
         let buffer = vec![0; 8 << 10];
         Ok(HttpConnection { address, is_closed: false, stream, buffer, filled: 0 })
     }
@@ -56,6 +77,7 @@ impl HttpConnection {
     pub(super) async fn exchange(&mut self, request: &[u8]) -> Result<ResponseHead, ExchangeError> {
         self.filled = 0;
         self.stream.write_all(request).await.map_err(|_| Unanswered)?;
+        self.stream.flush().await.map_err(|_| Unanswered)?;
         let mut seen = 0;
         let head_end = loop {
             self.read_more().await?;
@@ -115,9 +137,9 @@ fn read_head(bytes: &[u8]) -> Option<(ResponseHead, usize)> {
         } else if name.eq_ignore_ascii_case(b"transfer-encoding") {
             return None;
         } else if name.eq_ignore_ascii_case(b"location") {
-            head.location = address_in(value());
+            head.location = resolve(value()).ok();
         } else if name.eq_ignore_ascii_case(b"holdfast-leader") {
-            head.leader = address_in(value());
+            head.leader = authority_of(value()).parse().ok();
         } else if name.eq_ignore_ascii_case(b"connection") {
             head.close = value().eq_ignore_ascii_case("close");
         }
@@ -125,10 +147,15 @@ fn read_head(bytes: &[u8]) -> Option<(ResponseHead, usize)> {
     Some((head, length?))
 }
 
-/// Parses the address in `http://host:port/…` or `host:port`.
-pub(super) fn address_in(text: &str) -> Option<SocketAddr> {
-    let rest = text.strip_prefix("http://").unwrap_or(text);
-    rest.split('/').next()?.parse().ok()
+/// Returns the `host:port` of a URL, whose scheme is optional.
+pub(super) fn authority_of(url: &str) -> &str {
+    let rest = url.strip_prefix("http://").or_else(|| url.strip_prefix("https://")).unwrap_or(url);
+    rest.split('/').next().unwrap_or_default()
+}
+
+/// Returns the first address of a URL's host. Blocks while a name is looked up.
+pub(super) fn resolve(url: &str) -> std::io::Result<SocketAddr> {
+    authority_of(url).to_socket_addrs()?.next().ok_or(std::io::ErrorKind::AddrNotAvailable.into())
 }
 
 #[cfg(test)]

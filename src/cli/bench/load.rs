@@ -13,6 +13,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::oneshot::Receiver;
 
+use super::connection::LoadTls;
 use super::request::{BuyerMix, RequestWriter, TTL_MS};
 use super::routes::BuyerRoutes;
 use super::tally::{IDS_MAX, LoadTally};
@@ -23,7 +24,7 @@ use crate::runtime::{Instant, now, spawn};
 use worker::Worker;
 
 /// The parameters of a load.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub(super) struct LoadPlan {
     pub(super) mode: Workload,
     pub(super) requests: RequestWriter,
@@ -37,6 +38,7 @@ pub(super) struct LoadPlan {
     pub(super) round_robin: bool,
     /// Sends each single placement directly to the leader of its buyer's bucket.
     pub(super) routes: Option<Arc<BuyerRoutes>>,
+    pub(super) tls: Option<LoadTls>,
 }
 
 impl LoadPlan {
@@ -53,6 +55,7 @@ impl LoadPlan {
             holds: None,
             round_robin: bench.is_spread(),
             routes: None,
+            tls: None,
         }
     }
 
@@ -226,6 +229,7 @@ mod tests {
             holds: Some(holds),
             round_robin: false,
             routes: None,
+            tls: None,
         };
         let shared = Arc::new(LoadState::new(plan, vec![target], target));
         let ended = start(&shared).expect("it starts");

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use super::load::LoadPlan;
 use super::machine::resident_bytes;
 use super::request::TTL_MS;
 use super::testbed::Testbed;
@@ -31,7 +30,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// Places the holds and reports their memory. For `restart`, also restarts all nodes.
 pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<(), Failure> {
     let mut testbed = Testbed::open(bench, global).await?;
-    let plan = LoadPlan::new(bench, &testbed.item, global.tenant.as_deref()).preload(bench.holds);
+    let plan = testbed.plan(bench, global).preload(bench.holds);
     let requests = plan.requests.clone();
     let before = resident(&testbed.pids());
     let result = run::drive(bench, plan, &mut testbed, global).await?;

@@ -204,6 +204,8 @@ pub(super) fn describe_run(bench: &Bench) -> String {
     if bench.skew > 0 {
         text += &format!(", {} % by one buyer", bench.skew);
     }
+    text += if bench.tls { ", TLS" } else { "" };
+    text += if bench.token { ", a token" } else { "" };
     let nodes = bench.cluster.map(|nodes| format!(", {nodes} nodes on this machine"));
     format!("{text}, {} connections{}", bench.connections, nodes.unwrap_or_default())
 }

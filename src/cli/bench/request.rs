@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io::Write;
 
 use super::tally::KeyRange;
-use crate::client::path_segment;
+use crate::client::{Credentials, path_segment};
 
 /// Lifetime of the bench's holds, in ms: none may expire before the audit.
 pub(super) const TTL_MS: u64 = 3_600_000;
@@ -12,8 +12,8 @@ pub(super) const TTL_MS: u64 = 3_600_000;
 /// The length of a placement's body without its two numbers.
 const PLACE_BODY_BYTES: usize = r#"{"quantity":1,"buyer":"b","ttl_ms":}"#.len();
 
-/// The parts that all requests of a run share.
-#[derive(Debug, Clone)]
+/// The parts that all requests of a run share. They may contain a token, so there is no `Debug`.
+#[derive(Clone)]
 pub(super) struct RequestWriter {
     /// The item's id as a quoted JSON string.
     item_json: String,
@@ -70,6 +70,16 @@ impl RequestWriter {
         self.mix = mix;
         for head in [&mut self.place_head, &mut self.batch_head, &mut self.change_tail] {
             *head = head.replace("prefer: redirect\r\n", "");
+        }
+        self
+    }
+
+    /// Adds the token, if there is one, to every request.
+    pub(super) fn authorized(mut self, credentials: &Credentials) -> RequestWriter {
+        if let Some(Ok(value)) = credentials.authorization.as_ref().map(|value| value.to_str()) {
+            for head in [&mut self.place_head, &mut self.batch_head, &mut self.change_tail] {
+                head.extend(["authorization: ", value, "\r\n"]);
+            }
         }
         self
     }

@@ -55,16 +55,14 @@ impl ResizePhase {
 /// Runs the measurement.
 pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<(), Failure> {
     let mut testbed = Testbed::open(bench, global).await?;
-    // Each plan draws its own key prefix.
-    let new_plan = |item: &str| LoadPlan::new(bench, item, global.tenant.as_deref());
-    let preload = new_plan(&testbed.item).preload(bench.holds);
+    let preload = testbed.plan(bench, global).preload(bench.holds);
     let filled = drive(bench, preload, &mut testbed, global).await?;
     if !filled.tally.faults.is_empty() {
         return Err(invalid_run(&filled.tally.faults));
     }
     testbed.before = units_taken(&testbed.client, &testbed.item).await?;
 
-    let plan = LoadPlan { duration: LOAD_TIMEOUT, ..new_plan(&testbed.item) };
+    let plan = LoadPlan { duration: LOAD_TIMEOUT, ..testbed.plan(bench, global) };
     let requests = plan.requests.clone();
     let nodes = testbed.addresses()?;
     let target = *nodes.first().ok_or_else(|| Failure::Usage("needs --cluster N".into()))?;

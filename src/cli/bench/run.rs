@@ -32,7 +32,7 @@ const AFTER_RUN_PAUSE: Duration = Duration::from_millis(100);
 pub(super) async fn measure(bench: &Bench, global: &GlobalArgs) -> Result<(), Failure> {
     let empty = if bench.compare_empty { Some(empty_report(bench).await?) } else { None };
     let mut testbed = Testbed::open(bench, global).await?;
-    let mut plan = LoadPlan::new(bench, &testbed.item, global.tenant.as_deref());
+    let mut plan = testbed.plan(bench, global);
     if bench.is_spread() && !bench.any_node {
         plan.routes = BuyerRoutes::read(&testbed, bench.regions).await?.map(Arc::new);
     }

@@ -1,20 +1,22 @@
 //! The cluster and the item of a benchmark: set up before the load, verified after it.
 
-use std::net::{SocketAddr, ToSocketAddrs};
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use serde_json::json;
 
-use super::connection::address_in;
+use super::connection::{LoadTls, authority_of, resolve};
+use super::load::LoadPlan;
 use super::request::{RequestWriter, TTL_MS};
 use super::tally::LoadTally;
 use super::verdict::{BenchVerdict, invalid_run};
-use super::{Bench, Workload, machine};
+use super::{Bench, Workload, machine, security};
 use crate::cli::hold::placed;
+use crate::cli::json::JsonFields;
 use crate::cli::local_cluster::{LocalCluster, LocalSpec};
 use crate::cli::request::create_trial_item;
 use crate::cli::{Failure, GlobalArgs, audit};
-use crate::client::{Client, NewHold};
+use crate::client::{Client, Credentials, NewHold};
 use crate::collect::CollectTree;
 
 /// The cluster under test and the item that it sells.
@@ -23,6 +25,9 @@ pub(super) struct Testbed {
     pub(super) local: Option<LocalCluster>,
     pub(super) urls: Vec<String>,
     pub(super) client: Client,
+    /// The credentials of the load.
+    pub(super) seller: Credentials,
+    tls: Option<LoadTls>,
     pub(super) item: String,
     /// Units held or sold that the load did not place.
     pub(super) before: u64,
@@ -51,7 +56,18 @@ impl Testbed {
         let leader = create_item(bench, &client, &item).await?;
         let leader = leader.filter(|_| local.is_some()).map(|id| id.clamp(1, urls.len()));
         let before = units_taken(&client, &item).await?;
-        Ok(Testbed { local, urls, client, item, before, leader, sync_p50 })
+        let seller = security::seller(bench, global, &client).await?;
+        let mut tls = None;
+        if bench.tls {
+            tls = Some(LoadTls { config: seller.tls(), hosts: host_names(&client, &urls).await });
+        }
+        Ok(Testbed { local, urls, client, seller, tls, item, before, leader, sync_p50 })
+    }
+
+    /// Returns a plan for selling the item, with a key prefix of its own.
+    pub(super) fn plan(&self, bench: &Bench, global: &GlobalArgs) -> LoadPlan {
+        let plan = LoadPlan::new(bench, &self.item, global.tenant.as_deref());
+        LoadPlan { requests: plan.requests.authorized(&self.seller), tls: self.tls.clone(), ..plan }
     }
 
     /// Returns the local cluster, for workloads that start and stop nodes.
@@ -64,7 +80,10 @@ impl Testbed {
     }
 
     pub(super) fn addresses(&self) -> Result<Vec<SocketAddr>, Failure> {
-        self.urls.iter().map(|url| resolve(url)).collect()
+        self.urls
+            .iter()
+            .map(|url| resolve(url).map_err(|e| Failure::Usage(format!("{url}: {e}"))))
+            .collect()
     }
 
     /// Verifies the run against the cluster, then stops a local cluster.
@@ -119,13 +138,13 @@ async fn create_item(bench: &Bench, client: &Client, item: &str) -> Result<Optio
     Ok(leader)
 }
 
-fn resolve(url: &str) -> Result<SocketAddr, Failure> {
-    if let Some(address) = address_in(url) {
-        return Ok(address);
-    }
-    let host = url.trim_start_matches("http://").split('/').next().unwrap_or_default();
-    let mut found = host.to_socket_addrs().map_err(|e| Failure::Usage(format!("{url}: {e}")))?;
-    found.next().ok_or_else(|| Failure::Usage(format!("{url} has no address")))
+/// Returns the address and the host of each URL, and of each member that a redirect may name.
+async fn host_names(client: &Client, urls: &[String]) -> Vec<(SocketAddr, String)> {
+    // A tenant's token may not list the members.
+    let view = client.get("/admin/v1/cluster").await.map(|answer| answer.body).unwrap_or_default();
+    let members = view.list("nodes").iter().map(|node| node.text("http_addr"));
+    let named = |url| Some((resolve(url).ok()?, authority_of(url).rsplit_once(':')?.0.to_owned()));
+    urls.iter().map(String::as_str).chain(members).filter_map(named).collect()
 }
 
 /// Defines regions r0, r1, … with equal shares of the total.

@@ -23,7 +23,7 @@ pub(super) async fn refuse_members(global: &GlobalArgs, nodes: &[String]) -> Res
         if let Some(empty) = asked.iter().find(|one| one.is_empty())
             && let Some(node) = empty.member_of(&other.view)
         {
-            return Err(lost(&empty.at, node, &other.at));
+            return Err(lost(&empty.at, node, &global.credentials.url_of(&other.at)));
         }
     }
     Ok(())
@@ -37,16 +37,17 @@ pub(super) fn lost_member(nodes: &[String], views: &[Option<InitView>]) -> Optio
     let empty: Vec<&str> = empty.map(|(url, _)| address_of(url)).collect();
     nodes.iter().zip(views).find_map(|(url, view)| {
         let wiped = view.as_ref()?.nodes.iter().find(|node| empty.contains(&&*node.http_addr))?;
-        Some(lost(&wiped.http_addr, wiped.id, address_of(url)))
+        Some(lost(&wiped.http_addr, wiped.id, url))
     })
 }
 
-fn lost(at: &str, node: u64, other: &str) -> Failure {
+fn lost(at: &str, node: u64, url: &str) -> Failure {
+    let other = address_of(url);
     Failure::Usage(format!(
         "{at} is the address of node {node} in the cluster of {other}, but it is empty: it was \
          wiped, or its disk is not mounted. Nothing was founded: a second cluster there would \
          answer the first one's buyers with `not-found`. To restore the node: holdfast node \
-         replace {node} --url http://{other} (docs/operations.md)"
+         replace {node} --url {url} (docs/operations.md)"
     ))
 }
 

@@ -41,7 +41,7 @@ impl OperationWatcher {
         };
         let known = response.list("nodes").iter();
         let known = known.filter_map(|node| node["http_addr"].as_str());
-        let known = known.map(|address| format!("http://{address}"));
+        let known = known.map(|address| global.credentials.url_of(address));
         let others: Vec<String> = known.filter(|one| !global.url.contains(one)).collect();
         // Without valid addresses there is no fallback.
         Ok(OperationWatcher { asked, others: client(&others).ok() })

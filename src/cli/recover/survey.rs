@@ -6,18 +6,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use futures_util::future::{join_all, join3};
+use futures_util::future::{join_all, join4};
 use serde::{Deserialize, Serialize};
 
-use crate::cli::GlobalArgs;
 use crate::cli::output::escape_controls;
 use crate::cli::output::format::listed;
 use crate::cli::status::discovery;
-use crate::client::{Outgoing, Tcp, Transport};
+use crate::cli::{Failure, GlobalArgs};
+use crate::client::{Outgoing, Problem, Tcp, Transport};
 use crate::collect::CollectTree;
 use crate::http::LOADING;
 use crate::ledger::NodeId;
 use crate::offline::recover::{ClusterRecovery, RecoverOverrides, RecoveryPlan};
+use crate::runtime::now;
 
 /// How long a peer port may take to answer.
 const PEER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -54,18 +55,32 @@ pub(super) struct OldClusterSurvey {
     voters: BTreeSet<BTreeSet<NodeId>>,
     /// An address where a cluster runs that looks recovered from the same old one.
     successor: Option<String>,
+    /// An address where a node runs that did not accept this command's credentials.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    locked: Option<String>,
 }
 
 impl OldClusterSurvey {
     /// Asks both ports of every member on record, and the members that those name.
-    pub(super) async fn take(recovery: &ClusterRecovery, global: &GlobalArgs) -> OldClusterSurvey {
+    pub(super) async fn take(
+        recovery: &ClusterRecovery,
+        global: &GlobalArgs,
+    ) -> Result<OldClusterSurvey, Failure> {
+        let transport = Tcp::trusting(global.credentials.load(&[])?);
         let (members, left) = (recovery.members(), recovery.left());
-        let urls = members.iter().map(|member| format!("http://{}", member.http_addr)).collect();
-        let http =
-            discovery::ask_members(global, Some(&left.cluster_id), urls, &[], Duration::ZERO);
+        let urls: Vec<String> =
+            members.iter().map(|member| global.credentials.url_of(&member.http_addr)).collect();
+        let http = discovery::ask_members(
+            global,
+            Some(&left.cluster_id),
+            urls.clone(),
+            &[],
+            Duration::ZERO,
+        );
         let peers = members.iter().map(|member| recovery.peer_answers(member, PEER_TIMEOUT));
-        let loading = join_all(members.iter().map(|member| is_loading(&member.http_addr)));
-        let (http, peers, loading) = join3(http, join_all(peers), loading).await;
+        let loading = join_all(urls.iter().map(|url| is_loading(&transport, url)));
+        let locked = join_all(members.iter().map(|one| may_be_locked(&transport, &one.http_addr)));
+        let (http, peers, loading, locked) = join4(http, join_all(peers), loading, locked).await;
         let mut survey = OldClusterSurvey::default();
         for (member, answers) in members.iter().zip(peers) {
             let node = member.node;
@@ -74,6 +89,13 @@ impl OldClusterSurvey {
             survey.answers.insert(member.peer_addr.clone(), format!("node {node} {answer}"));
             survey.answers.insert(member.http_addr.clone(), format!("node {node} does not answer"));
         }
+        for (member, locked) in members.iter().zip(locked) {
+            let at = &member.http_addr;
+            if locked && http.iter().all(|one| one.at != *at) {
+                survey.locked = Some(at.clone());
+                survey.answers.insert(at.clone(), "a node that this command cannot query".into());
+            }
+        }
         for (member, _) in members.iter().zip(loading).filter(|(_, loading)| *loading) {
             survey.running.insert(member.node);
             survey.answers.insert(member.http_addr.clone(), format!("a node {LOADING}"));
@@ -81,7 +103,7 @@ impl OldClusterSurvey {
         for one in http {
             survey.note(left, one.at, serde_json::from_value(one.view).unwrap_or_default());
         }
-        survey
+        Ok(survey)
     }
 
     fn note(&mut self, left: &RecoveryPlan, address: String, answer: NodeAnswer) {
@@ -143,6 +165,12 @@ impl OldClusterSurvey {
                  directories. Start their nodes as they are, and nothing is lost"
             ));
         }
+        if let Some(at) = &self.locked {
+            return Some(format!(
+                "A node runs at {at} and may be selling this stock, but it could not be queried. \
+                 Pass its --ca and --token-file, or stop it"
+            ));
+        }
         // Marked directories have a refusal of their own, which names the new directory.
         let at = self.successor.as_ref().filter(|_| !consent.again && left.given_up.is_empty())?;
         Some(format!(
@@ -176,16 +204,18 @@ impl OldClusterSurvey {
 }
 
 /// Returns whether a node is starting at this address. It answers only probes until it has loaded.
-async fn is_loading(http_addr: &str) -> bool {
-    let request = Outgoing {
-        method: http::Method::GET,
-        node: format!("http://{http_addr}"),
-        path: "/readyz".to_owned(),
-        headers: http::HeaderMap::new(),
-        body: bytes::Bytes::new(),
-    };
-    let answer = Tcp::new().send(request, crate::runtime::now() + PEER_TIMEOUT).await;
+async fn is_loading(transport: &Tcp, url: &str) -> bool {
+    let answer = transport.send(Outgoing::get(url, "/readyz"), now() + PEER_TIMEOUT).await;
     answer.is_ok_and(|answer| String::from_utf8_lossy(&answer.body).contains(LOADING))
+}
+
+/// Returns whether a node runs at this address that a caller may need a CA or a token to query.
+async fn may_be_locked(transport: &Tcp, http_addr: &str) -> bool {
+    let request = Outgoing::get(&format!("http://{http_addr}"), "/admin/v1/cluster");
+    let Ok(answer) = transport.send(request, now() + PEER_TIMEOUT).await else { return false };
+    let body = Problem::read(&answer);
+    body.members.contains_key("shards")
+        || (matches!(body.status, 401 | 403) && body.slug != "about:blank")
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use super::strays::{NodeReply, address_of};
 use crate::cli::GlobalArgs;
+use crate::cli::credentials::CredentialArgs;
 use crate::cli::json::JsonFields;
 use crate::collect::CollectTree;
 
@@ -17,19 +18,19 @@ const ADDRESSES_MAX: usize = 256;
 const LOCAL_CLUSTER: [&str; 3] = ["127.0.0.1:7101", "127.0.0.1:7102", "127.0.0.1:7103"];
 
 /// Returns the URLs of the documented local cluster's other nodes, if `urls` names one of them.
-pub(super) fn local_siblings(urls: &[String]) -> Vec<String> {
+pub(super) fn local_siblings(credentials: &CredentialArgs, urls: &[String]) -> Vec<String> {
     let is_named = |address: &&str| urls.iter().any(|url| address_of(url) == *address);
     if !LOCAL_CLUSTER.iter().any(is_named) {
         return Vec::new();
     }
     let others = LOCAL_CLUSTER.into_iter().filter(|address| !is_named(address));
-    others.map(|address| format!("http://{address}")).collect()
+    others.map(|address| credentials.url_of(address)).collect()
 }
 
 /// Returns the URLs of the other members in a node's view.
-pub(super) fn members_of(view: &Value) -> Vec<String> {
+pub(super) fn members_of(credentials: &CredentialArgs, view: &Value) -> Vec<String> {
     let others = view.list("nodes").iter().filter(|node| node["id"] != view["node"]);
-    others.filter_map(|node| Some(format!("http://{}", node["http_addr"].as_str()?))).collect()
+    others.filter_map(|node| Some(credentials.url_of(node["http_addr"].as_str()?))).collect()
 }
 
 /// Asks `urls`, then every further member that a node of this cluster names. Each address is asked
@@ -47,7 +48,7 @@ pub(in crate::cli) async fn ask_members(
         urls.retain(|url| asked.len() < ADDRESSES_MAX && asked.insert(address_of(url).to_owned()));
         let round = NodeReply::fetch_all(global, &urls, patience).await;
         let ours = round.iter().filter(|one| one.view["cluster_id"].as_str() == cluster_id);
-        urls = ours.flat_map(|one| members_of(&one.view)).collect();
+        urls = ours.flat_map(|one| members_of(&global.credentials, &one.view)).collect();
         answers.extend(round);
     }
     answers
@@ -59,7 +60,7 @@ mod tests {
 
     #[test]
     fn only_the_documented_local_addresses_have_siblings() {
-        let siblings = |url: &str| local_siblings(&[url.to_owned()]);
+        let siblings = |url: &str| local_siblings(&CredentialArgs::default(), &[url.to_owned()]);
         let expected = ["http://127.0.0.1:7102", "http://127.0.0.1:7103"];
         assert_eq!(siblings("http://127.0.0.1:7101/"), expected);
         assert!(siblings("http://n1:7101").is_empty());

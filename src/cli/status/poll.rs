@@ -28,7 +28,7 @@ impl ClusterPoll {
     pub(super) async fn fetch(global: &GlobalArgs) -> Result<ClusterPoll, Failure> {
         let (first, named) = first_contact(global).await?;
         let (id, own) = (first["cluster_id"].as_str(), first["http_addr"].as_str());
-        let urls = members_of(&first);
+        let urls = members_of(&global.credentials, &first);
         let answered = ask_members(global, id, urls, own.as_slice(), VIEW_TIMEOUT).await;
         let (others, strays) = strays::partition(&first, answered, &named);
         let mut views: Vec<Value> = std::iter::once(first).chain(others).collect();
@@ -45,7 +45,10 @@ impl ClusterPoll {
         if let Some(members) = cluster.as_object_mut().filter(|_| !strays.is_empty()) {
             members.insert("strays".to_owned(), Value::Array(strays));
         }
-        let troubles = all_troubles(&cluster, &views);
+        let mut troubles = all_troubles(&cluster, &views);
+        for trouble in &mut troubles {
+            trouble["act"] = global.credentials.with_scheme(trouble.text("act")).into();
+        }
         Ok(ClusterPoll { from_other_member: !is_named(&cluster), cluster, views, troubles })
     }
 
@@ -74,7 +77,9 @@ async fn first_contact(global: &GlobalArgs) -> Result<(Value, Vec<NodeReply>), F
                 named.push(NodeReply { at, view: answer.body });
             }
             Err(error) => {
-                let view = cluster_of(global, &silent, &local_siblings(&global.url)).await;
+                let view =
+                    cluster_of(global, &silent, &local_siblings(&global.credentials, &global.url))
+                        .await;
                 return view.map(|view| (view, named)).ok_or_else(|| with_next_steps(error.into()));
             }
         }

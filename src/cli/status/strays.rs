@@ -67,7 +67,7 @@ impl NodeReply {
 
 /// Returns the `host:port` of a base URL.
 pub(in crate::cli) fn address_of(url: &str) -> &str {
-    url.trim_start_matches("http://").trim_end_matches('/')
+    url.trim_start_matches("http://").trim_start_matches("https://").trim_end_matches('/')
 }
 
 fn is_local(address: &str) -> bool {
@@ -80,10 +80,12 @@ pub(in crate::cli) fn other_known_urls(global: &GlobalArgs, excluded: &[String])
     let defaults = CommandLine::try_parse_from(["holdfast", "status"]);
     let defaults = defaults.map(|line| line.global.url).unwrap_or_default();
     let mut others: Vec<String> = Vec::new();
-    for url in global.url.iter().chain(&defaults).chain(&local_siblings(excluded)) {
+    for url in
+        global.url.iter().chain(&defaults).chain(&local_siblings(&global.credentials, excluded))
+    {
         let known = excluded.iter().chain(&others).any(|one| address_of(one) == address_of(url));
         if !known {
-            others.push(url.clone());
+            others.push(global.credentials.with_scheme(url));
         }
     }
     others

@@ -18,7 +18,9 @@ use crate::shard::{Role, ShardStatus};
 pub(crate) async fn cluster(front: &Front, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
     let status = front.node.status();
-    response::ok(&view(&status))
+    let mut cluster = view(&status);
+    cluster.troubles.extend(health::certificates::troubles(front, &status));
+    response::ok(&cluster)
 }
 
 /// Returns how many more nodes may fail before some shard loses its quorum.

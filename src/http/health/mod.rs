@@ -1,6 +1,7 @@
 //! Liveness and readiness. A node is alive if it responds. It is ready if every shard has a known
 //! leader, is not paused, and has a running local replica.
 
+pub(super) mod certificates;
 pub(super) mod lifecycle;
 pub(super) mod troubles;
 

@@ -39,6 +39,11 @@ pub(crate) async fn read(front: &Front, call: &HttpCall) -> HandlerResult {
     transfer_metrics(&mut scrape, &status.stock);
     let traces = front.tracer.get().map(|tracer| tracer.counters.clone());
     trace_metrics(&mut scrape, &traces.unwrap_or_default());
+    scrape.each(&health::certificates::seconds_left(front, &status), |m, (port, left)| {
+        m.labelled(&[("port", port)], |m| {
+            m.float("certificate_expiry_seconds", "Time until the certificate expires", *left);
+        });
+    });
     scrape.each(&status.shards, |scrape, shard| {
         scrape.labelled(&[("shard", &shard.shard.to_string())], |scrape| {
             replica_metrics(scrape, shard);

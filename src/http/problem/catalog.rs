@@ -9,7 +9,19 @@ use std::borrow::Cow;
 use crate::api::{Problem, ProblemKind};
 
 /// The problem types that have no variant in [`ProblemKind`].
-const EXTENSIONS: &[ProblemType] = &[];
+const EXTENSIONS: &[ProblemType] = &[TLS_REQUIRED];
+
+/// A plain request from a client that `http.plain` does not admit.
+pub(crate) const TLS_REQUIRED: ProblemType = ProblemType {
+    uri: "/problems/tls-required",
+    status: 403,
+    title: "The request must use TLS.",
+    retryable: false,
+    retry_same_key: true,
+    explanation: "The node has a certificate, and `http.plain` does not admit this client without \
+                  TLS. Nothing was done. Use https:// on the same port. If the request carried a \
+                  token, others may have read it: revoke it.",
+};
 
 /// An RFC 9457 problem type.
 #[derive(Debug, Clone, Copy)]

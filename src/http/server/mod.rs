@@ -14,6 +14,7 @@
 
 mod activity;
 pub(super) mod connections;
+mod encryption;
 mod framing;
 pub(super) mod listen;
 mod socket;
@@ -40,11 +41,13 @@ use tower::Service;
 
 use self::activity::{Activity, check_interval};
 use self::connections::{ConnectionPermit, Connections};
+use self::encryption::{TlsPolicy, negotiate};
 use self::socket::MonitoredSocket;
 use super::Limits;
 use super::problem::HttpError;
 use crate::api::{Problem, ProblemKind};
 use crate::runtime;
+use crate::tls::port::PortTls;
 
 /// The most connections that are sent a 503 at once. Further ones are closed silently.
 pub(crate) const TURNED_AWAY_MAX: usize = 64;
@@ -76,6 +79,18 @@ pub async fn serve(
     connections: Connections,
     shutdown: impl Future<Output = ()> + Send,
 ) -> io::Result<()> {
+    serve_with(listener, router, limits, connections, None, shutdown).await
+}
+
+/// Like [`serve`], with TLS on the same port if there is a certificate.
+pub(crate) async fn serve_with(
+    listener: TcpListener,
+    router: Router,
+    limits: Limits,
+    connections: Connections,
+    tls: Option<Arc<PortTls>>,
+    shutdown: impl Future<Output = ()> + Send,
+) -> io::Result<()> {
     listener.set_nonblocking(true)?;
     let listener = tokio::net::TcpListener::from_std(listener)?;
     let limits = Arc::new(limits);
@@ -97,16 +112,19 @@ pub async fn serve(
                 continue;
             }
         };
+        let tls = tls.clone();
         match connections.try_acquire(limits.connections_max) {
             Some(permit) => {
                 let (router, limits) = (router.clone(), limits.clone());
                 let phase_rx = phase.subscribe();
-                drop(runtime::spawn(serve_connection(stream, router, limits, permit, phase_rx)));
+                drop(runtime::spawn(serve_connection(
+                    stream, tls, router, limits, permit, phase_rx,
+                )));
             }
             None if rejecting.fetch_add(1, Ordering::Relaxed) < TURNED_AWAY_MAX => {
                 let rejecting = rejecting.clone();
                 drop(runtime::spawn(async move {
-                    let _ = runtime::timeout(REJECT_TIMEOUT, reject(stream)).await;
+                    let _ = runtime::timeout(REJECT_TIMEOUT, reject(stream, tls)).await;
                     rejecting.fetch_sub(1, Ordering::Relaxed);
                 }));
             }
@@ -137,7 +155,8 @@ fn is_connection_error(error: &io::Error) -> bool {
 }
 
 /// Sends a 503 to a connection above the limit, and closes it.
-async fn reject(mut stream: TcpStream) {
+async fn reject(stream: TcpStream, tls: Option<Arc<PortTls>>) {
+    let Ok((mut stream, _)) = negotiate(stream, tls.as_deref()).await else { return };
     let problem = Problem::new(
         ProblemKind::Overloaded,
         "This node is at its connection limit; nothing was taken. Use fewer connections, or \
@@ -163,6 +182,7 @@ pub(super) fn raw_response(problem: &Problem, reason: &str, more: &str) -> Vec<u
 
 async fn serve_connection(
     stream: TcpStream,
+    tls: Option<Arc<PortTls>>,
     router: Router,
     limits: Arc<Limits>,
     permit: ConnectionPermit,
@@ -170,12 +190,23 @@ async fn serve_connection(
 ) {
     let _ = stream.set_nodelay(true);
     let activity = Arc::new(Activity::new());
+    let mut check = runtime::now() + check_interval(&limits);
+    let negotiated = tokio::select! {
+        biased;
+        done = runtime::timeout(limits.header_timeout, negotiate(stream, tls.as_deref())) => done,
+        _ = phase_rx.changed() => return,
+    };
+    let (stream, policy) = match negotiated {
+        Ok(Ok(negotiated)) => negotiated,
+        Ok(Err(error)) => return tracing::debug!(%error, "a TLS handshake failed"),
+        Err(_) => return tracing::debug!("a TLS handshake timed out"),
+    };
     let io = TokioIo::new(MonitoredSocket::new(stream, activity.clone(), limits.head_bytes_max));
     let service = {
         let guard = Arc::new(ConnectionGuard { _permit: permit, phase_rx: phase_rx.clone() });
         let activity = activity.clone();
         service_fn(move |request: hyper::Request<Incoming>| {
-            handle_request(router.clone(), activity.clone(), guard.clone(), request)
+            handle_request(router.clone(), activity.clone(), guard.clone(), policy, request)
         })
     };
     let mut builder = http1::Builder::new();
@@ -183,7 +214,6 @@ async fn serve_connection(
     builder.half_close(true);
     builder.header_read_timeout(None).max_buf_size(limits.head_bytes_max.max(8_192));
     let mut serving = pin!(builder.serve_connection(io, service));
-    let mut check = runtime::now() + check_interval(&limits);
     loop {
         tokio::select! {
             ended = serving.as_mut() => {
@@ -233,6 +263,7 @@ async fn handle_request(
     mut router: Router,
     activity: Arc<Activity>,
     guard: Arc<ConnectionGuard>,
+    policy: TlsPolicy,
     request: hyper::Request<Incoming>,
 ) -> io::Result<Response> {
     let chunked = request.headers().contains_key(header::TRANSFER_ENCODING);
@@ -240,6 +271,10 @@ async fn handle_request(
     if let Some(message) = activity.begin(chunked).then_some(ambiguous).or(host_error(&request)) {
         activity.end();
         return Ok(HttpError::malformed(message).closing().into_response(request.uri()));
+    }
+    if policy == TlsPolicy::Refuse {
+        activity.end();
+        return Ok(encryption::refusal(request.headers()).into_response(request.uri()));
     }
     let answered = if may_mutate(request.method()) {
         // The change runs in its own task, so that a disconnect cannot cancel it halfway. A
@@ -257,7 +292,9 @@ async fn handle_request(
         router.call(request).await
     };
     activity.end();
-    Ok(answered.unwrap_or_else(|never| match never {}))
+    let Ok(mut response) = answered;
+    policy.adjust_redirect(&mut response);
+    Ok(response)
 }
 
 /// Validates `Host`. HTTP/1.1 requires exactly one, which may be empty (RFC 9112 §3.2). This stops

@@ -11,18 +11,18 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::TcpStream;
 
 use super::activity::Activity;
 use super::raw_response;
 use crate::api::{Problem, ProblemKind};
+use crate::tls::stream::MaybeTls;
 
 /// The most bytes that are discarded after an unparsable request.
 const DRAIN_MAX: usize = 1 << 20;
 
 /// A socket that records its reads and writes in an [`Activity`].
 pub(crate) struct MonitoredSocket {
-    stream: TcpStream,
+    stream: MaybeTls,
     activity: Arc<Activity>,
     head_bytes_max: usize,
     /// The replacement for a bare response, and the number of its bytes already sent.
@@ -34,7 +34,7 @@ pub(crate) struct MonitoredSocket {
 
 impl MonitoredSocket {
     pub(crate) fn new(
-        stream: TcpStream,
+        stream: MaybeTls,
         activity: Arc<Activity>,
         head_bytes_max: usize,
     ) -> MonitoredSocket {
@@ -147,7 +147,12 @@ impl AsyncWrite for MonitoredSocket {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(cx)
+        let polled = Pin::new(&mut self.stream).poll_flush(cx);
+        // TLS buffers a write, so a client that does not read blocks the flush instead.
+        if self.stream.is_tls() {
+            self.activity.wrote(polled.is_pending());
+        }
+        polled
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {

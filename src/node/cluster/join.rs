@@ -11,7 +11,7 @@ use std::time::Duration;
 use http::Method;
 use serde_json::json;
 
-use crate::client::{CallError, Client, ClientConfig};
+use crate::client::{CallError, Client, ClientConfig, Credentials};
 use crate::ledger::{NodeId, Settings};
 use crate::node::controller::{NodeController, NodePhase};
 use crate::node::files;
@@ -96,12 +96,23 @@ impl NodeController {
         urls: &[String],
         token: &str,
     ) -> Result<(), String> {
+        self.join_with(urls, token, Credentials::default()).await
+    }
+
+    /// Like [`NodeController::join`], trusting the authorities of `credentials`.
+    pub(crate) async fn join_with(
+        self: &Arc<NodeController>,
+        urls: &[String],
+        token: &str,
+        credentials: Credentials,
+    ) -> Result<(), String> {
         let Some(claim) = self.claim(token)? else {
             tracing::info!("this node already has a cluster: --join does nothing");
             return Ok(());
         };
         let config = ClientConfig { operation_within: ATTEMPT_TIMEOUT, ..ClientConfig::new(urls) };
-        let client = Client::new(config).map_err(|error| error.to_string())?;
+        let client =
+            Client::with_credentials(config, credentials).map_err(|error| error.to_string())?;
         let admitted = loop {
             let key = client.fresh_key();
             let path = "/admin/v1/join";

@@ -1,5 +1,6 @@
 //! The resources of a real node: threads, sockets, file descriptors and memory.
 
+mod certificates;
 pub(crate) mod descriptors;
 pub(crate) mod memory;
 pub(crate) mod startup_log;

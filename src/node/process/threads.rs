@@ -15,6 +15,7 @@ use socket2::{Domain, Protocol, Socket, Type};
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::watch;
 
+use super::certificates::{self, CertificateWatcher};
 use super::descriptors::DescriptorBudget;
 use super::memory::warm;
 use super::startup_log::log_startup;
@@ -34,6 +35,7 @@ use crate::peer::{SimDefaults, SimNetwork};
 use crate::runtime::{self, vital};
 use crate::storage::read_only::RETIRED_FILE;
 use crate::storage::{DataDir, Disk, PageWorker, RealDisk};
+use crate::tls::port::PortTls;
 use crate::trace::Tracer;
 
 /// A running node of this process.
@@ -44,6 +46,7 @@ pub struct Node {
     stop: watch::Sender<bool>,
     http: Vec<std::thread::JoinHandle<()>>,
     drain_max: Duration,
+    _certificates: Option<CertificateWatcher>,
     _data_dir: DataDir,
 }
 
@@ -135,6 +138,8 @@ impl Node {
             let message = "this binary was built for the simulator, which runs no real node";
             return Err(NodeError::Mismatch(message.to_owned()));
         }
+        let tls = certificates::load(&server)?;
+        let _certificates = CertificateWatcher::start(tls.clone())?;
         let threads = shard_thread_count(config.node.shard_threads, config.cluster.shards);
         let budget = DescriptorBudget::claim(&config, threads)?;
         let data_dir = DataDir::lock(config.node.data_dir.clone())?;
@@ -155,7 +160,7 @@ impl Node {
             disk,
             pages: Arc::new(sled_pages),
             desk: page_worker,
-            network: network_factory(limits),
+            network: network_factory(limits, tls.peer.clone()),
             clock: WallClock::system(),
             place: Arc::new(move |shard| shard_threads.of(shard)),
             random: Arc::new(rand::random),
@@ -172,12 +177,14 @@ impl Node {
             front.tracer.get_or_init(|| tracer);
         }
         front.connections().set_ceiling(budget.clients());
+        front.tls.get_or_init(|| tls);
         if members.is_some() {
             front.lifecycle.enter(ServiceStage::Loading);
         }
         let http = serve_http(&config, socket, &front, &stopped)?;
         let drain_max = Duration::from_millis(config.http.drain_ms);
-        let node = Node { controller, front, stop, http, drain_max, _data_dir: data_dir };
+        let node =
+            Node { controller, front, stop, http, drain_max, _certificates, _data_dir: data_dir };
         let loaded = match members {
             Some(members) => node.controller.start(members).await.map(drop),
             None => Ok(()),
@@ -258,12 +265,15 @@ fn serve_http(
         let socket = listener.try_clone().map_err(|e| NodeError::io("the HTTP socket", e))?;
         let router = http::router(front);
         let (limits, connections) = (limits::http(config), connections.clone());
+        let tls = front.tls.get().and_then(|tls| tls.http.clone());
         let mut stopped = stopped.clone();
         let work = async move {
             let stop = async move {
                 stopped.wait_for(|stop| *stop).await.ok();
             };
-            if let Err(error) = http::serve(socket, router, limits, connections, stop).await {
+            if let Err(error) =
+                http::serve_with(socket, router, limits, connections, tls, stop).await
+            {
                 vital::report(format!("an HTTP thread ended: {error}"));
             }
         };
@@ -281,13 +291,13 @@ fn serve_http(
 
 /// Returns a factory for TCP networks.
 #[cfg(not(feature = "sim"))]
-pub(crate) fn network_factory(limits: PeerLimits) -> NetworkOf {
-    Arc::new(move |local| Network::tcp(local, limits.clone()))
+pub(crate) fn network_factory(limits: PeerLimits, tls: Option<Arc<PortTls>>) -> NetworkOf {
+    Arc::new(move |local| Network::tcp_with(local, limits.clone(), tls.clone()))
 }
 
 /// Returns a factory for an empty network: [`Node::start`] refuses to run in a simulated build.
 #[cfg(feature = "sim")]
-pub(crate) fn network_factory(limits: PeerLimits) -> NetworkOf {
+pub(crate) fn network_factory(limits: PeerLimits, _: Option<Arc<PortTls>>) -> NetworkOf {
     let nobody = SimNetwork::new(0, SimDefaults::default());
     Arc::new(move |local| Network::sim(&nobody, local, limits.clone()))
 }

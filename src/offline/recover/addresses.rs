@@ -10,7 +10,7 @@ use crate::ledger::RosterRole;
 use crate::membership::{MEMBER_RPC_FRAME, MemberRequest, member_spec};
 use crate::node::files;
 use crate::node::process::threads;
-use crate::peer::{Address, Lane, LocalIdentity, PeerId, PeerLimits};
+use crate::peer::{Address, Lane, LocalIdentity, MEMBER_NEEDS_TLS, PeerError, PeerId, PeerLimits};
 use crate::routing::{MemberSpec, uuid_bytes};
 use crate::storage::ReadOnlyDisk;
 use crate::{codec, runtime};
@@ -48,11 +48,11 @@ impl ClusterRecovery {
         };
         let id = PeerId { node: source.identity.node, log_uuid: source.identity.log_uuid };
         let local = LocalIdentity { cluster_id: source.identity.cluster_id, id };
-        let network = threads::network_factory(PeerLimits::default())(local);
+        let network = threads::network_factory(PeerLimits::default(), None)(local);
         let to = Address { node: member.node, log_uuid, addr: member.peer_addr.clone() };
         let link = network.link(to, None, Lane::Forward);
         let answer = link.send(MEMBER_RPC_FRAME, request.into(), runtime::now() + within).await;
         link.close();
-        answer.is_ok()
+        answer.is_ok() || matches!(answer, Err(PeerError::Refused(why)) if why == MEMBER_NEEDS_TLS)
     }
 }

@@ -26,7 +26,10 @@ use crate::ledger::NodeId;
 use crate::runtime;
 use connection::{Side, SimConnection};
 
-pub(super) use socket::{Acceptor, Socket, Transport, attach, attach as detach, bind, dial};
+pub(super) use socket::{
+    Acceptor, Socket, Socket as RawSocket, Transport, attach, attach as detach, bind, dial,
+    negotiate,
+};
 
 /// The delays and losses of a simulated network, apart from injected faults.
 #[derive(Debug, Clone, PartialEq, Eq)]

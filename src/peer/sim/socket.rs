@@ -153,12 +153,25 @@ pub(crate) struct Socket {
     side: Side,
 }
 
+/// Returns the socket unchanged: the simulator has no TLS.
+pub(crate) async fn negotiate(_: &Transport, socket: Socket) -> io::Result<Socket> {
+    Ok(socket)
+}
+
 /// Returns the socket unchanged: the simulator has only one runtime.
 pub(crate) fn attach(socket: Socket) -> io::Result<Socket> {
     Ok(socket)
 }
 
 impl Socket {
+    pub(crate) fn lacks_required_tls(&self) -> bool {
+        false
+    }
+
+    pub(crate) fn is_outdated(&self) -> bool {
+        false
+    }
+
     fn end_stream(&self) {
         let mut state = self.network.lock();
         let due = runtime::now() + state.draw_delay();

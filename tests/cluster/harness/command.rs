@@ -31,7 +31,12 @@ pub(crate) fn command(arguments: &[&str]) -> Command {
 
 /// Runs the built binary to its end.
 pub(crate) fn holdfast(arguments: &[&str]) -> Finished {
-    let output = command(arguments).stdin(Stdio::null()).output().expect("the binary runs");
+    finish(&mut command(arguments))
+}
+
+/// Runs a [`command`] to its end.
+pub(crate) fn finish(command: &mut Command) -> Finished {
+    let output = command.stdin(Stdio::null()).output().expect("the binary runs");
     Finished {
         code: output.status.code(),
         stdout: String::from_utf8_lossy(&output.stdout).into_owned(),

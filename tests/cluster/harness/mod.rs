@@ -13,6 +13,7 @@ mod fleet;
 mod metrics;
 mod nodes;
 mod sluice;
+pub(crate) mod tls;
 mod turn;
 mod view;
 mod wire;

@@ -107,7 +107,8 @@ impl Worker {
             self.connection = match self.parked.iter().position(|open| open.address == target) {
                 Some(index) => Some(self.parked.swap_remove(index)),
                 None => {
-                    let opened = timeout(RESPONSE_TIMEOUT, HttpConnection::connect(target)).await;
+                    let opening = HttpConnection::connect(target, self.shared.plan.tls.as_ref());
+                    let opened = timeout(RESPONSE_TIMEOUT, Box::pin(opening)).await;
                     opened.ok().and_then(Result::ok)
                 }
             };

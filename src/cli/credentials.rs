@@ -1,0 +1,71 @@
+//! The global flags `--token-file` and `--ca`.
+
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
+
+use clap::Args;
+
+use crate::client::{CallError, Client, ClientConfig, Credentials, is_https};
+
+#[derive(Debug, Clone, Default, Args)]
+pub(super) struct CredentialArgs {
+    /// A file with the bearer token to send, such as a node's `operator-token`.
+    #[arg(
+        long,
+        global = true,
+        env = "HOLDFAST_TOKEN_FILE",
+        hide_env_values = true,
+        value_name = "FILE"
+    )]
+    pub(super) token_file: Option<PathBuf>,
+    /// The authorities that https trusts: a PEM file, or `system` for those of this machine. With
+    /// this flag, members that a command discovers are contacted by https.
+    #[arg(long, global = true, env = "HOLDFAST_CA", value_name = "FILE")]
+    pub(super) ca: Option<PathBuf>,
+    /// The files are read once, because they may be pipes, and only if a verb needs them.
+    #[arg(skip)]
+    loaded: Arc<OnceLock<Result<Credentials, CallError>>>,
+}
+
+impl CredentialArgs {
+    pub(super) fn new(token_file: Option<PathBuf>, ca: Option<PathBuf>) -> CredentialArgs {
+        CredentialArgs { token_file, ca, loaded: Arc::default() }
+    }
+
+    /// Returns the credentials for calling `urls`.
+    pub(super) fn load(&self, urls: &[String]) -> Result<Credentials, CallError> {
+        if let Some(url) = urls.iter().find(|url| self.ca.is_none() && is_https(url)) {
+            return Err(CallError::Invalid(format!(
+                "{url:?} needs a CA to trust: pass --ca FILE, or --ca system for the authorities \
+                 of this machine, or set HOLDFAST_CA"
+            )));
+        }
+        self.loaded.get_or_init(|| self.read()).clone()
+    }
+
+    fn read(&self) -> Result<Credentials, CallError> {
+        let mut credentials = Credentials::default();
+        if let Some(file) = self.ca.as_deref().filter(|file| *file != Path::new("system")) {
+            credentials = credentials.ca_file(file)?;
+        }
+        match &self.token_file {
+            Some(file) => credentials.token_file(file),
+            None => Ok(credentials),
+        }
+    }
+
+    pub(super) fn client(&self, config: ClientConfig) -> Result<Client, CallError> {
+        let credentials = self.load(&config.nodes)?;
+        Client::with_credentials(config, credentials)
+    }
+
+    /// Adapts the `http` URLs that a command derives from members' addresses.
+    pub(super) fn with_scheme(&self, text: &str) -> String {
+        if self.ca.is_some() { text.replace("http://", "https://") } else { text.to_owned() }
+    }
+
+    /// Returns the base URL of a member.
+    pub(super) fn url_of(&self, address: impl std::fmt::Display) -> String {
+        self.with_scheme(&format!("http://{address}"))
+    }
+}

@@ -1,0 +1,83 @@
+//! TLS for the API, the peer port and the client, on rustls.
+//!
+//! `port` holds the reloadable certificate of one port, `verifier` the rules for node certificates,
+//! and `stream` a connection with or without TLS. `authority` issues certificates.
+
+#![cfg_attr(feature = "sim", allow(dead_code, reason = "simulated peers have no TLS"))]
+
+pub(crate) mod authority;
+pub(crate) mod pem;
+pub(crate) mod port;
+pub(crate) mod stream;
+#[cfg(test)]
+pub(crate) mod tests;
+mod verifier;
+
+use std::fmt::Display;
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use rustls::crypto::CryptoProvider;
+use rustls::{AlertDescription, CertificateError, ClientConfig, RootCertStore};
+
+/// The length of a day in seconds.
+pub(crate) const DAY_S: u64 = 86_400;
+/// The DNS name in every node certificate. Peers do not check addresses, because nodes move.
+const NODE_NAME: &str = "holdfast-node";
+
+/// A certificate or key that cannot be used. The message never contains key material.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub(crate) struct TlsError(String);
+
+impl TlsError {
+    fn in_file(path: &Path, cause: impl Display) -> TlsError {
+        TlsError(format!("{}: {cause}", path.display()))
+    }
+}
+
+impl From<rustls::Error> for TlsError {
+    fn from(error: rustls::Error) -> TlsError {
+        TlsError(describe(&error))
+    }
+}
+
+/// Returns the cryptography. It is never installed as the process default, which belongs to the
+/// program that embeds the client.
+fn provider() -> Arc<CryptoProvider> {
+    Arc::new(rustls::crypto::ring::default_provider())
+}
+
+/// Returns the settings of an API client that trusts `roots`.
+pub(crate) fn api_client(roots: RootCertStore) -> Arc<ClientConfig> {
+    let builder = ClientConfig::builder_with_provider(provider())
+        .with_safe_default_protocol_versions()
+        .expect("ring supports the default versions");
+    Arc::new(builder.with_root_certificates(roots).with_no_client_auth())
+}
+
+/// Describes an I/O error that TLS itself caused. Returns `None` for a network failure.
+pub(crate) fn rejection(error: &io::Error) -> Option<String> {
+    error.get_ref()?.downcast_ref().map(describe)
+}
+
+/// Puts the common configuration mistakes into words.
+fn describe(error: &rustls::Error) -> String {
+    use AlertDescription::{CertificateExpired, UnknownCA};
+    use rustls::Error::{AlertReceived, InconsistentKeys, InvalidCertificate, InvalidMessage};
+    let text = if matches!(error, InvalidCertificate(CertificateError::UnknownIssuer)) {
+        "the certificate is not signed by a trusted CA"
+    } else if matches!(error, AlertReceived(UnknownCA)) {
+        "the other side does not trust the CA of this side's certificate"
+    } else if matches!(error, AlertReceived(CertificateExpired)) {
+        "this side's certificate has expired, or the other side's clock is wrong"
+    } else if matches!(error, InvalidMessage(rustls::InvalidMessage::InvalidContentType)) {
+        "the other side does not use TLS"
+    } else if matches!(error, InconsistentKeys(_)) {
+        "the key does not belong to the certificate"
+    } else {
+        return error.to_string();
+    };
+    text.to_owned()
+}

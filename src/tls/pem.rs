@@ -1,0 +1,109 @@
+//! Reads certificates and keys from PEM files.
+
+use std::fs::File;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+
+use rustls::RootCertStore;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use yasna::{ASN1Result, BERReader};
+
+use super::TlsError;
+
+/// The size limit of a file: several times a bundle of all public authorities.
+const FILE_BYTES_MAX: u64 = 1 << 20;
+
+/// The text of a PEM file. It has no `Debug`, because it may hold a key.
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) struct PemFile {
+    pub(super) path: PathBuf,
+    pub(super) text: String,
+}
+
+impl PemFile {
+    pub(crate) fn read(path: &Path) -> Result<PemFile, TlsError> {
+        let mut bytes = Vec::new();
+        File::open(path)
+            .and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes))
+            .map_err(|error| TlsError::in_file(path, error))?;
+        if bytes.len() as u64 > FILE_BYTES_MAX {
+            return Err(TlsError::in_file(path, "the file is larger than 1 MiB"));
+        }
+        Ok(PemFile::new(path, &String::from_utf8_lossy(&bytes)))
+    }
+
+    /// Accepts byte order marks, CRLF, indentation, and files joined without a line break.
+    pub(crate) fn new(path: impl Into<PathBuf>, text: &str) -> PemFile {
+        let text = text.replace('\u{feff}', "").replace("-----BEGIN", "\n-----BEGIN");
+        let text = text.lines().flat_map(|line| [line.trim(), "\n"]).collect();
+        PemFile { path: path.into(), text }
+    }
+
+    /// Returns the file's certificates, of which there is at least one.
+    pub(super) fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+        let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(self.text.as_bytes()).collect();
+        let all = all.map_err(|_| self.error("the file is truncated or damaged"))?;
+        if all.is_empty() {
+            return Err(self.error("no certificate: expected PEM (`BEGIN CERTIFICATE`) in UTF-8"));
+        }
+        Ok(all)
+    }
+
+    /// Returns the first private key: PKCS #8, PKCS #1 or SEC 1.
+    pub(super) fn private_key(&self) -> Result<PrivateKeyDer<'static>, TlsError> {
+        if self.text.contains("BEGIN ENCRYPTED") || self.text.contains(",ENCRYPTED") {
+            return Err(self.error("the key has a passphrase: remove it with `openssl pkey`"));
+        }
+        PrivateKeyDer::from_pem_slice(self.text.as_bytes())
+            .map_err(|_| self.error("no private key: expected PEM (`BEGIN PRIVATE KEY`) in UTF-8"))
+    }
+
+    /// Returns the file's certificates as trusted authorities.
+    pub(crate) fn roots(&self) -> Result<RootCertStore, TlsError> {
+        let mut roots = RootCertStore::empty();
+        for certificate in self.certificates()? {
+            roots.add(certificate).map_err(|error| self.error(error))?;
+        }
+        Ok(roots)
+    }
+
+    pub(super) fn error(&self, cause: impl std::fmt::Display) -> TlsError {
+        TlsError::in_file(&self.path, cause)
+    }
+}
+
+/// The period in which a certificate is valid, in seconds since 1970, both ends included.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Validity {
+    pub(crate) from_s: u64,
+    pub(crate) until_s: u64,
+}
+
+impl Validity {
+    /// Reads the period from an X.509 v3 certificate (RFC 5280 §4.1).
+    pub(super) fn of(certificate: &CertificateDer<'_>) -> Option<Validity> {
+        // Version, serial number, signature algorithm and issuer precede the validity.
+        let period = sequence_member(&sequence_member(certificate, 0)?, 4)?;
+        let time = |index| yasna::parse_der(&sequence_member(&period, index)?, read_time).ok();
+        Some(Validity { from_s: time(0)?, until_s: time(1)? })
+    }
+
+    pub(crate) fn contains(self, now_s: u64) -> bool {
+        (self.from_s..=self.until_s).contains(&now_s)
+    }
+}
+
+fn sequence_member(der: &[u8], index: usize) -> Option<Vec<u8>> {
+    let members = yasna::parse_der(der, |reader| reader.collect_sequence_of(|one| one.read_der()));
+    members.ok()?.into_iter().nth(index)
+}
+
+fn read_time(reader: BERReader<'_, '_>) -> ASN1Result<u64> {
+    let seconds = if reader.lookahead_tag()? == yasna::tags::TAG_UTCTIME {
+        reader.read_utctime()?.datetime().unix_timestamp()
+    } else {
+        reader.read_generalized_time()?.datetime().unix_timestamp()
+    };
+    Ok(u64::try_from(seconds).unwrap_or(0))
+}

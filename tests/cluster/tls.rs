@@ -1,0 +1,72 @@
+//! TLS on real processes: the verbs, redirects, plain clients and incomplete settings.
+
+use serde_json::json;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+use crate::harness::{Fleet, Plan, SOON, wait_for};
+
+#[tokio::test]
+async fn cluster_is_founded_grown_and_used_by_https() {
+    let mut fleet = Fleet::prepare(Plan::new(2, 1).spares(1).calm());
+    fleet.enable_tls().await;
+    fleet.found_by("https", 2).await;
+    let added = fleet.succeed("node add --no-wait --json").await;
+    let added: serde_json::Value = serde_json::from_str(&added).unwrap();
+    fleet.set_on(3, "http.plain", "nobody");
+    let (url, token) = (fleet.https(1), added["token"].as_str().unwrap());
+    fleet.start_node_with(3, &["--join", &url, "--token", token].map(String::from));
+    fleet.succeed("item create ticket --total 5").await;
+    fleet.succeed(&format!("hold place ticket --url {}", fleet.https(3))).await;
+    assert!(!fleet.succeed("status --data-dir n1/data").await.contains("DOWN"));
+
+    let leader = fleet.leader_of("ticket").await;
+    let (mut follower, body) = (fleet.caller(leader % 2 + 1), json!({"quantity": 1}));
+    let headers = [("Prefer", "redirect"), ("Idempotency-Key", "k")];
+    let answer = follower.send("POST", "/v1/items/ticket/holds", &headers, Some(&body)).await;
+    let target = format!("{}/v1/items/ticket/holds", fleet.https(leader));
+    assert_eq!(answer.unwrap().header("location"), Some(target.as_str()));
+
+    // Without the right CA, only the peer ports show that the cluster is alive.
+    fleet.kill(2);
+    let recovery = fleet.run_tls("recover n2/data --ca system --to new --accept-loss");
+    assert_eq!(recovery.code, Some(2), "{recovery:?}");
+    assert!(recovery.words().contains("node 1 runs"), "{recovery:?}");
+}
+
+#[tokio::test]
+async fn api_refuses_plain_clients_and_clients_refuse_a_foreign_ca() {
+    let plan = Plan::new(1, 1).set("http.plain", "nobody").set("http.header_timeout_ms", 1_000);
+    let mut fleet = Fleet::prepare(plan);
+    fleet.enable_tls().await;
+    fleet.start_node(1);
+    let refused = wait_for("a response", SOON, async || {
+        let headers = [("Authorization", "Bearer hft_secret")];
+        fleet.caller(1).send("GET", "/v1/items", &headers, None).await.map_err(|e| format!("{e:?}"))
+    });
+    let refused = refused.await;
+    assert_eq!((refused.status, refused.slug()), (403, "tls-required"));
+    assert!(refused.text.contains("revoke") && !refused.text.contains("hft_secret"));
+
+    fleet.succeed("tls ca other").await;
+    let distrusted = fleet.run_tls("item list --ca other/ca.pem");
+    assert!(distrusted.words().contains("not signed by a trusted CA"), "{distrusted:?}");
+
+    let mut stalled = tokio::net::TcpStream::connect(fleet.http(1)).await.unwrap();
+    stalled.write_all(&[0x16, 3, 1]).await.unwrap();
+    let closed = tokio::time::timeout(SOON, stalled.read_u8()).await;
+    assert!(closed.expect("a stalled handshake is closed").is_err());
+}
+
+#[tokio::test]
+async fn incomplete_settings_stop_the_node_and_keys_are_not_overwritten() {
+    let mut fleet = Fleet::prepare(Plan::new(2, 1));
+    fleet.enable_tls().await;
+    for (id, key) in [(1, "http.tls_key"), (2, "peer.tls_ca")] {
+        fleet.set_on(id, key, "");
+        let (status, log) = fleet.start_refused(id).await;
+        assert!(!status.success() && log.contains(key), "{log}");
+    }
+    for line in ["tls ca ca", "tls node ca --to tls-1", "tls node ca --to x --host n1:7101"] {
+        assert_eq!(fleet.run_tls(line).code, Some(2), "{line}");
+    }
+}
