@@ -45,6 +45,7 @@ impl From<rustls::Error> for TlsError {
 
 /// Returns the cryptography. It is never installed as the process default, which belongs to the
 /// program that embeds the client.
+#[allow(deprecated, reason = "ring has no post-quantum key exchange, but builds much faster")]
 fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }
