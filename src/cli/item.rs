@@ -2,12 +2,15 @@
 
 mod adjustments;
 mod create;
+mod export;
+mod import;
 mod layout;
 mod rules;
+mod sheet;
 
 use clap::{Args, Subcommand};
 use http::Method;
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use super::json::JsonFields;
 use super::output::advice::shell_quote;
@@ -52,6 +55,23 @@ pub(super) enum ItemVerb {
     #[command(after_help = "Example:
   holdfast item list --json | jq -r '.items[].item'")]
     List,
+    /// Create items from a CSV file with the columns `item` and `total`.
+    ///
+    /// The whole file is checked first. The command is safe to repeat: an equal item is left alone,
+    /// and a different one is reported (exit code 1) and changed only with --update. The total
+    /// includes held and sold units.
+    ///
+    /// Optional columns: limit_per_buyer, buyer_required, opens_at, closes_at, ttl_ms, max_ttl_ms,
+    /// max_extends, max_lifetime_ms, buckets, metadata.
+    #[command(after_help = "Examples:
+  holdfast item import stock.csv
+  holdfast item import stock.csv --update --dry-run")]
+    Import(import::ImportArgs),
+    /// Write all items as CSV, with their rules and their available, held and sold units.
+    #[command(after_help = "Examples:
+  holdfast item export > stock.csv
+  holdfast item export stock.csv --delimiter semicolon")]
+    Export(export::ExportArgs),
     /// Change an item's total.
     #[command(after_help = "Examples:
   holdfast item adjust ticket-1 --delta 50 --reason 'second batch'
@@ -124,7 +144,15 @@ pub(super) struct ItemArg {
 /// The fields of an item's definition that `PUT` accepts.
 const DEFINITION: [&str; 5] = ["hold", "limit_per_buyer", "buyer_required", "sale", "metadata"];
 
+/// The concurrent calls of an import or export. Concurrent writes share a log entry and its sync.
+const CALLS_AT_ONCE: usize = 64;
+
 impl ItemVerb {
+    /// Returns whether the verb may take long and shows its own progress.
+    pub(super) fn shows_progress(&self) -> bool {
+        matches!(self, ItemVerb::Import(_) | ItemVerb::Export(_))
+    }
+
     /// Prompts for confirmation on a terminal before an item is closed.
     pub(super) fn confirm(&self, console: Console) -> Result<(), Failure> {
         let ItemVerb::Close { named: ItemArg { item }, yes: false } = self else { return Ok(()) };
@@ -157,8 +185,13 @@ impl ItemVerb {
                 let list = client.get("/v1/items").await?.body;
                 let columns = ["item", "state", "total", "limit_per_buyer", "revision"];
                 console.data(&list, || rows(list_in(&list), &columns));
+                if list.has("next_cursor") {
+                    console.message("there are more items: `holdfast item export` lists all");
+                }
                 return Ok(());
             }
+            ItemVerb::Import(import) => return import.run(&client, console).await,
+            ItemVerb::Export(export) => return export.run(&client, console).await,
             ItemVerb::Adjust(adjust) => adjust.run(&client).await?,
             ItemVerb::Adjustments(list) => return list.run(&client, console).await,
             ItemVerb::Pause(named) => named.post(&client, "/pause").await?,
@@ -202,8 +235,7 @@ async fn set(client: &Client, item: &str, rules: &RuleArgs) -> Result<Value, Fai
     for _ in 0..SET_TRIES {
         let current = client.get(&path).await?.body;
         let revision = current.count("revision");
-        let mut body = current.as_object().cloned().unwrap_or_default();
-        body.retain(|name, value| DEFINITION.contains(&name.as_str()) && !value.is_null());
+        let mut body = definition_of(&current);
         rules.write_into(&mut body);
         match client.put_if_match(&path, &body, revision, client.deadline()).await {
             Err(CallError::Refused(problem)) if problem.slug == "revision-mismatch" => {}
@@ -212,4 +244,19 @@ async fn set(client: &Client, item: &str, rules: &RuleArgs) -> Result<Value, Fai
     }
     let message = format!("{item} keeps changing concurrently: nothing was changed, try again");
     Err(Failure::Unavailable(message))
+}
+
+/// Returns the fields of an item that `PUT` would reset if they were left out.
+fn definition_of(item: &Value) -> Map<String, Value> {
+    let mut fields = item.as_object().cloned().unwrap_or_default();
+    fields.retain(|name, value| DEFINITION.contains(&name.as_str()) && !value.is_null());
+    fields
+}
+
+/// Reads a resource of an item. Returns `None` if the item does not exist.
+async fn find(client: &Client, path: &str) -> Result<Option<Value>, CallError> {
+    match client.get(path).await {
+        Err(CallError::Refused(problem)) if problem.slug == "not-found" => Ok(None),
+        found => Ok(Some(found?.body)),
+    }
 }

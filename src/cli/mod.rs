@@ -16,9 +16,11 @@ mod item;
 mod json;
 mod latency;
 mod local_cluster;
+mod manual;
 mod node;
 mod output;
 mod parse;
+mod ready;
 mod recover;
 mod request;
 mod serve;
@@ -33,7 +35,7 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use clap::error::ErrorKind;
-use clap::{Args, Parser, Subcommand};
+use clap::{Args, CommandFactory, Parser, Subcommand};
 
 use crate::client::{CallError, Client, ClientConfig};
 use crate::ledger::{SchemaRange, SchemaVersion};
@@ -192,6 +194,8 @@ enum CliVerb {
     /// Create a certificate authority and node certificates.
     #[command(subcommand)]
     Tls(tls::TlsVerb),
+    /// Exit 0 if the node is ready to serve, and 3 if it is not.
+    Ready(ready::ReadyArgs),
     /// Inspect a stopped node's data directory without changing it.
     Doctor(doctor::Doctor),
     /// Build a new cluster, with every item paused, from the data of one that lost its quorum.
@@ -200,6 +204,10 @@ enum CliVerb {
     Audit(audit::AuditVerb),
     /// Measure a cluster with a closed-loop load, then audit it.
     Bench(Box<bench::Bench>),
+    /// Print a completion script for a shell.
+    Completions(manual::CompletionsArgs),
+    /// Write a man page for every command.
+    Man(manual::ManArgs),
 }
 
 /// Parses the arguments, starting with the program name, runs the verb and returns the exit code.
@@ -239,6 +247,7 @@ fn run_verb(line: CommandLine) -> ExitCode {
         CliVerb::Serve(serve) => serve.run(global.credentials.ca),
         CliVerb::Demo(demo) => block_on(demo.run(global)),
         CliVerb::Cluster(cluster) => block_on(cluster.run(global)),
+        CliVerb::Item(item) if item.shows_progress() => block_on(item.run(global)),
         CliVerb::Item(item) => item
             .confirm(console)
             .and_then(|()| block_on(with_wait_notice(console, item.run(global)))),
@@ -247,10 +256,13 @@ fn run_verb(line: CommandLine) -> ExitCode {
         CliVerb::Shard(shard) => block_on(with_wait_notice(console, shard.run(global))),
         CliVerb::Status(status) => block_on(status.run(global)),
         CliVerb::Tls(tls) => tls.run(console),
+        CliVerb::Ready(ready) => block_on(ready.run(global)),
         CliVerb::Doctor(doctor) => doctor.run(&global),
         CliVerb::Recover(recover) => block_on(recover.run(global)),
         CliVerb::Audit(audit) => block_on(with_wait_notice(console, audit.run(global))),
         CliVerb::Bench(bench) => block_on(bench.run(global)),
+        CliVerb::Completions(completions) => completions.run(CommandLine::command(), console),
+        CliVerb::Man(man) => man.run(CommandLine::command(), console),
     };
     match done {
         Ok(()) => ExitCode::SUCCESS,
@@ -292,7 +304,6 @@ fn event_loop() -> Result<tokio::runtime::Runtime, Failure> {
 mod tests {
     use super::*;
     use crate::client::Problem;
-    use clap::CommandFactory;
 
     #[test]
     fn the_command_line_is_consistent_and_every_verb_has_an_example() {

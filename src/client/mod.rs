@@ -330,6 +330,12 @@ impl Client {
         self.execute(ClientRequest { if_match: Some(revision), ..request }, deadline).await
     }
 
+    /// Sends one GET to the first node, without headers or retries, and returns any response.
+    pub(crate) async fn probe(&self, path: &str) -> Result<Incoming, Failure> {
+        let request = Outgoing::get(&self.shared.addresses.first(None), path);
+        self.shared.transport.send(request, self.deadline()).await
+    }
+
     async fn execute(
         &self,
         request: ClientRequest,

@@ -1,6 +1,8 @@
 //! The command line and the client library, against scripted servers and a real ledger.
 
 mod client;
+mod import;
+mod manual;
 mod operator;
 mod scripted;
 mod verbs;

@@ -75,7 +75,7 @@ impl Desk for LedgerDesk {
 }
 
 /// Serves a fresh ledger and returns its URL.
-fn shop() -> String {
+pub(crate) fn shop() -> String {
     let settings = Settings {
         shards: 1,
         tag_key: [7; 16],
@@ -100,7 +100,7 @@ fn shop() -> String {
     url
 }
 
-fn holdfast(url: &str, line: &str) -> Output {
+pub(crate) fn holdfast(url: &str, line: &str) -> Output {
     Command::new(env!("CARGO_BIN_EXE_holdfast"))
         .env_remove("HOLDFAST_TENANT")
         .env("HOLDFAST_URL", url)
@@ -110,7 +110,7 @@ fn holdfast(url: &str, line: &str) -> Output {
 }
 
 /// Runs a command line, checks its exit code and returns its JSON output.
-fn json(url: &str, line: &str, code: i32) -> Value {
+pub(crate) fn json(url: &str, line: &str, code: i32) -> Value {
     let output = holdfast(url, &format!("{line} --json"));
     let words = String::from_utf8_lossy(&output.stderr).into_owned();
     assert_eq!(output.status.code(), Some(code), "{line}: {words}");

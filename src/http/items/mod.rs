@@ -21,7 +21,7 @@ use super::request::fields::Fields;
 use super::request::{HttpCall, Parameters, percent_encode};
 use super::response::bodies::{ItemBody, ItemPage};
 use super::response::{self, HandlerResult};
-use crate::api::{self, ProblemKind, TTL_MS_MAX, UNITS_MAX};
+use crate::api::{self, ProblemKind, UNITS_MAX};
 use crate::ledger::{
     Answer, Command, Define, Definition, Found, HoldRules, ItemName, ItemView, Mode, Query,
     RegionPlan, SchemaVersion, SetMode,
@@ -29,12 +29,12 @@ use crate::ledger::{
 use crate::shard::Consistency;
 
 /// The size limit of an item's metadata, keys included.
-const METADATA_BYTES_MAX: usize = 4_096;
+pub(crate) const METADATA_BYTES_MAX: usize = 4_096;
 /// The most items requested from a shard at once. This many fit into one peer message, even with
 /// the largest metadata and layouts.
 const ITEMS_AT_ONCE: usize = 200;
 /// How many extensions a definition may allow.
-const EXTENDS_MAX: u32 = 10_000;
+pub(crate) const EXTENDS_MAX: u32 = 10_000;
 
 /// `PUT /v1/items/{item}`
 pub(crate) async fn put(front: &Front, call: &HttpCall) -> HandlerResult {
@@ -127,15 +127,12 @@ fn read_definition(fields: &mut Fields<'_>) -> Definition {
 
 /// Reads the rules for holds. Defaults adapt so that they never conflict with given values.
 fn read_rules(hold: &mut Fields<'_>) -> HoldRules {
-    let defaults = HoldRules::default();
     let ttl = hold.ttl("ttl_ms");
     let ttl_max = hold.ttl("max_ttl_ms");
     let lifetime = hold.ttl("max_lifetime_ms");
-    let extends_max = hold.integer("max_extends", 0, EXTENDS_MAX).unwrap_or(defaults.extends_max);
-    let default_max = defaults.ttl_ms_max.min(lifetime.unwrap_or(TTL_MS_MAX)).max(ttl.unwrap_or(0));
-    let ttl_ms_max = ttl_max.unwrap_or(default_max);
-    let ttl_ms = ttl.unwrap_or(defaults.ttl_ms.min(ttl_ms_max));
-    let lifetime_ms_max = lifetime.unwrap_or(defaults.lifetime_ms_max.max(ttl_ms_max));
+    let HoldRules { ttl_ms, ttl_ms_max, extends_max, lifetime_ms_max } =
+        HoldRules::fitted(ttl, ttl_max, lifetime);
+    let extends_max = hold.integer("max_extends", 0, EXTENDS_MAX).unwrap_or(extends_max);
     if ttl_ms > ttl_ms_max {
         hold.reject("ttl_ms", format!("must be at most `max_ttl_ms` ({ttl_ms_max})"));
     }

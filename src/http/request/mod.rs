@@ -8,7 +8,7 @@ pub(super) mod body;
 pub(super) mod explain;
 pub(super) mod fields;
 pub(super) mod json;
-mod names;
+pub(super) mod names;
 
 use std::borrow::Cow;
 use std::time::Duration;

@@ -40,6 +40,21 @@ impl Default for HoldRules {
     }
 }
 
+impl HoldRules {
+    /// Completes the given durations, in ms, with defaults that do not conflict with them.
+    pub(crate) fn fitted(ttl: Option<u64>, ttl_max: Option<u64>, lifetime: Option<u64>) -> Self {
+        let defaults = HoldRules::default();
+        let longest = defaults.ttl_ms_max.min(lifetime.unwrap_or(u64::MAX)).max(ttl.unwrap_or(0));
+        let ttl_ms_max = ttl_max.unwrap_or(longest);
+        HoldRules {
+            ttl_ms: ttl.unwrap_or(defaults.ttl_ms.min(ttl_ms_max)),
+            ttl_ms_max,
+            lifetime_ms_max: lifetime.unwrap_or(defaults.lifetime_ms_max.max(ttl_ms_max)),
+            ..defaults
+        }
+    }
+}
+
 /// A region of an item at its creation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RegionPlan {

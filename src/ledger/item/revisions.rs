@@ -20,7 +20,7 @@ const UNRECORDED_REVISION: u64 = 1_000_000_000;
 /// The last revisions of a shard's deleted items.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct DeletedRevisions {
-    /// An upper bound permanentlyy name that `by_name` does not list.
+    /// An upper bound for every name that `by_name` does not list.
     floor: u64,
     /// Last revisions by hash of the name. A collision only makes an item start higher.
     by_name: BTreeMap<u64, u64>,

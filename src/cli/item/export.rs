@@ -1,0 +1,154 @@
+//! `holdfast item export`: writes the tenant's items as a stock list that `item import` reads.
+//!
+//! Output begins only after every item was read, so a lost cluster leaves no partial list.
+
+use std::io::{ErrorKind, Write};
+use std::path::{Path, PathBuf};
+
+use clap::{Args, ValueEnum};
+use futures_util::{StreamExt, stream};
+use serde_json::{Map, Value};
+
+use super::sheet::cells::needs_apostrophe;
+use super::sheet::columns::{COLUMNS, STOCK_COLUMNS, with_buckets};
+use super::{CALLS_AT_ONCE, find};
+use crate::api::LIST_LIMIT_MAX;
+use crate::cli::Failure;
+use crate::cli::json::JsonFields;
+use crate::cli::output::{Console, progress};
+use crate::cli::request::{availability_path, for_each_listed};
+use crate::client::{CallError, Client};
+
+#[derive(Debug, Args)]
+pub(in crate::cli) struct ExportArgs {
+    /// The file to write or replace, or - for stdout.
+    #[arg(default_value = "-")]
+    file: PathBuf,
+    /// The separator of cells. Spreadsheets that use a decimal comma expect semicolons.
+    #[arg(long, value_enum, default_value = "comma")]
+    delimiter: Delimiter,
+}
+
+#[derive(Debug, Clone, Copy, ValueEnum)]
+enum Delimiter {
+    #[value(alias = ",")]
+    Comma,
+    #[value(alias = ";")]
+    Semicolon,
+    Tab,
+}
+
+impl ExportArgs {
+    pub(super) async fn run(self, client: &Client, console: Console) -> Result<(), Failure> {
+        let rows = read_rows(client, console).await?;
+        let text = if console.is_json() { to_json(rows) } else { to_csv(&rows, self.delimiter) };
+        if self.file != Path::new("-") {
+            return std::fs::write(&self.file, text).map_err(|e| Failure::file(&self.file, e));
+        }
+        match std::io::stdout().write_all(text.as_bytes()) {
+            Err(error) if error.kind() != ErrorKind::BrokenPipe => Err(error.into()),
+            Ok(()) | Err(_) => Ok(()),
+        }
+    }
+}
+
+/// Returns the columns in the order of a row's cells.
+fn header() -> Vec<&'static str> {
+    let rules = COLUMNS[1..].iter().map(|column| column.name);
+    ["item", "total"].into_iter().chain(STOCK_COLUMNS).chain(rules).collect()
+}
+
+async fn read_rows(client: &Client, console: Console) -> Result<Vec<Vec<Value>>, Failure> {
+    let bar = progress::bar(0, "items");
+    let (mut items, mut has_regions) = (Vec::new(), false);
+    let path = format!("/v1/items?limit={LIST_LIMIT_MAX}");
+    for_each_listed(client, &path, async |item: &Value| {
+        let item = with_buckets(item.clone());
+        has_regions |= !item.has("buckets") || item["default_region"] != "default";
+        let rules: Vec<Value> = COLUMNS[1..].iter().map(|column| column.read(&item)).collect();
+        items.push((item.text("item").to_owned(), rules));
+        bar.inc_length(1);
+        Ok(())
+    })
+    .await?;
+    let mut rows = Vec::with_capacity(items.len());
+    let reads = stream::iter(items).map(|(item, rules)| read_row(client, item, rules));
+    let mut reads = reads.buffered(CALLS_AT_ONCE);
+    while let Some(row) = reads.next().await {
+        rows.extend(row?);
+        bar.inc(1);
+    }
+    bar.finish_and_clear();
+    if has_regions {
+        console.message("note: regions and their quotas are not exported");
+    }
+    Ok(rows)
+}
+
+/// Joins an item's stock and rules. Returns `None` if the item was deleted after it was listed.
+async fn read_row(
+    client: &Client,
+    item: String,
+    rules: Vec<Value>,
+) -> Result<Option<Vec<Value>>, CallError> {
+    let Some(stock) = find(client, &availability_path(&item)).await? else { return Ok(None) };
+    let figures = STOCK_COLUMNS.map(|name| stock[name].clone());
+    let first = [Value::from(item), stock["total"].clone()];
+    Ok(Some(first.into_iter().chain(figures).chain(rules).collect()))
+}
+
+fn to_json(rows: Vec<Vec<Value>>) -> String {
+    let header = header();
+    let objects = rows.into_iter().map(|row| {
+        let mut object = Map::new();
+        object.extend(header.iter().map(|name| (*name).to_owned()).zip(row));
+        Value::Object(object).to_string()
+    });
+    format!("{{\"items\":[{}]}}\n", objects.collect::<Vec<_>>().join(","))
+}
+
+fn to_csv(rows: &[Vec<Value>], delimiter: Delimiter) -> String {
+    let delimiter = match delimiter {
+        Delimiter::Comma => ",",
+        Delimiter::Semicolon => ";",
+        Delimiter::Tab => "\t",
+    };
+    let mut text = header().join(delimiter) + "\n";
+    for row in rows {
+        text += &row.iter().map(csv_cell).collect::<Vec<_>>().join(delimiter);
+        text.push('\n');
+    }
+    // Without a byte order mark, Excel assumes the system's code page.
+    if !text.is_ascii() {
+        text.insert(0, '\u{feff}');
+    }
+    text
+}
+
+/// Quotes by type, which `csv::Writer` cannot: the name `00123` is text, and a total is not.
+fn csv_cell(value: &Value) -> String {
+    let text = match value {
+        Value::Null => return String::new(),
+        Value::Bool(_) | Value::Number(_) => return value.to_string(),
+        Value::String(text) if needs_apostrophe(text) => format!("'{text}"),
+        Value::String(text) => text.clone(),
+        Value::Array(_) | Value::Object(_) => inert_json(value),
+    };
+    format!("\"{}\"", text.replace('"', "\"\""))
+}
+
+/// Serialises metadata without control characters, and so that no piece begins a formula if a
+/// spreadsheet splits the line at the wrong delimiter.
+fn inert_json(value: &Value) -> String {
+    let mut text = String::new();
+    for c in value.to_string().chars() {
+        let is_formula =
+            "=+-@".contains(c) && text.trim_end_matches([' ', '"']).ends_with([',', ';']);
+        if is_formula || c.is_control() {
+            text += &format!("\\u{:04x}", u32::from(c));
+        } else {
+            text.push(c);
+        }
+    }
+    text
+}

@@ -1,0 +1,196 @@
+//! `holdfast item import`: creates and updates items from a stock list.
+//!
+//! Nothing is sent unless the whole file is valid. Rows are then independent and idempotent, so a
+//! second run completes an interrupted one.
+
+mod row;
+
+use std::io::Read;
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use futures_util::{StreamExt, stream};
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use super::CALLS_AT_ONCE;
+use super::sheet::{ERRORS_MAX, FILE_BYTES_MAX, Sheet, SheetRow};
+use crate::cli::Failure;
+use crate::cli::output::{Console, escape_controls, progress};
+use crate::cli::request::repeatable;
+use crate::client::Client;
+use row::{FieldChange, RowOutcome};
+
+#[derive(Debug, Args)]
+pub(in crate::cli) struct ImportArgs {
+    /// The CSV file, or - for stdin: at most 128 MiB and 1,000,000 items.
+    file: PathBuf,
+    /// Check the file and compare it with the cluster without changing anything.
+    #[arg(long)]
+    dry_run: bool,
+    /// Change items that differ. An empty cell restores a rule's default; rules without a column
+    /// are kept.
+    #[arg(long)]
+    update: bool,
+}
+
+/// The result of an import, and its output with `--json`.
+#[derive(Default, Serialize)]
+struct ImportReport<'a> {
+    dry_run: bool,
+    created: usize,
+    updated: usize,
+    unchanged: usize,
+    different: usize,
+    refused: usize,
+    /// Rows without a known result, because the import stopped early.
+    remaining: usize,
+    notes: &'a [String],
+    /// The rows that were updated, differ or were refused.
+    rows: Vec<ReportedRow<'a>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    error: Option<String>,
+    exit_code: u8,
+}
+
+#[derive(Serialize)]
+struct ReportedRow<'a> {
+    row: usize,
+    item: &'a str,
+    #[serde(flatten)]
+    outcome: RowOutcome,
+}
+
+impl ImportArgs {
+    pub(super) async fn run(self, client: &Client, console: Console) -> Result<(), Failure> {
+        let sheet = self.read_sheet(console)?;
+        for note in &sheet.notes {
+            console.message(&format!("note: {note}"));
+        }
+        let mut report = ImportReport {
+            dry_run: self.dry_run,
+            remaining: sheet.rows.len(),
+            notes: &sheet.notes,
+            ..ImportReport::default()
+        };
+        let sent = repeatable(self.import_rows(client, &sheet, &mut report)).await;
+        let result = sent.flatten().and_then(|()| report.verdict());
+        if let Err(failure) = &result {
+            (report.error, report.exit_code) = (Some(failure.to_string()), failure.exit_code());
+        }
+        report.rows.sort_unstable_by_key(|reported| reported.row);
+        report.print(console);
+        result
+    }
+
+    fn read_sheet(&self, console: Console) -> Result<Sheet, Failure> {
+        let bytes = read_bounded(&self.file).map_err(|e| Failure::file(&self.file, e))?;
+        let spinner = progress::spinner("checking the file");
+        let parsed = Sheet::parse(&bytes);
+        spinner.finish_and_clear();
+        parsed.map_err(|errors| {
+            for error in &errors {
+                console.message(&error.to_string());
+            }
+            let count = match errors.len() {
+                1 => "1 error".to_owned(),
+                count @ ERRORS_MAX.. => format!("stopped checking after {count} errors"),
+                count => format!("{count} errors"),
+            };
+            let failure = Failure::Usage(format!("{count} in the file; nothing was imported"));
+            if console.is_json() {
+                let (error, code) = (failure.to_string(), failure.exit_code());
+                console.object(&json!({"error": error, "exit_code": code, "errors": errors}));
+            }
+            failure
+        })
+    }
+
+    async fn import_rows<'a>(
+        &self,
+        client: &Client,
+        sheet: &'a Sheet,
+        report: &mut ImportReport<'a>,
+    ) -> Result<(), Failure> {
+        let bar = progress::bar(sheet.rows.len() as u64, "items");
+        let mut outcomes = stream::iter(&sheet.rows)
+            .map(|row| async move { (row, Box::pin(row::import(client, row, self)).await) })
+            .buffer_unordered(CALLS_AT_ONCE);
+        while let Some((row, outcome)) = outcomes.next().await {
+            report.add(row, outcome?);
+            bar.inc(1);
+        }
+        Ok(())
+    }
+}
+
+/// Reads up to one byte more than a file may have, so that endless input ends.
+fn read_bounded(file: &Path) -> std::io::Result<Vec<u8>> {
+    let source: Box<dyn Read> = if file == Path::new("-") {
+        Box::new(std::io::stdin())
+    } else {
+        Box::new(std::fs::File::open(file)?)
+    };
+    let mut bytes = Vec::new();
+    source.take(FILE_BYTES_MAX as u64 + 1).read_to_end(&mut bytes)?;
+    Ok(bytes)
+}
+
+impl<'a> ImportReport<'a> {
+    fn add(&mut self, row: &'a SheetRow, outcome: RowOutcome) {
+        self.remaining -= 1;
+        match outcome {
+            RowOutcome::Created => self.created += 1,
+            RowOutcome::Unchanged => self.unchanged += 1,
+            RowOutcome::Updated { .. } => self.updated += 1,
+            RowOutcome::Different { .. } => self.different += 1,
+            RowOutcome::Refused { .. } => self.refused += 1,
+        }
+        if !matches!(outcome, RowOutcome::Created | RowOutcome::Unchanged) {
+            self.rows.push(ReportedRow { row: row.number, item: &row.item, outcome });
+        }
+    }
+
+    fn verdict(&self) -> Result<(), Failure> {
+        let message = match (self.refused, self.different) {
+            (0, 0) => return Ok(()),
+            (0, _) => "items that differ from the file were left alone: --update changes them",
+            _ => "some rows were refused: correct them and import the file again",
+        };
+        Err(Failure::Broken(message.to_owned()))
+    }
+
+    fn print(&self, console: Console) {
+        if console.is_json() {
+            console.line(&serde_json::to_string(self).expect("all keys are strings"));
+            return;
+        }
+        let (create, update) =
+            if self.dry_run { ("to create", "to update") } else { ("created", "updated") };
+        for ReportedRow { row, item, outcome } in &self.rows {
+            let (verb, detail) = match outcome {
+                RowOutcome::Created | RowOutcome::Unchanged => continue,
+                RowOutcome::Updated { changes } => (update, describe(changes)),
+                RowOutcome::Different { changes } => ("differs", describe(changes)),
+                RowOutcome::Refused { reason } => ("refused", reason.clone()),
+            };
+            console.line(&escape_controls(&format!("row {row}: {item:?} {verb}: {detail}")));
+        }
+        let ImportReport { created, updated, unchanged, different, refused, remaining, .. } = self;
+        console.line(&format!(
+            "{created} {create}, {updated} {update}, {unchanged} unchanged, {different} \
+             different, {refused} refused"
+        ));
+        if self.dry_run {
+            console.message("dry run: nothing was changed");
+        } else if *remaining > 0 {
+            console.message(&format!("rows remaining: {remaining}. Import the file again"));
+        }
+    }
+}
+
+fn describe(changes: &[FieldChange]) -> String {
+    let show = |value: &Value| if value.is_null() { "none".into() } else { value.to_string() };
+    let one = |it: &FieldChange| format!("{} {} -> {}", it.field, show(&it.from), show(&it.to));
+    changes.iter().map(one).collect::<Vec<_>>().join(", ")
+}

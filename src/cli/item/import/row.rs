@@ -1,0 +1,182 @@
+//! Imports one row: reads the item, compares it, and writes the difference.
+//!
+//! An update is conditional on the revision that was compared, so it never undoes a concurrent
+//! change of a rule that the file does not name.
+
+use http::Method;
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use super::ImportArgs;
+use crate::cli::item::sheet::{SheetRow, columns};
+use crate::cli::item::{definition_of, find};
+use crate::cli::json::{JsonFields, without_nulls};
+use crate::cli::request::{availability_path, item_path};
+use crate::client::{CallError, Client};
+
+/// The most attempts at a row whose item changes concurrently or whose write gets no response.
+const ATTEMPTS_MAX: usize = 3;
+
+#[derive(Serialize)]
+#[serde(tag = "outcome", rename_all = "lowercase")]
+pub(super) enum RowOutcome {
+    Created,
+    Unchanged,
+    Updated { changes: Vec<FieldChange> },
+    Different { changes: Vec<FieldChange> },
+    Refused { reason: String },
+}
+
+#[derive(Serialize)]
+pub(super) struct FieldChange {
+    pub(super) field: &'static str,
+    pub(super) from: Value,
+    pub(super) to: Value,
+}
+
+/// Imports a row.
+///
+/// # Errors
+///
+/// A failure that other rows would meet too, such as a lost quorum or a missing right.
+pub(super) async fn import(
+    client: &Client,
+    row: &SheetRow,
+    options: &ImportArgs,
+) -> Result<RowOutcome, CallError> {
+    let mut unanswered = None;
+    let mut attempts = 0;
+    loop {
+        attempts += 1;
+        let (outcome, wanted) = plan(client, row, options.update).await?;
+        let written = match &outcome {
+            RowOutcome::Created | RowOutcome::Updated { .. } if options.dry_run => Ok(()),
+            RowOutcome::Created => create(client, &row.item, wanted).await,
+            RowOutcome::Updated { changes } => update(client, &row.item, &wanted, changes).await,
+            RowOutcome::Unchanged => return Ok(unanswered.unwrap_or(outcome)),
+            RowOutcome::Different { .. } | RowOutcome::Refused { .. } => Ok(()),
+        };
+        let may_retry = attempts < ATTEMPTS_MAX;
+        match written {
+            Ok(()) => return Ok(unanswered.filter(|_| outcome.writes()).unwrap_or(outcome)),
+            Err(CallError::Unknown { .. }) if may_retry => {
+                unanswered = unanswered.or(Some(outcome))
+            }
+            // The revision makes a rerun safe, so the user needs no key.
+            Err(CallError::Unknown { last, .. }) => {
+                return Err(CallError::Unknown { key: None, last });
+            }
+            Err(CallError::Refused(problem)) if problem.status == 412 && may_retry => {}
+            Err(CallError::Refused(problem)) if !matches!(problem.status, 401 | 403) => {
+                return Ok(RowOutcome::Refused { reason: problem.detail });
+            }
+            Err(error) => return Err(error),
+        }
+    }
+}
+
+impl RowOutcome {
+    fn writes(&self) -> bool {
+        matches!(self, RowOutcome::Created | RowOutcome::Updated { .. })
+    }
+}
+
+/// Returns the intended outcome of a row, and the item as the row describes it.
+async fn plan(
+    client: &Client,
+    row: &SheetRow,
+    may_update: bool,
+) -> Result<(RowOutcome, Value), CallError> {
+    let refuse = |reason| Ok((RowOutcome::Refused { reason }, Value::Null));
+    let found = find(client, &item_path(&row.item, "")).await?;
+    // `PUT` waits for a deletion to finish, and then creates the item again.
+    let found = found.filter(|item| item["paused_reason"] != "deletion");
+    let current = found.map_or(Value::Null, columns::with_buckets);
+    let wanted = match columns::overlay(current.clone(), &row.cells) {
+        Ok(wanted) => wanted,
+        Err((field, rule)) => return refuse(format!("{field} {rule}: give both a column")),
+    };
+    if current.is_null() {
+        return Ok((RowOutcome::Created, wanted));
+    }
+    let fields = row.cells.iter().map(|(column, _)| FieldChange {
+        field: column.name,
+        from: column.read(&current),
+        to: column.read(&wanted),
+    });
+    let changes: Vec<_> = fields.filter(|field| field.from != field.to).collect();
+    if changes.is_empty() {
+        return Ok((RowOutcome::Unchanged, wanted));
+    }
+    if !may_update {
+        return Ok((RowOutcome::Different { changes }, wanted));
+    }
+    match obstacle(client, &current, &wanted).await? {
+        Some(reason) => refuse(reason),
+        None => Ok((RowOutcome::Updated { changes }, wanted)),
+    }
+}
+
+/// Returns the reason why an update cannot succeed, so that a dry run shows it too.
+async fn obstacle(
+    client: &Client,
+    current: &Value,
+    wanted: &Value,
+) -> Result<Option<String>, CallError> {
+    if current["buckets"] != wanted["buckets"] {
+        return Ok(Some("buckets cannot change after creation: leave the cell empty".into()));
+    }
+    let (from, to) = (current.count("total"), wanted.count("total"));
+    if from != to && !current.has("buckets") {
+        return Ok(Some("it has several regions: use `holdfast item adjust --region`".into()));
+    }
+    if to >= from {
+        return Ok(None);
+    }
+    let stock = find(client, &availability_path(current.text("item"))).await?.unwrap_or_default();
+    let (held, sold) = (stock.count("held"), stock.count("sold"));
+    Ok((to < held + sold).then(|| format!("total {to} is less than {held} held plus {sold} sold")))
+}
+
+async fn create(client: &Client, item: &str, wanted: Value) -> Result<(), CallError> {
+    let (path, body) = (item_path(item, ""), without_nulls(wanted));
+    client.send(Method::PUT, &path, Some(&body), None, client.deadline()).await.map(drop)
+}
+
+/// Writes a lower total before the rules, because buyers may make it fail. Writes a higher total
+/// after the rules, so that no new unit sells under the old limit or before the new opening time.
+async fn update(
+    client: &Client,
+    item: &str,
+    wanted: &Value,
+    changes: &[FieldChange],
+) -> Result<(), CallError> {
+    let set_total = async |revision| {
+        let (path, key) = (item_path(item, "/adjustments"), client.fresh_key());
+        let body = json!({"set_total": wanted["total"], "reason": "item import"});
+        client.send_if_match(&path, &body, &key, revision, client.deadline()).await
+    };
+    let total = changes.iter().find(|change| change.field == "total");
+    let is_raise = total.map(|total| total.to.as_u64() > total.from.as_u64());
+    let mut revision = wanted.count("revision");
+    let mut definition = definition_of(wanted);
+    if is_raise == Some(false) {
+        // Lowering can take several entries, between which others may change the rules.
+        let mut lowered = set_total(revision).await?.body;
+        for column in &columns::COLUMNS {
+            if let Some(change) = changes.iter().find(|change| change.field == column.name) {
+                column.write(&mut lowered, &change.to);
+            }
+        }
+        (revision, definition) = (lowered.count("revision"), definition_of(&lowered));
+    }
+    if changes.iter().any(|change| change.field != "total") {
+        let path = item_path(item, "");
+        let defined = client.put_if_match(&path, &definition, revision, client.deadline()).await?;
+        revision = defined.body.count("revision");
+    }
+    if is_raise == Some(true) {
+        set_total(revision).await?;
+    }
+    Ok(())
+}

@@ -1,0 +1,116 @@
+//! The spelling of names and numbers in a stock list. Errors are sentences without their subject.
+
+use crate::http::NameRule;
+
+/// Spreadsheets evaluate a cell that begins with one of these.
+const FORMULA_STARTS: [char; 8] = ['=', '+', '-', '@', '＝', '＋', '－', '＠'];
+/// The labels of rows that sum up other rows.
+const SUM_LABELS: [&str; 5] = ["total", "totals", "subtotal", "grand total", "sum"];
+/// The most characters of a cell that a message repeats.
+const EXCERPT_CHARS_MAX: usize = 60;
+
+/// Quotes the start of a cell for a message, with control characters escaped.
+pub(super) fn excerpt(text: &str) -> String {
+    match text.char_indices().nth(EXCERPT_CHARS_MAX) {
+        Some((end, _)) => format!("{:?}…", &text[..end]),
+        None => format!("{text:?}"),
+    }
+}
+
+fn is_padding(c: char) -> bool {
+    c.is_whitespace() || matches!(c, '\u{feff}' | '\u{200b}')
+}
+
+/// Removes padding, the quotes that follow padding, and the wrapper of `="00123"`.
+pub(super) fn trim(cell: &str) -> &str {
+    let text = cell.trim_start_matches(is_padding).trim_end();
+    let opening = if cell.starts_with(is_padding) { "\"" } else { "=\"" };
+    text.strip_prefix(opening).and_then(|rest| rest.strip_suffix('"')).unwrap_or(text)
+}
+
+pub(super) fn is_digits(text: &str) -> bool {
+    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
+}
+
+/// Returns whether the text looks like `4.00638E+12`.
+fn is_scientific(text: &str) -> bool {
+    text.split_once("E+").or_else(|| text.split_once("e+")).is_some_and(|(mantissa, exponent)| {
+        mantissa.splitn(2, ['.', ',']).all(is_digits) && is_digits(exponent)
+    })
+}
+
+fn is_sum_label(text: &str) -> bool {
+    SUM_LABELS.iter().any(|label| text.trim_end_matches(':').eq_ignore_ascii_case(label))
+}
+
+/// Returns whether a name is written with an extra apostrophe in front. The name's own leading
+/// apostrophes do not matter, which makes the escape reversible.
+pub(in crate::cli) fn needs_apostrophe(name: &str) -> bool {
+    let name = name.trim_start_matches('\'');
+    name.starts_with(FORMULA_STARTS)
+        || name.starts_with(is_padding)
+        || is_scientific(name)
+        || is_sum_label(name)
+}
+
+/// Reads an item's name as the server would store it.
+pub(super) fn item(text: &str) -> Result<String, &'static str> {
+    if text.is_empty() {
+        return Err("is empty");
+    }
+    if is_scientific(text) {
+        return Err("looks like a long number that a spreadsheet has rounded: format the column \
+                    as text. If it is the item's name, write ' before it");
+    }
+    if is_sum_label(text) {
+        return Err("looks like a row of sums: delete it. If it is an item, write ' before it");
+    }
+    let name = text.strip_prefix('\'').filter(|name| needs_apostrophe(name)).unwrap_or(text);
+    NameRule::Unicode.read(name.into()).map(String::from)
+}
+
+/// Reads a whole number in any spelling that has the same value in every locale.
+pub(super) fn number(text: &str, least: u64, most: u64) -> Result<u64, String> {
+    if is_scientific(text) {
+        return Err("is in scientific notation, which may be rounded: write all digits".into());
+    }
+    let mut whole = text.strip_prefix('+').unwrap_or(text);
+    for mark in ['.', ','] {
+        let Some((before, after)) = whole.split_once(mark) else { continue };
+        if is_first_group(before) && is_group(after) {
+            return Err(format!(
+                "is ambiguous: `{mark}` separates thousands in some countries and decimals in \
+                 others. Write a whole number without it, such as {before}{after}"
+            ));
+        }
+        if is_digits(after) && after.bytes().all(|digit| digit == b'0') {
+            whole = before;
+            break;
+        }
+    }
+    let is_grouped = |separator: char| {
+        let mut groups = whole.split(separator);
+        groups.next().is_some_and(is_first_group) && groups.all(is_group)
+    };
+    let is_valid = is_digits(whole) || ".,'’_ \u{a0}\u{2009}\u{202f}".chars().any(is_grouped);
+    let value = whole.replace(|c: char| !c.is_ascii_digit(), "").parse::<u64>().ok();
+    let value = value.filter(|value| is_valid && (least..=most).contains(value));
+    value.ok_or_else(|| format!("must be a whole number from {least} to {most}"))
+}
+
+fn is_first_group(text: &str) -> bool {
+    is_digits(text) && text.len() <= 3 && !text.starts_with('0')
+}
+
+fn is_group(text: &str) -> bool {
+    is_digits(text) && text.len() == 3
+}
+
+/// Reads a truth value. Spreadsheets translate `true` and `false` when they save.
+pub(super) fn flag(text: &str) -> Result<bool, &'static str> {
+    match text.to_ascii_lowercase().as_str() {
+        "true" | "yes" | "y" | "1" | "wahr" | "vrai" | "verdadero" => Ok(true),
+        "false" | "no" | "n" | "0" | "falsch" | "faux" | "falso" => Ok(false),
+        _ => Err("must be true or false, yes or no, or 1 or 0"),
+    }
+}

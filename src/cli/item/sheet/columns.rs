@@ -1,0 +1,152 @@
+//! The columns of a stock list, and their places in an item's JSON.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+
+use super::cells;
+use crate::api::{TTL_MS_MAX, Timestamp, UNITS_MAX};
+use crate::cli::json::JsonFields;
+use crate::http::{EXTENDS_MAX, METADATA_BYTES_MAX};
+use crate::ledger::HoldRules;
+
+/// The columns that an export adds and an import skips.
+pub(in crate::cli) const STOCK_COLUMNS: [&str; 3] = ["available", "held", "sold"];
+/// The most shards of a cluster, and therefore the most buckets of a region.
+const BUCKETS_MAX: u64 = 64;
+
+/// Every column that an import reads besides `item`, in the order of an export.
+pub(in crate::cli) static COLUMNS: [SheetColumn; 11] = [
+    column(None, "total", CellKind::Total),
+    column(None, "limit_per_buyer", CellKind::Number(1, UNITS_MAX)),
+    column(None, "buyer_required", CellKind::Flag),
+    column(Some("sale"), "opens_at", CellKind::Time),
+    column(Some("sale"), "closes_at", CellKind::Time),
+    column(Some("hold"), "ttl_ms", CellKind::Number(1, TTL_MS_MAX)),
+    column(Some("hold"), "max_ttl_ms", CellKind::Number(1, TTL_MS_MAX)),
+    column(Some("hold"), "max_extends", CellKind::Number(0, EXTENDS_MAX as u64)),
+    column(Some("hold"), "max_lifetime_ms", CellKind::Number(1, TTL_MS_MAX)),
+    column(None, "buckets", CellKind::Number(1, BUCKETS_MAX)),
+    column(None, "metadata", CellKind::Metadata),
+];
+
+#[derive(Debug)]
+pub(in crate::cli) struct SheetColumn {
+    /// The object of the item's JSON that has this field, unless it is at the top.
+    parent: Option<&'static str>,
+    pub(in crate::cli) name: &'static str,
+    kind: CellKind,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum CellKind {
+    Total,
+    /// A whole number within inclusive bounds.
+    Number(u64, u64),
+    Flag,
+    Time,
+    Metadata,
+}
+
+const fn column(parent: Option<&'static str>, name: &'static str, kind: CellKind) -> SheetColumn {
+    SheetColumn { parent, name, kind }
+}
+
+impl SheetColumn {
+    /// Converts a cell to the JSON of its field.
+    pub(super) fn parse(&self, text: &str) -> Result<Value, String> {
+        if text.is_empty() {
+            let is_required = self.kind == CellKind::Total;
+            return if is_required { Err("is empty".into()) } else { Ok(Value::Null) };
+        }
+        Ok(match self.kind {
+            CellKind::Total => cells::number(text, 0, UNITS_MAX)?.into(),
+            CellKind::Number(least, most) => cells::number(text, least, most)?.into(),
+            CellKind::Flag => cells::flag(text)?.into(),
+            CellKind::Time => Timestamp::read(text)?.to_string().into(),
+            CellKind::Metadata => metadata(text)?,
+        })
+    }
+
+    /// Returns the field of an item, with one spelling for a rule that is not set.
+    pub(in crate::cli) fn read(&self, item: &Value) -> Value {
+        let value = &self.parent.map_or(item, |parent| &item[parent])[self.name];
+        match self.kind {
+            CellKind::Flag => (*value == true).into(),
+            CellKind::Metadata if *value == json!({}) => Value::Null,
+            CellKind::Total | CellKind::Number(..) | CellKind::Time | CellKind::Metadata => {
+                value.clone()
+            }
+        }
+    }
+
+    /// Sets the field of an item, or removes it for `null`.
+    pub(in crate::cli) fn write(&self, item: &mut Value, value: &Value) {
+        let parent = match self.parent {
+            Some(parent) => &mut item[parent],
+            None => item,
+        };
+        if !value.is_null() {
+            parent[self.name] = value.clone();
+        } else if let Some(fields) = parent.as_object_mut() {
+            fields.remove(self.name);
+        }
+    }
+}
+
+fn metadata(text: &str) -> Result<Value, String> {
+    let pairs: BTreeMap<String, String> = serde_json::from_str(text)
+        .map_err(|_| r#"must be a JSON object of strings, like {"size": "M"}"#)?;
+    let bytes: usize = pairs.iter().map(|(name, value)| name.len() + value.len()).sum();
+    if bytes > METADATA_BYTES_MAX {
+        return Err(format!("must have at most {METADATA_BYTES_MAX} bytes of names and values"));
+    }
+    Ok(json!(pairs))
+}
+
+/// Adds the field `buckets` to an item from the server, unless the item has several regions.
+pub(in crate::cli) fn with_buckets(mut item: Value) -> Value {
+    if item["regions"].as_object().is_some_and(|regions| regions.len() == 1) {
+        item["buckets"] = item["layout"].list("buckets").len().into();
+    }
+    item
+}
+
+/// Writes a row's cells over an item, or over `null` for a new one. An empty cell restores the
+/// default. A field without a column keeps its value.
+///
+/// # Errors
+///
+/// A column and its rule, if the resulting rules contradict each other.
+pub(in crate::cli) fn overlay(
+    mut item: Value,
+    cells: &[(&'static SheetColumn, Value)],
+) -> Result<Value, (&'static str, String)> {
+    for (column, value) in cells {
+        // The number of buckets is fixed, so there is no default to restore.
+        if column.name != "buckets" || !value.is_null() {
+            column.write(&mut item, value);
+        }
+    }
+    let given = |name: &str| item["hold"][name].as_u64();
+    let rules = HoldRules::fitted(given("ttl_ms"), given("max_ttl_ms"), given("max_lifetime_ms"));
+    let longest = rules.ttl_ms_max;
+    if rules.ttl_ms > longest {
+        return Err(("ttl_ms", format!("must be at most max_ttl_ms ({longest})")));
+    }
+    if longest > rules.lifetime_ms_max {
+        return Err(("max_lifetime_ms", format!("must be at least max_ttl_ms ({longest})")));
+    }
+    // Times are in UTC and of one length, so they sort as text.
+    let window = item["sale"]["opens_at"].as_str().zip(item["sale"]["closes_at"].as_str());
+    if let Some((opens, _)) = window.filter(|(opens, closes)| opens >= closes) {
+        return Err(("closes_at", format!("must be after opens_at ({opens})")));
+    }
+    item["hold"] = json!({
+        "ttl_ms": rules.ttl_ms,
+        "max_ttl_ms": longest,
+        "max_extends": given("max_extends").unwrap_or(rules.extends_max.into()),
+        "max_lifetime_ms": rules.lifetime_ms_max,
+    });
+    Ok(item)
+}

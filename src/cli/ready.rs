@@ -1,0 +1,55 @@
+//! `holdfast ready`: a health check for machines and images without `curl`.
+
+use clap::Args;
+use futures_util::future::join_all;
+use serde_json::json;
+
+use super::output::escape_controls;
+use super::{Failure, GlobalArgs};
+
+/// The most characters of a response that a failure repeats.
+const REASON_CHARS_MAX: usize = 2_000;
+
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  holdfast ready --live
+  until holdfast ready; do sleep 1; done
+
+Asks each node of --url once. The check needs no token and sends none.")]
+pub(super) struct ReadyArgs {
+    /// Check only that the process responds (/livez), even without a cluster or a quorum.
+    #[arg(long)]
+    live: bool,
+}
+
+impl ReadyArgs {
+    pub(super) async fn run(self, mut global: GlobalArgs) -> Result<(), Failure> {
+        // The file may not exist before the node has started.
+        global.credentials.token_file = None;
+        let (path, state) = if self.live { ("/livez", "alive") } else { ("/readyz", "ready") };
+        let probes = global.url.iter().map(|url| probe(&global, url, path));
+        let mut reasons = Vec::new();
+        for reason in join_all(probes).await {
+            reasons.extend(reason?);
+        }
+        if !reasons.is_empty() {
+            return Err(Failure::Unavailable(escape_controls(&reasons.join("\n"))));
+        }
+        global.console().report(&json!({ "state": state }), || state.to_owned());
+        Ok(())
+    }
+}
+
+/// Returns the reason why a node fails the check, or `None` if it passes.
+async fn probe(global: &GlobalArgs, url: &str, path: &str) -> Result<Option<String>, Failure> {
+    let reason = match global.client_for(&[url.to_owned()])?.probe(path).await {
+        Ok(response) if response.status.is_success() => return Ok(None),
+        Ok(response) => {
+            let text = String::from_utf8_lossy(&response.body);
+            let text: String = text.trim().chars().take(REASON_CHARS_MAX).collect();
+            format!("{} {text}", response.status.as_u16())
+        }
+        Err(failure) => failure.to_string(),
+    };
+    Ok(Some(format!("{url}: {reason}")))
+}
