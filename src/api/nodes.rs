@@ -171,6 +171,15 @@ pub struct MoveLeader {
     pub node: Option<u64>,
 }
 
+/// An invitation for a running, empty node (`POST /admin/v1/invitation`).
+#[derive(Debug, Serialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct JoinInvitation {
+    /// The token of `holdfast node add`.
+    #[schema(min_length = 1, max_length = 255)]
+    pub(crate) token: String,
+}
+
 /// A new machine's request to join (`POST /admin/v1/join`).
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]

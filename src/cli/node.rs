@@ -5,6 +5,7 @@
 //! operation.
 
 mod follow;
+mod machine;
 
 use std::time::Duration;
 
@@ -18,6 +19,7 @@ use super::request::send;
 use super::{Failure, GlobalArgs};
 use crate::client::{CallError, Client, Problem};
 use follow::OperationWatcher;
+use machine::EmptyMachine;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum NodeVerb {
@@ -29,8 +31,9 @@ pub(super) enum NodeVerb {
     #[command(after_help = "Examples:
   holdfast node add                 # prints the command to run on the new machine, then waits
   holdfast node add --learner --no-wait --json
+  holdfast node add --machine http://n4:7101   # an empty node that already runs
 
-On the new, empty machine:
+Without --machine, on the new, empty machine:
   holdfast serve --config FILE --join URL --token TOKEN")]
     Add {
         /// Add the node as a learner, which replicates but does not vote.
@@ -111,6 +114,10 @@ pub(super) struct InviteArgs {
     #[arg(long, default_value_t = 3_600_000, value_name = "MS",
         value_parser = clap::value_parser!(u64).range(1_000..=604_800_000))]
     valid_ms: u64,
+    /// Hand the invitation to the running, empty node at this URL instead of printing it. If that
+    /// node requires tokens, --token-file must hold its operator token.
+    #[arg(long, value_name = "URL")]
+    machine: Option<String>,
     #[command(flatten)]
     options: ChangeOptions,
 }
@@ -140,13 +147,22 @@ struct ChangeRequest {
     path: String,
     /// The request for a join token, if the change brings in a new node.
     invitation: Option<Value>,
+    /// The URL of the node that receives the join token.
+    machine: Option<String>,
     fewer: bool,
     options: ChangeOptions,
 }
 
 impl ChangeRequest {
     fn post(path: String, options: ChangeOptions) -> ChangeRequest {
-        ChangeRequest { method: Method::POST, path, invitation: None, fewer: false, options }
+        ChangeRequest {
+            method: Method::POST,
+            path,
+            invitation: None,
+            machine: None,
+            fewer: false,
+            options,
+        }
     }
 
     fn url(&self) -> String {
@@ -178,14 +194,18 @@ impl NodeVerb {
                 console.object(&send(&client, Method::POST, &path, None).await?);
                 return Ok(());
             }
-            NodeVerb::Add { learner, region, invite: InviteArgs { valid_ms, options } } => {
+            NodeVerb::Add {
+                learner,
+                region,
+                invite: InviteArgs { valid_ms, machine, options },
+            } => {
                 let body = json!({"learner": learner, "valid_ms": valid_ms, "region": region});
                 let change = ChangeRequest::post("/admin/v1/nodes".to_owned(), options);
-                ChangeRequest { invitation: Some(without_nulls(body)), ..change }
+                ChangeRequest { invitation: Some(without_nulls(body)), machine, ..change }
             }
-            NodeVerb::Replace { node, invite: InviteArgs { valid_ms, options } } => {
+            NodeVerb::Replace { node, invite: InviteArgs { valid_ms, machine, options } } => {
                 let invitation = Some(json!({"valid_ms": valid_ms}));
-                ChangeRequest { invitation, ..post(node, "/replace", options) }
+                ChangeRequest { invitation, machine, ..post(node, "/replace", options) }
             }
             NodeVerb::Promote(NodeArgs { node, options }) => post(node, "/promote", options),
             NodeVerb::Drain(NodeArgs { node, options }) => post(node, "/drain", options),
@@ -204,6 +224,10 @@ impl NodeVerb {
 
 async fn begin(client: &Client, change: ChangeRequest, global: &GlobalArgs) -> Result<(), Failure> {
     let (url, console) = (change.url(), global.console());
+    let machine = match &change.machine {
+        Some(url) => Some(EmptyMachine::find(global, url).await?),
+        None => None,
+    };
     // Discover the members first: the change may remove the contacted node.
     let watches = !change.options.dry_run && !change.options.no_wait;
     let watcher = if watches { Some(OperationWatcher::find(global).await?) } else { None };
@@ -211,7 +235,7 @@ async fn begin(client: &Client, change: ChangeRequest, global: &GlobalArgs) -> R
         Some(body) => invite(client, &url, body).await,
         None => send(client, change.method, &url, None).await,
     };
-    let response = match response {
+    let mut response = match response {
         Err(Failure::Refused(problem)) if is_already_done(&change.path, &problem) => {
             console.object(&json!({ "done": problem.detail }));
             return Ok(());
@@ -233,7 +257,11 @@ async fn begin(client: &Client, change: ChangeRequest, global: &GlobalArgs) -> R
         return Ok(());
     }
     let operation = response["operation"].count("id");
-    if let Some(token) = response["token"].as_str() {
+    if let Some(machine) = machine {
+        let token = response["token"].take();
+        Box::pin(machine.bring_in(client, operation, token.as_str().unwrap_or_default())).await?;
+        response = without_nulls(response);
+    } else if let Some(token) = response["token"].as_str() {
         let url = global.url.first().map(String::as_str).unwrap_or_default();
         console.message(&format!(
             "on the new, empty machine run:\n  holdfast serve --config FILE --join {url} --token \

@@ -128,6 +128,8 @@ routes! {
     OpenApi GET "/openapi.json" openapi => openapi::read;
     ListAdjustments GET "/v1/items/{item}/adjustments" list_adjustments => adjustments::list;
     ListStock GET "/v1/stock" list_stock => overview::list;
+    AcceptInvitation POST "/admin/v1/invitation" accept_invitation => bootstrap::invitation;
+    AcceptAdmission POST "/admin/v1/admission" accept_admission => bootstrap::admission;
 }
 
 impl Route {

@@ -9,6 +9,7 @@ use super::health::full_disk::floor_bytes;
 use super::health::log_status::{log_status, sync_seconds};
 use super::limits;
 use super::running::run_on;
+use crate::api;
 use crate::ledger::{Ledger, LogIndex, SchemaVersion, ShardId, UnixMs};
 use crate::membership::{ClusterView, JoinClaim, Order, OrderError, OrderOutcome};
 use crate::routing::{MemberSpec, uuid_hex};
@@ -146,6 +147,17 @@ impl NodeApi for NodeHandle {
 
     fn begin(&self, members: Vec<MemberSpec>) -> BoxFuture<'static, Result<(), String>> {
         self.run_to_completion(|controller| async move { controller.initialize(members).await })
+    }
+
+    fn accept_invitation(&self, token: String) -> BoxFuture<'static, Result<api::Join, String>> {
+        self.run_to_completion(|node| async move { node.accept_invitation(&token).await })
+    }
+
+    fn accept_admission(
+        &self,
+        response: serde_json::Value,
+    ) -> BoxFuture<'static, Result<(), String>> {
+        self.run_to_completion(|node| node.accept_admission(response))
     }
 
     fn sight(&self, deadline: Instant) -> BoxFuture<'static, Result<ClusterView, OrderError>> {

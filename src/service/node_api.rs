@@ -4,6 +4,7 @@ use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 
 use super::status::NodeStatus;
+use crate::api;
 use crate::ledger::{Ledger, LogIndex, NodeId, SchemaVersion, ShardId};
 use crate::membership::{Admission, ClusterView, JoinClaim, Order, OrderError, OrderOutcome};
 use crate::routing::MemberSpec;
@@ -74,7 +75,22 @@ pub trait NodeApi: Send + Sync + 'static {
     ) -> BoxFuture<'static, Result<JoinGrant, OrderError>> {
         Box::pin(async { Err(OrderError::Unavailable(NO_NODES.to_owned())) })
     }
+
+    /// Returns the request with which this node would join. Fails unless the node is empty.
+    fn accept_invitation(&self, _token: String) -> BoxFuture<'static, Result<api::Join, String>> {
+        Box::pin(async { Err(CANNOT_JOIN.to_owned()) })
+    }
+
+    /// Starts this node with a response of `/admin/v1/join`. Fails if that admits another machine.
+    fn accept_admission(
+        &self,
+        _response: serde_json::Value,
+    ) -> BoxFuture<'static, Result<(), String>> {
+        Box::pin(async { Err(CANNOT_JOIN.to_owned()) })
+    }
 }
+
+const CANNOT_JOIN: &str = "this node cannot join a cluster";
 
 /// The error of membership calls on a node without a cluster.
 const NO_NODES: &str = "this node belongs to no cluster";

@@ -7,6 +7,7 @@ mod formats;
 mod harness;
 mod identity;
 mod layout;
+mod machine;
 mod monitoring;
 mod race;
 mod retry;

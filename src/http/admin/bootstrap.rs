@@ -1,4 +1,4 @@
-//! The requests that make a node a member: the two steps of `cluster init`, and `join`.
+//! The requests that make a node a member: the steps of `cluster init` and of a join.
 
 use std::borrow::Cow;
 
@@ -7,6 +7,7 @@ use crate::http::front::Front;
 use crate::http::problem::HttpError;
 use crate::http::request::HttpCall;
 use crate::http::request::fields::Fields;
+use crate::http::request::json::Json;
 use crate::http::response::{self, HandlerResult};
 use crate::ledger::{NodeId, SchemaRange, SchemaVersion, Settings};
 use crate::membership::JoinClaim;
@@ -23,11 +24,8 @@ const TEXT_BYTES_MAX: usize = 255;
 pub(crate) async fn adopt(front: &Front, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
     let mut fields = call.fields()?;
-    let cluster_id = fields.required().hex16("cluster_id");
-    let node = fields.required().units("node");
-    let settings = fields.required().object("settings", read_settings).flatten();
-    let ((cluster_id, node), settings) = fields.finish_with(cluster_id.zip(node).zip(settings))?;
-    let offer = Adopt { cluster_id: uuid_hex(&cluster_id), node: NodeId(node), settings };
+    let offer = read_offer(&mut fields);
+    let offer = fields.finish_with(offer)?;
     let adopted = front.node.adopt(offer).await.map_err(refused)?;
     let adopted = api::Adopted {
         log_uuid: adopted.log_uuid,
@@ -36,6 +34,13 @@ pub(crate) async fn adopt(front: &Front, call: &HttpCall) -> HandlerResult {
         region: adopted.region,
     };
     response::ok(&adopted)
+}
+
+fn read_offer(fields: &mut Fields<'_>) -> Option<Adopt> {
+    let cluster_id = fields.required().hex16("cluster_id");
+    let node = fields.required().units("node");
+    let settings = fields.required().object("settings", read_settings).flatten();
+    Some(Adopt { cluster_id: uuid_hex(&cluster_id?), node: NodeId(node?), settings: settings? })
 }
 
 fn read_settings(fields: &mut Fields<'_>) -> Option<Settings> {
@@ -61,6 +66,14 @@ pub(crate) async fn begin(front: &Front, call: &HttpCall) -> HandlerResult {
     let mut fields = call.fields()?;
     let listed = fields.required().list("members").unwrap_or_default();
     fields.reject_unread();
+    let members = read_members(&mut fields, listed);
+    fields.finish()?;
+    let count = u64::try_from(members.len()).unwrap_or(u64::MAX);
+    front.node.begin(members).await.map_err(refused)?;
+    response::ok(&api::Begun { members: count })
+}
+
+fn read_members<'a>(fields: &mut Fields<'a>, listed: Vec<Json<'a>>) -> Vec<MemberSpec> {
     if listed.len() > MEMBERS_MAX || (listed.is_empty() && fields.is_valid()) {
         fields.reject("members", format!("must be a list of 1 to {MEMBERS_MAX} entries"));
     }
@@ -73,10 +86,7 @@ pub(crate) async fn begin(front: &Front, call: &HttpCall) -> HandlerResult {
             members.push(member);
         }
     }
-    fields.finish()?;
-    let count = u64::try_from(members.len()).unwrap_or(u64::MAX);
-    front.node.begin(members).await.map_err(refused)?;
-    response::ok(&api::Begun { members: count })
+    members
 }
 
 fn read_member(fields: &mut Fields<'_>) -> Option<MemberSpec> {
@@ -146,4 +156,29 @@ fn read_claim(fields: &mut Fields<'_>) -> Option<JoinClaim> {
         region: region?.into_owned(),
         reads: SchemaRange::up_to(newest.unwrap_or_default()),
     })
+}
+
+/// `POST /admin/v1/invitation`
+pub(crate) async fn invitation(front: &Front, call: &HttpCall) -> HandlerResult {
+    call.query(&[])?;
+    let mut fields = call.fields()?;
+    let token = fields.required().text("token", TEXT_BYTES_MAX).map(Cow::into_owned);
+    let token = fields.finish_with(token)?;
+    response::ok(&front.node.accept_invitation(token).await.map_err(refused)?)
+}
+
+/// `POST /admin/v1/admission`
+pub(crate) async fn admission(front: &Front, call: &HttpCall) -> HandlerResult {
+    call.query(&[])?;
+    let mut fields = call.fields()?;
+    let offer = read_offer(&mut fields);
+    let listed = fields.required().list("members").unwrap_or_default();
+    // The body is the cluster's response, to which later builds may add fields.
+    fields.ignore_unread();
+    let members = read_members(&mut fields, listed);
+    fields.finish_with(offer)?;
+    let body = serde_json::from_slice(&call.body).map_err(|error| refused(error.to_string()))?;
+    let count = u64::try_from(members.len()).unwrap_or(u64::MAX);
+    front.node.accept_admission(body).await.map_err(refused)?;
+    response::ok(&api::Begun { members: count })
 }

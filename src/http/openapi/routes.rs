@@ -244,6 +244,14 @@ pub(crate) fn begin_cluster() -> RouteDoc {
     init_step::<api::Begin, api::Begun>("Step 2 of cluster init: starts the shards")
 }
 
+pub(crate) fn accept_invitation() -> RouteDoc {
+    init_step::<api::JoinInvitation, api::Join>("Returns an empty node's body for /admin/v1/join")
+}
+
+pub(crate) fn accept_admission() -> RouteDoc {
+    init_step::<api::Joined, api::Begun>("Starts an empty node with the response of /admin/v1/join")
+}
+
 pub(crate) fn list_nodes() -> RouteDoc {
     membership_read::<api::NodeList>("Lists the nodes and their operations")
 }

@@ -105,7 +105,7 @@ impl NodeController {
     }
 
     /// Returns the node's identity, or `None` if it is empty. Fails if the node has stopped.
-    fn identity(&self) -> Result<Option<Identity>, String> {
+    pub(super) fn identity(&self) -> Result<Option<Identity>, String> {
         match &*self.phase.lock() {
             NodePhase::Empty => Ok(None),
             NodePhase::Adopted { identity, .. } => Ok(Some(identity.clone())),

@@ -188,7 +188,7 @@ impl NodeController {
     }
 
     /// Returns the log uuid to join with, or `None` if the node is or was a member of a cluster.
-    fn joining_log_uuid(&self) -> Result<Option<[u8; 16]>, String> {
+    pub(super) fn joining_log_uuid(&self) -> Result<Option<[u8; 16]>, String> {
         match &*self.phase.lock() {
             NodePhase::Empty => {
                 let uuid = pending_log_uuid(self.disk(), self.dir(), &*self.parts.random);

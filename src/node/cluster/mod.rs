@@ -2,5 +2,6 @@
 
 pub(super) mod duplicate;
 mod init;
+mod invitation;
 mod join;
 pub(super) mod roster;
