@@ -86,6 +86,17 @@ clients: $(PYTHON_BIN)/pytest node_modules/.package-lock.json ## run the three c
 	npx tsc --project clients/typescript
 	$(PYTHON_BIN)/pytest --quiet clients/tests
 
+.PHONY: deb test-packages
+PACKED = $(or $(BINARY),$(or $(CARGO_TARGET_DIR),target)/release/holdfast)
+
+deb: $(if $(BINARY),,build) ## build a Debian package in target/deb; BINARY=FILE packs that binary
+	rm -f target/deb/holdfast_*.deb
+	packaging/deb/build "$(PACKED)" target/deb
+
+test-packages: $(if $(BINARY),,build) $(PYTHON_BIN)/pytest ## try the package and the Kubernetes example; needs root and bubblewrap
+	packaging/tests/deb "$(PACKED)"
+	BINARY="$(PACKED)" $(PYTHON_BIN)/pytest --quiet packaging/tests
+
 tidy: ## check the house rules only: imports, names, sizes, banned calls
 	$(CARGO) test --package holdfast --test tidy
 

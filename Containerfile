@@ -1,0 +1,29 @@
+# One Holdfast node. docs/deploy/install.md shows how to build and run the image.
+ARG BUILDER=rust:1.95-bookworm
+ARG BASE=debian:bookworm-slim
+
+FROM ${BUILDER} AS build
+WORKDIR /src
+COPY . .
+# The commit for `holdfast --version`.
+ARG SOURCE_COMMIT
+RUN cargo build --release --locked --package holdfast --bin holdfast
+
+FROM ${BASE}
+LABEL org.opencontainers.image.title="Holdfast" \
+      org.opencontainers.image.licenses="Apache-2.0 OR MIT"
+RUN install -d -o 65532 -g 65532 -m 0700 /var/lib/holdfast
+COPY --from=build /src/target/release/holdfast /usr/local/bin/holdfast
+COPY LICENSE-APACHE LICENSE-MIT /usr/share/doc/holdfast/
+COPY packaging/container.toml /etc/holdfast/node.toml
+ENV HOLDFAST_CONFIG=/etc/holdfast/node.toml \
+    HOLDFAST_TOKEN_FILE=/var/lib/holdfast/operator-token
+USER 65532:65532
+VOLUME /var/lib/holdfast
+# The only writable directory: `cluster init` keeps its plan here.
+WORKDIR /var/lib/holdfast
+EXPOSE 7101 7201
+# Checks liveness only, because a restart does not bring a quorum back.
+HEALTHCHECK --interval=10s --timeout=5s CMD ["holdfast", "ready", "--live", "--timeout-ms", "4000"]
+ENTRYPOINT ["holdfast"]
+CMD ["serve"]

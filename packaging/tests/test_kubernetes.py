@@ -1,0 +1,124 @@
+"""The events of docs/deploy/kubernetes.md, on real nodes that the manifest configures."""
+
+import secrets
+import shutil
+import signal
+import ssl
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+import pytest
+from pods import BINARY, DOMAIN, MANIFEST, Pods, url
+
+
+def wait_until(condition: Callable[[], bool]) -> None:
+    deadline = time.monotonic() + 60
+    while not condition():
+        assert time.monotonic() < deadline
+        time.sleep(0.1)
+
+
+def issue_certificate(pods: Pods) -> str:
+    issue = ["tls", "node", "ca", "--host", f"*.{DOMAIN}", "--to", "issued", "--renew"]
+    subprocess.run([BINARY, *issue], cwd=pods.root, check=True)
+    names = {"tls.crt": "node.pem", "tls.key": "node.key", "ca.crt": "ca.pem"}
+    files = {key: (pods.root / "issued" / name).read_text() for key, name in names.items()}
+    pods.project("tls", files)
+    return files["tls.crt"]
+
+
+@pytest.fixture
+def pods(tmp_path: Path) -> Iterator[Pods]:
+    pods = Pods(tmp_path)
+    subprocess.run([BINARY, "tls", "ca", tmp_path / "ca"], check=True)
+    issue_certificate(pods)
+    pods.project("operator", {"token": secrets.token_hex(32)})
+    yield pods
+    for pod in list(pods.running):
+        pods.stop(pod, signal.SIGKILL)
+
+
+def start_unready(pods: Pods, pod: int, reason: str) -> None:
+    pods.start(pod)
+    wait_until(lambda: pods.passes(pod, "livenessProbe"))
+    wait_until(lambda: reason in pods.exec(pod, "ready", code=3)["error"])
+    assert not pods.passes(pod, "readinessProbe")
+
+
+def test_manifest_matches_the_kubernetes_schema() -> None:
+    validator = Path(sys.executable).with_name("kubernetes-validate")
+    subprocess.run([validator, "--strict", MANIFEST], check=True)
+
+
+def test_stateful_set_keeps_every_hold_through_each_event(pods: Pods) -> None:
+    holds: list[object] = []
+
+    def wait_ready() -> None:
+        wait_until(lambda: all(pods.passes(pod, "readinessProbe") for pod in pods.running))
+
+    def sell_with_voters(*voters: int) -> None:
+        wait_ready()
+        holds.extend(pods.exec(pod, "hold place ticket") for pod in pods.running)
+        assert pods.exec(0, "item audit ticket")["held"] == len(holds)
+        nodes = pods.exec(0, "node list")["nodes"]
+        assert tuple(node["id"] for node in nodes if node["state"] == "voter") == voters
+
+    # First start.
+    for pod in range(3):
+        start_unready(pods, pod, "no cluster yet")
+    pods.exec(0, f"cluster init --nodes {url(0)},{url(1)},{url(2)}")
+    pods.exec(0, "item create ticket --total 1000 --buckets 2")
+    pods.exec(0, "ready --url http://" + pods.running[0].address + ":7101 --live")
+    sell_with_voters(1, 2, 3)
+
+    # A rolling update or a drain: every pod returns at another address.
+    for pod in (2, 1, 0):
+        assert pods.stop(pod) == 0
+        holds.append(pods.exec((pod + 1) % 3, "hold place ticket"))
+        pods.start(pod)
+        sell_with_voters(1, 2, 3)
+
+    # A lost quorum must not restart the survivor.
+    for pod in (1, 2):
+        pods.stop(pod, signal.SIGKILL)
+    wait_until(lambda: not pods.passes(0, "readinessProbe"))
+    assert pods.passes(0, "livenessProbe")
+    for pod in (1, 2):
+        pods.start(pod)
+    sell_with_voters(1, 2, 3)
+
+    # The Secret changes. Pod 0 runs to the end, and must serve the new certificate by then.
+    renewed = issue_certificate(pods)
+
+    # A lost volume.
+    pods.stop(1, signal.SIGKILL)
+    shutil.rmtree(pods.claim(1))
+    start_unready(pods, 1, "no cluster yet")
+    pods.exec(0, f"node replace 2 --machine {url(1)}")
+    sell_with_voters(1, 3, 4)
+
+    # Scaling up needs the operator token: an empty node knows no other.
+    start_unready(pods, 3, "no cluster yet")
+    add = f"node add --machine {url(3)}"
+    token = pods.exec(0, "token create --all-tenants --scope operate --name drill")["token"]
+    (pods.claim(0) / "other-token").write_text(token)
+    pods.exec(0, f"{add} --token-file other-token", code=1)
+    pods.exec(0, add)
+    sell_with_voters(1, 3, 4, 5)
+
+    # Scaling down, and up again: the old volume stays removed.
+    pods.exec(0, "node remove 5")
+    pods.stop(3)
+    sell_with_voters(1, 3, 4)
+    start_unready(pods, 3, "was removed")
+    assert "not empty" in pods.exec(0, add, code=1)["error"]
+    pods.stop(3)
+    shutil.rmtree(pods.claim(3))
+    start_unready(pods, 3, "no cluster yet")
+    pods.exec(0, add)
+    sell_with_voters(1, 3, 4, 6)
+
+    wait_until(lambda: ssl.get_server_certificate((pods.running[0].address, 7101)) in renewed)
