@@ -5,16 +5,26 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::pin::Pin;
+use std::task::{Context, Waker};
 use std::time::Duration;
 
 use serde_json::Value;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio::net::TcpStream;
 
 use crate::roster::Roster;
+use crate::security::Security;
 
 /// The size limit of a response body.
 const RESPONSE_BYTES_MAX: usize = 64 << 20;
+
+/// A TCP connection, with or without TLS.
+type Connection = Box<dyn ByteStream>;
+
+trait ByteStream: AsyncRead + AsyncWrite + std::fmt::Debug + Send + Sync + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + std::fmt::Debug + Send + Sync + Unpin> ByteStream for T {}
 
 /// One request.
 #[derive(Debug, Clone, Default)]
@@ -87,7 +97,7 @@ impl Timeouts {
 #[derive(Debug)]
 pub(crate) struct HttpClient {
     roster: Roster,
-    kept: BTreeMap<u64, TcpStream>,
+    kept: BTreeMap<u64, Connection>,
 }
 
 impl HttpClient {
@@ -115,13 +125,14 @@ impl HttpClient {
         let Some(address) = self.roster.address(node) else {
             return Err(SendError::NotSent(format!("node {node} has no address")));
         };
-        let kept = self.kept.remove(&node).filter(is_open);
+        let kept = self.kept.remove(&node).and_then(|mut one| is_open(&mut one).then_some(one));
+        let security = self.roster.security.as_deref();
         let deadline = tokio::time::Instant::now() + timeouts.client;
         let mut stream = match kept {
             Some(stream) => stream,
-            None => connect(address, deadline).await?,
+            None => connect(address, security, deadline).await?,
         };
-        let text = compose(request, address, timeouts);
+        let text = compose(request, address, security, timeouts);
         let answered = tokio::time::timeout_at(deadline, exchange(&mut stream, &text)).await;
         match answered {
             Ok(Ok((response, keep))) => {
@@ -137,29 +148,45 @@ impl HttpClient {
 }
 
 /// Returns whether an idle connection is reusable: still open, with no unexpected data.
-fn is_open(stream: &TcpStream) -> bool {
-    let mut byte = [0];
-    let read = stream.try_read(&mut byte);
-    matches!(read, Err(ref why) if why.kind() == std::io::ErrorKind::WouldBlock)
+fn is_open(stream: &mut Connection) -> bool {
+    let mut context = Context::from_waker(Waker::noop());
+    Pin::new(stream).poll_read(&mut context, &mut ReadBuf::new(&mut [0])).is_pending()
 }
 
-async fn connect(to: SocketAddr, deadline: tokio::time::Instant) -> Result<TcpStream, SendError> {
-    match tokio::time::timeout_at(deadline, TcpStream::connect(to)).await {
-        Ok(Ok(stream)) => {
-            let _ = stream.set_nodelay(true);
-            Ok(stream)
-        }
+async fn connect(
+    to: SocketAddr,
+    security: Option<&Security>,
+    deadline: tokio::time::Instant,
+) -> Result<Connection, SendError> {
+    let opening = async {
+        let stream = TcpStream::connect(to).await?;
+        let _ = stream.set_nodelay(true);
+        std::io::Result::<Connection>::Ok(match security {
+            Some(security) => Box::new(security.connect(stream).await?),
+            None => Box::new(stream),
+        })
+    };
+    match tokio::time::timeout_at(deadline, opening).await {
+        Ok(Ok(stream)) => Ok(stream),
         Ok(Err(why)) => Err(SendError::NotSent(format!("connecting: {why}"))),
         Err(_) => Err(SendError::NotSent("connecting: no answer in time".to_owned())),
     }
 }
 
-fn compose(request: &Request, to: SocketAddr, timeouts: Timeouts) -> Vec<u8> {
+fn compose(
+    request: &Request,
+    to: SocketAddr,
+    security: Option<&Security>,
+    timeouts: Timeouts,
+) -> Vec<u8> {
     use std::fmt::Write;
     let mut head = String::with_capacity(256);
     let server = timeouts.server.as_millis();
     let _ = write!(head, "{} {} HTTP/1.1\r\nHost: {to}\r\n", request.method, request.path);
     let _ = write!(head, "Holdfast-Deadline-Ms: {server}\r\n");
+    if let Some(security) = security {
+        let _ = write!(head, "Authorization: Bearer {}\r\n", security.token_for(&request.path));
+    }
     if let Some(key) = &request.key {
         let _ = write!(head, "Idempotency-Key: {key}\r\n");
     }
@@ -180,8 +207,9 @@ fn compose(request: &Request, to: SocketAddr, timeouts: Timeouts) -> Vec<u8> {
 }
 
 /// Sends a request and reads the response. Also returns whether the connection is reusable.
-async fn exchange(stream: &mut TcpStream, request: &[u8]) -> Result<(Response, bool), String> {
+async fn exchange(stream: &mut Connection, request: &[u8]) -> Result<(Response, bool), String> {
     stream.write_all(request).await.map_err(|e| format!("sending: {e}"))?;
+    stream.flush().await.map_err(|e| format!("sending: {e}"))?;
     let mut read = Vec::with_capacity(1024);
     let head_end = loop {
         if let Some(at) = read.windows(4).position(|window| window == b"\r\n\r\n") {
@@ -219,7 +247,7 @@ async fn exchange(stream: &mut TcpStream, request: &[u8]) -> Result<(Response, b
     Ok((response, keep))
 }
 
-async fn more(stream: &mut TcpStream, read: &mut Vec<u8>) -> Result<(), String> {
+async fn more(stream: &mut Connection, read: &mut Vec<u8>) -> Result<(), String> {
     read.reserve(4 << 10);
     match stream.read_buf(read).await {
         Ok(0) => Err("the connection was closed before the answer".to_owned()),

@@ -19,6 +19,7 @@ use crate::client::{HttpClient, Request, Timeouts};
 use crate::disk::{Disk, DiskKind};
 use crate::net::{self, HTTP_PORT, Net, PEER_PORT};
 use crate::roster::Roster;
+use crate::security::Security;
 use crate::tool;
 
 /// How long a node may take to start, stop or become ready.
@@ -43,6 +44,8 @@ pub(crate) struct ClusterPlan {
     pub(crate) nodes: u64,
     pub(crate) shards: u64,
     pub(crate) isolation: Isolation,
+    /// Whether the nodes require TLS and tokens.
+    pub(crate) secure: bool,
     /// The run's temporary directory.
     pub(crate) scratch: PathBuf,
     /// Bytes of each node's disk.
@@ -111,7 +114,11 @@ impl Cluster {
             Isolation::Namespaces => Some(Net::create(plan.nodes).await?),
             Isolation::Loopback => None,
         };
-        let roster = Roster::default();
+        let mut security = None;
+        if plan.secure {
+            security = Some(Security::create(&plan.binaries[0], &plan.scratch).await?);
+        }
+        let roster = Roster::new(security);
         let (nodes, http, faketime) = (BTreeMap::new(), HttpClient::new(&roster), faketime());
         let mut cluster = Cluster { plan, nodes, roster, net, faketime, http };
         for id in 1..=cluster.plan.nodes {
@@ -139,6 +146,9 @@ impl Cluster {
         let (config, clock) = (file("toml"), file("clock"));
         write(&clock, "+0\n")?;
         let http = self.plan.http(id);
+        if let Some(security) = &self.roster.security {
+            security.certify(id, http.ip()).await?;
+        }
         write(&config, &configuration(id, http, &disk.data()))?;
         let (child, pid, exit_expected) = (None, None, false);
         // With every build among the founders, the cluster picks a schema version that all read.
@@ -160,7 +170,7 @@ impl Cluster {
             net.connect(id).await?;
         }
         let urls = self.roster.members().into_iter().filter_map(|node| self.roster.address(node));
-        let urls: Vec<String> = urls.map(|address| format!("http://{address}")).collect();
+        let urls: Vec<String> = urls.map(|address| self.roster.url(address)).collect();
         self.provision(id, Some((urls.join(","), token.to_owned()))).await?;
         self.start(id)
     }
@@ -184,13 +194,17 @@ impl Cluster {
 
     async fn init(&self) -> Result<(), String> {
         let urls: Vec<String> =
-            self.nodes.values().map(|node| format!("http://{}", node.http)).collect();
+            self.nodes.values().map(|node| self.roster.url(node.http)).collect();
         let binary = self.plan.binaries[0].to_string_lossy();
         let (urls, shards) = (urls.join(","), self.plan.shards.to_string());
         let plan = self.plan.scratch.join("init.json");
         let plan = plan.to_string_lossy();
         let arguments = ["cluster", "init", "--shards", &shards, "--plan", &plan, "--nodes", &urls];
-        tool::run(&binary, &arguments).await.map(drop)
+        let Some(security) = &self.roster.security else {
+            return tool::run(&binary, &arguments).await.map(drop);
+        };
+        security.operate(&urls, &arguments).await?;
+        security.create_tenant_token(&urls).await
     }
 
     pub(crate) fn node(&self, id: u64) -> &Node {
@@ -224,6 +238,7 @@ impl Cluster {
     pub(crate) fn start(&mut self, id: u64) -> Result<(), String> {
         let (isolation, faketime) = (self.plan.isolation, self.faketime.clone());
         let binary = self.plan.binaries[self.node(id).build].clone();
+        let flags = self.roster.security.as_ref().map(|security| security.serve_flags(id));
         let node = self.node_mut(id);
         if node.is_running() {
             return Err(format!("node {id} is already running"));
@@ -239,7 +254,7 @@ impl Cluster {
             }
             Isolation::Loopback => Command::new(&binary),
         };
-        command.arg("serve").arg("--config").arg(&node.config);
+        command.arg("serve").arg("--config").arg(&node.config).args(flags.unwrap_or_default());
         if let Some((urls, token)) = &node.join {
             command.args(["--join", urls, "--token", token]);
         }

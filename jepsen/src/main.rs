@@ -38,6 +38,7 @@ mod roster;
 mod run;
 mod sandbox;
 mod schedule;
+mod security;
 mod starvation;
 mod timeline;
 mod tool;
@@ -156,8 +157,18 @@ async fn start(run: Run) -> ExitCode {
         if run.mode == Mode::Loopback { Isolation::Loopback } else { Isolation::Namespaces };
     let out = out_dir(&run, seed);
     let quiet = run.quiet;
-    let run_plan =
-        run::RunPlan { profile, seed, isolation, binaries, scratch, out, faults, no_faults, quiet };
+    let run_plan = run::RunPlan {
+        secure: run.secure,
+        profile,
+        seed,
+        isolation,
+        binaries,
+        scratch,
+        out,
+        faults,
+        no_faults,
+        quiet,
+    };
     let ended = tokio::select! {
         judged = run::run(&run_plan) => judged,
         () = supervisor_gone() => Err("the run was cancelled".to_owned()),

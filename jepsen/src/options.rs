@@ -100,6 +100,9 @@ pub(crate) struct Run {
     /// The number of nodes, 3 to 9 (default: set by the profile)
     #[arg(long, value_name = "COUNT")]
     pub(crate) nodes: Option<u64>,
+    /// Require TLS on both ports and a token on every call
+    #[arg(long)]
+    pub(crate) secure: bool,
     /// Print the verdict as JSON on stdout instead of a table
     #[arg(long)]
     pub(crate) json: bool,

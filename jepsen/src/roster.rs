@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use crate::security::Security;
+
 #[derive(Debug, Default)]
 struct Lists {
     addresses: BTreeMap<u64, SocketAddr>,
@@ -13,11 +15,24 @@ struct Lists {
 
 /// A handle to the roster. Clones share their state.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Roster(Arc<Mutex<Lists>>);
+pub(crate) struct Roster {
+    lists: Arc<Mutex<Lists>>,
+    /// The credentials for calling the nodes, in a secure run.
+    pub(crate) security: Option<Arc<Security>>,
+}
 
 impl Roster {
+    pub(crate) fn new(security: Option<Security>) -> Roster {
+        Roster { security: security.map(Arc::new), ..Roster::default() }
+    }
+
+    /// Returns the base URL for a node's address.
+    pub(crate) fn url(&self, address: SocketAddr) -> String {
+        format!("{}://{address}", if self.security.is_some() { "https" } else { "http" })
+    }
+
     fn lists(&self) -> MutexGuard<'_, Lists> {
-        self.0.lock().expect("the lock is not poisoned")
+        self.lists.lock().expect("the lock is not poisoned")
     }
 
     /// Registers a node's address.

@@ -49,6 +49,8 @@ pub(crate) struct RunPlan {
     pub(crate) profile: Profile,
     pub(crate) seed: u64,
     pub(crate) isolation: Isolation,
+    /// Whether the nodes require TLS and tokens.
+    pub(crate) secure: bool,
     pub(crate) binaries: Vec<PathBuf>,
     pub(crate) scratch: PathBuf,
     pub(crate) out: PathBuf,
@@ -85,6 +87,7 @@ pub(crate) async fn run(run_plan: &RunPlan) -> Result<RunReport, String> {
         nodes: run_plan.profile.nodes,
         shards: run_plan.profile.shards,
         isolation: run_plan.isolation,
+        secure: run_plan.secure,
         scratch: run_plan.scratch.clone(),
         disk_bytes: run_plan.profile.disk_bytes,
         out: run_plan.out.clone(),

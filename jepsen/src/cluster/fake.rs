@@ -22,6 +22,7 @@ impl Cluster {
             disk_bytes: 0,
             out: scratch.to_owned(),
             seed: 0,
+            secure: false,
         };
         let roster = Roster::default();
         let (nodes, http) = (BTreeMap::new(), HttpClient::new(&roster));
