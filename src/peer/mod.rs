@@ -92,6 +92,10 @@ impl Network {
         Network::new(transport, local, limits)
     }
 
+    pub(crate) fn has_tls(&self) -> bool {
+        self.inner.transport.has_tls()
+    }
+
     fn new(transport: transport::Transport, local: LocalIdentity, limits: PeerLimits) -> Network {
         let inner = NetworkShared { transport, local, limits, counters: Counters::default() };
         Network { inner: Arc::new(inner) }

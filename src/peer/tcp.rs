@@ -38,6 +38,10 @@ impl Transport {
         }
     }
 
+    pub(super) fn has_tls(&self) -> bool {
+        self.tls.is_some()
+    }
+
     fn configure(&self, stream: TcpStream) -> io::Result<RawSocket> {
         stream.set_nodelay(true)?;
         let socket = SockRef::from(&stream);

@@ -47,7 +47,7 @@ pub(crate) fn create(dir: &Path, validity: Validity) -> Result<(), TlsError> {
     if dir.join(CA_KEY).exists() || dir.join(CA_CERT).exists() {
         return Err(TlsError::in_file(dir, "a CA exists here already: use another directory"));
     }
-    let key = KeyPair::generate()?;
+    let key = new_key()?;
     let mut params = ca_params(&key);
     validity.apply_to(&mut params);
     write(dir, CA_KEY, &key.serialize_pem(), 0o600)?;
@@ -81,7 +81,7 @@ pub(crate) fn issue(
     params.extended_key_usages = vec![ServerAuth, ClientAuth];
     params.use_authority_key_identifier_extension = true;
     validity.apply_to(&mut params);
-    let key = KeyPair::generate()?;
+    let key = new_key()?;
     let cert = params.signed_by(&key, &Issuer::new(ca_params(&ca_key), ca_key))?.pem();
     let issued = PemFile::new(to.join(NODE_CERT), &cert);
     verifier_for(&issued, &ca).map_err(|_| foreign())?;
@@ -96,6 +96,11 @@ pub(crate) fn issue(
     write(to, NODE_KEY, &key.serialize_pem(), 0o600)?;
     write(to, NODE_CERT, &cert, 0o644)?;
     Ok(validity)
+}
+
+/// Elections wait for handshakes, and ring's P-256 is much faster than its P-384.
+fn new_key() -> Result<KeyPair, rcgen::Error> {
+    KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
 }
 
 /// Derives the CA's name from its key, so that two CAs in one bundle have different names.

@@ -26,6 +26,12 @@ pub(crate) struct Transport {
     pub(super) user_timeout: Duration,
 }
 
+impl Transport {
+    pub(crate) fn has_tls(&self) -> bool {
+        false
+    }
+}
+
 /// Connects in one round trip, retrying for as long as a partition lasts. Fails if the address has
 /// no listener or this node has crashed.
 pub(crate) async fn dial(transport: &Transport, to: NodeId, addr: &str) -> io::Result<Socket> {

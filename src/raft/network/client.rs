@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::future::Future;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -18,6 +19,7 @@ use openraft::raft::{
 };
 use openraft::type_config::alias::VoteOf;
 use openraft::{OptionalSend, RaftNetworkFactory};
+use parking_lot::Mutex;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -26,7 +28,7 @@ use super::kind;
 use super::wire::{WireAppendResult, WireVoteRequest, WireVoteResponse};
 use crate::codec;
 use crate::ledger::{LogIndex, NodeId, ShardId};
-use crate::peer::{Lane, Link, Network, PeerError, Pending};
+use crate::peer::{Address, Lane, Link, Network, PeerError, Pending};
 use crate::raft::checkpoint::snapshot::{
     DATABASE_TIMEOUT, Snapshot, SnapshotHandle, WirePage, chunk_bytes, to_wire,
 };
@@ -49,6 +51,9 @@ const APPENDS_IN_FLIGHT: usize = 16;
 /// Bytes in flight on one connection at which sending pauses: further appends would only queue.
 const BYTES_IN_FLIGHT: usize = 4 << 20;
 
+/// How long successive elections share a vote link that uses TLS.
+const VOTE_LINK_REUSE: Duration = Duration::from_secs(5);
+
 /// Creates the clients of one shard.
 #[derive(Clone)]
 pub(crate) struct RaftClientFactory {
@@ -56,6 +61,8 @@ pub(crate) struct RaftClientFactory {
     shard: ShardId,
     appended: LogEnd,
     throttle: Throttle,
+    /// Recent vote links, each with the end of its reuse.
+    vote_links: Arc<Mutex<Vec<(Link, runtime::Instant)>>>,
 }
 
 impl RaftClientFactory {
@@ -65,15 +72,37 @@ impl RaftClientFactory {
         appended: LogEnd,
         throttle: Throttle,
     ) -> RaftClientFactory {
-        RaftClientFactory { network, shard, appended, throttle }
+        RaftClientFactory { network, shard, appended, throttle, vote_links: Arc::default() }
+    }
+
+    /// openraft makes a client for each vote and drops it at the vote's timeout. If that cancelled
+    /// a slow TLS handshake, no election would succeed, so such a link outlives its client.
+    fn vote_link(&self, to: Address) -> Link {
+        if !self.network.has_tls() {
+            return self.network.link(to, Some(self.shard), Lane::Vote);
+        }
+        let (now, mut links) = (runtime::now(), self.vote_links.lock());
+        links.retain(|(_, until)| now < *until);
+        if let Some((link, _)) = links.iter().find(|(link, _)| *link.to() == to) {
+            return link.clone();
+        }
+        let link = self.network.link(to, Some(self.shard), Lane::Vote);
+        links.push((link.clone(), now + VOTE_LINK_REUSE));
+        link
     }
 
     fn client(&self, target: u64, member: &Member, appends: Lane) -> RaftClient {
+        let votes = self.vote_link(address(NodeId(target), member));
         let link =
             |lane| self.network.link(address(NodeId(target), member), Some(self.shard), lane);
         RaftClient {
-            votes: link(Lane::Vote),
-            appends: link(appends),
+            // A new leader's first heartbeat must not wait for another handshake.
+            appends: if appends == Lane::Vote && self.network.has_tls() {
+                votes.clone()
+            } else {
+                link(appends)
+            },
+            votes,
             snapshots: link(Lane::Snapshot),
             chunk_bytes: chunk_bytes(self.network.limits()),
             in_flight: None,

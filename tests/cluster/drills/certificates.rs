@@ -8,16 +8,17 @@ use std::time::{Duration, SystemTime};
 use holdfast::client::Credentials;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
 use serde_json::json;
+use tokio::net::{TcpListener, TcpStream};
 
 use crate::harness::tls::client;
-use crate::harness::{Buying, Fleet, Plan, SOON, seed};
+use crate::harness::{Buying, Fleet, Plan, SOON, pass, seed};
 
 const HOLDS: &str = "/v1/items/ticket/holds";
 const RELOADED: &str = "reloaded the peer certificate";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn two_rolling_restarts_change_a_selling_cluster_over_to_tls() {
-    let mut fleet = Fleet::prepare(Plan::new(3, 1));
+    let mut fleet = Fleet::prepare(Plan::new(3, 1).undisturbed());
     fleet.found_by("http", 3).await;
     fleet.put_units("ticket", 1_000_000).await;
     let buying = Buying::start("ticket", fleet.all_http(), 3, seed());
@@ -74,13 +75,14 @@ async fn replaced_certificates_and_a_new_ca_fail_no_request() {
 async fn expired_peer_certificate_sells_on_loudly_for_30_days() {
     let mut fleet = Fleet::prepare(Plan::new(3, 1).calm());
     fleet.enable_tls().await;
+    let new_key = || KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let mut ca = CertificateParams::default();
     ca.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    let ca = CertifiedIssuer::self_signed(ca, KeyPair::generate().unwrap()).unwrap();
+    let ca = CertifiedIssuer::self_signed(ca, new_key()).unwrap();
     let certify = |fleet: &mut Fleet, id, expiry: SystemTime| {
         let mut params = CertificateParams::new(["holdfast-node".to_owned()]).unwrap();
         params.not_after = expiry.into();
-        let key = KeyPair::generate().unwrap();
+        let key = new_key();
         let cert = params.signed_by(&key, &ca).unwrap().pem();
         for (name, text) in [("cert", cert), ("key", key.serialize_pem()), ("ca", ca.pem())] {
             let path = fleet.tls_file(id, name);
@@ -114,7 +116,7 @@ async fn expired_peer_certificate_sells_on_loudly_for_30_days() {
 
 #[tokio::test]
 async fn node_with_a_foreign_certificate_is_cut_off_until_it_is_replaced() {
-    let fleet = selling_by_tls(Plan::new(3, 1)).await;
+    let fleet = selling_by_tls(Plan::new(3, 1).undisturbed()).await;
     fleet.succeed("tls ca foreign").await;
     fleet.ids().for_each(|id| fleet.trust(id, &["ca", "foreign"]));
     fleet.certify(3, "foreign").await;
@@ -133,6 +135,33 @@ async fn node_with_a_foreign_certificate_is_cut_off_until_it_is_replaced() {
     fleet.certify(3, "ca").await;
     sell_through_every_node(&fleet, "replaced").await;
     fleet.settle().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn election_succeeds_when_a_handshake_outlasts_a_vote() {
+    let mut fleet =
+        Fleet::prepare(Plan::new(2, 1).undisturbed().set("peer.connect_timeout_ms", 10_000));
+    for id in fleet.ids() {
+        let proxy = TcpListener::bind((fleet.peer(id).ip(), 0)).await.unwrap();
+        fleet.set_on(id, "peer.advertise", proxy.local_addr().unwrap());
+        tokio::spawn(delay_connections(proxy, fleet.peer(id)));
+    }
+    fleet.enable_tls().await;
+    fleet.found_by("https", 2).await;
+    sell_through_every_node(&fleet, "ticket").await;
+}
+
+/// Forwards each connection after a delay that exceeds the election timeout.
+async fn delay_connections(proxy: TcpListener, to: std::net::SocketAddr) {
+    while let Ok((mut caller, _)) = proxy.accept().await {
+        tokio::spawn(async move {
+            pass(Duration::from_millis(600)).await;
+            let mut callee = TcpStream::connect(to).await?;
+            caller.set_nodelay(true)?;
+            callee.set_nodelay(true)?;
+            tokio::io::copy_bidirectional(&mut caller, &mut callee).await
+        });
+    }
 }
 
 async fn selling_by_tls(plan: Plan) -> Fleet {
