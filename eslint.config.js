@@ -7,6 +7,10 @@ import typescript from "typescript-eslint";
 export default defineConfig(
   { ignores: ["target/"] },
   js.configs.recommended,
+  {
+    files: ["examples/load/*.js"],
+    languageOptions: { globals: { __ENV: "readonly", __VU: "readonly", open: "readonly" } },
+  },
   { files: ["**/*.mjs"], languageOptions: { globals: globals.node } },
   { files: ["src/**/*.js", "tests/**/*.js"], languageOptions: { globals: globals.browser } },
   {

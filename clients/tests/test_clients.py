@@ -11,7 +11,6 @@ import re
 import socket
 import subprocess
 import sys
-import time
 import uuid
 from contextlib import ExitStack
 from pathlib import Path
@@ -24,7 +23,6 @@ from proxy import Proxy
 HERE = Path(__file__).parent
 ROOT = HERE.parent.parent
 BUILD = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")) / "debug"
-BINARY = os.environ.get("BINARY", BUILD / "holdfast")
 CASES = json.loads((HERE / "cases.json").read_text())
 OPENAPI = json.loads((ROOT / "docs/openapi.json").read_text())
 DRIVERS = {
@@ -43,25 +41,6 @@ def bound(stack):
     reserved = stack.enter_context(socket.socket())
     reserved.bind(("127.0.0.1", 0))
     return f"127.0.0.1:{reserved.getsockname()[1]}"
-
-
-@pytest.fixture(scope="module")
-def nodes(tmp_path_factory):
-    folder = tmp_path_factory.mktemp("cluster")
-    with ExitStack() as stack:
-        addresses = [(bound(stack), bound(stack)) for _ in range(3)]
-    with ExitStack() as stack:
-        for n, (http, peer) in enumerate(addresses):
-            keys = [f"node.data_dir=n{n}", f"http.listen={http}", f"peer.listen={peer}"]
-            command = [BINARY, "serve", *(f"--set={key}" for key in keys)]
-            stack.callback(stack.enter_context(subprocess.Popen(command, cwd=folder)).kill)
-        urls = [f"http://{http}" for http, _ in addresses]
-        init = [BINARY, "cluster", "init", "--nodes", ",".join(urls), "--url", urls[0]]
-        deadline = time.monotonic() + 120
-        while subprocess.run(init, cwd=folder, check=False).returncode != 0:
-            assert time.monotonic() < deadline, "the cluster does not start"
-            time.sleep(0.2)
-        yield urls
 
 
 class Shop:

@@ -1,0 +1,49 @@
+"""Real nodes for the pytest suites. The variable BINARY selects another build."""
+
+import os
+import socket
+import subprocess
+import time
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack
+from pathlib import Path
+
+import pytest
+
+
+@pytest.fixture(scope="session")
+def binary() -> Path:
+    target = Path(os.environ.get("CARGO_TARGET_DIR", Path(__file__).parent / "target"))
+    return Path(os.environ.get("BINARY", target / "debug/holdfast")).resolve()
+
+
+@pytest.fixture(scope="module")
+def start_cluster(
+    binary: Path, tmp_path_factory: pytest.TempPathFactory
+) -> Iterator[Callable[..., list[str]]]:
+    """A function that founds a cluster of three with extra `key=value` settings; returns URLs."""
+
+    def start(*settings: str) -> list[str]:
+        folder = tmp_path_factory.mktemp("cluster")
+        with ExitStack() as stack:
+            held = [stack.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(6)]
+            addresses = [f"127.0.0.1:{each.getsockname()[1]}" for each in held]
+        for n, (http, peer) in enumerate(zip(addresses[:3], addresses[3:], strict=True)):
+            keys = [f"node.data_dir=n{n}", f"http.listen={http}", f"peer.listen={peer}", *settings]
+            command = [str(binary), "serve", *(f"--set={key}" for key in keys)]
+            running.callback(running.enter_context(subprocess.Popen(command, cwd=folder)).kill)
+        urls = [f"http://{http}" for http in addresses[:3]]
+        init = [str(binary), "cluster", "init", "--nodes", ",".join(urls), "--url", urls[0]]
+        deadline = time.monotonic() + 120
+        while subprocess.run(init, cwd=folder, check=False).returncode != 0:
+            assert time.monotonic() < deadline, "the cluster does not start"
+            time.sleep(0.2)
+        return urls
+
+    with ExitStack() as running:
+        yield start
+
+
+@pytest.fixture(scope="module")
+def nodes(start_cluster: Callable[..., list[str]]) -> list[str]:
+    return start_cluster()

@@ -1,0 +1,58 @@
+"""Runs examples/load and examples/strategies briefly, and breaks the load tests' thresholds."""
+
+import os
+import re
+import shutil
+import subprocess
+import sys
+import uuid
+from pathlib import Path
+
+import pytest
+from holdfast import Client
+
+EXAMPLES = Path(__file__).parent.parent.parent / "examples"
+
+
+def needs(program: str) -> pytest.MarkDecorator:
+    return pytest.mark.skipif(not shutil.which(program), reason=f"{program} is not installed")
+
+
+def run(command: list[str], **variables: str) -> subprocess.CompletedProcess[str]:
+    env = {"PATH": os.environ["PATH"], "P95_MS": "60000"} | variables
+    return subprocess.run(
+        command, cwd=EXAMPLES, env=env, stdout=subprocess.PIPE, text=True, check=False
+    )
+
+
+@needs("wrk")
+@pytest.mark.parametrize(
+    ("variables", "verdict"),
+    [
+        ({"STOCK": "3"}, "PASSED"),
+        ({"STOCK": "2"}, "FAILED: oversold by 1"),
+        ({"STOCK": "3", "P95_MS": "0"}, "FAILED: p95 is not below 0 ms"),
+    ],
+)
+def test_wrk_thresholds(nodes: list[str], variables: dict[str, str], verdict: str) -> None:
+    item = f"/v1/items/{uuid.uuid4().hex}"
+    Client(nodes[0], timeout=60).request("PUT", item, {"total": 3}, key="create")
+    command = ["wrk", "-t2", "-c4", "-d1", "-sload/sale.lua", f"{nodes[0]}{item}/holds"]
+    done = run(command, **variables)
+    assert (done.stdout.splitlines()[-1], done.returncode) == (verdict, int(verdict != "PASSED"))
+
+
+@needs("k6")
+def test_k6_sells_the_whole_stock(nodes: list[str]) -> None:
+    command = ["k6", "run", "--no-usage-report", "--address=", "load/sale.js"]
+    done = run(command, HOLDFAST_URL=",".join(nodes), BUYERS="200")
+    assert done.returncode == 0, done.stdout
+
+
+@needs("wrk")
+@needs("pgbench")
+def test_only_the_strategy_without_a_lock_oversells(binary: Path) -> None:
+    done = run([sys.executable, "strategies/compare.py", "--seconds=1", f"--holdfast={binary}"])
+    assert done.returncode == 0, done.stdout
+    [control, *others] = map(int, re.findall(r"(?m) (\d+)$", done.stdout))
+    assert control > 0 and others == [0] * 6
