@@ -4,7 +4,7 @@
 CARGO ?= cargo
 .DEFAULT_GOAL := help
 .PHONY: help build fmt fix lint test test-long test-all sim jepsen-fast ladder fuzz fuzz-bytes tidy docs verify demo bench generated
-.PHONY: scripts clients
+.PHONY: scripts clients monitoring examples
 .NOTPARALLEL:
 
 # Filters on test names. `make test` skips the tests that match, and `make test-long` runs them.
@@ -62,7 +62,7 @@ fuzz: ## fuzz a cluster's HTTP interface for five minutes; ARGS="--seconds 3600 
 fuzz-bytes: ## fuzz every byte format for FUZZ_SECONDS each (default 300)
 	FUZZ_SECONDS=$${FUZZ_SECONDS:-300} $(CARGO) test --package holdfast --test fuzz -- --nocapture
 
-# These two need Python 3 with venv, Node.js 20, and their package indexes for the first run.
+# The next targets need Python 3 with venv, Node.js 20, and their package indexes for the first run.
 PYTHON_BIN = target/python/bin
 
 $(PYTHON_BIN)/pytest: .ci/requirements.txt
@@ -78,6 +78,7 @@ scripts: $(PYTHON_BIN)/pytest node_modules/.package-lock.json ## lint and type-c
 	$(PYTHON_BIN)/ruff check
 	$(PYTHON_BIN)/mypy
 	npx eslint .
+	npx tsc --project examples/load
 	npx tsc --project clients/typescript --noEmit
 	npx tsc --project src/http/dashboard
 
@@ -96,6 +97,14 @@ deb: $(if $(BINARY),,build) ## build a Debian package in target/deb; BINARY=FILE
 test-packages: $(if $(BINARY),,build) $(PYTHON_BIN)/pytest ## try the package and the Kubernetes example; needs root and bubblewrap
 	packaging/tests/deb "$(PACKED)"
 	BINARY="$(PACKED)" $(PYTHON_BIN)/pytest --quiet packaging/tests
+
+monitoring: $(PYTHON_BIN)/pytest ## check the alert rules and the Grafana dashboard; needs promtool
+	$(CARGO) build --workspace --bins --example client_driver
+	$(PYTHON_BIN)/pytest --quiet tests/operations/test_monitoring.py
+
+examples: $(PYTHON_BIN)/pytest ## run the load and strategy examples; needs wrk, k6 and PostgreSQL
+	$(CARGO) build --workspace --bins --example client_driver
+	$(PYTHON_BIN)/pytest --quiet -rs tests/operations/test_examples.py
 
 tidy: ## check the house rules only: imports, names, sizes, banned calls
 	$(CARGO) test --package holdfast --test tidy

@@ -1,0 +1,122 @@
+# Prometheus alert rules for Holdfast. See monitoring.md.
+#
+# Each cluster is one scrape job whose name begins with "holdfast".
+# critical: sales are failing or the figures are in doubt. warning: the cluster still sells.
+groups:
+  - name: holdfast
+    rules:
+      - alert: HoldfastClusterDown
+        expr: max by (job) (up{job=~"holdfast.*"}) == 0 or absent(up{job=~"holdfast.*"})
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: Prometheus can scrape no node of a Holdfast cluster.
+          runbook_url: docs/operations.md#cluster-down
+
+      - alert: HoldfastNodeDown
+        expr: up{job=~"holdfast.*"} == 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: Node {{ $labels.instance }} cannot be scraped.
+          runbook_url: docs/operations.md#node-down
+
+      - alert: HoldfastNodeNotReady
+        expr: holdfast_ready == 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Node {{ $labels.instance }} runs but is not ready.
+          runbook_url: docs/operations.md#node-not-ready
+
+      # An isolated node reports a lost quorum while the others sell, so that reason counts only
+      # when every node reports a pause. Any other reason counts when the leader reports it.
+      - alert: HoldfastShardPaused
+        expr: |
+          min by (job, shard) (max by (job, instance, shard) (holdfast_shard_paused)) == 1
+          or max by (job, shard) (
+            holdfast_shard_paused{reason!="quorum-lost"}
+            and on (job, instance, shard) holdfast_shard_leading == 1
+          ) == 1
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: Shard {{ $labels.shard }} has no leader or is paused.
+          runbook_url: docs/operations.md#shard-paused
+
+      # `max`, because an isolated node reports 0 even when four of five nodes are healthy.
+      - alert: HoldfastNoFailureTolerated
+        expr: max by (job) (holdfast_failures_tolerated) == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Cluster {{ $labels.job }} cannot lose another node.
+          runbook_url: docs/operations.md#no-failure-tolerated
+
+      # `for` exceeds the window, so that one slow sync on an idle node does not fire.
+      - alert: HoldfastLogSyncSlow
+        expr: histogram_quantile(0.99, rate(holdfast_log_sync_seconds_bucket[5m])) > 0.1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The p99 of log syncs on {{ $labels.instance }} is above 100 ms.
+          runbook_url: docs/operations.md#log-sync-slow
+
+      - alert: HoldfastDiskFilling
+        expr: |
+          holdfast_disk_free_bytes < 2^30
+          or predict_linear(holdfast_disk_free_bytes[1h], 4 * 3600) < 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Node {{ $labels.instance }} has less than 1 GiB or four hours of disk space.
+          runbook_url: docs/operations.md#disk-filling
+
+      - alert: HoldfastDiskFull
+        expr: holdfast_disk_full == 1 or holdfast_log_waits_for_room_seconds > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: Node {{ $labels.instance }} refuses new holds because its disk is full.
+          runbook_url: docs/operations.md#disk-full
+
+      - alert: HoldfastClockWrong
+        expr: holdfast_clock_wild == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: The clock of {{ $labels.instance }} disagrees with the majority.
+          runbook_url: docs/operations.md#clock-wrong
+
+      # A replica can rebuild itself between two scrapes, which only the counter records.
+      - alert: HoldfastReplicasDiffer
+        expr: |
+          max by (job, shard) (holdfast_digest_trouble) == 1
+          or sum by (job, shard) (increase(holdfast_digest_mismatches_total[1h])) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: Replicas of shard {{ $labels.shard }} differ, or did within the last hour.
+          runbook_url: docs/operations.md#replicas-differ
+
+      - alert: HoldfastBooksBroken
+        expr: max by (job, shard) (holdfast_invariant_failures) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: The units of an item on shard {{ $labels.shard }} do not add up.
+          runbook_url: docs/operations.md#books-broken
+
+      - alert: HoldfastCertificateExpiring
+        expr: holdfast_certificate_expiry_seconds < 14 * 86400
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Renew the {{ $labels.port }} certificate of {{ $labels.instance }}.
+          runbook_url: docs/operations.md#certificate-expiring
+
+      - alert: HoldfastAccessOpen
+        expr: holdfast_access_open_on_public_address == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Node {{ $labels.instance }} accepts calls from the network without a token.
+          runbook_url: docs/operations.md#access-open

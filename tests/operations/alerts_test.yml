@@ -1,0 +1,290 @@
+# Unit tests of the alert rules, for `promtool test rules`. Samples are one minute apart.
+rule_files: [../../docs/deploy/alerts.yml]
+evaluation_interval: 1m
+tests:
+  - name: the cluster is down only when its last node is
+    interval: 1m
+    input_series:
+      - series: up{job="holdfast",instance="a"}
+        values: 0x9
+      - series: up{job="holdfast",instance="b"}
+        values: 1x4 0x4
+    alert_rule_test:
+      - {alertname: HoldfastClusterDown, eval_time: 4m, exp_alerts: []}
+      - alertname: HoldfastClusterDown
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: holdfast}
+            exp_annotations:
+              summary: Prometheus can scrape no node of a Holdfast cluster.
+              runbook_url: docs/operations.md#cluster-down
+
+  - name: a missing job fires
+    interval: 1m
+    input_series:
+      - series: up{job="other",instance="a"}
+        values: 1x5
+    alert_rule_test:
+      - alertname: HoldfastClusterDown
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: critical}
+            exp_annotations:
+              summary: Prometheus can scrape no node of a Holdfast cluster.
+              runbook_url: docs/operations.md#cluster-down
+
+  - name: a restart and other jobs do not count as a node down
+    interval: 1m
+    input_series:
+      - series: up{job="holdfast",instance="a"}
+        values: 1 0 1 0 0
+      - series: up{job="other",instance="b"}
+        values: 0x4
+    alert_rule_test:
+      - {alertname: HoldfastNodeDown, eval_time: 1m, exp_alerts: []}
+      - alertname: HoldfastNodeDown
+        eval_time: 4m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: holdfast, instance: a}
+            exp_annotations:
+              summary: Node a cannot be scraped.
+              runbook_url: docs/operations.md#node-down
+
+  - name: a node has ten minutes to become ready
+    interval: 1m
+    input_series:
+      - series: holdfast_ready{job="holdfast",instance="a"}
+        values: 0x10
+      - series: holdfast_ready{job="holdfast",instance="b"}
+        values: 1x10
+    alert_rule_test:
+      - {alertname: HoldfastNodeNotReady, eval_time: 9m, exp_alerts: []}
+      - alertname: HoldfastNodeNotReady
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: holdfast, instance: a}
+            exp_annotations:
+              summary: Node a runs but is not ready.
+              runbook_url: docs/operations.md#node-not-ready
+
+  - name: an isolated old leader is not a paused shard
+    interval: 1m
+    input_series:
+      - series: holdfast_shard_leading{job="holdfast",instance="a",shard="0"}
+        values: 1x9
+      - series: holdfast_shard_paused{job="holdfast",instance="a",shard="0",reason="quorum-lost"}
+        values: 1x9
+      - series: holdfast_shard_paused{job="holdfast",instance="b",shard="0",reason="quorum-lost"}
+        values: 0x4 1x4
+      - series: holdfast_shard_paused{job="holdfast",instance="b",shard="0",reason="invariant"}
+        values: 0x9
+    alert_rule_test:
+      - {alertname: HoldfastShardPaused, eval_time: 4m, exp_alerts: []}
+      - {alertname: HoldfastShardPaused, eval_time: 5m, exp_alerts: []}
+      - alertname: HoldfastShardPaused
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: holdfast, shard: 0}
+            exp_annotations:
+              summary: Shard 0 has no leader or is paused.
+              runbook_url: docs/operations.md#shard-paused
+
+  - name: a pause that only the leader knows fires
+    interval: 1m
+    input_series:
+      - series: holdfast_shard_leading{job="holdfast",instance="a",shard="0"}
+        values: 0x4 1x4
+      - series: holdfast_shard_paused{job="holdfast",instance="a",shard="0",reason="invariant"}
+        values: 1x9
+      - series: holdfast_shard_paused{job="holdfast",instance="b",shard="0",reason="invariant"}
+        values: 0x9
+    alert_rule_test:
+      - {alertname: HoldfastShardPaused, eval_time: 4m, exp_alerts: []}
+      - alertname: HoldfastShardPaused
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: holdfast, shard: 0}
+            exp_annotations:
+              summary: Shard 0 has no leader or is paused.
+              runbook_url: docs/operations.md#shard-paused
+
+  - name: the best-connected node decides the tolerance
+    interval: 1m
+    input_series:
+      - series: holdfast_failures_tolerated{job="holdfast",instance="a"}
+        values: 0x20
+      - series: holdfast_failures_tolerated{job="holdfast",instance="b"}
+        values: 1x9 0x10
+    alert_rule_test:
+      - {alertname: HoldfastNoFailureTolerated, eval_time: 14m, exp_alerts: []}
+      - alertname: HoldfastNoFailureTolerated
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: holdfast}
+            exp_annotations:
+              summary: Cluster holdfast cannot lose another node.
+              runbook_url: docs/operations.md#no-failure-tolerated
+
+  - name: lasting slow syncs fire and a single one does not
+    interval: 1m
+    input_series:
+      - series: holdfast_log_sync_seconds_bucket{job="holdfast",instance="a",le="0.1"}
+        values: 0+90x20
+      - series: holdfast_log_sync_seconds_bucket{job="holdfast",instance="a",le="1"}
+        values: 0+100x20
+      - series: holdfast_log_sync_seconds_bucket{job="holdfast",instance="a",le="+Inf"}
+        values: 0+100x20
+      - series: holdfast_log_sync_seconds_bucket{job="holdfast",instance="b",le="0.1"}
+        values: 0x20
+      - series: holdfast_log_sync_seconds_bucket{job="holdfast",instance="b",le="1"}
+        values: 0 1x19
+      - series: holdfast_log_sync_seconds_bucket{job="holdfast",instance="b",le="+Inf"}
+        values: 0 1x19
+    alert_rule_test:
+      - {alertname: HoldfastLogSyncSlow, eval_time: 4m, exp_alerts: []}
+      - alertname: HoldfastLogSyncSlow
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: holdfast, instance: a}
+            exp_annotations:
+              summary: The p99 of log syncs on a is above 100 ms.
+              runbook_url: docs/operations.md#log-sync-slow
+
+  - name: a low disk and a fast decline fire and a slow decline does not
+    interval: 1m
+    input_series:
+      - series: holdfast_disk_free_bytes{job="holdfast",instance="a"}
+        values: 500000000x30
+      - series: holdfast_disk_free_bytes{job="holdfast",instance="b"}
+        values: 20000000000-100000000x30
+      - series: holdfast_disk_free_bytes{job="holdfast",instance="c"}
+        values: 20000000000-1000000x30
+    alert_rule_test:
+      - {alertname: HoldfastDiskFilling, eval_time: 14m, exp_alerts: []}
+      - alertname: HoldfastDiskFilling
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: holdfast, instance: a}
+            exp_annotations:
+              summary: Node a has less than 1 GiB or four hours of disk space.
+              runbook_url: docs/operations.md#disk-filling
+          - exp_labels: {severity: warning, job: holdfast, instance: b}
+            exp_annotations:
+              summary: Node b has less than 1 GiB or four hours of disk space.
+              runbook_url: docs/operations.md#disk-filling
+
+  - name: shedding and waiting for space both fire
+    interval: 1m
+    input_series:
+      - series: holdfast_disk_full{job="holdfast",instance="a"}
+        values: 0 0 1 1
+      - series: holdfast_log_waits_for_room_seconds{job="holdfast",instance="b"}
+        values: 0 0 5 65
+    alert_rule_test:
+      - {alertname: HoldfastDiskFull, eval_time: 2m, exp_alerts: []}
+      - alertname: HoldfastDiskFull
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: holdfast, instance: a}
+            exp_annotations:
+              summary: Node a refuses new holds because its disk is full.
+              runbook_url: docs/operations.md#disk-full
+          - exp_labels: {severity: critical, job: holdfast, instance: b}
+            exp_annotations:
+              summary: Node b refuses new holds because its disk is full.
+              runbook_url: docs/operations.md#disk-full
+
+  - name: a wrong clock fires until it is corrected
+    interval: 1m
+    input_series:
+      - series: holdfast_clock_wild{job="holdfast",instance="a"}
+        values: 1 1 1 0
+    alert_rule_test:
+      - {alertname: HoldfastClockWrong, eval_time: 1m, exp_alerts: []}
+      - alertname: HoldfastClockWrong
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: holdfast, instance: a}
+            exp_annotations:
+              summary: The clock of a disagrees with the majority.
+              runbook_url: docs/operations.md#clock-wrong
+      - {alertname: HoldfastClockWrong, eval_time: 3m, exp_alerts: []}
+
+  - name: a repaired replica fires for an hour
+    interval: 1m
+    input_series:
+      - series: holdfast_digest_mismatches_total{job="holdfast",instance="a",shard="0"}
+        values: 0 0 1x70
+      - series: holdfast_digest_trouble{job="holdfast",instance="a",shard="1"}
+        values: 0 0 1 0x69
+    alert_rule_test:
+      - {alertname: HoldfastReplicasDiffer, eval_time: 1m, exp_alerts: []}
+      - alertname: HoldfastReplicasDiffer
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: holdfast, shard: 0}
+            exp_annotations:
+              summary: Replicas of shard 0 differ, or did within the last hour.
+              runbook_url: docs/operations.md#replicas-differ
+          - exp_labels: {severity: critical, job: holdfast, shard: 1}
+            exp_annotations:
+              summary: Replicas of shard 1 differ, or did within the last hour.
+              runbook_url: docs/operations.md#replicas-differ
+      - alertname: HoldfastReplicasDiffer
+        eval_time: 55m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: holdfast, shard: 0}
+            exp_annotations:
+              summary: Replicas of shard 0 differ, or did within the last hour.
+              runbook_url: docs/operations.md#replicas-differ
+      - {alertname: HoldfastReplicasDiffer, eval_time: 65m, exp_alerts: []}
+
+  - name: broken books fire at once and once per shard
+    interval: 1m
+    input_series:
+      - series: holdfast_invariant_failures{job="holdfast",instance="a",shard="0"}
+        values: 0 1
+      - series: holdfast_invariant_failures{job="holdfast",instance="b",shard="0"}
+        values: 0 1
+    alert_rule_test:
+      - {alertname: HoldfastBooksBroken, eval_time: 0m, exp_alerts: []}
+      - alertname: HoldfastBooksBroken
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: holdfast, shard: 0}
+            exp_annotations:
+              summary: The units of an item on shard 0 do not add up.
+              runbook_url: docs/operations.md#books-broken
+
+  - name: only the expiring certificate fires
+    interval: 1m
+    input_series:
+      - series: holdfast_certificate_expiry_seconds{job="holdfast",instance="a",port="peer"}
+        values: 1209600-60x9
+      - series: holdfast_certificate_expiry_seconds{job="holdfast",instance="a",port="http"}
+        values: 7776000-60x9
+    alert_rule_test:
+      - {alertname: HoldfastCertificateExpiring, eval_time: 5m, exp_alerts: []}
+      - alertname: HoldfastCertificateExpiring
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: holdfast, instance: a, port: peer}
+            exp_annotations:
+              summary: Renew the peer certificate of a.
+              runbook_url: docs/operations.md#certificate-expiring
+
+  - name: open access fires until tokens are required
+    interval: 1m
+    input_series:
+      - series: holdfast_access_open_on_public_address{job="holdfast",instance="a"}
+        values: 1x15 0
+    alert_rule_test:
+      - {alertname: HoldfastAccessOpen, eval_time: 14m, exp_alerts: []}
+      - alertname: HoldfastAccessOpen
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: holdfast, instance: a}
+            exp_annotations:
+              summary: Node a accepts calls from the network without a token.
+              runbook_url: docs/operations.md#access-open
+      - {alertname: HoldfastAccessOpen, eval_time: 16m, exp_alerts: []}

@@ -1,0 +1,128 @@
+"""Checks the alert rules and the Grafana dashboard with promtool and against a real node."""
+
+import json
+import re
+import subprocess
+import time
+from collections import defaultdict
+from collections.abc import Callable
+from pathlib import Path
+from urllib.request import urlopen
+
+import pytest
+from holdfast import Client, Held
+
+ROOT = Path(__file__).parent.parent.parent
+ALERTS = ROOT / "docs/deploy/alerts.yml"
+UNIT_TESTS = Path(__file__).with_name("alerts_test.yml")
+DASHBOARD = json.loads((ROOT / "docs/deploy/grafana.json").read_text())
+RULES = {rule.split()[0]: rule for rule in ALERTS.read_text().split("- alert: ")[1:]}
+TARGETS = {
+    f"{panel['title']} {target['refId']}": target
+    for panel in DASHBOARD["panels"]
+    for target in panel.get("targets", [])
+}
+QUERIES = {
+    **RULES,
+    **{name: f"{each['expr']} {each.get('legendFormat', '')}" for name, each in TARGETS.items()},
+    **{each["label"]: each["query"] for each in DASHBOARD["templating"]["list"]},
+}
+
+SERIES = re.compile(r"\b(holdfast_\w+)(?:{(.*?)})?")
+MATCHER = re.compile(r'(\w+)(?:=|!=|=~|!~)"(.*?)"')
+# Prometheus adds these to every series.
+TARGET_LABELS = {"job", "instance"}
+# This gauge is published, so it keeps its label. `holdfast_log_sync_seconds` supersedes it.
+KNOWN_LINT = (
+    'holdfast_log_sync_duration_seconds non-summary metrics should not have "quantile" label'
+)
+
+
+@pytest.fixture(scope="module")
+def scrape(
+    binary: Path, start_cluster: Callable[..., list[str]], tmp_path_factory: pytest.TempPathFactory
+) -> str:
+    """The metrics of a node that has a certificate, has sold, and has polled its peers' clocks."""
+    tls = tmp_path_factory.mktemp("tls")
+    for verb in ("ca ca", "node ca --host 127.0.0.1 --to node"):
+        subprocess.run([binary, "tls", *verb.split()], cwd=tls, check=True)
+    [url, *_] = start_cluster(
+        f"http.tls_cert={tls}/node/node.pem", f"http.tls_key={tls}/node/node.key"
+    )
+    client = Client(url, timeout=60)
+    client.request("PUT", "/v1/items/x", {"total": 2}, key="create")
+    placed = client.place("x", key="single")
+    assert isinstance(placed, Held)
+    client.confirm(placed.hold.id, key="pay")
+    batch = [{"op": "place", "item": "x", "key": "batched", "quantity": 1}]
+    client.request("POST", "/v1/holds:batch", {"operations": batch}, key="batch")
+    deadline = time.monotonic() + 60
+    while True:
+        with urlopen(f"{url}/metrics", timeout=60) as response:
+            text: str = response.read().decode()
+        if "holdfast_clock_offset_seconds{" in text or time.monotonic() > deadline:
+            return text
+        time.sleep(0.1)
+
+
+def unknown_names(query: str, scrape: str) -> set[str]:
+    """Returns the metrics, labels and label values of a query that the scrape lacks."""
+    exported: dict[str, set[tuple[str, str]]] = defaultdict(set)
+    for sample in filter(None, map(SERIES.match, scrape.splitlines())):
+        exported[sample[1]].update(MATCHER.findall(sample[2] or ""))
+    selectors = SERIES.findall(query)
+    unknown = {metric for metric, _ in selectors} - exported.keys()
+    labels = set(TARGET_LABELS)
+    for metric, matchers in selectors:
+        labels |= {label for label, _ in exported[metric]}
+        for label, values in MATCHER.findall(matchers):
+            if label not in TARGET_LABELS:
+                unknown |= {v for v in values.split("|") if (label, v) not in exported[metric]}
+    grouped = re.findall(r"\b(?:by|on|without|ignoring) ?\((.*?)\)", query)
+    printed = re.findall(r"{{ ?(?:\$labels\.)?(\w+) ?}}", query)
+    return unknown | (set(re.findall(r"\w+", " ".join(grouped + printed))) - labels)
+
+
+def test_rules_pass_promtool_and_their_unit_tests() -> None:
+    subprocess.run(["promtool", "check", "rules", ALERTS], check=True)
+    subprocess.run(["promtool", "test", "rules", UNIT_TESTS], check=True)
+    assert set(re.findall(r"- alertname: (\w+)", UNIT_TESTS.read_text())) == RULES.keys()
+
+
+def test_panel_queries_are_valid_promql(tmp_path: Path) -> None:
+    queries = [target["expr"].replace("$__rate_interval", "1m") for target in TARGETS.values()]
+    rules = [{"record": f"query_{n}", "expr": query} for n, query in enumerate(queries)]
+    (tmp_path / "rules").write_text(json.dumps({"groups": [{"name": "panels", "rules": rules}]}))
+    subprocess.run(["promtool", "check", "rules", tmp_path / "rules"], check=True)
+
+
+def test_documented_scrape_configuration_is_valid(tmp_path: Path) -> None:
+    page = (ROOT / "docs/deploy/monitoring.md").read_text()
+    (tmp_path / "config").write_text(page.split("```yaml")[1].split("```")[0])
+    subprocess.run(
+        ["promtool", "check", "config", "--syntax-only", tmp_path / "config"], check=True
+    )
+
+
+def test_metrics_pass_the_linter(scrape: str) -> None:
+    command = ["promtool", "check", "metrics"]
+    lint = subprocess.run(command, input=scrape, capture_output=True, text=True, check=False)
+    assert set((lint.stdout + lint.stderr).splitlines()) == {KNOWN_LINT}
+
+
+@pytest.mark.parametrize("name", QUERIES)
+def test_query_names_only_exported_metrics_and_labels(scrape: str, name: str) -> None:
+    assert not unknown_names(QUERIES[name], scrape)
+
+
+def test_misspelled_names_are_noticed(scrape: str) -> None:
+    query = 'sum by (shrd) (holdfast_units{state=~"held|gone"}) + holdfast_unit {{ $labels.peer }}'
+    assert unknown_names(query, scrape) == {"shrd", "gone", "holdfast_unit", "peer"}
+
+
+@pytest.mark.parametrize("name", RULES)
+def test_alert_links_to_its_section_of_the_manual(name: str) -> None:
+    [anchor] = re.findall(r"runbook_url: docs/operations\.md#(.*)", RULES[name])
+    headings = re.findall(r"(?m)^#+ (.*)", (ROOT / "docs/operations.md").read_text())
+    assert anchor in [heading.lower().replace(" ", "-") for heading in headings]
+    assert name.lower() == "holdfast" + anchor.replace("-", "")
