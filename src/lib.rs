@@ -60,6 +60,7 @@
 //! | [`raft`] | the adapter to openraft |
 //! | `trace` | OpenTelemetry traces of sampled requests |
 //! | [`storage`], [`peer`], [`client`] | log and checkpoints; node connections; client library |
+//! | [`access`] | a node's tokens, tenants and rate limits |
 //! | [`clock`] | the wall clock |
 //! | [`ledger`] | the deterministic state machine: items, holds and buckets |
 //! | [`api`], [`codec`], [`config`] | JSON types; binary encoding; configuration |
@@ -69,6 +70,7 @@
 //!
 //! [`steward`] and the `compat.rs` files only keep deprecated names working.
 
+pub mod access;
 pub mod api;
 pub mod cli;
 pub mod client;

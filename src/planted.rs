@@ -94,6 +94,7 @@ faults! {
     DeletesHeld "deletes-held" "5: an item is deleted although it has open holds",
     StaleLayout "stale-layout" "8: a buyer waits for stock at the bucket of a deleted item",
     UpgradeMissed "upgrade-missed" "3: a leader applies a new command under the old schema's rules",
+    RevokedSells "revoked-sells" "11: a cut-off node accepts a revoked token for ever",
 }
 
 impl fmt::Display for Fault {

@@ -38,6 +38,7 @@ const FLOORS: &[(&str, u8)] = &[
     ("storage", 2),
     ("peer", 2),
     ("client", 2),
+    ("access", 2),
     ("ledger", 1),
     ("api", 1),
     ("codec", 1),

@@ -4,6 +4,7 @@
 //! result (`Failure`), and an unknown outcome is never reported as a refusal. Progress is drawn
 //! only on a terminal.
 
+mod access;
 mod audit;
 mod bench;
 mod cluster;
@@ -26,7 +27,9 @@ mod request;
 mod serve;
 mod shard;
 mod status;
+mod tenant;
 mod tls;
+mod token;
 
 use std::ffi::OsString;
 use std::pin::pin;
@@ -189,6 +192,15 @@ enum CliVerb {
   holdfast shard list"
     )]
     Shard(shard::ShardVerb),
+    /// Create, list and revoke bearer tokens.
+    #[command(subcommand)]
+    Token(token::TokenVerb),
+    /// Set and list tenants' limits.
+    #[command(subcommand)]
+    Tenant(tenant::TenantVerb),
+    /// Require tokens, show the access mode and read the audit log.
+    #[command(subcommand)]
+    Access(access::AccessVerb),
     /// Show the health of the nodes and shards.
     Status(status::Status),
     /// Create a certificate authority and node certificates.
@@ -254,6 +266,9 @@ fn run_verb(line: CommandLine) -> ExitCode {
         CliVerb::Hold(hold) => block_on(with_wait_notice(console, hold.run(global))),
         CliVerb::Node(node) => block_on(node.run(global)),
         CliVerb::Shard(shard) => block_on(with_wait_notice(console, shard.run(global))),
+        CliVerb::Token(token) => block_on(with_wait_notice(console, token.run(global))),
+        CliVerb::Tenant(tenant) => block_on(with_wait_notice(console, tenant.run(global))),
+        CliVerb::Access(access) => block_on(with_wait_notice(console, access.run(global))),
         CliVerb::Status(status) => block_on(status.run(global)),
         CliVerb::Tls(tls) => tls.run(console),
         CliVerb::Ready(ready) => block_on(ready.run(global)),
@@ -348,10 +363,10 @@ mod tests {
     fn version_tells_the_commit_where_it_is_known_and_the_schema_versions_always() {
         let package = env!("CARGO_PKG_VERSION");
         let known = version_of("0123456789ab");
-        let response = format!("{package} (commit 0123456789ab, schema versions 1 to 4)");
+        let response = format!("{package} (commit 0123456789ab, schema versions 1 to 5)");
         assert!(known.starts_with(&response), "{known}");
         let unknown = version_of("");
-        let response = format!("{package} (schema versions 1 to 4)");
+        let response = format!("{package} (schema versions 1 to 5)");
         assert!(unknown.starts_with(&response), "{unknown}");
         let shown = CommandLine::command().render_version();
         assert_eq!(shown.trim(), format!("holdfast {}", version()));

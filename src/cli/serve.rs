@@ -103,10 +103,13 @@ fn init_logging(config: &Config) -> Result<(), Failure> {
 }
 
 /// Limits openraft to errors unless the level is debug or trace. It logs every state change and
-/// every attempt to reach a dead peer: hundreds of lines per second.
+/// every attempt to reach a dead peer: hundreds of lines per second. The audit log is always on.
 fn log_filter(level: LevelFilter) -> Targets {
     let of_openraft = if level > LevelFilter::INFO { level } else { level.min(LevelFilter::ERROR) };
-    Targets::new().with_default(level).with_target("openraft", of_openraft)
+    Targets::new()
+        .with_default(level)
+        .with_target("openraft", of_openraft)
+        .with_target("audit", LevelFilter::INFO)
 }
 
 /// The exit code after a second signal, which skips the graceful shutdown.

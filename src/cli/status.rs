@@ -187,7 +187,9 @@ fn show(console: Console, cluster: &Value, views: &[Value], troubles: &[Value]) 
         let mark = if one.text("severity") == "broken" { "✗" } else { "!" };
         console.line(&trouble(mark, one.text("what"), one.text("why"), one.text("act")));
     }
-    if troubles.is_empty() && cluster.has("cluster_id") {
+    if let Some(warning) = super::access::exposure_warning(views) {
+        console.line(&warning);
+    } else if troubles.is_empty() && cluster.has("cluster_id") {
         console.line("all nodes are serving; nothing to act on");
     }
 }

@@ -1,24 +1,28 @@
-//! The router and the steps of every request: read the body, call the handler, turn a failure into
-//! a problem, and record metrics.
+//! The router and the steps of every request: admit the caller, read the body, call the handler,
+//! turn a failure into a problem, and record metrics.
 
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 
+use axum::body::{Body, Bytes};
 use axum::extract::Request;
 use axum::response::Response;
 use axum::routing::{on, post};
 use axum::{Json, Router};
 
+use super::access::guard::Clearance;
 use super::health::lifecycle::Lifecycle;
 use super::items::conditions;
 use super::metrics::counters::HttpCounters;
 use super::problem::{HttpError, advice};
-use super::request::body::read_body;
+use super::request::body::{discard_body, read_body};
 use super::request::{HttpCall, explain};
 use super::response::HandlerResult;
 use super::route::Route;
 use super::{Limits, holds};
+use crate::access::AccessControl;
 use crate::api::{self, ProblemKind};
+use crate::clock::WallClock;
 use crate::runtime;
 use crate::service::NodeApi;
 use crate::tls::port::NodeTls;
@@ -26,6 +30,7 @@ use crate::trace::{Recorder, TraceParent, TracedCall, Tracer};
 
 /// The state that all requests to one node share.
 pub struct Front {
+    pub(crate) access: Arc<AccessControl>,
     pub(crate) node: Arc<dyn NodeApi>,
     pub(crate) limits: Limits,
     /// Set at startup if `trace.endpoint` is configured.
@@ -110,11 +115,15 @@ pub fn empty_handler_router() -> Router {
 impl Front {
     /// Creates the HTTP front end of a node.
     pub fn new(node: Arc<dyn NodeApi>, limits: Limits) -> Arc<Front> {
+        let open = || AccessControl::new(WallClock::system(), Arc::new(rand::random));
+        let (access, counts) = (node.access().unwrap_or_else(open), HttpCounters::new());
+        counts.connections.attach_access(&access);
         Arc::new(Front {
+            access,
             node,
             limits,
             tracer: OnceLock::new(),
-            counts: HttpCounters::new(),
+            counts,
             lifecycle: Lifecycle::default(),
             tls: OnceLock::new(),
             wide_names: AtomicBool::new(false),
@@ -146,37 +155,51 @@ impl Front {
         let arrived = runtime::now();
         let timer = self.counts.begin(route, arrived);
         let (parts, body) = request.into_parts();
-        let result = match read_body(&self.limits, &parts, body).await {
-            Ok(body) => {
-                let call = HttpCall { parts, body, arrived };
-                let result = loop {
-                    match self.dispatch(route, &call).await {
-                        Err(failure) if conditions::should_retry(&call, &failure) => {}
-                        result => break result,
-                    }
-                };
-                result.unwrap_or_else(|mut failure| {
-                    explain::request(&mut failure.problem, &call.body);
-                    if let Some(action) = advice::action_of(route) {
-                        advice::advise(&mut failure.problem, action);
-                    }
-                    let failure =
-                        if route.has_keys() { failure } else { failure.for_keyless_change() };
-                    failure.into_response(&call.parts.uri)
-                })
-            }
-            Err(failure) => failure.into_response(&parts.uri),
-        };
-        timer.end(result.status());
-        self.lifecycle.finish(result)
+        let clearance = Clearance::default();
+        let mut call = HttpCall { parts, body: Bytes::new(), arrived, clearance };
+        let mut response = self.respond(route, &mut call, body).await;
+        if self.access.is_in_use() {
+            response = self.conclude(route, &call, response).await;
+        }
+        timer.end(response.status());
+        self.lifecycle.finish(response)
     }
 
-    async fn dispatch(&self, route: Route, call: &HttpCall) -> HandlerResult {
+    async fn respond(&self, route: Route, call: &mut HttpCall, body: Body) -> Response {
+        // A request may wait here for the node's data, which can change the caller's rights.
         if self.lifecycle.in_transition()
             && let Some(response) = self.lifecycle.intercept(route, call).await
         {
-            return Ok(response);
+            discard_body(&self.limits, &call.parts, body).await;
+            return response;
         }
+        let _in_flight = match self.admit(route, call) {
+            Ok(permit) => permit,
+            Err(failure) => {
+                discard_body(&self.limits, &call.parts, body).await;
+                return refuse(route, call, failure);
+            }
+        };
+        call.body = match read_body(&self.limits, &call.parts, body).await {
+            Ok(body) => body,
+            Err(failure) => return failure.into_response(&call.parts.uri),
+        };
+        // A slow body must not outlast its sender's rights.
+        if self.must_authorize_again(call)
+            && let Err(failure) = self.authorize(route, call)
+        {
+            return refuse(route, call, failure);
+        }
+        loop {
+            match self.dispatch(route, call).await {
+                Ok(response) => return response,
+                Err(failure) if conditions::should_retry(call, &failure) => {}
+                Err(failure) => return refuse(route, call, failure),
+            }
+        }
+    }
+
+    async fn dispatch(&self, route: Route, call: &HttpCall) -> HandlerResult {
         // Placements skip the allocation of a boxed future.
         if route == Route::PlaceHold {
             holds::place(self, call).await
@@ -184,4 +207,14 @@ impl Front {
             route.handle(self, call).await
         }
     }
+}
+
+/// Turns a failure into its response, with advice that fits the route.
+fn refuse(route: Route, call: &HttpCall, mut failure: HttpError) -> Response {
+    explain::request(&mut failure.problem, &call.body);
+    if let Some(action) = advice::action_of(route) {
+        advice::advise(&mut failure.problem, action);
+    }
+    let failure = if route.has_keys() { failure } else { failure.for_keyless_change() };
+    failure.into_response(&call.parts.uri)
 }

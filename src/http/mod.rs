@@ -5,11 +5,12 @@
 //!
 //! A request passes through `server` (sockets), `front` (common steps), `route` (the table of
 //! routes), a handler in `holds`, `batch`, `items` or `admin`, and `backend` (calls to the node).
-//! `request` parses input; `response` and `problem` write output.
+//! `access` admits callers; `request` parses input; `response` and `problem` write output.
 //!
 //! Only `server` uses tokio's sockets. Everything else uses [`crate::runtime`], so the [`router`]
 //! also runs in the simulator.
 
+mod access;
 mod admin;
 mod backend;
 mod batch;
@@ -27,6 +28,7 @@ mod route;
 mod schema_gate;
 mod server;
 
+pub(crate) use access::browser::host_name;
 pub use front::{Front, empty_handler_router, router};
 pub(crate) use health::lifecycle::{LOADING, ServiceStage};
 pub(crate) use health::reasons as unready;

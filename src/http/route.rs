@@ -1,11 +1,12 @@
 //! The route table, which drives routing, dispatch, metrics and the OpenAPI document.
 //!
 //! To add a route, append a line to the table, write its handler, and describe it in
-//! `openapi/routes.rs` under its operation id.
+//! `openapi/routes.rs` under its operation id. `access/policy.rs` assigns its scope.
 
 use axum::routing::MethodFilter;
 use futures_util::future::BoxFuture;
 
+use super::access::{self, tenants, tokens};
 use super::admin::{self, bootstrap, nodes};
 use super::front::Front;
 use super::holds::{self, HoldAction, receipts};
@@ -15,6 +16,7 @@ use super::problem::pages;
 use super::request::HttpCall;
 use super::response::HandlerResult;
 use super::{batch, dashboard, health, metrics, openapi};
+use crate::ledger::access::TokenState;
 use crate::ledger::{Mode, OperationKind};
 
 macro_rules! routes {
@@ -130,6 +132,19 @@ routes! {
     ListStock GET "/v1/stock" list_stock => overview::list;
     AcceptInvitation POST "/admin/v1/invitation" accept_invitation => bootstrap::invitation;
     AcceptAdmission POST "/admin/v1/admission" accept_admission => bootstrap::admission;
+    ReadSelf GET "/v1/self" read_self => tokens::caller;
+    CreateToken POST "/admin/v1/tokens" create_token => tokens::create;
+    ListTokens GET "/admin/v1/tokens" list_tokens => tokens::list;
+    RevokeToken DELETE "/admin/v1/tokens/{token}" revoke_token
+        => tokens::set_state, TokenState::Revoked;
+    ResumeToken POST "/admin/v1/tokens/{token}/resume" resume_token
+        => tokens::set_state, TokenState::Active;
+    ListTenants GET "/admin/v1/tenants" list_tenants => tenants::list;
+    ReadTenant GET "/admin/v1/tenants/{tenant}" read_tenant => tenants::read;
+    PutTenant PUT "/admin/v1/tenants/{tenant}" put_tenant => tenants::put;
+    ReadAccess GET "/admin/v1/access" read_access => access::mode::read;
+    PutAccess PUT "/admin/v1/access" put_access => access::mode::put;
+    ListActions GET "/admin/v1/actions" list_actions => access::audit::list;
 }
 
 impl Route {

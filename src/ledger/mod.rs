@@ -14,6 +14,7 @@
 //! | `hold/` | ids, grants, the limit per buyer, transitions |
 //! | `key/` | idempotency keys |
 //! | `slot/`, `record/` | holds in memory, and their indexes |
+//! | `access/` | tokens, tenants, the audit log |
 //! | `page/` | checkpoints, loading, the digest |
 //!
 //! A hold is *due* from its deadline until it is *swept*, that is, stored as expired. A record is
@@ -21,6 +22,7 @@
 
 #![cfg_attr(not(test), deny(clippy::arithmetic_side_effects, clippy::float_arithmetic))]
 
+pub(crate) mod access;
 mod answer;
 mod books;
 mod bucket;
@@ -65,6 +67,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use self::access::AccessPages;
 use self::books::Bookkeeping;
 use self::bucket::Bucket;
 use self::item::revisions::DeletedRevisions;
@@ -110,6 +113,7 @@ pub struct Ledger {
     recoveries: Singleton<Vec<UnixMs>>,
     /// Has a page from the first entry of schema version 4 on.
     revisions: Singleton<DeletedRevisions>,
+    access: AccessPages,
 }
 
 /// The content of the meta page.
@@ -187,6 +191,7 @@ impl Ledger {
             schema: Singleton::new(PageKind::Schema),
             recoveries: Singleton::new(PageKind::Recoveries),
             revisions: Singleton::new(PageKind::Revisions),
+            access: AccessPages::new(),
         };
         ledger.books.pages.touch(PageId::META, || None);
         ledger.finish_entry();

@@ -14,6 +14,7 @@
 //! | 2 | `SetSchema` and its page; invitations for one region; manual transfers |
 //! | 3 | packed rows of placements in entries |
 //! | 4 | budgets in entries (`entry/rules.rs`); `buyer_required`; deletion at a revision |
+//! | 5 | commands in envelopes; pages of tokens, tenants and actions (`access/`) |
 
 use std::fmt;
 
@@ -29,7 +30,7 @@ impl SchemaVersion {
     /// The active version until the first upgrade.
     pub const FIRST: SchemaVersion = SchemaVersion(1);
     /// The newest that this build reads and writes.
-    pub const NEWEST: SchemaVersion = SchemaVersion(4);
+    pub const NEWEST: SchemaVersion = SchemaVersion(5);
     /// The first with Unicode and `/` in items and buyers, `/` in keys, and optional key quotes.
     pub const WIDE_NAMES: SchemaVersion = SchemaVersion(4);
     /// The first in which an invitation may be for one region.

@@ -18,6 +18,7 @@ use super::limits;
 use super::parts::Parts;
 use super::running::RunningNode;
 use super::startup::NodeStartup;
+use crate::access::AccessControl;
 use crate::config::Config;
 use crate::ledger::{SchemaVersion, ShardId};
 use crate::membership::OrderError;
@@ -75,6 +76,7 @@ pub struct NodeController {
     pub(super) config: Config,
     pub(super) parts: Parts,
     pub(super) front: Spawner,
+    pub(super) access: Arc<AccessControl>,
     pub(super) started: Instant,
     pub(super) phase: Mutex<NodePhase>,
     /// Serialises phase changes.
@@ -147,7 +149,13 @@ impl NodeController {
         };
         let is_member = matches!(phase, NodePhase::Empty | NodePhase::Adopted { .. });
         release_ballast_for_start(&config, &parts);
+        let access = AccessControl::new(parts.clock.clone(), Arc::clone(&parts.random));
+        let mark = files::ACCESS.read(parts.disk.as_ref(), &dir);
+        access.reset(
+            mark.map_err(|error| NodeError::io("the access mode", error))?.unwrap_or_default(),
+        );
         let controller = Arc::new(NodeController {
+            access,
             config,
             parts,
             front,
@@ -220,6 +228,7 @@ impl NodeController {
             }
         };
         let startup = NodeStartup {
+            access: Arc::clone(&self.access),
             config: self.config.clone(),
             parts: self.parts.clone(),
             identity: identity.clone(),
@@ -234,6 +243,7 @@ impl NodeController {
                 *self.phase.lock() = NodePhase::Running(Arc::clone(&running));
                 monitor::start(self, &running);
                 roster::start(self, &running);
+                super::access::tasks::start(self, &running);
                 supervision::start(self, &running);
                 Ok(running)
             }

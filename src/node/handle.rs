@@ -9,6 +9,7 @@ use super::health::full_disk::floor_bytes;
 use super::health::log_status::{log_status, sync_seconds};
 use super::limits;
 use super::running::run_on;
+use crate::access::{AccessControl, AccessSurvey};
 use crate::api;
 use crate::ledger::{Ledger, LogIndex, SchemaVersion, ShardId, UnixMs};
 use crate::membership::{ClusterView, JoinClaim, Order, OrderError, OrderOutcome};
@@ -139,6 +140,22 @@ impl NodeApi for NodeHandle {
 
     fn schema(&self) -> SchemaVersion {
         self.0.running().map(|own| own.service.coordinator.local_schema().0).unwrap_or_default()
+    }
+
+    fn access(&self) -> Option<Arc<AccessControl>> {
+        Some(Arc::clone(&self.0.access))
+    }
+
+    fn survey_access(
+        &self,
+        with_anonymous: bool,
+        deadline: Instant,
+    ) -> BoxFuture<'static, AccessSurvey> {
+        let service = self.0.running().map(|running| Arc::clone(&running.service));
+        Box::pin(async move {
+            let Some(service) = service else { return AccessSurvey::default() };
+            service.survey_access(with_anonymous, deadline).await
+        })
     }
 
     fn adopt(&self, offer: Adopt) -> BoxFuture<'static, Result<Adopted, String>> {

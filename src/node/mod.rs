@@ -4,6 +4,7 @@
 //! that it starts unattended. It never creates a cluster implicitly, because a wiped node must not
 //! found a second one.
 
+mod access;
 mod cluster;
 mod compat;
 mod controller;

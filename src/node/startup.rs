@@ -16,6 +16,7 @@ use super::limits::{self, ms};
 use super::parts::Parts;
 use super::peer_port::PeerService;
 use super::running::{RunningNode, member_of, run_on};
+use crate::access::AccessControl;
 use crate::collect::CollectTree;
 use crate::config::Config;
 use crate::ledger::ShardId;
@@ -24,7 +25,7 @@ use crate::planted::{Fault, planted};
 use crate::raft::{PeerDirectory, StartOptions, start_group};
 use crate::routing::MemberSpec;
 use crate::runtime::{self, Instant};
-use crate::service::Service;
+use crate::service::{SURVEY_TIMEOUT, Service};
 use crate::shard::{Abstaining, AgreedClock, FenceCause, ShardHandle, open_shard};
 use crate::storage::{Checkpoints, Identity, NodeLog};
 use crate::transfer::SalesRatePolicy;
@@ -36,6 +37,7 @@ const FETCH_TIMEOUT: Duration = Duration::from_secs(20);
 pub(crate) struct NodeStartup {
     pub(super) config: Config,
     pub(super) parts: Parts,
+    pub(super) access: Arc<AccessControl>,
     pub(super) identity: Identity,
     pub(super) members: Vec<MemberSpec>,
     /// Whether this process created the log, in which case the node has never voted.
@@ -102,6 +104,7 @@ impl NodeStartup {
             limits::transfer(&self.config),
             Arc::new(SalesRatePolicy),
         );
+        service.attach_access(&self.access);
         let (stop, stopped) = watch::channel(false);
         for (shard, spawner) in shards.iter().zip(&spawners) {
             for task in
@@ -165,8 +168,12 @@ impl NodeStartup {
         began: Instant,
     ) -> Result<Option<String>, NodeError> {
         let node = self.identity.node;
+        // The cluster may have required or revoked tokens while this node was down.
+        let survey = Box::pin(service.survey_access(false, runtime::now() + SURVEY_TIMEOUT));
         // Prefer the peers' roster: the local member list may predate the node's last move.
-        let reported = service.coordinator.poll_roster().await;
+        let (reported, _) =
+            futures_util::future::join(service.coordinator.poll_roster(), survey).await;
+        self.access.await_known_revision();
         let reported =
             reported.and_then(|mut roster| roster.nodes.remove(&node)).map(|seat| seat.peer_addr);
         let stored = self.members.iter().find(|member| member.node == node);

@@ -58,7 +58,8 @@ impl Router {
 
     /// Answers questions on this node, without forwarding.
     pub(crate) async fn ask_local(&self, questions: Vec<Addressed>, deadline: Instant) -> Routed {
-        if questions.iter().all(Addressed::needs_shard_thread) {
+        let has_limits = self.shards().first().is_some_and(|shard| shard.quotas.active().is_some());
+        if !has_limits && questions.iter().all(Addressed::needs_shard_thread) {
             return self.submit_all(questions, deadline).await;
         }
         let mut replies = PartialReplies::new(questions.len());

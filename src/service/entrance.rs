@@ -3,11 +3,12 @@
 //! Only the leader of a bucket waits for stock. A node that forwards a request passes the leader's
 //! reply on unchanged.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use futures_util::future::{BoxFuture, join_all};
 use tokio::sync::watch;
 
+use crate::access::AccessControl;
 use crate::duties::{Comparison, Maintenance, MaintenanceConfig};
 use crate::ledger::{Command, NodeId, ShardId};
 use crate::membership::{Coordinator, Reconciler};
@@ -27,6 +28,7 @@ pub struct Service {
     pub(crate) router: Arc<Router>,
     pub(crate) exchange: Arc<StockExchange>,
     pub(crate) coordinator: Arc<Coordinator>,
+    pub(super) access: OnceLock<Arc<AccessControl>>,
 }
 
 impl Service {
@@ -42,7 +44,7 @@ impl Service {
         let router = Arc::new(Router::new(node, shards.to_vec(), members, network));
         let exchange = Arc::new(StockExchange::new(Arc::clone(&router), limits, policy));
         let coordinator = Arc::new(Coordinator::new(Arc::clone(&router)));
-        Arc::new(Service { router, exchange, coordinator })
+        Arc::new(Service { router, exchange, coordinator, access: OnceLock::new() })
     }
 
     /// Returns the tasks to spawn on a shard's runtime. They end when `stop` becomes true.
@@ -52,7 +54,7 @@ impl Service {
         config: MaintenanceConfig,
         stop: &watch::Receiver<bool>,
     ) -> [BoxFuture<'static, ()>; 5] {
-        let Service { router, exchange, coordinator } = self;
+        let Service { router, exchange, coordinator, .. } = self;
         let (shard, stop) = (|| shard.clone(), || stop.clone());
         [
             Box::pin(Maintenance::for_shard(shard(), Arc::clone(router), config, stop()).run()),
@@ -70,9 +72,10 @@ impl Service {
         // Most requests for a sold-out item end here, without leaving this thread.
         if let Some(shard) = router.shard_for(&question)
             && let Some(handle) = router.shard(shard)
-            && let Some(reply) = handle.answer_from_memory(&question, consistency)
+            && let Some(mut reply) = handle.answer_from_memory(&question, consistency)
             && !is_misrouted(&reply)
         {
+            handle.count_refusal(&question, &mut reply);
             let asked = Addressed { shard, question, consistency };
             return self.exchange.wait_if_dry(asked, reply, deadline).await;
         }
@@ -138,8 +141,9 @@ impl Service {
         let address = |(question, consistency)| Addressed { shard, question, consistency };
         let mut questions: Vec<_> = questions.into_iter().map(address).collect();
         if questions.len() == 1
-            && let Some(reply) = self.router.answer_from_memory(&questions[0])
+            && let Some(mut reply) = self.router.answer_from_memory(&questions[0])
         {
+            handle.count_refusal(&questions[0].question, &mut reply);
             return vec![self.exchange.wait_if_dry(questions.remove(0), reply, deadline).await];
         }
         let mut routed = self.router.ask_local(questions, deadline).await;

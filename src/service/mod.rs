@@ -1,5 +1,6 @@
 //! The entrance of a node, for HTTP requests and for requests from other nodes.
 
+mod access;
 mod compat;
 mod entrance;
 mod lobby;
@@ -9,6 +10,7 @@ mod status;
 #[cfg(all(test, not(feature = "sim")))]
 mod tests;
 
+pub(crate) use access::SURVEY_TIMEOUT;
 pub use entrance::Service;
 pub use lobby::Lobby;
 pub use node_api::{Adopt, Adopted, JoinGrant, NodeApi};

@@ -1,9 +1,12 @@
 //! The interface that a node offers to the HTTP layer.
 
+use std::sync::Arc;
+
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 
 use super::status::NodeStatus;
+use crate::access::{AccessControl, AccessSurvey};
 use crate::api;
 use crate::ledger::{Ledger, LogIndex, NodeId, SchemaVersion, ShardId};
 use crate::membership::{Admission, ClusterView, JoinClaim, Order, OrderError, OrderOutcome};
@@ -42,6 +45,21 @@ pub trait NodeApi: Send + Sync + 'static {
     /// Returns the active schema version as this node has applied it.
     fn schema(&self) -> SchemaVersion {
         self.status().schema.active
+    }
+
+    /// Returns the node's access state. Without one the API is open, so a wrapper around another
+    /// node must pass this call on.
+    fn access(&self) -> Option<Arc<AccessControl>> {
+        None
+    }
+
+    /// Collects the members' access state, optionally with their callers that sent no token.
+    fn survey_access(
+        &self,
+        _with_anonymous: bool,
+        _deadline: Instant,
+    ) -> BoxFuture<'static, AccessSurvey> {
+        Box::pin(async { AccessSurvey::default() })
     }
 
     /// Runs the first step of `cluster init`: an empty node takes the offered identity, creates its

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde::Serialize;
 
+use super::access::ACCESS_FRAME;
 use super::entrance::Service;
 use crate::codec;
 use crate::membership::MEMBER_RPC_FRAME;
@@ -39,6 +40,7 @@ impl Conversation for ForwardConversation {
             FORWARD_FRAME | TRACED_FORWARD_FRAME => serve_forwarded(service, kind, &body, reply_to),
             BUCKET_RPC_FRAME => serve_bucket_rpc(service, &body, reply_to),
             MEMBER_RPC_FRAME => serve_member_rpc(service, &body, reply_to),
+            ACCESS_FRAME => serve_access(&service, &body, reply_to),
             _ => reply_to.refuse("this connection carries forwarded questions only"),
         }
     }
@@ -89,6 +91,13 @@ fn serve_member_rpc(service: Arc<Service>, body: &Bytes, reply_to: ReplyTo) {
         Err(error) => return reply_to.refuse(error.to_string()),
     };
     runtime::spawn(async move { respond(reply_to, &service.coordinator.handle(request).await) });
+}
+
+fn serve_access(service: &Service, body: &Bytes, reply_to: ReplyTo) {
+    match codec::decode(body).ok().and_then(|request| service.access_report(request)) {
+        Some(report) => respond(reply_to, &report),
+        None => reply_to.refuse("this node cannot answer the access survey"),
+    }
 }
 
 /// Sends a response, or drops it if encoding fails. A refusal would claim that nothing was done.

@@ -5,6 +5,7 @@ use super::deadline::{is_expired, late_or_paused};
 use super::gate::{fenced_reply, flight_key, reply_at};
 use super::handle::ShardHandle;
 use super::question::{Consistency, Outcome, Question, Reply};
+use super::quotas::{is_new_attempt, refuses_new_attempt};
 use crate::ledger::{PauseReason, Precheck, Query};
 use crate::planted::{Fault, planted};
 use crate::runtime::Instant;
@@ -40,8 +41,31 @@ impl ShardHandle {
         Some(reply_at(Outcome::Answered(answer), self.sender.shard, applied))
     }
 
+    /// Counts a refusal from memory against the buyer's rate, and replaces it above the limit.
+    #[inline]
+    pub(crate) fn count_refusal(&self, question: &Question, reply: &mut Reply) {
+        if let (Question::Command(command), Outcome::Answered(answer)) = (question, &reply.outcome)
+            && let Some(over) = self.quotas.throttle_buyer(command, || refuses_new_attempt(answer))
+        {
+            *reply = over;
+        }
+    }
+
+    /// Counts a placement against the buyer's rate before it enters the gate, which may see it
+    /// several times. Returns the refusal above the limit.
+    fn count_attempt(&self, question: &Question) -> Option<Reply> {
+        let Question::Command(command) = question else { return None };
+        self.quotas.throttle_buyer(command, || {
+            let state = self.replica.read();
+            let key = flight_key(&state.ledger, command.scope());
+            key.is_some_and(|key| !self.filter.may_hold(key))
+                && is_new_attempt(command, &state.ledger)
+                && self.fence.may_answer(state.applied).is_ok()
+        })
+    }
+
     /// Answers any query except a receipt, which needs the in-flight table. A linearizable question
-    /// first waits for a read index.
+    /// first waits for a read index. Also refuses a placement above its buyer's rate.
     pub(crate) async fn answer_now(&self, asked: &Addressed, deadline: Instant) -> Option<Reply> {
         let (question, consistency) = (&asked.question, asked.consistency);
         if consistency == Consistency::Linearizable
@@ -53,7 +77,7 @@ impl ShardHandle {
             return Some(late_or_paused(is_late, PauseReason::QuorumLost));
         }
         match question {
-            Question::Command(_) => None,
+            Question::Command(_) => self.count_attempt(question),
             Question::Query { query, .. } if matches!(**query, Query::Receipt(_)) => None,
             Question::Query { query, .. } => Some(self.read(query, consistency)),
         }

@@ -19,9 +19,10 @@ use super::in_flight::{FlightKey, InFlightClaim, InFlightFilter, InFlightTable};
 use super::limits::ShardLimits;
 use super::meter::Meter;
 use super::question::{Consistency, Outcome, Question, Reply};
+use super::quotas::{HoldEstimates, Quotas};
 use crate::ledger::{
     Answer, CommitPoint, Demand, Found, LeaderId, Ledger, PREFETCH_MAX, PauseReason, Precheck,
-    Prefetched, Query, Receipt, Refusal, Scope, ShardId,
+    Prefetched, Query, Receipt, Refusal, SchemaVersion, Scope, ShardId,
 };
 use crate::planted::{Fault, planted};
 use crate::raft::{AppliedState, Group, PackedCommand, Replica};
@@ -70,6 +71,8 @@ pub(crate) struct Gate {
     pub(crate) fence: Arc<Fence>,
     pub(crate) meter: Arc<Meter>,
     pub(crate) filter: Arc<InFlightFilter>,
+    pub(crate) quotas: Quotas,
+    holds: HoldEstimates,
     pub(crate) in_flight: InFlightTable,
     pub(crate) places: VecDeque<AdmittedCommand>,
     pub(crate) finishes: VecDeque<AdmittedCommand>,
@@ -102,6 +105,8 @@ impl Gate {
             fence: Arc::new(Fence::new(group.clone(), limits.pause_after, limits.lease)),
             meter: Arc::default(),
             filter: Arc::default(),
+            quotas: Quotas::default(),
+            holds: HoldEstimates::default(),
             in_flight: InFlightTable::default(),
             places: VecDeque::new(),
             finishes: VecDeque::new(),
@@ -163,10 +168,29 @@ impl Gate {
             }
             GateDecision::Park => self.park(ask),
             GateDecision::Admit(claim) => {
+                if let Some(reply) = self.veto(ask.command(), state) {
+                    return self.answer(&ask, reply);
+                }
                 self.in_flight.take(&claim, &self.filter);
                 self.queue(ask.lane()).push_back(AdmittedCommand { ask, claim });
             }
         }
+    }
+
+    /// Returns the reply to a command that the ledger would accept but that must not be proposed.
+    /// Every command passes here on its way to the log.
+    #[inline]
+    fn veto(&mut self, command: &PackedCommand, state: &AppliedState) -> Option<Reply> {
+        let PackedCommand::Other(other) = command else {
+            let leader = state.applied.map(|at| at.leader);
+            return self.holds.throttle(self.quotas.active()?, command, &state.ledger, leader);
+        };
+        // An older replica would refuse an envelope as invalid, and diverge instead of stopping.
+        let (needs, active) = (other.since(), self.replica.schema.version());
+        (needs >= SchemaVersion::ENVELOPES && needs > active).then(|| {
+            let why = active.lacks("this change", needs, "an older node could not apply it");
+            Reply::bare(Outcome::NotServing(why))
+        })
     }
 
     /// Parks a question until the entries that block it are decided.

@@ -17,6 +17,7 @@ use super::in_flight::InFlightFilter;
 use super::limits::ShardLimits;
 use super::meter::{LaneLimits, Meter};
 use super::pending_calls::ShardSender;
+use super::quotas::Quotas;
 use super::status::{DigestStatus, ShardStatus};
 use crate::ledger::{LogIndex, NodeId, PauseReason, SchemaVersion, ShardId, UnixMs};
 use crate::raft::{Group, Replica};
@@ -33,6 +34,7 @@ pub struct ShardHandle {
     pub(crate) fence: Arc<Fence>,
     pub(crate) meter: Arc<Meter>,
     pub(crate) filter: Arc<InFlightFilter>,
+    pub(crate) quotas: Quotas,
     pub(crate) sender: ShardSender,
     pub(crate) abstaining: Abstaining,
     digests: Arc<Mutex<DigestStatus>>,
@@ -84,6 +86,7 @@ pub(super) fn assemble(
         fence: Arc::clone(&gate.fence),
         meter: Arc::clone(&gate.meter),
         filter: Arc::clone(&gate.filter),
+        quotas: gate.quotas.clone(),
         sender: ShardSender {
             shard: gate.shard,
             deliveries,

@@ -19,6 +19,7 @@ mod limits;
 mod meter;
 mod pending_calls;
 mod question;
+mod quotas;
 mod status;
 
 pub use batcher::AgreedClock;

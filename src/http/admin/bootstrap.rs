@@ -9,6 +9,7 @@ use crate::http::request::HttpCall;
 use crate::http::request::fields::Fields;
 use crate::http::request::json::Json;
 use crate::http::response::{self, HandlerResult};
+use crate::ledger::access::AccessMark;
 use crate::ledger::{NodeId, SchemaRange, SchemaVersion, Settings};
 use crate::membership::JoinClaim;
 use crate::routing::{MemberSpec, uuid_hex};
@@ -108,6 +109,15 @@ fn refused(why: String) -> HttpError {
     HttpError::new(ProblemKind::ClusterRefused, why)
 }
 
+/// An [`api::Joined`] with the mark that keeps the new node closed until it has caught up.
+#[derive(serde::Serialize)]
+struct JoinedBody {
+    #[serde(flatten)]
+    joined: api::Joined,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    access: Option<AccessMark>,
+}
+
 /// `POST /admin/v1/join`
 pub(crate) async fn join(front: &Front, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
@@ -137,7 +147,8 @@ pub(crate) async fn join(front: &Front, call: &HttpCall) -> HandlerResult {
         },
         members: members.collect(),
     };
-    response::ok(&joined)
+    let access = front.access.is_in_use().then(|| front.access.mark());
+    response::ok(&JoinedBody { joined, access })
 }
 
 fn read_claim(fields: &mut Fields<'_>) -> Option<JoinClaim> {

@@ -14,13 +14,23 @@ use crate::routing::MemberSpec;
 use crate::service::{LogStatus, NodeStatus};
 use crate::shard::{Role, ShardStatus};
 
+/// An [`api::Cluster`] with a warning that is not a trouble: it must not fail `holdfast status`.
+#[derive(serde::Serialize)]
+struct ClusterBody {
+    #[serde(flatten)]
+    cluster: api::Cluster,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    open_on_public_address: bool,
+}
+
 /// `GET /admin/v1/cluster`
 pub(crate) async fn cluster(front: &Front, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
     let status = front.node.status();
     let mut cluster = view(&status);
     cluster.troubles.extend(health::certificates::troubles(front, &status));
-    response::ok(&cluster)
+    let open_on_public_address = front.access.is_open_on_public_address();
+    response::ok(&ClusterBody { cluster, open_on_public_address })
 }
 
 /// Returns how many more nodes may fail before some shard loses its quorum.

@@ -23,6 +23,7 @@ use super::request::json::Json;
 use super::request::{HttpCall, explain};
 use super::response::bodies::WithHold;
 use super::response::{self, HandlerResult};
+use crate::access::Priority;
 use crate::api::{BATCH_OPERATIONS_MAX, OperationResult, ProblemKind};
 use crate::collect::CollectTree;
 use crate::ledger::{Answer, Command, Confirm, KeyScope, NameRef, Void};
@@ -78,6 +79,9 @@ async fn execute(
     is_plain: bool,
     deadline: Instant,
 ) -> HandlerResult {
+    let is_finish = |operation: &ParsedOperation| matches!(operation, ParsedOperation::Other(action, _) if *action != HoldAction::Return);
+    let priority = if parsed.iter().all(is_finish) { Priority::Urgent } else { Priority::Ordinary };
+    let _in_flight = front.charge(call, parsed.len(), priority)?;
     let places = packer.finish();
     let mut next = places.iter();
     let (mut requests, mut pending) =

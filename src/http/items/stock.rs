@@ -153,7 +153,10 @@ pub(crate) async fn sold_out(front: &Front, call: &HttpCall) -> HandlerResult {
     };
     let headers = response.headers_mut();
     headers.insert(header::ETAG, etag);
-    headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("public, max-age=1"));
+    // A shared cache that ignores `Vary` would show the list to callers without the token.
+    let is_public = call.clearance.principal.is_anonymous();
+    let caching = if is_public { "public, max-age=1" } else { "private, max-age=1" };
+    headers.insert(header::CACHE_CONTROL, HeaderValue::from_static(caching));
     // The list depends on the tenant, which comes from a header.
     headers.insert(header::VARY, HeaderValue::from_static("Holdfast-Tenant, Authorization"));
     Ok(response)

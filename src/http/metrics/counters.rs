@@ -10,9 +10,9 @@ use crate::http::server::connections::Connections;
 use crate::runtime::Instant;
 
 /// The statuses that have their own counter. Any other is counted as 0.
-pub(crate) const STATUSES: [u16; 23] = [
-    0, 200, 201, 202, 304, 307, 400, 401, 403, 404, 405, 408, 409, 410, 412, 413, 422, 428, 429,
-    500, 501, 503, 504,
+pub(crate) const STATUSES: [u16; 24] = [
+    0, 200, 201, 202, 304, 307, 400, 401, 403, 404, 405, 408, 409, 410, 412, 413, 421, 422, 428,
+    429, 500, 501, 503, 504,
 ];
 
 /// Upper bounds of the durations, in microseconds.

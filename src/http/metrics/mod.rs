@@ -21,6 +21,7 @@ use super::problem::HttpError;
 use super::request::HttpCall;
 use super::response::{self, HandlerResult};
 use super::route::Route;
+use crate::access::AccessControl;
 use crate::api::ProblemKind;
 use crate::ledger::PauseReason;
 use crate::service::{LogStatus, NodeStatus};
@@ -33,6 +34,7 @@ pub(crate) async fn read(front: &Front, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
     let status = front.node.status();
     let mut scrape = Scrape::default();
+    access_metrics(&mut scrape, &front.access);
     http_metrics(&mut scrape, &front.counts);
     node_metrics(&mut scrape, &status);
     log_metrics(&mut scrape, &status.log, front.node.log_sync_seconds());
@@ -90,6 +92,17 @@ fn http_metrics(m: &mut Scrape, http: &HttpCounters) {
     m.gauge("http_connections", "Open connections", http.connections.open() as u64);
     let refused = http.connections.refused();
     m.counter("http_connections_refused", "Connections rejected at the connection limit", refused);
+}
+
+fn access_metrics(m: &mut Scrape, access: &AccessControl) {
+    let report = access.report(false);
+    let help = "Whether the API listens beyond the loopback and requires no token";
+    m.flag("access_open_on_public_address", help, access.is_open_on_public_address());
+    m.flag("access_required", "Whether calls need a token", access.is_required());
+    m.flag("access_current", "Whether the node accepts changes by token", report.is_current);
+    m.gauge("access_revision", "Applied changes of mode, tokens and tenants", report.applied);
+    let help = "Administrative calls that were logged but not stored in shard 0";
+    m.counter("access_actions_dropped", help, access.audit.dropped());
 }
 
 fn node_metrics(m: &mut Scrape, status: &NodeStatus) {

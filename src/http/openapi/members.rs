@@ -6,7 +6,14 @@ use utoipa::openapi::schema::{ObjectBuilder, Schema, Type};
 use super::SchemaRegistry;
 
 /// Schema, member, type and description.
-const MEMBERS: [(&str, &str, Type, &str); 5] = [
+const MEMBERS: [(&str, &str, Type, &str); 7] = [
+    (
+        "Cluster",
+        "open_on_public_address",
+        Type::Boolean,
+        "True if this node listens beyond the loopback and requires no token; absent otherwise.",
+    ),
+    ("Joined", "access", Type::Object, "The cluster's access revision and mode, if it has any."),
     ("Receipt", "detail", Type::String, "With `voided`: a sentence on the limits of a void."),
     (
         "PutItem",

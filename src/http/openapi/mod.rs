@@ -3,6 +3,7 @@
 //! A [`Route`] without a description in `routes.rs` does not compile. A test keeps
 //! `docs/openapi.json` equal to the generated document.
 
+mod access;
 mod members;
 mod parameter;
 pub(super) mod route_doc;
@@ -62,7 +63,10 @@ pub fn document() -> OpenApi {
         registry.allow_null(&mut body);
     }
     registry.name_operations();
-    let components = ComponentsBuilder::new().schemas_from_iter(registry.schemas).build();
+    let components = ComponentsBuilder::new()
+        .schemas_from_iter(registry.schemas)
+        .security_scheme(access::SCHEME, access::scheme())
+        .build();
     let license = LicenseBuilder::new().name("Apache-2.0 OR MIT").build();
     let info = InfoBuilder::new().title("Holdfast").version("1").description(Some(CONVENTIONS));
     let info = info.license(Some(license));
@@ -109,7 +113,7 @@ pub(super) struct SchemaRegistry {
 
 impl SchemaRegistry {
     fn operation(&mut self, route: Route) -> Operation {
-        let doc = route.doc();
+        let doc = access::guarded(route);
         self.schemas.extend(doc.schemas);
         let advice = advice::action_of(route).map(|action| advice::advice(action).1);
         let v1 = route.path().starts_with("/v1/");
@@ -117,6 +121,7 @@ impl SchemaRegistry {
             .operation_id(Some(route.word()))
             .summary(Some(doc.summary))
             .description(advice.map(|advice| format!("After `504 outcome-unknown`: {advice}")))
+            .securities(Some(access::requirements(route)))
             .tag(doc.tag);
         for name in route.path().split('/').filter_map(|s| s.strip_prefix('{')?.strip_suffix('}')) {
             operation = operation.parameter(path_parameter(name, v1));
@@ -124,7 +129,11 @@ impl SchemaRegistry {
         let mut parameters = doc.parameters;
         let header = |name, schema, text| parameter(name, ParameterIn::Header, false, schema, text);
         if v1 {
-            parameters.push(header("Holdfast-Tenant", id(), "The tenant; `default` when absent."));
+            parameters.push(header(
+                "Holdfast-Tenant",
+                id(),
+                "The tenant; when absent, the token's or `default`.",
+            ));
             let about = "The caller's timeout in ms; 2,000 by default. Nothing is proposed later.";
             let range = integer(1, api::DEADLINE_MS_MAX);
             parameters.push(header("Holdfast-Deadline-Ms", range, about));
@@ -172,6 +181,8 @@ fn path_parameter(name: &str, is_v1: bool) -> Parameter {
         "item" => (unicode_name(), "The item's name."),
         "key" => (key(), "The idempotency key of a placement."),
         "slug" => (text(), "The last segment of a problem's `type`."),
+        "token" => (id(), "The token's id: the ten characters after `hft_`."),
+        "tenant" => (id(), "The tenant's name."),
         "shard" => (id(), "The shard's number."),
         "operation" => (id(), "The operation's id, from the `Location` of a 202."),
         _ => (id(), "The resource's name."),

@@ -6,6 +6,7 @@ use utoipa::openapi::Required;
 use utoipa::openapi::path::Parameter;
 use utoipa::openapi::schema::{Object, Type};
 
+pub(crate) use super::access::*;
 use super::parameter::{
     consistency, cursor, dry_run, id, integer, item_in_query, limit, one_of, query, text,
     unicode_name,
@@ -332,7 +333,11 @@ pub(crate) fn livez() -> RouteDoc {
 
 pub(crate) fn readyz() -> RouteDoc {
     RouteDoc::new("node", "Checks that every shard has a leader, is not paused, and runs here")
-        .with(query("verbose", text(), "Adds a table of the shards."))
+        .with(query(
+            "verbose",
+            text(),
+            "Adds a table of the shards. Needs the same token as /metrics.",
+        ))
         .returns_text(200, "Ready.")
         .returns_text(503, "Not ready, with the reasons.")
 }

@@ -7,9 +7,11 @@
 use std::borrow::Cow;
 
 use crate::api::{Problem, ProblemKind};
+use crate::http::access::problems::{FORBIDDEN, TOO_MANY_REQUESTS, UNAUTHENTICATED, UNKNOWN_HOST};
 
 /// The problem types that have no variant in [`ProblemKind`].
-const EXTENSIONS: &[ProblemType] = &[TLS_REQUIRED];
+const EXTENSIONS: &[ProblemType] =
+    &[UNAUTHENTICATED, FORBIDDEN, TLS_REQUIRED, UNKNOWN_HOST, TOO_MANY_REQUESTS];
 
 /// A plain request from a client that `http.plain` does not admit.
 pub(crate) const TLS_REQUIRED: ProblemType = ProblemType {
@@ -240,8 +242,9 @@ const EXPLANATIONS: [(ProblemKind, &str); 33] = [
     ),
     (
         ProblemKind::NotServing,
-        "The node belongs to no cluster yet, was stopped, or was removed; `detail` says which \
-         and what to do. Nothing was taken: ask another node.",
+        "The node belongs to no cluster yet, was stopped, was removed, or cannot confirm that its \
+         tokens are up to date; `detail` says which and what to do. Nothing was taken: ask another \
+         node.",
     ),
     (
         ProblemKind::OutcomeUnknown,

@@ -17,8 +17,10 @@ use axum::response::Response;
 
 use self::catalog::ProblemType;
 use self::refusals::{paused, refusal, why_paused};
+use super::access;
 use super::response;
 use super::response::memo::Memo;
+use crate::access::Throttled;
 use crate::api::{self, Problem, ProblemKind};
 use crate::ledger::{Answer, CommitPoint, Found, NodeId, Refusal};
 use crate::shard::{Outcome, Reply};
@@ -66,6 +68,8 @@ pub(crate) enum Success {
 pub(crate) struct HttpError {
     pub problem: Box<Problem>,
     pub origin: Origin,
+    /// The exceeded limit, for the headers of a 429.
+    pub throttled: Option<Box<Throttled>>,
     /// The address of the node that leads, for a 307.
     redirect_to: Option<String>,
     /// Whether to close the connection after the response.
@@ -166,6 +170,11 @@ impl HttpError {
             None => problem_response(&self.problem),
         };
         self.origin.put(&mut response);
+        access::problems::add_headers(
+            &self.problem,
+            self.throttled.as_deref(),
+            response.headers_mut(),
+        );
         if self.close {
             response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
         }
@@ -182,7 +191,13 @@ impl From<Refusal> for HttpError {
 impl From<Problem> for HttpError {
     fn from(problem: Problem) -> HttpError {
         let problem = Box::new(problem);
-        HttpError { problem, origin: Origin::default(), redirect_to: None, close: false }
+        HttpError {
+            problem,
+            origin: Origin::default(),
+            throttled: None,
+            redirect_to: None,
+            close: false,
+        }
     }
 }
 
@@ -229,6 +244,8 @@ fn retry_after(problem: &Problem) -> Option<u64> {
     match problem.slug() {
         "insufficient-stock" => problem.retryable.then_some(1),
         "item-paused" | "overloaded" | "outcome-unknown" => Some(1),
+        // Another node can answer at once.
+        "not-serving" if problem.reason.as_deref() == Some("access-stale") => None,
         "not-serving" => Some(5),
         _ => None,
     }
@@ -254,7 +271,10 @@ pub(crate) fn map_found(reply: Reply) -> Result<(Found, Origin), HttpError> {
 pub(crate) fn map_reply(reply: Reply) -> Result<(Success, Origin), HttpError> {
     let origin = Origin::of(&reply);
     let problem = match reply.outcome {
-        Outcome::Answered(Answer::Refused(refused)) => refusal(refused),
+        Outcome::Answered(Answer::Refused(refused)) => match Throttled::in_refusal(&refused) {
+            Some(throttled) => return Err(throttled.into()),
+            None => refusal(refused),
+        },
         Outcome::Answered(answer) => return Ok((Success::Answer(answer), origin)),
         Outcome::Found(found) => return Ok((Success::Found(found), origin)),
         Outcome::InFlight => return Ok((Success::InFlight, origin)),

@@ -1,5 +1,7 @@
 //! Reads a request body within the limits of size and time.
 
+use std::time::Duration;
+
 use axum::body::{Body, Bytes};
 use axum::http::header;
 use axum::http::request::Parts;
@@ -13,6 +15,8 @@ use crate::runtime;
 
 /// An oversized body is read and discarded up to this multiple of the limit.
 const DRAIN_FACTOR: usize = 4;
+/// The longest wait for the body of a refused request.
+const DISCARD_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Reads a whole body. Any failure closes the connection.
 pub(crate) async fn read_body(
@@ -36,6 +40,24 @@ pub(crate) async fn read_body(
         let detail = "The body timed out; nothing was taken. Retry with the same key.";
         Err(HttpError::new(ProblemKind::BodyTimeout, detail).closing())
     })
+}
+
+/// Drops the body of a refused request without buffering it. Closing a connection with unread
+/// bytes would reset it and lose the response.
+pub(crate) async fn discard_body(limits: &Limits, parts: &Parts, mut body: Body) {
+    // Such a client sends its body only when asked.
+    if parts.headers.contains_key(header::EXPECT) {
+        return;
+    }
+    let mut seen = 0;
+    let discarding = async {
+        while seen <= limits.body_bytes_max
+            && let Some(Ok(frame)) = body.frame().await
+        {
+            seen += frame.data_ref().map_or(0, Bytes::len);
+        }
+    };
+    let _ = Box::pin(runtime::timeout(DISCARD_TIMEOUT, discarding)).await;
 }
 
 /// Reads up to `max` bytes. A moderate excess is discarded, so that a simple client can finish

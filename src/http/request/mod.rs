@@ -20,6 +20,7 @@ use axum::http::request::Parts;
 use self::fields::Fields;
 use self::json::{Json, JsonError};
 use self::names::NameRule;
+use super::access::guard::Clearance;
 use super::problem::{HttpError, not_found};
 use crate::api::{self, ProblemKind};
 use crate::ledger::{HoldId, ItemName};
@@ -36,6 +37,7 @@ pub(crate) struct HttpCall {
     pub parts: Parts,
     pub body: Bytes,
     pub arrived: Instant,
+    pub clearance: Clearance,
 }
 
 impl HttpCall {
@@ -85,15 +87,19 @@ impl HttpCall {
         Ok(Some(first))
     }
 
-    /// Returns the tenant.
+    /// Returns the tenant. A tenant's token decides it, whatever the request says.
     pub(crate) fn tenant(&self) -> Result<&str, HttpError> {
-        match self.header(&TENANT)? {
-            Some(tenant) => {
-                id_of(NameRule::Plain, tenant, || "The header Holdfast-Tenant".to_owned())?;
-                Ok(std::str::from_utf8(tenant).expect("a plain name is ASCII"))
-            }
-            None => Ok("default"),
+        match self.clearance.principal.tenant() {
+            Some(own) => Ok(own),
+            None => Ok(self.named_tenant()?.unwrap_or("default")),
         }
+    }
+
+    /// Returns the value of `Holdfast-Tenant`. Handlers must use [`HttpCall::tenant`].
+    pub(super) fn named_tenant(&self) -> Result<Option<&str>, HttpError> {
+        let Some(tenant) = self.header(&TENANT)? else { return Ok(None) };
+        id_of(NameRule::Plain, tenant, || "The header Holdfast-Tenant".to_owned())?;
+        Ok(Some(std::str::from_utf8(tenant).expect("a plain name is ASCII")))
     }
 
     /// Returns the idempotency key.
@@ -138,7 +144,12 @@ impl HttpCall {
     pub(crate) fn without_redirect(&self) -> HttpCall {
         let mut parts = self.parts.clone();
         parts.headers.remove(&PREFER);
-        HttpCall { parts, body: self.body.clone(), arrived: self.arrived }
+        HttpCall {
+            parts,
+            body: self.body.clone(),
+            arrived: self.arrived,
+            clearance: self.clearance.clone(),
+        }
     }
 
     /// Returns whether `If-None-Match` matches an entity tag.

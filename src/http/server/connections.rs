@@ -1,7 +1,11 @@
 //! Counts a node's open connections and enforces their limit.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+
+use super::visitor::{Visitor, Visitors};
+use crate::access::AccessControl;
 
 /// The connections that are open, over all HTTP threads of a node. Cheap to clone.
 #[derive(Debug, Clone, Default)]
@@ -17,6 +21,7 @@ struct ConnectionCounts {
     ceiling: AtomicUsize,
     /// Connections that are being answered 503.
     rejecting: Arc<AtomicUsize>,
+    visitors: Arc<Visitors>,
 }
 
 impl Connections {
@@ -40,12 +45,18 @@ impl Connections {
         Arc::clone(&self.inner.rejecting)
     }
 
+    pub(crate) fn attach_access(&self, access: &Arc<AccessControl>) {
+        self.inner.visitors.access.get_or_init(|| Arc::clone(access));
+    }
+
     /// Admits a connection, unless `max` or the ceiling is reached.
-    pub(crate) fn try_acquire(&self, max: usize) -> Option<ConnectionPermit> {
-        let taken = self.inner.now.fetch_add(1, Ordering::Relaxed);
-        let permit = ConnectionPermit { connections: self.clone() };
+    pub(crate) fn try_acquire(&self, max: usize, from: IpAddr) -> Option<ConnectionPermit> {
         let ceiling = self.inner.ceiling.load(Ordering::Relaxed);
-        if taken >= max || (ceiling > 0 && taken >= ceiling) {
+        let max = if ceiling > 0 { max.min(ceiling) } else { max };
+        let visitor = self.inner.visitors.enter(from, max / 2);
+        let taken = self.inner.now.fetch_add(1, Ordering::Relaxed);
+        let permit = ConnectionPermit { connections: self.clone(), visitor };
+        if taken >= max {
             self.inner.refused.fetch_add(1, Ordering::Relaxed);
             return None;
         }
@@ -57,6 +68,7 @@ impl Connections {
 #[derive(Debug)]
 pub(crate) struct ConnectionPermit {
     connections: Connections,
+    pub(super) visitor: Arc<Visitor>,
 }
 
 impl Drop for ConnectionPermit {

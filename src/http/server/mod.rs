@@ -18,6 +18,7 @@ mod encryption;
 mod framing;
 pub(super) mod listen;
 mod socket;
+pub(super) mod visitor;
 
 use std::future::Future;
 use std::io;
@@ -103,8 +104,8 @@ pub(crate) async fn serve_with(
             () = &mut shutdown => break,
             accepted = listener.accept() => accepted,
         };
-        let stream = match accepted {
-            Ok((stream, _)) => stream,
+        let (stream, from) = match accepted {
+            Ok(accepted) => accepted,
             Err(error) if is_connection_error(&error) => continue,
             Err(error) => {
                 tracing::warn!(%error, "cannot accept connections");
@@ -113,13 +114,13 @@ pub(crate) async fn serve_with(
             }
         };
         let tls = tls.clone();
-        match connections.try_acquire(limits.connections_max) {
+        match connections.try_acquire(limits.connections_max, from.ip()) {
             Some(permit) => {
                 let (router, limits) = (router.clone(), limits.clone());
                 let phase_rx = phase.subscribe();
-                drop(runtime::spawn(serve_connection(
-                    stream, tls, router, limits, permit, phase_rx,
-                )));
+                let visitor = Arc::clone(&permit.visitor);
+                let serving = serve_connection(stream, tls, router, limits, permit, phase_rx);
+                drop(runtime::spawn(visitor.host(Box::pin(serving))));
             }
             None if rejecting.fetch_add(1, Ordering::Relaxed) < TURNED_AWAY_MAX => {
                 let rejecting = rejecting.clone();
@@ -203,7 +204,7 @@ async fn serve_connection(
     };
     let io = TokioIo::new(MonitoredSocket::new(stream, activity.clone(), limits.head_bytes_max));
     let service = {
-        let guard = Arc::new(ConnectionGuard { _permit: permit, phase_rx: phase_rx.clone() });
+        let guard = Arc::new(ConnectionGuard { permit, phase_rx: phase_rx.clone() });
         let activity = activity.clone();
         service_fn(move |request: hyper::Request<Incoming>| {
             handle_request(router.clone(), activity.clone(), guard.clone(), policy, request)
@@ -246,7 +247,7 @@ async fn serve_connection(
 /// Keeps a permit until the connection and its requests have ended. A client therefore cannot
 /// exceed the limit by sending and disconnecting repeatedly.
 struct ConnectionGuard {
-    _permit: ConnectionPermit,
+    permit: ConnectionPermit,
     phase_rx: watch::Receiver<ServerPhase>,
 }
 
@@ -264,8 +265,9 @@ async fn handle_request(
     activity: Arc<Activity>,
     guard: Arc<ConnectionGuard>,
     policy: TlsPolicy,
-    request: hyper::Request<Incoming>,
+    mut request: hyper::Request<Incoming>,
 ) -> io::Result<Response> {
+    guard.permit.visitor.attach(request.extensions_mut());
     let chunked = request.headers().contains_key(header::TRANSFER_ENCODING);
     let ambiguous = "The length is ambiguous: send Content-Length or Transfer-Encoding, not both.";
     if let Some(message) = activity.begin(chunked).then_some(ambiguous).or(host_error(&request)) {

@@ -17,8 +17,6 @@
 //! A command answers with a published `Answer` where one fits. Any other reply travels as an
 //! `Answer::Hold` whose `region` is [`MARKER`] and whose `reference` is the payload.
 
-#![cfg_attr(not(test), allow(dead_code, reason = "only the example uses an envelope"))]
-
 use serde::de::DeserializeOwned;
 
 use super::prelude::*;

@@ -41,11 +41,13 @@ mod move_stock;
 mod open_bucket;
 mod place;
 mod prelude;
+mod record_actions;
 mod release;
 mod retire;
 mod return_units;
 mod scope;
 mod send_stock;
+mod set_access;
 mod set_layout;
 mod set_mode;
 mod set_roster;
@@ -53,6 +55,8 @@ mod set_schema;
 mod settle_stock;
 mod void;
 
+pub(crate) use self::record_actions::RecordActions;
+pub(crate) use self::set_access::{AccessReply, SetAccess};
 pub use self::{
     accept_stock::*, adjust::*, batch::*, configure::*, confirm::*, copy_answered::*, define::*,
     define_spread::*, delete_begin::*, erase_copy::*, extend::*, lower_begin::*, lower_commit::*,
@@ -73,6 +77,8 @@ use super::{Answer, Demand, Ledger, Precheck, SchemaVersion};
 
 /// The commands that travel in envelopes.
 const ENVELOPED: &[EnvelopeKind] = &[
+    EnvelopeKind::of::<SetAccess>(),
+    EnvelopeKind::of::<RecordActions>(),
     #[cfg(test)]
     EnvelopeKind::of::<example::SetLabel>(),
 ];

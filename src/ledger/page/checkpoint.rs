@@ -72,6 +72,10 @@ impl Ledger {
             PageKind::Schema => self.schema.encode(),
             PageKind::Recoveries => self.recoveries.encode(),
             PageKind::Revisions => self.revisions.encode(),
+            PageKind::Access => self.access.header.encode(),
+            PageKind::Tokens => self.access.tokens.encode(page),
+            PageKind::Tenants => self.access.tenants.encode(page),
+            PageKind::Actions => self.access.actions.encode(page),
         }
     }
 
@@ -79,7 +83,13 @@ impl Ledger {
     pub(in crate::ledger) fn page_after(&self, page: Option<PageId>) -> Option<PageId> {
         let Some(page) = page else { return Some(PageId::META) };
         let Ledger { roster, schema, recoveries, revisions, .. } = self;
-        let singletons = [roster.page(), schema.page(), recoveries.page(), revisions.page()];
+        let singletons = [
+            roster.page(),
+            schema.page(),
+            recoveries.page(),
+            revisions.page(),
+            self.access.page_after(page),
+        ];
         if let Some(next) = singletons.into_iter().flatten().filter(|next| page < *next).min() {
             return Some(next);
         }

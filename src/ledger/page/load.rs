@@ -73,7 +73,7 @@ impl PageLoader {
     fn load_page(&mut self, page: PageId, bytes: &[u8]) -> Result<(), LoadError> {
         let invalid = || LoadError(format!("the page {page:?} is not valid"));
         let body = bytes.strip_prefix(&[PAGE_VERSION]).ok_or_else(invalid)?;
-        let Ledger { roster, schema, recoveries, revisions, books, .. } = &mut self.ledger;
+        let Ledger { roster, schema, recoveries, revisions, access, books, .. } = &mut self.ledger;
         let loaded = match page.kind {
             PageKind::Meta => {
                 self.meta = value::decode(body).filter(|_| page == PageId::META);
@@ -91,6 +91,10 @@ impl PageLoader {
                 recoveries.load(page, body, books, |times| times.is_sorted() && !times.is_empty())
             }
             PageKind::Revisions => revisions.load(page, body, books, |_| true),
+            PageKind::Access => access.header.load(page, body, books, |_| true),
+            PageKind::Tokens => access.tokens.load(page, body, books),
+            PageKind::Tenants => access.tenants.load(page, body, books),
+            PageKind::Actions => access.actions.load(page, body, books),
         };
         loaded.ok_or_else(invalid)
     }

@@ -43,6 +43,14 @@ pub(super) enum PageKind {
     Recoveries = 9,
     /// The last revisions of deleted items.
     Revisions = 10,
+    /// The access mode and revision, on shard 0.
+    Access = 11,
+    /// Tokens, on shard 0.
+    Tokens = 12,
+    /// Tenants' limits, on shard 0.
+    Tenants = 13,
+    /// The audit log, on shard 0.
+    Actions = 14,
 }
 
 /// The name of a page or of one record, ordered by item so a scan has locality. `number` counts
@@ -117,6 +125,10 @@ impl PageId {
             PageKind::Schema,
             PageKind::Recoveries,
             PageKind::Revisions,
+            PageKind::Access,
+            PageKind::Tokens,
+            PageKind::Tenants,
+            PageKind::Actions,
         ];
         let u16_at = |at: usize| bytes[at..].first_chunk().copied().map(u16::from_be_bytes);
         let u64_at = |at: usize| bytes[at..].first_chunk().copied().map(u64::from_be_bytes);

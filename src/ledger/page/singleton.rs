@@ -17,7 +17,11 @@ pub(crate) struct Singleton<T> {
 
 impl<T: Default + Serialize + serde::de::DeserializeOwned> Singleton<T> {
     pub(crate) fn new(kind: PageKind) -> Singleton<T> {
-        Singleton { id: PageId { kind, ..PageId::META }, value: T::default(), digest_share: None }
+        Singleton::at(PageId { kind, ..PageId::META })
+    }
+
+    pub(crate) fn at(id: PageId) -> Singleton<T> {
+        Singleton { id, value: T::default(), digest_share: None }
     }
 
     pub(crate) fn get(&self) -> &T {

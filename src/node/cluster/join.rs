@@ -12,6 +12,7 @@ use http::Method;
 use serde_json::json;
 
 use crate::client::{CallError, Client, ClientConfig, Credentials};
+use crate::ledger::access::AccessMark;
 use crate::ledger::{NodeId, Settings};
 use crate::node::controller::{NodeController, NodePhase};
 use crate::node::files;
@@ -52,6 +53,9 @@ struct JoinResponse {
     node: u64,
     settings: crate::api::ClusterSettings,
     members: Vec<crate::api::Member>,
+    /// Absent if the cluster has never used access control.
+    #[serde(default)]
+    access: AccessMark,
 }
 
 impl JoinResponse {
@@ -180,6 +184,8 @@ impl NodeController {
             None => drop(self.create_identity(cluster_id, offer, log_uuid)?),
             Some(own) => check_admission(own, (offer.node, cluster_id))?,
         }
+        self.reset_access(admitted.access)
+            .map_err(|error| format!("the access mode cannot be stored: {error}"))?;
         self.save_members(&members)
             .map_err(|error| format!("the members cannot be stored: {error}"))?;
         self.start(members).await.map_err(|error| error.to_string())?;

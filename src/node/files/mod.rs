@@ -11,6 +11,7 @@ use serde::de::DeserializeOwned;
 
 use crate::codec;
 use crate::ledger::SchemaVersion;
+use crate::ledger::access::AccessMark;
 use crate::routing::MemberSpec;
 use crate::storage::{Disk, read_if_exists, write_durably};
 
@@ -23,6 +24,9 @@ pub(super) const JOINING: RecordFile<[u8; 16]> = RecordFile::new("joining", 0x04
 /// The cluster's schema version, once it is past the first. It lets an older build refuse to start
 /// before reading data that it could misinterpret.
 pub(super) const SCHEMA: RecordFile<SchemaVersion> = RecordFile::new("schema", 0x0404, 1 << 10);
+/// The newest known access mode and revision. It keeps the node closed while its replica of shard 0
+/// is empty or behind.
+pub(crate) const ACCESS: RecordFile<AccessMark> = RecordFile::new("access", 0x0410, 1 << 10);
 
 const FORMAT_VERSION: u16 = 1;
 

@@ -13,6 +13,7 @@
 //! The only change to the old directories is a marker that keeps nodes from starting in them. The
 //! new directory appears atomically, after all old ones are marked.
 
+mod access;
 mod addresses;
 mod majority;
 mod pause;
@@ -294,11 +295,16 @@ impl ClusterRecovery {
             ..self.own.clone().unwrap_or_default()
         };
         roster::reset(&mut self.ledgers, &spec, identity.log_uuid).map_err(refusal)?;
+        let dirs = self.sources.iter().map(|source| source.visit.path());
+        let mark = access::secure(&mut self.ledgers, dirs).map_err(refusal)?;
         if staging_dir.exists() {
             std::fs::remove_dir_all(&staging_dir).map_err(failed)?;
         }
         let written = write_new(&staging_dir, &identity, &spec, self.ledgers, self.term).await;
         written.map_err(failed)?;
+        if mark != Default::default() {
+            files::ACCESS.write(&RealDisk, &staging_dir, &mark).map_err(failed)?;
+        }
         let cluster_id = uuid_hex(&identity.cluster_id);
         if let Err(error) = retirement::retire(&self.sources, &cluster_id, to) {
             // A complete staging directory could be mistaken for the result.

@@ -1,0 +1,22 @@
+//! One node's access state in memory: tokens, tenants' usage, and the lease that bounds how long
+//! a revoked token can work.
+//!
+//! The ledger of shard 0 is the source. `http/access` enforces this state, and `node/access` keeps
+//! it up to date. `docs/access.md` explains the design.
+
+mod anonymous;
+mod audit;
+mod buyers;
+mod control;
+mod rate;
+pub(crate) mod secret;
+mod survey;
+mod tenant;
+mod throttled;
+
+pub use control::AccessControl;
+pub(crate) use control::{Denial, LocalAccess, Principal};
+pub(crate) use survey::AccessReport;
+pub use survey::AccessSurvey;
+pub(crate) use tenant::{InFlightPermit, Priority, Tenant};
+pub(crate) use throttled::{LimitPolicy, Throttled};

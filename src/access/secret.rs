@@ -1,0 +1,61 @@
+//! The text of tokens: `hft_<id>_<secret>`, and `hfo_<secret>` for a generated operator token.
+//!
+//! A secret has 260 random bits, so a fast hash without salt protects it. It fits one SHA-256
+//! block.
+
+use ring::digest::{SHA256, digest};
+use subtle::ConstantTimeEq;
+
+/// The beginning of every stored token.
+pub(crate) const TOKEN_PREFIX: &str = "hft_";
+const OPERATOR_PREFIX: &str = "hfo_";
+/// The lengths of an operator token, in bytes.
+pub(crate) const OPERATOR_BYTES: std::ops::RangeInclusive<usize> = 32..=128;
+const ID_CHARS: usize = 10;
+const SECRET_CHARS: usize = 52;
+/// Crockford's base 32.
+const ALPHABET: &[u8; 32] = b"0123456789abcdefghjkmnpqrstvwxyz";
+
+/// A cryptographically secure generator.
+pub(crate) type Entropy = dyn Fn() -> [u8; 16] + Send + Sync;
+
+fn draw(chars: usize, random: &Entropy) -> String {
+    let bytes = std::iter::repeat_with(random).flatten().take(chars);
+    bytes.map(|byte| char::from(ALPHABET[usize::from(byte % 32)])).collect()
+}
+
+/// Returns a new token's text, id and hash.
+pub(crate) fn new_token(random: &Entropy) -> (String, String, [u8; 32]) {
+    let (id, secret) = (draw(ID_CHARS, random), draw(SECRET_CHARS, random));
+    (format!("{TOKEN_PREFIX}{id}_{secret}"), id, hash(&secret))
+}
+
+pub(crate) fn new_operator_token(random: &Entropy) -> String {
+    format!("{OPERATOR_PREFIX}{}", draw(SECRET_CHARS, random))
+}
+
+/// Splits a token into its id and its secret.
+pub(crate) fn split(token: &str) -> Option<(&str, &str)> {
+    let (id, rest) = token.strip_prefix(TOKEN_PREFIX)?.split_at_checked(ID_CHARS)?;
+    Some((id, rest.strip_prefix('_')?))
+}
+
+pub(crate) fn hash(secret: &str) -> [u8; 32] {
+    digest(&SHA256, secret.as_bytes()).as_ref().try_into().expect("SHA-256 has 32 bytes")
+}
+
+/// Compares a secret with a stored hash in constant time.
+pub(super) fn matches(secret: &str, stored: &[u8; 32]) -> bool {
+    hash(secret)[..].ct_eq(&stored[..]).into()
+}
+
+/// Returns whether `text` contains a generated token.
+pub(crate) fn appears_in(text: &str) -> bool {
+    text.len() > SECRET_CHARS
+        && text.match_indices("hf").any(|(at, _)| {
+            let rest = &text[at..];
+            let secret = rest.strip_prefix(OPERATOR_PREFIX).or_else(|| Some(split(rest)?.1));
+            let secret = secret.and_then(|secret| secret.get(..SECRET_CHARS));
+            secret.is_some_and(|secret| secret.bytes().all(|byte| ALPHABET.contains(&byte)))
+        })
+}

@@ -1,0 +1,122 @@
+//! `holdfast token`: creates, lists, revokes and resumes bearer tokens.
+
+use clap::builder::PossibleValuesParser;
+use clap::{Args, Subcommand};
+use http::Method;
+use serde_json::{Value, json};
+
+use super::access::report_change;
+use super::json::JsonFields;
+use super::output::{cell, rows};
+use super::request::send;
+use super::{Failure, GlobalArgs};
+use crate::access::secret;
+use crate::client::{CallError, path_segment};
+use crate::ledger::access::Scopes;
+
+const TOKENS: &str = "/admin/v1/tokens";
+
+#[derive(Debug, Subcommand)]
+pub(super) enum TokenVerb {
+    /// Create a token and print it. It cannot be shown again.
+    #[command(after_help = "Examples:
+  holdfast token create --tenant shop --scope sell --name checkout --days 365 > checkout.token
+  holdfast token create --all-tenants --scope read --name prometheus")]
+    Create(NewToken),
+    /// List the tokens, without their secrets.
+    #[command(after_help = "Example:
+  holdfast token list")]
+    List,
+    /// Revoke a token permanently. Within 10 s no node accepts a change with it.
+    #[command(after_help = "Example:
+  holdfast token revoke 7k2m9q4x1c")]
+    Revoke {
+        /// The token's id, or the whole token.
+        id: String,
+    },
+    /// Activate a token that `holdfast recover` suspended.
+    #[command(after_help = "Example:
+  holdfast token resume 7k2m9q4x1c")]
+    Resume {
+        /// The token's id.
+        id: String,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(super) struct NewToken {
+    /// The token's purpose, for `token list`.
+    #[arg(long)]
+    name: String,
+    /// Scopes, separated by commas. Every token has `read`; `operate` and `backup` need
+    /// --all-tenants.
+    #[arg(long, required = true, value_delimiter = ',',
+        value_parser = PossibleValuesParser::new(Scopes::ALL.names()))]
+    scope: Vec<String>,
+    /// Let the token act for every tenant, instead of one --tenant.
+    #[arg(long)]
+    all_tenants: bool,
+    /// The token's lifetime in days. Default: unlimited.
+    #[arg(long, value_parser = clap::value_parser!(u64).range(1..=3_660))]
+    days: Option<u64>,
+}
+
+impl TokenVerb {
+    pub(super) async fn run(self, global: GlobalArgs) -> Result<(), Failure> {
+        let (given, method, tail, done) = match self {
+            TokenVerb::Create(new) => return new.create(&global).await,
+            TokenVerb::List => return list(&global).await,
+            TokenVerb::Revoke { id } => (id, Method::DELETE, "", "revoked"),
+            TokenVerb::Resume { id } => (id, Method::POST, "/resume", "active"),
+        };
+        let id = secret::split(given.trim()).map_or(given.trim(), |(id, _)| id);
+        let path = format!("{TOKENS}/{}{tail}", path_segment(id));
+        let change = send(&global.client()?, method, &path, None).await?;
+        report_change(global.console(), &change, &format!("token {id} is {done}"));
+        Ok(())
+    }
+}
+
+async fn list(global: &GlobalArgs) -> Result<(), Failure> {
+    let response = global.client()?.get(TOKENS).await?.body;
+    let mut tokens = response.list("tokens").to_vec();
+    for tenant in tokens.iter_mut().filter_map(|token| token.get_mut("tenant")) {
+        if tenant.is_null() {
+            *tenant = Value::from("(all)");
+        }
+    }
+    let columns = ["id", "name", "tenant", "scopes", "state", "created_by", "expires_at"];
+    global.console().data(&response, || rows(&tokens, &columns));
+    Ok(())
+}
+
+impl NewToken {
+    async fn create(self, global: &GlobalArgs) -> Result<(), Failure> {
+        if self.all_tenants == global.tenant.is_some() {
+            let message = "give either --tenant NAME (or HOLDFAST_TENANT) or --all-tenants. \
+                           Callers that name no tenant use the tenant `default`";
+            return Err(Failure::Usage(message.to_owned()));
+        }
+        let (client, console) = (global.client()?, global.console());
+        let body = json!({
+            "name": self.name,
+            "scopes": self.scope,
+            "tenant": global.tenant,
+            "all_tenants": self.all_tenants,
+            "valid_ms": self.days.map(|days| days * 86_400_000),
+        });
+        let sent = client.send_once(Method::POST, TOKENS, Some(&body), client.deadline()).await;
+        if let Err(unknown @ CallError::Unknown { .. }) = &sent {
+            return Err(Failure::Unavailable(format!(
+                "{unknown}\nIf `holdfast token list` shows the token, revoke it. Then create another"
+            )));
+        }
+        let created = sent?.body;
+        console.report(&created, || created.text("token").to_owned());
+        console.message(&format!("created token {}; it cannot be shown again", created.text("id")));
+        if !created.list("pending_nodes").is_empty() {
+            console.message(&format!("not yet known to node {}", cell(&created["pending_nodes"])));
+        }
+        Ok(())
+    }
+}

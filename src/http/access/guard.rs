@@ -1,0 +1,177 @@
+//! Checks a request's head: the caller's identity, permission and limits.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::http::{HeaderValue, header};
+use axum::response::Response;
+
+use super::policy::Permission;
+use super::problems::{FORBIDDEN, MISSING, UNAUTHENTICATED};
+use super::{audit, browser, positions};
+use crate::access::{Denial, InFlightPermit, Principal, Priority, Tenant, secret};
+use crate::http::front::Front;
+use crate::http::problem::HttpError;
+use crate::http::request::HttpCall;
+use crate::http::route::Route;
+use crate::http::server::visitor::Visitor;
+use crate::ledger::access::Scopes;
+use crate::runtime;
+
+/// A token is checked again if its body takes longer, because the lease may have ended.
+const CLEARANCE_AGE_MAX: Duration = Duration::from_millis(100);
+
+/// The result of [`Front::authorize`].
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Clearance {
+    pub principal: Principal,
+    /// The tenant whose limits apply.
+    tenant: Option<Arc<Tenant>>,
+    /// The generation of the access state that was checked.
+    generation: u64,
+    pub is_granted: bool,
+}
+
+impl Front {
+    /// Identifies the caller and checks the route's permission. Sets `call.clearance`.
+    pub(crate) fn authorize(&self, route: Route, call: &mut HttpCall) -> Result<(), HttpError> {
+        let generation = self.access.generation();
+        call.clearance = Clearance { generation, ..Clearance::default() };
+        refuse_token_in_url(call)?;
+        // The verbose answer lists log positions, which count all tenants' sales.
+        let is_verbose = route == Route::Readyz && call.parts.uri.query().is_some();
+        let needs = if is_verbose { Permission::Cluster(Scopes::READ) } else { route.permission() };
+        call.clearance.principal = match self.authenticate(call, route.is_change()) {
+            Err(_) if needs == Permission::Public => Principal::Anonymous,
+            result => result?,
+        };
+        let principal = &call.clearance.principal;
+        if principal.is_anonymous() {
+            self.check_anonymous(route, needs, call)?;
+        } else if let Some(visitor) = Visitor::of(&call.parts) {
+            visitor.mark_authenticated();
+        }
+        needs
+            .check(principal)
+            .map_err(|why| HttpError::new(FORBIDDEN, why).with_reason("scope"))?;
+        if let Some(own) = principal.tenant()
+            && call.named_tenant()?.is_some_and(|named| named != own)
+        {
+            let detail = format!("The token belongs to the tenant `{own}` and acts for no other.");
+            return Err(HttpError::new(FORBIDDEN, detail).with_reason("tenant"));
+        }
+        if generation > 0
+            && matches!(needs, Permission::Tenant(_))
+            && !matches!(principal, Principal::Operator)
+        {
+            call.clearance.tenant = self.access.tenant(call.tenant()?);
+        }
+        call.clearance.is_granted = true;
+        Ok(())
+    }
+
+    /// Returns whether the caller's rights may have ended since [`Front::authorize`].
+    pub(crate) fn must_authorize_again(&self, call: &HttpCall) -> bool {
+        let Clearance { generation, principal, .. } = &call.clearance;
+        *generation != self.access.generation()
+            || (principal.token().is_some() && runtime::now() - call.arrived > CLEARANCE_AGE_MAX)
+    }
+
+    fn authenticate(&self, call: &HttpCall, is_change: bool) -> Result<Principal, HttpError> {
+        let mut has_foreign = false;
+        // A proxy may add credentials of its own.
+        for bearer in call.parts.headers.get_all(header::AUTHORIZATION).iter().filter_map(bearer) {
+            match self.access.identify(bearer, is_change)? {
+                Principal::Anonymous => has_foreign = true,
+                known @ (Principal::Operator | Principal::Token(_)) => return Ok(known),
+            }
+        }
+        if !self.access.is_required() {
+            return Ok(Principal::Anonymous);
+        }
+        if has_foreign {
+            return Err(Denial::Unknown.into());
+        }
+        let detail = "This node requires a token. Send `Authorization: Bearer TOKEN`, or pass \
+                      `--token-file` to the command line.";
+        Err(HttpError::new(UNAUTHENTICATED, detail).with_reason(MISSING))
+    }
+
+    fn check_anonymous(
+        &self,
+        route: Route,
+        needs: Permission,
+        call: &HttpCall,
+    ) -> Result<(), HttpError> {
+        let (access, headers) = (&self.access, &call.parts.headers);
+        let hosts = access.local.get().and_then(|local| local.hosts.as_deref());
+        browser::check(headers, hosts.filter(|_| !access.is_required()), route.is_change())?;
+        if access.is_in_use() && needs != Permission::Public {
+            let address = Visitor::of(&call.parts).map(Visitor::address);
+            let agent = headers.get(header::USER_AGENT).and_then(|agent| agent.to_str().ok());
+            let tenant = call.tenant().ok().filter(|_| matches!(needs, Permission::Tenant(_)));
+            access.anonymous.note(address, tenant.unwrap_or(""), agent.unwrap_or(""), access.now());
+        }
+        Ok(())
+    }
+
+    /// Authorizes a request and counts it against its tenant's limits.
+    pub(crate) fn admit(
+        &self,
+        route: Route,
+        call: &mut HttpCall,
+    ) -> Result<Option<InFlightPermit>, HttpError> {
+        self.authorize(route, call)?;
+        // A batch is counted once its operations are known.
+        if route == Route::BatchHolds { Ok(None) } else { self.charge(call, 1, route.priority()) }
+    }
+
+    /// Counts operations against the tenant's limits. Keep the permit until they are answered.
+    pub(crate) fn charge(
+        &self,
+        call: &HttpCall,
+        operations: usize,
+        priority: Priority,
+    ) -> Result<Option<InFlightPermit>, HttpError> {
+        let Some(tenant) = &call.clearance.tenant else { return Ok(None) };
+        let operations = u32::try_from(operations.max(1)).expect("a batch is limited");
+        Ok(self.access.admit(tenant, operations, priority)?)
+    }
+
+    /// Records an administrative call, and removes from the response what the caller may not see.
+    pub(crate) async fn conclude(
+        &self,
+        route: Route,
+        call: &HttpCall,
+        response: Response,
+    ) -> Response {
+        if route.is_administrative() {
+            audit::record(&self.access, route, call, &response);
+        }
+        let Clearance { principal, tenant, .. } = &call.clearance;
+        let sees_all = principal.token().is_some_and(|token| token.tenant.is_none());
+        if !sees_all && tenant.as_ref().is_some_and(|tenant| tenant.limits.hide_positions) {
+            return Box::pin(positions::hide(route, response)).await;
+        }
+        response
+    }
+}
+
+fn bearer(value: &HeaderValue) -> Option<&str> {
+    let (scheme, token) = std::str::from_utf8(value.as_bytes()).ok()?.split_once(' ')?;
+    scheme.eq_ignore_ascii_case("bearer").then(|| token.trim_ascii())
+}
+
+/// Refuses a URL with a token before an error message or the audit log can repeat it.
+fn refuse_token_in_url(call: &HttpCall) -> Result<(), HttpError> {
+    let uri = &call.parts.uri;
+    let is_token = |pair: &str| pair.starts_with("access_token=") || pair.starts_with("token=");
+    let in_query = |query: &str| secret::appears_in(query) || query.split('&').any(is_token);
+    if secret::appears_in(uri.path()) || uri.query().is_some_and(in_query) {
+        return Err(HttpError::malformed(
+            "The URL contains a token. Proxies log URLs, so revoke that token by its id, and send \
+             its successor as `Authorization: Bearer TOKEN`.",
+        ));
+    }
+    Ok(())
+}

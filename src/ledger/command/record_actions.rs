@@ -1,0 +1,52 @@
+//! Appends to the audit log. The access revision does not change.
+
+use super::envelope::Enveloped;
+use super::prelude::*;
+use crate::ledger::access::*;
+
+/// Appends actions (shard 0). A retry must carry the same actions: the first identifies them.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct RecordActions(pub Vec<ActionRecord>);
+
+impl Enveloped for RecordActions {
+    const KIND: u16 = 2;
+    type Reply = ();
+}
+
+impl Handler for RecordActions {
+    type Plan = ();
+
+    fn destination(_: &Self) -> Destination<'_> {
+        Destination::Shard(ROSTER_SHARD)
+    }
+
+    fn check(RecordActions(actions): &Self, ledger: &Ledger) -> Checked<()> {
+        if ledger.books.shard != ROSTER_SHARD {
+            return refuse(Refusal::NotOwner);
+        }
+        for action in actions {
+            validate::reference("tenant", action.tenant.as_deref())?;
+            if action.actor.len() > ACTOR_BYTES_MAX
+                || action.call.len().max(action.detail.len()) > ACTION_TEXT_BYTES_MAX
+            {
+                return invalid("action", "is too long");
+            }
+        }
+        if actions.first().is_none_or(|first| ledger.access.actions.iter().any(|old| old == first))
+        {
+            return answer_now(Answer::Noted);
+        }
+        Ok(())
+    }
+
+    fn apply(RecordActions(actions): &Self, (): (), ledger: &mut Ledger) -> Answer {
+        let Ledger { access, books, .. } = ledger;
+        let mut number = access.header.get().actions;
+        for action in actions {
+            number = number.saturating_add(1);
+            access.actions.put(books, action_position(number), action.clone());
+        }
+        access.header.update(books, |header| header.actions = number);
+        Answer::Noted
+    }
+}

@@ -1,0 +1,5 @@
+//! Sets up a node's access control and keeps it up to date.
+
+mod operator_file;
+pub(super) mod setup;
+pub(super) mod tasks;
