@@ -11,7 +11,7 @@ pub(crate) const TOKEN_PREFIX: &str = "hft_";
 const OPERATOR_PREFIX: &str = "hfo_";
 /// The lengths of an operator token, in bytes.
 pub(crate) const OPERATOR_BYTES: std::ops::RangeInclusive<usize> = 32..=128;
-const ID_CHARS: usize = 10;
+pub(crate) const ID_CHARS: usize = 10;
 const SECRET_CHARS: usize = 52;
 /// Crockford's base 32.
 const ALPHABET: &[u8; 32] = b"0123456789abcdefghjkmnpqrstvwxyz";

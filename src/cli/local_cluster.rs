@@ -346,8 +346,8 @@ fn free_listener() -> std::io::Result<TcpListener> {
 fn node_config(ports: &NodePorts, dir: &Path, shards: u16) -> String {
     let data = toml::Value::String(dir.display().to_string());
     format!(
-        "[cluster]\nshards = {shards}\n\n[node]\ndata_dir = {data}\n\n[http]\nlisten = \"{}\"\n\n\
-         [peer]\nlisten = \"{}\"\n",
+        "[cluster]\nshards = {shards}\n\n[node]\ndata_dir = {data}\n\n[http]\nlisten = \"{}\"\n\
+         hosts = \"localhost\"\n\n[peer]\nlisten = \"{}\"\n",
         ports.http, ports.peer
     )
 }

@@ -25,6 +25,7 @@ Use this only if a majority of the nodes is lost permanently: a minority may lac
 writes. Stop all surviving nodes first, and never start a node of the old cluster again.
 Without --to, the command only reports the surviving data. With --to, it writes a new one-node
 cluster with every item paused: start it, audit it, and resume the items one by one.
+All tokens are suspended: use the new node's operator token for `holdfast token resume`.
 
 The command first queries every address that the directories list, and refuses if the old cluster
 has or can form a majority. It cannot distinguish a partitioned node from a lost one: you must.
@@ -114,6 +115,7 @@ impl Recover {
                  2. holdfast audit\n  \
                  3. holdfast item resume ITEM, one by one, when its figures are right\n  \
                  4. add nodes: holdfast serve --join URL --token T on each\n\
+                 Any bearer tokens are suspended until `holdfast token resume ID`.\n\
                  Never start a node of the old cluster {} again.",
                 made.cluster_id, made.node, made.dir, made.dir, left.cluster_id
             ));

@@ -70,6 +70,10 @@ impl TokenVerb {
             TokenVerb::Resume { id } => (id, Method::POST, "/resume", "active"),
         };
         let id = secret::split(given.trim()).map_or(given.trim(), |(id, _)| id);
+        // Other text may be a secret, which must not reach a URL.
+        if id.len() != secret::ID_CHARS {
+            return Err(Failure::Usage("that is not an id from `holdfast token list`".to_owned()));
+        }
         let path = format!("{TOKENS}/{}{tail}", path_segment(id));
         let change = send(&global.client()?, method, &path, None).await?;
         report_change(global.console(), &change, &format!("token {id} is {done}"));
@@ -108,7 +112,7 @@ impl NewToken {
         let sent = client.send_once(Method::POST, TOKENS, Some(&body), client.deadline()).await;
         if let Err(unknown @ CallError::Unknown { .. }) = &sent {
             return Err(Failure::Unavailable(format!(
-                "{unknown}\nIf `holdfast token list` shows the token, revoke it. Then create another"
+                "{unknown}\nIf `holdfast token list` shows the token, revoke it. Then try again"
             )));
         }
         let created = sent?.body;

@@ -10,7 +10,7 @@ use axum::response::Response;
 use axum::routing::{on, post};
 use axum::{Json, Router};
 
-use super::access::guard::Clearance;
+use super::access::guard::{Clearance, refuse_token_in_url};
 use super::health::lifecycle::Lifecycle;
 use super::items::conditions;
 use super::metrics::counters::HttpCounters;
@@ -92,13 +92,14 @@ pub fn router(front: &Arc<Front>) -> Router {
             std::future::ready(failure.into_response(request.uri()))
         })
         .method_not_allowed_fallback(move |request: Request| {
-            no_method.counts.unrouted(405);
             let detail = format!(
                 "`{}` does not support {}. See the Allow header and /openapi.json.",
                 request.uri().path(),
                 request.method()
             );
             let failure = HttpError::new(ProblemKind::MethodNotAllowed, detail);
+            let failure = refuse_token_in_url(request.uri()).err().unwrap_or(failure);
+            no_method.counts.unrouted(failure.problem.status);
             std::future::ready(failure.into_response(request.uri()))
         })
 }

@@ -4,6 +4,8 @@
 #![allow(clippy::wildcard_enum_match_arm)]
 
 #[cfg(test)]
+mod access;
+#[cfg(test)]
 mod batch_placement;
 #[cfg(test)]
 mod cut;

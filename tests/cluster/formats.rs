@@ -9,11 +9,12 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use crate::access::{call, id_of, run};
 use crate::harness::{Fleet, Plan, SOON, holdfast, wait_for};
 use serde_json::{Value, json};
 
 /// The newest schema version of this build.
-const NEWEST: u16 = 4;
+const NEWEST: u16 = 5;
 /// The size of the zero blocks that packing omits, in bytes.
 const BLOCK: usize = 64;
 
@@ -170,7 +171,7 @@ async fn make(name: &str) {
         ask(&fleet, "/admin/v1/cluster/upgrade", &format!("k{next}"), &json!({})).await;
     }
     fleet.put_item("ticket", &json!({"total": 100, "limit_per_buyer": 90})).await;
-    let mut sold = Vec::new();
+    let (mut sold, mut tokens) = (Vec::new(), Vec::new());
     for round in 0..2 {
         let mut holds = Vec::new();
         for n in 0..10 {
@@ -198,6 +199,9 @@ async fn make(name: &str) {
         if version >= 4 {
             add_version_4_records(&fleet, round).await;
         }
+        if version >= 5 {
+            tokens.extend(add_version_5_records(&fleet, round).await);
+        }
         if round == 0 {
             wait_for("a purged log", SOON, async || {
                 let key = format!("more-{:x}", rand::random::<u32>());
@@ -217,6 +221,8 @@ async fn make(name: &str) {
     let data = fleet.data_dir(1);
     let mut told = contents(&data);
     told["sold"] = json!(sold);
+    told["tokens"] = json!(tokens);
+    fs::remove_file(data.join("operator-token")).expect("removed");
     fs::create_dir_all(formats()).expect("a directory");
     fs::write(formats().join(format!("{name}.bin")), pack(&data)).expect("written");
     let text = serde_json::to_string_pretty(&told).expect("JSON") + "\n";
@@ -238,6 +244,31 @@ async fn add_version_4_records(fleet: &Fleet, round: u32) {
     assert_eq!(set.expect("an answer").status, 200);
 }
 
+/// Writes a mode, limits, an active and a revoked token, and their audit records. Returns the
+/// tokens, which are valid only for this sample, with their rights.
+async fn add_version_5_records(fleet: &Fleet, round: u32) -> Vec<Value> {
+    let limits = "--calls-per-second 900 --buyer-attempts-per-minute 30 --holds 7 --hide-positions";
+    run(fleet, &format!("tenant set shop{round} {limits}"));
+    let create = |flags: &str| run(fleet, &format!("token create --name sample {flags}")).stdout;
+    let active = create(&format!("--tenant shop{round} --scope sell"));
+    let revoked = create("--all-tenants --scope operate,backup,configure --days 1");
+    for mode in ["required", "open"] {
+        let set = call(revoked.trim(), "PUT /admin/v1/access").json(json!({ "mode": mode }));
+        set.gets(200, fleet, 1).await;
+    }
+    run(fleet, &format!("token revoke {}", id_of(&revoked)));
+    let mut tokens = Vec::new();
+    for token in [active.trim(), revoked.trim()] {
+        tokens.push(json!({"after_prefix": token[4..], "rights": rights(fleet, token).await}));
+    }
+    tokens
+}
+
+async fn rights(fleet: &Fleet, token: &str) -> Value {
+    let own = call(token, "GET /v1/self").to(fleet, 1).await.body;
+    json!(["reason", "tenant", "scopes", "limits"].map(|name| &own[name]))
+}
+
 /// Returns a version's unpacked directory and its expected contents.
 fn kept(name: &str) -> (tempfile::TempDir, Value) {
     let dir = tempfile::tempdir().expect("a directory");
@@ -254,7 +285,7 @@ async fn data_of_each_version_is_read_to_its_known_contents_and_goes_on_in_this_
     if let Some(name) = std::env::var_os("HOLDFAST_MAKE_FORMATS") {
         make(&name.into_string().expect("a name")).await;
     }
-    for (name, schema) in [("v1", 1), ("v2", 2), ("v3", 3), ("v4", 4)] {
+    for (name, schema) in [("v1", 1), ("v2", 2), ("v3", 3), ("v4", 4), ("v5", 5)] {
         goes_on(name, schema).await;
     }
 }
@@ -262,6 +293,7 @@ async fn data_of_each_version_is_read_to_its_known_contents_and_goes_on_in_this_
 async fn goes_on(name: &str, schema: u16) {
     let (dir, mut told) = kept(name);
     let sold = told.as_object_mut().expect("an object").remove("sold").expect("sold holds");
+    let tokens = told.as_object_mut().expect("an object").remove("tokens").unwrap_or_default();
     let data = dir.path().join("data");
     assert_eq!(contents(&data), told, "{name}");
     let doctor = holdfast(&["doctor", "--json", &data.display().to_string()]);
@@ -285,6 +317,10 @@ async fn goes_on(name: &str, schema: u16) {
         let path = format!("/v1/holds/{}", id.as_str().expect("an id"));
         let hold = fleet.read(1, &path).await;
         assert_eq!(hold.body["state"], "sold", "{hold:?}");
+    }
+    for kept in tokens.as_array().into_iter().flatten() {
+        let token = format!("hft_{}", kept["after_prefix"].as_str().expect("text"));
+        assert_eq!(rights(&fleet, &token).await, kept["rights"], "{name}");
     }
     let audit = fleet.audit("ticket").await;
     assert_eq!(audit.number_of("total"), 110);

@@ -1,5 +1,6 @@
 //! Clusters of real processes on the loopback: races, kills, stops, resizing and upgrades.
 
+mod access;
 #[path = "../dice/mod.rs"]
 mod dice;
 mod drills;

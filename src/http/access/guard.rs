@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::http::{HeaderValue, header};
+use axum::http::{HeaderValue, Uri, header};
 use axum::response::Response;
 
 use super::policy::Permission;
@@ -37,7 +37,7 @@ impl Front {
     pub(crate) fn authorize(&self, route: Route, call: &mut HttpCall) -> Result<(), HttpError> {
         let generation = self.access.generation();
         call.clearance = Clearance { generation, ..Clearance::default() };
-        refuse_token_in_url(call)?;
+        refuse_token_in_url(&call.parts.uri)?;
         // The verbose answer lists log positions, which count all tenants' sales.
         let is_verbose = route == Route::Readyz && call.parts.uri.query().is_some();
         let needs = if is_verbose { Permission::Cluster(Scopes::READ) } else { route.permission() };
@@ -163,8 +163,7 @@ fn bearer(value: &HeaderValue) -> Option<&str> {
 }
 
 /// Refuses a URL with a token before an error message or the audit log can repeat it.
-fn refuse_token_in_url(call: &HttpCall) -> Result<(), HttpError> {
-    let uri = &call.parts.uri;
+pub(crate) fn refuse_token_in_url(uri: &Uri) -> Result<(), HttpError> {
     let is_token = |pair: &str| pair.starts_with("access_token=") || pair.starts_with("token=");
     let in_query = |query: &str| secret::appears_in(query) || query.split('&').any(is_token);
     if secret::appears_in(uri.path()) || uri.query().is_some_and(in_query) {

@@ -79,7 +79,10 @@ async fn execute(
     is_plain: bool,
     deadline: Instant,
 ) -> HandlerResult {
-    let is_finish = |operation: &ParsedOperation| matches!(operation, ParsedOperation::Other(action, _) if *action != HoldAction::Return);
+    let is_finish = |operation: &ParsedOperation| match operation {
+        ParsedOperation::Other(action, _) => *action != HoldAction::Return,
+        ParsedOperation::Place | ParsedOperation::Invalid(_) => false,
+    };
     let priority = if parsed.iter().all(is_finish) { Priority::Urgent } else { Priority::Ordinary };
     let _in_flight = front.charge(call, parsed.len(), priority)?;
     let places = packer.finish();

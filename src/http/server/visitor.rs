@@ -26,6 +26,9 @@ pub(super) struct Visitors {
     unauthenticated: Mutex<BTreeMap<u64, Arc<Notify>>>,
 }
 
+// Keeps the public `Connections` unwind-safe. No update here can be left half done.
+impl std::panic::RefUnwindSafe for Visitors {}
+
 /// The client of one connection.
 #[derive(Debug)]
 pub(crate) struct Visitor {

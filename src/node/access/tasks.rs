@@ -57,7 +57,7 @@ fn calibrate(controller: &NodeController, live: &RunningNode) {
     let mut offsets: Vec<i64> = others.chain([0]).collect();
     offsets.sort_unstable();
     // Of two middle clocks, the one nearer to this node's counts.
-    let median = 0.clamp(offsets[(offsets.len() - 1) / 2], offsets[offsets.len() / 2]);
+    let median = 0_i64.clamp(offsets[(offsets.len() - 1) / 2], offsets[offsets.len() / 2]);
     let now = UnixMs(controller.parts.clock.now().0.saturating_add_signed(median));
     let share = controller.config.batch.queue_max / 2 / live.service.router.members().len().max(1);
     controller.access.calibrate(now, u32::try_from(share).unwrap_or(u32::MAX));

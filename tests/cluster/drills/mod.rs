@@ -1,5 +1,6 @@
 //! Tests that take long or check the timers of a node. `make test-long` runs them.
 
+mod access;
 mod certificates;
 mod clients;
 mod clock;

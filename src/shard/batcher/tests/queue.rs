@@ -1,7 +1,8 @@
 //! Tests queueing, parking, shedding and the size of entries.
 
 use super::*;
-use crate::ledger::Commands;
+use crate::ledger::envelope::Enveloped;
+use crate::ledger::{Commands, SchemaVersion, SetAccess};
 
 #[test]
 fn only_units_in_flight_in_the_way_park_a_question_until_they_are_decided() {
@@ -197,5 +198,19 @@ fn memory_refuses_nothing_when_a_deadline_has_passed_that_it_does_not_know_of() 
         let later = harness.take(place("c", 1)).await;
         harness.commit().await;
         held(one(later).await);
+    });
+}
+
+#[test]
+fn envelope_is_not_queued_before_its_schema_version_is_active() {
+    run(async {
+        let mut harness = Harness::open(limits(), 1).await;
+        let envelope = SetAccess::Found.wrap().expect("small");
+        harness.handle.write_as(SchemaVersion(4));
+        let early = one(harness.take(envelope.clone()).await).await;
+        assert!(matches!(early, Outcome::NotServing(_)) && harness.is_idle(), "{early:?}");
+        harness.handle.write_as(SchemaVersion::ENVELOPES);
+        let _answers = harness.take(envelope).await;
+        assert_eq!(harness.queued(), 1);
     });
 }
