@@ -206,6 +206,11 @@ fn long_faults_fill_the_queue_of_the_log() {
 }
 
 #[test]
+fn revoked_token_changes_nothing_after_ten_seconds() {
+    play_seeds("revocation", 6);
+}
+
+#[test]
 fn late_and_reordered_messages_break_no_law() {
     play_seeds("slow-links", 6);
 }

@@ -22,13 +22,15 @@ pub(crate) struct Ask {
     pub(crate) body: Option<serde_json::Value>,
     /// The revision to send in `If-Match`.
     pub(crate) if_match: Option<u64>,
+    /// The bearer token.
+    pub(crate) token: Option<String>,
     pub(crate) deadline_ms: u64,
 }
 
 impl Ask {
     pub(crate) fn new(method: &'static str, path: impl Into<String>) -> Ask {
         let path = path.into();
-        Ask { method, path, key: None, body: None, if_match: None, deadline_ms: 2_000 }
+        Ask { method, path, key: None, body: None, if_match: None, token: None, deadline_ms: 2_000 }
     }
 
     pub(crate) fn get(path: impl Into<String>) -> Ask {
@@ -218,6 +220,10 @@ impl Ask {
         };
         let builder = match self.if_match {
             Some(revision) => builder.header("if-match", format!("\"{revision}\"")),
+            None => builder,
+        };
+        let builder = match &self.token {
+            Some(token) => builder.header("authorization", format!("Bearer {token}")),
             None => builder,
         };
         let body = self.body.as_ref().map(|body| body.to_string());

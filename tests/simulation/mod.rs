@@ -22,6 +22,7 @@ pub(crate) mod operators;
 pub(crate) mod plan;
 pub(crate) mod recreation;
 pub(crate) mod retention;
+pub(crate) mod revocation;
 pub(crate) mod scale;
 pub(crate) mod shrink;
 pub(crate) mod slow_links;

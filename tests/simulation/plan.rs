@@ -361,10 +361,10 @@ impl Plan {
     }
 }
 
-/// Half of the seeds begin at the newest schema version; operators upgrade the others.
+/// Half of the seeds begin with the newest rules of stock; operators upgrade the others.
 fn first_schema(seed: u64) -> u16 {
     let newest = SchemaVersion::NEWEST.0;
-    [1, newest - 1, newest, newest][(seed / 4 % 4) as usize]
+    [1, 3, newest - 1, newest][(seed / 4 % 4) as usize]
 }
 
 fn calm_wire() -> SimDefaults {
