@@ -164,9 +164,7 @@ fn bearer(value: &HeaderValue) -> Option<&str> {
 
 /// Refuses a URL with a token before an error message or the audit log can repeat it.
 pub(crate) fn refuse_token_in_url(uri: &Uri) -> Result<(), HttpError> {
-    let is_token = |pair: &str| pair.starts_with("access_token=") || pair.starts_with("token=");
-    let in_query = |query: &str| secret::appears_in(query) || query.split('&').any(is_token);
-    if secret::appears_in(uri.path()) || uri.query().is_some_and(in_query) {
+    if secret::appears_in(uri.path()) || uri.query().is_some_and(secret::appears_in) {
         return Err(HttpError::malformed(
             "The URL contains a token. Proxies log URLs, so revoke that token by its id, and send \
              its successor as `Authorization: Bearer TOKEN`.",

@@ -11,6 +11,7 @@ use crate::api::ProblemKind as K;
 use crate::http::access::bodies::*;
 use crate::http::access::policy::Permission;
 use crate::http::access::problems::{FORBIDDEN, TOO_MANY_REQUESTS, UNAUTHENTICATED, UNKNOWN_HOST};
+use crate::http::problem::catalog::TLS_REQUIRED;
 use crate::http::route::Route;
 
 /// The name of the security scheme.
@@ -36,7 +37,7 @@ pub(super) fn requirements(route: Route) -> Vec<SecurityRequirement> {
 
 /// Returns a route's description with the problems of access control.
 pub(super) fn guarded(route: Route) -> RouteDoc {
-    let doc = route.doc().or(&[FORBIDDEN, UNKNOWN_HOST]);
+    let doc = route.doc().or(&[FORBIDDEN, TLS_REQUIRED, UNKNOWN_HOST]);
     match route.permission() {
         Permission::Public if route == Route::Readyz => doc.or(&[UNAUTHENTICATED]),
         Permission::Public => doc,
