@@ -151,9 +151,8 @@ impl NodeController {
         release_ballast_for_start(&config, &parts);
         let access = AccessControl::new(parts.clock.clone(), Arc::clone(&parts.random));
         let mark = files::ACCESS.read(parts.disk.as_ref(), &dir);
-        access.reset(
-            mark.map_err(|error| NodeError::io("the access mode", error))?.unwrap_or_default(),
-        );
+        let what = "reading the access mode (copy the file `access` from another node)";
+        access.reset(mark.map_err(|error| NodeError::io(what, error))?.unwrap_or_default());
         let controller = Arc::new(NodeController {
             access,
             config,

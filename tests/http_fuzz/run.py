@@ -267,6 +267,8 @@ def main():
         faults = [f"node {at} ended" for at in ended]
         faults += members_are_left(cluster)
         cluster.wait_ready(60)
+        # The fuzzer may have given this tenant a rate limit.
+        call(f"{cluster.urls[0]}/admin/v1/tenants/default", "PUT", {})
         unbalanced, items = books_balance(cluster)
         faults += unbalanced + invariants(cluster)
         for fault in faults:
