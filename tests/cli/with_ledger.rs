@@ -11,10 +11,9 @@ use holdfast::ledger::{
     BatchOf, CommandOf, CommitPoint, LeaderId, Ledger, LogIndex, NodeId, SchemaVersion, Settings,
     ShardId, UnixMs,
 };
-use holdfast::shard::{
-    Adopt, Adopted, Desk, MemberSpec, NodeStatus, Outcome, Question, Reply, Request, SchemaStatus,
-    ShardStatus,
-};
+use holdfast::routing::MemberSpec;
+use holdfast::service::{Adopt, Adopted, NodeApi, NodeStatus, SchemaStatus};
+use holdfast::shard::{Outcome, Question, Reply, Request, ShardStatus};
 use serde_json::Value;
 
 /// 2026-05-01T09:30:00Z
@@ -40,7 +39,7 @@ impl LedgerDesk {
     }
 }
 
-impl Desk for LedgerDesk {
+impl NodeApi for LedgerDesk {
     fn ask(&self, request: Request) -> BoxFuture<'static, Reply> {
         Box::pin(std::future::ready(self.reply(request)))
     }

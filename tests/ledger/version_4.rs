@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use holdfast::ledger::{
-    Answer, Change, Command, Commands, Confirm, Delete, EntryBudget, Extend, Foreseen, Ledger,
-    LogIndex, Place, PlaceRef, QUANTITY_MAX, Refusal, RegionOrdinal, Return, SchemaVersion,
+    Answer, Change, Command, Commands, Confirm, Delete, EntryBudget, Extend, Ledger, LogIndex,
+    Place, PlaceRef, Precheck, QUANTITY_MAX, Refusal, RegionOrdinal, Return, SchemaVersion,
     ShardId, Turn, UnixMs,
 };
 
@@ -30,8 +30,8 @@ fn decide(log: &mut Log, command: Command) -> Answer {
     let foreseen = log.ledger.foresee(&command);
     let answer = log.one(command);
     match foreseen {
-        Foreseen::Answer(foreseen) => assert_eq!(foreseen, answer),
-        Foreseen::Admit(_) => assert!(!matches!(answer, Answer::Refused(_)), "{answer:?}"),
+        Precheck::Answer(foreseen) => assert_eq!(foreseen, answer),
+        Precheck::Admit(_) => assert!(!matches!(answer, Answer::Refused(_)), "{answer:?}"),
     }
     answer
 }

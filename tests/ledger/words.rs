@@ -4,8 +4,8 @@
 //! hold's last change, and the bits of a hold's id.
 
 use holdfast::ledger::{
-    Answer, Audit, Availability, BucketAudit, Configure, CopyState, Demand, Duty, Foreseen, Found,
-    HoldId, HoldState, HoldView, ItemView, Levels, Mode, Receipt, Refusal, SoldOutItem, UnixMs,
+    Answer, Audit, Availability, BucketAudit, Configure, CopyState, Demand, Duty, Found, HoldId,
+    HoldState, HoldView, ItemView, Levels, Mode, Precheck, Receipt, Refusal, SoldOutItem, UnixMs,
 };
 
 /// Maps a hold's id to its name in the script.
@@ -278,10 +278,10 @@ fn audit_line(audit: &Audit, b: &BucketAudit) -> String {
 }
 
 /// Returns what was foreseen as a script writes it.
-pub(crate) fn foreseen(foreseen: &Foreseen, name: Naming) -> String {
+pub(crate) fn foreseen(foreseen: &Precheck, name: Naming) -> String {
     match foreseen {
-        Foreseen::Answer(known) => format!("answer {}", answer(known, name)),
-        Foreseen::Admit(Demand { bucket, quantity, free, buyer }) => {
+        Precheck::Answer(known) => format!("answer {}", answer(known, name)),
+        Precheck::Admit(Demand { bucket, quantity, free, buyer }) => {
             let mut text = format!("admit takes={quantity}");
             if bucket.is_some() {
                 text += &format!(" free={free}");

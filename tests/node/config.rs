@@ -4,7 +4,7 @@
 
 use std::path::Path;
 
-use holdfast::config::{Config, ConfigError, Fault, LogFormat, LogLevel, Origin};
+use holdfast::config::{Config, ConfigError, ConfigFault, ConfigSource, LogFormat, LogLevel};
 
 type Pairs = Vec<(String, String)>;
 
@@ -158,7 +158,8 @@ fn a_value_at_each_bound_is_taken_and_one_beyond_is_refused() {
         // A value at its bound can be refused only by a rule between keys.
         for inside in [min, max] {
             if let Err(error) = from_flags(&[(path.as_str(), &inside.to_string())]) {
-                let own = error.faults.iter().any(|f| !matches!(f, Fault::Contradiction { .. }));
+                let own =
+                    error.faults.iter().any(|f| !matches!(f, ConfigFault::Contradiction { .. }));
                 assert!(!own, "{path} = {inside}: {error}");
             }
         }
@@ -284,7 +285,7 @@ fn all_faults_are_told_at_once_with_their_origin() {
     )
     .expect_err("it has four faults");
     assert_eq!(error.faults.len(), 4, "{error}");
-    for origin in [Origin::File, Origin::Environment, Origin::Flag] {
+    for origin in [ConfigSource::File, ConfigSource::Environment, ConfigSource::Flag] {
         assert!(error.to_string().contains(&origin.to_string()), "{error}");
     }
 }

@@ -21,16 +21,17 @@ use holdfast::ledger::{
     Answer, Command, Define, Definition, Found, HoldId, HoldRules, HoldState, HoldView, ItemName,
     Place, Query,
 };
-use holdfast::node::{Counter, Office};
+use holdfast::node::{NodeController, NodeHandle};
 use holdfast::runtime::timeout;
-use holdfast::shard::{Consistency, Desk, Hop, NodeStatus, Outcome, Question, Request, Role};
-use holdfast::storage::{Disk, Fault, RealDisk, SimDisk};
+use holdfast::service::{NodeApi, NodeStatus};
+use holdfast::shard::{Consistency, Hop, Outcome, Question, Request, Role};
+use holdfast::storage::{Disk, DiskFault, RealDisk, SimDisk};
 use tempfile::TempDir;
 
 const EXITS_WITHIN: Duration = Duration::from_secs(60);
 
 struct TestNode {
-    desk: Counter,
+    desk: NodeHandle,
     /// Its wall clock minus the machine's, in ms.
     clock: Arc<AtomicI64>,
     disk: SimDisk,
@@ -67,8 +68,8 @@ impl Plan {
             config.raft.pause_after_ms = 1_000;
             (self.tune)(&mut config);
             config.validate().expect("a valid configuration");
-            let office = Office::open(config, parts, spawner()).await.expect("it opens");
-            let desk = Counter(office);
+            let office = NodeController::open(config, parts, spawner()).await.expect("it opens");
+            let desk = NodeHandle(office);
             members.push(adopt(&desk, "c0", node).await);
             nodes.push(TestNode { desk, clock, disk });
             dirs.push(dir);
@@ -326,7 +327,7 @@ async fn a_failed_sync_ends_the_nodes_part_and_loses_nothing_that_was_acknowledg
     for key in 0..20 {
         granted.push(cluster.place(leader, &format!("before {key}"), 600_000).await.id);
     }
-    cluster.nodes[leader].disk.fail_sync(1, Fault::Io);
+    cluster.nodes[leader].disk.fail_sync(1, DiskFault::Io);
     let other = (leader + 1) % 3;
     let mut key = 0;
     let why = eventually("the end of its part", async || {
@@ -357,8 +358,8 @@ async fn node_that_cannot_open_its_shards_at_init_asks_the_process_to_exit() {
     let dir = TempDir::new().expect("a directory");
     let mut parts = parts(Arc::new(RealDisk), &Arc::default());
     parts.pages = Arc::new(|_, _| Err(std::io::Error::other("no pages")));
-    let office = Office::open(Config::for_test(dir.path()), parts, spawner()).await;
-    let desk = Counter(office.expect("an empty node opens"));
+    let office = NodeController::open(Config::for_test(dir.path()), parts, spawner()).await;
+    let desk = NodeHandle(office.expect("an empty node opens"));
     let members = vec![adopt(&desk, "c0", 1).await];
     desk.begin(members).await.expect_err("its shard does not open");
     let end = timeout(EXITS_WITHIN, desk.0.failed()).await.expect("the process is asked to exit");

@@ -8,8 +8,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use holdfast::ledger::{NodeId, ShardId};
 use holdfast::peer::{
-    Address, Conversation, HELLO_VERSION, Hello, Lane, LaneBytes, Link, Listener, LocalIdentity,
-    Network, Opened, PeerError, PeerId, PeerLimits, ReplyTo, Service, Spawner,
+    AcceptedConnection, Address, ConnectionHandler, Conversation, HELLO_VERSION, Hello, Lane,
+    LaneBytes, Link, Listener, LocalIdentity, Network, PeerError, PeerId, PeerLimits, ReplyTo,
+    Spawner,
 };
 use holdfast::runtime::{Instant, now};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -55,13 +56,13 @@ struct BenchTalk {
     closed: mpsc::UnboundedSender<()>,
 }
 
-impl Service for Bench {
-    fn open(&self, hello: &Hello) -> Result<Opened, String> {
+impl ConnectionHandler for Bench {
+    fn open(&self, hello: &Hello) -> Result<AcceptedConnection, String> {
         if hello.from != self.member {
             return Err(format!("{} is no member", hello.from));
         }
         let talk = BenchTalk { seen: self.seen.clone(), closed: self.closed.clone() };
-        Ok(Opened { conversation: Box::new(talk), spawner: Arc::clone(&self.spawner) })
+        Ok(AcceptedConnection { conversation: Box::new(talk), spawner: Arc::clone(&self.spawner) })
     }
 }
 

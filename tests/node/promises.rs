@@ -8,17 +8,18 @@ use std::sync::atomic::AtomicI64;
 
 use crate::node_parts::{adopt, eventually, free_address, parts, spawner};
 use holdfast::config::Config;
-use holdfast::node::{Counter, Office};
-use holdfast::shard::{Desk, Role};
+use holdfast::node::{NodeController, NodeHandle};
+use holdfast::service::NodeApi;
+use holdfast::shard::Role;
 use holdfast::storage::RealDisk;
 use tempfile::TempDir;
 
-async fn open(config: &Config) -> Counter {
+async fn open(config: &Config) -> NodeHandle {
     let parts = parts(Arc::new(RealDisk), &Arc::new(AtomicI64::new(0)));
-    Counter(Office::open(config.clone(), parts, spawner()).await.expect("it opens"))
+    NodeHandle(NodeController::open(config.clone(), parts, spawner()).await.expect("it opens"))
 }
 
-async fn leads(node: &Counter) {
+async fn leads(node: &NodeHandle) {
     eventually("leadership", async || {
         (node.status().shards.first()?.role == Role::Leader).then_some(())
     })

@@ -13,9 +13,11 @@ use std::time::{Duration, Instant};
 use crate::node_parts::{adopt, eventually, free_address, offer, parts, spawner};
 use holdfast::config::Config;
 use holdfast::ledger::{Command, Define, Definition, HoldRules, ItemName, NodeId, ShardId};
-use holdfast::node::{Counter, Office};
+use holdfast::node::{NodeController, NodeHandle};
 use holdfast::peer::{Address, Lane, LocalIdentity, Network, PeerId, PeerLimits};
-use holdfast::shard::{Consistency, Desk, Hop, MemberSpec, Outcome, Question, Request};
+use holdfast::routing::MemberSpec;
+use holdfast::service::NodeApi;
+use holdfast::shard::{Consistency, Hop, Outcome, Question, Request};
 use holdfast::storage::RealDisk;
 use tempfile::TempDir;
 
@@ -41,13 +43,13 @@ impl Place {
         self.dir.path().join(name)
     }
 
-    async fn try_open(&self) -> Result<Counter, String> {
+    async fn try_open(&self) -> Result<NodeHandle, String> {
         let parts = parts(Arc::new(RealDisk), &Arc::new(AtomicI64::new(0)));
-        let opened = Office::open(self.config.clone(), parts, spawner()).await;
-        opened.map(Counter).map_err(|error| error.to_string())
+        let opened = NodeController::open(self.config.clone(), parts, spawner()).await;
+        opened.map(NodeHandle).map_err(|error| error.to_string())
     }
 
-    async fn open(&self) -> Counter {
+    async fn open(&self) -> NodeHandle {
         self.try_open().await.expect("it opens")
     }
 
@@ -107,7 +109,7 @@ impl Place {
 }
 
 /// Defines an item, retrying until it is answered.
-async fn define(desk: &Counter, item: &str) {
+async fn define(desk: &NodeHandle, item: &str) {
     let definition = Definition {
         rules: HoldRules { ttl_ms: 600_000, ..HoldRules::default() },
         limit_per_buyer: None,

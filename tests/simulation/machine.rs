@@ -11,13 +11,13 @@ use holdfast::clock::WallClock;
 use holdfast::config::Config;
 use holdfast::http::{self, Front};
 use holdfast::ledger::{NodeId, Turn};
-use holdfast::node::{Counter, NodeError, Office, Parts};
+use holdfast::node::{NodeController, NodeError, NodeHandle, Parts};
 use holdfast::peer::{Network, PeerLimits, Spawner};
 use holdfast::runtime;
 use holdfast::runtime::life::{self, Life};
 use holdfast::shard::Role;
 use holdfast::storage::pages::sim_store::{SimDamage, SimPages};
-use holdfast::storage::{LogError, PageDesk, SimDisk};
+use holdfast::storage::{LogError, PageWorker, SimDisk};
 use parking_lot::Mutex;
 use rand::Rng as _;
 use tokio::sync::oneshot;
@@ -73,7 +73,7 @@ pub(super) struct NodeNow {
     /// The number of starts.
     number: u64,
     pub(super) life: Option<Life>,
-    pub(super) open: Option<(Arc<Office>, axum::Router)>,
+    pub(super) open: Option<(Arc<NodeController>, axum::Router)>,
     /// The node is not restarted automatically.
     kept_down: bool,
     /// A bit on the disk was flipped, so the node may refuse to start.
@@ -115,7 +115,7 @@ impl World {
         Parts {
             disk: machine.disk.mount(),
             pages: Arc::new(move |shard, _| Ok(Arc::new(pages[usize::from(shard.0)].clone()))),
-            desk: PageDesk::seeded(self.plan.seed ^ machine.id << 16 ^ number),
+            desk: PageWorker::seeded(self.plan.seed ^ machine.id << 16 ^ number),
             network: Arc::new(move |local| Network::sim(&wire, local, PeerLimits::default())),
             clock: WallClock::with_offset(Arc::clone(&machine.offset_ms)),
             place: Arc::new(|_| Ok(here())),
@@ -152,7 +152,7 @@ impl World {
         let (config, parts) = (self.config(machine), self.parts(machine, number));
         let (done, opened) = oneshot::channel();
         drop(life.spawn(async move {
-            done.send(Office::open(config, parts, here()).await).ok();
+            done.send(NodeController::open(config, parts, here()).await).ok();
         }));
         // The node was killed while it opened, and another start will follow.
         let Ok(opened) = opened.await else { return true };
@@ -160,7 +160,7 @@ impl World {
             Ok(office) => {
                 self.trace.say_of(machine.id, format!("is open (life {number})"));
                 let front =
-                    Front::new(Arc::new(Counter(Arc::clone(&office))), http::Limits::default());
+                    Front::new(Arc::new(NodeHandle(Arc::clone(&office))), http::Limits::default());
                 let mut node = machine.node.lock();
                 (node.open, node.failures) = (Some((office, http::router(&front))), 0);
                 drop(node);
@@ -437,13 +437,13 @@ impl World {
     }
 
     /// Returns a node's status, if the node is open.
-    pub(crate) fn status(&self, at: usize) -> Option<holdfast::shard::NodeStatus> {
-        use holdfast::shard::Desk as _;
+    pub(crate) fn status(&self, at: usize) -> Option<holdfast::service::NodeStatus> {
+        use holdfast::service::NodeApi as _;
         let office = {
             let node = self.machines[at].node.lock();
             node.open.as_ref().map(|(office, _)| Arc::clone(office))?
         };
-        Some(Counter(office).status())
+        Some(NodeHandle(office).status())
     }
 
     /// Returns the number of shards that a node believes it leads.

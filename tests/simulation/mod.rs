@@ -37,7 +37,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use holdfast::raft::bear_witness;
+use holdfast::raft::set_apply_observer;
 use holdfast::runtime::{self, Rt, life};
 use openraft_rt::AsyncRuntime as _;
 use parking_lot::Mutex;
@@ -80,7 +80,7 @@ where
     let played = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
         runtime.block_on(async {
             let world = World::new(plan, cut.clone(), trace);
-            bear_witness(Some(world.witness()));
+            set_apply_observer(Some(world.witness()));
             let books = Arc::new(Mutex::new(Books::of(&world.plan)));
             let stop = Arc::new(AtomicBool::new(false));
             let faults = Box::pin(faults(Arc::clone(&world), Arc::clone(&stop)));
@@ -96,7 +96,7 @@ where
             Verdict::of(&world)
         })
     }));
-    bear_witness(None);
+    set_apply_observer(None);
     life::unrest(0, 0);
     drop(runtime);
     played.unwrap_or_else(|panic| {

@@ -8,8 +8,8 @@ use std::time::Duration;
 use holdfast::ledger::NodeId;
 use holdfast::peer::SimDefaults;
 use holdfast::runtime::{self, life};
-use holdfast::shard::LogStatus;
-use holdfast::storage::Fault;
+use holdfast::service::LogStatus;
+use holdfast::storage::DiskFault;
 
 use super::plan::{FaultPlan, Kind, NODES};
 use super::world::World;
@@ -262,8 +262,8 @@ impl Inflicted {
                     if hard < 500 { io::ErrorKind::StorageFull } else { io::ErrorKind::Other };
                 machine.pages.iter().for_each(|pages| pages.fail_after(calls, kind));
             }
-            _ if hard < 500 => disk.fail_sync(1 + hard % 3, Fault::Io),
-            _ => disk.fail_write(1 + hard % 3, Fault::Io),
+            _ if hard < 500 => disk.fail_sync(1 + hard % 3, DiskFault::Io),
+            _ => disk.fail_write(1 + hard % 3, DiskFault::Io),
         }
         runtime::sleep(self.plan.length).await;
         let log = self.world.status(at).map(|status| status.log);

@@ -10,8 +10,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use holdfast::ledger::{NodeId, ShardId};
 use holdfast::peer::{
-    Address, Conversation, Hello, Lane, Link, Listener, LocalIdentity, Network, Opened, PeerError,
-    PeerId, PeerLimits, ReplyTo, Service, SimDefaults, SimNetwork, Spawner,
+    AcceptedConnection, Address, ConnectionHandler, Conversation, Hello, Lane, Link, Listener,
+    LocalIdentity, Network, PeerError, PeerId, PeerLimits, ReplyTo, SimDefaults, SimNetwork,
+    Spawner,
 };
 use holdfast::runtime::{self, Instant, Rt, now};
 use openraft_rt::AsyncRuntime;
@@ -68,14 +69,14 @@ struct BenchTalk {
     held: mpsc::UnboundedSender<(Bytes, ReplyTo)>,
 }
 
-impl Service for Bench {
-    fn open(&self, hello: &Hello) -> Result<Opened, String> {
+impl ConnectionHandler for Bench {
+    fn open(&self, hello: &Hello) -> Result<AcceptedConnection, String> {
         if hello.from != peer_id(hello.from.node.0) {
             return Err(format!("{} is no member", hello.from));
         }
         let spawner: Spawner = Arc::new(|future| drop(runtime::spawn(future)));
         let talk = BenchTalk { journal: Arc::clone(&self.journal), held: self.held.clone() };
-        Ok(Opened { conversation: Box::new(talk), spawner })
+        Ok(AcceptedConnection { conversation: Box::new(talk), spawner })
     }
 }
 

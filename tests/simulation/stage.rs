@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use holdfast::api::{Hold, HoldState};
 use holdfast::ledger::NodeId;
-use holdfast::raft::bear_witness;
+use holdfast::raft::set_apply_observer;
 use holdfast::runtime::{self, Instant, Rt, life, now};
 use openraft_rt::AsyncRuntime as _;
 use parking_lot::Mutex;
@@ -98,7 +98,7 @@ where
     let mut runtime = Rt::with_seed(seed);
     let verdict = runtime.block_on(async {
         let world = World::new(plan, Cut::default(), trace);
-        bear_witness(Some(world.witness()));
+        set_apply_observer(Some(world.witness()));
         let played = async {
             finale::found(&world).await?;
             // Waits for spread stock to reach its buckets.
@@ -117,7 +117,7 @@ where
         world.end();
         Verdict::of(&world)
     });
-    bear_witness(None);
+    set_apply_observer(None);
     life::unrest(0, 0);
     verdict
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 
 use holdfast::peer::SimNetwork;
-use holdfast::raft::Witness;
+use holdfast::raft::ApplyObserver;
 use holdfast::runtime::life::Life;
 use parking_lot::Mutex;
 use rand::RngExt as _;
@@ -78,7 +78,7 @@ impl World {
     }
 
     /// Returns the callback that checks every entry that any replica applies.
-    pub(crate) fn witness(self: &Arc<World>) -> Witness {
+    pub(crate) fn witness(self: &Arc<World>) -> ApplyObserver {
         let world = Arc::downgrade(self);
         Rc::new(move |shard, position, ledger| {
             let Some(world) = world.upgrade() else { return };

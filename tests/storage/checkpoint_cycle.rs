@@ -8,7 +8,7 @@ use crate::checkpoint_site::{
     self, Book, Dice, Pages, Site, at, digest, key, position, run, settings, start,
 };
 use holdfast::ledger::{PageKey, ShardId, Turn};
-use holdfast::storage::checkpoint::{CheckpointError, Origin, Place};
+use holdfast::storage::checkpoint::{CheckpointError, CheckpointOrigin, DatabaseState};
 use holdfast::storage::pages::{PAGE_BYTES_MAX, STEP_PAGES_MAX};
 
 macro_rules! on_both {
@@ -79,12 +79,12 @@ async fn a_crash_in_the_middle_keeps_the_other_database(site: Site) {
             writer.write(vec![change]).await.expect("writes");
         }
         drop(writer);
-        assert!(matches!(checkpoints.place(turn), Place::Damaged(_)), "at once");
+        assert!(matches!(checkpoints.place(turn), DatabaseState::Damaged(_)), "at once");
         assert_eq!(checkpoints.next_turn(), (turn, true), "and must be written whole");
         assert_eq!(checkpoints.purge_limit(), None);
         drop(checkpoints);
         let checkpoints = site.open().await;
-        assert!(!matches!(checkpoints.place(turn), Place::Good(_)), "also after a restart");
+        assert!(!matches!(checkpoints.place(turn), DatabaseState::Good(_)), "also after a restart");
         let (_, header, pages) = start(&checkpoints).await.expect("the other is good");
         assert_eq!((pages, header.state.clone()), (kept.pages.clone(), kept.state()));
         book = kept;
@@ -97,7 +97,7 @@ async fn position_and_pages_are_one_unit_c16(site: Site) {
     for round in 0..10 {
         let checkpoints = site.open().await;
         for turn in [Turn::A, Turn::B] {
-            if let Place::Good(header) = checkpoints.place(turn) {
+            if let DatabaseState::Good(header) = checkpoints.place(turn) {
                 let (_, pages) = checkpoints.load(turn).await.expect("loads");
                 let index = header.state.position.expect("has one").index.0;
                 let pages: Pages = pages.into_iter().collect();
@@ -237,9 +237,9 @@ async fn a_database_of_another_cluster_shard_or_settings_stops_the_start(site: S
     let mut other = settings();
     other.slots += 1;
     for origin in [
-        Origin::new([2; 16], &settings(), ShardId(2)),
-        Origin::new([1; 16], &settings(), ShardId(3)),
-        Origin::new([1; 16], &other, ShardId(2)),
+        CheckpointOrigin::new([2; 16], &settings(), ShardId(2)),
+        CheckpointOrigin::new([1; 16], &settings(), ShardId(3)),
+        CheckpointOrigin::new([1; 16], &other, ShardId(2)),
     ] {
         let refused = site.try_open(origin).await.expect_err("not ours");
         assert!(matches!(refused, CheckpointError::Foreign { .. }), "{refused}");
@@ -335,7 +335,7 @@ async fn a_received_checkpoint_must_be_in_order_whole_and_ours(site: Site) {
     }
     let refused = receiver.finish(&sent).await.expect_err("one page is missing");
     assert!(matches!(refused, CheckpointError::Refused(_)), "{refused}");
-    assert_eq!(checkpoints.place(Turn::B), Place::Empty);
+    assert_eq!(checkpoints.place(Turn::B), DatabaseState::Empty);
     let mut foreign = (*sent).clone();
     foreign.origin.cluster = [9; 16];
     let mut receiver = checkpoints.begin_receive().await.expect("begins");
@@ -363,14 +363,14 @@ async fn a_receive_that_is_given_up_leaves_its_place_empty_c12(site: Site) {
             receiver.write(vec![(key(number), vec![1])]).await.expect("writes");
         }
         drop(receiver);
-        assert_eq!(checkpoints.place(Turn::B), Place::Empty);
+        assert_eq!(checkpoints.place(Turn::B), DatabaseState::Empty);
         assert_eq!(checkpoints.next_turn(), (Turn::B, true));
     }
     let again = site.open().await;
     book.checkpoint(&checkpoints).await;
     drop(again);
     let reopened = site.open().await;
-    assert!(matches!(reopened.place(Turn::B), Place::Good(_)));
+    assert!(matches!(reopened.place(Turn::B), DatabaseState::Good(_)));
 }
 
 async fn a_receive_that_a_crash_cut_is_not_there_after_the_restart_c12(site: Site) {
@@ -383,7 +383,7 @@ async fn a_receive_that_a_crash_cut_is_not_there_after_the_restart_c12(site: Sit
     // Simulate a crash: no destructor runs.
     std::mem::forget(receiver);
     let checkpoints = site.open().await;
-    assert!(!matches!(checkpoints.place(Turn::B), Place::Good(_)));
+    assert!(!matches!(checkpoints.place(Turn::B), DatabaseState::Good(_)));
     let mut receiver = checkpoints.begin_receive().await.expect("begins anew");
     assert_eq!(receiver.last(), None);
     receiver.write(vec![(key(1), vec![5; 100])]).await.expect("from the start");
@@ -405,7 +405,7 @@ async fn a_database_marked_damaged_is_never_used_again(site: Site) {
     assert!(checkpoints.verify(Turn::B).await.is_err());
     checkpoints.verify(Turn::A).await.expect("is whole");
     let checkpoints = site.open().await;
-    assert!(matches!(checkpoints.place(Turn::B), Place::Damaged(_)));
+    assert!(matches!(checkpoints.place(Turn::B), DatabaseState::Damaged(_)));
     assert_eq!(checkpoints.candidates().len(), 1);
     assert_eq!(checkpoints.next_turn(), (Turn::B, true));
     let header = book.checkpoint(&checkpoints).await;

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use crate::checkpoint_site::{self, Book, Dice, Pages, Site, run, start};
 use holdfast::ledger::Turn;
-use holdfast::storage::checkpoint::{CheckpointHeader, Place};
+use holdfast::storage::checkpoint::{CheckpointHeader, DatabaseState};
 use holdfast::storage::pages::seal::Seal;
 
 /// Two good databases: A at an older index, B the current one.
@@ -108,7 +108,7 @@ fn any_cut_of_any_file_costs_that_database_and_names_the_file_s07() {
             for keep in [0, 1, length / 2, length.saturating_sub(1_024), length - 1] {
                 fs::write(&path, &whole[..keep]).expect("writes");
                 let what = format!("{} cut to {keep}", path.display());
-                let Place::Damaged(reason) = sound.site.open().await.place(Turn::B) else {
+                let DatabaseState::Damaged(reason) = sound.site.open().await.place(Turn::B) else {
                     panic!("{what} was not seen");
                 };
                 assert!(reason.contains("shard-2/b"), "{reason}");
@@ -253,7 +253,7 @@ fn a_copy_taken_in_the_middle_of_a_checkpoint_has_the_other_database_good() {
         for (number, copy) in copies.iter().enumerate() {
             assert!(!copy.dir().join("a.seal").exists(), "whatever sled has done to it so far");
             let checkpoints = copy.open().await;
-            assert!(matches!(checkpoints.place(turn), Place::Damaged(_)), "copy {number}");
+            assert!(matches!(checkpoints.place(turn), DatabaseState::Damaged(_)), "copy {number}");
             assert_eq!(checkpoints.purge_limit(), None);
             let (found, _, pages) = start(&checkpoints).await.expect("the other is good");
             assert_eq!((found == turn, pages), (false, kept.pages.clone()), "copy {number}");

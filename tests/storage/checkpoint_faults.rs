@@ -7,7 +7,7 @@ use std::sync::Arc;
 use crate::checkpoint_site::{Book, Dice, Pages, Site, digest, key, origin, run, start};
 use futures_util::FutureExt;
 use holdfast::ledger::Turn;
-use holdfast::storage::checkpoint::{CheckpointError, Checkpoints, PageDesk, Place};
+use holdfast::storage::checkpoint::{CheckpointError, Checkpoints, DatabaseState, PageWorker};
 use holdfast::storage::pages::sim_store::SimDamage;
 use holdfast::storage::pages::{PageStore, SimPages};
 
@@ -92,7 +92,7 @@ async fn live(site: Site, seed: u64, rounds: u64) {
             }
         }
         checkpoints.settle().await.expect("settles");
-        let good = |turn| matches!(checkpoints.place(turn), Place::Good(_));
+        let good = |turn| matches!(checkpoints.place(turn), DatabaseState::Good(_));
         // Two databases survive only one loss at a time.
         if let Site::Sim(pages) = &life.site
             && !crashed
@@ -160,7 +160,7 @@ fn a_disk_error_at_any_step_costs_only_the_database_being_written() {
             seen += 1;
             let CheckpointError::Io(io) = &error else { panic!("step {step}: {error}") };
             assert_eq!(io.kind(), io::ErrorKind::StorageFull, "so that ballast can be given up");
-            assert!(matches!(checkpoints.place(turn), Place::Damaged(_)), "step {step}");
+            assert!(matches!(checkpoints.place(turn), DatabaseState::Damaged(_)), "step {step}");
             let (_, header) = checkpoints.current().expect("the other is current");
             assert_eq!(header.state, kept.state());
             let (_, _, found) = start(&checkpoints).await.expect("and good");
@@ -223,10 +223,13 @@ fn pages_lost_silently_are_found_by_their_number_or_the_digest() {
             let (newer, _) = checkpoints.current().expect("is there");
             pages.damage(newer, SimDamage::Silent);
             let checkpoints = site.open().await;
-            assert!(matches!(checkpoints.place(newer), Place::Good(_)), "nothing shows it");
+            assert!(matches!(checkpoints.place(newer), DatabaseState::Good(_)), "nothing shows it");
             let (found, _, _) = start(&checkpoints).await.expect("the other is good");
             assert_ne!(found, newer);
-            assert!(matches!(site.open().await.place(newer), Place::Damaged(_)), "for good");
+            assert!(
+                matches!(site.open().await.place(newer), DatabaseState::Damaged(_)),
+                "for good"
+            );
         }
     });
 }
@@ -260,7 +263,7 @@ fn a_writer_of_a_crashed_node_closes_nothing() {
 #[test]
 fn work_that_panics_is_an_error_and_the_desk_goes_on() {
     run(async {
-        let desk = PageDesk::start().expect("a thread");
+        let desk = PageWorker::start().expect("a thread");
         if cfg!(not(feature = "sim")) {
             let lost: io::Result<()> = desk.run(|| panic!("on purpose")).await;
             assert!(lost.expect_err("lost").to_string().contains("panicked"));

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::checkpoint_site::{Book, Dice, Site, origin, run, start};
-use holdfast::storage::checkpoint::{Checkpoints, PageDesk, Place};
+use holdfast::storage::checkpoint::{Checkpoints, DatabaseState, PageWorker};
 use holdfast::storage::pages::SledPages;
 
 fn call(program: &str, arguments: &[&str]) {
@@ -56,7 +56,7 @@ impl Drop for Mount {
 
 async fn open(at: &Path) -> Checkpoints {
     let store = SledPages::new(at.join("shard-2")).expect("store");
-    let desk = PageDesk::start().expect("a thread");
+    let desk = PageWorker::start().expect("a thread");
     Checkpoints::open(std::sync::Arc::new(store), origin(), desk).await.expect("opens")
 }
 
@@ -118,7 +118,7 @@ fn a_finished_checkpoint_survives_a_power_cut_at_any_later_moment() {
             after_power_cut(&image, temp.path(), &before, &format!("{round}: written")).await;
             writer.finish(book.state()).await.expect("finishes");
             book.cut_is_durable(turn);
-            assert!(matches!(checkpoints.place(turn), Place::Good(_)));
+            assert!(matches!(checkpoints.place(turn), DatabaseState::Good(_)));
             after_power_cut(&image, temp.path(), &book, &format!("{round}: finished")).await;
         }
         checkpoints.settle().await.expect("settles");

@@ -8,7 +8,7 @@ use holdfast::codec;
 use holdfast::ledger::{NodeId, Settings, ShardId, UnixMs};
 use holdfast::storage::data_dir::{Ballast, DataDir, DataDirError};
 use holdfast::storage::identity::{FORMAT, IDENTITY_FILE, Identity, IdentityError};
-use holdfast::storage::{Disk, Fault, RealDisk, SimDisk};
+use holdfast::storage::{Disk, DiskFault, RealDisk, SimDisk};
 
 const DIR: &str = "/data";
 
@@ -146,7 +146,7 @@ fn a_power_cut_at_any_step_leaves_a_whole_identity_or_the_one_before() {
 #[test]
 fn a_disk_that_fails_at_any_step_leaves_a_whole_identity_or_the_one_before() {
     let dir = Path::new(DIR);
-    for fault in [Fault::Io, Fault::Full] {
+    for fault in [DiskFault::Io, DiskFault::Full] {
         let disk = sim();
         identity(1).create(&disk, dir).expect("creates");
         disk.fail_write(1, fault);
@@ -237,7 +237,7 @@ fn the_ballast_is_written_given_up_once_and_taken_again_when_there_is_room() {
 fn a_ballast_that_cannot_be_written_leaves_nothing_behind() {
     let disk = sim();
     let ballast = Ballast::new(Arc::new(disk.clone()), DIR, 3 << 20);
-    disk.fail_write(2, Fault::Full);
+    disk.fail_write(2, DiskFault::Full);
     ballast.restore().expect_err("the disk is full all the same");
     assert_eq!((disk.used_bytes(), ballast.is_there()), (0, false));
     let dir = tempfile::tempdir().expect("a temporary directory");

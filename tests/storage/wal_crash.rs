@@ -11,8 +11,8 @@ use crate::wal_world::{
     trace, write,
 };
 use holdfast::ledger::ShardId;
-use holdfast::storage::log::Record;
-use holdfast::storage::{Choice, SimDisk};
+use holdfast::storage::log::LogRecord;
+use holdfast::storage::{SimDisk, UnsyncedChange};
 
 /// Up to this many subsets per crash point are tried exhaustively; more are sampled.
 const SUBSETS_MAX: usize = 256;
@@ -181,13 +181,13 @@ fn s13_what_a_tear_left_behind_never_comes_back_behind_later_appends() {
     let mut opened = open(&disk, &small()).expect("whole");
     // Two of these fill a segment, so the group reaches into a third one.
     let group = |from: u64, upto: u64, fill: u8| {
-        Record::Entries((from..upto).map(|index| entry(1, index, &[fill; 600])).collect())
+        LogRecord::Entries((from..upto).map(|index| entry(1, index, &[fill; 600])).collect())
     };
     opened.log.record(ShardId(0), &group(0, 5, 1)).expect("a healthy disk");
     opened.log.write().expect("a healthy disk");
-    let in_segments = |choice: &Choice| match choice {
-        Choice::Sector(path, _) => path.extension().is_some_and(|is| is == "seg"),
-        Choice::Name(_) | Choice::Length(_) => false,
+    let in_segments = |choice: &UnsyncedChange| match choice {
+        UnsyncedChange::Sector(path, _) => path.extension().is_some_and(|is| is == "seg"),
+        UnsyncedChange::Name(_) | UnsyncedChange::Length(_) => false,
     };
     let sectors = disk.pending().iter().filter(|(choice, _)| in_segments(choice)).count();
     assert!(sectors >= 8, "{sectors} unsynced sectors");

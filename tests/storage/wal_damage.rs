@@ -15,8 +15,8 @@ use crate::wal_world::{
     trace, write,
 };
 use holdfast::ledger::ShardId;
-use holdfast::storage::log::{Log, LogError, Record};
-use holdfast::storage::{Choice, Disk, SimDisk};
+use holdfast::storage::log::{Log, LogError, LogRecord};
+use holdfast::storage::{Disk, SimDisk, UnsyncedChange};
 
 /// A log of several segments and a spare, with everything in it synced and closed.
 fn written(seed: u64, groups: usize) -> (SimDisk, Model, Trace) {
@@ -107,8 +107,10 @@ fn s07_a_flipped_byte_before_the_last_sync_is_found_without_the_side_file() {
     write(&disk, &mut opened, &trace);
     // The power fails before any sync slot is written, so only the frames record the syncs.
     let bare = disk.after_power_cut(&mut |choice, versions| match choice {
-        Choice::Sector(path, _) if path.ends_with("synced") => None,
-        Choice::Sector(..) | Choice::Length(_) | Choice::Name(_) => Some(versions - 1),
+        UnsyncedChange::Sector(path, _) if path.ends_with("synced") => None,
+        UnsyncedChange::Sector(..) | UnsyncedChange::Length(_) | UnsyncedChange::Name(_) => {
+            Some(versions - 1)
+        }
     });
     let all = prefixes(&Model::default(), &trace);
     let last_group = frames_of(&vec![trace.last().expect("groups").clone()]);
@@ -216,7 +218,7 @@ fn s07_another_logs_file_in_the_place_of_ours_is_never_silent() {
     Log::create(&shared, &dir(), *b"some other log's", &small()).expect("a healthy disk");
     let (mut log, _) = Log::open(&shared, &dir(), *b"some other log's", &small()).expect("whole");
     for index in 0..40 {
-        let record = Record::Entries(vec![entry(1, index, &[7; 100])]);
+        let record = LogRecord::Entries(vec![entry(1, index, &[7; 100])]);
         log.record(ShardId(0), &record).expect("a healthy disk");
         log.sync().expect("a healthy disk");
     }
@@ -283,7 +285,7 @@ fn s10_a_disk_that_fills_up_fails_the_log_and_nothing_acknowledged_is_lost() {
     let mut model = Model::default();
     let mut acknowledged = model.clone();
     for index in 0.. {
-        let record = Record::Entries(vec![entry(1, index, &[9; 150])]);
+        let record = LogRecord::Entries(vec![entry(1, index, &[9; 150])]);
         model.apply(ShardId(1), &record);
         let outcome = opened.log.record(ShardId(1), &record).and_then(|()| opened.log.sync());
         if outcome.is_err() {
@@ -295,10 +297,10 @@ fn s10_a_disk_that_fills_up_fails_the_log_and_nothing_acknowledged_is_lost() {
     assert!(opened.log.failed().is_some());
     assert!(opened.log.sync().is_err(), "a failed log stays failed");
     disk.set_capacity(None);
-    assert!(opened.log.record(ShardId(1), &Record::Purge(position(1, 1))).is_err());
+    assert!(opened.log.record(ShardId(1), &LogRecord::Purge(position(1, 1))).is_err());
     let mut opened = open(&disk, &small()).expect("whole");
     assert_eq!(opened.observe(), acknowledged);
-    let more = Record::Entries(vec![entry(2, acknowledged.0[&1].next(), b"after")]);
+    let more = LogRecord::Entries(vec![entry(2, acknowledged.0[&1].next(), b"after")]);
     opened.log.record(ShardId(1), &more).expect("there is room again");
     opened.log.sync().expect("there is room again");
     acknowledged.apply(ShardId(1), &more);
@@ -311,7 +313,7 @@ fn c09_votes_and_purge_marks_outlive_the_segments_they_were_written_in() {
     create(&disk, &small());
     let mut opened = open(&disk, &small()).expect("whole");
     let mut model = Model::default();
-    let mut step = |opened: &mut wal_world::Opened, shard: u16, record: Record| {
+    let mut step = |opened: &mut wal_world::Opened, shard: u16, record: LogRecord| {
         opened.log.record(ShardId(shard), &record).expect("a healthy disk");
         opened.log.sync().expect("a healthy disk");
         model.apply(ShardId(shard), &record);
@@ -320,14 +322,14 @@ fn c09_votes_and_purge_marks_outlive_the_segments_they_were_written_in() {
         opened.log.prepare_next();
         dead.len()
     };
-    step(&mut opened, 2, Record::Vote("the only vote of shard 2".into()));
-    step(&mut opened, 1, Record::Entries(vec![entry(1, 0, b"x")]));
-    step(&mut opened, 1, Record::Purge(position(1, 0)));
+    step(&mut opened, 2, LogRecord::Vote("the only vote of shard 2".into()));
+    step(&mut opened, 1, LogRecord::Entries(vec![entry(1, 0, b"x")]));
+    step(&mut opened, 1, LogRecord::Purge(position(1, 0)));
     let mut removed = 0;
     for index in 0..200 {
-        removed += step(&mut opened, 0, Record::Entries(vec![entry(1, index, &[1; 90])]));
+        removed += step(&mut opened, 0, LogRecord::Entries(vec![entry(1, index, &[1; 90])]));
         if index % 10 == 9 {
-            removed += step(&mut opened, 0, Record::Purge(position(1, index - 3)));
+            removed += step(&mut opened, 0, LogRecord::Purge(position(1, index - 3)));
         }
     }
     assert!(removed > 10, "{removed} segments were removed");
@@ -348,9 +350,9 @@ fn c09_a_removal_that_a_power_cut_undid_does_no_harm() {
         let mut model = Model::default();
         let mut dead = Vec::new();
         for index in 0..120 {
-            let mut records = vec![Record::Entries(vec![entry(1, index, &[1; 90])])];
+            let mut records = vec![LogRecord::Entries(vec![entry(1, index, &[1; 90])])];
             if index == 110 {
-                records.push(Record::Purge(position(1, 105)));
+                records.push(LogRecord::Purge(position(1, 105)));
             }
             for record in records {
                 opened.log.record(ShardId(0), &record).expect("a healthy disk");

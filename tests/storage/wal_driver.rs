@@ -15,7 +15,7 @@ use bytes::Bytes;
 use holdfast::ledger::{LogIndex, ShardId};
 use holdfast::runtime::{self, Rt};
 use holdfast::storage::log::{LogError, LogOptions, NodeLog, ShardLog};
-use holdfast::storage::{Disk, Fault, RealDisk, SimDisk, measure_sync};
+use holdfast::storage::{Disk, DiskFault, RealDisk, SimDisk, measure_sync};
 use openraft_rt::AsyncRuntime;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
@@ -140,9 +140,12 @@ fn c17_a_hung_sync_shows_in_the_health_and_answers_nothing() {
 
 #[test]
 fn s10_a_failed_sync_or_write_ends_the_log_and_is_never_tried_again() {
-    for (fault, on_sync) in
-        [(Fault::Io, true), (Fault::Io, false), (Fault::Full, true), (Fault::Full, false)]
-    {
+    for (fault, on_sync) in [
+        (DiskFault::Io, true),
+        (DiskFault::Io, false),
+        (DiskFault::Full, true),
+        (DiskFault::Full, false),
+    ] {
         run(async {
             let disk = SimDisk::new();
             let node = create(&disk, small());
@@ -257,7 +260,7 @@ fn s04_what_a_restart_read_after_a_failed_sync_is_really_durable() {
         let log = node.shard(ShardId(0));
         until("the spare", || node.health().spares == 1).await;
         synced(append(&log, 0, b"good")).await;
-        disk.fail_sync(1, Fault::Io);
+        disk.fail_sync(1, DiskFault::Io);
         assert!(append(&log, 1, b"shown by the kernel only").await.expect("told").is_err());
         assert!(node.close().await.is_err());
         disk.process_kill();

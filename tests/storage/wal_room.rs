@@ -10,7 +10,7 @@ use crate::wal_world::{UUID, dir, entry, position, small};
 use holdfast::ledger::{LogIndex, ShardId};
 use holdfast::runtime::{self, Rt};
 use holdfast::storage::SimDisk;
-use holdfast::storage::log::{Done, NodeLog, ShardLog};
+use holdfast::storage::log::{NodeLog, ShardLog, SyncCallback};
 use openraft_rt::AsyncRuntime;
 use tokio::sync::oneshot;
 
@@ -29,7 +29,7 @@ async fn until(what: &str, condition: impl Fn() -> bool) {
 
 async fn append(log: &ShardLog, index: u64) {
     let (sender, synced) = oneshot::channel();
-    let done: Done = Box::new(move |outcome| drop(sender.send(outcome)));
+    let done: SyncCallback = Box::new(move |outcome| drop(sender.send(outcome)));
     log.append(vec![entry(1, index, &[7; 100])], done).expect("accepted");
     synced.await.expect("told").expect("durable");
 }
@@ -54,7 +54,7 @@ fn an_append_that_waited_for_room_is_as_old_as_the_room() {
             let (release, released) = mpsc::channel::<()>();
             holders.push(release);
             let (is_full, held) = (Arc::clone(&is_full), held.clone());
-            let done: Done = Box::new(move |_| {
+            let done: SyncCallback = Box::new(move |_| {
                 if is_full.load(Ordering::Acquire) {
                     held.send(()).ok();
                     released.recv().ok();
@@ -70,7 +70,7 @@ fn an_append_that_waited_for_room_is_as_old_as_the_room() {
         }
         is_full.store(true, Ordering::Release);
         let (sender, mut behind) = oneshot::channel();
-        let done: Done = Box::new(move |outcome| drop(sender.send(outcome)));
+        let done: SyncCallback = Box::new(move |outcome| drop(sender.send(outcome)));
         log.append(vec![entry(1, next, b"behind it")], done).expect("accepted");
         until("a long wait", || {
             node.health().oldest_unsynced.is_some_and(|age| age > Duration::from_millis(300))

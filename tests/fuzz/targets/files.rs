@@ -4,8 +4,8 @@ use std::path::Path;
 
 use holdfast::codec;
 use holdfast::ledger::{LogIndex, NodeId, ShardId, UnixMs};
-use holdfast::storage::checkpoint::{CheckpointHeader, CheckpointState, Origin};
-use holdfast::storage::log::Record;
+use holdfast::storage::checkpoint::{CheckpointHeader, CheckpointOrigin, CheckpointState};
+use holdfast::storage::log::LogRecord;
 use holdfast::storage::{Identity, SimDisk};
 use rand::RngExt;
 use rand::rngs::SmallRng;
@@ -36,7 +36,7 @@ fn headers_of_checkpoints_are_read_or_refused() {
         };
         let header = CheckpointHeader {
             sequence: rng.random(),
-            origin: Origin::new([7; 16], &settings(), ShardId(1)),
+            origin: CheckpointOrigin::new([7; 16], &settings(), ShardId(1)),
             state,
             page_count: rng.random(),
             page_bytes: rng.random(),
@@ -140,9 +140,9 @@ fn files_of_a_log_are_read_or_refused() {
                 // A forged frame may refer to missing entries, which is an error.
                 let _ = bounded(bound, || log.log.read(*shard, index, 0..u64::MAX, 1 << 20));
             }
-            let vote = Record::Vote(bytes::Bytes::from_static(b"a vote after all"));
+            let vote = LogRecord::Vote(bytes::Bytes::from_static(b"a vote after all"));
             let kept = log.log.record(ShardId(0), &vote).and_then(|()| log.log.sync());
-            let truncated = Record::TruncateAfter(Some(LogIndex(rng.random_range(0..40))));
+            let truncated = LogRecord::TruncateAfter(Some(LogIndex(rng.random_range(0..40))));
             let _ = log.log.record(ShardId(1), &truncated).and_then(|()| log.log.sync());
             drop(log);
             if kept.is_ok() {

@@ -8,8 +8,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use holdfast::ledger::{NodeId, ShardId};
 use holdfast::peer::{
-    Conversation, HELLO_VERSION, Hello, Lane, LocalIdentity, Network, Opened, PeerId, PeerLimits,
-    ReplyTo, Service,
+    AcceptedConnection, ConnectionHandler, Conversation, HELLO_VERSION, Hello, Lane, LocalIdentity,
+    Network, PeerId, PeerLimits, ReplyTo,
 };
 use rand::RngExt;
 use rand::rngs::SmallRng;
@@ -29,11 +29,11 @@ fn id(node: u64) -> PeerId {
 struct Echo(tokio::runtime::Handle);
 struct EchoTalk;
 
-impl Service for Echo {
-    fn open(&self, _: &Hello) -> Result<Opened, String> {
+impl ConnectionHandler for Echo {
+    fn open(&self, _: &Hello) -> Result<AcceptedConnection, String> {
         let handle = self.0.clone();
         let spawner = Arc::new(move |future| drop(handle.spawn(future)));
-        Ok(Opened { conversation: Box::new(EchoTalk), spawner })
+        Ok(AcceptedConnection { conversation: Box::new(EchoTalk), spawner })
     }
 }
 

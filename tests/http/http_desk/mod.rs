@@ -15,10 +15,9 @@ use holdfast::ledger::{
     ShardId, UnixMs,
 };
 use holdfast::raft::{EntryBuilder, PackedCommand, packed};
-use holdfast::shard::{
-    Adopt, Adopted, ClockStatus, Consistency, Desk, Hop, MemberSpec, NodeStatus, Outcome, Question,
-    Reply, Request, Role, SchemaStatus, ShardStatus,
-};
+use holdfast::routing::MemberSpec;
+use holdfast::service::{Adopt, Adopted, ClockStatus, NodeApi, NodeStatus, SchemaStatus};
+use holdfast::shard::{Consistency, Hop, Outcome, Question, Reply, Request, Role, ShardStatus};
 use http_body_util::BodyExt;
 use tower::ServiceExt;
 
@@ -191,7 +190,7 @@ impl State {
     }
 }
 
-impl Desk for LedgerDesk {
+impl NodeApi for LedgerDesk {
     fn ask(&self, request: Request) -> BoxFuture<'static, Reply> {
         self.arrived.fetch_add(1, Ordering::SeqCst);
         let (state, mut taking) = (self.state.clone(), self.taking.subscribe());

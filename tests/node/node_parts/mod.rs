@@ -7,10 +7,11 @@ use std::time::{Duration, Instant};
 
 use holdfast::clock::WallClock;
 use holdfast::ledger::{NodeId, Settings};
-use holdfast::node::{Counter, Parts, sled_pages};
+use holdfast::node::{NodeHandle, Parts, sled_pages};
 use holdfast::peer::{Network, PeerLimits, Spawner};
-use holdfast::shard::{Adopt, Desk, MemberSpec};
-use holdfast::storage::{Disk, PageDesk};
+use holdfast::routing::MemberSpec;
+use holdfast::service::{Adopt, NodeApi};
+use holdfast::storage::{Disk, PageWorker};
 
 /// The deadline of every wait, sized for a busy machine.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -29,7 +30,7 @@ pub(crate) fn parts(disk: Arc<dyn Disk>, offset: &Arc<AtomicI64>) -> Parts {
     Parts {
         disk,
         pages: Arc::new(sled_pages),
-        desk: PageDesk::start().expect("a thread"),
+        desk: PageWorker::start().expect("a thread"),
         network: Arc::new(|local| Network::tcp(local, PeerLimits::default())),
         clock: WallClock::with_offset(Arc::clone(offset)),
         place: Arc::new(|_| Ok(spawner())),
@@ -63,7 +64,7 @@ pub(crate) fn offer(cluster: &str, node: u64) -> Adopt {
 }
 
 /// Gives an empty node that identity.
-pub(crate) async fn adopt(desk: &Counter, cluster: &str, node: u64) -> MemberSpec {
+pub(crate) async fn adopt(desk: &NodeHandle, cluster: &str, node: u64) -> MemberSpec {
     let adopted = desk.adopt(offer(cluster, node)).await.expect("it takes an identity");
     MemberSpec {
         node: NodeId(node),

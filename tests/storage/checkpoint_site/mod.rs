@@ -10,7 +10,7 @@ use std::sync::Arc;
 use holdfast::ledger::{LeaderId, LogIndex, NodeId, PageKey, Settings, ShardId, Turn, UnixMs};
 use holdfast::runtime::Rt;
 use holdfast::storage::checkpoint::{
-    CheckpointError, CheckpointHeader, CheckpointState, Checkpoints, Origin, PageDesk,
+    CheckpointError, CheckpointHeader, CheckpointOrigin, CheckpointState, Checkpoints, PageWorker,
 };
 use holdfast::storage::log::LogPosition;
 use holdfast::storage::pages::{PageChange, PageStore, SimPages, SledPages};
@@ -48,8 +48,8 @@ pub(crate) fn settings() -> Settings {
     }
 }
 
-pub(crate) fn origin() -> Origin {
-    Origin::new([1; 16], &settings(), ShardId(2))
+pub(crate) fn origin() -> CheckpointOrigin {
+    CheckpointOrigin::new([1; 16], &settings(), ShardId(2))
 }
 
 pub(crate) fn key(number: u64) -> PageKey {
@@ -100,8 +100,11 @@ impl Site {
         self.try_open(origin()).await.expect("opens")
     }
 
-    pub(crate) async fn try_open(&self, origin: Origin) -> Result<Checkpoints, CheckpointError> {
-        Checkpoints::open(self.store(), origin, PageDesk::start().expect("a thread")).await
+    pub(crate) async fn try_open(
+        &self,
+        origin: CheckpointOrigin,
+    ) -> Result<Checkpoints, CheckpointError> {
+        Checkpoints::open(self.store(), origin, PageWorker::start().expect("a thread")).await
     }
 }
 

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use holdfast::ledger::{LeaderId, LogIndex, NodeId, ShardId};
 use holdfast::storage::SimDisk;
 use holdfast::storage::log::{
-    Log, LogEntry, LogError, LogOptions, LogPosition, Record, ShardIndex, ShardLogState,
+    Log, LogEntry, LogError, LogOptions, LogPosition, LogRecord, ShardIndex, ShardLogState,
 };
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
@@ -65,17 +65,17 @@ impl ShardModel {
 pub struct Model(pub BTreeMap<u16, ShardModel>);
 
 impl Model {
-    pub fn apply(&mut self, shard: ShardId, record: &Record) {
+    pub fn apply(&mut self, shard: ShardId, record: &LogRecord) {
         let model = self.0.entry(shard.0).or_default();
         match record {
-            Record::Entries(entries) => {
+            LogRecord::Entries(entries) => {
                 model.entries.extend(entries.iter().map(|e| (e.position.index.0, e.clone())));
             }
-            Record::Vote(vote) => model.vote = Some(vote.clone()),
-            Record::TruncateAfter(after) => {
+            LogRecord::Vote(vote) => model.vote = Some(vote.clone()),
+            LogRecord::TruncateAfter(after) => {
                 model.entries.retain(|index, _| after.is_some_and(|after| *index <= after.0));
             }
-            Record::Purge(upto) => {
+            LogRecord::Purge(upto) => {
                 if model.purged.is_none_or(|purged| purged.index < upto.index) {
                     model.purged = Some(*upto);
                     model.entries.retain(|index, _| *index > upto.index.0);
@@ -132,7 +132,7 @@ impl Opened {
 }
 
 /// Requests in groups; each group is one drain of the queue.
-pub type Trace = Vec<Vec<(ShardId, Record)>>;
+pub type Trace = Vec<Vec<(ShardId, LogRecord)>>;
 
 /// Generates a valid trace of mixed records over three shards, and applies it to `model`.
 pub fn trace(seed: u64, groups: usize, model: &mut Model) -> Trace {
@@ -151,24 +151,24 @@ pub fn trace(seed: u64, groups: usize, model: &mut Model) -> Trace {
         .collect()
 }
 
-fn any_record(rng: &mut SmallRng, model: Option<&ShardModel>) -> Record {
+fn any_record(rng: &mut SmallRng, model: Option<&ShardModel>) -> LogRecord {
     let empty = ShardModel::default();
     let model = model.unwrap_or(&empty);
     let next = model.next();
     let first = model.purged.map_or(0, |purged| purged.index.0 + 1);
     match rng.random_range(0..10) {
-        0 => Record::Vote(Bytes::from(format!("vote {}", rng.random::<u16>()))),
+        0 => LogRecord::Vote(Bytes::from(format!("vote {}", rng.random::<u16>()))),
         1 if next > first => {
             let after = rng.random_range(first..=next);
-            Record::TruncateAfter(after.checked_sub(1).map(LogIndex))
+            LogRecord::TruncateAfter(after.checked_sub(1).map(LogIndex))
         }
         2 | 3 if next > first => {
             let index = rng.random_range(first..next);
             let leader = model.entries.get(&index).expect("it is live").position.leader;
-            Record::Purge(LogPosition { leader, index: LogIndex(index) })
+            LogRecord::Purge(LogPosition { leader, index: LogIndex(index) })
         }
-        4 if rng.random_bool(0.2) => Record::Purge(position(9, next + rng.random_range(0..5))),
-        _ => Record::Entries(
+        4 if rng.random_bool(0.2) => LogRecord::Purge(position(9, next + rng.random_range(0..5))),
+        _ => LogRecord::Entries(
             (next..next + rng.random_range(1..=3))
                 .map(|index| {
                     let length = rng.random_range(0..200);
@@ -216,12 +216,14 @@ pub fn write(disk: &SimDisk, opened: &mut Opened, trace: &Trace) -> Progress {
 }
 
 /// Splits a record into single entries, the units that survive a power cut atomically.
-fn frames(record: &Record) -> Vec<Record> {
+fn frames(record: &LogRecord) -> Vec<LogRecord> {
     match record {
-        Record::Entries(entries) => {
-            entries.iter().map(|entry| Record::Entries(vec![entry.clone()])).collect()
+        LogRecord::Entries(entries) => {
+            entries.iter().map(|entry| LogRecord::Entries(vec![entry.clone()])).collect()
         }
-        Record::Vote(_) | Record::TruncateAfter(_) | Record::Purge(_) => vec![record.clone()],
+        LogRecord::Vote(_) | LogRecord::TruncateAfter(_) | LogRecord::Purge(_) => {
+            vec![record.clone()]
+        }
     }
 }
 
