@@ -177,7 +177,7 @@ mod tests {
             let options = options(node, PeerDirectory::new(voters.clone()));
             let (log, checkpoints) = (opened.shard_log(), opened.checkpoints.clone());
             let started =
-                start_group(log, checkpoints, opened.desk.clone(), network(node), options);
+                start_group(log, checkpoints, opened.page_worker.clone(), network(node), options);
             let group = started.await.expect("it starts");
             group.found(voters).await.expect("it is founded");
             until("leadership", || {

@@ -155,11 +155,12 @@ impl Site {
             }
             Err(error) => return Err(error),
         };
-        let desk = PageWorker::start().expect("a desk");
+        let page_worker = PageWorker::start().expect("a page worker");
         let origin = CheckpointOrigin::new(CLUSTER, &settings(), SHARD);
-        let checkpoints = Checkpoints::open(Arc::clone(&self.pages), origin, desk.clone()).await;
+        let checkpoints =
+            Checkpoints::open(Arc::clone(&self.pages), origin, page_worker.clone()).await;
         let checkpoints = checkpoints.expect("the databases open");
-        Ok(Opened { node: self.node, log, checkpoints, desk })
+        Ok(Opened { node: self.node, log, checkpoints, page_worker })
     }
 }
 
@@ -168,7 +169,7 @@ pub(crate) struct Opened {
     pub(crate) node: NodeId,
     pub(crate) log: NodeLog,
     pub(crate) checkpoints: Checkpoints,
-    pub(crate) desk: PageWorker,
+    pub(crate) page_worker: PageWorker,
 }
 
 impl Opened {
@@ -198,12 +199,12 @@ impl Opened {
     /// Runs the start up to the point where openraft takes over.
     pub(super) async fn prepare(&self, options: &StartOptions) -> Result<LoadedState, StartError> {
         let network = network(self.node);
-        prepare(&self.shard_log(), &self.checkpoints, &self.desk, &network, options).await
+        prepare(&self.shard_log(), &self.checkpoints, &self.page_worker, &network, options).await
     }
 
     /// Closes the storage cleanly.
     pub(crate) async fn close(self) {
-        self.checkpoints.settle().await.expect("the desk is there");
+        self.checkpoints.settle().await.expect("the page worker runs");
         self.log.close().await.expect("the log closes");
     }
 }
@@ -306,8 +307,8 @@ impl Alone {
         let opened = site.open().await.expect("a new site opens");
         let voters = BTreeMap::from([(node, member(node, "127.0.0.1:1"))]);
         let options = options(node, PeerDirectory::new(voters.clone()));
-        let (log, desk) = (opened.shard_log(), opened.desk.clone());
-        let started = start_group(log, opened.checkpoints, desk, network(node), options);
+        let (log, page_worker) = (opened.shard_log(), opened.page_worker.clone());
+        let started = start_group(log, opened.checkpoints, page_worker, network(node), options);
         let group = started.await.expect("it starts");
         group.found(voters).await.expect("it is founded");
         let is_led = || {
@@ -345,7 +346,7 @@ pub(crate) struct Seat {
 #[cfg(not(feature = "sim"))]
 struct Peers {
     group: Group,
-    desk: PageWorker,
+    page_worker: PageWorker,
     forward: Forward,
 }
 
@@ -366,7 +367,9 @@ impl crate::peer::ConnectionHandler for Peers {
                 Some(open) => open(),
                 None => return Err("nobody answers here yet".to_owned()),
             },
-            Lane::Snapshot => Box::new(SnapshotConversation::new(&self.group, self.desk.clone())),
+            Lane::Snapshot => {
+                Box::new(SnapshotConversation::new(&self.group, self.page_worker.clone()))
+            }
             Lane::Vote | Lane::Append => Box::new(RaftConversation::new(&self.group)),
         };
         let spawner: crate::peer::Spawner = Arc::new(|work| drop(runtime::spawn(work)));
@@ -467,10 +470,11 @@ impl Seat {
         let network = network(node);
         let mut options = options(node, book);
         options.fetch_max = Duration::from_secs(10);
-        let (log, desk) = (opened.shard_log(), opened.desk.clone());
-        let started = start_group(log, opened.checkpoints, desk.clone(), network.clone(), options);
+        let (log, page_worker) = (opened.shard_log(), opened.page_worker.clone());
+        let started =
+            start_group(log, opened.checkpoints, page_worker.clone(), network.clone(), options);
         let group = started.await.expect("it starts");
-        let service = Peers { group: group.clone(), desk, forward: Arc::clone(forward) };
+        let service = Peers { group: group.clone(), page_worker, forward: Arc::clone(forward) };
         let listener = network.listen(addr, Arc::new(service)).await.expect("the port is free");
         Seat { node, group, network, listener, log: opened.log, site }
     }
@@ -480,7 +484,7 @@ impl Seat {
         self.listener.close();
         self.listener.released().await;
         self.group.shutdown().await;
-        self.group.checkpoints().settle().await.expect("the desk is there");
+        self.group.checkpoints().settle().await.expect("the page worker runs");
         self.log.close().await.expect("the log closes");
         self.site
     }

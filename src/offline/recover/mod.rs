@@ -339,13 +339,13 @@ async fn write_new(
     let options = limits::log_options(&Config::default());
     let log = NodeLog::create(Arc::clone(&disk), &dir.join("log"), identity.log_uuid, options)
         .map_err(io::Error::other)?;
-    let desk = PageWorker::start()?;
+    let page_worker = PageWorker::start()?;
     let member = member_of(spec).ok_or_else(|| io::Error::other("a member without a log"))?;
     let leader = LeaderId { term, node: identity.node };
     for (shard, ledger) in (0..identity.settings.shards).map(ShardId).zip(ledgers) {
         let store = SledPages::new(dir.join(format!("shard-{shard}"))).map_err(io::Error::other)?;
         let origin = identity.origin(shard);
-        let checkpoints = Checkpoints::open(Arc::new(store), origin, desk.clone()).await?;
+        let checkpoints = Checkpoints::open(Arc::new(store), origin, page_worker.clone()).await?;
         // The new membership entry follows all recovered entries.
         let index = LogIndex(ledger.applied().0 + 1);
         let position = LogPosition { leader, index };

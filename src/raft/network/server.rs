@@ -369,7 +369,7 @@ mod tests {
             let (node, disk) = (NodeId(1), SimPages::new(1));
             let here = Site::simulated(node, &SimDisk::new(), &disk);
             let here = here.open().await.expect("the site opens");
-            let (log, page_worker) = (here.shard_log(), here.desk.clone());
+            let (log, page_worker) = (here.shard_log(), here.page_worker.clone());
             let options = options(node, PeerDirectory::default());
             let started =
                 start_group(log, here.checkpoints, page_worker.clone(), network(node), options);

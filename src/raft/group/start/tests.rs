@@ -302,7 +302,7 @@ fn a_start_may_be_killed_between_any_two_steps_and_done_again() {
             world.disk.power_off_after(at);
             let first = opened.prepare(&options(NODE, PeerDirectory::default())).await;
             let failed = first.is_err();
-            opened.checkpoints.settle().await.expect("the desk is there");
+            opened.checkpoints.settle().await.expect("the page worker runs");
             drop((first, opened));
             world.disk.power_cut(at);
             if failed {
@@ -349,7 +349,7 @@ fn a_database_of_another_cluster_stops_the_start() {
         world.history(3, &[3]).await;
         let store = Arc::new(world.pages.clone());
         let origin = crate::storage::CheckpointOrigin::new([4; 16], &settings(), SHARD);
-        let page_worker = PageWorker::start().expect("a desk");
+        let page_worker = PageWorker::start().expect("a page worker");
         let error = Checkpoints::open(store, origin, page_worker).await.expect_err("it is foreign");
         assert!(matches!(error, CheckpointError::Foreign { .. }), "{error}");
     });
