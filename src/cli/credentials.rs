@@ -54,7 +54,21 @@ impl CredentialArgs {
         }
     }
 
-    pub(super) fn client(&self, config: ClientConfig) -> Result<Client, CallError> {
+    /// Returns a client. If `given`, the value of `--url`, has https, the token is for https only.
+    pub(super) fn client(
+        &self,
+        given: &[String],
+        config: ClientConfig,
+    ) -> Result<Client, CallError> {
+        if self.token_file.is_some()
+            && self.ca.is_some()
+            && given.iter().any(|url| is_https(url))
+            && let Some(url) = config.nodes.iter().find(|url| !is_https(url))
+        {
+            return Err(CallError::Invalid(format!(
+                "--url is https, so the token is not sent to {url:?}: write https://"
+            )));
+        }
         let credentials = self.load(&config.nodes)?;
         Client::with_credentials(config, credentials)
     }

@@ -121,7 +121,7 @@ impl GlobalArgs {
     }
 
     fn client_for(&self, nodes: &[String]) -> Result<Client, Failure> {
-        Ok(self.credentials.client(self.client_config(nodes))?)
+        Ok(self.credentials.client(&self.url, self.client_config(nodes))?)
     }
 
     fn client_config(&self, nodes: &[String]) -> ClientConfig {
@@ -136,8 +136,10 @@ impl GlobalArgs {
 
     /// Returns a client that retries closed ports only for as long as `patience`.
     fn impatient_client(&self, nodes: &[String], patience: Duration) -> Result<Client, CallError> {
-        self.credentials
-            .client(ClientConfig { unreachable_within: patience, ..self.client_config(nodes) })
+        self.credentials.client(
+            &self.url,
+            ClientConfig { unreachable_within: patience, ..self.client_config(nodes) },
+        )
     }
 
     fn console(&self) -> Console {

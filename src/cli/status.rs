@@ -61,7 +61,7 @@ impl Status {
         }
         let console = global.console();
         // Polls omit the nodes that fail, so report invalid flags first.
-        global.credentials.load(&global.url)?;
+        global.client()?;
         let mut seen = ClusterPoll::fetch(&global).await?;
         if seen.needs_second_poll() {
             sleep(SECOND_POLL_DELAY).await;

@@ -51,6 +51,11 @@ async fn api_refuses_plain_clients_and_clients_refuse_a_foreign_ca() {
     let distrusted = fleet.run_tls("item list --ca other/ca.pem");
     assert!(distrusted.words().contains("not signed by a trusted CA"), "{distrusted:?}");
 
+    std::fs::write(fleet.dir().join("token"), "hft_secret").unwrap();
+    let withheld =
+        fleet.run_tls(&format!("cluster init --token-file token --nodes {}", fleet.url(1)));
+    assert!(withheld.words().contains("the token is not sent"), "{withheld:?}");
+
     let mut stalled = tokio::net::TcpStream::connect(fleet.http(1)).await.unwrap();
     stalled.write_all(&[0x16, 3, 1]).await.unwrap();
     let closed = tokio::time::timeout(SOON, stalled.read_u8()).await;
