@@ -53,6 +53,7 @@ fn every_way_to_save_a_list_gives_the_same_item() {
     let texts = [
         "\u{feff}Item;TOTAL\r\né€;1500,00\r\n",
         "Stock, May;\r;\ritem;total\r\r;\ré€;1 500",
+        "item|total\né€|1.500000e+03",
         "sep=~\ntotal~item\n1.500,0~e\u{301}€\n",
         "item, total, note\n \"é€\" , 1500,\"two\n\"\"lines\"\"\"\nitem, total, note\n",
         "item\ttotal\tLimit per buyer\n=\"é€\"\t1'500\n",
@@ -77,6 +78,7 @@ fn each_error_has_its_row_and_column_and_nothing_is_imported() {
         ("d,-1", "B", "whole number"),
         ("e,1.5", "B", "whole number"),
         ("f,9007199254740992", "B", "whole number"),
+        ("k,1.2E+06", "B", "rounded"),
         ("g,", "B", "empty"),
         ("good,1", "A", "already in row 4"),
         ("4.00638E+12,1", "A", "rounded"),

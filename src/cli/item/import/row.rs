@@ -44,6 +44,7 @@ pub(super) async fn import(
     row: &SheetRow,
     options: &ImportArgs,
 ) -> Result<RowOutcome, CallError> {
+    // The outcome of a write that got no response. It counts once the item matches the row.
     let mut unanswered = None;
     let mut attempts = 0;
     loop {
@@ -54,11 +55,11 @@ pub(super) async fn import(
             RowOutcome::Created => create(client, &row.item, wanted).await,
             RowOutcome::Updated { changes } => update(client, &row.item, &wanted, changes).await,
             RowOutcome::Unchanged => return Ok(unanswered.unwrap_or(outcome)),
-            RowOutcome::Different { .. } | RowOutcome::Refused { .. } => Ok(()),
+            RowOutcome::Different { .. } | RowOutcome::Refused { .. } => return Ok(outcome),
         };
         let may_retry = attempts < ATTEMPTS_MAX;
         match written {
-            Ok(()) => return Ok(unanswered.filter(|_| outcome.writes()).unwrap_or(outcome)),
+            Ok(()) => return Ok(unanswered.unwrap_or(outcome)),
             Err(CallError::Unknown { .. }) if may_retry => {
                 unanswered = unanswered.or(Some(outcome))
             }
@@ -72,12 +73,6 @@ pub(super) async fn import(
             }
             Err(error) => return Err(error),
         }
-    }
-}
-
-impl RowOutcome {
-    fn writes(&self) -> bool {
-        matches!(self, RowOutcome::Created | RowOutcome::Updated { .. })
     }
 }
 

@@ -72,7 +72,8 @@ pub(super) fn item(text: &str) -> Result<String, &'static str> {
 /// Reads a whole number in any spelling that has the same value in every locale.
 pub(super) fn number(text: &str, least: u64, most: u64) -> Result<u64, String> {
     if is_scientific(text) {
-        return Err("is in scientific notation, which may be rounded: write all digits".into());
+        let rule = "is in scientific notation and may be rounded: write all its digits";
+        return number(&expand(text).ok_or(rule)?, least, most);
     }
     let mut whole = text.strip_prefix('+').unwrap_or(text);
     for mark in ['.', ','] {
@@ -96,6 +97,14 @@ pub(super) fn number(text: &str, least: u64, most: u64) -> Result<u64, String> {
     let value = whole.replace(|c: char| !c.is_ascii_digit(), "").parse::<u64>().ok();
     let value = value.filter(|value| is_valid && (least..=most).contains(value));
     value.ok_or_else(|| format!("must be a whole number from {least} to {most}"))
+}
+
+/// Expands scientific notation that spells out every digit of a whole number, as in `1.500E+03`.
+fn expand(text: &str) -> Option<String> {
+    let (mantissa, exponent) = text.split_once(['E', 'e'])?;
+    let (whole, fraction) = mantissa.split_once(['.', ',']).unwrap_or((mantissa, ""));
+    let (digits, rest) = fraction.split_at_checked(exponent.parse().ok()?)?;
+    rest.bytes().all(|digit| digit == b'0').then(|| format!("{whole}{digits}"))
 }
 
 fn is_first_group(text: &str) -> bool {
