@@ -6,7 +6,7 @@ FROM ${BUILDER} AS build
 WORKDIR /src
 COPY . .
 # The commit for `holdfast --version`.
-ARG SOURCE_COMMIT
+ARG SOURCE_COMMIT=""
 RUN cargo build --release --locked --package holdfast --bin holdfast
 
 FROM ${BASE}
