@@ -6,6 +6,7 @@ import signal
 import ssl
 import subprocess
 import sys
+import tempfile
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -31,14 +32,16 @@ def issue_certificate(pods: Pods) -> str:
 
 
 @pytest.fixture
-def pods(tmp_path: Path) -> Iterator[Pods]:
-    pods = Pods(tmp_path)
-    subprocess.run([BINARY, "tls", "ca", tmp_path / "ca"], check=True)
-    issue_certificate(pods)
-    pods.project("operator", {"token": secrets.token_hex(32)})
-    yield pods
-    for pod in list(pods.running):
-        pods.stop(pod, signal.SIGKILL)
+def pods() -> Iterator[Pods]:
+    # Not `tmp_path`: with no retention, another run of pytest deletes it.
+    with tempfile.TemporaryDirectory() as root:
+        pods = Pods(Path(root))
+        subprocess.run([BINARY, "tls", "ca", pods.root / "ca"], check=True)
+        issue_certificate(pods)
+        pods.project("operator", {"token": secrets.token_hex(32)})
+        yield pods
+        for pod in list(pods.running):
+            pods.stop(pod, signal.SIGKILL)
 
 
 def start_unready(pods: Pods, pod: int, reason: str) -> None:
