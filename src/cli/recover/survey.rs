@@ -215,7 +215,7 @@ async fn may_be_locked(transport: &Tcp, http_addr: &str) -> bool {
     let Ok(answer) = transport.send(request, now() + PEER_TIMEOUT).await else { return false };
     let body = Problem::read(&answer);
     body.members.contains_key("shards")
-        || (matches!(body.status, 401 | 403) && body.slug != "about:blank")
+        || (matches!(body.status, 401 | 403 | 421) && body.slug != "about:blank")
 }
 
 #[cfg(test)]

@@ -23,7 +23,10 @@ impl NodeController {
         };
         self.reset_access(mark).map_err(|error| NodeError::io("the access mode", error))?;
         let hosts = server.http.hosts.as_deref().map(|list| {
-            list.split(',').map(|host| host_name(host.trim()).to_owned()).collect::<Vec<_>>()
+            list.split(',')
+                .chain(self.config.http.advertise.as_deref())
+                .map(|host| host_name(host.trim()).to_owned())
+                .collect::<Vec<_>>()
         });
         let local = LocalAccess {
             operator_hash: self.operator_hash(server)?,
