@@ -71,7 +71,9 @@ impl Credentials {
     pub fn token_file(self, path: impl AsRef<Path>) -> Result<Credentials, CallError> {
         let name = path.as_ref().to_string_lossy();
         // A token that was given in place of its file must not reach a log.
-        let name = if name.starts_with("hft_") { "(its name looks like a token)" } else { &name };
+        let is_in_a_folder = path.as_ref().parent().is_some_and(Path::is_dir);
+        let may_be_token = name.starts_with("hft_") || (name.len() >= 32 && !is_in_a_folder);
+        let name = if may_be_token { "(its name looks like a token)" } else { &name };
         let invalid = |cause: String| CallError::Invalid(format!("token file {name}: {cause}"));
         let mut bytes = Vec::new();
         std::fs::File::open(&path)
@@ -186,6 +188,8 @@ mod tests {
         for token in ["", "secret\nmore", "secret\u{e9}", &"secret".repeat(1_000)] {
             assert!(!secret().token(token).unwrap_err().to_string().contains("secret"));
         }
-        assert!(!secret().token_file("hft_secret").unwrap_err().to_string().contains("secret"));
+        for token in ["hft_secret".to_owned(), "hfo_secret".repeat(5), "secret+/".repeat(5)] {
+            assert!(!secret().token_file(token).unwrap_err().to_string().contains("secret"));
+        }
     }
 }

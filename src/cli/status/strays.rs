@@ -88,6 +88,11 @@ pub(in crate::cli) fn other_known_urls(global: &GlobalArgs, excluded: &[String])
             others.push(global.credentials.with_scheme(url));
         }
     }
+    // Any local process can listen on the default port, and must not get a remote cluster's token.
+    let is_unprotected = global.credentials.token_file.is_some() && global.credentials.ca.is_none();
+    if is_unprotected && !excluded.iter().any(|url| is_local(address_of(url))) {
+        others.retain(|url| !is_local(address_of(url)));
+    }
     others
 }
 
