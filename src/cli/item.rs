@@ -145,7 +145,14 @@ pub(super) struct ItemArg {
 const DEFINITION: [&str; 5] = ["hold", "limit_per_buyer", "buyer_required", "sale", "metadata"];
 
 /// The concurrent calls of an import or export. Concurrent writes share a log entry and its sync.
-const CALLS_AT_ONCE: usize = 64;
+const CALLS_AT_ONCE: u64 = 64;
+
+/// Returns how many calls to run at once. Under a low rate limit, too many would time out.
+async fn concurrency(client: &Client) -> usize {
+    let caller = client.get("/v1/self").await.ok();
+    let rate = caller.and_then(|caller| caller.body["limits"]["calls_per_second"].as_u64());
+    rate.map_or(CALLS_AT_ONCE, |rate| (rate / 4).clamp(1, CALLS_AT_ONCE)) as usize
+}
 
 impl ItemVerb {
     /// Returns whether the verb may take long and shows its own progress.

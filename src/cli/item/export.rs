@@ -11,7 +11,7 @@ use serde_json::{Map, Value};
 
 use super::sheet::cells::needs_apostrophe;
 use super::sheet::columns::{COLUMNS, STOCK_COLUMNS, with_buckets};
-use super::{CALLS_AT_ONCE, find};
+use super::{concurrency, find};
 use crate::api::LIST_LIMIT_MAX;
 use crate::cli::Failure;
 use crate::cli::json::JsonFields;
@@ -73,7 +73,7 @@ async fn read_rows(client: &Client, console: Console) -> Result<Vec<Vec<Value>>,
     .await?;
     let mut rows = Vec::with_capacity(items.len());
     let reads = stream::iter(items).map(|(item, rules)| read_row(client, item, rules));
-    let mut reads = reads.buffered(CALLS_AT_ONCE);
+    let mut reads = reads.buffered(concurrency(client).await);
     while let Some(row) = reads.next().await {
         rows.extend(row?);
         bar.inc(1);

@@ -13,7 +13,7 @@ use futures_util::{StreamExt, stream};
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::CALLS_AT_ONCE;
+use super::concurrency;
 use super::sheet::{ERRORS_MAX, FILE_BYTES_MAX, Sheet, SheetRow};
 use crate::cli::Failure;
 use crate::cli::output::{Console, escape_controls, progress};
@@ -115,7 +115,7 @@ impl ImportArgs {
         let bar = progress::bar(sheet.rows.len() as u64, "items");
         let mut outcomes = stream::iter(&sheet.rows)
             .map(|row| async move { (row, Box::pin(row::import(client, row, self)).await) })
-            .buffer_unordered(CALLS_AT_ONCE);
+            .buffer_unordered(concurrency(client).await);
         while let Some((row, outcome)) = outcomes.next().await {
             report.add(row, outcome?);
             bar.inc(1);
