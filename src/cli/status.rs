@@ -187,10 +187,11 @@ fn show(console: Console, cluster: &Value, views: &[Value], troubles: &[Value]) 
         let mark = if one.text("severity") == "broken" { "✗" } else { "!" };
         console.line(&trouble(mark, one.text("what"), one.text("why"), one.text("act")));
     }
+    if troubles.is_empty() && cluster.has("cluster_id") {
+        console.line("all nodes are serving; nothing to act on");
+    }
     if let Some(warning) = super::access::exposure_warning(views) {
         console.line(&warning);
-    } else if troubles.is_empty() && cluster.has("cluster_id") {
-        console.line("all nodes are serving; nothing to act on");
     }
 }
 
