@@ -48,7 +48,7 @@ impl RequestWriter {
     ) -> RequestWriter {
         let tenant = tenant.map(|name| format!("holdfast-tenant: {name}\r\n")).unwrap_or_default();
         let shared = format!(
-            "host: holdfast\r\ncontent-type: application/json\r\nprefer: redirect\r\n\
+            "host: localhost\r\ncontent-type: application/json\r\nprefer: redirect\r\n\
              holdfast-deadline-ms: 4000\r\n{tenant}"
         );
         let path = path_segment(item);
