@@ -51,6 +51,11 @@ def start_unready(pods: Pods, pod: int, reason: str) -> None:
     assert not pods.passes(pod, "readinessProbe")
 
 
+def listed_voters(pods: Pods) -> tuple[int, ...]:
+    nodes = pods.exec(0, "node list")["nodes"]
+    return tuple(node["id"] for node in nodes if node["state"] == "voter")
+
+
 def test_manifest_matches_the_kubernetes_schema() -> None:
     validator = Path(sys.executable).with_name("kubernetes-validate")
     subprocess.run([validator, "--strict", MANIFEST], check=True)
@@ -66,13 +71,13 @@ def test_stateful_set_keeps_every_hold_through_each_event(pods: Pods) -> None:
         wait_ready()
         holds.extend(pods.exec(pod, "hold place ticket") for pod in pods.running)
         assert pods.exec(0, "item audit ticket")["held"] == len(holds)
-        nodes = pods.exec(0, "node list")["nodes"]
-        assert tuple(node["id"] for node in nodes if node["state"] == "voter") == voters
+        # The list shows no voter while any shard elects a leader.
+        wait_until(lambda: listed_voters(pods) == voters)
 
     # First start.
     for pod in range(3):
         start_unready(pods, pod, "no cluster yet")
-    pods.exec(0, f"cluster init --nodes {url(0)},{url(1)},{url(2)}")
+    pods.exec(0, f"cluster init --shards 2 --nodes {url(0)},{url(1)},{url(2)}")
     pods.exec(0, "item create ticket --total 1000 --buckets 2")
     pods.exec(0, "ready --url http://" + pods.running[0].address + ":7101 --live")
     sell_with_voters(1, 2, 3)
