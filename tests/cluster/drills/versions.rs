@@ -89,7 +89,7 @@ async fn rolling_upgrade_under_load_ends_with_the_new_version_active() {
     let more = ["--join".to_owned(), fleet.url(1), "--token".to_owned(), token.clone()];
     for (set, words) in [
         (None, "schema version is 2, and this node reads 1 to 1"),
-        (Some(("node.schema_max", "2")), "for a machine of region eu, and this one is of default"),
+        (Some(("node.schema_max", "2")), "for region eu, but this machine is in region default"),
     ] {
         if let Some((key, value)) = set {
             fleet.set_on(4, key, value);
