@@ -236,7 +236,7 @@ impl NodeController {
             log,
             front: Arc::clone(&self.front),
         };
-        match startup.open().await {
+        match Box::pin(startup.open()).await {
             Ok(running) => {
                 let running = Arc::new(running);
                 *self.phase.lock() = NodePhase::Running(Arc::clone(&running));
