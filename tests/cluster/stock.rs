@@ -48,6 +48,19 @@ async fn stock_is_paged_summed_over_buckets_and_private_to_its_tenant() {
     for query in ["limit=1001", "order=x", "order=busy&cursor=a", "prefix="] {
         assert_eq!(fleet.read(1, &format!("/v1/stock?{query}")).await.status, 400, "{query}");
     }
+
+    // A deleted item leaves the ranking and, once it is erased, the totals.
+    let hold = fleet.insist(1, "/v1/items/c/holds", "k", &json!({"quantity": 1})).await;
+    fleet.insist(1, &format!("/v1/holds/{}/confirm", hold.text_of("id")), "k", &json!({})).await;
+    assert_eq!(fleet.metrics(1).await.sum("holdfast_units", &["sold"]), 1.0);
+    assert_eq!(caller.send("DELETE", "/v1/items/c", &[], None).await.expect("sent").status, 200);
+    fleet.put_units("c", 5).await;
+    assert_eq!(names(&fleet.read(1, "/v1/stock?order=busy").await), ["b2", "a"]);
+    wait_for("the item is erased", SOON, async || {
+        let sold = fleet.metrics(1).await.sum("holdfast_units", &["sold"]);
+        if sold == 0.0 { Ok(()) } else { Err(sold.to_string()) }
+    })
+    .await;
 }
 
 #[tokio::test]

@@ -2,6 +2,7 @@
 
 use serde_json::json;
 
+use crate::access::{OPERATOR, call, id_of, secured, shop};
 use crate::harness::{Browser, Buying, Fleet, Plan, seed};
 
 const MARKUP: &str = "<img src=x onerror=alert(1)>";
@@ -71,6 +72,33 @@ async fn dashboard_shows_a_sale_and_explains_a_killed_leader() {
     fleet.kill(others[0]);
     browser.sees("The figures are not live.").await;
     check_view(&browser).await;
+}
+
+#[tokio::test]
+async fn token_decides_what_the_dashboard_shows() {
+    let fleet = secured(Plan::new(1, 1)).await;
+    let Some(browser) = Browser::start().await else { return };
+    let token = shop(&fleet, "own", 111).await;
+    shop(&fleet, "other", 222).await;
+    browser.send("/url", json!({"url": fleet.url(1)})).await;
+    browser.sees("This cluster needs a token.").await;
+    check_view(&browser).await;
+
+    browser.type_at("token", &format!("{token}\n")).await;
+    for text in ["Tenant own", "111 available"] {
+        browser.sees(text).await;
+    }
+    let text = browser.sees("ready to sell").await;
+    assert!(!text.contains("Cluster") && !text.contains("222"), "{text}");
+    let traces = "return [location.search, document.cookie, localStorage.length]";
+    assert_eq!(browser.run(traces).await, json!(["", "", 0]));
+
+    let revoke = format!("DELETE /admin/v1/tokens/{}", id_of(&token));
+    call(OPERATOR, &revoke).gets(200, &fleet, 1).await;
+    assert!(!browser.sees("Access was refused.").await.contains("111 available"));
+    browser.type_at("token", &format!("{OPERATOR}\tother\n")).await;
+    browser.sees("222 available").await;
+    assert!(browser.sees("Node 1 up").await.contains("Cluster"));
 }
 
 #[tokio::test]
