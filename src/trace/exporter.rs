@@ -52,9 +52,10 @@ impl Tracer {
     ///
     /// A message for the operator, if `endpoint` is not a collector's URL.
     pub(crate) fn start(endpoint: &str, instance: String) -> Result<Tracer, String> {
-        let is_http = |uri: Uri| uri.scheme_str() == Some("http") && uri.host() != Some("");
+        let is_http =
+            |uri: Uri| matches!(uri.scheme_str(), Some("http" | "https")) && uri.host() != Some("");
         if !endpoint.parse().is_ok_and(is_http) || endpoint.contains(['@', '?', '#']) {
-            return Err("trace.endpoint must be an http:// URL without credentials or a query, \
+            return Err("trace.endpoint must be an http(s) URL without credentials or a query, \
                         such as \"http://127.0.0.1:4318\""
                 .to_owned());
         }
