@@ -1,7 +1,7 @@
 //! A headless Chromium, driven by WebDriver.
 
 use std::os::unix::process::CommandExt;
-use std::process::{Child, Command};
+use std::process::{Child, Command, Stdio};
 
 use rustix::process::{Pid, Signal, kill_process_group};
 use serde_json::{Value, json};
@@ -24,6 +24,8 @@ impl Browser {
         let log = profile.path().join("driver.log");
         let mut command = Command::new("chromedriver");
         command.arg("--port=0").env("TMPDIR", profile.path()).process_group(0);
+        // If the test is killed, the driver must not keep its output pipe open.
+        command.stderr(Stdio::null());
         let Ok(driver) = command.stdout(std::fs::File::create(&log).expect("a log")).spawn() else {
             eprintln!("SKIPPED: chromedriver is not installed");
             return None;
