@@ -54,7 +54,7 @@ pub(crate) fn admit(
     let Some(known) = roster.operations.get(&operation) else {
         return violation("token-is-known", format!("the cluster knows no such token: {ANOTHER}"));
     };
-    let used = || violation("token-is-new", format!("the token was used or cancelled: {ANOTHER}"));
+    let used = || violation("token-is-new", format!("the token was used or given up: {ANOTHER}"));
     let Some(ticket) = known.ticket else { return used() };
     if ticket.print != print {
         return violation("token-is-known", format!("the cluster knows no such token: {ANOTHER}"));
