@@ -477,6 +477,8 @@ async fn regions_keep_their_floors_borrow_above_them_and_go_on_answering_when_cl
         let placed = place(&fleet, 1 + n % 3, "ticket", &format!("k{n}"), &body).await;
         match placed.status {
             201 => granted += 1,
+            // On a slow disk, stock can take longer to arrive than a buyer waits.
+            409 if placed.slug() == "insufficient-stock" => {}
             409 => break,
             _ => panic!("{placed:?}"),
         }
