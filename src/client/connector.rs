@@ -1,5 +1,7 @@
 //! Opens the pool's connections, with TLS for `https` URLs.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -7,6 +9,8 @@ use futures_util::future::BoxFuture;
 use http::Uri;
 use hyper_util::client::legacy::connect::{Connected, Connection, HttpConnector};
 use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
+use tokio::sync::Semaphore;
 use tower::{BoxError, Service};
 
 use super::Credentials;
@@ -18,6 +22,9 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_000);
 /// The same including the TLS handshake. It is below an attempt's default time, so that a timeout
 /// counts as not sent.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_millis(1_800);
+/// The most concurrent handshakes with one node. The pool dials for every request that finds no
+/// idle connection. Without a limit, a short stall starts more handshakes than can finish in time.
+const HANDSHAKES_MAX: usize = 4;
 /// Marks a failure that a retry at the same node cannot cure.
 pub(super) const TLS_REJECTED: &str = "TLS failed: ";
 
@@ -25,6 +32,8 @@ pub(super) const TLS_REJECTED: &str = "TLS failed: ";
 pub(super) struct Connector {
     tcp: HttpConnector,
     credentials: Credentials,
+    /// The permits for handshakes, by node.
+    handshakes: Arc<Mutex<BTreeMap<String, Arc<Semaphore>>>>,
 }
 
 impl Connector {
@@ -33,15 +42,21 @@ impl Connector {
         tcp.enforce_http(false);
         tcp.set_nodelay(true);
         tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
-        Connector { tcp, credentials }
+        Connector { tcp, credentials, handshakes: Arc::default() }
     }
 
     async fn connect(mut self, uri: Uri) -> Result<TokioIo<MaybeTls>, BoxError> {
-        let deadline = now() + HANDSHAKE_TIMEOUT;
-        let stream = self.tcp.call(uri.clone()).await?.into_inner();
         if uri.scheme_str() == Some("http") {
-            return Ok(TokioIo::new(MaybeTls::Plain(stream)));
+            return Ok(TokioIo::new(MaybeTls::Plain(self.tcp.call(uri).await?.into_inner())));
         }
+        let deadline = now() + HANDSHAKE_TIMEOUT;
+        let new = || Arc::new(Semaphore::new(HANDSHAKES_MAX));
+        let permits = Arc::clone(self.handshakes.lock().entry(uri.to_string()).or_insert_with(new));
+        // Meanwhile the pool gives the request any connection that becomes idle.
+        let _permit = timeout_at(now() + (HANDSHAKE_TIMEOUT - CONNECT_TIMEOUT), permits.acquire())
+            .await
+            .map_err(|_| "earlier TLS handshakes with this node have not finished")??;
+        let stream = self.tcp.call(uri.clone()).await?.into_inner();
         let host = uri.host().unwrap_or_default();
         let handshake = MaybeTls::connect(stream, self.credentials.tls(), host);
         timeout_at(deadline, handshake).await?.map(TokioIo::new).map_err(|error| {
@@ -70,5 +85,23 @@ impl Service<Uri> for Connector {
 impl Connection for MaybeTls {
     fn connected(&self) -> Connected {
         Connected::new()
+    }
+}
+
+#[cfg(all(test, not(feature = "sim")))]
+mod tests {
+    use futures_util::future::select_all;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn stalled_node_gets_a_bounded_number_of_handshakes() {
+        let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let uri: Uri = format!("https://{}", silent.local_addr().unwrap()).parse().unwrap();
+        let mut connector = Connector::new(Credentials::default());
+        let (first, ..) = select_all((0..50).map(|_| connector.call(uri.clone()))).await;
+        assert!(first.is_err());
+        silent.set_nonblocking(true).unwrap();
+        assert_eq!(silent.incoming().take_while(Result::is_ok).count(), HANDSHAKES_MAX);
     }
 }
