@@ -74,13 +74,14 @@ pub(crate) fn list_tenants() -> RouteDoc {
 }
 
 pub(crate) fn read_tenant() -> RouteDoc {
-    read::<TenantBody>("Reads a tenant's limits")
+    read::<TenantBody>("Reads a tenant's limits").or(&[K::NotFound])
 }
 
 pub(crate) fn put_tenant() -> RouteDoc {
     change("Replaces a tenant's limits; `{}` removes them")
         .body::<LimitsBody>(Required::True)
         .example(json!({"calls_per_second": 5_000, "buyer_attempts_per_minute": 30}))
+        .or(&[K::NotFound])
 }
 
 pub(crate) fn read_access() -> RouteDoc {
