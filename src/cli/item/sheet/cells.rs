@@ -5,7 +5,24 @@ use crate::http::NameRule;
 /// Spreadsheets evaluate a cell that begins with one of these.
 const FORMULA_STARTS: [char; 8] = ['=', '+', '-', '@', '＝', '＋', '－', '＠'];
 /// The labels of rows that sum up other rows.
-const SUM_LABELS: [&str; 5] = ["total", "totals", "subtotal", "grand total", "sum"];
+const SUM_LABELS: &[&str] = &[
+    "total",
+    "totals",
+    "subtotal",
+    "grand total",
+    "sum",
+    "summe",
+    "gesamt",
+    "gesamtsumme",
+    "gesamtergebnis",
+    "zwischensumme",
+    "somme",
+    "total général",
+    "suma",
+    "total general",
+    "totale",
+    "totaal",
+];
 /// The most characters of a cell that a message repeats.
 const EXCERPT_CHARS_MAX: usize = 60;
 
