@@ -123,6 +123,9 @@ async fn show_all(client: &Client, console: Console) -> Result<(), Failure> {
         let plural = if audits.len() == 1 { "" } else { "s" };
         console.message(&format!("{} item{plural}, every unit accounted for", audits.len()));
     }
+    if audits.is_empty() {
+        console.message("this tenant has no items; --tenant audits another one");
+    }
     verdict(&verdicts)
 }
 

@@ -73,7 +73,7 @@ impl Credentials {
         // A token that was given in place of its file must not reach a log.
         let is_in_a_folder = path.as_ref().parent().is_some_and(Path::is_dir);
         let may_be_token = name.starts_with("hft_") || (name.len() >= 32 && !is_in_a_folder);
-        let name = if may_be_token { "(its name looks like a token)" } else { &name };
+        let name = if may_be_token { "(pass a path, not the token)" } else { &name };
         let invalid = |cause: String| CallError::Invalid(format!("token file {name}: {cause}"));
         let mut bytes = Vec::new();
         std::fs::File::open(&path)

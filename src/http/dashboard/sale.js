@@ -146,7 +146,7 @@ function outlook({ state, paused_reason, held, left, pace }) {
   if (state === "sold-out" && held) return `${plural(held, "held unit")} may come back`;
   if (state !== "on-sale") return "";
   const at = pace.soldOutAt(left);
-  if (at === undefined) return pace.perMinute() ? "Forecast after a steady minute" : "On sale";
+  if (at === undefined) return pace.perMinute() ? "No sell-out forecast yet" : "On sale";
   if (at > Date.now() + DAY_MS) return "At this rate, stock lasts over a day";
   return `At this rate sold out at ${clock(at, "short")}`;
 }
