@@ -39,7 +39,7 @@ pub struct Front {
     pub(crate) lifecycle: Lifecycle,
     /// The node's certificates, for metrics and trouble reports.
     pub(crate) tls: OnceLock<NodeTls>,
-    /// Caches that [`SchemaVersion::WIDE_NAMES`] is active.
+    /// Caches that `SchemaVersion::WIDE_NAMES` is active.
     pub(super) wide_names: AtomicBool,
 }
 

@@ -8,7 +8,7 @@ use crate::routing::{BucketResponse, Pull, item_of};
 use crate::runtime::Instant;
 
 impl StockExchange {
-    /// Serves [`BucketRequest::Pull`]: sends as much as the policy allows, and responds once that
+    /// Serves `BucketRequest::Pull`: sends as much as the policy allows, and responds once that
     /// is applied. Returns `None` unless this node leads the donor.
     pub(crate) async fn give(
         &self,
