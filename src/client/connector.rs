@@ -88,7 +88,8 @@ impl Connection for MaybeTls {
     }
 }
 
-#[cfg(all(test, not(feature = "sim")))]
+#[cfg(not(feature = "sim"))]
+#[cfg(test)]
 mod tests {
     use futures_util::future::select_all;
 

@@ -3,7 +3,7 @@
 #![allow(dead_code, missing_docs, unreachable_pub)]
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, LazyLock, Mutex};
 
 use axum::body::Body;
 use axum::http::{HeaderMap, Request as HttpRequest, StatusCode};
@@ -23,6 +23,16 @@ use tower::ServiceExt;
 
 /// 2026-05-01T09:30:00Z
 pub const START: UnixMs = UnixMs(1_777_627_800_000);
+
+/// The text of `GET /problems/`. A thread fetches it, because callers are inside a runtime.
+static PROBLEM_INDEX: LazyLock<String> = LazyLock::new(|| {
+    let fetch = || {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+        let index = async { Shop::selling("shirt", 1).await.get("/problems/").await.text };
+        runtime.expect("a runtime").block_on(index)
+    };
+    std::thread::spawn(fetch).join().expect("the index is served")
+});
 
 pub struct LedgerDesk {
     state: Arc<Mutex<State>>,
@@ -272,10 +282,10 @@ impl Read {
         assert_eq!(self.header("content-type"), Some("application/problem+json"), "{self:?}");
         let problem: holdfast::api::Problem = serde_json::from_str(&self.text).expect("a problem");
         assert_eq!(problem.status, self.status.as_u16());
-        let kind = holdfast::api::ProblemKind::by_slug(problem.slug()).expect("a listed slug");
-        assert_eq!(kind.status(), problem.status);
+        let row = format!("\n{} /problems/{} ", problem.status, problem.slug());
+        assert!(PROBLEM_INDEX.contains(&row), "not listed with this status: {problem:?}");
         assert!(problem.detail.len() > 10, "it says what to do next: {problem:?}");
-        kind.slug().to_owned()
+        problem.slug().to_owned()
     }
 }
 
