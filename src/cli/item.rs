@@ -142,7 +142,8 @@ pub(super) struct ItemArg {
 }
 
 /// The fields of an item's definition that `PUT` accepts.
-const DEFINITION: [&str; 5] = ["hold", "limit_per_buyer", "buyer_required", "sale", "metadata"];
+const DEFINITION: &[&str] =
+    &["hold", "limit_per_buyer", "buyer_required", "sale", "metadata", "waiting"];
 
 /// The concurrent calls of an import or export. Concurrent writes share a log entry and its sync.
 const CALLS_AT_ONCE: u64 = 64;

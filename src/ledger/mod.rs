@@ -12,6 +12,7 @@
 //! | `item/` | definitions, layouts, copies, lowering, deletion |
 //! | `bucket/` | stock counters, transfers, expiry, retention |
 //! | `hold/` | ids, grants, the limit per buyer, transitions |
+//! | `waiting/` | waiting lists |
 //! | `key/` | idempotency keys |
 //! | `slot/`, `record/` | holds in memory, and their indexes |
 //! | `access/` | tokens, tenants, the audit log |
@@ -44,6 +45,7 @@ mod tests;
 mod totals;
 mod v4_fields;
 mod validate;
+mod waiting;
 
 pub use answer::*;
 pub use command::*;
@@ -55,6 +57,7 @@ pub use ids::*;
 pub(crate) use item::adjustments::AdjustmentView;
 pub use item::definition::{Definition, HoldRules, Mode, RegionPlan};
 pub use item::listing::{ItemCursor, ItemSummary};
+pub(crate) use item::settings::ItemSettings;
 pub use key::hashes::home_shard;
 pub(crate) use key::quotes::{respelled, unquoted};
 pub(crate) use key::usage::KeyUse;
@@ -62,6 +65,7 @@ pub use query::duties::DutyCursor;
 pub use query::*;
 pub use roster::*;
 pub use schema::{SchemaRange, SchemaVersion};
+pub(crate) use waiting::rules::WaitingRules;
 
 use std::collections::BTreeMap;
 

@@ -47,6 +47,8 @@ impl SchemaVersion {
     pub const DELETE_AT_REVISION: SchemaVersion = SchemaVersion(4);
     /// Leaders return the timings of traced requests.
     pub(crate) const TRACED_FORWARD: SchemaVersion = SchemaVersion(5);
+    /// The first in which a definition may have settings.
+    pub(crate) const ITEM_SETTINGS: SchemaVersion = SchemaVersion(5);
     /// The first with commands in envelopes.
     pub(crate) const ENVELOPES: SchemaVersion = SchemaVersion(5);
 

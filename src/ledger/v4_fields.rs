@@ -25,25 +25,25 @@ impl Definition {
     /// and read it back with [`Definition::buyer_limit`].
     #[must_use]
     pub fn requiring_buyer(self) -> Definition {
-        let limit_per_buyer = match self.buyer_limit() {
+        let field = match self.buyer_limit() {
             None => Some(marked(0)),
             Some(limit @ 1..=QUANTITY_MAX) => Some(marked(limit)),
             // The ledger must still see and refuse an invalid limit.
             invalid @ Some(_) => invalid,
         };
-        Definition { limit_per_buyer, ..self }
+        self.with_limit_field(field)
     }
 
     /// Returns whether a placement without a buyer is refused.
     pub fn buyer_required(&self) -> bool {
-        self.limit_per_buyer.and_then(unmarked).is_some()
+        self.limit_field().and_then(unmarked).is_some()
     }
 
     /// Returns how many units a buyer may have held and sold within a region, if that is limited.
     pub fn buyer_limit(&self) -> Option<u64> {
-        match self.limit_per_buyer.and_then(unmarked) {
+        match self.limit_field().and_then(unmarked) {
             Some(limit) => (limit > 0).then_some(limit),
-            None => self.limit_per_buyer,
+            None => self.limit_field(),
         }
     }
 }

@@ -125,7 +125,7 @@ pub(super) fn definition(definition: &Definition) -> Checked<()> {
     let bytes = definition.metadata.iter().fold(0_usize, |sum, (key, value)| {
         sum.saturating_add(key.len()).saturating_add(value.len())
     });
-    if bytes > METADATA_BYTES_MAX {
+    if bytes.saturating_sub(definition.settings_bytes()?) > METADATA_BYTES_MAX {
         return invalid("metadata", "must be at most 4096 bytes of keys and values in all");
     }
     Ok(())

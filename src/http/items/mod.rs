@@ -8,6 +8,7 @@ mod multi_step;
 pub(super) mod operation;
 pub(super) mod overview;
 mod region_change;
+pub(super) mod settings;
 pub(super) mod spread;
 pub(super) mod stock;
 pub(super) mod transfers;
@@ -70,6 +71,7 @@ pub(crate) async fn put(front: &Front, call: &HttpCall) -> HandlerResult {
         regions.insert(spread::DEFAULT_REGION.to_owned(), plan);
     }
     let definition = read_definition(&mut fields);
+    let definition = settings::read(&mut fields, definition);
     fields.finish()?;
     if definition.buyer_required() {
         let since = SchemaVersion::BUYER_REQUIRED;

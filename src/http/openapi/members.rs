@@ -1,9 +1,11 @@
 //! Members of bodies that the published structs of [`crate::api`] do not have.
 
-use utoipa::openapi::RefOr;
+use utoipa::ToSchema;
 use utoipa::openapi::schema::{ObjectBuilder, Schema, Type};
+use utoipa::openapi::{Ref, RefOr};
 
 use super::SchemaRegistry;
+use crate::http::items::settings::WaitingList;
 
 /// Schema, member, type and description.
 const MEMBERS: [(&str, &str, Type, &str); 7] = [
@@ -45,8 +47,19 @@ const MEMBERS: [(&str, &str, Type, &str); 7] = [
 ];
 
 impl SchemaRegistry {
+    /// Adds an optional member of type `T` to each of `schemas`.
+    fn add_object<T: ToSchema>(&mut self, schemas: &[&str], name: &str) {
+        self.schemas.insert(T::name().into_owned(), T::schema());
+        for schema in schemas {
+            if let Some(RefOr::T(Schema::Object(object))) = self.schemas.get_mut(*schema) {
+                object.properties.insert(name.to_owned(), Ref::from_schema_name(T::name()).into());
+            }
+        }
+    }
+
     /// Adds the members to their schemas.
     pub(super) fn add_members(&mut self) {
+        self.add_object::<WaitingList>(&["PutItem", "Item"], "waiting");
         for (schema, name, kind, description) in MEMBERS {
             if let Some(RefOr::T(Schema::Object(object))) = self.schemas.get_mut(schema) {
                 let member = ObjectBuilder::new().schema_type(kind).description(Some(description));

@@ -5,21 +5,28 @@
 use serde::{Serialize, Serializer};
 
 use crate::api;
+use crate::http::items::settings::SettingsBody;
 use crate::http::response;
 use crate::ledger::{HoldState, HoldView, ItemView};
 
-/// An [`api::Item`] with `buyer_required`.
+/// An [`api::Item`] with `buyer_required` and the settings.
 #[derive(Debug, Serialize)]
 pub(crate) struct ItemBody {
     #[serde(flatten)]
     item: api::Item,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     buyer_required: bool,
+    #[serde(flatten)]
+    settings: SettingsBody,
 }
 
 impl From<ItemView> for ItemBody {
     fn from(view: ItemView) -> ItemBody {
-        ItemBody { buyer_required: view.definition.buyer_required(), item: response::item(view) }
+        ItemBody {
+            buyer_required: view.definition.buyer_required(),
+            settings: view.definition.settings().into(),
+            item: response::item(view),
+        }
     }
 }
 

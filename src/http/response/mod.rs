@@ -166,7 +166,7 @@ pub(crate) fn item(view: ItemView) -> api::Item {
         },
         limit_per_buyer: definition.buyer_limit(),
         sale,
-        metadata: definition.metadata,
+        metadata: definition.into_metadata(),
         layout: api::Layout { home_shard: view.home.0, buckets: buckets.collect() },
         created_at: time(view.created_at),
     }

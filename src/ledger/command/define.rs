@@ -36,7 +36,9 @@ impl Handler for Define {
     type Plan = DefinePlan;
 
     fn since(define: &Self) -> SchemaVersion {
-        if define.definition.buyer_required() {
+        if define.definition.has_settings() {
+            SchemaVersion::ITEM_SETTINGS
+        } else if define.definition.buyer_required() {
             SchemaVersion::BUYER_REQUIRED
         } else {
             SchemaVersion::FIRST
@@ -105,7 +107,10 @@ impl Ledger {
                 );
                 return invalid("item", &rule);
             }
-            return Ok(DefinePlan::Create(regions(total)?));
+            let regions = regions(total)?;
+            let buckets = regions.iter().map(|region| region.shards.len()).sum();
+            self.check_settings(&define.definition, None, buckets)?;
+            return Ok(DefinePlan::Create(regions));
         };
         let record = &item.record;
         if define.if_revision.is_some_and(|read| read != record.revision) {
@@ -121,6 +126,7 @@ impl Ledger {
         if define.definition == record.definition {
             return self.item_unchanged(key);
         }
+        self.check_settings(&define.definition, found, record.layout.len())?;
         Ok(DefinePlan::Change(key))
     }
 

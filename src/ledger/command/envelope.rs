@@ -163,11 +163,11 @@ impl Handler<OpenBucket> for Envelope {
 }
 
 /// Encodes a value with one character per byte, because the carriers have only text fields.
-fn pack(payload: &impl Serialize) -> Option<String> {
+pub(in crate::ledger) fn pack(payload: &impl Serialize) -> Option<String> {
     Some(value::to_bytes(payload)?.into_iter().map(char::from).collect())
 }
 
-fn unpack<T: DeserializeOwned>(text: &str) -> Option<T> {
+pub(in crate::ledger) fn unpack<T: DeserializeOwned>(text: &str) -> Option<T> {
     let bytes: Option<Vec<u8>> = text.chars().map(|char| u8::try_from(char).ok()).collect();
     value::decode(&bytes?)
 }

@@ -67,6 +67,9 @@ impl Handler for SetLayout {
         let added: Vec<NewRegion> = new
             .map(|(name, plan)| ledger.new_region(name, plan, &set.shards))
             .collect::<Checked<_>>()?;
+        if !added.is_empty() && item.waiting_rules().is_some() {
+            return invalid("regions", "cannot be added to an item with a waiting list");
+        }
         check_layout_size(&added, &regions, &item.record.layout)?;
         let (regions, layout) = extended(&added, &regions, &item.record.layout);
         plans.extend(added.into_iter().map(|new| (new.name, new.plan)));

@@ -13,6 +13,7 @@ pub(super) mod lookup;
 pub(super) mod lowering;
 pub(super) mod revisions;
 pub(super) mod sale_window;
+pub(super) mod settings;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -135,6 +136,8 @@ pub(crate) struct StoredItem {
     pub(super) record: ItemRecord,
     /// The rules of holds placed from now on.
     pub(super) rules: RuleSet,
+    /// The decoded settings of the definition, if it has any.
+    pub(super) settings: Option<Box<settings::ItemSettings>>,
     /// Receipts of adjustments by number.
     pub(super) adjustments: BTreeMap<u64, AdjustmentRecord>,
     /// Receipts of adjustments by key.
@@ -151,6 +154,7 @@ impl StoredItem {
     pub(super) fn new(record: ItemRecord) -> StoredItem {
         let rules = rules_of(&record.definition);
         StoredItem {
+            settings: settings::cached(&record.definition),
             record,
             rules,
             adjustments: BTreeMap::new(),
@@ -177,6 +181,7 @@ impl StoredItem {
     /// Replaces the definition.
     pub(super) fn define(&mut self, definition: Definition) {
         self.rules = rules_of(&definition);
+        self.settings = settings::cached(&definition);
         self.record.lifetime_ms_ever =
             self.record.lifetime_ms_ever.max(definition.rules.lifetime_ms_max);
         self.record.definition = definition;

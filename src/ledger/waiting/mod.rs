@@ -1,0 +1,3 @@
+//! Waiting lists.
+
+pub(super) mod rules;

@@ -1,0 +1,52 @@
+//! An item's `waiting` setting and its limits.
+
+use serde::{Deserialize, Serialize};
+
+use crate::ledger::Definition;
+use crate::ledger::item::StoredItem;
+use crate::ledger::validate::{Checked, LIFETIME_MS_LIMIT, invalid};
+
+/// The limits of an item's waiting list.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct WaitingRules {
+    /// The most holds that may wait at once.
+    pub(crate) max: u32,
+    /// The longest wait that a placement may ask for, in ms.
+    pub(crate) longest_ms: u64,
+}
+
+impl Default for WaitingRules {
+    /// 100,000 holds, for a day.
+    fn default() -> WaitingRules {
+        WaitingRules { max: 100_000, longest_ms: 86_400_000 }
+    }
+}
+
+impl WaitingRules {
+    /// The upper bound of `max`.
+    pub(crate) const HOLDS_MAX: u32 = 1_000_000;
+
+    /// Checks the rules for an item of `buckets` buckets.
+    pub(in crate::ledger) fn check(self, definition: &Definition, buckets: usize) -> Checked<()> {
+        if !(1..=WaitingRules::HOLDS_MAX).contains(&self.max) {
+            return invalid("waiting.max", "must be from 1 to 1000000");
+        }
+        if !(1..=LIFETIME_MS_LIMIT).contains(&self.longest_ms) {
+            return invalid("waiting.longest_ms", "must be from 1 to 31622400000 (366 days)");
+        }
+        if definition.buyer_limit().is_none() {
+            return invalid("waiting", "needs `limit_per_buyer`, or one buyer could fill the list");
+        }
+        if buckets > 1 {
+            return invalid("waiting", "needs an item of one bucket and one region");
+        }
+        Ok(())
+    }
+}
+
+impl StoredItem {
+    /// Returns the rules of the waiting list, if new holds may wait.
+    pub(in crate::ledger) fn waiting_rules(&self) -> Option<WaitingRules> {
+        self.settings.as_ref()?.waiting
+    }
+}
