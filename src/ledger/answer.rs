@@ -308,8 +308,8 @@ pub struct HoldView {
     pub extends_left: u32,
     /// The log index of the last change.
     pub revision: u64,
-    /// The placement's reference. If the hold has a [`HoldView::note`], this field carries both
-    /// texts: read it with [`HoldView::placement_reference`].
+    /// The placement's reference. This field also carries the [`HoldView::note`] and other
+    /// additions: read it with [`HoldView::placement_reference`].
     pub reference: Option<String>,
 }
 

@@ -10,11 +10,11 @@ use super::{Definition, Delete, HoldView, ItemName, ItemNumber, QUANTITY_MAX};
 /// Marks an extended number. Quantities and item numbers stay far below this bit.
 const MARK: u64 = 1 << 62;
 
-fn marked(value: u64) -> u64 {
+pub(super) fn marked(value: u64) -> u64 {
     MARK | value.min(QUANTITY_MAX)
 }
 
-fn unmarked(field: u64) -> Option<u64> {
+pub(super) fn unmarked(field: u64) -> Option<u64> {
     Some(field ^ MARK).filter(|value| *value <= QUANTITY_MAX)
 }
 
@@ -63,34 +63,45 @@ impl Delete {
 }
 
 /// Digits for the length of the placement's reference; blank if the placement had none.
-const LENGTH_DIGITS: usize = 3;
+pub(super) const LENGTH_DIGITS: usize = 3;
 /// The offset of the note. No plain reference is this long.
 const NOTE_OFFSET: usize = LENGTH_DIGITS + REFERENCE_BYTES_MAX;
+/// The longest result of [`join_texts`].
+pub(super) const JOINED_BYTES_MAX: usize = NOTE_OFFSET + REFERENCE_BYTES_MAX;
 
 /// Builds [`HoldView::reference`]. With a note the layout is: length, padded reference, note.
 pub(super) fn join_texts(reference: Option<&str>, note: Option<&str>) -> Option<String> {
     let Some(note) = note else { return reference.map(str::to_owned) };
-    let head = reference.map(|text| format!("{:0LENGTH_DIGITS$}{text}", text.len()));
+    Some(append_at(reference, NOTE_OFFSET, note))
+}
+
+/// Writes `first` with its length, padded to `offset`, and then `second`.
+pub(super) fn append_at(first: Option<&str>, offset: usize, second: &str) -> String {
+    let head = first.map(|text| format!("{:0LENGTH_DIGITS$}{text}", text.len()));
     let mut joined = head.unwrap_or_default();
-    joined.extend(std::iter::repeat_n(' ', NOTE_OFFSET.saturating_sub(joined.len())));
-    joined.push_str(note);
-    Some(joined)
+    joined.extend(std::iter::repeat_n(' ', offset.saturating_sub(joined.len())));
+    joined.push_str(second);
+    joined
+}
+
+/// Returns the first text of [`append_at`], or all of `field` if it ends before `offset`.
+pub(super) fn text_before(field: &str, offset: usize) -> Option<&str> {
+    if field.len() < offset {
+        return Some(field);
+    }
+    let (length, rest) = field.split_at_checked(LENGTH_DIGITS)?;
+    rest.get(..length.parse().ok()?)
 }
 
 impl HoldView {
     /// Returns the `reference` of the confirm that sold the hold, or the `reason` of the release
     /// that ended it. Stored from schema version 4 on.
     pub fn note(&self) -> Option<&str> {
-        self.reference.as_deref()?.get(NOTE_OFFSET..)
+        self.texts()?.get(NOTE_OFFSET..)
     }
 
     /// Returns the `reference` of the placement.
     pub fn placement_reference(&self) -> Option<&str> {
-        let field = self.reference.as_deref()?;
-        if self.note().is_none() {
-            return Some(field);
-        }
-        let (length, rest) = field.split_at_checked(LENGTH_DIGITS)?;
-        rest.get(..length.parse().ok()?)
+        text_before(self.texts()?, NOTE_OFFSET)
     }
 }

@@ -20,7 +20,7 @@ use super::in_flight::InFlightClaim;
 use super::ledger_time::StampSource;
 use super::limits::ShardLimits;
 use super::question::{Outcome, Reply};
-use crate::ledger::{Demand, LeaderId, PauseReason, UnixMs};
+use crate::ledger::{Answer, Demand, LeaderId, PauseReason, UnixMs};
 use crate::planted::{Fault, planted};
 use crate::raft::{Applied, EntryBuilder, Group, Payload, ProposeError};
 use crate::runtime::{self, Instant, suspend};
@@ -292,6 +292,11 @@ impl Batcher {
             let outcome = match answers.next() {
                 Some(answer) => {
                     self.gate.meter.answered(&answer, false);
+                    if matches!(answer, Answer::Hold { replayed: false, .. })
+                        && ask.command().is_place()
+                    {
+                        self.gate.meter.granted_with_facts();
+                    }
                     Outcome::Answered(answer)
                 }
                 None => Outcome::Unknown,

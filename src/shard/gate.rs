@@ -181,12 +181,22 @@ impl Gate {
     /// Every command passes here on its way to the log.
     #[inline]
     fn veto(&mut self, command: &PackedCommand, state: &AppliedState) -> Option<Reply> {
+        if matches!(command, PackedCommand::Place(place) if place.has_options())
+            && let Some(reply) = self.veto_schema(SchemaVersion::ENVELOPES)
+        {
+            return Some(reply);
+        }
         let PackedCommand::Other(other) = command else {
             let leader = state.applied.map(|at| at.leader);
             return self.holds.throttle(self.quotas.active()?, command, &state.ledger, leader);
         };
-        // An older replica would refuse an envelope as invalid, and diverge instead of stopping.
-        let (needs, active) = (other.since(), self.replica.schema.version());
+        self.veto_schema(other.since())
+    }
+
+    /// An older replica would refuse an envelope or a placement with options as invalid, and
+    /// diverge instead of stopping.
+    fn veto_schema(&self, needs: SchemaVersion) -> Option<Reply> {
+        let active = self.replica.schema.version();
         (needs >= SchemaVersion::ENVELOPES && needs > active).then(|| {
             let why = active.lacks("this change", needs, "an older node could not apply it");
             Reply::bare(Outcome::NotServing(why))

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::call::GateLane;
 use super::question::Outcome;
 use super::status::{Histogram, Traffic};
-use crate::ledger::{Answer, Refusal};
+use crate::ledger::{Answer, HoldRefusal, Refusal};
 
 /// Histogram bounds for durations, in seconds.
 const SECONDS: [f64; 14] = [
@@ -191,6 +191,8 @@ impl Meter {
         if let Answer::Placed(_) = answer {
             self.granted.fetch_add(1, Ordering::Relaxed);
         } else if let Answer::Refused(refusal) = answer {
+            let sold_out = &Refusal::SoldOut { may_return: true };
+            let refusal = if HoldRefusal::is_shortage(refusal) { sold_out } else { refusal };
             self.refused.0[refusal_kind(refusal)].fetch_add(1, Ordering::Relaxed);
         } else if let Answer::Hold { replayed, .. }
         | Answer::Item { replayed, .. }
@@ -199,6 +201,11 @@ impl Meter {
         {
             self.replayed.fetch_add(1, Ordering::Relaxed);
         }
+    }
+
+    /// Counts a new hold whose answer is a whole view instead of `Answer::Placed`.
+    pub(crate) fn granted_with_facts(&self) {
+        self.granted.fetch_add(1, Ordering::Relaxed);
     }
 
     pub(crate) fn forwarded(&self, questions: usize) {

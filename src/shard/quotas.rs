@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::question::{Outcome, Reply};
 use crate::access::{AccessControl, LimitPolicy, Throttled};
-use crate::ledger::{Answer, LeaderId, Ledger, Precheck, Refusal};
+use crate::ledger::{Answer, HoldRefusal, LeaderId, Ledger, Precheck, Refusal};
 use crate::raft::PackedCommand;
 use crate::runtime::{self, Instant};
 
@@ -50,12 +50,11 @@ impl Quotas {
 /// Returns whether an answer refuses an unused key on the shard that owns it.
 pub(super) fn refuses_new_attempt(answer: &Answer) -> bool {
     use Refusal::{BuyerLimit, InsufficientStock, SaleNotOpen, SoldOut};
+    let Answer::Refused(refusal) = answer else { return false };
     matches!(
-        answer,
-        Answer::Refused(
-            SoldOut { .. } | InsufficientStock { .. } | BuyerLimit { .. } | SaleNotOpen { .. }
-        )
-    )
+        refusal,
+        SoldOut { .. } | InsufficientStock { .. } | BuyerLimit { .. } | SaleNotOpen { .. }
+    ) || HoldRefusal::is_shortage(refusal)
 }
 
 /// Returns whether a placement competes for stock, unlike a replay or an invalid request.

@@ -235,6 +235,7 @@ async fn results(
                 let reply = reply();
                 let place = places.next().expect("one was packed for each place");
                 if let Outcome::Answered(Answer::Placed(placed)) = &reply.outcome {
+                    let place = place.detach_options().map_or(place, |(plain, _)| plain);
                     grants.write(place, placed, reply.commit.as_deref(), &mut out);
                     continue;
                 }
@@ -257,6 +258,7 @@ async fn results(
         if let Some(problem) = &mut result.body.problem {
             sent.complete(problem, at);
         }
+        result.merge_problem();
         serde_json::to_writer(&mut out, &result).expect("our own types serialise");
     }
     out.extend_from_slice(b"]}");
@@ -284,7 +286,8 @@ fn read(json: Json<'_>, tenant: &str, packer: &mut Packer) -> Result<ParsedOpera
         let item = fields.required().id_text("item").unwrap_or_default();
         let placement = PlaceFields::read(&mut fields);
         let placement = finish(fields, has_key, placement)?;
-        packer.add(placement.of(NameRef { tenant, item: &item }, &key));
+        let place = placement.of(NameRef { tenant, item: &item }, &key);
+        packer.add(placement.options.attach(place, &mut String::new()));
         return Ok(ParsedOperation::Place);
     }
     let (tenant, key) = (tenant.to_owned(), key.into_owned());
@@ -354,5 +357,6 @@ fn failed(action: HoldAction, mut failure: HttpError) -> WithHold<OperationResul
 fn refused(failure: HttpError) -> WithHold<OperationResult> {
     let commit = failure.origin.commit.map(|at| at.to_string());
     let (status, problem) = (failure.problem.status, Some(failure.problem));
-    WithHold::new(OperationResult { status, problem, commit, ..Default::default() }, None)
+    let result = OperationResult { status, problem, commit, ..Default::default() };
+    WithHold::refused(result, failure.members)
 }

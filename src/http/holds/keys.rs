@@ -13,8 +13,8 @@ use crate::http::problem::advice::unknown_as_late;
 use crate::http::problem::{HttpError, Origin, map_reply};
 use crate::http::response;
 use crate::ledger::{
-    Answer, Command, Found, KeyScope, KeyUse, Ledger, NameRef, PlaceRef, Query, Receipt, Scope,
-    Void, home_shard, respelled, unquoted,
+    Answer, Command, Found, KeyScope, KeyUse, Ledger, NameRef, PlaceRef, Query, Receipt,
+    SchemaVersion, Scope, Void, home_shard, respelled, unquoted,
 };
 use crate::raft::{PackedCommand, PackedPlace};
 use crate::runtime::Instant;
@@ -63,6 +63,9 @@ fn names(scope: Scope<'_>) -> [&str; 3] {
 
 /// Returns whether a command needs no [`prepare`]. True for nearly all of them.
 pub(crate) fn is_ready(front: &Front, command: &PackedCommand) -> bool {
+    if has_options(command) && front.node.schema() < SchemaVersion::ENVELOPES {
+        return false;
+    }
     let scope = command.scope();
     if let Scope::Placing(scope) = scope
         && scope.key.starts_with('"')
@@ -72,6 +75,10 @@ pub(crate) fn is_ready(front: &Front, command: &PackedCommand) -> bool {
         return false;
     }
     front.stores(&names(scope))
+}
+
+fn has_options(command: &PackedCommand) -> bool {
+    matches!(command, PackedCommand::Place(place) if place.has_options())
 }
 
 fn matches_both_spellings(front: &Front, name: NameRef<'_>) -> bool {
@@ -90,6 +97,10 @@ pub(crate) async fn prepare(
     deadline: Instant,
 ) -> Result<(), HttpError> {
     front.require_storable(&names(command.scope()), deadline).await?;
+    if has_options(command) {
+        let feature = "a hold with named units, lines or a wait";
+        front.require_schema(feature, SchemaVersion::ENVELOPES, deadline).await?;
+    }
     let Some(place) = command.placing() else { return Ok(()) };
     let Some(key) = unquoted(place.key) else { return Ok(()) };
     let bare = PlaceRef { key, ..place };

@@ -19,7 +19,7 @@ use super::response::bodies::{HoldBody, HoldPage};
 use super::response::{self, HandlerResult};
 use crate::ledger::{
     Answer, Command, Confirm, Extend, Found, HoldId, HoldState, HoldView, ItemName, NameRef,
-    PlaceRef, Query, Release, Return,
+    PlaceOptions, PlaceRef, Query, Release, Return,
 };
 use crate::raft::{PackedCommand, PackedPlace};
 use crate::shard::{Consistency, Question};
@@ -76,6 +76,7 @@ pub(crate) struct PlaceFields<'a> {
     region: Option<Cow<'a, str>>,
     ttl_ms: Option<u64>,
     reference: Option<Cow<'a, str>>,
+    pub(crate) options: PlaceOptions,
 }
 
 impl<'a> PlaceFields<'a> {
@@ -86,10 +87,11 @@ impl<'a> PlaceFields<'a> {
         let region = fields.id_text("region");
         let ttl_ms = fields.ttl("ttl_ms");
         let reference = fields.text("reference", NOTE_BYTES_MAX);
-        Some(PlaceFields { quantity: quantity?, buyer, region, ttl_ms, reference })
+        let options = PlaceOptions::default();
+        Some(PlaceFields { quantity: quantity?, buyer, region, ttl_ms, reference, options })
     }
 
-    /// Combines the fields with an item and a key.
+    /// Combines the fields, except the options, with an item and a key.
     pub(crate) fn of<'b>(&'b self, name: NameRef<'b>, key: &'b str) -> PlaceRef<'b> {
         PlaceRef {
             name,
@@ -146,7 +148,8 @@ pub(crate) async fn place(front: &Front, call: &HttpCall) -> HandlerResult {
     let placement = PlaceFields::read(&mut fields);
     let placement = fields.finish_with(placement)?;
     let place = placement.of(NameRef { tenant, item: &item }, &key);
-    let question = Question::Command(PackedCommand::Place(PackedPlace::of(place)));
+    let packed = PackedPlace::of(placement.options.attach(place, &mut String::new()));
+    let question = Question::Command(PackedCommand::Place(packed));
     let decided = front.decide(call, question).await;
     let (answer, origin) =
         shortage::reviewed(front, call, Some(StockRequest::Place(place)), decided).await?;

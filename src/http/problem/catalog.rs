@@ -6,12 +6,20 @@
 
 use std::borrow::Cow;
 
+use super::holds;
 use crate::api::{Problem, ProblemKind};
 use crate::http::access::problems::{FORBIDDEN, TOO_MANY_REQUESTS, UNAUTHENTICATED, UNKNOWN_HOST};
 
 /// The problem types that have no variant in [`ProblemKind`].
-const EXTENSIONS: &[ProblemType] =
-    &[UNAUTHENTICATED, FORBIDDEN, TLS_REQUIRED, UNKNOWN_HOST, TOO_MANY_REQUESTS];
+const EXTENSIONS: &[ProblemType] = &[
+    UNAUTHENTICATED,
+    FORBIDDEN,
+    TLS_REQUIRED,
+    UNKNOWN_HOST,
+    TOO_MANY_REQUESTS,
+    holds::HOLD_GATHERING,
+    holds::PART_OF_CART,
+];
 
 /// A plain request from a client that `http.plain` does not admit.
 pub(crate) const TLS_REQUIRED: ProblemType = ProblemType {

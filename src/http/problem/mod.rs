@@ -5,6 +5,7 @@
 
 pub(super) mod advice;
 pub(super) mod catalog;
+pub(super) mod holds;
 pub(super) mod pages;
 pub(super) mod refusals;
 
@@ -19,10 +20,11 @@ use self::catalog::ProblemType;
 use self::refusals::{paused, refusal, why_paused};
 use super::access;
 use super::response;
+use super::response::bodies::{ProblemBody, ProblemMembers};
 use super::response::memo::Memo;
 use crate::access::Throttled;
 use crate::api::{self, Problem, ProblemKind};
-use crate::ledger::{Answer, CommitPoint, Found, NodeId, Refusal};
+use crate::ledger::{Answer, CommitPoint, Found, HoldRefusal, NodeId, Refusal};
 use crate::shard::{Outcome, Reply};
 
 pub(crate) const COMMIT: HeaderName = HeaderName::from_static(api::HEADER_COMMIT);
@@ -68,6 +70,7 @@ pub(crate) enum Success {
 pub(crate) struct HttpError {
     pub problem: Box<Problem>,
     pub origin: Origin,
+    pub members: Option<ProblemMembers>,
     /// The exceeded limit, for the headers of a 429.
     pub throttled: Option<Box<Throttled>>,
     /// The address of the node that leads, for a 307.
@@ -158,6 +161,12 @@ impl HttpError {
         self
     }
 
+    /// Adds a member that [`Problem`] does not have.
+    pub(crate) fn with_member(mut self, name: &str, value: impl Into<serde_json::Value>) -> Self {
+        self.members.get_or_insert_default().insert(name.to_owned(), value.into());
+        self
+    }
+
     pub(crate) fn closing(mut self) -> HttpError {
         self.close = true;
         self
@@ -175,6 +184,11 @@ impl HttpError {
             self.throttled.as_deref(),
             response.headers_mut(),
         );
+        if let Some(members) = self.members {
+            let body = ProblemBody { problem: Some(self.problem), members };
+            *response.body_mut() =
+                serde_json::to_vec(&body).expect("our own types serialise").into();
+        }
         if self.close {
             response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
         }
@@ -184,7 +198,7 @@ impl HttpError {
 
 impl From<Refusal> for HttpError {
     fn from(refused: Refusal) -> HttpError {
-        refusal(refused).into()
+        HoldRefusal::within(&refused).map_or_else(|| refusal(refused).into(), HttpError::from)
     }
 }
 
@@ -194,6 +208,7 @@ impl From<Problem> for HttpError {
         HttpError {
             problem,
             origin: Origin::default(),
+            members: None,
             throttled: None,
             redirect_to: None,
             close: false,
@@ -273,7 +288,7 @@ pub(crate) fn map_reply(reply: Reply) -> Result<(Success, Origin), HttpError> {
     let problem = match reply.outcome {
         Outcome::Answered(Answer::Refused(refused)) => match Throttled::in_refusal(&refused) {
             Some(throttled) => return Err(throttled.into()),
-            None => refusal(refused),
+            None => return Err(HttpError::from(refused).with_origin(origin)),
         },
         Outcome::Answered(answer) => return Ok((Success::Answer(answer), origin)),
         Outcome::Found(found) => return Ok((Success::Found(found), origin)),

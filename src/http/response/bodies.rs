@@ -7,7 +7,7 @@ use serde::{Serialize, Serializer};
 use crate::api;
 use crate::http::items::settings::SettingsBody;
 use crate::http::response;
-use crate::ledger::{HoldState, HoldView, ItemView};
+use crate::ledger::{HoldFacts, HoldState, HoldView, ItemView};
 
 /// An [`api::Item`] with `buyer_required` and the settings.
 #[derive(Debug, Serialize)]
@@ -38,11 +38,27 @@ pub(crate) struct ItemPage {
     pub(crate) next_cursor: Option<String>,
 }
 
-/// An [`api::Hold`] with `confirm_reference` or `release_reason`.
+/// An [`api::Hold`] with `confirm_reference` or `release_reason`, and its facts.
 #[derive(Debug)]
 pub(crate) struct HoldBody {
     pub(crate) hold: api::Hold,
     note: Option<HoldNote>,
+    pub(crate) facts: Option<Box<FactMembers>>,
+}
+
+/// The members that show [`HoldFacts`].
+#[derive(Debug, Serialize)]
+pub(crate) struct FactMembers {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    units: Option<Vec<String>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ahead: Option<u64>,
+}
+
+impl From<HoldFacts> for FactMembers {
+    fn from(facts: HoldFacts) -> FactMembers {
+        FactMembers { units: facts.units, ahead: facts.ahead }
+    }
 }
 
 #[derive(Debug, Serialize)]
@@ -56,7 +72,9 @@ impl From<HoldView> for HoldBody {
     fn from(view: HoldView) -> HoldBody {
         let is_released = view.state == HoldState::Released;
         let member = if is_released { HoldNote::ReleaseReason } else { HoldNote::ConfirmReference };
-        HoldBody { note: view.note().map(str::to_owned).map(member), hold: response::hold(view) }
+        let note = view.note().map(str::to_owned).map(member);
+        let facts = view.facts().map(|facts| Box::new(facts.into()));
+        HoldBody { note, facts, hold: response::hold(view) }
     }
 }
 
@@ -67,11 +85,13 @@ impl Serialize for HoldBody {
             #[serde(flatten)]
             hold: &'a api::Hold,
             #[serde(flatten)]
-            note: &'a HoldNote,
+            note: &'a Option<HoldNote>,
+            #[serde(flatten)]
+            facts: &'a Option<Box<FactMembers>>,
         }
-        match &self.note {
-            Some(note) => Noted { hold: &self.hold, note }.serialize(serializer),
-            None => self.hold.serialize(serializer),
+        match self {
+            HoldBody { hold, note: None, facts: None } => hold.serialize(serializer),
+            HoldBody { hold, note, facts } => Noted { hold, note, facts }.serialize(serializer),
         }
     }
 }
@@ -91,10 +111,40 @@ pub(crate) struct WithHold<T> {
     pub(crate) body: T,
     #[serde(skip_serializing_if = "Option::is_none")]
     hold: Option<HoldBody>,
+    /// Replaces the body's own `problem` if that has additional members.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    problem: Option<ProblemBody>,
 }
 
 impl<T> WithHold<T> {
     pub(crate) fn new(body: T, hold: Option<Box<HoldView>>) -> WithHold<T> {
-        WithHold { body, hold: hold.map(|hold| HoldBody::from(*hold)) }
+        WithHold { body, hold: hold.map(|hold| HoldBody::from(*hold)), problem: None }
     }
+}
+
+impl WithHold<api::OperationResult> {
+    /// Returns a failed operation. Call [`WithHold::merge_problem`] before writing it.
+    pub(crate) fn refused(body: api::OperationResult, members: Option<ProblemMembers>) -> Self {
+        let problem = members.map(|members| ProblemBody { problem: None, members });
+        WithHold { body, hold: None, problem }
+    }
+
+    /// Moves the finished problem to its additional members, if it has any.
+    pub(crate) fn merge_problem(&mut self) {
+        if let Some(merged) = &mut self.problem {
+            merged.problem = self.body.problem.take();
+        }
+    }
+}
+
+/// The members of a problem that [`api::Problem`] does not have.
+pub(crate) type ProblemMembers = Box<serde_json::Map<String, serde_json::Value>>;
+
+/// An [`api::Problem`] with additional members.
+#[derive(Debug, Serialize)]
+pub(crate) struct ProblemBody {
+    #[serde(flatten)]
+    pub(crate) problem: Option<Box<api::Problem>>,
+    #[serde(flatten)]
+    pub(crate) members: ProblemMembers,
 }

@@ -108,7 +108,7 @@ pub(crate) fn hold(view: HoldView) -> api::Hold {
             let of_confirm = (view.state != HoldState::Released).then_some(note);
             view.placement_reference().or(of_confirm).map(str::to_owned)
         }
-        None => view.reference,
+        None => view.placement_reference().map(str::to_owned),
     };
     api::Hold {
         id: view.id.to_string(),

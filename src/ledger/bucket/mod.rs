@@ -20,6 +20,7 @@ use super::books::{Bookkeeping, reschedule};
 use super::key::hashes::KeyHashes;
 use super::key::usage::OperationKeys;
 use super::page::{PageId, PageKind};
+use super::record::parts::OwnedParts;
 use super::record::{HoldRecord, RecordStatus};
 use super::slot::buyer_counts::BuyerShare;
 use super::slot::chunk::chunk_of;
@@ -282,6 +283,19 @@ impl Bucket {
         books: &mut Bookkeeping,
         change: impl FnOnce(&mut HoldRecord<'_>),
     ) {
+        self.update_with(slot, sequence, note, None, books, change);
+    }
+
+    /// Like [`Bucket::update`], and replaces the record's parts if `parts` is given.
+    pub(super) fn update_with(
+        &mut self,
+        slot: u16,
+        sequence: u64,
+        note: Option<&str>,
+        parts: Option<&OwnedParts>,
+        books: &mut Bookkeeping,
+        change: impl FnOnce(&mut HoldRecord<'_>),
+    ) {
         if self.slot(slot).is_none_or(|records| records.bytes(sequence).is_none()) {
             return;
         }
@@ -296,6 +310,7 @@ impl Bucket {
         let before = Contribution::of(&record);
         let old = books.hash(name, |out| out.extend_from_slice(bytes));
         let keys = OperationKeys::of(&record);
+        record.parts = parts.map_or(record.parts, OwnedParts::borrowed);
         change(&mut record);
         record.note = note.or(record.note);
         let after = Contribution::of(&record);

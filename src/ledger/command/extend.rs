@@ -61,7 +61,7 @@ impl Handler for Extend {
         if moves && (extends_used >= rules.hold.extends_max || expires_at > latest) {
             return refuse(Refusal::ExtendBudgetSpent { extends_used, latest: UnixMs(latest) });
         }
-        if record.operations.len() >= EXTENSIONS_MAX {
+        if record.receipts_used() >= EXTENSIONS_MAX {
             return invalid("key", "a hold is extended at most 32 times, whatever its budget");
         }
         Ok(hold.change(operation, HoldEffect::Extend { expires_at }))

@@ -9,6 +9,7 @@ use crate::ledger::hold::grant::{KeyLocation, new_hold};
 use crate::ledger::hold::transitions::HoldRef;
 use crate::ledger::key::hashes::KeyHashes;
 use crate::ledger::record::RecordStatus;
+use crate::ledger::record::parts::OwnedParts;
 
 /// Places a hold. The hold is its own receipt under (tenant, item number, region, buyer, key).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -88,8 +89,19 @@ impl Placement for PlaceRef<'_> {
     }
 }
 
+/// A checked placement.
+#[derive(Debug)]
+pub(crate) struct PlacePlan {
+    pub(in crate::ledger) location: KeyLocation,
+    pub(in crate::ledger) demand: Demand,
+    /// The parts of the new record.
+    pub(in crate::ledger) parts: OwnedParts,
+    /// Replaces the deadline that follows from the lifetime.
+    pub(in crate::ledger) expires_at: Option<u64>,
+}
+
 impl<P: Placement> Handler<P> for Place {
-    type Plan = (KeyLocation, Demand);
+    type Plan = PlacePlan;
 
     fn destination(place: &P) -> Destination<'_> {
         Destination::Owner(place.asked().key_scope())
@@ -101,12 +113,13 @@ impl<P: Placement> Handler<P> for Place {
     }
 
     fn demand(plan: &Self::Plan) -> Demand {
-        plan.1
+        plan.demand
     }
 
-    fn apply(place: &P, (location, _): Self::Plan, ledger: &mut Ledger) -> Answer {
+    fn apply(place: &P, plan: Self::Plan, ledger: &mut Ledger) -> Answer {
         let place = place.asked();
-        ledger.insert_hold(place, ledger.hashes(place.buyer, place.key), location)
+        let place = place.detach_options().map_or(place, |(plain, _)| plain);
+        ledger.insert_hold(place, ledger.hashes(place.buyer, place.key), &plan)
     }
 }
 
@@ -114,14 +127,22 @@ impl Ledger {
     /// Like [`Ledger::foresee`] for a placement, reusing hashes from [`Ledger::look_at`].
     pub fn foresee_place(&self, place: PlaceRef<'_>, prefetched: Prefetched) -> Precheck {
         let hashes = prefetched.0.unwrap_or_else(|| self.hashes(place.buyer, place.key));
-        self.check_place(place, hashes).map(|(_, demand)| demand).into()
+        self.check_place(place, hashes).map(|plan| plan.demand).into()
     }
 
-    fn check_place(
+    fn check_place(&self, place: PlaceRef<'_>, hashes: KeyHashes) -> Checked<PlacePlan> {
+        match place.detach_options() {
+            None => self.plan_place(place, &PlaceOptions::default(), hashes),
+            Some((place, options)) => self.plan_place(place, &options, hashes),
+        }
+    }
+
+    fn plan_place(
         &self,
         place: PlaceRef<'_>,
+        options: &PlaceOptions,
         hashes: KeyHashes,
-    ) -> Checked<(KeyLocation, Demand)> {
+    ) -> Checked<PlacePlan> {
         validate::quantity("quantity", place.quantity)?;
         validate::reference("reference", place.reference)?;
         if place.ttl_ms == Some(0) {
@@ -135,7 +156,11 @@ impl Ledger {
         if let Some(sequence) = location.sequence
             && let Some(record) = bucket.record(location.slot, sequence)
         {
-            return self.replay(place, &HoldRef { location, sequence, item, bucket, record });
+            return self.replay(
+                place,
+                options,
+                &HoldRef { location, sequence, item, bucket, record },
+            );
         }
         let ttl_ms_max = item.rules.hold.ttl_ms_max;
         if place.ttl_ms.is_some_and(|ttl| ttl > ttl_ms_max) {
@@ -144,11 +169,18 @@ impl Ledger {
         check_buyer(item, buyer)?;
         self.check_on_sale(item, location.region)?;
         self.check_sale_window(item)?;
-        Ok((location, self.grant(location, bucket, buyer, item.rules.limit, place.quantity)?))
+        let demand = self.grant(location, bucket, buyer, item.rules.limit, place.quantity)?;
+        let plan = PlacePlan { location, demand, parts: OwnedParts::default(), expires_at: None };
+        Ok(plan)
     }
 
     /// Answers a known key with the current state of its hold.
-    fn replay<T>(&self, place: PlaceRef<'_>, hold: &HoldRef<'_>) -> Checked<T> {
+    fn replay<T>(
+        &self,
+        place: PlaceRef<'_>,
+        _options: &PlaceOptions,
+        hold: &HoldRef<'_>,
+    ) -> Checked<T> {
         let record = &hold.record;
         let status = record.status_at(self.books.now.0);
         if status == RecordStatus::Voided {
@@ -165,28 +197,25 @@ impl Ledger {
     }
 
     pub(in crate::ledger) fn place(&mut self, place: PlaceRef<'_>, hashes: KeyHashes) -> Answer {
-        match self.check_place(place, hashes) {
-            Ok((location, _)) => self.insert_hold(place, hashes, location),
+        let (place, options) = place.detach_options().unwrap_or((place, PlaceOptions::default()));
+        match self.plan_place(place, &options, hashes) {
+            Ok(plan) => self.insert_hold(place, hashes, &plan),
             Err(answer) => *answer,
         }
     }
 
-    fn insert_hold(
-        &mut self,
-        place: PlaceRef<'_>,
-        hashes: KeyHashes,
-        location: KeyLocation,
-    ) -> Answer {
+    fn insert_hold(&mut self, place: PlaceRef<'_>, hashes: KeyHashes, plan: &PlacePlan) -> Answer {
         let Ledger { buckets, items, books, .. } = self;
-
+        let location = plan.location;
         let (Some(bucket), Some(item)) =
             (buckets.get_mut(&location.bucket), items.get(&location.item))
         else {
             return Answer::Refused(Refusal::NotOwner);
         };
         bucket.reclaim(place.quantity, books);
-        let record = new_hold(place, item, books);
-        let expires_at = record.expires_at;
+        let mut record = new_hold(place, item, books);
+        let expires_at = plan.expires_at.unwrap_or(record.expires_at);
+        (record.expires_at, record.parts) = (expires_at, plan.parts.borrowed());
         // The first receipt needs a timer even if kept sales have one: theirs may be much later.
         let is_first = bucket.generations.is_empty();
         let sequence = bucket.insert(hashes, record, books);
@@ -198,6 +227,12 @@ impl Ledger {
         }
         let found = self.items.get(&location.item).zip(self.buckets.get(&location.bucket));
         let Some((item, bucket)) = found else { return Answer::Settled };
+        if !plan.parts.borrowed().is_empty()
+            && let Some(record) = bucket.record(location.slot, sequence)
+        {
+            let hold = self.view(item, bucket, location.slot, sequence, &record);
+            return Answer::Hold { hold, replayed: false };
+        }
         let id = self.id_of(bucket, location.slot, sequence, self.books.now.0);
         Answer::Placed(Placed { id, terms: self.hold_terms(item, location.region, expires_at) })
     }

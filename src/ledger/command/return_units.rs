@@ -48,7 +48,7 @@ impl Handler for Return {
             };
             return invalid("quantity", &sold);
         }
-        if units < record.sold && record.operations.len() >= OPERATIONS_MAX {
+        if units < record.sold && record.receipts_used() >= OPERATIONS_MAX {
             return invalid("key", "a hold keeps at most 40 receipts: return all that is left");
         }
         Ok(hold.change(operation, HoldEffect::Return { units }))

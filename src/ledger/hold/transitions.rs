@@ -9,6 +9,7 @@
 use super::grant::KeyLocation;
 use crate::ledger::bucket::Bucket;
 use crate::ledger::item::{ItemKey, StoredItem};
+use crate::ledger::record::parts::OwnedParts;
 use crate::ledger::record::{
     HoldOperation, HoldRecord, NO_OP_RECEIPTS_MAX, OperationReceipt, RecordStatus,
 };
@@ -29,7 +30,15 @@ pub(crate) struct HoldRef<'a> {
 impl HoldRef<'_> {
     pub(crate) fn change(&self, operation: OperationReceipt, effect: HoldEffect) -> Transition {
         let HoldRef { location, sequence, .. } = *self;
-        Transition { location, sequence, operation, effect, replayed: false, grant: None }
+        Transition {
+            location,
+            sequence,
+            operation,
+            effect,
+            replayed: false,
+            grant: None,
+            parts: None,
+        }
     }
 }
 
@@ -44,6 +53,8 @@ pub(crate) struct Transition {
     pub(crate) replayed: bool,
     /// The stock to take when an expired hold is reacquired.
     pub(crate) grant: Option<Demand>,
+    /// Replaces the record's parts.
+    pub(crate) parts: Option<OwnedParts>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -63,7 +74,7 @@ pub(crate) enum HoldEffect {
 }
 
 impl Ledger {
-    fn hold(&self, id: &HoldId, tenant: &str) -> Checked<HoldRef<'_>> {
+    pub(in crate::ledger) fn hold(&self, id: &HoldId, tenant: &str) -> Checked<HoldRef<'_>> {
         if !self.has_tag(id) {
             return refuse(Refusal::HoldNotFound);
         }
@@ -104,7 +115,7 @@ impl Ledger {
         Some(self.view_of(&self.hold(id, tenant).ok()?))
     }
 
-    fn view_of(&self, hold: &HoldRef<'_>) -> Box<HoldView> {
+    pub(in crate::ledger) fn view_of(&self, hold: &HoldRef<'_>) -> Box<HoldView> {
         self.view(hold.item, hold.bucket, hold.location.slot, hold.sequence, &hold.record)
     }
 
@@ -151,7 +162,7 @@ impl Ledger {
         hold: &HoldRef<'_>,
         operation: OperationReceipt,
     ) -> Checked<Transition> {
-        if hold.record.operations.len() >= NO_OP_RECEIPTS_MAX {
+        if hold.record.receipts_used() >= NO_OP_RECEIPTS_MAX {
             return self.already_done(hold);
         }
         let change = hold.change(operation, HoldEffect::Nothing);
@@ -202,7 +213,7 @@ impl Ledger {
             bucket.touch(books);
             bucket.stock.available = bucket.stock.available.saturating_add(units);
         }
-        bucket.update(location.slot, sequence, note, books, |record| {
+        bucket.update_with(location.slot, sequence, note, change.parts.as_ref(), books, |record| {
             if effect.on(record) {
                 record.revision = revision;
             }

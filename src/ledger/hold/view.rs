@@ -19,7 +19,7 @@ impl Ledger {
             return Box::new(placeholder_view());
         }
         let extends_used = u32::from(record.extends_used);
-        Box::new(HoldView {
+        let mut view = Box::new(HoldView {
             id: self.id_of(bucket, slot, sequence, record.placed_at),
             name: item.record.name.clone(),
             region: (*item.region_name(bucket.stock.region)).to_owned(),
@@ -33,7 +33,11 @@ impl Ledger {
             extends_left: record.rules.hold.extends_max.saturating_sub(extends_used),
             revision: record.revision,
             reference: join_texts(record.reference, record.note),
-        })
+        });
+        if !record.parts.is_empty() {
+            view.set_facts(&self.facts_of(bucket, record));
+        }
+        view
     }
 }
 

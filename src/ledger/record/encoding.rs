@@ -6,10 +6,12 @@
 //! 4. The requested lifetime, unless it equals the lifetime.
 //! 5. The revision and the rules.
 //! 6. Unless the record is plain: units sold and confirmed, extensions, note and receipts.
+//! 7. The optional parts (`parts.rs`).
 //!
 //! The flags keep the common record short, which saves memory. Each record has exactly one
 //! encoding, of at most `RECORD_BYTES_MAX` bytes. Decoding never reads past its input.
 
+use super::parts::RecordParts;
 use super::{HoldOperation, HoldRecord, OPERATIONS_MAX, OperationReceipt, RecordStatus, RuleSet};
 use crate::ledger::HoldRules;
 use crate::ledger::page::varint::{VarintReader, put_bytes, put_u64};
@@ -98,6 +100,7 @@ impl<'a> HoldRecord<'a> {
                 encode_operation(new, out);
             }
         }
+        out.extend_from_slice(self.parts.bytes());
     }
 
     /// Appends times, revision and rules.
@@ -167,7 +170,8 @@ impl<'a> HoldRecord<'a> {
         if head & PLAIN == 0 {
             record = record.decode_more(has_note, &mut reader)?;
         }
-        reader.is_done().then_some(record)
+        record.parts = RecordParts::read(reader.rest())?;
+        Some(record)
     }
 
     /// Decodes the fields that a plain record omits.
@@ -190,6 +194,7 @@ impl<'a> HoldRecord<'a> {
         for _ in 0..count {
             decode_operation(reader)?;
         }
+        let written = written.get(..written.len().saturating_sub(reader.rest().len()))?;
         Some(HoldRecord { operations: OperationReceipts { written, count, new: None }, ..self })
     }
 }

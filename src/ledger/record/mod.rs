@@ -4,9 +4,11 @@
 //! the decoded form, which borrows its strings.
 
 pub(super) mod encoding;
+pub(super) mod parts;
 pub(super) mod summary;
 
 use self::encoding::OperationReceipts;
+use self::parts::RecordParts;
 use super::{HoldRules, HoldState};
 
 /// The maximum number of operation receipts per hold.
@@ -15,6 +17,8 @@ pub(super) const OPERATIONS_MAX: usize = 40;
 pub(super) const EXTENSIONS_MAX: usize = 32;
 /// No-ops store no receipt from this many on, for the same reason.
 pub(super) const NO_OP_RECEIPTS_MAX: usize = 36;
+/// The size of the largest receipt, in bytes.
+const RECEIPT_BYTES_MAX: usize = 37;
 
 /// The stored status of a record, regardless of the current time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -86,6 +90,7 @@ pub(super) struct HoldRecord<'a> {
     pub(super) rules: RuleSet,
     /// Receipts of operations.
     pub(super) operations: OperationReceipts<'a>,
+    pub(super) parts: RecordParts<'a>,
     /// Units requested at placement; zero for a void.
     pub(super) quantity: u64,
     /// Units that are sold now.
@@ -123,6 +128,7 @@ impl<'a> HoldRecord<'a> {
             note: None,
             rules,
             operations: OperationReceipts::NONE,
+            parts: RecordParts::default(),
             quantity: 0,
             sold: 0,
             confirmed: 0,
@@ -141,9 +147,15 @@ impl<'a> HoldRecord<'a> {
         self.key == key && self.buyer == buyer
     }
 
+    /// Returns the number of receipts, plus the number that would fit in the space of the parts.
+    /// The limits on receipts apply to this sum, so parts do not raise a record's maximum size.
+    pub(super) fn receipts_used(&self) -> usize {
+        self.operations.len().saturating_add(self.parts.bytes().len().div_ceil(RECEIPT_BYTES_MAX))
+    }
+
     /// Adds a receipt if there is room. Encode the record before adding another.
     pub(super) fn remember(&mut self, operation: OperationReceipt) {
-        if self.operations.len() < OPERATIONS_MAX {
+        if self.receipts_used() < OPERATIONS_MAX {
             self.operations = self.operations.and(operation);
         }
     }

@@ -7,7 +7,8 @@ use std::sync::Arc;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::ledger::{
-    Command, CommandOf, Ledger, NameRef, PlaceRef, Placement, Precheck, Prefetched, Scope,
+    Command, CommandOf, Ledger, NameRef, PlaceOptions, PlaceRef, Placement, Precheck, Prefetched,
+    Scope,
 };
 
 /// One placement in a shared buffer.
@@ -142,6 +143,12 @@ impl PackedPlace {
             (terms, tenant, item, region, ttl_ms)
         };
         Arc::ptr_eq(&self.all, &other.all) && terms(self) == terms(other)
+    }
+
+    /// Returns whether the placement has options, which need schema version 5.
+    #[inline]
+    pub(crate) fn has_options(&self) -> bool {
+        PlaceOptions::are_marked_by(self.all.rows[self.at as usize].ttl_ms)
     }
 
     /// Packs one placement.

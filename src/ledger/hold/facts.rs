@@ -1,0 +1,49 @@
+//! The facts that schema version 5 adds to the view of a hold.
+//!
+//! They travel in [`HoldView::reference`], beyond the longest value of version 4. The layout is:
+//! that value's length (blank if there is none), the value, padding, the packed facts.
+
+use serde::{Deserialize, Serialize};
+
+use crate::ledger::bucket::Bucket;
+use crate::ledger::envelope::{pack, unpack};
+use crate::ledger::record::HoldRecord;
+use crate::ledger::v4_fields::{JOINED_BYTES_MAX, LENGTH_DIGITS, append_at, text_before};
+use crate::ledger::{HoldView, Ledger};
+
+const FACTS_OFFSET: usize = LENGTH_DIGITS + JOINED_BYTES_MAX;
+
+/// The fields of a hold that [`HoldView`] does not have.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct HoldFacts {
+    /// The ids of the hold's units, if its item is distinct.
+    pub(crate) units: Option<Vec<String>>,
+    /// The number of buyers ahead, while the hold is waiting.
+    pub(crate) ahead: Option<u64>,
+}
+
+impl Ledger {
+    /// Collects the facts of a record that has parts.
+    pub(super) fn facts_of(&self, _bucket: &Bucket, _record: &HoldRecord<'_>) -> HoldFacts {
+        HoldFacts::default()
+    }
+}
+
+impl HoldView {
+    /// Returns the facts, or `None` for an ordinary hold.
+    #[inline]
+    pub(crate) fn facts(&self) -> Option<HoldFacts> {
+        unpack(self.reference.as_deref()?.get(FACTS_OFFSET..)?)
+    }
+
+    /// Adds or replaces the facts.
+    pub(crate) fn set_facts(&mut self, facts: &HoldFacts) {
+        let packed = pack(facts).unwrap_or_default();
+        self.reference = Some(append_at(self.texts(), FACTS_OFFSET, &packed));
+    }
+
+    /// Returns [`HoldView::reference`] without the facts.
+    pub(in crate::ledger) fn texts(&self) -> Option<&str> {
+        text_before(self.reference.as_deref()?, FACTS_OFFSET)
+    }
+}

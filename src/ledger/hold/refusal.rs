@@ -1,0 +1,52 @@
+//! The refusals that schema version 5 adds.
+//!
+//! `Refusal` cannot gain variants, so these travel as a `Refusal::Invalid` whose `field` is a
+//! marker and whose `rule` is the packed value.
+
+use serde::{Deserialize, Serialize};
+
+use crate::ledger::envelope::{pack, unpack};
+use crate::ledger::{HoldId, Refusal};
+
+/// Marks a refusal for lack of units. No field has this name.
+const SHORTAGE: &str = "\0shortage";
+/// Marks any other refusal.
+const CONFLICT: &str = "\0conflict";
+
+/// A refusal that [`Refusal`] has no variant for.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum HoldRefusal {
+    /// The cart does not have all its lines yet.
+    Gathering,
+    /// The hold is a line, which only its cart can end.
+    PartOfCart { cart: HoldId },
+}
+
+impl HoldRefusal {
+    fn marker(&self) -> &'static str {
+        match self {
+            HoldRefusal::Gathering | HoldRefusal::PartOfCart { .. } => CONFLICT,
+        }
+    }
+
+    /// Returns the refusal that `carrier` carries, if any.
+    #[inline]
+    pub(crate) fn within(carrier: &Refusal) -> Option<HoldRefusal> {
+        let Refusal::Invalid { field, rule } = carrier else { return None };
+        if field == SHORTAGE || field == CONFLICT { unpack(rule) } else { None }
+    }
+
+    /// Returns whether `carrier` carries a refusal for lack of units. Metrics and the buyer's rate
+    /// count such a refusal as sold out.
+    #[inline]
+    pub(crate) fn is_shortage(carrier: &Refusal) -> bool {
+        matches!(carrier, Refusal::Invalid { field, .. } if field == SHORTAGE)
+    }
+}
+
+impl From<HoldRefusal> for Refusal {
+    fn from(refusal: HoldRefusal) -> Refusal {
+        let rule = pack(&refusal).unwrap_or_default();
+        Refusal::Invalid { field: refusal.marker().to_owned(), rule }
+    }
+}
