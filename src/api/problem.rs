@@ -203,6 +203,18 @@ kinds! {
 }
 
 impl Problem {
+    /// Returns the `Retry-After` in seconds, for problems where waiting helps.
+    pub(crate) fn retry_after_s(&self) -> Option<u64> {
+        match self.slug() {
+            "insufficient-stock" => self.retryable.then_some(1),
+            "item-paused" | "overloaded" | "outcome-unknown" => Some(1),
+            // Another node can answer at once.
+            "not-serving" if self.reason.as_deref() == Some("access-stale") => None,
+            "not-serving" => Some(5),
+            _ => None,
+        }
+    }
+
     /// Creates a problem. `detail` gives the cause and the caller's next step.
     pub fn new(kind: ProblemKind, detail: impl Into<Cow<'static, str>>) -> Problem {
         Problem {

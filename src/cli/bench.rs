@@ -4,6 +4,7 @@
 //! marked as disturbed if other processes used more than a tenth of a core.
 
 mod connection;
+mod items;
 mod load;
 mod machine;
 mod memory;
@@ -63,6 +64,9 @@ pub(super) enum Workload {
 #[command(after_help = "Examples:
   holdfast bench --cluster 3 --connections 64
   holdfast bench batch --batch 1000 --connections 8 --cluster 3 --data /mnt/disk/bench
+  holdfast bench --items 100 --cluster 3
+  holdfast bench batch --items 100000 --connections 1 --cluster 3
+  holdfast bench --client-batching --connections 256 --cluster 3
   holdfast bench sold-out --compare-empty --cluster 3
   holdfast bench unary --tls --token --cluster 3
   holdfast bench unary --kill-leader --cluster 3
@@ -94,7 +98,16 @@ pub(super) struct Bench {
     /// The item to sell. Default: a new item.
     #[arg(long)]
     item: Option<String>,
-    /// Total units of the new item.
+    /// Number of items, sold in turn: ITEM, ITEM-1, ITEM-2, … Single placements go directly to each
+    /// item's leader, and batches to all nodes.
+    #[arg(long, default_value_t = 1, conflicts_with_all = ["buckets", "regions"],
+        value_parser = clap::value_parser!(u64).range(1..=10_000_000))]
+    items: u64,
+    /// Place through the Rust client, which batches concurrent calls. `--connections` is then the
+    /// number of callers, who share one client on each thread.
+    #[arg(long)]
+    client_batching: bool,
+    /// Total units of each new item.
     #[arg(long, value_parser = quantity, default_value = "1000000000000")]
     total: u64,
     /// Number of shards to spread the new item over; --cluster gets at least as many. Single
@@ -105,7 +118,7 @@ pub(super) struct Bench {
     /// assigned round-robin.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=16))]
     regions: u16,
-    /// Send a spread item's placements to all nodes, which forward them, instead of to the leaders.
+    /// With several buckets or items, send placements to all nodes instead of to the leaders.
     #[arg(long)]
     any_node: bool,
     /// Percentage of placements that come from a single buyer, and so hit a single bucket.
@@ -171,7 +184,21 @@ impl Bench {
         self.buckets > 1 || self.regions > 1
     }
 
-    pub(super) async fn run(mut self, mut global: GlobalArgs) -> Result<(), Failure> {
+    /// Returns whether the load reaches several shards.
+    fn spans_shards(&self) -> bool {
+        self.is_spread() || self.items > 1
+    }
+
+    /// Refuses flags that the workload cannot honour.
+    fn check_flags(&self) -> Result<(), Failure> {
+        use Workload::{Empty, Resize, Rolling, SoldOut, Tail, Unary};
+        if self.items > 1 && matches!(self.mode, Tail | Empty | Rolling | Resize) {
+            return Err(Failure::Usage("this measurement uses one item: omit --items".into()));
+        }
+        if self.client_batching && !matches!(self.mode, Unary | SoldOut | Tail) {
+            let message = "--client-batching works with `unary`, `sold-out` and `tail`";
+            return Err(Failure::Usage(message.into()));
+        }
         let needs_cluster = matches!(
             self.mode,
             Workload::Preload | Workload::Restart | Workload::Rolling | Workload::Resize
@@ -184,6 +211,11 @@ impl Bench {
                 format!("`tail` sells every unit: set --total to at most {TAIL_UNITS_MAX}");
             return Err(Failure::Usage(message));
         }
+        Ok(())
+    }
+
+    pub(super) async fn run(mut self, mut global: GlobalArgs) -> Result<(), Failure> {
+        self.check_flags()?;
         let _secrets = security::prepare(&mut self, &mut global)?;
         // Ctrl-C drops the run, which kills a local cluster.
         tokio::select! {

@@ -5,6 +5,7 @@ use http::Method;
 use serde_json::{Value, json};
 
 use super::Failure;
+use super::json::JsonFields;
 use super::output::list_in;
 use crate::client::{Client, path_segment};
 
@@ -83,14 +84,21 @@ pub(super) async fn for_each_listed(
     }
 }
 
+/// The place of a new item.
+#[derive(Clone, Copy)]
+pub(super) struct TrialItem {
+    pub(super) home_shard: usize,
+    /// The node that leads the home shard.
+    pub(super) leader: Option<usize>,
+}
+
 /// Creates the item of a demo or benchmark, whose holds last `ttl_ms` and may be extended once.
-/// Returns the node that leads its home shard.
 pub(super) async fn create_trial_item(
     client: &Client,
     item: &str,
     mut body: Value,
     ttl_ms: u64,
-) -> Result<Option<usize>, Failure> {
+) -> Result<TrialItem, Failure> {
     body["hold"] = json!({
         "ttl_ms": ttl_ms,
         "max_ttl_ms": ttl_ms,
@@ -99,7 +107,8 @@ pub(super) async fn create_trial_item(
     });
     let (path, key) = (item_path(item, ""), client.fresh_key());
     let made = client.send(Method::PUT, &path, Some(&body), Some(&key), client.deadline()).await?;
-    Ok(made.commit.as_deref().and_then(leader_of_commit))
+    let home_shard = made.body["layout"].count("home_shard") as usize;
+    Ok(TrialItem { home_shard, leader: made.commit.as_deref().and_then(leader_of_commit) })
 }
 
 /// Parses the leader's id from a commit position, `shard:term.node:index`.

@@ -11,6 +11,7 @@ use http::Method;
 use serde::Serialize;
 use serde_json::{Value, json};
 
+use super::batcher::BatchOperation;
 use super::retry::{ClientRequest, RetryEnd};
 use super::{
     CallError, Client, Hold, HoldState, Incoming, NewHold, Problem, path_segment, to_json,
@@ -212,7 +213,8 @@ impl Client {
         let left = if deadline > started { deadline - started } else { Duration::ZERO };
         let until = started + (left - (left / 4).min(VOID_RESERVE_MAX));
         let request = ClientRequest::new(Method::POST, &path, Some(key), body);
-        let outcome = self.retry(&request, until).await;
+        let operation = BatchOperation::new("place", item, key, &request.body);
+        let outcome = self.retry_batched(&request, Some(operation), until).await;
         match outcome.end {
             RetryEnd::Answered(answer) => match read_hold(&answer) {
                 Ok((hold, replayed)) => {
@@ -319,8 +321,9 @@ impl Client {
             Ok(body) => body,
             Err(e) => return Changed::Invalid(e.to_string()),
         };
-        let outcome =
-            self.retry(&ClientRequest::new(Method::POST, &path, Some(key), body), deadline).await;
+        let operation = BatchOperation::new(step.verb(), hold, key, &body);
+        let request = ClientRequest::new(Method::POST, &path, Some(key), body);
+        let outcome = self.retry_batched(&request, Some(operation), deadline).await;
         let unresolved = |last: String| Changed::Unresolved { key: key.to_owned(), last };
         match outcome.end {
             RetryEnd::Answered(answer) => match read_hold(&answer) {

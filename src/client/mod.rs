@@ -5,10 +5,14 @@
 //! after its deadline. [`Client::place`] therefore voids the key before it gives up, and also when
 //! a retry is refused after an unanswered attempt.
 //!
+//! Share one client among all tasks of a process: it sends concurrent calls in one request (see
+//! [`Client::with_batching`]).
+//!
 //! Requests go through a [`Transport`]: [`Tcp`], or a substitute in tests.
 
 mod addresses;
 mod backoff;
+mod batcher;
 mod connector;
 mod credentials;
 mod encoding;
@@ -38,6 +42,7 @@ use crate::clock::WallClock;
 use crate::runtime::{Instant, now};
 use addresses::NodeAddresses;
 use backoff::ClientRng;
+use batcher::CallBatcher;
 use encoding::to_json;
 use retry::{ClientRequest, RetryEnd};
 
@@ -121,15 +126,17 @@ pub struct Answered {
     pub after_unanswered: bool,
 }
 
-/// A client of one cluster; clones share connections and hints.
+/// A client of one cluster; clones share connections, hints and batches.
 #[derive(Clone)]
 pub struct Client {
     shared: Arc<ClientShared>,
+    is_batching: bool,
 }
 
 struct ClientShared {
     transport: Arc<dyn Transport>,
     addresses: NodeAddresses,
+    batcher: CallBatcher,
     config: ClientConfig,
     credentials: Credentials,
     rng: ClientRng,
@@ -150,7 +157,7 @@ impl Client {
     ///
     /// [`CallError::Invalid`] if the list of nodes is empty, or a URL or the tenant is invalid.
     pub fn new(config: ClientConfig) -> Result<Client, CallError> {
-        Client::over(Arc::new(Tcp::new()), config)
+        Client::with_credentials(config, Credentials::default())
     }
 
     /// Creates a TCP client with a bearer token, its own authorities, or both.
@@ -169,13 +176,14 @@ impl Client {
         Client::build(Arc::new(Tcp::trusting(credentials.clone())), config, credentials)
     }
 
-    /// Makes a client over any transport.
+    /// Makes a client over any transport. It does not batch unless
+    /// [`Client::with_batching`] turns that on.
     ///
     /// # Errors
     ///
     /// [`CallError::Invalid`] as [`Client::new`].
     pub fn over(transport: Arc<dyn Transport>, config: ClientConfig) -> Result<Client, CallError> {
-        Client::build(transport, config, Credentials::default())
+        Ok(Client::build(transport, config, Credentials::default())?.with_batching(false))
     }
 
     fn build(
@@ -193,10 +201,23 @@ impl Client {
             transport::header(tenant)?;
         }
         let rng = ClientRng::new(config.seed);
-        let wall = WallClock::system();
-        Ok(Client {
-            shared: Arc::new(ClientShared { transport, addresses, config, credentials, rng, wall }),
-        })
+        let (wall, batcher) = (WallClock::system(), CallBatcher::new());
+        let shared = ClientShared { transport, addresses, batcher, config, credentials, rng, wall };
+        Ok(Client { shared: Arc::new(shared), is_batching: true })
+    }
+
+    /// Turns batching on or off for this handle and its future clones. It is on for TCP clients.
+    ///
+    /// Concurrent placements and changes with similar deadlines then share one `holds:batch`
+    /// request. A lone call is sent at once. Each call keeps its own key, result, retries and
+    /// deadline, and a call that is dropped before its batch leaves is not sent. If a node or a
+    /// proxy rejects a whole batch, calls go alone for the next 10 s.
+    ///
+    /// A batch is answered when its slowest operation is, so a stalled shard can delay a call for
+    /// another shard by one attempt. Turn batching off for calls that must not share that risk.
+    #[must_use]
+    pub fn with_batching(self, is_batching: bool) -> Client {
+        Client { is_batching, ..self }
     }
 
     /// Returns a new idempotency key: 128 random bits in hex.

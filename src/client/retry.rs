@@ -7,9 +7,11 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use http::header::{AUTHORIZATION, CONTENT_TYPE, HeaderName, IF_MATCH, LOCATION};
 use http::{HeaderMap, HeaderValue, Method};
 
+use super::batcher::{BatchOperation, Batched};
 use super::connector::TLS_REJECTED;
 use super::transport::header;
 use super::{CallError, Client, Failure, Incoming, Outgoing, Problem};
@@ -54,6 +56,20 @@ impl ClientRequest {
     }
 }
 
+/// The ends of one attempt and of all attempts.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct AttemptDeadline {
+    pub(super) attempt: Instant,
+    overall: Instant,
+}
+
+impl AttemptDeadline {
+    pub(super) fn earliest(self, other: AttemptDeadline) -> AttemptDeadline {
+        let (attempt, overall) = (self.attempt.min(other.attempt), self.overall.min(other.overall));
+        AttemptDeadline { attempt, overall }
+    }
+}
+
 /// The result of the last attempt.
 #[derive(Debug)]
 pub(super) enum RetryEnd {
@@ -92,6 +108,16 @@ enum Attempt {
 impl Client {
     /// Repeats `request` until it succeeds, is refused or `until` passes.
     pub(super) async fn retry(&self, request: &ClientRequest, until: Instant) -> RetryOutcome {
+        self.retry_batched(request, None, until).await
+    }
+
+    /// As [`Client::retry`]. The first attempt may travel in a batch, as `operation`.
+    pub(super) async fn retry_batched(
+        &self,
+        request: &ClientRequest,
+        mut operation: Option<BatchOperation>,
+        until: Instant,
+    ) -> RetryOutcome {
         let config = &self.shared.config;
         let patience = config.unreachable_within;
         let (mut unanswered, mut redirects, mut failures) = (false, 0, 0_u32);
@@ -104,8 +130,9 @@ impl Client {
             if at + ATTEMPT_FLOOR > until {
                 break RetryEnd::OutOfTime(last);
             }
-            let attempt_until = until.min(at + config.attempt_within);
-            match self.attempt(request, &node, attempt_until, until).await {
+            let attempt = until.min(at + config.attempt_within);
+            let deadline = AttemptDeadline { attempt, overall: until };
+            match self.attempt(request, operation.take(), &node, deadline).await {
                 Attempt::Done(end) => break end,
                 Attempt::Unreachable(reason) if !reached && now() - started >= patience => {
                     break RetryEnd::OutOfTime(reason);
@@ -167,29 +194,28 @@ impl Client {
     async fn attempt(
         &self,
         request: &ClientRequest,
+        operation: Option<BatchOperation>,
         node: &str,
-        until: Instant,
-        overall: Instant,
+        deadline: AttemptDeadline,
     ) -> Attempt {
         if self.shared.credentials.authorization.is_some()
             && self.shared.addresses.needs_plain_check(node)
-            && let Some(failed) = self.check_plain(node, until).await
+            && let Some(failed) = self.check_plain(node, deadline.attempt).await
         {
             return failed;
         }
-        let headers = match self.headers(request, until, overall) {
-            Ok(headers) => headers,
-            Err(e) => return Attempt::Done(RetryEnd::Invalid(e.to_string())),
+        let batched = match operation.filter(|_| self.is_batching) {
+            Some(operation) => self.offer(request, operation, node, deadline).await,
+            None => Batched::Alone(None),
         };
-        let outgoing = Outgoing {
-            method: request.method.clone(),
-            node: node.to_owned(),
-            path: request.path.clone(),
-            headers,
-            body: request.body.clone(),
+        let result = match batched {
+            Batched::Sent(result) => result,
+            Batched::Alone(_permit) => match self.transmit(request, node, deadline) {
+                Ok(sending) => sending.await,
+                Err(e) => return Attempt::Done(RetryEnd::Invalid(e.to_string())),
+            },
         };
-        // The server may respond right at the deadline, so allow time for transit.
-        match self.shared.transport.send(outgoing, until + GRACE).await {
+        match result {
             Err(Failure::NotSent(reason)) if reason.contains(TLS_REJECTED) => {
                 Attempt::WrongEndpoint(format!("{node}: {reason}"))
             }
@@ -199,6 +225,24 @@ impl Client {
             }
             Ok(answer) => self.classify(request, node, answer),
         }
+    }
+
+    /// Hands a request to the transport. Fails if a header cannot be encoded.
+    pub(super) fn transmit(
+        &self,
+        request: &ClientRequest,
+        node: &str,
+        deadline: AttemptDeadline,
+    ) -> Result<BoxFuture<'static, Result<Incoming, Failure>>, CallError> {
+        let outgoing = Outgoing {
+            method: request.method.clone(),
+            node: node.to_owned(),
+            path: request.path.clone(),
+            headers: self.headers(request, deadline)?,
+            body: request.body.clone(),
+        };
+        // The server may respond right at the deadline, so allow time for transit.
+        Ok(self.shared.transport.send(outgoing, deadline.attempt + GRACE))
     }
 
     /// Asks without the token whether a node accepts plain HTTP, so that a wrong scheme does not
@@ -258,8 +302,7 @@ impl Client {
     fn headers(
         &self,
         request: &ClientRequest,
-        until: Instant,
-        overall: Instant,
+        deadline: AttemptDeadline,
     ) -> Result<HeaderMap, CallError> {
         let mut headers = HeaderMap::new();
         let at = now();
@@ -267,10 +310,10 @@ impl Client {
             let left = if moment > at { moment - at } else { Duration::ZERO };
             u64::try_from(left.as_millis()).unwrap_or(u64::MAX).clamp(1, api::DEADLINE_MS_MAX)
         };
-        headers.insert(DEADLINE_MS, HeaderValue::from(left_ms(until)));
+        headers.insert(DEADLINE_MS, HeaderValue::from(left_ms(deadline.attempt)));
         // The absolute deadline is the same in every attempt. A server that supports this header
         // proposes no copy after it. The client's safety does not depend on that.
-        let at_ms = self.shared.wall.now().0.saturating_add(left_ms(overall));
+        let at_ms = self.shared.wall.now().0.saturating_add(left_ms(deadline.overall));
         headers.insert(DEADLINE_AT, HeaderValue::from(at_ms));
         if !request.body.is_empty() {
             headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
@@ -292,7 +335,7 @@ impl Client {
 }
 
 /// How much longer than the server the client waits for an answer.
-const GRACE: Duration = Duration::from_millis(50);
+pub(super) const GRACE: Duration = Duration::from_millis(50);
 const DEADLINE_MS: HeaderName = HeaderName::from_static(api::HEADER_DEADLINE);
 const DEADLINE_AT: HeaderName = HeaderName::from_static("holdfast-deadline-at");
 const KEY: HeaderName = HeaderName::from_static(api::HEADER_KEY);

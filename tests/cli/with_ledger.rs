@@ -192,6 +192,8 @@ fn every_mode_of_the_bench_passes_its_own_verdict() {
     for (mode, decided) in [
         ("unary --connections 4", "granted"),
         ("batch --batch 50 --connections 2", "granted"),
+        ("batch --batch 20 --items 7 --connections 1", "granted"),
+        ("unary --client-batching --items 3 --any-node --connections 16", "granted"),
         ("life-cycle --connections 3", "granted"),
         ("sold-out --connections 2 --compare-empty", "refused"),
     ] {

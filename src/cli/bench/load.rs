@@ -20,6 +20,7 @@ use super::tally::{IDS_MAX, LoadTally};
 use super::timeline::{SelloutTimer, Timeline};
 use super::{Bench, Workload, on_thread};
 use crate::cli::Failure;
+use crate::client::Client;
 use crate::runtime::{Instant, now, spawn};
 use worker::Worker;
 
@@ -39,11 +40,14 @@ pub(super) struct LoadPlan {
     /// Sends each single placement directly to the leader of its buyer's bucket.
     pub(super) routes: Option<Arc<BuyerRoutes>>,
     pub(super) tls: Option<LoadTls>,
+    /// With `--client-batching`, the client of each thread.
+    pub(super) clients: Vec<Client>,
 }
 
 impl LoadPlan {
     pub(super) fn new(bench: &Bench, item: &str, tenant: Option<&str>) -> LoadPlan {
-        let requests = RequestWriter::new(item, tenant, bench.buyers, bench.batch, TTL_MS);
+        let requests = RequestWriter::new(item, tenant, bench.buyers, bench.batch, TTL_MS)
+            .over_items(bench.items);
         let mix = BuyerMix { regions: bench.regions.into(), skew: bench.skew.into() };
         LoadPlan {
             mode: bench.mode,
@@ -53,9 +57,10 @@ impl LoadPlan {
             warm_up: bench.warm_up,
             duration: bench.duration,
             holds: None,
-            round_robin: bench.is_spread(),
+            round_robin: bench.spans_shards(),
             routes: None,
             tls: None,
+            clients: Vec::new(),
         }
     }
 
@@ -112,6 +117,11 @@ impl LoadState {
         }
     }
 
+    /// Reserves `count` consecutive key numbers and returns the first.
+    fn take_keys(&self, count: u64) -> u64 {
+        self.next_key.fetch_add(count, Ordering::Relaxed)
+    }
+
     fn is_over(&self) -> bool {
         let enough = |holds| self.placed.load(Ordering::Relaxed) >= holds;
         self.stop.load(Ordering::Relaxed)
@@ -140,14 +150,22 @@ pub(super) fn start(shared: &Arc<LoadState>) -> Result<Receiver<LoadTally>, Fail
     let threads = shared.plan.threads.max(1);
     let running = (0..threads).map(|thread| {
         let connections = (shared.plan.connections + threads - 1 - thread) / threads;
-        on_thread(connect_all(shared.clone(), connections))
+        on_thread(connect_all(
+            shared.clone(),
+            connections,
+            shared.plan.clients.get(thread).cloned(),
+        ))
     });
     on_thread(sum(running.collect::<Result<_, _>>()?))
 }
 
-async fn connect_all(shared: Arc<LoadState>, connections: usize) -> LoadTally {
+async fn connect_all(
+    shared: Arc<LoadState>,
+    connections: usize,
+    client: Option<Client>,
+) -> LoadTally {
     let ids_each = IDS_MAX / shared.plan.connections.max(1) + 1;
-    let start = |number| spawn(Worker::new(shared.clone(), number, ids_each).run());
+    let start = |number| spawn(Worker::new(shared.clone(), number, ids_each).run(client.clone()));
     sum((0..connections).map(start).collect()).await
 }
 
@@ -230,6 +248,7 @@ mod tests {
             round_robin: false,
             routes: None,
             tls: None,
+            clients: Vec::new(),
         };
         let shared = Arc::new(LoadState::new(plan, vec![target], target));
         let ended = start(&shared).expect("it starts");

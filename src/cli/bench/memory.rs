@@ -32,19 +32,17 @@ pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<(), Failur
     let mut testbed = Testbed::open(bench, global).await?;
     let plan = testbed.plan(bench, global).preload(bench.holds);
     let requests = plan.requests.clone();
-    let before = resident(&testbed.pids());
+    let pids = testbed.pids();
+    let before = if bench.items > 1 { at_rest(&pids).await } else { resident(&pids) };
     let result = run::drive(bench, plan, &mut testbed, global).await?;
     let placed = result.tally.placed.max(1);
     let at_once = resident(&testbed.pids());
     let after = at_rest(&testbed.pids()).await;
-    let each = |after: &[u64]| -> Vec<f64> {
-        let grown = before.iter().zip(after).map(|(b, a)| a.saturating_sub(*b));
-        grown.map(|bytes| bytes as f64 / placed as f64).collect()
-    };
+    let each = |after: &[u64]| growth_each(&before, after, placed);
     let restarted =
         if bench.mode == Workload::Restart { Some(restart_all(&mut testbed).await?) } else { None };
     let verdict = testbed.finish(bench.mode, &requests, &result.tally).await?;
-    let report = json!({
+    let mut report = json!({
         "what": result.what,
         "holds": placed,
         "placed_in_s": result.ran_for.as_secs_f64(),
@@ -57,8 +55,17 @@ pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<(), Failur
         "audit_holds": audit::is_conserved(&verdict.audit),
         "holds_looked_up": verdict.looked_up,
     });
+    if bench.items > 1 {
+        report["bytes_an_item"] = json!(growth_each(&testbed.resident_empty, &before, bench.items));
+    }
     global.console().object(&report);
     Ok(())
+}
+
+/// Divides each node's growth in bytes by `count`.
+pub(super) fn growth_each(before: &[u64], after: &[u64], count: u64) -> Vec<f64> {
+    let grown = before.iter().zip(after).map(|(before, after)| after.saturating_sub(*before));
+    grown.map(|bytes| bytes as f64 / count as f64).collect()
 }
 
 /// Returns each node's memory once it stops shrinking: request buffers are released late.
@@ -77,7 +84,7 @@ async fn at_rest(pids: &[u32]) -> Vec<u64> {
     least
 }
 
-fn resident(pids: &[u32]) -> Vec<u64> {
+pub(super) fn resident(pids: &[u32]) -> Vec<u64> {
     pids.iter().map(|pid| resident_bytes(*pid).unwrap_or(0)).collect()
 }
 

@@ -201,13 +201,18 @@ pub(super) fn describe_run(bench: &Bench) -> String {
     if bench.is_spread() {
         text += &format!(", {} regions of {} buckets", bench.regions, bench.buckets);
     }
+    if bench.items > 1 {
+        text += &format!(", {} items", bench.items);
+    }
     if bench.skew > 0 {
         text += &format!(", {} % by one buyer", bench.skew);
     }
     text += if bench.tls { ", TLS" } else { "" };
     text += if bench.token { ", a token" } else { "" };
     let nodes = bench.cluster.map(|nodes| format!(", {nodes} nodes on this machine"));
-    format!("{text}, {} connections{}", bench.connections, nodes.unwrap_or_default())
+    let senders =
+        if bench.client_batching { "callers of the batching client" } else { "connections" };
+    format!("{text}, {} {senders}{}", bench.connections, nodes.unwrap_or_default())
 }
 
 #[cfg(test)]

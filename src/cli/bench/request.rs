@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::io::Write;
 
+use super::items::item_name;
 use super::tally::KeyRange;
-use crate::client::{Credentials, path_segment};
+use crate::client::{Credentials, NewHold, path_segment};
 
 /// Lifetime of the bench's holds, in ms: none may expire before the audit.
 pub(super) const TTL_MS: u64 = 3_600_000;
@@ -15,11 +16,16 @@ const PLACE_BODY_BYTES: usize = r#"{"quantity":1,"buyer":"b","ttl_ms":}"#.len();
 /// The parts that all requests of a run share. They may contain a token, so there is no `Debug`.
 #[derive(Clone)]
 pub(super) struct RequestWriter {
-    /// The item's id as a quoted JSON string.
+    /// The name of the first item.
+    item: String,
+    /// That name as a JSON string, without the closing quote.
     item_json: String,
-    place_head: String,
-    batch_head: String,
-    change_tail: String,
+    /// That name as a path segment.
+    item_segment: String,
+    /// The number of items, which operations take in turn.
+    items: u64,
+    /// The end of the request line, and the headers of every request.
+    head: String,
     key_prefix: String,
     buyers: u64,
     /// Operations per batch.
@@ -47,16 +53,18 @@ impl RequestWriter {
         ttl_ms: u64,
     ) -> RequestWriter {
         let tenant = tenant.map(|name| format!("holdfast-tenant: {name}\r\n")).unwrap_or_default();
-        let shared = format!(
-            "host: localhost\r\ncontent-type: application/json\r\nprefer: redirect\r\n\
-             holdfast-deadline-ms: 4000\r\n{tenant}"
+        let head = format!(
+            " HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/json\r\n\
+             prefer: redirect\r\nholdfast-deadline-ms: 4000\r\n{tenant}"
         );
-        let path = path_segment(item);
+        let mut item_json = serde_json::Value::from(item).to_string();
+        item_json.pop();
         RequestWriter {
-            item_json: serde_json::Value::from(item).to_string(),
-            place_head: format!("POST /v1/items/{path}/holds HTTP/1.1\r\n{shared}"),
-            batch_head: format!("POST /v1/holds:batch HTTP/1.1\r\n{shared}"),
-            change_tail: format!(" HTTP/1.1\r\n{shared}"),
+            item: item.to_owned(),
+            item_json,
+            item_segment: path_segment(item),
+            items: 1,
+            head,
             key_prefix: format!("bench-{:08x}", rand::random::<u32>()),
             buyers: buyers.max(1),
             batch: batch.max(1),
@@ -68,18 +76,23 @@ impl RequestWriter {
     /// Sets the buyer mix, and lets nodes forward requests instead of redirecting them.
     pub(super) fn spread(mut self, mix: BuyerMix) -> RequestWriter {
         self.mix = mix;
-        for head in [&mut self.place_head, &mut self.batch_head, &mut self.change_tail] {
-            *head = head.replace("prefer: redirect\r\n", "");
-        }
-        self
+        self.forwarded()
+    }
+
+    /// Lets nodes forward requests instead of redirecting them.
+    pub(super) fn forwarded(self) -> RequestWriter {
+        RequestWriter { head: self.head.replace("prefer: redirect\r\n", ""), ..self }
+    }
+
+    /// Distributes the operations over `items` items.
+    pub(super) fn over_items(self, items: u64) -> RequestWriter {
+        RequestWriter { items, ..self }
     }
 
     /// Adds the token, if there is one, to every request.
     pub(super) fn authorized(mut self, credentials: &Credentials) -> RequestWriter {
         if let Some(Ok(value)) = credentials.authorization.as_ref().map(|value| value.to_str()) {
-            for head in [&mut self.place_head, &mut self.batch_head, &mut self.change_tail] {
-                head.extend(["authorization: ", value, "\r\n"]);
-            }
+            self.head.extend(["authorization: ", value, "\r\n"]);
         }
         self
     }
@@ -87,6 +100,29 @@ impl RequestWriter {
     /// Returns the idempotency key of operation `number`.
     pub(super) fn key(&self, number: u64) -> String {
         format!("{}-{number}", self.key_prefix)
+    }
+
+    /// Returns the item of operation `number`.
+    pub(super) fn item(&self, number: u64) -> String {
+        item_name(&self.item, self.item_index(number))
+    }
+
+    pub(super) fn item_index(&self, number: u64) -> u64 {
+        number % self.items
+    }
+
+    /// Writes the text that follows the first item's name in the name of this operation's item.
+    fn write_item_suffix(&self, number: u64, out: &mut Vec<u8>) {
+        if let index @ 1.. = self.item_index(number) {
+            out.push(b'-');
+            out.extend_from_slice(itoa::Buffer::new().format(index).as_bytes());
+        }
+    }
+
+    /// Returns placement `number` for the client library.
+    pub(super) fn new_hold(&self, number: u64) -> NewHold {
+        let (ttl_ms, region) = (Some(self.ttl_ms), self.region(number));
+        NewHold { ttl_ms, region, ..NewHold::new(1, self.buyer(number)) }
     }
 
     /// Returns the buyer of operation `number`.
@@ -121,11 +157,14 @@ impl RequestWriter {
         let (buyer, region) = (self.buyer_number(number), self.region_member(number));
         let length = PLACE_BODY_BYTES + digits(buyer) + digits(self.ttl_ms) + region.len();
         out.clear();
+        out.extend_from_slice(b"POST /v1/items/");
+        out.extend_from_slice(self.item_segment.as_bytes());
+        self.write_item_suffix(number, out);
         write!(
             out,
-            "{}idempotency-key: {}-{number}\r\ncontent-length: {length}\r\n\r\n\
+            "/holds{}idempotency-key: {}-{number}\r\ncontent-length: {length}\r\n\r\n\
              {{\"quantity\":1,\"buyer\":\"b{buyer}\",\"ttl_ms\":{}{region}}}",
-            self.place_head, self.key_prefix, self.ttl_ms
+            self.head, self.key_prefix, self.ttl_ms
         )
         .expect("a Vec takes every write");
     }
@@ -135,7 +174,8 @@ impl RequestWriter {
         /// Digits reserved for the content length, which is filled in last.
         const LENGTH_DIGITS: usize = 10;
         out.clear();
-        write!(out, "{}content-length: ", self.batch_head).expect("a Vec takes every write");
+        write!(out, "POST /v1/holds:batch{}content-length: ", self.head)
+            .expect("a Vec takes every write");
         let length_at = out.len();
         out.extend_from_slice(&[b'0'; LENGTH_DIGITS]);
         out.extend_from_slice(b"\r\n\r\n");
@@ -143,7 +183,7 @@ impl RequestWriter {
         out.extend_from_slice(br#"{"operations":["#);
         // The loop avoids `write!`: the generator competes with local nodes for the CPU.
         let before_key = format!("{{\"op\":\"place\",\"key\":\"{}-", self.key_prefix);
-        let before_buyer = format!("\",\"item\":{},\"quantity\":1,\"buyer\":\"b", self.item_json);
+        let item = format!("\",\"item\":{}", self.item_json);
         let behind_buyer = format!("\",\"ttl_ms\":{}", self.ttl_ms);
         let mut digits = itoa::Buffer::new();
         for number in first..first + self.batch {
@@ -152,7 +192,9 @@ impl RequestWriter {
             }
             out.extend_from_slice(before_key.as_bytes());
             out.extend_from_slice(digits.format(number).as_bytes());
-            out.extend_from_slice(before_buyer.as_bytes());
+            out.extend_from_slice(item.as_bytes());
+            self.write_item_suffix(number, out);
+            out.extend_from_slice(br#"","quantity":1,"buyer":"b"#);
             out.extend_from_slice(digits.format(self.buyer_number(number)).as_bytes());
             out.extend_from_slice(behind_buyer.as_bytes());
             out.extend_from_slice(self.region_member(number).as_bytes());
@@ -170,7 +212,7 @@ impl RequestWriter {
             out,
             "POST /v1/holds/{id}/{verb}{}idempotency-key: {}-{number}\r\n\
              content-length: 2\r\n\r\n{{}}",
-            self.change_tail, self.key_prefix
+            self.head, self.key_prefix
         )
         .expect("a Vec takes every write");
     }
@@ -316,6 +358,18 @@ mod tests {
         let keys: Vec<_> = (0..3).map(|n| body["operations"][n]["key"].clone()).collect();
         assert_eq!(keys, [requests.key(7), requests.key(8), requests.key(9)]);
         assert_eq!(body["operations"][0]["item"], "it \"em");
+    }
+
+    #[test]
+    fn operations_take_the_items_in_turn() {
+        let (requests, mut out) = (requests(4).over_items(3), Vec::new());
+        requests.place_batch(0, &mut out);
+        for (number, item) in ["it \"em", "it \"em-1", "it \"em-2", "it \"em"].iter().enumerate() {
+            assert_eq!(split(&out).1["operations"][number]["item"], *item);
+            assert_eq!(requests.item(number as u64), *item);
+        }
+        requests.place(5, &mut out);
+        assert!(out.starts_with(b"POST /v1/items/it%20%22em-2/holds HTTP/1.1\r\n"));
     }
 
     #[test]

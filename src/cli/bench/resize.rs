@@ -60,7 +60,7 @@ pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<(), Failur
     if !filled.tally.faults.is_empty() {
         return Err(invalid_run(&filled.tally.faults));
     }
-    testbed.before = units_taken(&testbed.client, &testbed.item).await?;
+    testbed.before = units_taken(&testbed.client, &testbed.item, 1).await?;
 
     let plan = LoadPlan { duration: LOAD_TIMEOUT, ..testbed.plan(bench, global) };
     let requests = plan.requests.clone();

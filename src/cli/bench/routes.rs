@@ -1,4 +1,5 @@
-//! Client-side routing for a spread item, from its layout and the leaders that responses name.
+//! Client-side routing for several buckets or items, from their shards and
+//! the leaders that responses name.
 //!
 //! A stale route only costs an extra hop, because any node accepts any request.
 
@@ -8,15 +9,18 @@ use parking_lot::Mutex;
 use serde_json::Value;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use super::request::RequestWriter;
 use super::testbed::Testbed;
 use crate::cli::Failure;
 use crate::cli::json::JsonFields;
 use crate::cli::request::item_path;
 
-/// The routes of one item.
+/// The routes of one spread item, or of several plain ones.
 #[derive(Debug)]
 pub(super) struct BuyerRoutes {
     regions: Vec<RegionRoute>,
+    /// The home shard of each item, if there are several.
+    homes: Vec<usize>,
     /// Indexed by shard.
     leaders: Mutex<Vec<SocketAddr>>,
     nodes: Vec<SocketAddr>,
@@ -48,13 +52,18 @@ impl BuyerRoutes {
         };
         let leaders: Option<Vec<SocketAddr>> =
             cluster["shards"].as_array().and_then(|shards| shards.iter().map(leader).collect());
+        let homes = if testbed.homes.len() > 1 { testbed.homes.clone() } else { Vec::new() };
         let known = regions.zip(leaders.map(Mutex::new));
-        Ok(known.map(|(regions, leaders)| BuyerRoutes { regions, leaders, nodes }))
+        Ok(known.map(|(regions, leaders)| BuyerRoutes { regions, homes, leaders, nodes }))
     }
 
-    /// Returns the shard that serves a buyer in a region.
-    pub(super) fn shard_of(&self, region: usize, buyer: &str) -> usize {
-        self.regions.get(region).map_or(0, |region| region.shard_of(buyer))
+    /// Returns the shard that serves operation `number`.
+    pub(super) fn shard_of(&self, requests: &RequestWriter, number: u64) -> usize {
+        if let Some(home) = self.homes.get(requests.item_index(number) as usize) {
+            return *home;
+        }
+        let region = self.regions.get(requests.region_at(number));
+        region.map_or(0, |region| region.shard_of(&requests.buyer(number)))
     }
 
     /// Returns the last known leader of a shard.
@@ -132,7 +141,7 @@ mod tests {
         let nodes: Vec<_> = (1..=3).map(node).collect();
         let region = RegionRoute { seed: 0, shards: vec![0, 1] };
         let leaders = Mutex::new(vec![node(1), node(2)]);
-        let routes = BuyerRoutes { regions: vec![region], leaders, nodes };
+        let routes = BuyerRoutes { regions: vec![region], homes: Vec::new(), leaders, nodes };
         for _ in 0..2 {
             routes.leave(1, node(2));
         }

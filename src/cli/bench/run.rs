@@ -33,8 +33,16 @@ pub(super) async fn measure(bench: &Bench, global: &GlobalArgs) -> Result<(), Fa
     let empty = if bench.compare_empty { Some(empty_report(bench).await?) } else { None };
     let mut testbed = Testbed::open(bench, global).await?;
     let mut plan = testbed.plan(bench, global);
-    if bench.is_spread() && !bench.any_node {
+    if bench.spans_shards() && !bench.any_node {
         plan.routes = BuyerRoutes::read(&testbed, bench.regions).await?.map(Arc::new);
+    }
+    if bench.spans_shards() && plan.routes.is_none() {
+        plan.requests = plan.requests.forwarded();
+    }
+    if bench.client_batching {
+        for _ in 0..bench.threads {
+            plan.clients.push(testbed.selling_client(bench, global).await?);
+        }
     }
     let requests = plan.requests.clone();
     let counters = MetricSums::read(global, &testbed.urls).await;

@@ -6,7 +6,9 @@ use std::time::Duration;
 use serde_json::json;
 
 use super::connection::{LoadTls, authority_of, resolve};
+use super::items::{audit_all, for_each, item_name};
 use super::load::LoadPlan;
+use super::memory::resident;
 use super::request::{RequestWriter, TTL_MS};
 use super::tally::LoadTally;
 use super::verdict::{BenchVerdict, invalid_run};
@@ -14,7 +16,7 @@ use super::{Bench, Workload, machine, security};
 use crate::cli::hold::placed;
 use crate::cli::json::JsonFields;
 use crate::cli::local_cluster::{LocalCluster, LocalSpec};
-use crate::cli::request::create_trial_item;
+use crate::cli::request::{TrialItem, create_trial_item};
 use crate::cli::{Failure, GlobalArgs, audit};
 use crate::client::{Client, Credentials, NewHold};
 use crate::collect::CollectTree;
@@ -28,7 +30,12 @@ pub(super) struct Testbed {
     /// The credentials of the load.
     pub(super) seller: Credentials,
     tls: Option<LoadTls>,
+    /// The name of the first item.
     pub(super) item: String,
+    /// The home shard of each item.
+    pub(super) homes: Vec<usize>,
+    /// The resident bytes of each local node before it had items.
+    pub(super) resident_empty: Vec<u64>,
     /// Units held or sold that the load did not place.
     pub(super) before: u64,
     /// The node that leads the item's home shard; known for a local cluster only.
@@ -53,21 +60,57 @@ impl Testbed {
         // The reads after a run may take longer than a normal operation.
         let client = global.with_timeout_ms(global.timeout_ms.max(30_000)).client_for(&urls)?;
         let item = bench.item.clone().unwrap_or(format!("bench-{:08x}", rand::random::<u32>()));
-        let leader = create_item(bench, &client, &item).await?;
-        let leader = leader.filter(|_| local.is_some()).map(|id| id.clamp(1, urls.len()));
-        let before = units_taken(&client, &item).await?;
+        let resident_empty = resident(&local.as_ref().map(LocalCluster::pids).unwrap_or_default());
+        let create = async |index| create_item(bench, &client, &item_name(&item, index)).await;
+        let created = for_each(bench.items, "creating items", create).await?;
+        let homes = created.iter().map(|item| item.home_shard).collect();
+        let leader =
+            created[0].leader.filter(|_| local.is_some()).map(|id| id.clamp(1, urls.len()));
+        let is_untouched = bench.item.is_none() && bench.mode != Workload::SoldOut;
+        let before =
+            if is_untouched { 0 } else { units_taken(&client, &item, bench.items).await? };
         let seller = security::seller(bench, global, &client).await?;
         let mut tls = None;
         if bench.tls {
             tls = Some(LoadTls { config: seller.tls(), hosts: host_names(&client, &urls).await });
         }
-        Ok(Testbed { local, urls, client, seller, tls, item, before, leader, sync_p50 })
+        Ok(Testbed {
+            local,
+            urls,
+            client,
+            seller,
+            tls,
+            item,
+            homes,
+            resident_empty,
+            before,
+            leader,
+            sync_p50,
+        })
     }
 
     /// Returns a plan for selling the item, with a key prefix of its own.
     pub(super) fn plan(&self, bench: &Bench, global: &GlobalArgs) -> LoadPlan {
         let plan = LoadPlan::new(bench, &self.item, global.tenant.as_deref());
         LoadPlan { requests: plan.requests.authorized(&self.seller), tls: self.tls.clone(), ..plan }
+    }
+
+    /// Returns a client with the load's credentials. It follows leaders unless `--any-node` is set.
+    pub(super) async fn selling_client(
+        &self,
+        bench: &Bench,
+        global: &GlobalArgs,
+    ) -> Result<Client, Failure> {
+        let mut urls = self.urls.clone();
+        if !bench.any_node {
+            urls.rotate_left(self.leader.map_or(0, |id| id - 1));
+        }
+        let client = Client::with_credentials(global.client_config(&urls), self.seller.clone())?;
+        // A tenant's token may not list the nodes.
+        if !bench.any_node && !bench.token {
+            client.learn_nodes().await?;
+        }
+        Ok(client)
     }
 
     /// Returns the local cluster, for workloads that start and stop nodes.
@@ -101,7 +144,7 @@ impl Testbed {
         verdict.faults.clone_from(&tally.faults);
         verdict.look_up_unknown(self, requests, tally).await?;
         verdict.look_up_acknowledged(self, tally).await?;
-        verdict.audit = audit::read(&self.client, &self.item).await?;
+        verdict.audit = audit_all(&self.client, &self.item, self.homes.len() as u64).await?;
         verdict.compare(mode, tally);
         if let Some(local) = self.local.take() {
             local.stop().await?;
@@ -110,14 +153,14 @@ impl Testbed {
     }
 }
 
-/// Returns how many units of the item are held or sold.
-pub(super) async fn units_taken(client: &Client, item: &str) -> Result<u64, Failure> {
-    let audited = audit::read(client, item).await?;
+/// Returns how many units of `count` items are held or sold.
+pub(super) async fn units_taken(client: &Client, first: &str, count: u64) -> Result<u64, Failure> {
+    let audited = audit_all(client, first, count).await?;
     Ok(audit::sum(&audited, "held") + audit::sum(&audited, "sold"))
 }
 
-/// Creates the item and, for `sold-out`, takes its only unit. Returns the leader of its shard.
-async fn create_item(bench: &Bench, client: &Client, item: &str) -> Result<Option<usize>, Failure> {
+/// Creates the item and, for `sold-out`, takes its only unit.
+async fn create_item(bench: &Bench, client: &Client, item: &str) -> Result<TrialItem, Failure> {
     let total = if bench.mode == Workload::SoldOut { 1 } else { bench.total };
     let mut body = json!({"total": total});
     if bench.regions > 1 {
@@ -125,7 +168,7 @@ async fn create_item(bench: &Bench, client: &Client, item: &str) -> Result<Optio
     } else if bench.buckets > 1 {
         body["buckets"] = json!(bench.buckets);
     }
-    let leader = create_trial_item(client, item, body, TTL_MS).await?;
+    let created = create_trial_item(client, item, body, TTL_MS).await?;
     if bench.mode == Workload::SoldOut {
         let last = NewHold { ttl_ms: Some(TTL_MS), ..NewHold::new(1, "the-last-buyer") };
         match placed(client.place(item, &last, &client.fresh_key(), client.deadline()).await) {
@@ -135,7 +178,7 @@ async fn create_item(bench: &Bench, client: &Client, item: &str) -> Result<Optio
             Err(failure) => return Err(failure),
         }
     }
-    Ok(leader)
+    Ok(created)
 }
 
 /// Returns the address and the host of each URL, and of each member that a redirect may name.

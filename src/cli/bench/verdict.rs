@@ -66,7 +66,7 @@ impl BenchVerdict {
             let path = format!(
                 "/v1/receipts/{}?item={}&buyer={}{}",
                 requests.key(number),
-                path_segment(&testbed.item),
+                path_segment(&requests.item(number)),
                 requests.buyer(number),
                 region.unwrap_or_default()
             );
@@ -84,7 +84,7 @@ impl BenchVerdict {
         testbed: &Testbed,
         tally: &LoadTally,
     ) -> Result<(), Failure> {
-        if tally.placed + self.before <= LIST_MAX {
+        if testbed.homes.len() == 1 && tally.placed + self.before <= LIST_MAX {
             return self.look_in_list(testbed, tally).await;
         }
         let stride = tally.ids.len().div_ceil(LOOKUPS_MAX).max(1);

@@ -100,7 +100,7 @@ impl DemoSale {
     ) -> Result<SaleReport, Failure> {
         let begun = now();
         let rules = json!({"total": self.units, "limit_per_buyer": 1, "buyer_required": true});
-        let leader = create_trial_item(&self.client, &self.item, rules, TTL_MS).await?;
+        let leader = create_trial_item(&self.client, &self.item, rules, TTL_MS).await?.leader;
         let half = (self.units / 2).min(self.buyers);
         self.run_buyers(0..half, false).await;
         let killed = leader.filter(|_| kill).map(|id| id.min(*cluster.ids().end()));

@@ -237,7 +237,7 @@ pub(crate) fn problem_response(problem: &Problem) -> Response {
     let headers = response.headers_mut();
     headers.insert(header::CONTENT_TYPE, PROBLEM_JSON);
     headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
-    if let Some(seconds) = retry_after(problem) {
+    if let Some(seconds) = problem.retry_after_s() {
         headers.insert(header::RETRY_AFTER, HeaderValue::from(seconds));
     }
     response
@@ -252,18 +252,6 @@ fn redirect(address: &str, uri: &Uri) -> Response {
     }
     headers.insert(PREFERENCE_APPLIED, HeaderValue::from_static("redirect"));
     response
-}
-
-/// Returns the `Retry-After` in seconds, for problems where waiting helps.
-fn retry_after(problem: &Problem) -> Option<u64> {
-    match problem.slug() {
-        "insufficient-stock" => problem.retryable.then_some(1),
-        "item-paused" | "overloaded" | "outcome-unknown" => Some(1),
-        // Another node can answer at once.
-        "not-serving" if problem.reason.as_deref() == Some("access-stale") => None,
-        "not-serving" => Some(5),
-        _ => None,
-    }
 }
 
 /// Maps the reply to a command.

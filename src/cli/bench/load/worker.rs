@@ -1,6 +1,9 @@
 //! The request loop of one connection.
 
+mod library;
+
 use std::net::SocketAddr;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -11,6 +14,7 @@ use crate::cli::bench::connection::{ExchangeError, HttpConnection, ResponseHead}
 use crate::cli::bench::request::{field, results_of, slug_of};
 use crate::cli::bench::routes::BuyerRoutes;
 use crate::cli::bench::tally::{KeyRange, LoadTally};
+use crate::client::Client;
 use crate::runtime::{Instant, now, sleep, timeout};
 
 /// How long a response may take before the outcome counts as unknown.
@@ -32,8 +36,7 @@ pub(super) struct Worker {
 }
 
 struct TimedResponse {
-    begun: Instant,
-    ended: Instant,
+    time: Range<Instant>,
     head: ResponseHead,
 }
 
@@ -54,7 +57,11 @@ impl Worker {
     }
 
     /// Sends requests until the load is over, and returns their tally.
-    pub(super) async fn run(mut self) -> LoadTally {
+    pub(super) async fn run(mut self, client: Option<Client>) -> LoadTally {
+        if let Some(client) = client {
+            self.place_through(&client).await;
+            return self.tally;
+        }
         while !self.shared.is_over() {
             match self.shared.plan.mode {
                 Workload::Unary
@@ -116,7 +123,7 @@ impl Worker {
         let connection = self.connection.as_mut().ok_or(ExchangeError::NotSent)?;
         let begun = now();
         let head = timeout(RESPONSE_TIMEOUT, connection.exchange(&self.request)).await;
-        Ok(TimedResponse { begun, ended: now(), head: head.or(Err(ExchangeError::Unanswered))?? })
+        Ok(TimedResponse { time: begun..now(), head: head.or(Err(ExchangeError::Unanswered))?? })
     }
 
     /// Returns the routes and the shard, if the current request is routed directly.
@@ -180,51 +187,48 @@ impl Worker {
         sleep(PAUSE).await;
     }
 
-    fn measure(&mut self, sent: &TimedResponse, decisions: u64) -> bool {
+    fn measure(&mut self, time: &Range<Instant>, decisions: u64) -> bool {
         self.shared.decided.fetch_add(decisions, Ordering::Relaxed);
-        let within = sent.begun >= self.shared.measure_from && sent.ended <= self.shared.until;
+        let within = time.start >= self.shared.measure_from && time.end <= self.shared.until;
         if within {
-            self.tally.measured(sent.ended - sent.begun, decisions);
+            self.tally.measured(time.end - time.start, decisions);
         }
         within
     }
 
-    fn granted(&mut self, sent: &TimedResponse, units: u64, within: bool) {
+    fn granted(&mut self, time: &Range<Instant>, units: u64, within: bool) {
         self.tally.placed += units;
-        self.shared.timeline.granted(units, sent.ended);
+        self.shared.timeline.granted(units, time.end);
         let placed = self.shared.placed.fetch_add(units, Ordering::Relaxed) + units;
         if self.shared.plan.mode == Workload::Tail {
-            self.shared.tail.granted(placed, sent.ended);
+            self.shared.tail.granted(placed, time.end);
         }
         if within {
             self.tally.granted += units;
         }
         if let Some(killed) = self.shared.killed.get()
-            && sent.begun > *killed
+            && time.start > *killed
         {
-            self.shared.granted_again.get_or_init(|| sent.ended);
+            self.shared.granted_again.get_or_init(|| time.end);
         }
     }
 
     /// Places one unit. Returns the hold's id if it was granted.
     async fn place(&mut self) -> Option<String> {
-        let key = self.shared.next_key.fetch_add(1, Ordering::Relaxed);
+        let key = self.shared.take_keys(1);
         let plan = &self.shared.plan;
         plan.requests.place(key, &mut self.request);
-        self.shard = plan
-            .routes
-            .as_ref()
-            .map(|routes| routes.shard_of(plan.requests.region_at(key), &plan.requests.buyer(key)));
+        self.shard = plan.routes.as_ref().map(|routes| routes.shard_of(&plan.requests, key));
         let keys = KeyRange { first: key, count: 1 };
         let sent = self.send_placements(keys).await?;
         match sent.head.status {
             200 if self.shared.plan.mode == Workload::Empty => {
-                self.measure(&sent, 1);
+                self.measure(&sent.time, 1);
             }
             200 | 201 => {
                 let id = field(self.body(&sent), "id").map(str::to_owned);
-                let within = self.measure(&sent, 1);
-                self.granted(&sent, 1, within);
+                let within = self.measure(&sent.time, 1);
+                self.granted(&sent.time, 1, within);
                 if id.is_none() {
                     self.tally.fault("a granted hold has no id".into());
                 }
@@ -232,7 +236,7 @@ impl Worker {
             }
             409 => {
                 let slug = slug_of(self.body(&sent)).to_owned();
-                if self.measure(&sent, 1) {
+                if self.measure(&sent.time, 1) {
                     self.tally.refused(&slug, 1);
                 }
             }
@@ -243,7 +247,7 @@ impl Worker {
 
     async fn place_batch(&mut self) {
         let count = self.shared.plan.requests.batch;
-        let first = self.shared.next_key.fetch_add(count, Ordering::Relaxed);
+        let first = self.shared.take_keys(count);
         self.shared.plan.requests.place_batch(first, &mut self.request);
         self.shard = None;
         let keys = KeyRange { first, count };
@@ -256,8 +260,8 @@ impl Worker {
             let message = format!("{} results for {count} operations", results.count);
             self.tally.fault(message);
         }
-        let within = self.measure(&sent, results.count - results.unknown_count());
-        self.granted(&sent, results.granted, within);
+        let within = self.measure(&sent.time, results.count - results.unknown_count());
+        self.granted(&sent.time, results.granted, within);
         for (reason, times) in &results.refused {
             self.tally.refused(reason, *times);
         }
@@ -285,7 +289,7 @@ impl Worker {
 
     /// Changes a hold. Returns whether the change was acknowledged.
     async fn change(&mut self, id: &str, verb: &str) -> bool {
-        let key = self.shared.next_key.fetch_add(1, Ordering::Relaxed);
+        let key = self.shared.take_keys(1);
         self.shared.plan.requests.change(id, verb, key, &mut self.request);
         loop {
             let sent = match self.send().await {
@@ -298,7 +302,7 @@ impl Worker {
             let slug = slug_of(self.body(&sent)).to_owned();
             match sent.head.status {
                 200 | 201 => {
-                    self.measure(&sent, 1);
+                    self.measure(&sent.time, 1);
                     return true;
                 }
                 503 | 429 if !slug.is_empty() => {
@@ -310,7 +314,7 @@ impl Worker {
                 }
                 500.. => self.tally.unknown_changes += 1,
                 409 | 410 | 422 => {
-                    if self.measure(&sent, 1) {
+                    if self.measure(&sent.time, 1) {
                         self.tally.refused(&slug, 1);
                     }
                 }

@@ -1,0 +1,40 @@
+//! `--client-batching`: a worker that calls the client library instead of owning a connection.
+
+use super::Worker;
+use crate::cli::bench::tally::KeyRange;
+use crate::client::{Client, Placing};
+use crate::runtime::now;
+
+impl Worker {
+    /// Places single units through a shared client until the load is over.
+    pub(super) async fn place_through(&mut self, client: &Client) {
+        while !self.shared.is_over() {
+            let number = self.shared.take_keys(1);
+            let requests = &self.shared.plan.requests;
+            let (item, key) = (requests.item(number), requests.key(number));
+            let (new, begun) = (requests.new_hold(number), now());
+            let placing = client.place(&item, &new, &key, client.deadline()).await;
+            let time = begun..now();
+            match placing {
+                Placing::Placed { hold, .. } => {
+                    let within = self.measure(&time, 1);
+                    self.granted(&time, 1, within);
+                    self.tally.keep(&hold.id);
+                }
+                Placing::Refused(problem) if problem.status == 409 => {
+                    if self.measure(&time, 1) {
+                        self.tally.refused(&problem.slug, 1);
+                    }
+                }
+                Placing::Refused(problem) => {
+                    return self.tally.fault(format!("a placement failed with {problem}"));
+                }
+                Placing::GaveUp { .. } => self.tally.refused("gave up", 1),
+                Placing::Unresolved { .. } => {
+                    self.tally.unknown.push(KeyRange { first: number, count: 1 });
+                }
+                Placing::Invalid(message) => return self.tally.fault(message),
+            }
+        }
+    }
+}

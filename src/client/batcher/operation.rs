@@ -1,0 +1,96 @@
+//! Converts single requests to the operations of a batch, and its results to single responses.
+
+use bytes::Bytes;
+use http::header::RETRY_AFTER;
+use http::{HeaderMap, HeaderValue, StatusCode};
+use serde::Deserialize;
+use serde_json::value::RawValue;
+
+use super::Batched;
+use crate::api;
+use crate::client::Incoming;
+
+/// One call, encoded for a batch.
+pub(in crate::client) struct BatchOperation {
+    pub(super) json: Vec<u8>,
+    /// Whether the call may use the reserved part of a tenant's limits. A batch may use that part
+    /// only if all its operations may.
+    pub(super) is_urgent: bool,
+}
+
+impl BatchOperation {
+    /// Encodes a call on `subject`, an item or a hold. `body` is its compact JSON object.
+    pub(in crate::client) fn new(verb: &str, subject: &str, key: &str, body: &[u8]) -> Self {
+        let mut json = Vec::with_capacity(48 + subject.len() + key.len() + body.len());
+        let subject_name = if verb == "place" { ",\"item\":" } else { ",\"hold\":" };
+        for (name, value) in [("{\"op\":", verb), (",\"key\":", key), (subject_name, subject)] {
+            json.extend_from_slice(name.as_bytes());
+            serde_json::to_writer(&mut json, value).expect("a Vec takes every write");
+        }
+        if body != b"{}" {
+            json.push(b',');
+        }
+        json.extend_from_slice(&body[1..]);
+        BatchOperation { json, is_urgent: matches!(verb, "extend" | "confirm" | "release") }
+    }
+}
+
+pub(super) fn batch_body<'a>(operations: impl Iterator<Item = &'a BatchOperation>) -> Bytes {
+    let mut body = br#"{"operations":["#.to_vec();
+    for (at, operation) in operations.enumerate() {
+        if at > 0 {
+            body.push(b',');
+        }
+        body.extend_from_slice(&operation.json);
+    }
+    body.extend_from_slice(b"]}");
+    body.into()
+}
+
+/// An [`api::OperationResult`] whose hold or problem is left for its caller to parse.
+#[derive(Deserialize)]
+pub(super) struct RawResult<'a> {
+    status: u16,
+    #[serde(borrow)]
+    hold: Option<&'a RawValue>,
+    #[serde(borrow)]
+    problem: Option<&'a RawValue>,
+    commit: Option<&'a str>,
+    #[serde(default)]
+    replayed: bool,
+}
+
+pub(super) fn results(body: &[u8]) -> Option<Vec<RawResult<'_>>> {
+    #[derive(Deserialize)]
+    struct RawResults<'a> {
+        #[serde(borrow)]
+        results: Vec<RawResult<'a>>,
+    }
+    Some(serde_json::from_str::<RawResults<'_>>(str::from_utf8(body).ok()?).ok()?.results)
+}
+
+impl RawResult<'_> {
+    /// Returns the node id in `shard:term.node:index`.
+    pub(super) fn leader(&self) -> Option<&str> {
+        Some(self.commit?.split_once('.')?.1.split_once(':')?.0)
+    }
+
+    /// Builds the single call's response. `whole` is the body that this result borrows from.
+    pub(super) fn to_batched(&self, whole: &Bytes) -> Option<Batched> {
+        let status = StatusCode::from_u16(self.status).ok()?;
+        // These refusals have no effect, and a single call words them differently or adds headers.
+        if matches!(self.status, 400 | 422 | 429) {
+            return Some(Batched::Alone(None));
+        }
+        let mut headers = HeaderMap::new();
+        if self.replayed {
+            headers.insert(api::HEADER_REPLAYED, HeaderValue::from_static("true"));
+        }
+        let problem = self.problem.and_then(|raw| serde_json::from_str(raw.get()).ok());
+        if let Some(seconds) = problem.as_ref().and_then(api::Problem::retry_after_s) {
+            headers.insert(RETRY_AFTER, seconds.into());
+        }
+        let body = whole.slice_ref(self.problem.or(self.hold)?.get().as_bytes());
+        Some(Batched::Sent(Ok(Incoming { status, headers, body })))
+    }
+}
