@@ -53,6 +53,7 @@
 //! | [`http`] | routes, handlers, metrics and OpenAPI |
 //! | [`service`] | the entrance for requests from HTTP and from other nodes |
 //! | [`duties`] | expiry, checkpoints, leader placement and replica comparison |
+//! | [`feed`] | reads events for consumers |
 //! | [`membership`] | adds, drains and removes nodes |
 //! | [`transfer`] | moves stock to dry buckets and proves that an item is sold out |
 //! | [`routing`] | finds a request's shard and forwards it to the leader |
@@ -79,6 +80,7 @@ pub mod codec;
 mod collect;
 pub mod config;
 pub mod duties;
+pub mod feed;
 pub mod http;
 pub mod ledger;
 pub mod membership;

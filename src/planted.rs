@@ -95,6 +95,11 @@ faults! {
     StaleLayout "stale-layout" "8: a buyer waits for stock at the bucket of a deleted item",
     UpgradeMissed "upgrade-missed" "3: a leader applies a new command under the old schema's rules",
     RevokedSells "revoked-sells" "11: a cut-off node accepts a revoked token for ever",
+    StepsFollowPath "steps-follow-path" "12: events are numbered as the ledger made them",
+    HoleSkipped "hole-skipped" "12: a reader passes over events that its node lacks",
+    EventsNotSynced "events-not-synced" "12: a checkpoint is current before its events are synced",
+    SwapEndsEvents "swap-ends-events" "12: an installed or rebuilt ledger records no events",
+    CutOffIsQuiet "cut-off-is-quiet" "12: a cut-off node reports that there are no new events",
 }
 
 impl fmt::Display for Fault {

@@ -29,6 +29,7 @@ const FLOORS: &[(&str, u8)] = &[
     ("http", 8),
     ("service", 7),
     ("duties", 6),
+    ("feed", 6),
     ("membership", 6),
     ("transfer", 6),
     ("routing", 5),

@@ -11,6 +11,7 @@ mod cluster;
 mod credentials;
 mod demo;
 mod doctor;
+mod events;
 mod failure;
 mod hold;
 mod item;
@@ -178,6 +179,8 @@ enum CliVerb {
   holdfast hold list ticket-1 --state held"
     )]
     Hold(hold::HoldVerb),
+    /// Print the changes of holds, stock and items, in order.
+    Events(events::EventsArgs),
     /// Add, drain, replace and remove the nodes of a running cluster.
     #[command(
         subcommand,
@@ -266,6 +269,7 @@ fn run_verb(line: CommandLine) -> ExitCode {
             .confirm(console)
             .and_then(|()| block_on(with_wait_notice(console, item.run(global)))),
         CliVerb::Hold(hold) => block_on(with_wait_notice(console, hold.run(global))),
+        CliVerb::Events(events) => block_on(events.run(global)),
         CliVerb::Node(node) => block_on(node.run(global)),
         CliVerb::Shard(shard) => block_on(with_wait_notice(console, shard.run(global))),
         CliVerb::Token(token) => block_on(with_wait_notice(console, token.run(global))),

@@ -33,7 +33,7 @@ pub use keys::{
 pub(crate) use rule::{AccessMode, HttpPlain, PeerPlain, is_authority};
 pub use rule::{LogFormat, LogLevel, Switch};
 use rule::{Rule, Value};
-pub(crate) use server_keys::ServerConfig;
+pub(crate) use server_keys::{EventsConfig, ServerConfig};
 
 /// The prefix of Holdfast's environment variables.
 pub const ENV_PREFIX: &str = "HOLDFAST_";

@@ -7,7 +7,7 @@ use super::keys::{ConfigKey, keys};
 use super::rule::{AccessMode, HttpPlain, PeerPlain, Rule, Setting};
 
 keys! {
-    /// Settings for TLS, access control and tracing.
+    /// Settings for TLS, access control, events and tracing.
     pub(crate) ServerConfig in server;
 
     /// Protection of the API port.
@@ -44,6 +44,16 @@ keys! {
         /// A file with a token that has full rights on this node. If empty, `operator-token` in the
         /// data directory. The node creates a missing file with mode 0600.
         operator_token_file: Option<PathBuf> = None, Rule::OptionalText;
+    }
+
+    /// The record of changes that `GET /v1/events` serves.
+    events: EventsConfig {
+        /// The disk space for this node's event files. The oldest are deleted first, also when the
+        /// disk runs short. 0 turns events off on this node and deletes its files.
+        bytes_max: u64 = 1 << 30, Rule::Integer { min: 0, max: 1 << 38 };
+        /// The most concurrent requests and streams that read events. Further ones get a 503. The
+        /// tokens of one tenant get half.
+        readers_max: usize = 64, Rule::Integer { min: 1, max: 4_096 };
     }
 
     /// OpenTelemetry traces of requests whose `traceparent` is marked as sampled.

@@ -2,7 +2,7 @@
 //! turn a failure into a problem, and record metrics.
 
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 
 use axum::body::{Body, Bytes};
 use axum::extract::Request;
@@ -30,6 +30,8 @@ use crate::trace::{Recorder, TraceParent, TracedCall, Tracer};
 
 /// The state that all requests to one node share.
 pub struct Front {
+    /// For response bodies that outlive their handler.
+    pub(super) this: Weak<Front>,
     pub(crate) access: Arc<AccessControl>,
     pub(crate) node: Arc<dyn NodeApi>,
     pub(crate) limits: Limits,
@@ -119,7 +121,8 @@ impl Front {
         let open = || AccessControl::new(WallClock::system(), Arc::new(rand::random));
         let (access, counts) = (node.access().unwrap_or_else(open), HttpCounters::new());
         counts.connections.attach_access(&access);
-        Arc::new(Front {
+        Arc::new_cyclic(|this| Front {
+            this: this.clone(),
             access,
             node,
             limits,

@@ -15,6 +15,7 @@ mod admin;
 mod backend;
 mod batch;
 mod dashboard;
+mod events;
 mod front;
 mod health;
 mod holds;
@@ -29,6 +30,7 @@ mod schema_gate;
 mod server;
 
 pub(crate) use access::browser::host_name;
+pub(crate) use events::bodies::encode_event;
 pub use front::{Front, empty_handler_router, router};
 pub(crate) use health::lifecycle::{LOADING, ServiceStage};
 pub(crate) use health::reasons as unready;

@@ -15,7 +15,7 @@ use super::openapi::route_doc::RouteDoc;
 use super::problem::pages;
 use super::request::HttpCall;
 use super::response::HandlerResult;
-use super::{batch, dashboard, health, metrics, openapi};
+use super::{batch, dashboard, events, health, metrics, openapi};
 use crate::ledger::access::TokenState;
 use crate::ledger::{Mode, OperationKind};
 
@@ -145,6 +145,7 @@ routes! {
     ReadAccess GET "/admin/v1/access" read_access => access::mode::read;
     PutAccess PUT "/admin/v1/access" put_access => access::mode::put;
     ListActions GET "/admin/v1/actions" list_actions => access::audit::list;
+    ListEvents GET "/v1/events" list_events => events::read;
 }
 
 impl Route {

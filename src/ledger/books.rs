@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use super::bucket::expiry::SWEPT_FOR_COMMANDS_MAX;
 use super::entry::slot_order::SlotOrder;
+use super::events::recorder::EventRecorder;
 use super::item::ItemKey;
 use super::key::hashes::SlotHasher;
 use super::page::digest::DigestSum;
@@ -55,6 +56,8 @@ pub(super) struct Bookkeeping {
     pub(super) prefetched: Vec<Prefetched>,
     /// A reusable buffer for batch placement.
     pub(super) slot_order: SlotOrder,
+    /// The notes of the current entry, if events are recorded.
+    pub(super) events: Option<Box<EventRecorder>>,
     /// Disables batch placement.
     #[cfg(test)]
     pub(super) one_by_one: bool,
@@ -86,6 +89,7 @@ impl Bookkeeping {
             unanswered: false,
             prefetched: Vec::new(),
             slot_order: SlotOrder::default(),
+            events: None,
             #[cfg(test)]
             one_by_one: false,
             scratch: Vec::new(),

@@ -15,6 +15,7 @@
 //! | `waiting/` | waiting lists |
 //! | `key/` | idempotency keys |
 //! | `slot/`, `record/` | holds in memory, and their indexes |
+//! | `events/` | the changes that an entry makes, for consumers |
 //! | `access/` | tokens, tenants, the audit log |
 //! | `page/` | checkpoints, loading, the digest |
 //!
@@ -30,6 +31,7 @@ mod bucket;
 mod command;
 mod compat;
 mod entry;
+pub(crate) mod events;
 mod hold;
 mod ids;
 mod item;

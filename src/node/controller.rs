@@ -1,7 +1,7 @@
 //! The life cycle of a node: empty, adopted, running, stopped.
 
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -19,7 +19,7 @@ use super::parts::Parts;
 use super::running::RunningNode;
 use super::startup::NodeStartup;
 use crate::access::AccessControl;
-use crate::config::Config;
+use crate::config::{Config, EventsConfig};
 use crate::ledger::{SchemaVersion, ShardId};
 use crate::membership::OrderError;
 use crate::peer::Spawner;
@@ -77,6 +77,8 @@ pub struct NodeController {
     pub(super) parts: Parts,
     pub(super) front: Spawner,
     pub(super) access: Arc<AccessControl>,
+    /// Set before the start; otherwise the defaults apply.
+    pub(super) events_config: OnceLock<EventsConfig>,
     pub(super) started: Instant,
     pub(super) phase: Mutex<NodePhase>,
     /// Serialises phase changes.
@@ -158,6 +160,7 @@ impl NodeController {
             config,
             parts,
             front,
+            events_config: OnceLock::new(),
             started: runtime::now(),
             phase: Mutex::new(phase),
             changing: AsyncMutex::new(()),
@@ -229,6 +232,7 @@ impl NodeController {
         let startup = NodeStartup {
             access: Arc::clone(&self.access),
             config: self.config.clone(),
+            events: self.events_config.get().cloned().unwrap_or_default(),
             parts: self.parts.clone(),
             identity: identity.clone(),
             members,

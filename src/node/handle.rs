@@ -11,6 +11,7 @@ use super::limits;
 use super::running::run_on;
 use crate::access::{AccessControl, AccessSurvey};
 use crate::api;
+use crate::feed::EventFeed;
 use crate::ledger::{Ledger, LogIndex, SchemaVersion, ShardId, UnixMs};
 use crate::membership::{ClusterView, JoinClaim, Order, OrderError, OrderOutcome};
 use crate::routing::{MemberSpec, uuid_hex};
@@ -146,6 +147,10 @@ impl NodeApi for NodeHandle {
         Some(Arc::clone(&self.0.access))
     }
 
+    fn events(&self) -> Option<Arc<EventFeed>> {
+        self.0.running().map(|running| Arc::clone(&running.feed))
+    }
+
     fn survey_access(
         &self,
         with_anonymous: bool,
@@ -194,8 +199,20 @@ impl NodeApi for NodeHandle {
         let running = self.0.running().ok_or_else(|| self.0.unavailable());
         let secret = (self.0.parts.random)();
         Box::pin(async move {
-            let service = Arc::clone(&running?.service);
-            service.coordinator.order(order, rehearsal, secret, deadline).await
+            let (service, feed) = running.map(|node| (node.service.clone(), node.feed.clone()))?;
+            let mut warning = None;
+            if let Order::Remove { node, .. } | Order::Replace { node, .. } = order {
+                // The order keeps most of its time, even if a member does not answer.
+                let now = runtime::now();
+                warning = feed.loss_warning(node, (deadline.max(now) - now) / 8).await;
+            }
+            let mut outcome = service.coordinator.order(order, rehearsal, secret, deadline).await?;
+            match &mut outcome {
+                OrderOutcome::Planned(plan) => plan.warnings.extend(warning),
+                OrderOutcome::Begun(started) => started.plan.warnings.extend(warning),
+                OrderOutcome::Done(_) => {}
+            }
+            Ok(outcome)
         })
     }
 

@@ -11,6 +11,7 @@ use tokio::sync::{oneshot, watch};
 
 use super::health::clocks::Clocks;
 use crate::collect::CollectTree;
+use crate::feed::EventFeed;
 use crate::ledger::{NodeId, ShardId};
 use crate::peer::{Listener, Network, Spawner};
 use crate::raft::{Group, Member, PeerDirectory};
@@ -24,6 +25,7 @@ use crate::storage::{Ballast, Identity, NodeLog, PageWorker};
 pub(crate) struct RunningNode {
     pub(super) identity: Identity,
     pub(super) service: Arc<Service>,
+    pub(super) feed: Arc<EventFeed>,
     pub(super) shards: Vec<ShardHandle>,
     pub(super) log: NodeLog,
     pub(super) clocks: Arc<Clocks>,
@@ -146,6 +148,7 @@ impl RunningNode {
     /// Stops standing for election permanently and transfers all leaderships.
     pub(super) async fn drain(&self) {
         self.stopping.store(true, Ordering::Release);
+        self.feed.close();
         self.abstain(None);
         self.transfer_leaderships().await;
     }
@@ -185,6 +188,7 @@ impl RunningNode {
     /// Stops all shards concurrently, with a timeout in case the disk hangs.
     pub(super) async fn stop_shards(&self) {
         self.stop.send_replace(true);
+        self.feed.close();
         self.listener.close();
         let ends = self.shards.iter().zip(&self.spawners).map(|(shard, spawner)| async move {
             let group: Group = shard.group().clone();

@@ -18,15 +18,18 @@ use super::peer_port::PeerService;
 use super::running::{RunningNode, member_of, run_on};
 use crate::access::AccessControl;
 use crate::collect::CollectTree;
-use crate::config::Config;
+use crate::config::{Config, EventsConfig};
+use crate::feed::EventFeed;
+use crate::http::encode_event;
 use crate::ledger::ShardId;
 use crate::peer::{LocalIdentity, Network, PeerId, Spawner};
 use crate::planted::{Fault, planted};
-use crate::raft::{PeerDirectory, StartOptions, start_group};
+use crate::raft::{PeerDirectory, StartOptions, start_group_with};
 use crate::routing::MemberSpec;
 use crate::runtime::{self, Instant};
 use crate::service::{SURVEY_TIMEOUT, Service};
 use crate::shard::{Abstaining, AgreedClock, FenceCause, ShardHandle, open_shard};
+use crate::storage::events::{EVENTS_DIR, EventStore, EventStoreOptions};
 use crate::storage::{Checkpoints, Identity, NodeLog};
 use crate::transfer::SalesRatePolicy;
 
@@ -36,6 +39,7 @@ const FETCH_TIMEOUT: Duration = Duration::from_secs(20);
 /// The inputs for starting a node.
 pub(crate) struct NodeStartup {
     pub(super) config: Config,
+    pub(super) events: EventsConfig,
     pub(super) parts: Parts,
     pub(super) access: Arc<AccessControl>,
     pub(super) identity: Identity,
@@ -55,21 +59,14 @@ struct ShardContext<'a> {
     network: &'a Network,
     directory: &'a PeerDirectory,
     clocks: &'a Arc<Clocks>,
+    events: &'a Arc<EventStore>,
 }
 
 impl NodeStartup {
     /// Opens the log, starts every shard and listens for peers.
     pub(super) async fn open(mut self) -> Result<RunningNode, NodeError> {
         let began = runtime::now();
-        let log = match self.log.take() {
-            Some(log) => log,
-            None => NodeLog::open(
-                Arc::clone(&self.parts.disk),
-                &self.dir().join("log"),
-                self.identity.log_uuid,
-                limits::log_options(&self.config),
-            )?,
-        };
+        let (log, events) = (self.open_log()?, self.start_event_store()?);
         let local = LocalIdentity {
             cluster_id: self.identity.cluster_id,
             id: PeerId { node: self.identity.node, log_uuid: self.identity.log_uuid },
@@ -91,6 +88,7 @@ impl NodeStartup {
                 network: &network,
                 directory: &directory,
                 clocks: &clocks,
+                events: &events,
             };
             let opened = self.open_shard(shard, &spawner, context, abstaining.clone());
             shards.push(opened.await?);
@@ -105,6 +103,7 @@ impl NodeStartup {
             Arc::new(SalesRatePolicy),
         );
         service.attach_access(&self.access);
+        let feed = self.start_feed(events, &service)?;
         let (stop, stopped) = watch::channel(false);
         for (shard, spawner) in shards.iter().zip(&spawners) {
             for task in
@@ -138,6 +137,7 @@ impl NodeStartup {
         Ok(RunningNode {
             ballast: Arc::new(full_disk::ballast(&self.config, &self.parts.disk)),
             identity: self.identity,
+            feed,
             service,
             shards,
             log,
@@ -156,6 +156,39 @@ impl NodeStartup {
             spawners,
             stop,
         })
+    }
+
+    fn open_log(&mut self) -> Result<NodeLog, NodeError> {
+        if let Some(log) = self.log.take() {
+            return Ok(log);
+        }
+        let (disk, options) = (Arc::clone(&self.parts.disk), limits::log_options(&self.config));
+        Ok(NodeLog::open(disk, &self.dir().join("log"), self.identity.log_uuid, options)?)
+    }
+
+    fn start_event_store(&self) -> Result<Arc<EventStore>, NodeError> {
+        let floor_bytes = full_disk::floor_bytes(&self.config);
+        let options = EventStoreOptions {
+            disk: Arc::clone(&self.parts.disk),
+            dir: self.dir().join(EVENTS_DIR),
+            cluster_id: self.identity.cluster_id,
+            shards: self.identity.settings.shards,
+            bytes_max: self.events.bytes_max,
+            // Events give way well before the disk counts as full.
+            free_bytes_min: floor_bytes.saturating_add(floor_bytes / 2),
+        };
+        EventStore::start(options).map_err(|error| NodeError::io("the writer of events", error))
+    }
+
+    fn start_feed(
+        &self,
+        store: Arc<EventStore>,
+        service: &Service,
+    ) -> Result<Arc<EventFeed>, NodeError> {
+        let (router, readers_max) = (Arc::clone(&service.router), self.events.readers_max);
+        let feed = EventFeed::start(store, router, &self.identity, readers_max, encode_event)
+            .map_err(|error| NodeError::io("the reader of events", error))?;
+        Ok(Arc::clone(service.feed.get_or_init(|| feed)))
     }
 
     /// Waits until every lease granted before the restart has expired, because leases are not
@@ -207,7 +240,8 @@ impl NodeStartup {
         context: ShardContext<'_>,
         abstaining: Abstaining,
     ) -> Result<ShardHandle, NodeError> {
-        let ShardContext { log, network, directory, clocks } = context;
+        let ShardContext { log, network, directory, clocks, events } = context;
+        let events = Some(events.shard(shard));
         let dir = self.dir().join(format!("shard-{shard}"));
         let store = (self.parts.pages)(shard, dir)
             .map_err(|error| NodeError::io(format!("the pages of shard {shard}"), error))?;
@@ -221,7 +255,8 @@ impl NodeStartup {
         let clocks = Arc::clone(clocks);
         let agreed: AgreedClock = Arc::new(move || clocks.agreed());
         let opened = run_on(spawner, async move {
-            let group = start_group(log, checkpoints, page_worker, network, options).await?;
+            let group =
+                start_group_with(log, checkpoints, page_worker, network, options, events).await?;
             let service = open_shard(group, limits, agreed, abstaining);
             // A separate cause, so that lifting another one does not make the node electable.
             service.stand(FenceCause::Node, stands);

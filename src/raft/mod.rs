@@ -22,6 +22,7 @@ pub use entry::encode::EntryBuilder;
 pub use entry::packed::{PackedCommand, PackedPlace, PackedPlaces, Packer, packed};
 pub use entry::{Applied, Member, Payload};
 pub use group::membership::{MemberChange, Membership};
+pub(crate) use group::start::start_group_with;
 pub use group::start::{StartError, StartOptions, start_group};
 pub use group::{Group, GroupState, Leadership, Proposal, ProposeError, Role};
 pub use network::directory::PeerDirectory;

@@ -10,6 +10,7 @@ use tokio::sync::watch;
 
 use crate::access::AccessControl;
 use crate::duties::{Comparison, Maintenance, MaintenanceConfig};
+use crate::feed::EventFeed;
 use crate::ledger::{Command, NodeId, ShardId};
 use crate::membership::{Coordinator, Reconciler};
 use crate::peer::Network;
@@ -28,6 +29,7 @@ pub struct Service {
     pub(crate) router: Arc<Router>,
     pub(crate) exchange: Arc<StockExchange>,
     pub(crate) coordinator: Arc<Coordinator>,
+    pub(crate) feed: OnceLock<Arc<EventFeed>>,
     pub(super) access: OnceLock<Arc<AccessControl>>,
 }
 
@@ -44,7 +46,13 @@ impl Service {
         let router = Arc::new(Router::new(node, shards.to_vec(), members, network));
         let exchange = Arc::new(StockExchange::new(Arc::clone(&router), limits, policy));
         let coordinator = Arc::new(Coordinator::new(Arc::clone(&router)));
-        Arc::new(Service { router, exchange, coordinator, access: OnceLock::new() })
+        Arc::new(Service {
+            router,
+            exchange,
+            coordinator,
+            feed: OnceLock::new(),
+            access: OnceLock::new(),
+        })
     }
 
     /// Returns the tasks to spawn on a shard's runtime. They end when `stop` becomes true.

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::status::NodeStatus;
 use crate::access::{AccessControl, AccessSurvey};
 use crate::api;
+use crate::feed::EventFeed;
 use crate::ledger::{Ledger, LogIndex, NodeId, SchemaVersion, ShardId};
 use crate::membership::{Admission, ClusterView, JoinClaim, Order, OrderError, OrderOutcome};
 use crate::routing::MemberSpec;
@@ -50,6 +51,11 @@ pub trait NodeApi: Send + Sync + 'static {
     /// Returns the node's access state. Without one the API is open, so a wrapper around another
     /// node must pass this call on.
     fn access(&self) -> Option<Arc<AccessControl>> {
+        None
+    }
+
+    /// Returns the event feed of a running node.
+    fn events(&self) -> Option<Arc<EventFeed>> {
         None
     }
 

@@ -8,6 +8,7 @@ use serde::Serialize;
 use super::access::ACCESS_FRAME;
 use super::entrance::Service;
 use crate::codec;
+use crate::feed::{EVENTS_FRAME, UNKNOWN_FRAME};
 use crate::membership::MEMBER_RPC_FRAME;
 use crate::peer::{Conversation, ReplyTo};
 use crate::routing::{
@@ -41,7 +42,8 @@ impl Conversation for ForwardConversation {
             BUCKET_RPC_FRAME => serve_bucket_rpc(service, &body, reply_to),
             MEMBER_RPC_FRAME => serve_member_rpc(service, &body, reply_to),
             ACCESS_FRAME => serve_access(&service, &body, reply_to),
-            _ => reply_to.refuse("this connection carries forwarded questions only"),
+            EVENTS_FRAME => serve_events(&service, &body, reply_to),
+            _ => reply_to.refuse(UNKNOWN_FRAME),
         }
     }
 }
@@ -98,6 +100,13 @@ fn serve_access(service: &Service, body: &Bytes, reply_to: ReplyTo) {
         Some(report) => respond(reply_to, &report),
         None => reply_to.refuse("this node cannot answer the access survey"),
     }
+}
+
+fn serve_events(service: &Service, body: &Bytes, reply_to: ReplyTo) {
+    let Some((feed, request)) = service.feed.get().cloned().zip(codec::decode(body).ok()) else {
+        return reply_to.refuse("this node cannot answer the request for events");
+    };
+    runtime::spawn(async move { respond(reply_to, &feed.serve(request).await) });
 }
 
 /// Sends a response, or drops it if encoding fails. A refusal would claim that nothing was done.

@@ -6,6 +6,7 @@
 //! lock          held by the running process
 //! ballast       space for one checkpoint on a full disk
 //! log/          the write-ahead log of all shards
+//! events/       this node's record of events
 //! shard-N/a, b  the two page databases of shard N, with a.seal and b.seal
 //! ```
 //!

@@ -9,6 +9,7 @@ pub mod checkpoint;
 mod compat;
 pub mod data_dir;
 mod disk;
+pub(crate) mod events;
 pub mod identity;
 pub mod log;
 pub mod pages;

@@ -6,8 +6,8 @@ use super::source::{Source, names_under, words};
 use super::{is_compat, room, sources};
 
 /// Rooms whose files may not import each other in a cycle.
-const LAYERED_ROOMS: [&str; 6] =
-    ["duties", "membership", "routing", "service", "shard", "transfer"];
+const LAYERED_ROOMS: [&str; 7] =
+    ["duties", "feed", "membership", "routing", "service", "shard", "transfer"];
 
 /// Maps each module to the modules that it imports.
 type Imports = BTreeMap<String, BTreeSet<String>>;

@@ -32,6 +32,14 @@ pub(crate) struct Clearance {
     pub is_granted: bool,
 }
 
+impl Clearance {
+    /// Returns whether the caller may not see log positions.
+    pub(crate) fn hides_positions(&self) -> bool {
+        let sees_all = self.principal.token().is_some_and(|token| token.tenant.is_none());
+        !sees_all && self.tenant.as_ref().is_some_and(|tenant| tenant.limits.hide_positions)
+    }
+}
+
 impl Front {
     /// Identifies the caller and checks the route's permission. Sets `call.clearance`.
     pub(crate) fn authorize(&self, route: Route, call: &mut HttpCall) -> Result<(), HttpError> {
@@ -148,9 +156,7 @@ impl Front {
         if route.is_administrative() {
             audit::record(&self.access, route, call, &response);
         }
-        let Clearance { principal, tenant, .. } = &call.clearance;
-        let sees_all = principal.token().is_some_and(|token| token.tenant.is_none());
-        if !sees_all && tenant.as_ref().is_some_and(|tenant| tenant.limits.hide_positions) {
+        if call.clearance.hides_positions() {
             return Box::pin(positions::hide(route, response)).await;
         }
         response

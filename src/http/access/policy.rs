@@ -41,7 +41,7 @@ impl Route {
             }
             ListItems | ReadItem | Availability | Audit | ReadLayout | ReadItemOperation
             | ListTransfers | SoldOut | ListHolds | ReadHold | ReadReceipt | ListAdjustments
-            | ListStock | ReadSelf => Permission::Tenant(Scopes::READ),
+            | ListStock | ListEvents | ReadSelf => Permission::Tenant(Scopes::READ),
             PlaceHold | ExtendHold | ConfirmHold | ReleaseHold | ReturnHold | BatchHolds
             | VoidKey => Permission::Tenant(Scopes::SELL),
             PutItem | DeleteItem | AdjustItem | PauseItem | ResumeItem | CloseItem | PutLayout

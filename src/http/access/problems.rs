@@ -23,9 +23,9 @@ pub(crate) const FORBIDDEN: ProblemType = ProblemType {
     status: 403,
     title: "The caller may not do this.",
     explanation: "`reason` is scope (the token lacks the scope), tenant (`Holdfast-Tenant` names \
-                  another tenant than the token) or cross-site (a web page of another site sent a \
-                  change without a token). `GET /v1/self` shows a token's rights. Nothing was \
-                  done.",
+                  another tenant than the token), positions (events show log positions, which are \
+                  hidden from the tenant) or cross-site (a web page of another site sent a change \
+                  without a token). `GET /v1/self` shows a token's rights. Nothing was done.",
     ..UNAUTHENTICATED
 };
 

@@ -1,9 +1,10 @@
-//! `/metrics`: every metric of the node is registered here, with one call each.
+//! `/metrics`: this folder registers every metric of the node, with one call each.
 //!
 //! Names are written without their prefix `holdfast_`. Labels are bounded: never an item, a buyer
 //! or a tenant.
 
 pub(super) mod counters;
+mod events;
 mod families;
 
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -38,6 +39,7 @@ pub(crate) async fn read(front: &Front, call: &HttpCall) -> HandlerResult {
     http_metrics(&mut scrape, &front.counts);
     node_metrics(&mut scrape, &status);
     log_metrics(&mut scrape, &status.log, front.node.log_sync_seconds());
+    events::event_metrics(&mut scrape, front.node.events().as_deref());
     transfer_metrics(&mut scrape, &status.stock);
     let traces = front.tracer.get().map(|tracer| tracer.counters.clone());
     trace_metrics(&mut scrape, &traces.unwrap_or_default());

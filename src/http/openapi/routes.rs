@@ -7,6 +7,7 @@ use utoipa::openapi::path::Parameter;
 use utoipa::openapi::schema::{Object, Type};
 
 pub(crate) use super::access::*;
+pub(crate) use super::events::list_events;
 use super::parameter::{
     consistency, cursor, dry_run, id, integer, item_in_query, limit, one_of, query, text,
     unicode_name,

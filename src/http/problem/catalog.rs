@@ -9,9 +9,11 @@ use std::borrow::Cow;
 use super::holds;
 use crate::api::{Problem, ProblemKind};
 use crate::http::access::problems::{FORBIDDEN, TOO_MANY_REQUESTS, UNAUTHENTICATED, UNKNOWN_HOST};
+use crate::http::events::CURSOR_EXPIRED;
 
 /// The problem types that have no variant in [`ProblemKind`].
 const EXTENSIONS: &[ProblemType] = &[
+    CURSOR_EXPIRED,
     UNAUTHENTICATED,
     FORBIDDEN,
     TLS_REQUIRED,

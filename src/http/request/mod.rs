@@ -77,7 +77,7 @@ impl HttpCall {
     }
 
     /// Returns the only value of a header, without white space around it.
-    fn header(&self, name: &HeaderName) -> Result<Option<&[u8]>, HttpError> {
+    pub(super) fn header(&self, name: &HeaderName) -> Result<Option<&[u8]>, HttpError> {
         let mut values = self.values(name).map(<[u8]>::trim_ascii);
         let Some(first) = values.next() else { return Ok(None) };
         if values.any(|other| other != first) {
@@ -132,6 +132,12 @@ impl HttpCall {
     pub(crate) fn hop(&self) -> Hop {
         let is_redirect = |value| without_parameters(value).eq_ignore_ascii_case(b"redirect");
         if self.list(&PREFER).any(is_redirect) { Hop::Redirect } else { Hop::Forward }
+    }
+
+    /// Returns whether `Accept` names a media type.
+    pub(crate) fn accepts(&self, kind: &str) -> bool {
+        let is_kind = |value| without_parameters(value).eq_ignore_ascii_case(kind.as_bytes());
+        self.list(&header::ACCEPT).any(is_kind)
     }
 
     /// Returns the elements of a comma-separated header.

@@ -31,7 +31,7 @@ use std::time::Duration;
 use axum::Router;
 use axum::http::{Method, Version, header};
 use axum::response::Response;
-use hyper::body::Incoming;
+use hyper::body::{Body as _, Incoming};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
@@ -293,8 +293,11 @@ async fn handle_request(
     } else {
         router.call(request).await
     };
-    activity.end();
     let Ok(mut response) = answered;
+    // A stream is never idle. It closes its connection when it ends.
+    if response.body().size_hint().exact().is_some() {
+        activity.end();
+    }
     policy.adjust_redirect(&mut response);
     Ok(response)
 }

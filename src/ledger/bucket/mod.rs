@@ -17,6 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use self::deadlines::Deadlines;
 use self::pages::{FLOORS_PER_PAGE, chunk_page, floor_hash};
 use super::books::{Bookkeeping, reschedule};
+use super::events::recorder::HoldMark;
 use super::key::hashes::KeyHashes;
 use super::key::usage::OperationKeys;
 use super::page::{PageId, PageKind};
@@ -183,6 +184,9 @@ impl Bucket {
         let name = PageId::of_bucket(PageKind::Bucket, self.key, 0, 0);
         books.pages.touch(name, || Some(self.encode_page()));
         books.touched_buckets.push(self.key);
+        if let Some(events) = &mut books.events {
+            events.before_bucket(self.key, &self.stock);
+        }
         self.deadlines.advance(books.now.0);
     }
 
@@ -205,6 +209,9 @@ impl Bucket {
         }
         let contribution = Contribution::of(&record);
         self.account(Contribution::default(), contribution);
+        if let Some(events) = &mut books.events {
+            events.hold((self.key, slot, sequence), None, &record);
+        }
         self.index_record(hashes, sequence, &record, contribution, books);
         sequence
     }
@@ -310,9 +317,13 @@ impl Bucket {
         let before = Contribution::of(&record);
         let old = books.hash(name, |out| out.extend_from_slice(bytes));
         let keys = OperationKeys::of(&record);
+        let mark = HoldMark::of(&record);
         record.parts = parts.map_or(record.parts, OwnedParts::borrowed);
         change(&mut record);
         record.note = note.or(record.note);
+        if let Some(events) = &mut books.events {
+            events.hold((self.key, slot, sequence), Some(mark), &record);
+        }
         let after = Contribution::of(&record);
         let new = books.hash(name, |out| record.encode(out));
         books.digest.replace(old, new);

@@ -115,6 +115,7 @@ impl Ledger {
             self.set_adjustment(item_key, number, None);
             steps = steps.saturating_add(1);
         }
+        self.summarise_bucket(key);
         let Some(mut bucket) = self.buckets.remove(&key) else { return steps };
         bucket.erase(&mut self.books);
         // An item of several buckets waits for its copies to be erased.

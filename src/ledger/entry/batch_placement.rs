@@ -360,6 +360,12 @@ impl Bucket {
         records.index.insert(fragment, sequence);
         let contribution = Contribution::of_hold(member.quantity, run.terms.expires_at.0);
         self.update_slot(slot, sequence, buyer, Contribution::default(), contribution, books);
+        if let Some(events) = &mut books.events {
+            if run.sold.1 == 0 {
+                events.begin_run(self.key, &run.template);
+            }
+            events.placed_in_run((slot, sequence), member.quantity, member.buyer, member.reference);
+        }
         run.available = run.available.saturating_sub(member.quantity);
         run.sold.0 = run.sold.0.saturating_add(member.quantity);
         run.sold.1 = run.sold.1.saturating_add(1);

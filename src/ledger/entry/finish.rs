@@ -32,6 +32,9 @@ impl Ledger {
             let page = PageId::of_item(PageKind::Item, key, 0);
             self.books.pages.touch(page, || Some(encode_value_page(&item.record)));
             self.books.touched_items.push(key);
+            if let Some(events) = &mut self.books.events {
+                events.before_item(key, &item.record);
+            }
         }
         Some(item)
     }
@@ -40,6 +43,7 @@ impl Ledger {
     pub(in crate::ledger) fn finish_entry(&mut self) {
         self.expect_next_entry();
         for key in std::mem::take(&mut self.books.touched_buckets) {
+            self.summarise_bucket(key);
             let Ledger { buckets, items, books, .. } = self;
             let Some(bucket) = buckets.get_mut(&key) else { continue };
             bucket.touched = false;
@@ -58,6 +62,7 @@ impl Ledger {
             }
         }
         for key in std::mem::take(&mut self.books.touched_items) {
+            self.summarise_item(key);
             let Ledger { items, books, .. } = self;
             let Some(item) = items.get_mut(&key) else { continue };
             item.touched = false;

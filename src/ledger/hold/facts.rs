@@ -24,7 +24,11 @@ pub(crate) struct HoldFacts {
 
 impl Ledger {
     /// Collects the facts of a record that has parts.
-    pub(super) fn facts_of(&self, _bucket: &Bucket, _record: &HoldRecord<'_>) -> HoldFacts {
+    pub(in crate::ledger) fn facts_of(
+        &self,
+        _bucket: &Bucket,
+        _record: &HoldRecord<'_>,
+    ) -> HoldFacts {
         HoldFacts::default()
     }
 }

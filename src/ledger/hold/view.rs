@@ -18,27 +18,40 @@ impl Ledger {
         if self.books.unanswered {
             return Box::new(placeholder_view());
         }
-        let extends_used = u32::from(record.extends_used);
-        let mut view = Box::new(HoldView {
-            id: self.id_of(bucket, slot, sequence, record.placed_at),
-            name: item.record.name.clone(),
-            region: (*item.region_name(bucket.stock.region)).to_owned(),
-            buyer: record.buyer.map(str::to_owned),
-            state: record.status_at(self.now().0).hold_state().unwrap_or(HoldState::Released),
-            quantity: record.quantity,
-            sold: record.sold,
-            placed_at: UnixMs(record.placed_at),
-            expires_at: UnixMs(record.expires_at),
-            now: self.books.now,
-            extends_left: record.rules.hold.extends_max.saturating_sub(extends_used),
-            revision: record.revision,
-            reference: join_texts(record.reference, record.note),
-        });
+        let id = self.id_of(bucket, slot, sequence, record.placed_at);
+        let region = item.region_name(bucket.stock.region);
+        let mut view = hold_view(id, item.record.name.clone(), &region, record, self.books.now);
         if !record.parts.is_empty() {
             view.set_facts(&self.facts_of(bucket, record));
         }
         view
     }
+}
+
+/// Builds the view of a record. It needs no ledger, so events use it too.
+pub(in crate::ledger) fn hold_view(
+    id: HoldId,
+    name: ItemName,
+    region: &str,
+    record: &HoldRecord<'_>,
+    now: UnixMs,
+) -> Box<HoldView> {
+    let extends_used = u32::from(record.extends_used);
+    Box::new(HoldView {
+        id,
+        name,
+        region: region.to_owned(),
+        buyer: record.buyer.map(str::to_owned),
+        state: record.status_at(now.0).hold_state().unwrap_or(HoldState::Released),
+        quantity: record.quantity,
+        sold: record.sold,
+        placed_at: UnixMs(record.placed_at),
+        expires_at: UnixMs(record.expires_at),
+        now,
+        extends_left: record.rules.hold.extends_max.saturating_sub(extends_used),
+        revision: record.revision,
+        reference: join_texts(record.reference, record.note),
+    })
 }
 
 /// Returns an empty view, without allocating.

@@ -1,6 +1,8 @@
 //! The node's response to a full disk.
 //!
-//! Free space is checked once a second. Below [`floor_bytes`] the node sheds new placements,
+//! Free space is checked once a second, and event files are deleted first when it runs short.
+//!
+//! Below [`floor_bytes`] the node sheds new placements,
 //! deletes its ballast file and checkpoints every shard so that the log can be purged. The health
 //! monitor meanwhile transfers leaderships to members with space, and a log that runs out of space
 //! waits instead of failing. When space returns, the node restores the ballast and accepts
@@ -68,6 +70,10 @@ pub(super) async fn watch_space(running: Weak<RunningNode>, limits: SpaceLimits)
             Ok((free, held)) => {
                 let holds_ballast = limits.ballast_bytes == 0 || held;
                 live.ballast_released.store(!holds_ballast, Ordering::Relaxed);
+                let for_ballast = if holds_ballast { 0 } else { limits.ballast_bytes };
+                if live.feed.store().give_way(free, for_ballast.saturating_mul(2)).await {
+                    continue;
+                }
                 let full = live.disk_full.load(Ordering::Relaxed);
                 match classify_space(free, full, holds_ballast, &limits) {
                     DiskSpace::Enough => {}

@@ -18,8 +18,8 @@ const LIMIT_MIN: usize = 192;
 const FIXED: usize = 96;
 /// An event loop and its copy of a listener.
 const PER_THREAD: usize = 6;
-/// Both page databases, a private copy, and files that are being sealed.
-const PER_SHARD: usize = 6;
+/// Both page databases, a private copy, an event file, and files that are being sealed.
+const PER_SHARD: usize = 7;
 /// Votes, heartbeats, appends, digests and checkpoints, in both directions.
 const PER_SHARD_AND_PEER: usize = 8;
 /// Peers that are always planned for: those of a cluster of three.

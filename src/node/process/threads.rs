@@ -169,6 +169,7 @@ impl Node {
         let control = spawner(Handle::current());
         let (controller, members) =
             NodeController::prepare(config.clone(), parts, Arc::clone(&control))?;
+        controller.events_config.get_or_init(|| server.events.clone());
         controller.configure_access(&server, members.is_some())?;
         let front =
             http::Front::new(Arc::new(NodeHandle(Arc::clone(&controller))), limits::http(&config));

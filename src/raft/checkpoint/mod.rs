@@ -23,6 +23,7 @@ use super::group::Group;
 use super::replica::Replica;
 use crate::codec;
 use crate::ledger::Turn;
+use crate::planted::{Fault, planted};
 use crate::runtime;
 use crate::storage::pages::STEP_PAGES_MAX;
 use crate::storage::{
@@ -125,6 +126,10 @@ async fn try_checkpoint(
         runtime::yield_now().await;
     }
     writer.write(gathered).await?;
+    // A start from this checkpoint will not produce the earlier events again.
+    if let Some(events) = replica.events.get().filter(|_| !planted(Fault::EventsNotSynced)) {
+        events.sync().await;
+    }
     let state = cut.state.clone();
     writer.finish(state).await?;
     cut.is_durable = true;

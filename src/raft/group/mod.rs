@@ -193,6 +193,12 @@ impl Group {
         self.raft.server_metrics().borrow_watched().current_leader.map(NodeId)
     }
 
+    /// Returns whether this node had all of a leader's committed entries within an election
+    /// timeout.
+    pub(crate) fn follows_leader(&self) -> bool {
+        self.replica.leader_contact.was_caught_up_within(self.context.options.election_max)
+    }
+
     /// Returns whether a message from the leader arrived within `time`.
     pub fn heard_leader_within(&self, time: Duration) -> bool {
         self.replica.leader_contact.within(time)

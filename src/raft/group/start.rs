@@ -30,6 +30,7 @@ use crate::raft::network::client::{APPEND_ENTRIES_MAX, RaftClientFactory};
 use crate::raft::network::directory::PeerDirectory;
 use crate::raft::replica::Replica;
 use crate::raft::replica::state_machine::StateMachine;
+use crate::storage::events::ShardEvents;
 use crate::storage::{
     CheckpointError, CheckpointHeader, Checkpoints, LogPosition, PageWorker, ShardLog, is_full,
 };
@@ -136,12 +137,29 @@ pub async fn start_group(
     network: Network,
     options: StartOptions,
 ) -> Result<Group, StartError> {
+    start_group_with(log, checkpoints, page_worker, network, options, None).await
+}
+
+/// Like [`start_group`], and records the shard's events.
+pub(crate) async fn start_group_with(
+    log: ShardLog,
+    checkpoints: Checkpoints,
+    page_worker: PageWorker,
+    network: Network,
+    options: StartOptions,
+    events: Option<ShardEvents>,
+) -> Result<Group, StartError> {
     let shard = options.shard;
     let loaded = prepare(&log, &checkpoints, &page_worker, &network, &options).await?;
     let LoadedState { ledger, position, membership } = loaded;
     let settings = options.settings.clone();
     let replica = Arc::new(Replica::new(shard, settings, ledger, position, membership));
     replica.set_readable_schemas(options.reads);
+    if let Some(events) = events
+        && events.load(position.map_or(0, |at| at.index.0)).await
+    {
+        replica.record_events(events);
+    }
     let kept = checkpoints.current().and_then(|(_, header)| header.state.position);
     if log.state().purged.map(|at| at.index) > kept.map(|at| at.index) {
         // The fetched checkpoint was extended from a peer's log, and openraft needs one that

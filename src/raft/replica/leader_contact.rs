@@ -72,6 +72,12 @@ impl LeaderContact {
         last.is_some_and(|at| suspend::elapsed(at, suspend::now()) < time)
     }
 
+    /// Returns whether every committed entry was present at some moment within `time`.
+    pub(crate) fn was_caught_up_within(&self, time: Duration) -> bool {
+        let caught_up = self.contact.lock().caught_up;
+        caught_up.is_some_and(|(_, at)| suspend::elapsed(at, suspend::now()) < time)
+    }
+
     /// Returns whether entries arrive as they are committed.
     pub(crate) fn is_caught_up(&self) -> bool {
         let (caught_up, now) = (self.contact.lock().caught_up, suspend::now());

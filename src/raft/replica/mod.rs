@@ -30,7 +30,9 @@ use crate::ledger::{
     CommandOf, Commands, Ledger, LogIndex, NodeId, PageKey, SchemaRange, SchemaVersion, Settings,
     ShardId, Turn, UnixMs,
 };
+use crate::planted::{Fault, planted};
 use crate::runtime::{self, Instant, suspend};
+use crate::storage::events::ShardEvents;
 use crate::storage::{CheckpointState, LogPosition};
 
 /// How many digest marks are kept for comparison with the other replicas.
@@ -99,6 +101,8 @@ pub struct Replica {
     /// The timing of messages from the leader.
     pub(super) leader_contact: Arc<LeaderContact>,
     timer: OnceLock<EntryTimer>,
+    /// Receives the events of each entry, if this node records them.
+    pub(super) events: OnceLock<ShardEvents>,
     /// The schema version in which new entries are written.
     pub(crate) schema: ActiveSchema,
     /// The schema versions that this node reads.
@@ -149,6 +153,7 @@ impl Replica {
             bytes: AtomicU64::new(0),
             leader_contact: Arc::default(),
             timer: OnceLock::new(),
+            events: OnceLock::new(),
             schema: ActiveSchema::default(),
             reads: OnceLock::new(),
             beyond: OnceLock::new(),
@@ -159,6 +164,21 @@ impl Replica {
             checkpoint_made: Mutex::new(None),
             checkpoint_error: Mutex::new(None),
         }
+    }
+
+    /// Records the events of all further entries.
+    pub(super) fn record_events(&self, events: ShardEvents) {
+        self.state.write().ledger.record_events();
+        self.events.get_or_init(|| events);
+    }
+
+    /// Continues to record events after the ledger was replaced.
+    fn resume_events(&self, state: &mut AppliedState) {
+        let Some(events) = self.events.get() else { return };
+        if !planted(Fault::SwapEndsEvents) {
+            state.ledger.record_events();
+        }
+        events.continue_at(state.applied.map_or(0, |at| at.index.0));
     }
 
     /// Records the outcome of a checkpoint.
@@ -330,6 +350,9 @@ impl Replica {
             state.ledger.apply_unanswered(position.index, batch);
             Vec::new()
         };
+        if let Some(events) = self.events.get() {
+            events.append(position.index.0, |out| state.ledger.take_events(out));
+        }
         let now = state.ledger.now();
         state.applied = Some(position);
         let is_advance = |at| matches!(batch.other(at), Some(CommandOf::Advance));
@@ -361,6 +384,9 @@ impl Replica {
         let mut state = self.state.write();
         state.applied = Some(position);
         state.changed = Some(position);
+        if let Some(events) = self.events.get() {
+            events.append(position.index.0, |_| {});
+        }
         if let Some(membership) = membership {
             state.membership = membership;
         }
@@ -388,6 +414,7 @@ impl Replica {
         state.membership = membership;
         state.generation += 1;
         state.stamped = None;
+        self.resume_events(&mut state);
         state.digest_marks = DigestMarks::default();
         #[cfg(feature = "sim")]
         if let Some(position) = applied {
@@ -412,6 +439,7 @@ impl Replica {
         }
         state.ledger = ledger;
         state.digest_marks = marks;
+        self.resume_events(&mut state);
         state.generation += 1;
         Ok(())
     }

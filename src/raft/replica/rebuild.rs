@@ -41,6 +41,9 @@ impl Group {
     /// The read, fetch or write error. The replica stays suspect and the call can be retried.
     pub async fn rebuild(&self, from: &BTreeSet<NodeId>) -> io::Result<()> {
         self.replica.set_suspect(true);
+        if let Some(events) = self.replica.events.get() {
+            events.discard().await;
+        }
         self.invalidate_pages().await?;
         let (ledger, position) = match self.context.log.state().purged {
             None => {

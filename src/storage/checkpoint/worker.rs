@@ -44,6 +44,7 @@ mod real {
     struct WorkerThread {
         jobs: mpsc::Sender<Job>,
         stuck: u32,
+        name: &'static str,
     }
 
     impl PageWorker {
@@ -53,7 +54,12 @@ mod real {
         ///
         /// Fails if the thread cannot be spawned.
         pub fn start() -> io::Result<PageWorker> {
-            let thread = WorkerThread { jobs: start_thread()?, stuck: 0 };
+            PageWorker::named("pages")
+        }
+
+        /// Like [`PageWorker::start`], for other blocking work of low priority.
+        pub(crate) fn named(name: &'static str) -> io::Result<PageWorker> {
+            let thread = WorkerThread { jobs: start_thread(name)?, stuck: 0, name };
             Ok(PageWorker { thread: Arc::new(Mutex::new(thread)) })
         }
 
@@ -113,7 +119,7 @@ mod real {
             }
             tracing::error!("work on a page database is stuck: its thread is replaced");
             thread.stuck += 1;
-            thread.jobs = start_thread()?;
+            thread.jobs = start_thread(thread.name)?;
             Ok(())
         }
     }
@@ -130,9 +136,9 @@ mod real {
         }
     }
 
-    fn start_thread() -> io::Result<mpsc::Sender<Job>> {
+    fn start_thread(name: &str) -> io::Result<mpsc::Sender<Job>> {
         let (jobs, mut next) = mpsc::channel::<Job>(WAITING_MAX);
-        std::thread::Builder::new().name("pages".into()).spawn(move || {
+        std::thread::Builder::new().name(name.into()).spawn(move || {
             lower_priority();
             while let Some(job) = next.blocking_recv() {
                 // A panic drops the job's sender, which reports it to the caller.
@@ -172,6 +178,10 @@ mod sim {
         /// Never fails in the simulator.
         pub fn start() -> io::Result<PageWorker> {
             Ok(PageWorker::seeded(0))
+        }
+
+        pub(crate) fn named(_: &'static str) -> io::Result<PageWorker> {
+            PageWorker::start()
         }
 
         /// Returns a worker whose delays derive from `seed`.

@@ -1,0 +1,130 @@
+//! `holdfast events`: prints events, one a line.
+
+use std::io::Write;
+use std::time::Duration;
+
+use clap::Args;
+use serde_json::Value;
+
+use super::json::JsonFields;
+use super::output::{Console, cell};
+use super::serve::stop_signal;
+use super::{Failure, GlobalArgs};
+use crate::client::{CallError, Client, path_segment};
+use crate::ledger::events::{EventCursor, EventKinds};
+use crate::runtime::sleep;
+
+/// The longest wait of a request, in ms: half of the client's timeout for an attempt.
+const WAIT_MS: u64 = 1_000;
+/// The pause after no node has answered.
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
+/// The members of an event that its line shows.
+const SHOWN: [&str; 11] = [
+    "id",
+    "state",
+    "total",
+    "bucket",
+    "quantity",
+    "available",
+    "held",
+    "sold",
+    "buyer",
+    "reference",
+    "cart",
+];
+
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  holdfast events --item ticket-1
+  holdfast events --after now --type hold.confirmed --follow --json
+
+With --json each line is a CloudEvent. At the end, stderr shows the cursor to continue from.")]
+pub(super) struct EventsArgs {
+    /// Show only this item's events.
+    #[arg(long)]
+    item: Option<String>,
+    /// Show only these types or groups, separated by commas, as in hold.confirmed,item.
+    #[arg(long = "type", value_name = "TYPE", value_parser = kinds)]
+    kinds: Vec<String>,
+    /// Begin after this cursor, or `now`. Default: the oldest event kept.
+    #[arg(long, value_name = "CURSOR", value_parser = cursor)]
+    after: Option<String>,
+    /// Wait for new events until interrupted, through failures of nodes.
+    #[arg(long, short)]
+    follow: bool,
+}
+
+fn kinds(text: &str) -> Result<String, String> {
+    let parsed = EventKinds::parse(text).map(|_| text.to_owned());
+    parsed.ok_or_else(|| format!("must be {}", EventKinds::RULE))
+}
+
+fn cursor(text: &str) -> Result<String, &'static str> {
+    let text = text.trim();
+    let is_valid = text == "now" || text.parse::<EventCursor>().is_ok();
+    is_valid.then(|| text.to_owned()).ok_or("must be `now` or a cursor, which begins with `c1.`")
+}
+
+impl EventsArgs {
+    pub(super) async fn run(mut self, global: GlobalArgs) -> Result<(), Failure> {
+        let (client, console, start) = (global.client()?, global.console(), self.after.clone());
+        let wait_ms = if self.follow { WAIT_MS.min(global.timeout_ms / 2) } else { 0 };
+        let done = tokio::select! {
+            biased;
+            Ok(_) = stop_signal() => Ok(()),
+            done = self.print_pages(&client, console, wait_ms) => done,
+        };
+        if let Some(cursor) = self.after.as_ref().filter(|_| done.is_ok() || self.after != start) {
+            console.message(&format!("continue with --after {cursor}"));
+        }
+        done
+    }
+
+    /// Prints pages, and keeps `after` at the end of the last one printed.
+    async fn print_pages(
+        &mut self,
+        client: &Client,
+        console: Console,
+        wait_ms: u64,
+    ) -> Result<(), Failure> {
+        let mut has_connected = false;
+        loop {
+            let page = match client.get(&self.path(wait_ms)).await {
+                Err(error @ CallError::Unavailable(_)) if self.follow && has_connected => {
+                    console.message(&format!("note: {error}; still trying"));
+                    sleep(RETRY_PAUSE).await;
+                    continue;
+                }
+                page => page?.body,
+            };
+            has_connected = true;
+            let show = if console.is_json() { Value::to_string } else { line };
+            let lines: String = page.list("events").iter().map(|it| show(it) + "\n").collect();
+            match std::io::stdout().lock().write_all(lines.as_bytes()) {
+                // A closed pipe (`| head`) ends the command.
+                Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => return Ok(()),
+                written => written?,
+            }
+            self.after = Some(page.text("next").to_owned());
+            if !self.follow && !page.has("more") {
+                return Ok(());
+            }
+        }
+    }
+
+    fn path(&self, wait_ms: u64) -> String {
+        let kinds = (!self.kinds.is_empty()).then(|| self.kinds.join(","));
+        let mut path = format!("/v1/events?limit=2000&wait_ms={wait_ms}");
+        for (name, value) in [("after", &self.after), ("item", &self.item), ("type", &kinds)] {
+            path.extend(value.as_ref().map(|value| format!("&{name}={}", path_segment(value))));
+        }
+        path
+    }
+}
+
+fn line(event: &Value) -> String {
+    let data = event["data"].get("definition").unwrap_or(&event["data"]);
+    let [time, kind, item] = ["time", "type", "subject"].map(|name| cell(&event[name]));
+    let shown = SHOWN.iter().filter_map(|name| Some(format!(" {name}={}", cell(data.get(name)?))));
+    format!("{time}  {kind:<14}  {item} {}", shown.collect::<String>()).replace('\n', "\\n")
+}

@@ -1,0 +1,17 @@
+//! The event feed: pages of events over all shards, from this node's record or a peer's.
+//!
+//! `ledger/events/` defines the events and `storage/events/` keeps them. Reading never takes a
+//! ledger's lock, and one thread of low priority does all decoding and encoding.
+
+mod page;
+mod peers;
+mod reader;
+mod readers;
+mod retention;
+mod scan;
+
+pub(crate) use page::{EventPage, FeedError, FeedQuery, FeedStart, PAGE_BYTES_MAX};
+pub(crate) use peers::{EVENTS_FRAME, UNKNOWN_FRAME};
+pub use reader::EventFeed;
+pub(crate) use readers::ReaderPermit;
+pub(crate) use scan::EventSource;
