@@ -183,6 +183,21 @@ fn sale_resumes_after_two_disks_were_full_for_30_seconds() {
 }
 
 #[test]
+fn hopping_consumers_of_events_end_with_the_ledgers_state() {
+    play_seeds("event-consumers", 16);
+}
+
+#[test]
+fn events_outlive_holes_on_every_node_until_all_are_replaced() {
+    play_seeds("event-holes", 2);
+}
+
+#[test]
+fn cut_off_node_sends_readers_of_events_away() {
+    play_seeds("event-lag", 6);
+}
+
+#[test]
 fn linearizable_reads_are_fresh_through_handovers() {
     play_seeds("freshness", 4);
 }

@@ -4,6 +4,7 @@
 //! marked as disturbed if other processes used more than a tenth of a core.
 
 mod connection;
+mod events;
 mod items;
 mod load;
 mod machine;
@@ -46,6 +47,8 @@ pub(super) enum Workload {
     SoldOut,
     /// Place and extend holds, then confirm two in three and release the rest.
     LifeCycle,
+    /// As `unary` with a reader of events: their delay, then the rate of catching up.
+    Events,
     /// Sell all `--total` units, one per request, and time the last 1%.
     Tail,
     /// Call an empty handler in this process, to measure the cost of HTTP alone.
@@ -70,6 +73,7 @@ pub(super) enum Workload {
   holdfast bench sold-out --compare-empty --cluster 3
   holdfast bench unary --tls --token --cluster 3
   holdfast bench unary --kill-leader --cluster 3
+  holdfast bench events --cluster 3
   holdfast bench restart --holds 1000000 --cluster 3
   holdfast bench rolling --rate 5000 --cluster 3
   holdfast bench resize --holds 1000000 --connections 32 --cluster 3
@@ -230,6 +234,7 @@ impl Bench {
         match self.mode {
             Workload::Preload | Workload::Restart => memory::run(self, global).await,
             Workload::Rolling => rolling::run(self, global).await,
+            Workload::Events => Box::pin(events::run(self, global)).await,
             Workload::Resize => resize::run(self, global).await,
             Workload::Empty => run::empty_only(self, global).await,
             Workload::Unary

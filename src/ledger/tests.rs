@@ -14,6 +14,8 @@ mod deadline;
 #[cfg(test)]
 mod duties;
 #[cfg(test)]
+mod events;
+#[cfg(test)]
 mod gate;
 #[cfg(test)]
 mod recoveries;

@@ -4,6 +4,7 @@ mod access;
 #[path = "../dice/mod.rs"]
 mod dice;
 mod drills;
+mod events;
 mod formats;
 mod harness;
 mod identity;

@@ -265,6 +265,26 @@ async fn tampered(leads: bool) {
         alike.iter().all(|shard| shard.figures.units_available == alike[0].figures.units_available)
     );
     assert!(alike.iter().map(|shard| shard.digests.mismatches).sum::<u64>() > 0);
+    cluster.place(cluster.leader().await, "after the rebuild", 600_000).await;
+    eventually("the rebuilt node serves the events of a sound one", async || {
+        let own = get(&cluster.nodes[victim].desk, "/v1/events?limit=2000").await;
+        let sound = get(&cluster.nodes[(victim + 1) % 3].desk, "/v1/events?limit=2000").await;
+        (own == sound && own.contains("hold.placed")).then_some(())
+    })
+    .await;
+    let metrics = get(&cluster.nodes[victim].desk, "/metrics").await;
+    assert!(metrics.contains("events_discards_total{shard=\"0\"} 1"), "{metrics}");
+}
+
+/// Returns the body of a node's response.
+async fn get(node: &NodeHandle, path: &str) -> String {
+    use holdfast::http::{Front, Limits, router};
+    let router = router(&Front::new(Arc::new(node.clone()), Limits::default()));
+    let request = http::Request::get(path).header("holdfast-tenant", show().tenant);
+    let request = request.body(axum::body::Body::empty()).expect("a request");
+    let Ok(response) = tower::ServiceExt::oneshot(router, request).await;
+    let body = axum::body::to_bytes(response.into_body(), usize::MAX).await.expect("a body");
+    String::from_utf8_lossy(&body).into_owned()
 }
 
 #[tokio::test]

@@ -10,6 +10,7 @@ pub(crate) mod books;
 pub(crate) mod buyers;
 pub(crate) mod call;
 pub(crate) mod cut;
+pub(crate) mod events;
 pub(crate) mod finale;
 pub(crate) mod freshness;
 pub(crate) mod full_disk;

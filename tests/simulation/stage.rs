@@ -27,7 +27,7 @@ use super::world::World;
 pub(crate) type Scene = fn(u64, Trace) -> Verdict;
 
 /// Every scene by its name.
-pub(crate) const SCENES: [(&str, Scene); 16] = [
+pub(crate) const SCENES: [(&str, Scene); 19] = [
     ("retry-after-exhaustion", retry_after_exhaustion),
     ("stopped-leader", stopped_leader),
     ("attempt-after-its-void", attempt_after_its_void),
@@ -36,6 +36,9 @@ pub(crate) const SCENES: [(&str, Scene); 16] = [
     ("another-machine", another_machine),
     ("failover", failover),
     ("long-full-disk", super::full_disk::drill),
+    ("event-consumers", super::events::hopping),
+    ("event-holes", super::events::holes),
+    ("event-lag", super::events::lagging),
     ("freshness", super::freshness::scene),
     ("beyond-retention", super::retention::scene),
     ("long-faults", super::long_faults::scene),
@@ -479,7 +482,7 @@ fn another_machine(seed: u64, trace: Trace) -> Verdict {
 }
 
 /// Waits about 30 s at most for all membership operations to finish.
-async fn until_idle(world: &Arc<World>) -> Result<(), String> {
+pub(super) async fn until_idle(world: &Arc<World>) -> Result<(), String> {
     for attempt in 0..600 {
         let told = world.call(attempt % NODES, Ask::get("/admin/v1/operations")).await;
         if let Told::Answer(answer) = &told

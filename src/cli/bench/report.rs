@@ -187,6 +187,7 @@ pub(super) fn verdict_text(looked_up: u64) -> String {
 /// Describes a run in one line.
 pub(super) fn describe_run(bench: &Bench) -> String {
     let mut text = match bench.mode {
+        Workload::Events => "one placement a request, and a reader of events".to_owned(),
         Workload::Unary => "one placement a request".to_owned(),
         Workload::Batch => format!("batches of {}", bench.batch),
         Workload::SoldOut => "sold-out refusals, one a request".to_owned(),

@@ -3,7 +3,7 @@
 use super::*;
 
 /// Two regions and no limit, or one region and a limit.
-fn open(shard: &mut Shard, limited: bool) {
+pub(super) fn open(shard: &mut Shard, limited: bool) {
     let Command::Define(define) = define(3_000) else { unreachable!() };
     let region = RegionPlan { quota: 1_500, floor: 0, buckets: 1 };
     let regions: &[&str] = if limited { &[] } else { &["eu", "us"] };
@@ -17,7 +17,7 @@ fn open(shard: &mut Shard, limited: bool) {
 }
 
 /// Mostly placements that differ in buyer and key only.
-fn command(random: &mut Random, holds: &[HoldId], limited: bool) -> Command {
+pub(super) fn command(random: &mut Random, holds: &[HoldId], limited: bool) -> Command {
     if random.below(30) == 0 {
         return random_command(random, holds);
     }

@@ -186,7 +186,8 @@ pub struct DiskFacts {
 }
 
 /// The files that a node creates in its directory.
-const KNOWN_FILES: [&str; 16] = [
+const KNOWN_FILES: [&str; 17] = [
+    crate::storage::events::EVENTS_DIR,
     "schema",
     "schema.tmp",
     "joining",

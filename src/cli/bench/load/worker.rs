@@ -65,6 +65,7 @@ impl Worker {
         while !self.shared.is_over() {
             match self.shared.plan.mode {
                 Workload::Unary
+                | Workload::Events
                 | Workload::SoldOut
                 | Workload::Tail
                 | Workload::Empty
