@@ -100,6 +100,17 @@ faults! {
     EventsNotSynced "events-not-synced" "12: a checkpoint is current before its events are synced",
     SwapEndsEvents "swap-ends-events" "12: an installed or rebuilt ledger records no events",
     CutOffIsQuiet "cut-off-is-quiet" "12: a cut-off node reports that there are no new events",
+    SeatHeldTwice "seat-held-twice" "2: a held seat is granted to a second buyer",
+    SoldSeatsForgotten "sold-seats-forgotten" "2: a seat is free once its sale's retention ends",
+    CountedGetsSeats "counted-gets-seats" "1: an item that had counted holds takes sections",
+    SeatsRenumbered "seats-renumbered" "5: a new plan renames the seats of existing holds",
+    SectionCountsTwice "section-counts-twice" "1: a changed section adds to the total again",
+    LateBlock "late-block" "5: a late change of a section undoes a newer one",
+    DueSeatTaken "due-seat-taken" "7: an expired hold keeps its seat until it is swept",
+    SeatsBeforeKey "seats-before-key" "3: a retry chooses seats before its key is known",
+    OtherBestSeats "other-best-seats" "1: this build chooses other seats than its schema version",
+    ResellsReturned "resells-returned" "2: a returned unit is sold again despite `resale: false`",
+    MapUnchangedAtLoad "map-unchanged-at-load" "8: a restarted node omits changes from the map",
 }
 
 impl fmt::Display for Fault {

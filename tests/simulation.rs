@@ -226,6 +226,11 @@ fn revoked_token_changes_nothing_after_ten_seconds() {
 }
 
 #[test]
+fn seat_has_one_holder_at_any_moment_under_faults() {
+    play_seeds("seats", 12);
+}
+
+#[test]
 fn late_and_reordered_messages_break_no_law() {
     play_seeds("slow-links", 6);
 }

@@ -250,7 +250,7 @@ pub struct Availability {
     pub sold: u64,
     /// Units in transit between buckets.
     pub in_transit: u64,
-    /// Units set aside for a lower total, which no placement could take.
+    /// Units that no placement could take: set aside for a lower total, or blocked.
     pub earmarked: u64,
     /// The total stock.
     pub total: u64,
@@ -295,7 +295,7 @@ pub struct BucketStock {
     pub sold: u64,
     /// Units sent and not known to be accepted.
     pub in_transit_out: u64,
-    /// Units set aside for a lower total.
+    /// Units set aside for a lower total, or blocked.
     pub earmarked: u64,
 }
 

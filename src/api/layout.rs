@@ -138,7 +138,7 @@ pub struct BucketLevel {
     pub in_transit: u64,
     /// The bucket's share of the region's floor.
     pub floor: u64,
-    /// Units set aside for a lower total.
+    /// Units set aside for a lower total, or blocked.
     pub earmarked: u64,
 }
 

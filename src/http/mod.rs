@@ -27,6 +27,7 @@ mod request;
 mod response;
 mod route;
 mod schema_gate;
+mod seats;
 mod server;
 
 pub(crate) use access::browser::host_name;

@@ -15,6 +15,7 @@ use super::openapi::route_doc::RouteDoc;
 use super::problem::pages;
 use super::request::HttpCall;
 use super::response::HandlerResult;
+use super::seats::{map, sections};
 use super::{batch, dashboard, events, health, metrics, openapi};
 use crate::ledger::access::TokenState;
 use crate::ledger::{Mode, OperationKind};
@@ -146,6 +147,10 @@ routes! {
     PutAccess PUT "/admin/v1/access" put_access => access::mode::put;
     ListActions GET "/admin/v1/actions" list_actions => access::audit::list;
     ListEvents GET "/v1/events" list_events => events::read;
+    PutSection PUT "/v1/items/{item}/sections/{section}" put_section => sections::put;
+    ReadSection GET "/v1/items/{item}/sections/{section}" read_section => sections::read;
+    ListSections GET "/v1/items/{item}/sections" list_sections => sections::list;
+    ReadUnits GET "/v1/items/{item}/units" read_units => map::read;
 }
 
 impl Route {

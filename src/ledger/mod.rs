@@ -13,6 +13,7 @@
 //! | `bucket/` | stock counters, transfers, expiry, retention |
 //! | `hold/` | ids, grants, the limit per buyer, transitions |
 //! | `waiting/` | waiting lists |
+//! | `seats/` | distinct items: sections, named and best units, the map |
 //! | `key/` | idempotency keys |
 //! | `slot/`, `record/` | holds in memory, and their indexes |
 //! | `events/` | the changes that an entry makes, for consumers |
@@ -41,6 +42,7 @@ mod query;
 mod record;
 mod roster;
 mod schema;
+pub(crate) mod seats;
 mod slot;
 #[cfg(test)]
 mod tests;

@@ -24,6 +24,8 @@ mod retention;
 #[cfg(test)]
 mod roster;
 #[cfg(test)]
+mod seats;
+#[cfg(test)]
 mod stock;
 
 use std::collections::BTreeMap;

@@ -20,6 +20,7 @@ use super::limits::ShardLimits;
 use super::meter::Meter;
 use super::question::{Consistency, Outcome, Question, Reply};
 use super::quotas::{HoldEstimates, Quotas};
+use super::unit_claims::{NamedUnits, UnitClaims};
 use crate::ledger::{
     Answer, CommitPoint, Demand, Found, LeaderId, Ledger, PREFETCH_MAX, PauseReason, Precheck,
     Prefetched, Query, Receipt, Refusal, SchemaVersion, Scope, ShardId,
@@ -74,6 +75,7 @@ pub(crate) struct Gate {
     pub(crate) quotas: Quotas,
     holds: HoldEstimates,
     pub(crate) in_flight: InFlightTable,
+    named: UnitClaims,
     pub(crate) places: VecDeque<AdmittedCommand>,
     pub(crate) finishes: VecDeque<AdmittedCommand>,
     pub(crate) parked: VecDeque<QueuedQuestion>,
@@ -108,6 +110,7 @@ impl Gate {
             quotas: Quotas::default(),
             holds: HoldEstimates::default(),
             in_flight: InFlightTable::default(),
+            named: UnitClaims::default(),
             places: VecDeque::new(),
             finishes: VecDeque::new(),
             parked: VecDeque::new(),
@@ -168,10 +171,17 @@ impl Gate {
             }
             GateDecision::Park => self.park(ask),
             GateDecision::Admit(claim) => {
+                let named = NamedUnits::of(ask.command(), &claim);
+                if named.as_ref().is_some_and(|units| self.named.overlap(units)) {
+                    return self.park(ask);
+                }
                 if let Some(reply) = self.veto(ask.command(), state) {
                     return self.answer(&ask, reply);
                 }
                 self.in_flight.take(&claim, &self.filter);
+                if let Some(units) = named {
+                    self.named.insert(units);
+                }
                 self.queue(ask.lane()).push_back(AdmittedCommand { ask, claim });
             }
         }
@@ -331,6 +341,7 @@ impl Gate {
     /// Releases a claim and retries the questions that joined its key.
     pub(crate) fn settle(&mut self, claim: &InFlightClaim) {
         self.has_released = true;
+        self.named.release(claim);
         for ask in self.in_flight.give_back(claim, &self.filter) {
             if ask.requeue() {
                 self.take_all([ask]);
@@ -344,6 +355,7 @@ impl Gate {
     pub(crate) fn reject_queued(&mut self, reason: PauseReason) {
         let queued = self.finishes.drain(..).chain(self.places.drain(..)).collect::<Vec<_>>();
         for AdmittedCommand { ask, claim } in queued {
+            self.named.release(&claim);
             for waiting in self.in_flight.give_back(&claim, &self.filter) {
                 self.answer(&waiting, Reply::paused(reason));
             }

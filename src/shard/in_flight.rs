@@ -45,7 +45,7 @@ impl Hasher for PassThroughHasher {
     }
 }
 
-type PassThrough = BuildHasherDefault<PassThroughHasher>;
+pub(super) type PassThrough = BuildHasherDefault<PassThroughHasher>;
 
 /// A scope serialised for hashing. A valid scope fits without allocation.
 struct ScopeBytes(SmallVec<[u8; 704]>);
@@ -133,7 +133,7 @@ impl InFlightFilter {
 /// The key and units that one admitted command reserves.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct InFlightClaim {
-    key: Option<FlightKey>,
+    pub(super) key: Option<FlightKey>,
     buyer: Option<BuyerHash>,
     quantity: u64,
     /// The bucket is stored in two fields to halve its size, since thousands of claims are in
@@ -153,7 +153,7 @@ impl InFlightClaim {
         }
     }
 
-    fn bucket(&self) -> Option<BucketRef> {
+    pub(super) fn bucket(&self) -> Option<BucketRef> {
         self.bucket.map(|(home, bucket)| BucketRef { home, item: self.item, bucket })
     }
 }

@@ -21,6 +21,7 @@ mod pending_calls;
 mod question;
 mod quotas;
 mod status;
+mod unit_claims;
 
 pub use batcher::AgreedClock;
 pub(crate) use call::Addressed;

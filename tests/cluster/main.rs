@@ -13,6 +13,7 @@ mod machine;
 mod monitoring;
 mod race;
 mod retry;
+mod seats;
 mod stock;
 mod tls;
 mod total;

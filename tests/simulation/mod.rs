@@ -25,6 +25,7 @@ pub(crate) mod recreation;
 pub(crate) mod retention;
 pub(crate) mod revocation;
 pub(crate) mod scale;
+pub(crate) mod seats;
 pub(crate) mod shrink;
 pub(crate) mod slow_links;
 pub(crate) mod stage;

@@ -17,6 +17,7 @@ use super::request::fields::Fields;
 use super::request::{HttpCall, Parameters, explain};
 use super::response::bodies::{HoldBody, HoldPage};
 use super::response::{self, HandlerResult};
+use super::seats::{self, choice};
 use crate::ledger::{
     Answer, Command, Confirm, Extend, Found, HoldId, HoldState, HoldView, ItemName, NameRef,
     PlaceOptions, PlaceRef, Query, Release, Return,
@@ -82,12 +83,16 @@ pub(crate) struct PlaceFields<'a> {
 impl<'a> PlaceFields<'a> {
     /// Reads the fields of a placement. The caller finishes `fields`.
     pub(crate) fn read(fields: &mut Fields<'a>) -> Option<PlaceFields<'a>> {
-        let quantity = fields.required().units("quantity");
+        if !fields.has("units") {
+            fields.required();
+        }
+        let mut quantity = fields.units("quantity");
         let buyer = fields.id_text("buyer");
         let region = fields.id_text("region");
         let ttl_ms = fields.ttl("ttl_ms");
         let reference = fields.text("reference", NOTE_BYTES_MAX);
-        let options = PlaceOptions::default();
+        let choice = choice::read(fields, &mut quantity);
+        let options = PlaceOptions { choice, ..PlaceOptions::default() };
         Some(PlaceFields { quantity: quantity?, buyer, region, ttl_ms, reference, options })
     }
 
@@ -117,14 +122,17 @@ pub(crate) fn transition_command(
         HoldAction::Extend => {
             Command::Extend(Extend { hold, tenant, key, ttl_ms: fields.ttl("ttl_ms") })
         }
-        HoldAction::Confirm => Command::Confirm(Confirm {
-            hold,
-            tenant,
-            key,
-            quantity: fields.units("quantity"),
-            reacquire: fields.flag("reacquire"),
-            reference: fields.text("reference", NOTE_BYTES_MAX).map(Cow::into_owned),
-        }),
+        HoldAction::Confirm => {
+            let confirm = Confirm {
+                hold,
+                tenant,
+                key,
+                quantity: fields.units("quantity"),
+                reacquire: fields.flag("reacquire"),
+                reference: fields.text("reference", NOTE_BYTES_MAX).map(Cow::into_owned),
+            };
+            choice::confirm(confirm, fields)
+        }
         HoldAction::Release => Command::Release(Release {
             hold,
             tenant,
@@ -132,7 +140,8 @@ pub(crate) fn transition_command(
             reason: fields.text("reason", NOTE_BYTES_MAX).map(Cow::into_owned),
         }),
         HoldAction::Return => {
-            Command::Return(Return { hold, tenant, key, quantity: fields.units("quantity") })
+            let quantity = fields.units("quantity");
+            choice::give_back(Return { hold, tenant, key, quantity }, fields)
         }
         HoldAction::Place | HoldAction::Void => {
             unreachable!("place and void are not transitions")
@@ -203,7 +212,7 @@ pub(crate) async fn read(front: &Front, call: &HttpCall) -> HandlerResult {
 
 /// `GET /v1/holds?item=…`
 pub(crate) async fn list(front: &Front, call: &HttpCall) -> HandlerResult {
-    let known = ["item", "buyer", "state", "limit", "cursor", "consistency"];
+    let known = ["item", "buyer", "state", "unit", "limit", "cursor", "consistency"];
     let parameters = call.query(&known)?;
     let (page, origin) = match call.literal_query(&known) {
         None => page(front, call, &parameters).await?,
@@ -236,6 +245,14 @@ async fn page(
     let after = parameters.text("cursor").map(str::parse).transpose().map_err(bad_cursor)?;
     let consistency = parameters.consistency(Consistency::Leader)?;
     let buyer = parameters.id("buyer")?;
+    if parameters.text("unit").is_some() {
+        let is_wanted = |hold: &HoldView| {
+            state.is_none_or(|state| state == hold.state)
+                && (buyer.is_none() || buyer == hold.buyer)
+                && after < Some(hold.id)
+        };
+        return seats::holder(front, call, parameters, &name, is_wanted).await;
+    }
     let shards = spread::find_shards(front, call, &name, consistency).await?;
     let query = Query::Holds { name, buyer, state, after, limit };
     let mut all: Vec<HoldView> = Vec::new();

@@ -14,6 +14,7 @@ use crate::http::problem::{HttpError, Origin};
 use crate::http::request::HttpCall;
 use crate::http::request::fields::Violations;
 use crate::http::response::{self, HandlerResult};
+use crate::http::seats;
 use crate::ledger::{
     Answer, BucketId, Command, Found, ItemName, ItemRef, ItemView, Level, Levels, Query, Refusal,
     RegionOrdinal, RegionPlan, SetLayout, ShardId,
@@ -199,6 +200,7 @@ pub(crate) async fn put(front: &Front, call: &HttpCall) -> HandlerResult {
     let changes = fields.required().objects("regions", region_change::read);
     fields.finish()?;
     let current = ItemLevels::read(front, call, &name, Consistency::Leader).await?;
+    seats::require_counted(front, &current.item)?;
     // Omitted fields must keep the values that the caller read. A dry run never reaches the
     // ledger's own check.
     let revision = current.item.revision;

@@ -51,7 +51,8 @@ pub(crate) async fn put(front: &Front, call: &HttpCall) -> HandlerResult {
     }
     let mut fields = call.optional_fields()?;
     if fields.has("units") {
-        let detail = "This version does not support distinct items (`units`).";
+        let detail = "An item's definition cannot list `units`. Create the item with a total of 0, \
+                      then PUT each section to /v1/items/{item}/sections/{section}.";
         return Err(HttpError::new(ProblemKind::NotImplemented, detail));
     }
     let has_total = fields.has("total");

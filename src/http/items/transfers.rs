@@ -8,6 +8,7 @@ use crate::http::front::Front;
 use crate::http::problem::HttpError;
 use crate::http::request::HttpCall;
 use crate::http::response::{self, HandlerResult};
+use crate::http::seats;
 use crate::ledger::{
     AcceptStock, Adjust, Answer, BucketId, BucketRef, Change, Command, SendStock, SettleStock,
 };
@@ -41,6 +42,7 @@ pub(crate) async fn create(front: &Front, call: &HttpCall) -> HandlerResult {
     }
     let quantity = fields.finish_with(quantity)?;
     let current = ItemLevels::read(front, call, &name, Consistency::Leader).await?;
+    seats::require_counted(front, &current.item)?;
     let place = |bucket: BucketId, field: &str| {
         let found = current.item.buckets.iter().find(|place| place.bucket == bucket).copied();
         let rule = format!("must be one of the item's {} buckets", current.item.buckets.len());

@@ -10,6 +10,7 @@ mod parameter;
 pub(super) mod route_doc;
 pub(super) mod routes;
 mod schemas;
+mod seats;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -64,6 +65,7 @@ pub fn document() -> OpenApi {
         registry.allow_null(&mut body);
     }
     registry.name_operations();
+    registry.add_unit_members();
     let components = ComponentsBuilder::new()
         .schemas_from_iter(registry.schemas)
         .security_scheme(access::SCHEME, access::scheme())
@@ -180,6 +182,7 @@ fn path_parameter(name: &str, is_v1: bool) -> Parameter {
         "id" if is_v1 => (text(), "The hold's id, as returned by the server."),
         "id" => (text(), "The number of a node or an operation."),
         "item" => (unicode_name(), "The item's name."),
+        "section" => (unicode_name(), "The section's name: up to 32 bytes, without a dot."),
         "key" => (key(), "The idempotency key of a placement."),
         "slug" => (text(), "The last segment of a problem's `type`."),
         "token" => (id(), "The token's id: the ten characters after `hft_`."),

@@ -13,11 +13,13 @@ use super::parameter::{
     unicode_name,
 };
 use super::route_doc::RouteDoc;
+pub(crate) use super::seats::*;
 use crate::api::{self, ProblemKind as K};
 use crate::http::items::overview::StockList;
+use crate::http::seats::problems::{NOT_ADJACENT, UNITS_ARE_NAMED, UNITS_TAKEN};
 
 const PROPAGATING: &str = "Applied on the home shard; still propagating to the other shards.";
-const NOT_MODIFIED: &str = "The ETag matches If-None-Match.";
+pub(super) const NOT_MODIFIED: &str = "The ETag matches If-None-Match.";
 /// The problems of a hold that has ended.
 const ENDED: [K; 3] = [K::HoldConfirmed, K::HoldReleased, K::HoldExpired];
 /// The problems of taking stock, by a placement or by `reacquire`.
@@ -29,6 +31,7 @@ pub(crate) fn put_item() -> RouteDoc {
                    and the total is kept";
     RouteDoc::change("items", summary)
         .conditional()
+        .or(&[UNITS_ARE_NAMED])
         .body::<api::PutItem>(Required::False)
         .example(json!({"total": 100, "limit_per_buyer": 2, "buyer_required": true,
             "hold": {"ttl_ms": 600_000}}))
@@ -57,6 +60,7 @@ pub(crate) fn adjust_item() -> RouteDoc {
     RouteDoc::change("items", "Changes an item's total")
         .keyed()
         .conditional()
+        .or(&[UNITS_ARE_NAMED])
         .body::<api::AdjustItem>(Required::True)
         .example(json!({"delta": 50, "reason": "second batch"}))
         .returns::<api::Item>(200, "Changed.")
@@ -99,6 +103,7 @@ pub(crate) fn put_layout() -> RouteDoc {
     let regions = json!({"eu": {"quota": 60, "floor": 10, "buckets": 2}, "us": {"quota": 40}});
     RouteDoc::change("layout", "Changes quotas and floors, opens and closes regions")
         .conditional()
+        .or(&[UNITS_ARE_NAMED])
         .body::<api::PutLayout>(Required::True)
         .example(json!({"regions": regions}))
         .returns_or_plans::<api::ItemLayout, api::LayoutPlan>()
@@ -119,6 +124,7 @@ pub(crate) fn list_transfers() -> RouteDoc {
 pub(crate) fn move_stock() -> RouteDoc {
     RouteDoc::change("layout", "Moves stock between two buckets, once per key")
         .keyed()
+        .or(&[UNITS_ARE_NAMED])
         .body::<api::MoveStock>(Required::True)
         .example(json!({"from": 0, "to": 1, "quantity": 5}))
         .returns::<api::MovedStock>(200, "Moved.")
@@ -153,6 +159,7 @@ pub(crate) fn place_hold() -> RouteDoc {
         .returns::<api::Hold>(201, "Placed.")
         .returns::<api::Hold>(200, "A replay: the hold that this key placed.")
         .or(&[K::NotFound, K::KeyVoided, K::SaleNotOpen])
+        .or(&[UNITS_TAKEN, NOT_ADJACENT])
         .or(&NO_STOCK)
         .or(&ENDED)
 }
@@ -163,6 +170,8 @@ pub(crate) fn list_holds() -> RouteDoc {
         .with(item_in_query())
         .with(query("buyer", unicode_name(), "Filters by buyer."))
         .with(query("state", states, "Filters by state."))
+        .with(query("unit", unicode_name(), "Finds the hold that has this named unit now."))
+        .or(&[K::Validation])
         .paged()
         .returns::<api::HoldList>(200, "A page.")
         .or(&[K::NotFound])
@@ -182,6 +191,7 @@ pub(crate) fn extend_hold() -> RouteDoc {
 pub(crate) fn confirm_hold() -> RouteDoc {
     transition::<api::ConfirmHold>("Sells a hold's units")
         .example(json!({"reference": "payment-81"}))
+        .or(&[UNITS_TAKEN])
         .or(&ENDED)
         .or(&NO_STOCK)
 }
@@ -368,7 +378,7 @@ pub(crate) fn openapi() -> RouteDoc {
     doc
 }
 
-fn lookup<T: ToSchema>(tag: &'static str, summary: &'static str) -> RouteDoc {
+pub(super) fn lookup<T: ToSchema>(tag: &'static str, summary: &'static str) -> RouteDoc {
     RouteDoc::read(tag, summary).with(consistency()).returns::<T>(200, "Found.").or(&[K::NotFound])
 }
 

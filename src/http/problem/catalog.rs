@@ -10,6 +10,7 @@ use super::holds;
 use crate::api::{Problem, ProblemKind};
 use crate::http::access::problems::{FORBIDDEN, TOO_MANY_REQUESTS, UNAUTHENTICATED, UNKNOWN_HOST};
 use crate::http::events::CURSOR_EXPIRED;
+use crate::http::seats::problems::{NOT_ADJACENT, UNITS_ARE_NAMED, UNITS_TAKEN};
 
 /// The problem types that have no variant in [`ProblemKind`].
 const EXTENSIONS: &[ProblemType] = &[
@@ -19,6 +20,9 @@ const EXTENSIONS: &[ProblemType] = &[
     TLS_REQUIRED,
     UNKNOWN_HOST,
     TOO_MANY_REQUESTS,
+    UNITS_TAKEN,
+    NOT_ADJACENT,
+    UNITS_ARE_NAMED,
     holds::HOLD_GATHERING,
     holds::PART_OF_CART,
 ];

@@ -2,6 +2,7 @@
 
 use super::HttpError;
 use super::catalog::ProblemType;
+use crate::http::seats::problems as seats;
 use crate::ledger::HoldRefusal;
 
 pub(crate) const HOLD_GATHERING: ProblemType = ProblemType {
@@ -28,6 +29,9 @@ pub(crate) const PART_OF_CART: ProblemType = ProblemType {
 impl From<HoldRefusal> for HttpError {
     fn from(refusal: HoldRefusal) -> HttpError {
         match refusal {
+            HoldRefusal::UnitsTaken { units, may_return } => seats::units_taken(units, may_return),
+            HoldRefusal::NotAdjacent => seats::not_adjacent(),
+            HoldRefusal::UnitsAreNamed => seats::units_are_named(),
             HoldRefusal::Gathering => HttpError::new(
                 HOLD_GATHERING,
                 "The cart is still gathering its lines. Repeat the placing call with its key.",

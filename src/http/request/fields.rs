@@ -63,6 +63,11 @@ impl<'a> Fields<'a> {
         self.unread.iter().any(|(known, value)| known == name && !matches!(value, Json::Null))
     }
 
+    /// Returns whether every member has been read.
+    pub(crate) fn is_exhausted(&self) -> bool {
+        self.unread.is_empty()
+    }
+
     /// Returns whether no rule has been broken so far.
     pub(crate) fn is_valid(&self) -> bool {
         self.violations.0.is_empty()
@@ -90,7 +95,7 @@ impl<'a> Fields<'a> {
     }
 
     /// Reads a field with `convert`, whose error is the broken rule.
-    fn read<T, E: Into<String>>(
+    pub(crate) fn read<T, E: Into<String>>(
         &mut self,
         name: &str,
         convert: impl FnOnce(Json<'a>) -> Result<T, E>,
@@ -282,7 +287,7 @@ pub(crate) fn is_text(text: &str, bytes_max: usize) -> bool {
 }
 
 /// Returns the exact value of a JSON number if it is a `u64`. Floats would round `1.0…01` to 1.
-fn whole_number(spelling: &str) -> Option<u64> {
+pub(crate) fn whole_number(spelling: &str) -> Option<u64> {
     if let Ok(plain) = spelling.parse() {
         return Some(plain);
     }

@@ -29,7 +29,7 @@ impl NameRule {
     /// Returns the rule of a field or parameter. A `cursor` or `prefix` is an item's name.
     pub(crate) fn of(field: &str) -> NameRule {
         match field {
-            "item" | "buyer" | "cursor" | "prefix" => NameRule::Unicode,
+            "item" | "buyer" | "cursor" | "prefix" | "section" | "unit" => NameRule::Unicode,
             "key" => NameRule::Key,
             _ => NameRule::Plain,
         }

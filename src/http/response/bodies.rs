@@ -52,12 +52,14 @@ pub(crate) struct FactMembers {
     #[serde(skip_serializing_if = "Option::is_none")]
     units: Option<Vec<String>>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    adjacent: Option<bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     ahead: Option<u64>,
 }
 
 impl From<HoldFacts> for FactMembers {
     fn from(facts: HoldFacts) -> FactMembers {
-        FactMembers { units: facts.units, ahead: facts.ahead }
+        FactMembers { units: facts.units, adjacent: facts.adjacent, ahead: facts.ahead }
     }
 }
 

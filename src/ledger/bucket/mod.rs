@@ -23,6 +23,7 @@ use super::key::usage::OperationKeys;
 use super::page::{PageId, PageKind};
 use super::record::parts::OwnedParts;
 use super::record::{HoldRecord, RecordStatus};
+use super::seats::{Hall, UnitShare};
 use super::slot::buyer_counts::BuyerShare;
 use super::slot::chunk::chunk_of;
 use super::slot::segment::segment_of;
@@ -94,8 +95,10 @@ pub(super) struct Bucket {
     pub(super) sent: u64,
     /// Whether a subtraction had to stop at zero.
     pub(super) fault: bool,
-    /// Units needed by the lowering in progress. Derived from the item's record.
+    /// Units needed by the lowering in progress, or a hall's blocked free units. Derived.
     pub(super) earmark: u64,
+    /// The named units, if the item is distinct.
+    pub(super) hall: Option<Box<Hall>>,
     /// The slots, allocated on first use.
     pub(super) slots: Vec<Option<Box<HoldSlot>>>,
     /// Units by deadline.
@@ -212,6 +215,7 @@ impl Bucket {
         if let Some(events) = &mut books.events {
             events.hold((self.key, slot, sequence), None, &record);
         }
+        self.move_units((slot, sequence), None, UnitShare::of(&record).as_ref(), books);
         self.index_record(hashes, sequence, &record, contribution, books);
         sequence
     }
@@ -315,6 +319,7 @@ impl Bucket {
         let Some(bytes) = records.bytes(sequence) else { return };
         let Some(mut record) = HoldRecord::decode(bytes) else { return };
         let before = Contribution::of(&record);
+        let units_before = UnitShare::of(&record);
         let old = books.hash(name, |out| out.extend_from_slice(bytes));
         let keys = OperationKeys::of(&record);
         let mark = HoldMark::of(&record);
@@ -325,12 +330,14 @@ impl Bucket {
             events.hold((self.key, slot, sequence), Some(mark), &record);
         }
         let after = Contribution::of(&record);
+        let units_after = UnitShare::of(&record);
         let new = books.hash(name, |out| record.encode(out));
         books.digest.replace(old, new);
         let KeyHashes { buyer, .. } = books.hasher.hashes(record.buyer, record.key);
         keys.replace(&OperationKeys::of(&record), sequence, records);
         records.rewrite(sequence, books.last_encoded());
         self.account(before, after);
+        self.move_units((slot, sequence), units_before.as_ref(), units_after.as_ref(), books);
         self.update_slot(slot, sequence, buyer, before, after, books);
     }
 

@@ -69,7 +69,10 @@ impl Ledger {
                 let record = &item.record;
                 (record.lifetime_ms_ever, record.retired, record.erase_after.0)
             });
-        let longer = settings.receipt_retention_ms.max(settings.sold_retention_ms);
+        // Only its hold says that a named unit is sold, so such a sale is never forgotten.
+        let keeps_sales = self.hall(item).is_some() && !planted(Fault::SoldSeatsForgotten);
+        let sold_ms = if keeps_sales { u64::MAX } else { settings.sold_retention_ms };
+        let longer = settings.receipt_retention_ms.max(sold_ms);
         let kept_ms =
             if planted(Fault::ReceiptsForgotten) { 0 } else { settings.receipt_retention_ms };
         Retention {
@@ -104,10 +107,14 @@ impl Ledger {
     }
 
     /// Removes a deleted item's empty bucket, and the item with its last bucket. Removes
-    /// adjustments first, up to `budget` per call. Returns the budget used.
+    /// sections and adjustments first, up to `budget` per call. Returns the budget used.
     fn erase_bucket(&mut self, key: BucketRef, budget: usize) -> usize {
         let item_key: ItemKey = (key.home, key.item);
-        let mut steps = 0_usize;
+        let Some(bucket) = self.buckets.get_mut(&key) else { return 0 };
+        let mut steps = bucket.erase_sections(budget, &mut self.books);
+        if bucket.hall.is_some() {
+            return steps;
+        }
         while let Some(number) = self.first_adjustment(item_key) {
             if steps >= budget {
                 return steps;

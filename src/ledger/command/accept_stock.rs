@@ -25,6 +25,7 @@ impl Handler for AcceptStock {
 
     fn check(accept: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
         let bucket = ledger.live_bucket(accept.to)?;
+        ledger.check_counted((accept.to.home, accept.to.item))?;
         if accept.from == accept.to.bucket {
             return refuse_transfer("a bucket does not accept from itself");
         }

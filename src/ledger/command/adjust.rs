@@ -136,6 +136,7 @@ impl Ledger {
         let (key, item) = self.item_at_home(&adjust.name)?;
         let Some(home) = &item.record.home else { return refuse(Refusal::NotOwner) };
         self.check_adjustment_key(key, item, adjust)?;
+        self.check_counted(key)?;
         let TotalDelta { raise, lower, region } = total_delta(adjust.change, item, home)?;
         if lower > 0 && item.record.layout.len() > 1 {
             return refuse(Refusal::LowerInSteps);

@@ -35,6 +35,21 @@ impl Handler for Confirm {
     }
 
     fn check(confirm: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
+        Self::plan(confirm, None, ledger)
+    }
+
+    fn demand(plan: &Self::Plan) -> Demand {
+        plan.grant.unwrap_or_default()
+    }
+
+    fn apply(confirm: &Self, plan: Self::Plan, ledger: &mut Ledger) -> Answer {
+        ledger.transition(plan, confirm.reference.as_deref())
+    }
+}
+
+impl Confirm {
+    /// Checks the command. `named` selects units by their bits in the hold's list.
+    pub(super) fn plan(confirm: &Self, named: Option<u64>, ledger: &Ledger) -> Checked<Transition> {
         if let Some(quantity) = confirm.quantity {
             validate::quantity("quantity", quantity)?;
         }
@@ -52,7 +67,8 @@ impl Handler for Confirm {
             status = RecordStatus::Held;
         }
         let units = confirm.quantity.unwrap_or(record.quantity);
-        let grant = match status {
+        let sell_units = || hold.sell_units(units, named, ledger.books.now.0);
+        let (parts, grant) = match status {
             RecordStatus::Sold => {
                 if confirm.quantity.is_some_and(|asked| asked != record.confirmed) {
                     let rule =
@@ -73,7 +89,7 @@ impl Handler for Confirm {
                 if hold.item.record.invariant_broken {
                     return refuse(Refusal::ItemPaused { reason: PauseReason::Invariant });
                 }
-                None
+                (sell_units()?, None)
             }
             RecordStatus::Expired => {
                 ledger.check_on_sale(hold.item, hold.location.region)?;
@@ -81,17 +97,12 @@ impl Handler for Confirm {
                 check_buyer(hold.item, record.buyer)?;
                 let rules = if ledger.has_v4_rules() { hold.item.rules } else { record.rules };
                 let (buyer, limit) = (record.buyer, rules.limit);
-                Some(ledger.grant(hold.location, hold.bucket, buyer, limit, units)?)
+                (
+                    sell_units()?,
+                    Some(ledger.grant(hold.location, hold.bucket, buyer, limit, units)?),
+                )
             }
         };
-        Ok(Transition { grant, ..hold.change(operation, HoldEffect::Confirm { units }) })
-    }
-
-    fn demand(plan: &Self::Plan) -> Demand {
-        plan.grant.unwrap_or_default()
-    }
-
-    fn apply(confirm: &Self, plan: Self::Plan, ledger: &mut Ledger) -> Answer {
-        ledger.transition(plan, confirm.reference.as_deref())
+        Ok(Transition { grant, parts, ..hold.change(operation, HoldEffect::Confirm { units }) })
     }
 }

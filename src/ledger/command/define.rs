@@ -117,7 +117,10 @@ impl Ledger {
             return refuse(Refusal::RevisionMismatch { revision: record.revision });
         }
         let Some(home) = &record.home else { return refuse(Refusal::NotOwner) };
-        if define.total.is_some_and(|total| total != home.total) {
+        // A distinct item was created with a total of 0, and that request stays repeatable.
+        let is_first_total = define.total == Some(0) && self.hall(key).is_some();
+        if !is_first_total && define.total.is_some_and(|total| total != home.total) {
+            self.check_counted(key)?;
             return refuse(Refusal::UseAdjustments { total: home.total });
         }
         if !define.regions.is_empty() && define.regions != home.plans {

@@ -42,6 +42,7 @@ impl Handler for LowerBegin {
             return ledger.item_unchanged(key);
         }
         ledger.check_idle(home)?;
+        ledger.check_counted(key)?;
         let TotalDelta { lower, region, .. } = total_delta(begin.change, item, home)?;
         if lower == 0 || lower > home.total {
             return invalid("delta", "must lower the total, and not below zero");

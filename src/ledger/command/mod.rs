@@ -33,6 +33,7 @@ mod erase_copy;
 #[cfg(test)]
 mod example;
 mod extend;
+mod finish_units;
 mod lower_abort;
 mod lower_begin;
 mod lower_commit;
@@ -52,11 +53,14 @@ mod set_layout;
 mod set_mode;
 mod set_roster;
 mod set_schema;
+mod set_section;
 mod settle_stock;
 mod void;
 
+pub(crate) use self::finish_units::FinishUnits;
 pub(crate) use self::record_actions::RecordActions;
 pub(crate) use self::set_access::{AccessReply, SetAccess};
+pub(crate) use self::set_section::{SectionReply, SetSection};
 pub use self::{
     accept_stock::*, adjust::*, batch::*, configure::*, confirm::*, copy_answered::*, define::*,
     define_spread::*, delete_begin::*, erase_copy::*, extend::*, lower_begin::*, lower_commit::*,
@@ -77,6 +81,8 @@ use super::{Answer, Demand, Ledger, Precheck, SchemaVersion};
 
 /// The commands that travel in envelopes.
 const ENVELOPED: &[EnvelopeKind] = &[
+    EnvelopeKind::of::<SetSection>(),
+    EnvelopeKind::of::<FinishUnits>(),
     EnvelopeKind::of::<SetAccess>(),
     EnvelopeKind::of::<RecordActions>(),
     #[cfg(test)]

@@ -10,6 +10,7 @@ use crate::ledger::hold::transitions::HoldRef;
 use crate::ledger::key::hashes::KeyHashes;
 use crate::ledger::record::RecordStatus;
 use crate::ledger::record::parts::OwnedParts;
+use crate::ledger::seats::UnitPlan;
 
 /// Places a hold. The hold is its own receipt under (tenant, item number, region, buyer, key).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -94,6 +95,8 @@ impl Placement for PlaceRef<'_> {
 pub(crate) struct PlacePlan {
     pub(in crate::ledger) location: KeyLocation,
     pub(in crate::ledger) demand: Demand,
+    /// Whether due holds must be swept before the units can be chosen.
+    pub(in crate::ledger) sweeps_first: bool,
     /// The parts of the new record.
     pub(in crate::ledger) parts: OwnedParts,
     /// Replaces the deadline that follows from the lifetime.
@@ -116,10 +119,9 @@ impl<P: Placement> Handler<P> for Place {
         plan.demand
     }
 
-    fn apply(place: &P, plan: Self::Plan, ledger: &mut Ledger) -> Answer {
+    fn apply(place: &P, _: Self::Plan, ledger: &mut Ledger) -> Answer {
         let place = place.asked();
-        let place = place.detach_options().map_or(place, |(plain, _)| plain);
-        ledger.insert_hold(place, ledger.hashes(place.buyer, place.key), &plan)
+        ledger.place(place, ledger.hashes(place.buyer, place.key))
     }
 }
 
@@ -153,6 +155,9 @@ impl Ledger {
         if planted(Fault::LimitBeforeKey) {
             self.grant(location, bucket, buyer, item.rules.limit, place.quantity)?;
         }
+        if planted(Fault::SeatsBeforeKey) {
+            bucket.plan_units(options.choice.as_ref(), place.quantity, &self.books)?;
+        }
         if let Some(sequence) = location.sequence
             && let Some(record) = bucket.record(location.slot, sequence)
         {
@@ -169,8 +174,20 @@ impl Ledger {
         check_buyer(item, buyer)?;
         self.check_on_sale(item, location.region)?;
         self.check_sale_window(item)?;
+        let units = bucket.plan_units(options.choice.as_ref(), place.quantity, &self.books)?;
         let demand = self.grant(location, bucket, buyer, item.rules.limit, place.quantity)?;
-        let plan = PlacePlan { location, demand, parts: OwnedParts::default(), expires_at: None };
+        let mut plan = PlacePlan {
+            location,
+            demand,
+            sweeps_first: false,
+            parts: OwnedParts::default(),
+            expires_at: None,
+        };
+        match units {
+            UnitPlan::Counted => {}
+            UnitPlan::Chosen(units) => plan.parts.set(&units),
+            UnitPlan::SweepFirst => plan.sweeps_first = true,
+        }
         Ok(plan)
     }
 
@@ -178,7 +195,7 @@ impl Ledger {
     fn replay<T>(
         &self,
         place: PlaceRef<'_>,
-        _options: &PlaceOptions,
+        options: &PlaceOptions,
         hold: &HoldRef<'_>,
     ) -> Checked<T> {
         let record = &hold.record;
@@ -186,6 +203,7 @@ impl Ledger {
         if status == RecordStatus::Voided {
             return refuse(Refusal::KeyVoided);
         }
+        hold.check_same_choice(options.choice.as_ref())?;
         check_retry((place.quantity != record.quantity).then_some("quantity"))?;
         check_retry((!self.is_same_ttl(place.ttl_ms, record)).then_some("ttl_ms"))?;
         check_retry((place.reference != record.reference).then_some("reference"))?;
@@ -198,7 +216,14 @@ impl Ledger {
 
     pub(in crate::ledger) fn place(&mut self, place: PlaceRef<'_>, hashes: KeyHashes) -> Answer {
         let (place, options) = place.detach_options().unwrap_or((place, PlaceOptions::default()));
-        match self.plan_place(place, &options, hashes) {
+        let mut plan = self.plan_place(place, &options, hashes);
+        if let Ok(PlacePlan { sweeps_first: true, location, .. }) = &plan
+            && let Some(bucket) = self.buckets.get_mut(&location.bucket)
+        {
+            bucket.reclaim(u64::MAX, &mut self.books);
+            plan = self.plan_place(place, &options, hashes);
+        }
+        match plan {
             Ok(plan) => self.insert_hold(place, hashes, &plan),
             Err(answer) => *answer,
         }
@@ -212,6 +237,7 @@ impl Ledger {
         else {
             return Answer::Refused(Refusal::NotOwner);
         };
+        bucket.reclaim_units(plan.parts.borrowed(), books);
         bucket.reclaim(place.quantity, books);
         let mut record = new_hold(place, item, books);
         let expires_at = plan.expires_at.unwrap_or(record.expires_at);

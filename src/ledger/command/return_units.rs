@@ -29,6 +29,21 @@ impl Handler for Return {
     }
 
     fn check(returned: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
+        Self::plan(returned, None, ledger)
+    }
+
+    fn apply(_: &Self, plan: Self::Plan, ledger: &mut Ledger) -> Answer {
+        ledger.transition(plan, None)
+    }
+}
+
+impl Return {
+    /// Checks the command. `named` selects units by their bits in the hold's list.
+    pub(super) fn plan(
+        returned: &Self,
+        named: Option<u64>,
+        ledger: &Ledger,
+    ) -> Checked<Transition> {
         if let Some(quantity) = returned.quantity {
             validate::quantity("quantity", quantity)?;
         }
@@ -51,10 +66,7 @@ impl Handler for Return {
         if units < record.sold && record.receipts_used() >= OPERATIONS_MAX {
             return invalid("key", "a hold keeps at most 40 receipts: return all that is left");
         }
-        Ok(hold.change(operation, HoldEffect::Return { units }))
-    }
-
-    fn apply(_: &Self, plan: Self::Plan, ledger: &mut Ledger) -> Answer {
-        ledger.transition(plan, None)
+        let parts = hold.return_units(units, named)?;
+        Ok(Transition { parts, ..hold.change(operation, HoldEffect::Return { units }) })
     }
 }

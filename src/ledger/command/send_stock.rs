@@ -41,6 +41,7 @@ impl Handler for SendStock {
     fn check(send: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
         validate::quantity("quantity", send.quantity)?;
         let bucket = ledger.live_bucket(send.from)?;
+        ledger.check_counted((send.from.home, send.from.item))?;
         let broken = |item: &StoredItem| item.record.invariant_broken;
         if ledger.items.get(&(send.from.home, send.from.item)).is_none_or(broken) {
             return refuse_transfer("the donor is paused by a broken invariant");

@@ -45,6 +45,7 @@ impl Handler for SetLayout {
             return refuse(Refusal::RevisionMismatch { revision: item.record.revision });
         }
         ledger.check_idle(home)?;
+        ledger.check_counted(key)?;
         if sum_of_quotas(&set.regions)? > home.total {
             return invalid("regions", "the quotas must sum to at most the total");
         }

@@ -264,10 +264,12 @@ impl Ledger {
             .and_then(|()| self.check_sale_window(item))
             .ok()?;
         let ttl_ms = first.ttl_ms.unwrap_or(item.rules.hold.ttl_ms);
-        // The general path sets the retention timer for the first hold, and handles earmarks.
+        // The general path sets the retention timer for the first hold, and handles earmarks
+        // and named units.
         if !(1..=item.rules.hold.ttl_ms_max).contains(&ttl_ms)
             || bucket.generations.is_empty()
             || bucket.earmark > 0
+            || bucket.hall.is_some()
         {
             return None;
         }

@@ -10,7 +10,8 @@ use crate::ledger::page::{PageId, PageKind, value};
 use crate::ledger::{BucketId, Ledger};
 
 /// Checks conservation: received + accepted = available + held + sold + written off + sent, and no
-/// counter underflowed. For bucket 0, also held + sold ≤ total = received − written off.
+/// counter underflowed. For bucket 0, also held + sold ≤ total = received − written off. A hall
+/// must mark exactly the held and sold units.
 pub(crate) fn is_conserved(bucket: &Bucket, item: &StoredItem) -> bool {
     let stock = &bucket.stock;
     let sum = |units: &[u64]| units.iter().fold(0_u128, |sum, n| sum.saturating_add((*n).into()));
@@ -21,7 +22,12 @@ pub(crate) fn is_conserved(bucket: &Bucket, item: &StoredItem) -> bool {
         sum(&[home.total, stock.written_off]) == u128::from(stock.received)
             && sum(&[stock.held, stock.sold]) <= u128::from(home.total)
     });
-    inflow == outflow && total_holds && !bucket.fault && stock.sold_forgotten <= stock.sold
+    let hall_holds = bucket.hall.as_ref().is_none_or(|it| it.taken() == (stock.held, stock.sold));
+    inflow == outflow
+        && total_holds
+        && hall_holds
+        && !bucket.fault
+        && stock.sold_forgotten <= stock.sold
 }
 
 impl Ledger {

@@ -18,6 +18,8 @@ const FACTS_OFFSET: usize = LENGTH_DIGITS + JOINED_BYTES_MAX;
 pub(crate) struct HoldFacts {
     /// The ids of the hold's units, if its item is distinct.
     pub(crate) units: Option<Vec<String>>,
+    /// Whether those units lie side by side.
+    pub(crate) adjacent: Option<bool>,
     /// The number of buyers ahead, while the hold is waiting.
     pub(crate) ahead: Option<u64>,
 }
@@ -26,10 +28,12 @@ impl Ledger {
     /// Collects the facts of a record that has parts.
     pub(in crate::ledger) fn facts_of(
         &self,
-        _bucket: &Bucket,
-        _record: &HoldRecord<'_>,
+        bucket: &Bucket,
+        record: &HoldRecord<'_>,
     ) -> HoldFacts {
-        HoldFacts::default()
+        let mut facts = HoldFacts::default();
+        bucket.describe_units(record, &mut facts);
+        facts
     }
 }
 

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::ledger::PlaceRef;
 use crate::ledger::envelope::{pack, unpack};
+use crate::ledger::seats::UnitChoice;
 use crate::ledger::v4_fields::{marked, unmarked};
 
 /// Precedes the caller's own reference. Packed values have no character above U+00FF.
@@ -16,6 +17,8 @@ const SEPARATOR: char = '\u{100}';
 /// The fields of a placement that `Place` does not have.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct PlaceOptions {
+    /// The units to hold, on a distinct item.
+    pub(crate) choice: Option<UnitChoice>,
     /// The longest wait for units, in ms.
     pub(crate) wait_ms: Option<u64>,
 }

@@ -16,6 +16,12 @@ const CONFLICT: &str = "\0conflict";
 /// A refusal that [`Refusal`] has no variant for.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum HoldRefusal {
+    /// These named units are not free. They may return if all of them are only held.
+    UnitsTaken { units: Vec<String>, may_return: bool },
+    /// Enough units are free, but not side by side.
+    NotAdjacent,
+    /// The change needs an item whose units are only counted.
+    UnitsAreNamed,
     /// The cart does not have all its lines yet.
     Gathering,
     /// The hold is a line, which only its cart can end.
@@ -25,6 +31,8 @@ pub(crate) enum HoldRefusal {
 impl HoldRefusal {
     fn marker(&self) -> &'static str {
         match self {
+            HoldRefusal::UnitsTaken { .. } | HoldRefusal::NotAdjacent => SHORTAGE,
+            HoldRefusal::UnitsAreNamed => CONFLICT,
             HoldRefusal::Gathering | HoldRefusal::PartOfCart { .. } => CONFLICT,
         }
     }

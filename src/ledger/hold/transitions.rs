@@ -135,7 +135,7 @@ impl Ledger {
             check_retry(self.operation_conflict(asked, &known, &hold.record))?;
             return self.replayed(&hold, &asked);
         }
-        Ok((hold, OperationReceipt { key, asked }))
+        Ok((hold, OperationReceipt { key, asked, units: 0 }))
     }
 
     /// Answers a retry according to the hold's current state.
@@ -201,6 +201,9 @@ impl Ledger {
             bucket.sweep(location.slot, sequence, books);
         }
         if let Some(grant) = change.grant {
+            if let Some(parts) = &change.parts {
+                bucket.reclaim_units(parts.borrowed(), books);
+            }
             bucket.reclaim(grant.quantity, books);
         }
         let revision = books.index.0;

@@ -104,12 +104,13 @@ impl Ledger {
     pub(in crate::ledger) fn check_settings(
         &self,
         definition: &Definition,
-        _existing: Option<(ItemKey, &StoredItem)>,
+        existing: Option<(ItemKey, &StoredItem)>,
         buckets: usize,
     ) -> Checked<()> {
         let settings = definition.settings();
         if let Some(waiting) = settings.waiting {
             waiting.check(definition, buckets)?;
+            existing.map_or(Ok(()), |(key, _)| self.check_counted(key))?;
         }
         Ok(())
     }

@@ -68,6 +68,7 @@ impl Ledger {
             PageKind::Pairs => bucket()?.encode_pairs(number?),
             PageKind::Floors => bucket()?.encode_floors(number?),
             PageKind::Records => bucket()?.encode_records(page.slot, page.number),
+            PageKind::Section => bucket()?.encode_section(page.number),
             PageKind::Roster => self.roster.encode(),
             PageKind::Schema => self.schema.encode(),
             PageKind::Recoveries => self.recoveries.encode(),
@@ -94,7 +95,7 @@ impl Ledger {
             return Some(next);
         }
         let key = (page.home, page.item);
-        self.page_in_item(key, page).or_else(|| {
+        self.page_in_item(key, page).or_else(|| self.section_page_after(key, page)).or_else(|| {
             let next = self.items.range((Bound::Excluded(key), Bound::Unbounded)).next()?;
             Some(PageId::of_item(PageKind::Item, *next.0, 0))
         })

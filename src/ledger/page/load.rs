@@ -15,6 +15,7 @@ use crate::ledger::bucket::{Bucket, StockCounters, TransferCounters};
 use crate::ledger::item::{
     ADJUSTMENTS_PER_PAGE, AdjustmentRecord, ItemKey, ItemRecord, StoredItem,
 };
+use crate::ledger::seats::plan::SectionRecord;
 use crate::ledger::{
     BucketRef, Ledger, LedgerMeta, LoadError, PageKey, RegionOrdinal, SchemaVersion, Settings,
     ShardId,
@@ -28,6 +29,7 @@ fn error<T>(what: impl Into<String>) -> Result<T, LoadError> {
 struct PageLoader {
     ledger: Ledger,
     meta: Option<LedgerMeta>,
+    sections: Vec<(PageId, SectionRecord)>,
 }
 
 impl Ledger {
@@ -43,7 +45,8 @@ impl Ledger {
         settings: Settings,
         pages: impl Iterator<Item = (PageKey, Vec<u8>)>,
     ) -> Result<Ledger, LoadError> {
-        let mut loader = PageLoader { ledger: Ledger::new(shard, settings), meta: None };
+        let mut loader =
+            PageLoader { ledger: Ledger::new(shard, settings), meta: None, sections: Vec::new() };
         loader.ledger.books.pages = DirtyPages::new();
         loader.ledger.books.digest = DigestSum::default();
         let (mut seen, mut later) = (BTreeSet::new(), Vec::new());
@@ -85,6 +88,7 @@ impl PageLoader {
             PageKind::Pairs => self.load_pairs(page, body),
             PageKind::Floors => self.load_floors(page, body),
             PageKind::Records => self.load_records(page, body),
+            PageKind::Section => value::decode(body).map(|it| self.sections.push((page, it))),
             PageKind::Roster => roster.load(page, body, books, |roster| roster.revision > 0),
             PageKind::Schema => schema.load(page, body, books, |read| *read > SchemaVersion::FIRST),
             PageKind::Recoveries => {
@@ -277,6 +281,7 @@ impl PageLoader {
             ledger.schedule_window_event(key);
         }
         earmark(ledger);
+        ledger.load_halls(self.sections)?;
         let keys: Vec<BucketRef> = ledger.buckets.keys().copied().collect();
         for key in keys {
             check_bucket(ledger, key)?;

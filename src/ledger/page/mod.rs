@@ -51,6 +51,8 @@ pub(super) enum PageKind {
     Tenants = 13,
     /// The audit log, on shard 0.
     Actions = 14,
+    /// A section of a distinct item.
+    Section = 15,
 }
 
 /// The name of a page or of one record, ordered by item so a scan has locality. `number` counts
@@ -129,6 +131,7 @@ impl PageId {
             PageKind::Tokens,
             PageKind::Tenants,
             PageKind::Actions,
+            PageKind::Section,
         ];
         let u16_at = |at: usize| bytes[at..].first_chunk().copied().map(u16::from_be_bytes);
         let u64_at = |at: usize| bytes[at..].first_chunk().copied().map(u64::from_be_bytes);

@@ -84,7 +84,10 @@ impl Ledger {
         let (key, item) = self.named(name)?;
         let region = item.region(region)?.ordinal;
         let buckets = self.buckets_of(key).filter(|bucket| bucket.stock.region == region);
-        let units = buckets.map(|bucket| bucket.stock.available.saturating_add(bucket.stock.held));
+        let units = buckets.map(|Bucket { stock, hall, .. }| {
+            let blocked = hall.as_ref().map_or(0, |hall| hall.blocked());
+            stock.available.saturating_add(stock.held).saturating_sub(blocked)
+        });
         Some((units.fold(0, u64::saturating_add), item.record.layout.len() == 1))
     }
 

@@ -37,6 +37,9 @@ pub(crate) const AS_ASKED: u8 = 0x40;
 /// A note precedes the receipts (schema version 4). Never set on a plain record.
 const NOTE: u8 = 0x80;
 
+/// In a receipt: the hash of the named units precedes the kind (schema version 5).
+const NAMED_UNITS: u8 = 5;
+
 /// A record's encoded receipts, plus at most one that is not yet encoded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct OperationReceipts<'a> {
@@ -254,6 +257,10 @@ pub(crate) fn decode_status(number: u8) -> Option<RecordStatus> {
 
 fn encode_operation(operation: &OperationReceipt, out: &mut Vec<u8>) {
     out.extend_from_slice(&operation.key.to_le_bytes());
+    if operation.units != 0 {
+        out.push(NAMED_UNITS);
+        put_u64(out, operation.units.into());
+    }
     match operation.asked {
         HoldOperation::Extend { ttl_ms } => {
             out.push(0);
@@ -277,7 +284,11 @@ fn encode_operation(operation: &OperationReceipt, out: &mut Vec<u8>) {
 
 fn decode_operation(reader: &mut VarintReader<'_>) -> Option<OperationReceipt> {
     let key = reader.u128()?;
-    let asked = match reader.u8()? {
+    let (units, kind) = match reader.u8()? {
+        NAMED_UNITS => (u32::try_from(reader.u64()?).ok().filter(|it| *it != 0)?, reader.u8()?),
+        kind => (0, kind),
+    };
+    let asked = match kind {
         0 => HoldOperation::Extend { ttl_ms: reader.u64()? },
         kind @ (1 | 2) => HoldOperation::Confirm {
             quantity: reader.u64()?,
@@ -288,7 +299,7 @@ fn decode_operation(reader: &mut VarintReader<'_>) -> Option<OperationReceipt> {
         4 => HoldOperation::Return { quantity: reader.u64()? },
         _ => return None,
     };
-    Some(OperationReceipt { key, asked })
+    Some(OperationReceipt { key, asked, units })
 }
 
 #[cfg(test)]
@@ -331,7 +342,7 @@ mod tests {
         let mut bytes = Vec::new();
         for _ in 0..100 {
             let mut next = HoldRecord::decode(&bytes).unwrap_or(record);
-            next.remember(OperationReceipt { key: u128::MAX, asked: confirm });
+            next.remember(OperationReceipt { key: u128::MAX, asked: confirm, units: 0 });
             let mut more = Vec::new();
             next.encode(&mut more);
             bytes = more;

@@ -52,6 +52,8 @@ pub(crate) struct OperationReceipt {
     /// Keyed hash of the idempotency key.
     pub(super) key: u128,
     pub(super) asked: HoldOperation,
+    /// A hash of the units that the operation named; zero if it named none.
+    pub(super) units: u32,
 }
 
 /// The arguments of an operation on a hold. Zero means omitted.

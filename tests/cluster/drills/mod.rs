@@ -16,6 +16,7 @@ mod membership;
 mod quorum;
 mod recover;
 mod restart;
+mod seats;
 mod shards;
 mod snapshot;
 mod spread;

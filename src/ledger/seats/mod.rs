@@ -1,0 +1,175 @@
+//! Distinct items, whose units have names.
+//!
+//! Two things are stored: the plan of each section, and each hold's list of units. The lists decide
+//! who has a unit. The bitmaps and indexes of a [`Hall`] are derived from them.
+
+#![allow(clippy::arithmetic_side_effects, reason = "the limits in `plan.rs` bound all positions")]
+
+mod best;
+mod holds;
+mod pages;
+pub(crate) mod plan;
+mod ranking;
+pub(crate) mod reads;
+mod rules;
+mod section;
+
+pub(super) use self::holds::UnitShare;
+pub(super) use self::rules::UnitPlan;
+pub(crate) use self::rules::{HOLD_UNITS_MAX, UnitChoice, UnitFilter, UnitIds};
+pub(crate) use self::section::Section;
+
+use serde::{Deserialize, Serialize};
+
+use self::plan::SECTION_UNITS_MAX;
+use self::ranking::RowRanking;
+use super::LogIndex;
+
+/// A unit's section and its position there. Neither ever changes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+struct UnitNumber(u32);
+
+impl UnitNumber {
+    fn new(section: usize, position: usize) -> UnitNumber {
+        UnitNumber((section * SECTION_UNITS_MAX + position) as u32)
+    }
+
+    fn section(self) -> usize {
+        self.0 as usize / SECTION_UNITS_MAX
+    }
+
+    fn position(self) -> usize {
+        self.0 as usize % SECTION_UNITS_MAX
+    }
+}
+
+/// The units of a distinct item. The item's only bucket owns them.
+///
+/// Invariants: `counts` and `ranking` agree with the sections' bitmaps; every unit in a hold's list
+/// exists, which loading verifies.
+#[derive(Debug, Default)]
+pub(super) struct Hall {
+    /// In order of creation.
+    sections: Vec<Section>,
+    /// The sections' numbers, sorted by name.
+    by_name: Vec<u16>,
+    ranking: RowRanking,
+    counts: UnitCounts,
+}
+
+/// The number of units in each state, indexed by [`UnitState`].
+type UnitCounts = [u64; 4];
+
+/// The state of a unit. A blocked unit that has a buyer counts as held or sold.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum UnitState {
+    Free,
+    Held,
+    Sold,
+    Blocked,
+}
+
+impl Hall {
+    /// Returns the number of the section with this name, and the section.
+    pub(super) fn section(&self, name: &str) -> Option<(usize, &Section)> {
+        let number = usize::from(self.by_name[self.search(name).ok()?]);
+        Some((number, &self.sections[number]))
+    }
+
+    /// Returns the numbers of sections and of rows.
+    pub(super) fn size(&self) -> (usize, usize) {
+        (self.sections.len(), self.ranking.len())
+    }
+
+    /// Returns the numbers of held and of sold units.
+    pub(super) fn taken(&self) -> (u64, u64) {
+        (self.counts[UnitState::Held as usize], self.counts[UnitState::Sold as usize])
+    }
+
+    /// Returns the number of blocked units that have no buyer.
+    pub(super) fn blocked(&self) -> u64 {
+        self.counts[UnitState::Blocked as usize]
+    }
+
+    /// Adds a section, or replaces the plan of the section with that name.
+    fn put(&mut self, mut section: Section, index: LogIndex) {
+        section.changed = index;
+        let number = match self.search(&section.record.name) {
+            Ok(at) => {
+                let number = usize::from(self.by_name[at]);
+                self.unlist(number);
+                section.take_buyers_from(&mut self.sections[number]);
+                self.sections[number] = section;
+                number
+            }
+            Err(at) => {
+                let number = self.sections.len();
+                self.by_name.insert(at, number as u16);
+                self.sections.reserve_exact(1);
+                self.sections.push(section);
+                number
+            }
+        };
+        let section = &self.sections[number];
+        self.counts.iter_mut().zip(section.counts()).for_each(|(sum, count)| *sum += count);
+        self.ranking.insert(number, section);
+    }
+
+    /// Removes the newest section.
+    fn pop(&mut self) {
+        let Some(number) = self.sections.len().checked_sub(1) else { return };
+        self.unlist(number);
+        self.by_name.retain(|other| usize::from(*other) != number);
+        self.sections.pop();
+    }
+
+    /// Takes a section out of the counts and the ranking.
+    fn unlist(&mut self, number: usize) {
+        let counts = self.sections[number].counts();
+        self.counts.iter_mut().zip(counts).for_each(|(sum, count)| *sum -= count);
+        self.ranking.remove(number);
+    }
+
+    fn search(&self, name: &str) -> Result<usize, usize> {
+        let name_of = |number: &u16| self.sections[usize::from(*number)].record.name.as_str();
+        self.by_name.binary_search_by_key(&name, name_of)
+    }
+
+    /// Finds a unit by its id. Each unit has exactly one spelling.
+    fn unit(&self, id: &str) -> Option<UnitNumber> {
+        let (section, within) = id.split_once('.')?;
+        let (number, section) = self.section(section)?;
+        Some(UnitNumber::new(number, section.position_of(within)?))
+    }
+
+    fn id_of(&self, unit: UnitNumber) -> String {
+        let section = &self.sections[unit.section()];
+        let mut id = String::with_capacity(32);
+        id.extend([section.record.name.as_str(), "."]);
+        section.write_id(unit.position(), &mut id);
+        id
+    }
+
+    /// Applies `change` to each unit's section and position, and updates the derived state.
+    fn change(
+        &mut self,
+        units: &[UnitNumber],
+        index: LogIndex,
+        change: impl Fn(&mut Section, usize),
+    ) {
+        for (at, unit) in units.iter().enumerate() {
+            let (number, position) = (unit.section(), unit.position());
+            let section = &mut self.sections[number];
+            self.counts[section.state(position) as usize] -= 1;
+            change(section, position);
+            self.counts[section.state(position) as usize] += 1;
+            section.changed = index;
+            let row = section.row_at(position);
+            let end = UnitNumber::new(number, section.positions(row).end);
+            // Units are sorted, so each row is scanned once, after its last change.
+            if units.get(at + 1).is_none_or(|next| *next >= end) {
+                self.ranking.refresh(number, section, row);
+            }
+        }
+    }
+}
