@@ -78,10 +78,8 @@ pub(super) fn join_texts(reference: Option<&str>, note: Option<&str>) -> Option<
 /// Writes `first` with its length, padded to `offset`, and then `second`.
 pub(super) fn append_at(first: Option<&str>, offset: usize, second: &str) -> String {
     let head = first.map(|text| format!("{:0LENGTH_DIGITS$}{text}", text.len()));
-    let mut joined = head.unwrap_or_default();
-    joined.extend(std::iter::repeat_n(' ', offset.saturating_sub(joined.len())));
-    joined.push_str(second);
-    joined
+    let head = head.as_deref().unwrap_or_default();
+    [head, " ".repeat(offset.saturating_sub(head.len())).as_str(), second].concat()
 }
 
 /// Returns the first text of [`append_at`], or all of `field` if it ends before `offset`.

@@ -188,7 +188,7 @@ impl Bucket {
         books.pages.touch(name, || Some(self.encode_page()));
         books.touched_buckets.push(self.key);
         if let Some(events) = &mut books.events {
-            events.before_bucket(self.key, &self.stock);
+            events.before_bucket(self);
         }
         self.deadlines.advance(books.now.0);
     }

@@ -164,10 +164,17 @@ impl Handler<OpenBucket> for Envelope {
 
 /// Encodes a value with one character per byte, because the carriers have only text fields.
 pub(in crate::ledger) fn pack(payload: &impl Serialize) -> Option<String> {
-    Some(value::to_bytes(payload)?.into_iter().map(char::from).collect())
+    let bytes = value::to_bytes(payload)?;
+    if bytes.is_ascii() {
+        return String::from_utf8(bytes).ok();
+    }
+    Some(bytes.into_iter().map(char::from).collect())
 }
 
 pub(in crate::ledger) fn unpack<T: DeserializeOwned>(text: &str) -> Option<T> {
+    if text.is_ascii() {
+        return value::decode(text.as_bytes());
+    }
     let bytes: Option<Vec<u8>> = text.chars().map(|char| u8::try_from(char).ok()).collect();
     value::decode(&bytes?)
 }

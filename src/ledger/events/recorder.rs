@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use super::{EventKind, tag};
-use crate::ledger::bucket::StockCounters;
+use crate::ledger::bucket::Bucket;
 use crate::ledger::item::{ItemKey, ItemRecord};
 use crate::ledger::page::value;
 use crate::ledger::page::varint::{put_bytes, put_u64};
@@ -65,8 +65,9 @@ impl ItemMark {
     }
 }
 
-fn figures(stock: &StockCounters) -> [u64; 3] {
-    [stock.available, stock.held, stock.sold]
+fn figures(Bucket { stock, hall, .. }: &Bucket) -> [u64; 3] {
+    let blocked = hall.as_ref().map_or(0, |hall| hall.blocked());
+    [stock.available.saturating_sub(blocked), stock.held, stock.sold]
 }
 
 /// The notes of the current entry.
@@ -84,8 +85,8 @@ pub(in crate::ledger) struct EventRecorder {
 }
 
 impl EventRecorder {
-    pub(in crate::ledger) fn before_bucket(&mut self, key: BucketRef, stock: &StockCounters) {
-        self.buckets_before.insert(key, figures(stock));
+    pub(in crate::ledger) fn before_bucket(&mut self, bucket: &Bucket) {
+        self.buckets_before.insert(bucket.key, figures(bucket));
     }
 
     pub(in crate::ledger) fn before_item(&mut self, key: ItemKey, record: &ItemRecord) {
@@ -213,7 +214,7 @@ impl Ledger {
         for text in [&*name.tenant, &*name.item, region] {
             put_bytes(out, text.as_bytes());
         }
-        let now = figures(&bucket.stock);
+        let now = figures(bucket);
         let has_changed = before != Some(now) && !item.record.retired;
         out.push(has_changed.into());
         if has_changed {
