@@ -78,14 +78,15 @@ scripts: $(PYTHON_BIN)/pytest node_modules/.package-lock.json ## lint and type-c
 	$(PYTHON_BIN)/ruff check
 	$(PYTHON_BIN)/mypy
 	npx eslint .
+	npx tsc --project examples/draw
 	npx tsc --project examples/load
 	npx tsc --project clients/typescript --noEmit
 	npx tsc --project src/http/dashboard
 
-clients: $(PYTHON_BIN)/pytest node_modules/.package-lock.json ## run the three clients' shared cases on a real cluster
+clients: $(PYTHON_BIN)/pytest node_modules/.package-lock.json ## run the three clients' shared cases and examples/draw on a real cluster
 	$(CARGO) build --workspace --bins --example client_driver
 	npx tsc --project clients/typescript
-	$(PYTHON_BIN)/pytest --quiet clients/tests
+	$(PYTHON_BIN)/pytest --quiet clients/tests tests/operations/test_draw.py
 
 .PHONY: deb test-packages
 PACKED = $(or $(BINARY),$(or $(CARGO_TARGET_DIR),target)/release/holdfast)

@@ -11,6 +11,7 @@ export default defineConfig(
     files: ["examples/load/*.js"],
     languageOptions: { globals: { __ENV: "readonly", __VU: "readonly", open: "readonly" } },
   },
+  { files: ["examples/draw/*.js"], languageOptions: { globals: globals.serviceworker } },
   { files: ["**/*.mjs"], languageOptions: { globals: globals.node } },
   { files: ["src/**/*.js", "tests/**/*.js"], languageOptions: { globals: globals.browser } },
   {

@@ -111,6 +111,9 @@ faults! {
     OtherBestSeats "other-best-seats" "1: this build chooses other seats than its schema version",
     ResellsReturned "resells-returned" "2: a returned unit is sold again despite `resale: false`",
     MapUnchangedAtLoad "map-unchanged-at-load" "8: a restarted node omits changes from the map",
+    MarkFalls "mark-falls" "5: a deposed leader's late raise lowers the mark of a draw",
+    UndrawnSells "undrawn-sells" "8: a node that knows no mark admits every buyer",
+    OpeningSkipsDraw "opening-skips-draw" "7: a placement at the opening of a sale skips its draw",
 }
 
 impl fmt::Display for Fault {

@@ -45,6 +45,8 @@ pub(super) enum Workload {
     Batch,
     /// One placement per request, on a sold-out item.
     SoldOut,
+    /// One placement per request, from buyers that a draw turns away.
+    NotAdmitted,
     /// Place and extend holds, then confirm two in three and release the rest.
     LifeCycle,
     /// As `unary` with a reader of events: their delay, then the rate of catching up.
@@ -71,6 +73,7 @@ pub(super) enum Workload {
   holdfast bench batch --items 100000 --connections 1 --cluster 3
   holdfast bench --client-batching --connections 256 --cluster 3
   holdfast bench sold-out --compare-empty --cluster 3
+  holdfast bench not-admitted --compare-empty --cluster 3
   holdfast bench unary --tls --token --cluster 3
   holdfast bench unary --kill-leader --cluster 3
   holdfast bench events --cluster 3
@@ -240,6 +243,7 @@ impl Bench {
             Workload::Unary
             | Workload::Batch
             | Workload::SoldOut
+            | Workload::NotAdmitted
             | Workload::LifeCycle
             | Workload::Tail => run::measure(self, global).await,
         }

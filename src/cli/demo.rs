@@ -1,5 +1,6 @@
 //! `holdfast demo`: starts a local cluster and runs a small sale with a failover.
 
+mod crowd;
 mod live;
 mod report;
 mod sale;
@@ -12,12 +13,14 @@ use serde_json::json;
 use super::local_cluster::{LocalCluster, LocalSpec};
 use super::output::Console;
 use super::{Failure, GlobalArgs, audit, serve};
+use crowd::CrowdSale;
 use sale::DemoSale;
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   holdfast demo                    # runs until Ctrl-C, so that you can try it with curl
   holdfast demo --live             # keeps selling, for the dashboard in your browser
+  holdfast demo --crowd            # 100,000 buyers, a draw and a waiting list
   holdfast demo --http-port 8101   # on ports 8101 to 8103
   holdfast demo --once --json      # for scripts: sells, audits, exits 0
 
@@ -32,6 +35,10 @@ pub(super) struct Demo {
     /// After the audit, keep a paced sale going for the dashboard, and kill a leader now and then.
     #[arg(long, conflicts_with = "once")]
     live: bool,
+    /// Sell to a crowd, by a draw and with a waiting list. Takes a minute or two. The defaults
+    /// become 100,000 buyers and 1,000 units.
+    #[arg(long)]
+    crowd: bool,
     /// Keep the data in this directory. Default: a temporary directory, removed on exit.
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
@@ -43,10 +50,12 @@ pub(super) struct Demo {
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u16).range(1..=64))]
     shards: u16,
     /// Number of buyers. If they leave units unsold, extra buyers follow and buy those.
-    #[arg(long, default_value_t = 1_000, value_parser = count_from(10))]
+    #[arg(long, default_value_t = 1_000, value_parser = count_from(10),
+        default_value_if("crowd", "true", "100000"))]
     buyers: u32,
     /// Number of units on sale.
-    #[arg(long, default_value_t = 100, value_parser = count_from(2))]
+    #[arg(long, default_value_t = 100, value_parser = count_from(2),
+        default_value_if("crowd", "true", "1000"))]
     units: u32,
     /// Do not kill the leader.
     #[arg(long)]
@@ -87,21 +96,27 @@ impl Demo {
         ));
         let client = global.client_for(&cluster.urls())?;
         client.learn_nodes().await?;
-        let sale = DemoSale::new(client.clone(), self.buyers, self.units);
         let kill = !self.no_kill && self.nodes >= 3;
-        let outcome = sale.run(&mut cluster, global, kill).await?;
-        let audited = audit::read(&client, &outcome.item).await?;
-        let faults = outcome.faults(&audited);
-        let data = json!({ "sale": outcome.to_json(), "audit": audited, "faults": faults });
-        console.data(&data, || report::table_of(&outcome, &audited));
-        if !faults.is_empty() {
-            return Err(Failure::Broken(faults.join("\n")));
-        }
+        let Demo { buyers, units, .. } = self;
+        let item = if self.crowd {
+            CrowdSale { client: &client, global, buyers, units, kill }.run(&mut cluster).await?
+        } else {
+            let sale = DemoSale::new(client.clone(), buyers, units);
+            let outcome = sale.run(&mut cluster, global, kill).await?;
+            let audited = audit::read(&client, &outcome.item).await?;
+            let faults = outcome.faults(&audited);
+            let data = json!({ "sale": outcome.to_json(), "audit": audited, "faults": faults });
+            console.data(&data, || report::table_of(&outcome, &audited));
+            if !faults.is_empty() {
+                return Err(Failure::Broken(faults.join("\n")));
+            }
+            outcome.item
+        };
         console.message("every unit is accounted for, and nothing was sold twice");
         if self.once {
             return cluster.stop().await;
         }
-        console.message(&hints(&cluster.urls()[0], &outcome.item));
+        console.message(&hints(&cluster.urls()[0], &item));
         let hint = if self.live { "a sale is running" } else { "--live keeps a sale running" };
         console.message(&format!("\nDashboard: {} ({hint})", cluster.urls()[0]));
         let why = tokio::select! {

@@ -2,6 +2,7 @@
 
 mod adjustments;
 mod create;
+mod draw;
 mod export;
 mod import;
 mod layout;
@@ -83,6 +84,16 @@ pub(super) enum ItemVerb {
     #[command(after_help = "Example:
   holdfast item adjustments ticket-1")]
     Adjustments(adjustments::ListAdjustments),
+    /// Show an item's draw, set its value, or print its key.
+    ///
+    /// A draw admits buyers in a random order that anyone can check. Add one with `item create
+    /// --draw-source`, publish its commitment, and set its value before the sale opens.
+    #[command(after_help = "Examples:
+  holdfast item draw ticket-1
+  holdfast item draw ticket-1 --value 5f0c9e41b7a2d836
+  holdfast item draw ticket-1 --buyer ann
+  holdfast item draw ticket-1 --key")]
+    Draw(draw::DrawArgs),
     /// Stop granting holds until `resume`.
     #[command(after_help = "Example:
   holdfast item pause ticket-1")]
@@ -143,7 +154,7 @@ pub(super) struct ItemArg {
 
 /// The fields of an item's definition that `PUT` accepts.
 const DEFINITION: &[&str] =
-    &["hold", "limit_per_buyer", "buyer_required", "sale", "metadata", "waiting"];
+    &["hold", "limit_per_buyer", "buyer_required", "sale", "metadata", "waiting", "draw"];
 
 /// The concurrent calls of an import or export. Concurrent writes share a log entry and its sync.
 const CALLS_AT_ONCE: u64 = 64;
@@ -202,6 +213,7 @@ impl ItemVerb {
             ItemVerb::Export(export) => return export.run(&client, console).await,
             ItemVerb::Adjust(adjust) => adjust.run(&client).await?,
             ItemVerb::Adjustments(list) => return list.run(&client, console).await,
+            ItemVerb::Draw(draw) => return draw.run(&client, console).await,
             ItemVerb::Pause(named) => named.post(&client, "/pause").await?,
             ItemVerb::Resume(named) => named.post(&client, "/resume").await?,
             ItemVerb::Close { named, .. } => named.post(&client, "/close").await?,

@@ -1,10 +1,12 @@
-//! Background work of a shard: expiry, checkpoints, leader placement and replica comparison.
+//! Background work of a shard: expiry, draws, checkpoints, leader placement and replica comparison.
 
 mod checkpoints;
 mod comparison;
 mod config;
+mod draws;
 mod maintenance;
 
 pub use comparison::Comparison;
 pub use config::MaintenanceConfig;
+pub(crate) use draws::raise_marks;
 pub use maintenance::Maintenance;

@@ -151,6 +151,9 @@ routes! {
     ReadSection GET "/v1/items/{item}/sections/{section}" read_section => sections::read;
     ListSections GET "/v1/items/{item}/sections" list_sections => sections::list;
     ReadUnits GET "/v1/items/{item}/units" read_units => map::read;
+    ReadDraw GET "/v1/items/{item}/draw" read_draw => items::draw::read;
+    SetDrawValue POST "/v1/items/{item}/draw" set_draw_value => items::draw::set_value;
+    RevealDrawKey POST "/v1/items/{item}/draw/key" reveal_draw_key => items::draw::reveal_key;
 }
 
 impl Route {

@@ -14,6 +14,7 @@
 //! | `hold/` | ids, grants, the limit per buyer, transitions |
 //! | `waiting/` | waiting lists |
 //! | `seats/` | distinct items: sections, named and best units, the map |
+//! | `draw/` | draws: buyers' numbers and the mark |
 //! | `key/` | idempotency keys |
 //! | `slot/`, `record/` | holds in memory, and their indexes |
 //! | `events/` | the changes that an entry makes, for consumers |
@@ -31,6 +32,7 @@ mod books;
 mod bucket;
 mod command;
 mod compat;
+pub(crate) mod draw;
 mod entry;
 pub(crate) mod events;
 mod hold;
@@ -81,6 +83,7 @@ use serde::{Deserialize, Serialize};
 use self::access::AccessPages;
 use self::books::Bookkeeping;
 use self::bucket::Bucket;
+use self::draw::DrawPages;
 use self::item::revisions::DeletedRevisions;
 use self::item::{ItemKey, StoredItem};
 use self::page::singleton::Singleton;
@@ -116,6 +119,7 @@ pub struct Ledger {
     buckets: BTreeMap<BucketRef, Bucket>,
     /// The number of the next item that is created here; never reused.
     next_item: u64,
+    draws: DrawPages,
     books: Bookkeeping,
     meta_digest_share: u128,
     roster: Singleton<Roster>,
@@ -196,6 +200,7 @@ impl Ledger {
             names: BTreeMap::new(),
             buckets: BTreeMap::new(),
             next_item: 1,
+            draws: DrawPages::default(),
             books: Bookkeeping::new(shard, settings),
             meta_digest_share: 0,
             roster: Singleton::new(PageKind::Roster),

@@ -12,6 +12,8 @@ mod cut;
 #[cfg(test)]
 mod deadline;
 #[cfg(test)]
+mod draw;
+#[cfg(test)]
 mod duties;
 #[cfg(test)]
 mod events;

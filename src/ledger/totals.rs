@@ -34,6 +34,8 @@ pub(super) struct RunningTotals {
     sums: [u128; 6],
     /// Includes every item with a broken invariant, and may include erased items.
     broken: BTreeSet<ItemKey>,
+    /// The items and copies that have a draw.
+    pub(super) with_draws: BTreeSet<ItemKey>,
     /// Buckets that have had holds, by the hash of their tenant and their rank.
     ranking: BTreeSet<((u64, ActivityRank), BucketRef)>,
 }
@@ -69,6 +71,9 @@ impl RunningTotals {
 
     /// Counts an item that was changed or loaded.
     pub(super) fn count_item(&mut self, key: ItemKey, item: &StoredItem) {
+        if item.draw_rules().is_some() {
+            self.with_draws.insert(key);
+        }
         if item.record.invariant_broken {
             self.broken.insert(key);
         } else {

@@ -54,6 +54,8 @@ impl Router {
         network: Network,
     ) -> Router {
         shards.iter().for_each(|handle| handle.replica.schema.follow(&shards[0].replica.schema));
+        let replicas: Vec<_> = shards.iter().map(|handle| Arc::clone(&handle.replica)).collect();
+        shards.iter().for_each(|handle| handle.admission.attach(&replicas));
         let preference = LeaderPreference::of(members.iter().map(|member| member.node));
         let members = members.into_iter().map(|member| (member.node, member)).collect_tree();
         Router {

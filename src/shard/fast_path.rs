@@ -1,5 +1,6 @@
 //! Answers questions from a replica's memory on the caller's thread, without a thread hop.
 
+use super::admission::Exclusion;
 use super::call::Addressed;
 use super::deadline::{is_expired, late_or_paused};
 use super::gate::{fenced_reply, flight_key, reply_at};
@@ -30,13 +31,21 @@ impl ShardHandle {
         if self.filter.may_hold(key) {
             return None;
         }
-        let Precheck::Answer(answer) = command.foreseen_by(&state.ledger) else { return None };
-        if self.replica.is_outdated(&state) {
-            return None;
-        }
+        let foreseen = command.foreseen_by(&state.ledger);
+        let (answer, far_on) = match (self.admission.exclude(command, &foreseen, &state), foreseen)
+        {
+            (Some(Exclusion { answer, far_on }), _) => (answer, far_on),
+            (None, Precheck::Answer(answer)) if !self.replica.is_outdated(&state) => (answer, None),
+            (None, Precheck::Answer(_) | Precheck::Admit(_)) => return None,
+        };
         let applied = state.applied;
         drop(state);
-        self.fence.may_answer(applied).ok()?;
+        // Only the leader counts a buyer's attempts.
+        let may_refuse_early =
+            |home| self.admission.may_refuse_early(home) && !self.quotas.limits_buyer(command);
+        if self.fence.may_answer(applied).is_err() && !far_on.is_some_and(may_refuse_early) {
+            return None;
+        }
         self.meter.answered(&answer, true);
         Some(reply_at(Outcome::Answered(answer), self.sender.shard, applied))
     }

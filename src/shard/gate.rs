@@ -6,13 +6,15 @@
 //! decided: refusing it would not be linearizable, as they may never commit. All others are
 //! admitted.
 //!
-//! A wrong admission is safe, because the ledger checks everything again.
+//! A wrong admission is safe, because the ledger checks everything again. The exception is a draw,
+//! which only the gate enforces.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 
 use smallvec::SmallVec;
 
+use super::admission::{DrawAdmission, may_gain_draw};
 use super::call::{GateLane, Lanes, QueuedQuestion, ReplyBuffer};
 use super::fence::Fence;
 use super::in_flight::{FlightKey, InFlightClaim, InFlightFilter, InFlightTable};
@@ -73,6 +75,7 @@ pub(crate) struct Gate {
     pub(crate) meter: Arc<Meter>,
     pub(crate) filter: Arc<InFlightFilter>,
     pub(crate) quotas: Quotas,
+    pub(crate) admission: Arc<DrawAdmission>,
     holds: HoldEstimates,
     pub(crate) in_flight: InFlightTable,
     named: UnitClaims,
@@ -108,6 +111,7 @@ impl Gate {
             meter: Arc::default(),
             filter: Arc::default(),
             quotas: Quotas::default(),
+            admission: Arc::new(DrawAdmission::new(group.shard())),
             holds: HoldEstimates::default(),
             in_flight: InFlightTable::default(),
             named: UnitClaims::default(),
@@ -275,16 +279,20 @@ impl Gate {
             Ok(_) => GateDecision::Admit(InFlightClaim::new(key, demand)),
             Err(reason) => GateDecision::Reply(Reply::paused(reason)),
         };
-        match foreseen.unwrap_or_else(|| command.foreseen_by(&state.ledger)) {
+        let foreseen = foreseen.unwrap_or_else(|| command.foreseen_by(&state.ledger));
+        if let Some(exclusion) = self.admission.exclude(command, &foreseen, state) {
+            return self.reply_from_memory(exclusion.answer, applied);
+        }
+        match foreseen {
             // The next entry applies the current time or rules, and answers the command.
-            Precheck::Answer(_) if self.replica.is_outdated(state) => admit(&Demand::default()),
-            Precheck::Answer(answer) => match self.fence.may_answer(applied) {
-                Ok(_) => {
-                    self.meter.answered(&answer, true);
-                    GateDecision::Reply(reply_at(Outcome::Answered(answer), self.shard, applied))
-                }
-                Err(reason) => GateDecision::Reply(Reply::paused(reason)),
-            },
+            Precheck::Answer(answer)
+                if self.replica.is_outdated(state)
+                    && (!may_gain_draw(command, &answer)
+                        || self.fence.may_answer(applied).is_ok()) =>
+            {
+                admit(&Demand::default())
+            }
+            Precheck::Answer(answer) => self.reply_from_memory(answer, applied),
             Precheck::Admit(demand) if self.in_flight.has_room_for(&demand) => admit(&demand),
             Precheck::Admit(_)
                 if refuses_in_flight(key.is_some_and(|key| self.in_flight.holds(key))) =>
@@ -294,6 +302,15 @@ impl Gate {
             }
             Precheck::Admit(_) => GateDecision::Park,
         }
+    }
+
+    /// Replies with an answer from the state at `applied`, if the fence allows it.
+    fn reply_from_memory(&self, answer: Answer, applied: Option<LogPosition>) -> GateDecision {
+        if let Err(reason) = self.fence.may_answer(applied) {
+            return GateDecision::Reply(Reply::paused(reason));
+        }
+        self.meter.answered(&answer, true);
+        GateDecision::Reply(reply_at(Outcome::Answered(answer), self.shard, applied))
     }
 
     /// Answers a query. A receipt query first checks the keys in flight.

@@ -8,6 +8,7 @@ use std::time::Duration;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::mpsc;
 
+use super::admission::DrawAdmission;
 use super::batcher::{AgreedClock, Batcher};
 use super::call::CallBatch;
 use super::deadline::millis;
@@ -35,6 +36,7 @@ pub struct ShardHandle {
     pub(crate) meter: Arc<Meter>,
     pub(crate) filter: Arc<InFlightFilter>,
     pub(crate) quotas: Quotas,
+    pub(crate) admission: Arc<DrawAdmission>,
     pub(crate) sender: ShardSender,
     pub(crate) abstaining: Abstaining,
     digests: Arc<Mutex<DigestStatus>>,
@@ -87,6 +89,7 @@ pub(super) fn assemble(
         meter: Arc::clone(&gate.meter),
         filter: Arc::clone(&gate.filter),
         quotas: gate.quotas.clone(),
+        admission: Arc::clone(&gate.admission),
         sender: ShardSender {
             shard: gate.shard,
             deliveries,

@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use super::call::GateLane;
+use super::not_admitted::NotAdmitted;
 use super::question::Outcome;
 use super::status::{Histogram, Traffic};
 use crate::ledger::{Answer, HoldRefusal, Refusal};
@@ -19,10 +20,13 @@ const COMMANDS: [f64; 11] = [1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 64.0, 128.0, 256.0,
 /// Defines the metric labels `REFUSALS`, and `refusal_kind`, which finds a refusal's index there.
 macro_rules! refusal_labels {
     ($($variant:ident => $label:literal,)*) => {
-        const REFUSALS: &[&str] = &[$($label),*];
+        const REFUSALS: &[&str] = &[$($label,)* "not-admitted"];
 
         fn refusal_kind(refusal: &Refusal) -> usize {
-            enum Kind { $($variant),* }
+            enum Kind { $($variant,)* NotAdmitted }
+            if NotAdmitted::within(refusal).is_some() {
+                return Kind::NotAdmitted as usize;
+            }
             match refusal { $(Refusal::$variant { .. } => Kind::$variant as usize),* }
         }
     };

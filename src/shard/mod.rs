@@ -4,6 +4,7 @@
 //! thread. There the `gate` answers it from memory or admits it, and the `batcher` proposes it.
 //! The `fence` decides whether this leader may answer at all.
 
+mod admission;
 mod batcher;
 mod call;
 mod compat;
@@ -17,6 +18,7 @@ mod in_flight;
 mod ledger_time;
 mod limits;
 mod meter;
+mod not_admitted;
 mod pending_calls;
 mod question;
 mod quotas;
@@ -30,6 +32,7 @@ pub(crate) use deadline::{is_expired, late_or_paused, millis, time_between};
 pub use fence::FenceCause;
 pub use handle::{Abstaining, ShardHandle, open_shard};
 pub use limits::ShardLimits;
+pub(crate) use not_admitted::NotAdmitted;
 pub(crate) use pending_calls::PendingCalls;
 pub use question::{Consistency, Hop, Outcome, Question, Reply, Request};
 pub use status::{DigestStatus, Histogram, Role, ShardStatus, Traffic};

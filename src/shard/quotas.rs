@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use super::not_admitted::NotAdmitted;
 use super::question::{Outcome, Reply};
 use crate::access::{AccessControl, LimitPolicy, Throttled};
 use crate::ledger::{Answer, HoldRefusal, LeaderId, Ledger, Precheck, Refusal};
@@ -32,6 +33,13 @@ impl Quotas {
         self.0.get().filter(|access| access.limits_placements())
     }
 
+    /// Returns whether the command is a placement whose tenant limits buyers' attempts.
+    pub(super) fn limits_buyer(&self, command: &PackedCommand) -> bool {
+        self.active().zip(command.placing()).is_some_and(|(access, place)| {
+            access.limits_of(place.name.tenant).buyer_attempts_per_minute.is_some()
+        })
+    }
+
     /// Counts a placement against its buyer's rate, and returns the refusal if it is above it.
     /// `counts` is called only for a buyer that has a limit.
     #[inline]
@@ -55,6 +63,7 @@ pub(super) fn refuses_new_attempt(answer: &Answer) -> bool {
         refusal,
         SoldOut { .. } | InsufficientStock { .. } | BuyerLimit { .. } | SaleNotOpen { .. }
     ) || HoldRefusal::is_shortage(refusal)
+        || NotAdmitted::within(refusal).is_some()
 }
 
 /// Returns whether a placement competes for stock, unlike a replay or an invalid request.

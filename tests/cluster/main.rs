@@ -3,6 +3,7 @@
 mod access;
 #[path = "../dice/mod.rs"]
 mod dice;
+mod draw;
 mod drills;
 mod events;
 mod formats;

@@ -191,6 +191,7 @@ pub(super) fn describe_run(bench: &Bench) -> String {
         Workload::Unary => "one placement a request".to_owned(),
         Workload::Batch => format!("batches of {}", bench.batch),
         Workload::SoldOut => "sold-out refusals, one a request".to_owned(),
+        Workload::NotAdmitted => "not-admitted refusals, one a request".to_owned(),
         Workload::LifeCycle => "place, extend, confirm or release".to_owned(),
         Workload::Tail => format!("{} units sold out, one a request", bench.total),
         Workload::Empty => "an empty handler".to_owned(),

@@ -16,7 +16,7 @@ use super::{Bench, Workload, machine, security};
 use crate::cli::hold::placed;
 use crate::cli::json::JsonFields;
 use crate::cli::local_cluster::{LocalCluster, LocalSpec};
-use crate::cli::request::{TrialItem, create_trial_item};
+use crate::cli::request::{TrialItem, create_trial_item, item_path, send};
 use crate::cli::{Failure, GlobalArgs, audit};
 use crate::client::{Client, Credentials, NewHold};
 use crate::collect::CollectTree;
@@ -161,12 +161,22 @@ pub(super) async fn units_taken(client: &Client, first: &str, count: u64) -> Res
 
 /// Creates the item and, for `sold-out`, takes its only unit.
 async fn create_item(bench: &Bench, client: &Client, item: &str) -> Result<TrialItem, Failure> {
-    let total = if bench.mode == Workload::SoldOut { 1 } else { bench.total };
+    let refuses = matches!(bench.mode, Workload::SoldOut | Workload::NotAdmitted);
+    let total = if refuses { 1 } else { bench.total };
     let mut body = json!({"total": total});
     if bench.regions > 1 {
         body["regions"] = regions(total, bench.regions, bench.buckets);
     } else if bench.buckets > 1 {
         body["buckets"] = json!(bench.buckets);
+    }
+    if bench.mode == Workload::NotAdmitted {
+        // The first admitted buyer takes the only unit, which stops the mark.
+        body["draw"] = json!({"source": "benchmark"});
+        body["sale"] = json!({"opens_at": "2200-01-01T00:00:00Z"});
+        create_trial_item(client, item, body.clone(), TTL_MS).await?;
+        let value = json!({"value": "5f0c".repeat(16)});
+        send(client, http::Method::POST, &item_path(item, "/draw"), Some(&value)).await?;
+        body["sale"].take();
     }
     let created = create_trial_item(client, item, body, TTL_MS).await?;
     if bench.mode == Workload::SoldOut {

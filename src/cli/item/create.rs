@@ -19,12 +19,13 @@ use crate::client::{CallError, Client};
 use crate::collect::CollectTree;
 
 /// The JSON pointer of each rule in a definition, and its flag.
-const RULES: [(&str, &str); 7] = [
+const RULES: [(&str, &str); 8] = [
     ("/hold/ttl_ms", "--ttl-ms"),
     ("/hold/max_ttl_ms", "--max-ttl-ms"),
     ("/hold/max_extends", "--max-extends"),
     ("/hold/max_lifetime_ms", "--max-lifetime-ms"),
     ("/limit_per_buyer", "--limit-per-buyer"),
+    ("/draw/source", "--draw-source"),
     ("/sale/opens_at", "--opens-at"),
     ("/sale/closes_at", "--closes-at"),
 ];
@@ -129,7 +130,7 @@ fn difference(item: &str, asked: &Value, found: &Value) -> Option<String> {
         let Some(asked) = asked.pointer(at) else { continue };
         if found.pointer(at) != Some(asked) {
             all.add(flag, &cell(asked), found.pointer(at));
-            set.push_str(&format!(" {flag} {}", cell(asked)));
+            set.push_str(&format!(" {flag} {}", shell_quote(&cell(asked))));
         }
     }
     let is_required = found["buyer_required"] == true;

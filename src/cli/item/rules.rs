@@ -36,6 +36,10 @@ pub(in crate::cli) struct RuleArgs {
     /// End of the sale (exclusive), with a time zone, such as 2026-12-24T18:00:00Z.
     #[arg(long, value_name = "TIME", value_parser = timestamp)]
     closes_at: Option<Timestamp>,
+    /// Admit buyers by a draw whose random value will come from this source (see `item draw`).
+    /// Needs a future --opens-at, and cannot be undone.
+    #[arg(long, value_name = "TEXT")]
+    draw_source: Option<String>,
     /// Attach your own metadata (repeatable).
     #[arg(long, value_name = "NAME=VALUE", value_parser = pair)]
     metadata: Vec<(String, String)>,
@@ -61,6 +65,7 @@ impl RuleArgs {
             ("closes_at", self.closes_at.map(|at| json!(at))),
         ];
         put_inner(definition, "sale", sale);
+        put_inner(definition, "draw", [("source", self.draw_source.clone().map(Value::from))]);
         let message = self.metadata.iter().map(|(name, value)| (name.as_str(), Some(json!(value))));
         put_inner(definition, "metadata", message);
         if let Some(limit) = self.limit_per_buyer {
@@ -73,7 +78,9 @@ impl RuleArgs {
 
     /// Warns if these rules set a limit that holds without a buyer can bypass.
     pub(super) fn warn_of_open_limit(&self, item: &Value, console: Console) {
-        let is_decided = self.buyer_required.is_some() || item["buyer_required"] == true;
+        let is_decided = self.buyer_required.is_some()
+            || item["buyer_required"] == true
+            || item["draw"].is_object();
         if self.limit_per_buyer.is_some() && !is_decided {
             console.message(
                 "warning: holds without a buyer bypass --limit-per-buyer. To refuse them, run \
@@ -114,6 +121,7 @@ mod tests {
             buyer_required: None,
             opens_at: None,
             closes_at: None,
+            draw_source: None,
             metadata: vec![("a".into(), "b".into())],
         };
         let mut body = Map::new();

@@ -29,6 +29,13 @@ fn cli_detail(problem: &Problem) -> Option<String> {
              and the rules with `holdfast item set`.",
             number("total")?
         ),
+        "not-admitted" => format!(
+            "the buyer's number in the draw is {}, and the mark is {}. Try again in {} s at the \
+             earliest.",
+            number("number")?,
+            number("mark")?,
+            number("retry_after_ms")?.div_ceil(1_000)
+        ),
         "hold-confirmed" => "the hold is sold. `holdfast hold return` brings its units back to \
              stock."
             .to_owned(),

@@ -82,6 +82,13 @@ pub(in crate::cli) fn failover_text(gap: Option<Duration>) -> String {
     gap.map_or("no grant afterwards".into(), |gap| format!("next grant after {}", duration(gap)))
 }
 
+/// Formats a draw's mark as the percentage of buyers that it admits, to two significant digits.
+pub(in crate::cli) fn admitted_share(mark: u64) -> String {
+    let percent = 100.0 * mark as f64 / crate::ledger::draw::NUMBER_RANGE as f64;
+    let decimals = (1.0 - (percent * 1.005).log10().floor()).clamp(0.0, 6.0) as usize;
+    format!("{percent:.decimals$}%")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -46,8 +46,8 @@ impl Route {
             | VoidKey => Permission::Tenant(Scopes::SELL),
             PutItem | DeleteItem | AdjustItem | PauseItem | ResumeItem | CloseItem | PutLayout
             | MoveStock => Permission::Tenant(Scopes::CONFIGURE),
-            ReadSection | ListSections | ReadUnits => Permission::Tenant(Scopes::READ),
-            PutSection => Permission::Tenant(Scopes::CONFIGURE),
+            ReadSection | ListSections | ReadUnits | ReadDraw => Permission::Tenant(Scopes::READ),
+            PutSection | SetDrawValue | RevealDrawKey => Permission::Tenant(Scopes::CONFIGURE),
             Metrics | Cluster | Digest | ListNodes | ListShards | ListOperations
             | ReadOperation | ListTokens | ListTenants | ReadTenant | ReadAccess | ListActions => {
                 Permission::Cluster(Scopes::READ)

@@ -358,5 +358,5 @@ fn refused(failure: HttpError) -> WithHold<OperationResult> {
     let commit = failure.origin.commit.map(|at| at.to_string());
     let (status, problem) = (failure.problem.status, Some(failure.problem));
     let result = OperationResult { status, problem, commit, ..Default::default() };
-    WithHold::refused(result, failure.members)
+    WithHold::refused(result, failure.members, failure.not_admitted)
 }

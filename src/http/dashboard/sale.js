@@ -6,13 +6,15 @@ import { Pace } from "./pace.js";
 
 /**
  * @typedef {{item: string, state: string, paused_reason?: string, total: number, sold: number,
- *   held: number, available: number, in_transit: number}} Stock
+ *   held: number, available: number, in_transit: number, mark?: number, waiting?: number}} Stock
  * @typedef {{items: Stock[], next_cursor?: string}} StockPage
  * @typedef {Stock & {left: number, pace: Pace}} Row
  */
 
 const PAGE_SIZE = 20;
 const DAY_MS = 86_400_000;
+/** The mark at which a draw admits every buyer. */
+const FULL_MARK = 2 ** 52;
 
 /** @type {Record<string, string>} */
 const SALE_STATES = {
@@ -135,16 +137,30 @@ function itemRow(row) {
   const headline = SALE_STATES[row.state] ?? `${count(row.pace.perMinute())} a minute`;
   return el("li.item",
     el("div.name", el("h3", el("bdi", row.item)), el("p.quiet", share)),
-    el("div", el("div.bar", sold, held), el("p.counts", ...counts)),
+    el("div", el("div.bar", sold, held), el("p.counts", ...counts, ...crowdBadges(row))),
     el("div.outlook", el("b", headline), el("p.quiet", outlook(row))));
 }
 
+/** Describes the item's draw and waiting list. @param {Row} row */
+function crowdBadges({ mark, waiting, state }) {
+  const badges = waiting ? [el("span.badge.warn", `${plural(waiting, "unit")} waited for`)] : [];
+  if (mark === undefined) return badges;
+  if (mark === 0) return [el("span.badge.warn", "The draw has no value yet"), ...badges];
+  const share =
+    (mark / FULL_MARK).toLocaleString([], { style: "percent", maximumSignificantDigits: 2 });
+  const verb = state === "closed" || state === "over" ? "admitted" : "admits";
+  return [el("span.badge.good", `Draw ${verb} ${share} of buyers`), ...badges];
+}
+
 /** @param {Row} row */
-function outlook({ state, paused_reason, held, left, pace }) {
+function outlook({ state, paused_reason, held, left, pace, mark, waiting }) {
   if (paused_reason === "invariant") return "Its books do not balance: run holdfast audit";
   if (state === "paused") return "By an operator";
+  if (state === "sold-out" && waiting) return "Freed units go to the waiting list";
   if (state === "sold-out" && held) return `${plural(held, "held unit")} may come back`;
   if (state !== "on-sale") return "";
+  if (mark === 0) return "Nobody can buy: run holdfast item draw --value";
+  if (mark && mark < FULL_MARK) return "The draw admits more buyers every 5 s";
   const at = pace.soldOutAt(left);
   if (at === undefined) return pace.perMinute() ? "No sell-out forecast yet" : "On sale";
   if (at > Date.now() + DAY_MS) return "At this rate, stock lasts over a day";

@@ -3,6 +3,7 @@
 pub(super) mod adjustments;
 pub(super) mod audit;
 pub(super) mod conditions;
+pub(super) mod draw;
 pub(super) mod layout;
 mod multi_step;
 pub(super) mod operation;

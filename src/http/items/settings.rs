@@ -3,12 +3,16 @@
 use serde::Serialize;
 use utoipa::ToSchema;
 
+use super::draw::{self, DrawSource};
 use crate::http::request::fields::Fields;
 use crate::ledger::{Definition, ItemSettings, WaitingRules};
 
 /// Reads the settings and adds them to `definition`.
 pub(super) fn read(fields: &mut Fields<'_>, definition: Definition) -> Definition {
-    let settings = ItemSettings { waiting: fields.object("waiting", read_waiting) };
+    let settings = ItemSettings {
+        draw: fields.object("draw", draw::read_rules),
+        waiting: fields.object("waiting", read_waiting),
+    };
     if !settings.is_empty() && definition.metadata.contains_key(ItemSettings::KEY) {
         fields.reject("metadata", format!("must not have the key {:?}", ItemSettings::KEY));
     }
@@ -27,12 +31,17 @@ fn read_waiting(waiting: &mut Fields<'_>) -> WaitingRules {
 #[derive(Debug, Serialize)]
 pub(crate) struct SettingsBody {
     #[serde(skip_serializing_if = "Option::is_none")]
+    draw: Option<DrawSource>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     waiting: Option<WaitingList>,
 }
 
 impl From<ItemSettings> for SettingsBody {
     fn from(settings: ItemSettings) -> SettingsBody {
-        SettingsBody { waiting: settings.waiting.map(WaitingList::from) }
+        SettingsBody {
+            draw: settings.draw.map(|draw| DrawSource { source: draw.source }),
+            waiting: settings.waiting.map(WaitingList::from),
+        }
     }
 }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use axum::http::StatusCode;
 use axum::http::header::{self, HeaderValue};
+use axum::response::Response;
 
 use super::spread;
 use crate::api::{self, SaleState};
@@ -151,13 +152,18 @@ pub(crate) async fn sold_out(front: &Front, call: &HttpCall) -> HandlerResult {
     } else {
         response::json_bytes(StatusCode::OK, body, &Origin::default())
     };
+    response.headers_mut().insert(header::ETAG, etag);
+    cache_for_a_second(&mut response, call);
+    Ok(response)
+}
+
+/// Lets caches keep a tenant's response for one second.
+pub(super) fn cache_for_a_second(response: &mut Response, call: &HttpCall) {
     let headers = response.headers_mut();
-    headers.insert(header::ETAG, etag);
-    // A shared cache that ignores `Vary` would show the list to callers without the token.
+    // A shared cache that ignores `Vary` would show the body to callers without the token.
     let is_public = call.clearance.principal.is_anonymous();
     let caching = if is_public { "public, max-age=1" } else { "private, max-age=1" };
     headers.insert(header::CACHE_CONTROL, HeaderValue::from_static(caching));
-    // The list depends on the tenant, which comes from a header.
+    // The body depends on the tenant, which comes from a header.
     headers.insert(header::VARY, HeaderValue::from_static("Holdfast-Tenant, Authorization"));
-    Ok(response)
 }

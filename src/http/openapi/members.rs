@@ -5,6 +5,7 @@ use utoipa::openapi::schema::{ObjectBuilder, Schema, Type};
 use utoipa::openapi::{Ref, RefOr};
 
 use super::SchemaRegistry;
+use crate::http::items::draw::DrawSource;
 use crate::http::items::settings::WaitingList;
 
 /// Schema, member, type and description.
@@ -59,8 +60,11 @@ impl SchemaRegistry {
 
     /// Adds the members to their schemas.
     pub(super) fn add_members(&mut self) {
+        self.add_object::<DrawSource>(&["PutItem", "Item"], "draw");
         self.add_object::<WaitingList>(&["PutItem", "Item"], "waiting");
-        for (schema, name, kind, description) in MEMBERS {
+        for (schema, name, kind, description) in
+            MEMBERS.iter().cloned().chain(super::draws::MEMBERS)
+        {
             if let Some(RefOr::T(Schema::Object(object))) = self.schemas.get_mut(schema) {
                 let member = ObjectBuilder::new().schema_type(kind).description(Some(description));
                 object.properties.insert(name.to_owned(), member.into());

@@ -4,6 +4,7 @@
 //! `docs/openapi.json` equal to the generated document.
 
 mod access;
+mod draws;
 mod events;
 mod members;
 mod parameter;

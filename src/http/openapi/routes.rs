@@ -7,6 +7,7 @@ use utoipa::openapi::path::Parameter;
 use utoipa::openapi::schema::{Object, Type};
 
 pub(crate) use super::access::*;
+pub(crate) use super::draws::*;
 pub(crate) use super::events::list_events;
 use super::parameter::{
     consistency, cursor, dry_run, id, integer, item_in_query, limit, one_of, query, text,
@@ -16,6 +17,7 @@ use super::route_doc::RouteDoc;
 pub(crate) use super::seats::*;
 use crate::api::{self, ProblemKind as K};
 use crate::http::items::overview::StockList;
+use crate::http::problem::draws::NOT_ADMITTED;
 use crate::http::seats::problems::{NOT_ADJACENT, UNITS_ARE_NAMED, UNITS_TAKEN};
 
 const PROPAGATING: &str = "Applied on the home shard; still propagating to the other shards.";
@@ -160,6 +162,7 @@ pub(crate) fn place_hold() -> RouteDoc {
         .returns::<api::Hold>(200, "A replay: the hold that this key placed.")
         .or(&[K::NotFound, K::KeyVoided, K::SaleNotOpen])
         .or(&[UNITS_TAKEN, NOT_ADJACENT])
+        .or(&[NOT_ADMITTED])
         .or(&NO_STOCK)
         .or(&ENDED)
 }

@@ -6,7 +6,7 @@
 
 use std::borrow::Cow;
 
-use super::holds;
+use super::{draws, holds};
 use crate::api::{Problem, ProblemKind};
 use crate::http::access::problems::{FORBIDDEN, TOO_MANY_REQUESTS, UNAUTHENTICATED, UNKNOWN_HOST};
 use crate::http::events::CURSOR_EXPIRED;
@@ -23,6 +23,8 @@ const EXTENSIONS: &[ProblemType] = &[
     UNITS_TAKEN,
     NOT_ADJACENT,
     UNITS_ARE_NAMED,
+    draws::NOT_ADMITTED,
+    draws::ALREADY_DRAWN,
     holds::HOLD_GATHERING,
     holds::PART_OF_CART,
 ];

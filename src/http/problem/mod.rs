@@ -5,6 +5,7 @@
 
 pub(super) mod advice;
 pub(super) mod catalog;
+pub(super) mod draws;
 pub(super) mod holds;
 pub(super) mod pages;
 pub(super) mod refusals;
@@ -25,7 +26,7 @@ use super::response::memo::Memo;
 use crate::access::Throttled;
 use crate::api::{self, Problem, ProblemKind};
 use crate::ledger::{Answer, CommitPoint, Found, HoldRefusal, NodeId, Refusal};
-use crate::shard::{Outcome, Reply};
+use crate::shard::{NotAdmitted, Outcome, Reply};
 
 pub(crate) const COMMIT: HeaderName = HeaderName::from_static(api::HEADER_COMMIT);
 pub(crate) const LEADER: HeaderName = HeaderName::from_static(api::HEADER_LEADER);
@@ -71,6 +72,8 @@ pub(crate) struct HttpError {
     pub problem: Box<Problem>,
     pub origin: Origin,
     pub members: Option<ProblemMembers>,
+    /// The members of `not-admitted`, which is too frequent for `members`.
+    pub not_admitted: Option<Box<NotAdmitted>>,
     /// The exceeded limit, for the headers of a 429.
     pub throttled: Option<Box<Throttled>>,
     /// The address of the node that leads, for a 307.
@@ -184,8 +187,12 @@ impl HttpError {
             self.throttled.as_deref(),
             response.headers_mut(),
         );
-        if let Some(members) = self.members {
-            let body = ProblemBody { problem: Some(self.problem), members };
+        if let Some(refusal) = &self.not_admitted {
+            draws::complete(&mut response, &self.problem, refusal);
+        }
+        if self.members.is_some() {
+            let HttpError { members, not_admitted, .. } = self;
+            let body = ProblemBody { problem: Some(self.problem), members, not_admitted };
             *response.body_mut() =
                 serde_json::to_vec(&body).expect("our own types serialise").into();
         }
@@ -198,6 +205,9 @@ impl HttpError {
 
 impl From<Refusal> for HttpError {
     fn from(refused: Refusal) -> HttpError {
+        if let Some(refusal) = NotAdmitted::within(&refused) {
+            return refusal.into();
+        }
         HoldRefusal::within(&refused).map_or_else(|| refusal(refused).into(), HttpError::from)
     }
 }
@@ -209,6 +219,7 @@ impl From<Problem> for HttpError {
             problem,
             origin: Origin::default(),
             members: None,
+            not_admitted: None,
             throttled: None,
             redirect_to: None,
             close: false,

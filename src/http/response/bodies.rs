@@ -8,6 +8,7 @@ use crate::api;
 use crate::http::items::settings::SettingsBody;
 use crate::http::response;
 use crate::ledger::{HoldFacts, HoldState, HoldView, ItemView};
+use crate::shard::NotAdmitted;
 
 /// An [`api::Item`] with `buyer_required` and the settings.
 #[derive(Debug, Serialize)]
@@ -126,8 +127,16 @@ impl<T> WithHold<T> {
 
 impl WithHold<api::OperationResult> {
     /// Returns a failed operation. Call [`WithHold::merge_problem`] before writing it.
-    pub(crate) fn refused(body: api::OperationResult, members: Option<ProblemMembers>) -> Self {
-        let problem = members.map(|members| ProblemBody { problem: None, members });
+    pub(crate) fn refused(
+        body: api::OperationResult,
+        members: Option<ProblemMembers>,
+        not_admitted: Option<Box<NotAdmitted>>,
+    ) -> Self {
+        let problem = (members.is_some() || not_admitted.is_some()).then_some(ProblemBody {
+            problem: None,
+            members,
+            not_admitted,
+        });
         WithHold { body, hold: None, problem }
     }
 
@@ -148,5 +157,7 @@ pub(crate) struct ProblemBody {
     #[serde(flatten)]
     pub(crate) problem: Option<Box<api::Problem>>,
     #[serde(flatten)]
-    pub(crate) members: ProblemMembers,
+    pub(crate) members: Option<ProblemMembers>,
+    #[serde(flatten)]
+    pub(crate) not_admitted: Option<Box<NotAdmitted>>,
 }

@@ -28,6 +28,7 @@ mod define_spread;
 mod delete_abort;
 mod delete_begin;
 mod delete_commit;
+mod draw_value;
 pub(crate) mod envelope;
 mod erase_copy;
 #[cfg(test)]
@@ -50,6 +51,7 @@ mod scope;
 mod send_stock;
 mod set_access;
 mod set_layout;
+mod set_mark;
 mod set_mode;
 mod set_roster;
 mod set_schema;
@@ -57,9 +59,11 @@ mod set_section;
 mod settle_stock;
 mod void;
 
+pub(crate) use self::draw_value::{DrawReply, DrawValue};
 pub(crate) use self::finish_units::FinishUnits;
 pub(crate) use self::record_actions::RecordActions;
 pub(crate) use self::set_access::{AccessReply, SetAccess};
+pub(crate) use self::set_mark::SetMark;
 pub(crate) use self::set_section::{SectionReply, SetSection};
 pub use self::{
     accept_stock::*, adjust::*, batch::*, configure::*, confirm::*, copy_answered::*, define::*,
@@ -83,6 +87,8 @@ use super::{Answer, Demand, Ledger, Precheck, SchemaVersion};
 const ENVELOPED: &[EnvelopeKind] = &[
     EnvelopeKind::of::<SetSection>(),
     EnvelopeKind::of::<FinishUnits>(),
+    EnvelopeKind::of::<DrawValue>(),
+    EnvelopeKind::of::<SetMark>(),
     EnvelopeKind::of::<SetAccess>(),
     EnvelopeKind::of::<RecordActions>(),
     #[cfg(test)]

@@ -280,7 +280,7 @@ impl Ledger {
             first,
             bucket: bucket.key,
             limit: item.rules.limit,
-            buyer_required: item.record.definition.buyer_required(),
+            buyer_required: item.record.definition.buyer_required() || item.draw_rules().is_some(),
             template: RecordTemplate::of(&hold),
             id,
             terms: self.hold_terms(item, region.ordinal, hold.expires_at),

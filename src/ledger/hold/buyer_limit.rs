@@ -25,6 +25,9 @@ pub(crate) fn check_buyer(item: &StoredItem, buyer: Option<&str>) -> Checked<()>
     if buyer.is_none() && item.record.definition.buyer_required() {
         return invalid("buyer", "must be given at placement: the item has `buyer_required`");
     }
+    if buyer.is_none() && item.draw_rules().is_some() {
+        return invalid("buyer", "must be given at placement: the item has a draw");
+    }
     Ok(())
 }
 

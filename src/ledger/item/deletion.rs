@@ -41,6 +41,7 @@ impl Ledger {
     /// `erase_after` the item itself.
     pub(in crate::ledger) fn retire_item(&mut self, key: ItemKey, erase_after: UnixMs) {
         self.record_last_revision(key);
+        self.erase_draw(key);
         self.touch_item(key);
         let Some(item) = self.items.get_mut(&key) else { return };
         item.record.retired = true;

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::{ItemKey, StoredItem};
+use crate::ledger::draw::DrawRules;
 use crate::ledger::envelope::{pack, unpack};
 use crate::ledger::validate::{Checked, invalid};
 use crate::ledger::{Definition, Ledger, WaitingRules};
@@ -22,6 +23,7 @@ const SETTINGS_BYTES_MAX: usize = 1_024;
 /// An item's optional features.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ItemSettings {
+    pub(crate) draw: Option<DrawRules>,
     pub(crate) waiting: Option<WaitingRules>,
 }
 
@@ -108,6 +110,7 @@ impl Ledger {
         buckets: usize,
     ) -> Checked<()> {
         let settings = definition.settings();
+        self.check_draw(settings.draw.as_ref(), definition, existing)?;
         if let Some(waiting) = settings.waiting {
             waiting.check(definition, buckets)?;
             existing.map_or(Ok(()), |(key, _)| self.check_counted(key))?;

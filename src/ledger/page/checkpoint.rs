@@ -69,6 +69,7 @@ impl Ledger {
             PageKind::Floors => bucket()?.encode_floors(number?),
             PageKind::Records => bucket()?.encode_records(page.slot, page.number),
             PageKind::Section => bucket()?.encode_section(page.number),
+            PageKind::Draw => self.draws.encode(page),
             PageKind::Roster => self.roster.encode(),
             PageKind::Schema => self.schema.encode(),
             PageKind::Recoveries => self.recoveries.encode(),
@@ -85,6 +86,7 @@ impl Ledger {
         let Some(page) = page else { return Some(PageId::META) };
         let Ledger { roster, schema, recoveries, revisions, .. } = self;
         let singletons = [
+            self.draws.page_after(page),
             roster.page(),
             schema.page(),
             recoveries.page(),

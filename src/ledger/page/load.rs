@@ -58,8 +58,8 @@ impl Ledger {
                 return error(format!("two pages have the name {page:?}"));
             }
             // These pages need their item or bucket to be loaded first.
-            use PageKind::{Adjustments, Floors, Pairs, Records};
-            if matches!(page.kind, Adjustments | Pairs | Floors | Records) {
+            use PageKind::{Adjustments, Draw, Floors, Pairs, Records};
+            if matches!(page.kind, Adjustments | Draw | Pairs | Floors | Records) {
                 later.push((page, bytes));
             } else {
                 loader.load_page(page, &bytes)?;
@@ -89,6 +89,7 @@ impl PageLoader {
             PageKind::Floors => self.load_floors(page, body),
             PageKind::Records => self.load_records(page, body),
             PageKind::Section => value::decode(body).map(|it| self.sections.push((page, it))),
+            PageKind::Draw => self.ledger.load_draw(page, body),
             PageKind::Roster => roster.load(page, body, books, |roster| roster.revision > 0),
             PageKind::Schema => schema.load(page, body, books, |read| *read > SchemaVersion::FIRST),
             PageKind::Recoveries => {

@@ -53,6 +53,8 @@ pub(super) enum PageKind {
     Actions = 14,
     /// A section of a distinct item.
     Section = 15,
+    /// The value and the mark of a draw. The page's number is the item's.
+    Draw = 16,
 }
 
 /// The name of a page or of one record, ordered by item so a scan has locality. `number` counts
@@ -132,6 +134,7 @@ impl PageId {
             PageKind::Tenants,
             PageKind::Actions,
             PageKind::Section,
+            PageKind::Draw,
         ];
         let u16_at = |at: usize| bytes[at..].first_chunk().copied().map(u16::from_be_bytes);
         let u64_at = |at: usize| bytes[at..].first_chunk().copied().map(u64::from_be_bytes);

@@ -45,6 +45,12 @@ impl<T: Default + Serialize + serde::de::DeserializeOwned> Singleton<T> {
         self.rehash(books);
     }
 
+    /// Deletes the page, and removes the value from the digest.
+    pub(crate) fn erase(self, books: &mut Bookkeeping) {
+        books.pages.touch(self.id, || self.encode());
+        books.digest.replace(self.digest_share.unwrap_or(0), 0);
+    }
+
     /// Reads the value from a page. Returns `None` if the page's id or content is invalid.
     pub(crate) fn load(
         &mut self,

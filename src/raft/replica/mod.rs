@@ -277,6 +277,17 @@ impl Replica {
         self.state.read()
     }
 
+    /// Locks the state for a caller that may hold a read lock on any replica. It does not queue
+    /// behind a waiting writer, so two such callers cannot deadlock.
+    pub(crate) fn read_nested(&self) -> RwLockReadGuard<'_, AppliedState> {
+        self.state.read_recursive()
+    }
+
+    /// Returns whether this is a follower that receives entries as they are committed.
+    pub(crate) fn is_caught_up(&self) -> bool {
+        self.leader_contact.is_caught_up()
+    }
+
     /// Locks the state for reading if that does not block.
     pub fn try_read(&self) -> Option<RwLockReadGuard<'_, AppliedState>> {
         self.state.try_read()

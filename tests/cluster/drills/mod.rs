@@ -8,6 +8,7 @@ mod dashboard;
 mod deletion;
 mod disk;
 mod doctor;
+mod draw;
 mod events;
 mod expiry;
 mod handover;

@@ -67,6 +67,7 @@ impl Worker {
                 Workload::Unary
                 | Workload::Events
                 | Workload::SoldOut
+                | Workload::NotAdmitted
                 | Workload::Tail
                 | Workload::Empty
                 | Workload::Rolling

@@ -1,0 +1,177 @@
+//! `holdfast demo --crowd`: narrates a sale with a draw, a waiting list and a killed leader.
+
+mod buyers;
+
+use std::time::Duration;
+
+use http::Method;
+use serde_json::{Value, json};
+
+use self::buyers::{Crowd, TTL_MS};
+use crate::api::Timestamp;
+use crate::cli::json::JsonFields;
+use crate::cli::local_cluster::LocalCluster;
+use crate::cli::output::format::{admitted_share, duration, grouped};
+use crate::cli::output::table;
+use crate::cli::request::{availability_path, create_trial_item, item_path, leader_of_commit};
+use crate::cli::{Failure, GlobalArgs, audit};
+use crate::client::Client;
+use crate::clock::WallClock;
+use crate::runtime::{now, sleep};
+
+/// The time from the announcement to the opening, in which to open the dashboard.
+const OPENS_AFTER_MS: u64 = 5_000;
+/// The pause between two steps of the crowd.
+const STEP_PAUSE: Duration = Duration::from_millis(200);
+/// The interval between lines of progress.
+const REPORT_EVERY: Duration = Duration::from_secs(5);
+/// The time from the opening to the kill, and from the kill to the restart.
+const KILL_AFTER: Duration = Duration::from_secs(12);
+/// The timeout of one call; longer than a failover.
+const CALL_TIMEOUT: Duration = Duration::from_secs(30);
+
+pub(super) struct CrowdSale<'a> {
+    pub(super) client: &'a Client,
+    pub(super) global: &'a GlobalArgs,
+    pub(super) buyers: u32,
+    pub(super) units: u32,
+    pub(super) kill: bool,
+}
+
+impl CrowdSale<'_> {
+    /// Runs the sale and prints its report. Returns the item's name.
+    pub(super) async fn run(&self, cluster: &mut LocalCluster) -> Result<String, Failure> {
+        let item = format!("sneakers-{:04x}", rand::random::<u16>());
+        self.say(&format!("\nDashboard: {}\n", cluster.urls()[0]));
+        self.announce(&item).await?;
+        let (begun, mut crowd) = (now(), Crowd::new(self.client, &item, self.buyers));
+        let ((), killed) =
+            tokio::try_join!(self.sell(&item, &mut crowd), self.kill_leader(&item, cluster))?;
+        let took = now() - begun;
+        post(self.client, &item_path(&item, "/close"), &json!({})).await?;
+        crowd.dismiss().await?;
+        let draw = read_draw(self.client, &item).await?;
+        self.say(&format!(
+            "\nThe item is closed, so its key is public, and anyone can check every number:\n  \
+             key         {}\n",
+            draw.text("key")
+        ));
+        let audited = audit::read(self.client, &item).await?;
+        let mut faults = audit::violations(&audited, self.units.into());
+        faults.extend(crowd.faults(audit::sum(&audited, "sold")));
+        let mut sale = json!({"item": item, "buyers": self.buyers, "units": self.units,
+            "took_ms": took.as_millis(), "killed_node": killed, "draw": draw});
+        let mut shown = table(&[]);
+        shown.add_row(["the sale took", &duration(took)]);
+        for (member, label, count) in crowd.figures() {
+            sale[member] = count.into();
+            shown.add_row([label, &grouped(count as f64)]);
+        }
+        let data = json!({"sale": sale, "audit": audited, "faults": faults});
+        self.global.console().data(&data, || shown);
+        if faults.is_empty() { Ok(item) } else { Err(Failure::Broken(faults.join("\n"))) }
+    }
+
+    /// Creates the item, draws, and waits for the opening.
+    async fn announce(&self, item: &str) -> Result<(), Failure> {
+        let opens_at = Timestamp(WallClock::system().now().0 + OPENS_AFTER_MS);
+        let rules = json!({"total": self.units, "limit_per_buyer": 1, "waiting": {},
+            "sale": {"opens_at": opens_at}, "draw": {"source": "the demo's own dice"}});
+        create_trial_item(self.client, item, rules, TTL_MS).await?;
+        self.say(&format!(
+            "{} buyers want {} units of {item}. The shop commits to a secret key:\n  \
+             commitment  {}",
+            grouped(self.buyers.into()),
+            grouped(self.units.into()),
+            read_draw(self.client, item).await?.text("commitment")
+        ));
+        let value = format!("{:032x}", rand::random::<u128>());
+        post(self.client, &item_path(item, "/draw"), &json!({"value": value})).await?;
+        self.say(&format!(
+            "A random value then gives every buyer a number:\n  value       {value}\n\
+             Buyers below the mark may buy, and the mark rises while units are free.\n"
+        ));
+        sleep(Duration::from_millis(OPENS_AFTER_MS)).await;
+        Ok(())
+    }
+
+    /// Steps the crowd until every unit is sold or no buyer is left.
+    async fn sell(&self, item: &str, crowd: &mut Crowd<'_>) -> Result<(), Failure> {
+        let row = |cells: [String; 8]| self.say(&cells.map(|cell| format!("{cell:>9}")).join(" "));
+        let header = ["time", "arrived", "mark", "admitted", "free", "held", "waiting", "sold"];
+        row(header.map(str::to_owned));
+        let (begun, mut report_at, mut has_queue) = (now(), now(), false);
+        loop {
+            let mark = read_draw(self.client, item).await?.count("mark");
+            crowd.step(mark).await?;
+            let stock = get(self.client, &availability_path(item)).await?;
+            let is_sold_out = stock.count("sold") == u64::from(self.units);
+            let is_over = crowd.is_done(&stock);
+            if crowd.waiting() > 0 && !std::mem::replace(&mut has_queue, true) {
+                self.say(
+                    "No unit is free: the mark rests, and admitted buyers join the waiting list.",
+                );
+                self.say("Each released or expired unit goes to the buyer who has waited longest.");
+            }
+            if is_over || now() >= report_at {
+                report_at = now() + REPORT_EVERY;
+                let [free, held, sold] =
+                    ["available", "held", "sold"].map(|name| grouped(stock.float(name)));
+                let [arrived, admitted, waiting] =
+                    [crowd.arrived(), crowd.admitted(), crowd.waiting()].map(|n| grouped(n as f64));
+                let time = format!("{} s", (now() - begun).as_secs());
+                row([time, arrived, admitted_share(mark), admitted, free, held, waiting, sold]);
+            }
+            if is_over {
+                self.say(if is_sold_out { "Sold out." } else { "Every buyer has had a turn." });
+                return Ok(());
+            }
+            sleep(STEP_PAUSE).await;
+        }
+    }
+
+    /// Kills the item's leader once, and restarts it. Returns the node.
+    async fn kill_leader(
+        &self,
+        item: &str,
+        cluster: &mut LocalCluster,
+    ) -> Result<Option<usize>, Failure> {
+        if !self.kill {
+            return Ok(None);
+        }
+        sleep(KILL_AFTER).await;
+        let found = self.client.get(&item_path(item, "")).await?;
+        let leader = found.commit.as_deref().and_then(leader_of_commit);
+        // Node 1 serves the dashboard and must stay, so its leadership moves first.
+        let victim = leader.filter(|id| *id != 1).unwrap_or(2);
+        let path = format!("/admin/v1/shards/{}/leader", found.body["layout"]["home_shard"]);
+        let to = json!({"node": victim});
+        if leader != Some(victim) && post(self.client, &path, &to).await.is_err() {
+            return Ok(None);
+        }
+        self.say(&format!("kill -9 of node {victim}, the leader. The mark is in the log."));
+        cluster.kill(victim)?;
+        sleep(KILL_AFTER).await;
+        cluster.restart(victim, self.global).await?;
+        self.say(&format!("Node {victim} is back."));
+        Ok(Some(victim))
+    }
+
+    fn say(&self, text: &str) {
+        self.global.console().message(text);
+    }
+}
+
+async fn read_draw(client: &Client, item: &str) -> Result<Value, Failure> {
+    get(client, &item_path(item, "/draw?consistency=linearizable")).await
+}
+
+async fn get(client: &Client, path: &str) -> Result<Value, Failure> {
+    Ok(client.send::<()>(Method::GET, path, None, None, now() + CALL_TIMEOUT).await?.body)
+}
+
+/// Sends a request that is safe to repeat.
+async fn post(client: &Client, path: &str, body: &Value) -> Result<Value, Failure> {
+    let (key, deadline) = (client.fresh_key(), now() + CALL_TIMEOUT);
+    Ok(client.send(Method::POST, path, Some(body), Some(&key), deadline).await?.body)
+}

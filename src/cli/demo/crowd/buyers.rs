@@ -1,0 +1,233 @@
+//! The simulated buyers of `demo --crowd`, and the shop that sends their calls in batches.
+//!
+//! Every buyer tries once. One that is turned away watches the mark, and returns after it has
+//! passed. Each step waits for its responses, so a slow machine gets a slower crowd.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use super::post;
+use crate::cli::Failure;
+use crate::cli::json::JsonFields;
+use crate::cli::request::for_each_listed;
+use crate::client::Client;
+use crate::runtime::{Instant, now};
+
+/// The lifetime of a hold: short, so that abandoned holds expire during the demo.
+pub(super) const TTL_MS: u64 = 6_000;
+const WAIT_MS: u64 = 3_600_000;
+/// The time that a buyer takes to return after being admitted, in ms.
+const RETURN_MS: std::ops::Range<u64> = 6_000..14_000;
+/// The time that a buyer with a hold takes to decide, in ms.
+const DECISION_MS: std::ops::Range<u64> = 500..3_000;
+const ARRIVALS_PER_STEP: usize = 2_000;
+const OPERATIONS_PER_BATCH: usize = 500;
+
+/// A call on behalf of a buyer.
+enum BuyerCall {
+    Place(usize),
+    Confirm(String),
+    Release(String),
+}
+
+#[derive(Default)]
+struct CrowdTally {
+    arrived: usize,
+    admitted: usize,
+    waited: usize,
+    served_from_list: usize,
+    confirmed: usize,
+    released: usize,
+}
+
+pub(super) struct Crowd<'a> {
+    client: &'a Client,
+    item: &'a str,
+    buyers: usize,
+    mark: u64,
+    /// The buyers that watch the mark, by their numbers.
+    outside: BTreeSet<(u64, usize)>,
+    /// The calls to make, each with its earliest time.
+    planned: Vec<(Instant, BuyerCall)>,
+    /// The ids of the holds that wait, and of those that have had their unit.
+    waiting: BTreeSet<String>,
+    served: BTreeSet<String>,
+    tally: CrowdTally,
+    /// Counts responses that break a rule, by description.
+    faults: BTreeMap<String, usize>,
+}
+
+impl<'a> Crowd<'a> {
+    pub(super) fn new(client: &'a Client, item: &'a str, buyers: u32) -> Crowd<'a> {
+        Crowd {
+            client,
+            item,
+            buyers: buyers as usize,
+            mark: 0,
+            outside: BTreeSet::new(),
+            planned: Vec::new(),
+            waiting: BTreeSet::new(),
+            served: BTreeSet::new(),
+            tally: CrowdTally::default(),
+            faults: BTreeMap::new(),
+        }
+    }
+
+    /// Lets more buyers arrive, calls back those below `mark`, and makes the calls that are due.
+    pub(super) async fn step(&mut self, mark: u64) -> Result<(), Failure> {
+        if mark < std::mem::replace(&mut self.mark, mark) {
+            self.fault("the mark fell");
+        }
+        let above = self.outside.split_off(&(mark, 0));
+        for (_, buyer) in std::mem::replace(&mut self.outside, above) {
+            self.plan(rand::random_range(RETURN_MS), BuyerCall::Place(buyer));
+        }
+        for buyer in (self.tally.arrived..self.buyers).take(ARRIVALS_PER_STEP) {
+            self.plan(0, BuyerCall::Place(buyer));
+            self.tally.arrived += 1;
+        }
+        self.send_due().await?;
+        self.find_offers().await
+    }
+
+    /// Takes the remaining buyers off the waiting list.
+    pub(super) async fn dismiss(&mut self) -> Result<(), Failure> {
+        let waiting = std::mem::take(&mut self.waiting);
+        self.planned = waiting.into_iter().map(|hold| (now(), BuyerCall::Release(hold))).collect();
+        self.send_due().await
+    }
+
+    async fn send_due(&mut self) -> Result<(), Failure> {
+        let now = now();
+        loop {
+            let due = self.planned.extract_if(.., |(at, _)| *at <= now);
+            let calls: Vec<_> = due.take(OPERATIONS_PER_BATCH).map(|(_, call)| call).collect();
+            if calls.is_empty() {
+                return Ok(());
+            }
+            let operations: Vec<_> = calls.iter().map(|call| self.operation(call)).collect();
+            let body = Value::from_iter([("operations", operations)]);
+            let response = post(self.client, "/v1/holds:batch", &body).await?;
+            for (call, result) in calls.into_iter().zip(response.list("results")) {
+                self.record(call, result);
+            }
+        }
+    }
+
+    fn operation(&self, call: &BuyerCall) -> Value {
+        match call {
+            BuyerCall::Place(buyer) => json!({"op": "place", "item": self.item, "key": "order",
+                "quantity": 1, "buyer": format!("buyer-{buyer}"), "wait_ms": WAIT_MS}),
+            BuyerCall::Confirm(hold) => json!({"op": "confirm", "hold": hold, "key": "pay"}),
+            BuyerCall::Release(hold) => json!({"op": "release", "hold": hold, "key": "leave"}),
+        }
+    }
+
+    fn record(&mut self, call: BuyerCall, result: &Value) {
+        let (hold, problem) = (&result["hold"], &result["problem"]);
+        let slug = problem.text("type").trim_start_matches("/problems/");
+        if result.count("status") >= 500 || slug == "sale-not-open" {
+            return self.plan(200, call);
+        }
+        match (call, slug) {
+            (BuyerCall::Place(buyer), "not-admitted") => {
+                self.outside.insert((problem.count("number"), buyer));
+            }
+            (BuyerCall::Place(_), "") if hold["state"] == "waiting" => {
+                self.tally.admitted += 1;
+                self.tally.waited += 1;
+                self.waiting.insert(hold.text("id").to_owned());
+            }
+            (BuyerCall::Place(_), "") => {
+                self.tally.admitted += 1;
+                self.decide(hold.text("id"));
+            }
+            (BuyerCall::Confirm(_), "") => self.tally.confirmed += 1,
+            (BuyerCall::Release(id), "") => {
+                self.tally.released += usize::from(self.served.contains(&id));
+            }
+            (_, "hold-expired" | "waiting-list-full") => {}
+            (_, other) => self.fault(&format!("a call was refused as `{other}`")),
+        }
+    }
+
+    /// Finds the waiting holds that have got their unit. A real shop reads `hold.placed` events.
+    async fn find_offers(&mut self) -> Result<(), Failure> {
+        if self.waiting.is_empty() {
+            return Ok(());
+        }
+        let path = format!("/v1/holds?item={}&state=held&limit=1000", self.item);
+        for_each_listed(self.client, &path, async |hold| {
+            if self.waiting.remove(hold.text("id")) {
+                self.tally.served_from_list += 1;
+                self.decide(hold.text("id"));
+            }
+            Ok(())
+        })
+        .await
+    }
+
+    /// Of ten buyers with a unit, eight pay, one releases the hold and one abandons it.
+    fn decide(&mut self, hold: &str) {
+        self.served.insert(hold.to_owned());
+        let call = match self.served.len() % 10 {
+            0 => return,
+            5 => BuyerCall::Release(hold.to_owned()),
+            _ => BuyerCall::Confirm(hold.to_owned()),
+        };
+        self.plan(rand::random_range(DECISION_MS), call);
+    }
+
+    fn plan(&mut self, after_ms: u64, call: BuyerCall) {
+        self.planned.push((now() + Duration::from_millis(after_ms), call));
+    }
+
+    fn fault(&mut self, what: &str) {
+        *self.faults.entry(what.to_owned()).or_default() += 1;
+    }
+
+    /// Returns whether no further step can sell a unit. `stock` is the item's availability.
+    pub(super) fn is_done(&self, stock: &Value) -> bool {
+        let is_sold_out = stock["sold"] == stock["total"];
+        self.tally.arrived == self.buyers
+            && self.planned.is_empty()
+            && (is_sold_out || (self.outside.is_empty() && stock.count("held") == 0))
+    }
+
+    pub(super) fn arrived(&self) -> usize {
+        self.tally.arrived
+    }
+
+    pub(super) fn admitted(&self) -> usize {
+        self.tally.admitted
+    }
+
+    pub(super) fn waiting(&self) -> usize {
+        self.waiting.len()
+    }
+
+    /// Returns the report's rows: JSON member, label and count.
+    pub(super) fn figures(&self) -> [(&'static str, &'static str, usize); 8] {
+        let CrowdTally { admitted, waited, served_from_list, confirmed, released, .. } = self.tally;
+        [
+            ("not_admitted", "turned away, without a write", self.outside.len()),
+            ("admitted", "admitted by the draw", admitted),
+            ("waited", "  joined the waiting list", waited),
+            ("served_from_list", "  got a unit from the list", served_from_list),
+            ("placed", "held a unit", self.served.len()),
+            ("confirmed", "  confirmed", confirmed),
+            ("released", "  released", released),
+            ("walked_away", "  let it expire", self.served.len() - confirmed - released),
+        ]
+    }
+
+    /// Returns the violations that the buyers saw, given the units that the audit shows as sold.
+    pub(super) fn faults(&self, sold: u64) -> Vec<String> {
+        let seen = self.faults.iter().map(|(what, times)| format!("{what} ({times} times)"));
+        let paid = self.tally.confirmed as u64;
+        let unequal = || format!("{paid} sales were acknowledged, but {sold} units are sold");
+        seen.chain((paid != sold).then(unequal)).collect()
+    }
+}

@@ -1,0 +1,174 @@
+//! Draw routes: read a draw or a buyer's number, set the value, and reveal the key.
+
+use axum::http::StatusCode;
+use axum::http::header::{self, HeaderValue};
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use super::stock::cache_for_a_second;
+use crate::api::ProblemKind;
+use crate::http::front::Front;
+use crate::http::problem::draws::ALREADY_DRAWN;
+use crate::http::problem::{HttpError, Origin};
+use crate::http::request::HttpCall;
+use crate::http::request::fields::Fields;
+use crate::http::response::{self, HandlerResult};
+use crate::ledger::draw::{DRAW_TEXT_BYTES_MAX, DrawRef, DrawRules};
+use crate::ledger::envelope::Enveloped;
+use crate::ledger::{DrawReply, DrawValue, ItemName, home_shard};
+use crate::shard::Consistency;
+
+/// Admits buyers in a random order that anyone can check. Every placement then needs a `buyer`.
+/// Needs schema version 5 and, when it is added, a future `sale.opens_at` and an item without
+/// holds. It cannot be changed or removed.
+#[derive(Debug, Serialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct DrawSource {
+    /// Names a public random value that nobody knows yet, such as a round of a beacon.
+    #[schema(min_length = 1, max_length = 256)]
+    pub(super) source: String,
+}
+
+/// The request that draws.
+#[derive(Serialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct SetDrawValue {
+    /// The value exactly as the source published it. It is hashed as text, so case matters.
+    #[schema(min_length = 1, max_length = 256, pattern = "^[!-~]([ -~]*[!-~])?$")]
+    value: String,
+}
+
+/// An item's draw.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct Draw {
+    /// The announced source of the value.
+    source: String,
+    /// `sha256:` and the hash of the key's 32 bytes. Publish it before the value is known.
+    commitment: String,
+    /// The public random value; null until it is drawn.
+    value: Option<String>,
+    /// Buyers with a lower number are admitted. It rises from 0 to at most 2^52, and never falls.
+    mark: u64,
+    /// The units that are neither held nor sold, from this node's replicas.
+    available: u64,
+    /// The key in hexadecimal. Public once the item is closed or `sale.closes_at` has passed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    key: Option<String>,
+    /// With `buyer`, once drawn: the first 52 bits of HMAC-SHA-256(key, value, a zero byte, buyer).
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    number: Option<u64>,
+    /// With `buyer`: whether the number is below the mark.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    admitted: Option<bool>,
+}
+
+/// The optional members that a response shows.
+#[derive(Clone, Copy, Default)]
+struct DrawDetail<'a> {
+    buyer: Option<&'a str>,
+    key: bool,
+}
+
+impl Draw {
+    fn of(draw: DrawRef<'_>, detail: DrawDetail<'_>) -> Draw {
+        let (key, mark) = (draw.key(), draw.mark().level);
+        let number = detail.buyer.and_then(|buyer| draw.number(buyer));
+        Draw {
+            source: draw.source.to_owned(),
+            commitment: key.commitment(),
+            value: draw.value().map(str::to_owned),
+            mark,
+            available: draw.stock_here().free(),
+            key: (detail.key || draw.is_over()).then(|| key.to_hex()),
+            number,
+            admitted: detail.buyer.map(|_| number.is_some_and(|number| number < mark)),
+        }
+    }
+}
+
+/// Reads the member `draw` of an item's definition.
+pub(super) fn read_rules(draw: &mut Fields<'_>) -> DrawRules {
+    let source = draw.required().text("source", DRAW_TEXT_BYTES_MAX);
+    DrawRules { source: source.unwrap_or_default().into_owned() }
+}
+
+/// `GET /v1/items/{item}/draw`
+pub(crate) async fn read(front: &Front, call: &HttpCall) -> HandlerResult {
+    let parameters = call.query(&["buyer", "consistency"])?;
+    let (name, buyer) = (call.item()?, parameters.id("buyer")?);
+    let consistency = parameters.consistency(Consistency::Local)?;
+    let (_, origin) = front.find_item(call, &name, consistency).await?;
+    let detail = DrawDetail { buyer: buyer.as_deref(), key: false };
+    let mut response = show(front, call, &name, origin, detail).await?;
+    if consistency == Consistency::Local && buyer.is_none() {
+        cache_for_a_second(&mut response, call);
+    }
+    Ok(response)
+}
+
+/// `POST /v1/items/{item}/draw`
+pub(crate) async fn set_value(front: &Front, call: &HttpCall) -> HandlerResult {
+    call.query(&[])?;
+    let (name, mut fields) = (call.item()?, call.fields()?);
+    let value = fields.required().text("value", DRAW_TEXT_BYTES_MAX);
+    let command = DrawValue { name, value: fields.finish_with(value)?.into_owned() };
+    let (answer, origin) = front.change(call, command.wrap()?).await?;
+    let failure = match DrawValue::reply(&answer) {
+        Some(DrawReply::Drawn) => {
+            // The value is set, so a failure must not claim that nothing was done.
+            let shown = show(front, call, &command.name, origin, DrawDetail::default()).await;
+            return shown.map_err(|_| HttpError::unknown());
+        }
+        Some(DrawReply::OtherValue) => {
+            HttpError::new(ALREADY_DRAWN, "The draw has another value, which cannot be changed.")
+        }
+        Some(DrawReply::NoDraw) => no_draw(),
+        None => HttpError::unexpected(&answer),
+    };
+    Err(failure.with_origin(origin))
+}
+
+/// `POST /v1/items/{item}/draw/key`: a POST, so that the audit log records each disclosure.
+pub(crate) async fn reveal_key(front: &Front, call: &HttpCall) -> HandlerResult {
+    call.query(&[])?;
+    call.optional_fields()?.finish()?;
+    let name = call.item()?;
+    let (_, origin) = front.find_item(call, &name, Consistency::Leader).await?;
+    show(front, call, &name, origin, DrawDetail { buyer: None, key: true }).await
+}
+
+/// Responds with the draw from the local replicas, once the home shard has reached `origin`.
+async fn show(
+    front: &Front,
+    call: &HttpCall,
+    name: &ItemName,
+    origin: Origin,
+    detail: DrawDetail<'_>,
+) -> HandlerResult {
+    if let Some(commit) = origin.commit
+        && !front.catch_up(commit, call.deadline()?).await
+    {
+        return Err(HttpError::new(ProblemKind::DeadlinePassed, "").for_read());
+    }
+    let shards = u16::try_from(front.all_shards()?.len()).unwrap_or(u16::MAX);
+    let found = front.read_local(home_shard(name.borrowed(), shards), |ledger| {
+        let draw = ledger.draw_named(name.borrowed())?;
+        Some((Draw::of(draw, detail), draw.item, draw.copies()))
+    });
+    let (mut body, item, copies) = found.flatten().ok_or_else(no_draw)?;
+    for shard in copies {
+        let copy = front.read_local(shard, |ledger| ledger.draw_of(item).map(DrawRef::stock_here));
+        body.available = body.available.saturating_sub(copy.flatten().unwrap_or_default().taken());
+    }
+    let mut response = response::json(StatusCode::OK, &body, &origin);
+    response.headers_mut().insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    Ok(response)
+}
+
+fn no_draw() -> HttpError {
+    let detail = "The item has no draw. One can be added to its definition before its sale opens.";
+    HttpError::new(ProblemKind::NotFound, detail)
+}

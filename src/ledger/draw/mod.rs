@@ -1,0 +1,202 @@
+//! Draws: the order in which buyers are admitted to a sale.
+//!
+//! The source is a setting of the item, so every copy knows that there is a draw. The value and the
+//! mark are on the home shard only. The ledger stores them, and `shard/admission.rs` enforces them.
+
+mod mark;
+mod number;
+mod pages;
+
+use serde::{Deserialize, Serialize};
+
+pub(crate) use self::mark::{DrawMark, RAISE_EVERY_MS};
+pub(crate) use self::number::{DrawKey, NUMBER_RANGE};
+pub(super) use self::pages::DrawPages;
+use self::pages::StoredDraw;
+use super::item::{ItemKey, StoredItem};
+use super::validate::{Checked, invalid};
+use super::{Definition, ItemNumber, ItemRef, Ledger, Mode, NameRef, ShardId, UnixMs};
+
+/// The longest source and the longest value, in bytes.
+pub(crate) const DRAW_TEXT_BYTES_MAX: usize = 256;
+
+/// The setting that gives an item a draw.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct DrawRules {
+    /// Names the public random value in advance.
+    pub(crate) source: String,
+}
+
+/// The stock of an item, or of its buckets on some shards.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct DrawStock {
+    /// Zero unless the home shard is included.
+    total: u64,
+    held: u64,
+    sold: u64,
+}
+
+impl DrawStock {
+    pub(crate) fn plus(self, other: DrawStock) -> DrawStock {
+        DrawStock {
+            total: self.total.saturating_add(other.total),
+            held: self.held.saturating_add(other.held),
+            sold: self.sold.saturating_add(other.sold),
+        }
+    }
+
+    pub(crate) fn taken(self) -> u64 {
+        self.held.saturating_add(self.sold)
+    }
+
+    /// Returns the units that are neither held nor sold, including those in transit.
+    pub(crate) fn free(self) -> u64 {
+        self.total.saturating_sub(self.taken())
+    }
+
+    pub(crate) fn is_all_sold(self) -> bool {
+        self.sold >= self.total
+    }
+}
+
+/// An item's draw on one shard. On a copy it has no value, and its mark is 0.
+#[derive(Clone, Copy)]
+pub(crate) struct DrawRef<'a> {
+    pub(crate) item: ItemRef,
+    pub(crate) source: &'a str,
+    ledger: &'a Ledger,
+    stored: &'a StoredItem,
+    drawn: Option<&'a StoredDraw>,
+}
+
+impl<'a> DrawRef<'a> {
+    /// Returns the key. It is valid only on the home shard.
+    pub(crate) fn key(self) -> DrawKey {
+        let secret = &self.ledger.books.settings.tag_key;
+        DrawKey::derive(secret, self.item, self.stored.record.created_at)
+    }
+
+    pub(crate) fn value(self) -> Option<&'a str> {
+        self.drawn.map(StoredDraw::value)
+    }
+
+    /// Returns a buyer's number, once the value is drawn.
+    pub(crate) fn number(self, buyer: &str) -> Option<u64> {
+        Some(self.drawn?.number(buyer))
+    }
+
+    pub(crate) fn mark(self) -> DrawMark {
+        let opens_at = self.stored.record.definition.opens_at.unwrap_or_default();
+        self.drawn.map(StoredDraw::mark).unwrap_or_default().not_before(opens_at)
+    }
+
+    /// Returns the stock on this shard.
+    pub(crate) fn stock_here(self) -> DrawStock {
+        self.ledger.taken_here((self.item.home, self.item.item), self.stored)
+    }
+
+    /// Returns the shards that have the rest of the stock. A copy knows none.
+    pub(crate) fn copies(self) -> Vec<ShardId> {
+        let copies = self.stored.record.home.iter().flat_map(|home| &home.copies);
+        copies.map(|copy| copy.shard).collect()
+    }
+
+    pub(crate) fn is_spread(self) -> bool {
+        self.stored.record.layout.len() > 1
+    }
+
+    pub(crate) fn is_on_sale(self) -> bool {
+        let record = &self.stored.record;
+        record.mode == Mode::Open
+            && !record.invariant_broken
+            && self.ledger.check_sale_window(self.stored).is_ok()
+    }
+
+    /// Returns whether the sale has ended. A sold-out item can get units back, so it has not.
+    pub(crate) fn is_over(self) -> bool {
+        let record = &self.stored.record;
+        let has_passed = |end| end <= self.ledger.now();
+        record.mode == Mode::Closed || record.definition.closes_at.is_some_and(has_passed)
+    }
+}
+
+impl StoredItem {
+    pub(super) fn draw_rules(&self) -> Option<&DrawRules> {
+        self.settings.as_ref()?.draw.as_ref().filter(|_| !self.record.retired)
+    }
+}
+
+impl Ledger {
+    /// Returns whether any item or copy on this shard has a draw.
+    #[inline]
+    pub(crate) fn has_draws(&self) -> bool {
+        !self.books.totals.with_draws.is_empty()
+    }
+
+    pub(crate) fn draw_named(&self, name: NameRef<'_>) -> Option<DrawRef<'_>> {
+        let ((home, item), stored) = self.named(name)?;
+        self.draw_in(ItemRef { home, item }, stored)
+    }
+
+    pub(crate) fn draw_of(&self, item: ItemRef) -> Option<DrawRef<'_>> {
+        self.draw_in(item, self.items.get(&(item.home, item.item))?)
+    }
+
+    /// Lists the draws that have their value, by item number.
+    pub(crate) fn draws_after(&self, after: ItemNumber) -> impl Iterator<Item = DrawRef<'_>> {
+        let home = self.books.shard;
+        self.draws.items_after(after).filter_map(move |item| self.draw_of(ItemRef { home, item }))
+    }
+
+    fn draw_in<'a>(&'a self, item: ItemRef, stored: &'a StoredItem) -> Option<DrawRef<'a>> {
+        let source = &stored.draw_rules()?.source;
+        let drawn = self.draws.get(item.item).filter(|_| item.home == self.books.shard);
+        Some(DrawRef { item, source, ledger: self, stored, drawn })
+    }
+
+    fn taken_here(&self, key: ItemKey, item: &StoredItem) -> DrawStock {
+        let total = item.record.home.as_ref().map_or(0, |home| home.total);
+        self.buckets_of(key).fold(DrawStock { total, held: 0, sold: 0 }, |sum, bucket| {
+            let (held, sold) = (bucket.live(self.now().0), bucket.stock.sold);
+            sum.plus(DrawStock { total: 0, held, sold })
+        })
+    }
+
+    /// Checks the draw of a new or changed definition. A draw is added before the sale, and stays.
+    pub(super) fn check_draw(
+        &self,
+        draw: Option<&DrawRules>,
+        definition: &Definition,
+        existing: Option<(ItemKey, &StoredItem)>,
+    ) -> Checked<()> {
+        if let Some(current) = existing.and_then(|(_, item)| item.draw_rules()) {
+            let rule = "cannot be changed or removed: send it as it is";
+            return if draw == Some(current) { Ok(()) } else { invalid("draw", rule) };
+        }
+        let Some(DrawRules { source }) = draw else { return Ok(()) };
+        if !is_draw_text(source) {
+            let rule = "must be 1-256 bytes without control characters or a space at either end";
+            return invalid("draw.source", rule);
+        }
+        let is_ahead = |opens_at: Option<UnixMs>| opens_at.is_some_and(|at| at > self.now());
+        if !is_ahead(definition.opens_at) {
+            return invalid("sale.opens_at", "must be in the future when a draw is added");
+        }
+        let Some((key, item)) = existing else { return Ok(()) };
+        if self.buckets_of(key).any(|bucket| !bucket.is_forgotten() || bucket.stock.sold > 0) {
+            return invalid("draw", "cannot be added to an item that has had holds");
+        }
+        // The home shard does not know the holds of the other shards.
+        if item.record.layout.len() > 1 && !is_ahead(item.record.definition.opens_at) {
+            return invalid("draw", "cannot be added to a spread item whose sale has opened");
+        }
+        Ok(())
+    }
+}
+
+/// Returns whether a source or a value can be published and copied without ambiguity.
+pub(super) fn is_draw_text(text: &str) -> bool {
+    (1..=DRAW_TEXT_BYTES_MAX).contains(&text.len())
+        && !text.contains(char::is_control)
+        && text.trim_ascii() == text
+}

@@ -1,0 +1,107 @@
+//! Stores the value and the mark of each draw on a page of its own, on the item's home shard.
+
+use std::collections::BTreeMap;
+use std::ops::Bound;
+
+use serde::{Deserialize, Serialize};
+
+use super::number::Numbering;
+use super::{DrawMark, NUMBER_RANGE};
+use crate::ledger::item::ItemKey;
+use crate::ledger::page::singleton::Singleton;
+use crate::ledger::page::{PageId, PageKind};
+use crate::ledger::{ItemNumber, ItemRef, Ledger};
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+struct DrawRecord {
+    value: String,
+    mark: DrawMark,
+}
+
+/// A draw that has its value.
+#[derive(Debug)]
+pub(super) struct StoredDraw {
+    page: Singleton<DrawRecord>,
+    /// Derived from the item and the value.
+    numbering: Numbering,
+}
+
+impl StoredDraw {
+    pub(super) fn value(&self) -> &str {
+        &self.page.get().value
+    }
+
+    pub(super) fn mark(&self) -> DrawMark {
+        self.page.get().mark
+    }
+
+    pub(super) fn number(&self, buyer: &str) -> u64 {
+        self.numbering.of(buyer)
+    }
+}
+
+/// The draws of a shard's own items.
+#[derive(Debug, Default)]
+pub(in crate::ledger) struct DrawPages(BTreeMap<ItemNumber, StoredDraw>);
+
+fn page_of(item: ItemNumber) -> PageId {
+    PageId { kind: PageKind::Draw, number: item.0, ..PageId::META }
+}
+
+impl DrawPages {
+    pub(super) fn get(&self, item: ItemNumber) -> Option<&StoredDraw> {
+        self.0.get(&item)
+    }
+
+    pub(super) fn items_after(&self, after: ItemNumber) -> impl Iterator<Item = ItemNumber> {
+        self.0.range((Bound::Excluded(after), Bound::Unbounded)).map(|(item, _)| *item)
+    }
+
+    pub(in crate::ledger) fn page_after(&self, page: PageId) -> Option<PageId> {
+        let after = if page.kind == PageKind::Draw { page.number } else { 0 };
+        self.items_after(ItemNumber(after)).next().map(page_of).filter(|next| page < *next)
+    }
+
+    pub(in crate::ledger) fn encode(&self, page: PageId) -> Option<Vec<u8>> {
+        self.get(ItemNumber(page.number))?.page.encode()
+    }
+}
+
+impl Ledger {
+    /// Stores a draw's value, with the first mark.
+    pub(in crate::ledger) fn store_draw(&mut self, item: ItemRef, value: &str) {
+        let Some(draw) = self.draw_of(item) else { return };
+        let mark = DrawMark::first(draw.stock_here().total, self.now());
+        let numbering = draw.key().numbering(value);
+        let mut page = Singleton::at(page_of(item.item));
+        page.update(&mut self.books, |record| *record = DrawRecord { value: value.into(), mark });
+        self.draws.0.insert(item.item, StoredDraw { page, numbering });
+    }
+
+    pub(in crate::ledger) fn store_mark(&mut self, item: ItemNumber, mark: DrawMark) {
+        if let Some(draw) = self.draws.0.get_mut(&item) {
+            draw.page.update(&mut self.books, |record| record.mark = mark);
+        }
+    }
+
+    pub(in crate::ledger) fn erase_draw(&mut self, (home, item): ItemKey) {
+        self.books.totals.with_draws.remove(&(home, item));
+        if home == self.books.shard
+            && let Some(draw) = self.draws.0.remove(&item)
+        {
+            draw.page.erase(&mut self.books);
+        }
+    }
+
+    /// Reads a draw's page, after its item's. Returns `None` if the page is invalid.
+    pub(in crate::ledger) fn load_draw(&mut self, id: PageId, body: &[u8]) -> Option<()> {
+        let item = ItemNumber(id.number);
+        let key = self.draw_of(ItemRef { home: self.books.shard, item })?.key();
+        let mut page = Singleton::at(page_of(item));
+        let is_valid = |record: &DrawRecord| (1..=NUMBER_RANGE).contains(&record.mark.level);
+        page.load(id, body, &mut self.books, is_valid)?;
+        let numbering = key.numbering(&page.get().value);
+        self.draws.0.insert(item, StoredDraw { page, numbering });
+        Some(())
+    }
+}

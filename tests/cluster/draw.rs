@@ -1,0 +1,172 @@
+//! Admission by a draw, on real nodes. The slow cases are in `drills/draw.rs`.
+
+use serde_json::{Value, json};
+
+use crate::access::{Call, PLACE, batch, call, everywhere, place, run, secured, token};
+use crate::harness::{Answer, Fleet, Plan, SOON, wait_for};
+
+pub(crate) const RANGE: u64 = 1 << 52;
+pub(crate) const DRAW: &str = "GET /v1/items/ticket/draw";
+
+/// Defines `ticket` with a draw, and waits until every shard has the definition.
+pub(crate) async fn define(fleet: &Fleet, token: &str, rules: &Value, year: u32) {
+    let mut body = rules.clone();
+    body["draw"] = json!({"source": "dice"});
+    body["sale"] = json!({"opens_at": format!("{year}-01-01T00:00:00Z")});
+    let put = call(token, "PUT /v1/items/ticket").json(body);
+    wait_for("the definition", SOON, async || {
+        let answer = put.to(fleet, 1).await;
+        if matches!(answer.status, 200 | 201) { Ok(()) } else { Err(answer.text) }
+    })
+    .await;
+}
+
+/// Creates `ticket` with a draw that has no value, and opens its sale.
+pub(crate) async fn open(fleet: &Fleet, token: &str, rules: Value) {
+    define(fleet, token, &rules, 2200).await;
+    define(fleet, token, &rules, 2000).await;
+}
+
+fn value(token: &str, value: &str) -> Call {
+    call(token, "POST /v1/items/ticket/draw").json(json!({"value": value}))
+}
+
+/// Sets the value through every node, so that all have it. Returns the mark and 100,000 buyers
+/// with their numbers, the lowest first.
+pub(crate) async fn draw(fleet: &Fleet, token: &str) -> (u64, Vec<(u64, String)>) {
+    let revealed = call(token, "POST /v1/items/ticket/draw/key").gets(200, fleet, 1).await;
+    let byte = |at: usize| u8::from_str_radix(&revealed.text_of("key")[2 * at..][..2], 16);
+    let key: [u8; 32] = std::array::from_fn(|at| byte(at).expect("hexadecimal"));
+    let key = ring::hmac::Key::new(ring::hmac::HMAC_SHA256, &key);
+    let numbered = |n| {
+        let mac = ring::hmac::sign(&key, format!("5f0c\0b{n}").as_bytes());
+        (u64::from_be_bytes(*mac.as_ref().first_chunk().expect("32 bytes")) >> 12, format!("b{n}"))
+    };
+    let mut buyers: Vec<_> = (0..100_000).map(numbered).collect();
+    buyers.sort_unstable_by_key(|buyer| buyer.0);
+    let mut mark = 0;
+    for node in fleet.ids() {
+        mark = value(token, "5f0c").gets(200, fleet, node).await.number_of("mark");
+    }
+    (mark, buyers)
+}
+
+pub(crate) async fn excluded(request: Call, fleet: &Fleet, node: usize) -> Answer {
+    let refused = request.gets(409, fleet, node).await;
+    assert_eq!(refused.slug(), "not-admitted", "{}", refused.text);
+    refused
+}
+
+#[tokio::test]
+async fn every_node_and_bucket_admits_exactly_the_buyers_below_the_mark() {
+    let fleet = Fleet::start(Plan::new(3, 3).calm()).await;
+    open(&fleet, "", json!({"total": 10_000, "buckets": 3})).await;
+    for n in 0..12 {
+        let shut = excluded(place("", &format!("b{n}"), "k"), &fleet, n % 3 + 1).await;
+        assert_eq!((shut.number_of("mark"), shut.body.get("number")), (0, None));
+    }
+    let (_, buyers) = draw(&fleet, "").await;
+    for (n, (early, (number, late))) in buyers.iter().zip(buyers.iter().rev()).take(12).enumerate()
+    {
+        let node = n % 3 + 1;
+        let refused = excluded(place("", late, "k"), &fleet, node).await;
+        assert_eq!(refused.number_of("number"), *number);
+        let wait_s = refused.number_of("retry_after_ms").div_ceil(1_000);
+        assert_eq!(refused.header("retry-after"), Some(&*wait_s.to_string()));
+        let results = batch("", late, "k", 2).gets(200, &fleet, node).await.body;
+        assert_eq!(results["results"][1]["problem"]["number"], *number, "{results}");
+        // The buyer's bucket may still be waiting for its stock.
+        wait_for("a hold", SOON, async || {
+            let answer = place("", &early.1, "k").to(&fleet, node).await;
+            assert_ne!(answer.slug(), "not-admitted");
+            if answer.status == 201 { Ok(()) } else { Err(answer.text) }
+        })
+        .await;
+        place("", &early.1, "k").gets(200, &fleet, node % 3 + 1).await;
+    }
+    call("", PLACE).key("k").json(json!({"quantity": 1})).gets(422, &fleet, 1).await;
+    fleet.digests_equal().await;
+    let public = call("", DRAW).gets(200, &fleet, 2).await;
+    assert_eq!(public.header("cache-control"), Some("public, max-age=1"));
+    assert_eq!((public.number_of("available"), public.body.get("key")), (9_988, None));
+    assert_eq!(value("", "other").gets(409, &fleet, 3).await.slug(), "already-drawn");
+}
+
+#[tokio::test]
+async fn followers_refuse_early_unless_the_leader_counts_the_buyers_attempts() {
+    let fleet = secured(Plan::new(3, 1).calm()).await;
+    let (other, token) = (
+        token(&fleet, Some("other"), &["configure"]).await,
+        token(&fleet, Some("shop"), &["sell", "configure"]).await,
+    );
+    open(&fleet, &token, json!({"total": 1})).await;
+    let (_, late) = draw(&fleet, &token).await.1.pop().expect("a buyer");
+    let attempt = || place(&token, &late, "k");
+    for node in 1..=3 {
+        wait_for("a refusal by this node", SOON, async || {
+            excluded(attempt(), &fleet, node).await;
+            let metrics = call(crate::access::OPERATOR, "GET /metrics").to(&fleet, node).await.text;
+            let counts = |line: &str| line.contains("\"not-admitted\"") && !line.ends_with(" 0");
+            if metrics.lines().any(counts) { Ok(()) } else { Err("it forwards".to_owned()) }
+        })
+        .await;
+    }
+    everywhere(&fleet, "PUT /admin/v1/tenants/shop", json!({"buyer_attempts_per_minute": 4})).await;
+    batch(&token, &late, "k", 1).gets(200, &fleet, 1).await;
+    for node in 1..=3 {
+        excluded(attempt(), &fleet, node).await;
+    }
+    for node in 1..=3 {
+        let over = attempt().gets(429, &fleet, node).await;
+        assert_eq!(over.header("ratelimit-policy"), Some("\"buyer\";q=4;w=60"));
+    }
+    let read = call(&token, DRAW).gets(200, &fleet, 1).await;
+    assert_eq!(read.header("cache-control"), Some("private, max-age=1"));
+    for line in [DRAW, "POST /v1/items/ticket/draw/key"] {
+        call(&other, line).gets(404, &fleet, 1).await;
+    }
+}
+
+#[tokio::test]
+async fn refusal_that_admission_would_not_lift_is_shown_to_every_buyer() {
+    let fleet = Fleet::start(Plan::new(1, 1)).await;
+    let sale = "--draw-source dice --opens-at 2200-01-01T00:00:00Z";
+    run(&fleet, &format!("item create ticket --total 10000 {sale}"));
+    let (_, mut buyers) = draw(&fleet, "").await;
+    let (number, late) = buyers.pop().expect("a buyer");
+    let slug = async || place("", &late, "k").to(&fleet, 1).await.slug().to_owned();
+    assert_eq!(slug().await, "sale-not-open");
+    run(&fleet, "item set ticket --opens-at 2000-01-01T00:00:00Z");
+    let all = call("", PLACE).key("k").json(json!({"quantity": 10_000, "buyer": buyers[0].1}));
+    let hold = all.gets(201, &fleet, 1).await;
+    assert_eq!(excluded(place("", &late, "k"), &fleet, 1).await.number_of("available"), 0);
+    run(&fleet, &format!("hold confirm {}", hold.text_of("id")));
+    assert_eq!(slug().await, "sold-out");
+    let key = run(&fleet, "item draw ticket --key").stdout;
+    let shown = run(&fleet, &format!("item draw ticket --buyer {late}")).stdout;
+    assert!(shown.contains(&number.to_string()) && !shown.contains(key.trim()), "{shown}");
+    run(&fleet, "item draw ticket --value \u{feff}5f0c\r");
+    run(&fleet, "item close ticket");
+    assert_eq!(slug().await, "item-closed");
+    assert_eq!(call("", DRAW).gets(200, &fleet, 1).await.text_of("key"), key.trim());
+}
+
+/// At the opening, the gate's state is outdated, and it lets the log decide refused placements.
+#[tokio::test]
+async fn nobody_slips_past_the_draw_at_the_moment_of_the_opening() {
+    let fleet = Fleet::start(Plan::new(1, 1)).await;
+    define(&fleet, "", &json!({"total": 1}), 2200).await;
+    let mut caller = fleet.caller(1);
+    for _ in 0..5 {
+        let soon = holdfast::api::Timestamp(holdfast::clock::WallClock::system().now().0 + 100);
+        let rules = json!({"sale": {"opens_at": soon}, "draw": {"source": "dice"}});
+        call("", "PUT /v1/items/ticket").json(rules).gets(200, &fleet, 1).await;
+        let first = loop {
+            let answer = place("", "bot", "k").on(&mut caller).await;
+            if answer.slug() != "sale-not-open" && !answer.is_not_taken() {
+                break answer;
+            }
+        };
+        assert_eq!(first.slug(), "not-admitted", "{}", first.text);
+    }
+}
