@@ -30,7 +30,7 @@ pub(crate) struct DrawRules {
 /// The stock of an item, or of its buckets on some shards.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct DrawStock {
-    /// Zero unless the home shard is included.
+    /// Omits blocked units and those about to be removed. Zero unless the home shard is included.
     total: u64,
     held: u64,
     sold: u64,
@@ -156,6 +156,8 @@ impl Ledger {
 
     fn taken_here(&self, key: ItemKey, item: &StoredItem) -> DrawStock {
         let total = item.record.home.as_ref().map_or(0, |home| home.total);
+        let earmarks = self.buckets_of(key).map(|bucket| bucket.earmarked(self.now().0));
+        let total = earmarks.fold(total, u64::saturating_sub);
         self.buckets_of(key).fold(DrawStock { total, held: 0, sold: 0 }, |sum, bucket| {
             let (held, sold) = (bucket.live(self.now().0), bucket.stock.sold);
             sum.plus(DrawStock { total: 0, held, sold })
