@@ -114,6 +114,10 @@ faults! {
     MarkFalls "mark-falls" "5: a deposed leader's late raise lowers the mark of a draw",
     UndrawnSells "undrawn-sells" "8: a node that knows no mark admits every buyer",
     OpeningSkipsDraw "opening-skips-draw" "7: a placement at the opening of a sale skips its draw",
+    DueUnitsSniped "due-units-sniped" "13: a newcomer takes due units that a waiting hold needs",
+    RunPassesList "run-passes-list" "13: a run of placements takes units ahead of waiting holds",
+    LapsedWaitServed "lapsed-wait-served" "7: a wait that has run out still gets units",
+    WaitNotRetained "wait-not-retained" "3: a hold is forgotten before its wait ends",
 }
 
 impl fmt::Display for Fault {

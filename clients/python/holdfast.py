@@ -18,7 +18,7 @@ from dataclasses import dataclass, field, fields
 from typing import Any, Literal
 from urllib.parse import SplitResult, quote, urlsplit
 
-__all__ = ["Client", "Done", "Held", "Hold", "HoldfastError", "Refused", "Unknown"]
+__all__ = ["Client", "Done", "Held", "Hold", "HoldfastError", "Refused", "Unknown", "Waiting"]
 
 Json = dict[str, Any]
 
@@ -38,7 +38,7 @@ class Hold:
 
     id: str
     item: str
-    state: Literal["held", "sold", "released", "expired", "returned"]
+    state: Literal["waiting", "held", "sold", "released", "expired", "returned"]
     quantity: int
     sold: int
     region: str
@@ -49,11 +49,20 @@ class Hold:
     revision: int
     buyer: str | None = None
     reference: str | None = None
+    ahead: int | None = None
 
 
 @dataclass(frozen=True)
 class Held:
     """The key has a hold. `replayed` is true if an earlier attempt made it."""
+
+    hold: Hold
+    replayed: bool
+
+
+@dataclass(frozen=True)
+class Waiting:
+    """The key's hold is in the waiting list. Charge nothing before it is held."""
 
     hold: Hold
     replayed: bool
@@ -207,9 +216,36 @@ class Client:
         again: bool = False,
     ) -> Held | Refused | Unknown:
         """Sets units aside. Pass `again` if an earlier call with this key has no known result."""
+        terms = _present(quantity=quantity, ttl_ms=ttl_ms, reference=reference)
+        return self._place(item, key, _present(buyer=buyer, region=region), terms, again)
+
+    def place_or_wait(
+        self,
+        item: str,
+        quantity: int = 1,
+        *,
+        key: str,
+        buyer: str,
+        wait_ms: int,
+        ttl_ms: int | None = None,
+        reference: str | None = None,
+        again: bool = False,
+    ) -> Held | Waiting | Refused | Unknown:
+        """Like `place`, but joins the item's waiting list if too few units are free.
+
+        Repeat the call with `again=True` to see whether the hold has its units.
+        """
+        terms = _present(quantity=quantity, ttl_ms=ttl_ms, reference=reference, wait_ms=wait_ms)
+        placed = self._place(item, key, {"buyer": buyer}, terms, again)
+        if isinstance(placed, Held) and placed.hold.state == "waiting":
+            return Waiting(placed.hold, placed.replayed)
+        return placed
+
+    def _place(
+        self, item: str, key: str, scope: Json, terms: Json, again: bool
+    ) -> Held | Refused | Unknown:
         _check_header("key", key)
-        scope = _present(buyer=buyer, region=region)
-        body = _present(quantity=quantity, ttl_ms=ttl_ms, reference=reference) | scope
+        body = terms | scope
         # A value that cannot be sent must raise here, not in the thread that sends the batch.
         json.dumps([_segment(item), body])
         deadline = time.monotonic() + self._timeout
@@ -226,9 +262,9 @@ class Client:
         void, _ = self._call("POST", path, scope | {"item": item}, key, deadline)
         if void.kind == "ok" and void.body.get("hold"):
             hold = _hold(void.body["hold"])
-            if hold.state in ("held", "sold"):
+            if hold.state in ("held", "sold") or (hold.state == "waiting" and "wait_ms" in body):
                 return Held(hold, replayed=True)
-            return Refused(f"hold-{hold.state}", f"the key made {hold.id}, which has ended")
+            return Refused(f"hold-{hold.state}", f"the key made {hold.id}, which is {hold.state}")
         if void.body.get("state") == "voided" or void.slug == "idempotency-key-reused":
             return last.refusal()
         return Unknown(key, f"{last.detail}; the void failed too: {void.detail}")

@@ -6,7 +6,8 @@ const { nodes, tenant, timeout_ms: timeoutMs, calls } = await json(process.stdin
 const client = new Client(nodes, { tenant, timeoutMs, attemptTimeoutMs: timeoutMs / 3 });
 // Node.js loads `fetch` at its first use, which must not count against a short timeout.
 await fetch("data:,");
+const names = { return: "returnUnits", place_or_wait: "placeOrWait" };
 const results = calls.map(({ call, target, options }) =>
-  client[call.replace("return", "returnUnits")](target, options),
+  client[names[call] ?? call](target, options),
 );
 console.log(JSON.stringify(await Promise.all(results)));

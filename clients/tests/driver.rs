@@ -3,7 +3,7 @@
 use std::error::Error;
 use std::time::Duration;
 
-use holdfast::client::{Changed, Client, ClientConfig, NewHold, Placing, Step};
+use holdfast::client::{Changed, Client, ClientConfig, Joining, NewHold, Placing, Step};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -29,6 +29,7 @@ struct Options {
     buyer: String,
     again: bool,
     reacquire: bool,
+    wait_ms: Option<u64>,
 }
 
 #[tokio::main(flavor = "current_thread")]
@@ -41,7 +42,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let client = Client::new(config)?;
     let [call] = job.calls;
     let result = match call.call.as_str() {
-        "place" => place(&client, &call).await,
+        "place" | "place_or_wait" => place(&client, &call).await,
         "extend" => change(&client, &call, Step::Extend { ttl_ms: None }).await,
         "release" => change(&client, &call, Step::Release { reason: None }).await,
         "return" => change(&client, &call, Step::Return { quantity: None }).await,
@@ -58,7 +59,15 @@ async fn main() -> Result<(), Box<dyn Error>> {
 
 async fn place(client: &Client, Call { target, options, .. }: &Call) -> Value {
     let wanted = NewHold::new(1, &options.buyer);
-    let placing = if options.again {
+    let placing = if let Some(wait) = options.wait_ms.map(Duration::from_millis) {
+        match client.place_or_wait(target, &wanted, wait, &options.key, client.deadline()).await {
+            Joining::Waiting { replayed, .. } => {
+                return json!({"outcome": "waiting", "replayed": replayed});
+            }
+            Joining::Other(placing) => placing,
+            other => return json!({"outcome": "invalid", "detail": format!("{other:?}")}),
+        }
+    } else if options.again {
         client.place_again(target, &wanted, &options.key, client.deadline()).await
     } else {
         client.place(target, &wanted, &options.key, client.deadline()).await

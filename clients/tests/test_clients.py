@@ -100,6 +100,9 @@ def test_case(nodes, language, case):
     options = {"key": key, "buyer": "ann"} if verb == "place" else {"key": "key-2"}
     options |= {name: case[name] for name in ("again", "reacquire") if name in case}
     call = {"call": verb, "target": shop.item if verb == "place" else hold, "options": options}
+    if "wait_ms" in case:
+        shop.client.request("PUT", shop.path, {"limit_per_buyer": 1, "waiting": {}}, key="list")
+        call |= {"call": "place_or_wait", "options": options | {"wait_ms": case["wait_ms"]}}
     timeout_ms = case.get("timeout_ms", 60_000)
     with Proxy(shop.node, case["script"], case.get("voids_pass")) as proxy, ExitStack() as stack:
         urls = {"proxy": proxy.url, "dead": f"http://{bound(stack)}"}

@@ -11,7 +11,7 @@ export type Json = Record<string, unknown>;
 export interface Hold {
   id: string;
   item: string;
-  state: "held" | "sold" | "released" | "expired" | "returned";
+  state: "waiting" | "held" | "sold" | "released" | "expired" | "returned";
   quantity: number;
   sold: number;
   region: string;
@@ -22,11 +22,19 @@ export interface Hold {
   revision: number;
   buyer?: string;
   reference?: string;
+  ahead?: number;
 }
 
 /** The key has a hold. `replayed` is true if an earlier attempt made it. */
 export interface Held {
   outcome: "held";
+  hold: Hold;
+  replayed: boolean;
+}
+
+/** The key's hold is in the waiting list. Charge nothing before it is held. */
+export interface Waiting {
+  outcome: "waiting";
   hold: Hold;
   replayed: boolean;
 }
@@ -212,9 +220,30 @@ export class Client {
   }
 
   /** Sets units aside. Placements from one turn of the event loop travel as one batch. */
-  async place(item: string, options: PlaceOptions): Promise<Held | Refused | Unknown> {
+  place(item: string, options: PlaceOptions): Promise<Held | Refused | Unknown> {
+    return this.#place(item, options);
+  }
+
+  /**
+   * Like `place`, but joins the item's waiting list if too few units are free.
+   * Repeat the call with `again: true` to see whether the hold has its units.
+   */
+  async placeOrWait(
+    item: string,
+    options: PlaceOptions & { buyer: string; wait_ms: number },
+  ): Promise<Held | Waiting | Refused | Unknown> {
+    const placed = await this.#place(item, options, options.wait_ms);
+    const waits = placed.outcome === "held" && placed.hold.state === "waiting";
+    return waits ? { ...placed, outcome: "waiting" } : placed;
+  }
+
+  async #place(
+    item: string,
+    options: PlaceOptions,
+    waitMs?: number,
+  ): Promise<Held | Refused | Unknown> {
     const { key, again, quantity = 1, buyer, region, ttl_ms, reference } = options;
-    const body = { quantity, buyer, region, ttl_ms, reference };
+    const body = { quantity, buyer, region, ttl_ms, reference, wait_ms: waitMs };
     const call = { method: "POST", path: `/v1/items/${segment(item)}/holds`, body, key };
     const voidPath = `/v1/receipts/${segment(checkHeader("key", key))}/void`;
     // A value that cannot be sent must throw here, not in a batch with other callers.
@@ -236,8 +265,9 @@ export class Client {
     const { last: receipt } = await this.#call(voiding, deadline);
     if (receipt.kind === "ok" && receipt.body.hold) {
       const hold = receipt.body.hold as Hold;
-      if (["held", "sold"].includes(hold.state)) return { outcome: "held", hold, replayed: true };
-      const detail = `the key made ${hold.id}, which has ended`;
+      const live = waitMs === undefined ? ["held", "sold"] : ["held", "sold", "waiting"];
+      if (live.includes(hold.state)) return { outcome: "held", hold, replayed: true };
+      const detail = `the key made ${hold.id}, which is ${hold.state}`;
       return { outcome: "refused", reason: `hold-${hold.state}`, detail, problem: {} };
     }
     if (receipt.body.state === "voided" || receipt.slug === "idempotency-key-reused") {

@@ -120,9 +120,9 @@ pub struct Hold {
     pub region: String,
     /// The time of the placement.
     pub placed_at: Timestamp,
-    /// The hold's deadline.
+    /// The hold's deadline. While the hold is `waiting`, the end of its wait.
     pub expires_at: Timestamp,
-    /// The ledger time left until the deadline, in ms; 0 unless the state is `held`.
+    /// The ledger time left until the deadline, in ms; 0 unless the hold is `held` or `waiting`.
     pub expires_in_ms: u64,
     /// How many extensions are left.
     pub extends_left: u32,

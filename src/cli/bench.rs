@@ -21,6 +21,7 @@ mod tally;
 mod testbed;
 mod timeline;
 mod verdict;
+mod waiting;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -57,6 +58,8 @@ pub(super) enum Workload {
     Empty,
     /// Place `--holds` holds and report the memory per hold (needs --cluster).
     Preload,
+    /// Let `--holds` holds wait, add units for half of them, and time other requests meanwhile.
+    Waiting,
     /// Restart each node in turn under `--rate` placements per second (needs --cluster).
     Rolling,
     /// Preload, then add a node and remove the leader of all shards under load (needs --cluster).
@@ -78,6 +81,7 @@ pub(super) enum Workload {
   holdfast bench unary --kill-leader --cluster 3
   holdfast bench events --cluster 3
   holdfast bench restart --holds 1000000 --cluster 3
+  holdfast bench waiting --holds 200000 --cluster 3
   holdfast bench rolling --rate 5000 --cluster 3
   holdfast bench resize --holds 1000000 --connections 32 --cluster 3
   holdfast bench unary --buckets 4 --cluster 3
@@ -145,7 +149,7 @@ pub(super) struct Bench {
     /// Number of load generator threads, each with its own event loop.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=256))]
     threads: u16,
-    /// Number of holds that `preload`, `resize` and `restart` place.
+    /// Number of holds that `preload`, `resize`, `restart` and `waiting` place.
     #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u64).range(1..))]
     holds: u64,
     /// Start a local cluster with this many nodes, and stop it afterwards.
@@ -236,6 +240,7 @@ impl Bench {
     async fn measure(&self, global: &GlobalArgs) -> Result<(), Failure> {
         match self.mode {
             Workload::Preload | Workload::Restart => memory::run(self, global).await,
+            Workload::Waiting => Box::pin(waiting::run(self, global)).await,
             Workload::Rolling => rolling::run(self, global).await,
             Workload::Events => Box::pin(events::run(self, global)).await,
             Workload::Resize => resize::run(self, global).await,

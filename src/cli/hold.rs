@@ -2,6 +2,7 @@
 
 use std::io::Read;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use http::Method;
@@ -10,11 +11,11 @@ use serde_json::{Value, json};
 use super::json::JsonFields;
 use super::output::advice::shell_quote;
 use super::output::{Console, list_in, rows};
-use super::parse::{quantity, whole_ms};
+use super::parse::{quantity, span_ms, whole_ms};
 use super::request::{KeyArg, with_key};
 use super::{Failure, GlobalArgs};
 use crate::client::{
-    Changed, Client, Hold, NewHold, Placing, Problem, Step, Voiding, path_segment,
+    Changed, Client, Hold, Joining, NewHold, Placing, Problem, Step, Voiding, path_segment,
 };
 
 #[derive(Debug, Subcommand)]
@@ -22,6 +23,7 @@ pub(super) enum HoldVerb {
     /// Set units aside for a buyer.
     #[command(after_help = "Examples:
   holdfast hold place ticket-1 --quantity 2 --buyer ann
+  holdfast hold place ticket-1 --buyer ann --wait 1h    # join the waiting list if sold out
   holdfast hold place ticket-1 --buyer ann --key 7c9e   # safe to repeat")]
     Place {
         /// The item's id.
@@ -38,6 +40,10 @@ pub(super) enum HoldVerb {
         /// Lifetime of the hold, in ms.
         #[arg(long, value_name = "MS", value_parser = whole_ms)]
         ttl_ms: Option<u64>,
+        /// If too few units are free, join the item's waiting list for this long, like 15m or 1h.
+        /// The command returns at once.
+        #[arg(long, value_name = "TIME", value_parser = span_ms, requires = "buyer")]
+        wait: Option<u64>,
         /// Your own reference, such as a cart or order id.
         #[arg(long)]
         reference: Option<String>,
@@ -117,7 +123,7 @@ pub(super) enum HoldVerb {
         #[arg(long)]
         buyer: Option<String>,
         /// List only holds in this state.
-        #[arg(long, value_parser = ["held", "sold", "released", "expired", "returned"])]
+        #[arg(long, value_parser = ["waiting", "held", "sold", "released", "expired", "returned"])]
         state: Option<String>,
         /// Maximum number of holds to list.
         #[arg(long, default_value_t = 100)]
@@ -176,23 +182,22 @@ impl HoldVerb {
         let client = global.client()?;
         let console = global.console();
         match self {
-            HoldVerb::Place { item, quantity, buyer, region, ttl_ms, reference, key } => {
+            HoldVerb::Place { item, quantity, buyer, region, ttl_ms, wait, reference, key } => {
                 let new = NewHold { quantity, buyer, region, ttl_ms, reference };
                 let until = client.deadline();
                 let is_fresh = key.key.is_none();
                 let key = key.or_fresh(&client);
                 let placing = with_key(&key, async {
-                    match is_fresh {
+                    if let Some(wait) = wait.map(Duration::from_millis) {
+                        return client.place_or_wait(&item, &new, wait, &key, until).await;
+                    }
+                    Joining::Other(match is_fresh {
                         true => client.place(&item, &new, &key, until).await,
                         // An earlier run with this key may have had an unknown outcome.
                         false => client.place_again(&item, &new, &key, until).await,
-                    }
+                    })
                 });
-                let (hold, replayed) = placed(placing.await?)?;
-                console.object(&json!(hold));
-                if replayed {
-                    console.message("(replayed: this key already created this hold)");
-                }
+                show_placement(console, Box::pin(placing).await?)?;
             }
             HoldVerb::Get { id, local } => {
                 let tail = if local { "?consistency=local" } else { "" };
@@ -248,6 +253,24 @@ impl HoldVerb {
         }
         Ok(())
     }
+}
+
+fn show_placement(console: Console, outcome: Joining) -> Result<(), Failure> {
+    let (hold, replayed) = match outcome {
+        Joining::Waiting { hold, replayed } => (json!(hold), replayed),
+        Joining::Other(placing) => {
+            placed(placing).map(|(hold, replayed)| (json!(hold), replayed))?
+        }
+    };
+    console.object(&hold);
+    if replayed {
+        console.message("(replayed: this key already created this hold)");
+    }
+    if hold["state"] == "waiting" {
+        let id = hold.text("id");
+        console.message(&format!("no units are set aside yet. To check: holdfast hold get {id}"));
+    }
+    Ok(())
 }
 
 /// Converts a placement's outcome to the hold and its replay flag, or to a failure.
@@ -307,12 +330,19 @@ fn moved_deadline(step: &Step, expires_in_ms: u64) -> bool {
 
 async fn void(client: &Client, console: Console, scope: &ReceiptArgs) -> Result<(), Failure> {
     let (buyer, region) = (scope.buyer.as_deref(), scope.region.as_deref());
-    match client.void(&scope.item, buyer, region, &scope.key, client.deadline()).await? {
-        Voiding::Voided => {
+    match client.send_void(&scope.item, buyer, region, &scope.key, client.deadline()).await? {
+        Ok(Voiding::Voided) => {
             console.object(&serde_json::json!({ "key": scope.key, "state": "voided" }));
             console.message(crate::api::VOIDED_MEANS);
         }
-        Voiding::Made(hold) => {
+        Err(waiting) => {
+            console.object(&json!(waiting));
+            console.message(&format!(
+                "the key had already joined the list. To leave it: holdfast hold release {}",
+                waiting.id
+            ));
+        }
+        Ok(Voiding::Made(hold)) => {
             console.object(&json!(hold));
             console.message(&format!(
                 "the key had already created this hold. To release it: holdfast hold release {}",

@@ -8,6 +8,7 @@ mod import;
 mod layout;
 mod rules;
 mod sheet;
+mod waiting;
 
 use clap::{Args, Subcommand};
 use http::Method;

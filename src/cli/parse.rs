@@ -29,3 +29,28 @@ pub(super) fn pair(text: &str) -> Result<(String, String), String> {
         Some(_) | None => Err("must look like name=value".to_owned()),
     }
 }
+
+/// Parses a time span with a unit, such as `90s` or `1h30m`, into ms.
+pub(super) fn span_ms(text: &str) -> Result<u64, String> {
+    let span = text.parse::<jiff::Span>().ok();
+    let time = span.and_then(|it| it.to_duration(jiff::SpanRelativeTo::days_are_24_hours()).ok());
+    let ms = time.and_then(|time| u64::try_from(time.as_millis()).ok());
+    ms.filter(|ms| (1..=crate::api::TTL_MS_MAX).contains(ms)).ok_or_else(|| {
+        "must be from 1ms to 366d, with its unit, like 90s, 15m, 1h or 2d".to_owned()
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn span_needs_a_unit_and_stays_within_a_year() {
+        for (text, ms) in [("5ms", 5), ("1h30m", 5_400_000), ("1.5s", 1_500), ("2d", 172_800_000)] {
+            assert_eq!(span_ms(text), Ok(ms), "{text}");
+        }
+        for bad in ["", "60", "0s", "-1h", "367d", "1mo", "soon"] {
+            assert!(span_ms(bad).is_err(), "{bad}");
+        }
+    }
+}

@@ -7,6 +7,7 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use http::Method;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -14,7 +15,8 @@ use serde_json::{Value, json};
 use super::batcher::BatchOperation;
 use super::retry::{ClientRequest, RetryEnd};
 use super::{
-    CallError, Client, Hold, HoldState, Incoming, NewHold, Problem, path_segment, to_json,
+    CallError, Client, Hold, HoldState, Incoming, Joining, NewHold, Problem, WaitingHold,
+    path_segment, to_json,
 };
 use crate::planted::{Fault, planted};
 use crate::runtime::{Instant, now};
@@ -178,7 +180,7 @@ impl Client {
     /// unanswered attempt. The whole call ends by `deadline`, plus the transit time of the last
     /// response.
     pub async fn place(&self, item: &str, new: &NewHold, key: &str, deadline: Instant) -> Placing {
-        self.place_with_key(item, new, key, deadline, false).await
+        self.place_with_key(item, new, to_json(new), key, deadline, false).await.without_wait()
     }
 
     /// Places a hold under a key that an earlier call may have left unresolved.
@@ -193,21 +195,22 @@ impl Client {
         key: &str,
         deadline: Instant,
     ) -> Placing {
-        self.place_with_key(item, new, key, deadline, true).await
+        self.place_with_key(item, new, to_json(new), key, deadline, true).await.without_wait()
     }
 
-    async fn place_with_key(
+    pub(super) async fn place_with_key(
         &self,
         item: &str,
         new: &NewHold,
+        body: Result<Bytes, CallError>,
         key: &str,
         deadline: Instant,
         key_was_used: bool,
-    ) -> Placing {
+    ) -> Joining {
         let path = format!("/v1/items/{}/holds", path_segment(item));
-        let body = match to_json(new) {
+        let body = match body {
             Ok(body) => body,
-            Err(e) => return Placing::Invalid(e.to_string()),
+            Err(e) => return Joining::Other(Placing::Invalid(e.to_string())),
         };
         let started = now();
         let left = if deadline > started { deadline - started } else { Duration::ZERO };
@@ -215,7 +218,14 @@ impl Client {
         let request = ClientRequest::new(Method::POST, &path, Some(key), body);
         let operation = BatchOperation::new("place", item, key, &request.body);
         let outcome = self.retry_batched(&request, Some(operation), until).await;
-        match outcome.end {
+        if let RetryEnd::Answered(answer) = &outcome.end
+            && answer.status == http::StatusCode::ACCEPTED
+            && let Ok(hold) = serde_json::from_slice(&answer.body)
+        {
+            let replayed = answer.header(crate::api::HEADER_REPLAYED) == Some("true");
+            return Joining::Waiting { hold, replayed };
+        }
+        Joining::Other(match outcome.end {
             RetryEnd::Answered(answer) => match read_hold(&answer) {
                 Ok((hold, replayed)) => {
                     let replayed = replayed || answer.status == http::StatusCode::OK;
@@ -232,7 +242,9 @@ impl Client {
             }
             RetryEnd::Refused(problem) => {
                 let open = OpenAttempt { by_this_call: true, last: problem.to_string() };
-                self.resolve(item, new, key, deadline, open, Placing::Refused(problem)).await
+                return self
+                    .resolve(item, new, key, deadline, open, Placing::Refused(problem))
+                    .await;
             }
             RetryEnd::OutOfTime(last) if !outcome.unanswered && !key_was_used => {
                 Placing::GaveUp { key: key.to_owned(), last }
@@ -240,10 +252,10 @@ impl Client {
             RetryEnd::OutOfTime(last) => {
                 let gave_up = Placing::GaveUp { key: key.to_owned(), last: last.clone() };
                 let open = OpenAttempt { by_this_call: outcome.unanswered, last };
-                self.resolve(item, new, key, deadline, open, gave_up).await
+                return self.resolve(item, new, key, deadline, open, gave_up).await;
             }
             RetryEnd::Invalid(reason) => Placing::Invalid(reason),
-        }
+        })
     }
 
     /// Voids the key after an unanswered attempt. Returns `voided` if the key created no hold.
@@ -255,10 +267,14 @@ impl Client {
         deadline: Instant,
         open: OpenAttempt,
         voided: Placing,
-    ) -> Placing {
+    ) -> Joining {
         let OpenAttempt { by_this_call, last } = open;
         let (buyer, region) = (new.buyer.as_deref(), new.region.as_deref());
-        match self.void(item, buyer, region, key, deadline).await {
+        let sent = self.send_void(item, buyer, region, key, deadline).await;
+        if let Ok(Err(hold)) = sent {
+            return Joining::Waiting { hold, replayed: true };
+        }
+        Joining::Other(match sent.and_then(not_waiting) {
             Ok(Voiding::Voided) => voided,
             Ok(Voiding::Made(hold)) => match hold.state {
                 HoldState::Held | HoldState::Sold => Placing::Placed { hold, replayed: true },
@@ -281,7 +297,7 @@ impl Client {
                 by_this_call,
                 last: format!("{last}; and the void failed: {e}"),
             },
-        }
+        })
     }
 
     /// Voids a placement key permanently, retrying until the deadline. A void neither stops nor
@@ -290,7 +306,8 @@ impl Client {
     /// # Errors
     ///
     /// After `Unavailable` or `Unknown`, the key may still create a hold. The error is `Refused`
-    /// with the reason `not-a-placing-key` if another operation used the key.
+    /// with the reason `not-a-placing-key` if another operation used the key, and `Invalid` with
+    /// the hold's id if the key made a hold that is still waiting.
     pub async fn void(
         &self,
         item: &str,
@@ -299,13 +316,28 @@ impl Client {
         key: &str,
         deadline: Instant,
     ) -> Result<Voiding, CallError> {
+        self.send_void(item, buyer, region, key, deadline).await.and_then(not_waiting)
+    }
+
+    /// As [`Client::void`], and returns the key's hold apart if it is waiting.
+    pub(crate) async fn send_void(
+        &self,
+        item: &str,
+        buyer: Option<&str>,
+        region: Option<&str>,
+        key: &str,
+        deadline: Instant,
+    ) -> Result<Result<Voiding, WaitingHold>, CallError> {
         let path = format!("/v1/receipts/{}/void", path_segment(key));
         let body = VoidBody { item, buyer, region };
         let request = ClientRequest::new(Method::POST, &path, Some(key), to_json(&body)?);
         // A void is idempotent, so the first response is final.
         match self.retry(&request, deadline).await.end {
-            RetryEnd::Answered(answer) => read_void(&answer),
-            RetryEnd::Refused(problem) if problem.slug == "key-voided" => Ok(Voiding::Voided),
+            RetryEnd::Answered(answer) => match WaitingHold::in_receipt(&answer) {
+                Some(hold) => Ok(Err(hold)),
+                None => read_void(&answer).map(Ok),
+            },
+            RetryEnd::Refused(problem) if problem.slug == "key-voided" => Ok(Ok(Voiding::Voided)),
             RetryEnd::Refused(problem) => Err(CallError::Refused(problem)),
             RetryEnd::OutOfTime(last) => {
                 Err(CallError::Unknown { key: Some(key.to_owned()), last })
@@ -345,6 +377,10 @@ impl Client {
 /// belongs to another request, or its hold has ended.
 fn settles_placement(problem: &Problem) -> bool {
     problem.settles() || problem.slug == "hold-expired"
+}
+
+fn not_waiting(found: Result<Voiding, WaitingHold>) -> Result<Voiding, CallError> {
+    found.map_err(|hold| CallError::Invalid(hold.unexpected()))
 }
 
 fn read_hold(answer: &Incoming) -> Result<(Hold, bool), CallError> {

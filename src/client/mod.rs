@@ -20,6 +20,7 @@ mod holds;
 mod problem;
 mod retry;
 mod transport;
+mod waiting;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,6 +36,7 @@ pub use encoding::path_segment;
 pub use holds::{Changed, Placing, Step, Voiding};
 pub use problem::{Problem, WAS_REMOVED};
 pub use transport::{Failure, Incoming, Outgoing, Tcp, Transport};
+pub use waiting::{Joining, WaitingHold};
 
 pub use crate::api::{Hold, HoldState, PlaceHold as NewHold};
 

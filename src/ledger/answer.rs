@@ -44,7 +44,7 @@ pub enum Answer {
     },
     /// Time advanced; `swept` holds expired.
     Advanced {
-        /// The number of holds swept.
+        /// The number of holds swept, plus the waiting holds that were served.
         swept: u32,
     },
     /// A bucket is open.
@@ -293,6 +293,7 @@ pub struct HoldView {
     /// The buyer, when one was named.
     pub buyer: Option<String>,
     /// The state at ledger time. A hold is expired from its deadline on, swept or not.
+    /// See also [`HoldView::is_waiting`].
     pub state: HoldState,
     /// Units requested at placement.
     pub quantity: u64,

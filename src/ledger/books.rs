@@ -14,6 +14,7 @@ use super::page::digest::DigestSum;
 use super::page::dirty::DirtyPages;
 use super::page::{NAME_BYTES, PageId};
 use super::totals::RunningTotals;
+use super::waiting::WaitLists;
 use super::{BucketRef, EntryBudget, LogIndex, Prefetched, Settings, ShardId, UnixMs};
 
 #[derive(Debug)]
@@ -38,6 +39,7 @@ pub(super) struct Bookkeeping {
     pub(super) items_with_duties: BTreeSet<ItemKey>,
     /// Items by the moment at which their sale opens or closes next.
     pub(super) window_events: BTreeSet<(u64, ItemKey)>,
+    pub(super) waiting: WaitLists,
     /// Buckets that this entry has changed.
     pub(super) touched_buckets: Vec<BucketRef>,
     /// Items that this entry has changed.
@@ -80,6 +82,7 @@ impl Bookkeeping {
             unsettled: BTreeSet::new(),
             items_with_duties: BTreeSet::new(),
             window_events: BTreeSet::new(),
+            waiting: WaitLists::default(),
             touched_buckets: Vec::new(),
             touched_items: Vec::new(),
             budget: EntryBudget::implied(0),

@@ -75,6 +75,7 @@ pub use query::*;
 pub use roster::*;
 pub use schema::{SchemaRange, SchemaVersion};
 pub(crate) use waiting::rules::WaitingRules;
+pub(crate) use waiting::{HoldWait, WaitingFigures, WaitingTotals};
 
 use std::collections::BTreeMap;
 
@@ -225,9 +226,10 @@ impl Ledger {
     }
 
     /// Returns the earliest deadline of an unswept hold, which may be in the past, or `None` if
-    /// there is no such hold.
+    /// there is no such hold. Pending work of a waiting list counts as a deadline.
     pub fn next_due(&self) -> Option<UnixMs> {
-        self.books.due.first().map(|first| UnixMs(first.0))
+        let held = self.books.due.first().map(|first| first.0);
+        held.into_iter().chain(self.books.waiting.next_due()).min().map(UnixMs)
     }
 
     /// Returns the digest: the wrapping sum of the 128-bit hashes of all records.

@@ -29,6 +29,10 @@ mod roster;
 mod seats;
 #[cfg(test)]
 mod stock;
+#[cfg(test)]
+mod waiting;
+#[cfg(test)]
+mod waiting_model;
 
 use std::collections::BTreeMap;
 

@@ -97,7 +97,7 @@ impl Ledger {
         let broken = totals.broken.iter().filter(|key| self.items.contains_key(key));
         Figures {
             items: self.names.len() as u64,
-            holds_held,
+            holds_held: holds_held.saturating_sub(self.waiting_figures().totals.holds),
             holds_sold,
             holds_ended,
             units_held,

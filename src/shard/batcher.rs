@@ -292,8 +292,9 @@ impl Batcher {
             let outcome = match answers.next() {
                 Some(answer) => {
                     self.gate.meter.answered(&answer, false);
-                    if matches!(answer, Answer::Hold { replayed: false, .. })
+                    if let Answer::Hold { hold, replayed: false } = &answer
                         && ask.command().is_place()
+                        && !hold.is_waiting()
                     {
                         self.gate.meter.granted_with_facts();
                     }

@@ -18,3 +18,4 @@ mod seats;
 mod stock;
 mod tls;
 mod total;
+mod waiting;

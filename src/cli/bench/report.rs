@@ -198,6 +198,7 @@ pub(super) fn describe_run(bench: &Bench) -> String {
         Workload::Preload => format!("{} holds placed", bench.holds),
         Workload::Restart => format!("a restart with {} holds", bench.holds),
         Workload::Resize => format!("{} holds, a machine joins, the leader goes", bench.holds),
+        Workload::Waiting => format!("a restock for {} waiting holds", bench.holds),
         Workload::Rolling => format!("a rolling restart under {} placements/s", bench.rate),
     };
     if bench.is_spread() {

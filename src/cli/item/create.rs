@@ -19,13 +19,15 @@ use crate::client::{CallError, Client};
 use crate::collect::CollectTree;
 
 /// The JSON pointer of each rule in a definition, and its flag.
-const RULES: [(&str, &str); 8] = [
+const RULES: [(&str, &str); 10] = [
     ("/hold/ttl_ms", "--ttl-ms"),
     ("/hold/max_ttl_ms", "--max-ttl-ms"),
     ("/hold/max_extends", "--max-extends"),
     ("/hold/max_lifetime_ms", "--max-lifetime-ms"),
     ("/limit_per_buyer", "--limit-per-buyer"),
     ("/draw/source", "--draw-source"),
+    ("/waiting/max", "--waiting-max"),
+    ("/waiting/longest_ms", "--waiting-longest-ms"),
     ("/sale/opens_at", "--opens-at"),
     ("/sale/closes_at", "--closes-at"),
 ];
@@ -137,6 +139,12 @@ fn difference(item: &str, asked: &Value, found: &Value) -> Option<String> {
     if let Some(asked) = asked["buyer_required"].as_bool().filter(|asked| *asked != is_required) {
         all.add("--buyer-required", &asked.to_string(), Some(&json!(is_required)));
         set.push_str(&format!(" --buyer-required={asked}"));
+    }
+    let has_list = found["waiting"].is_object();
+    if asked.get("waiting").is_some_and(|asked| asked.is_object() != has_list) {
+        let (flag, has) = if has_list { ("--no-waiting", "a") } else { ("--waiting", "no") };
+        all.lines.push(format!("{flag}: it has {has} waiting list"));
+        set.push_str(&format!(" {flag}"));
     }
     for (name, asked) in asked["metadata"].as_object().into_iter().flatten() {
         let is = found["metadata"].get(name);

@@ -3,6 +3,7 @@
 use clap::Args;
 use serde_json::{Map, Value, json};
 
+use super::waiting::WaitingArgs;
 use crate::api::Timestamp;
 use crate::cli::output::Console;
 use crate::cli::parse::{pair, quantity, whole_ms};
@@ -30,6 +31,8 @@ pub(in crate::cli) struct RuleArgs {
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
         default_missing_value = "true")]
     buyer_required: Option<bool>,
+    #[command(flatten)]
+    waiting: WaitingArgs,
     /// Start of the sale, with a time zone, such as 2026-12-23T10:00:00+01:00.
     #[arg(long, value_name = "TIME", value_parser = timestamp)]
     opens_at: Option<Timestamp>,
@@ -68,6 +71,7 @@ impl RuleArgs {
         put_inner(definition, "draw", [("source", self.draw_source.clone().map(Value::from))]);
         let message = self.metadata.iter().map(|(name, value)| (name.as_str(), Some(json!(value))));
         put_inner(definition, "metadata", message);
+        self.waiting.write_into(definition);
         if let Some(limit) = self.limit_per_buyer {
             definition.insert("limit_per_buyer".to_owned(), json!(limit));
         }
@@ -119,6 +123,7 @@ mod tests {
             max_lifetime_ms: None,
             limit_per_buyer: None,
             buyer_required: None,
+            waiting: WaitingArgs::default(),
             opens_at: None,
             closes_at: None,
             draw_source: None,

@@ -4,7 +4,8 @@ import { byId, clock, count, el, field, plural, show } from "./dom.js";
 
 /**
  * @typedef {{id: string, item: string, state: string, quantity: number, sold: number,
- *   buyer?: string, reference?: string, placed_at: string, expires_at: string}} Hold
+ *   buyer?: string, reference?: string, placed_at: string, expires_at: string,
+ *   ahead?: number, wait_ms?: number, offered_at?: string}} Hold
  * @typedef {Promise<(Hold | string)[] | ReadError>} Findings Holds, and remarks about them.
  */
 
@@ -72,6 +73,8 @@ function holdRow(hold) {
   const [units, deadline] = [plural(hold.quantity, "unit"), clock(hold.expires_at)];
   /** @type {Record<string, string>} */
   const sentences = {
+    waiting: `Waiting: in the list for ${units} until ${deadline}, with `
+      + `${plural(hold.ahead ?? 0, "hold")} ahead. Nothing is set aside yet.`,
     held: `Held: ${units} set aside until ${deadline}. The sale is not confirmed yet.`,
     sold: hold.sold === hold.quantity
       ? `Sold: the buyer has ${units}.`
@@ -80,6 +83,10 @@ function holdRow(hold) {
     expired: `Expired: no confirmation came by ${deadline}, so ${units} went back to stock.`,
     returned: "Returned: the sale was undone, and its units went back to stock.",
   };
+  if (hold.wait_ms && !hold.offered_at) {
+    sentences.released = "Released: the place in the waiting list was given up.";
+    sentences.expired = `Expired: the wait ended at ${deadline} without units.`;
+  }
   const { item, buyer, reference, id } = hold;
   const facts = Object.entries({ item, buyer, reference, placed: clock(hold.placed_at), id })
     .flatMap(([name, value]) => value ? el("span", `${name} `, el("b", el("bdi", value))) : []);

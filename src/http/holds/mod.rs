@@ -65,8 +65,12 @@ pub(crate) fn classify(action: HoldAction, answer: Answer) -> Result<HoldResult,
         (HoldAction::Place | HoldAction::Extend | HoldAction::Confirm, _) => require_held(hold)?,
         (HoldAction::Release | HoldAction::Return | HoldAction::Void, _) => hold,
     };
-    let is_new = action == HoldAction::Place && !replayed;
-    let status = if is_new { StatusCode::CREATED } else { StatusCode::OK };
+    let status = match action == HoldAction::Place {
+        // Also for a replay: callers take 200 and 201 to mean that units are set aside.
+        true if hold.is_waiting() => StatusCode::ACCEPTED,
+        true if !replayed => StatusCode::CREATED,
+        true | false => StatusCode::OK,
+    };
     Ok(HoldResult { status, hold: Some(hold), replayed })
 }
 
@@ -92,7 +96,7 @@ impl<'a> PlaceFields<'a> {
         let ttl_ms = fields.ttl("ttl_ms");
         let reference = fields.text("reference", NOTE_BYTES_MAX);
         let choice = choice::read(fields, &mut quantity);
-        let options = PlaceOptions { choice, ..PlaceOptions::default() };
+        let options = PlaceOptions { choice, wait_ms: fields.ttl("wait_ms") };
         Some(PlaceFields { quantity: quantity?, buyer, region, ttl_ms, reference, options })
     }
 
@@ -189,7 +193,7 @@ fn respond(action: HoldAction, answer: Answer, origin: &Origin) -> HandlerResult
     let Some(hold) = done.hold else { return Err(HttpError::unexpected(&done)) };
     let body = HoldBody::from(*hold);
     let mut response = response::json(done.status, &body, origin);
-    if done.status == StatusCode::CREATED {
+    if matches!(done.status, StatusCode::CREATED | StatusCode::ACCEPTED) {
         response::set_location(&mut response, format!("/v1/holds/{}", body.hold.id));
     }
     response::mark_replayed(&mut response, done.replayed);
@@ -240,7 +244,8 @@ async fn page(
     let name =
         ItemName { tenant: call.tenant()?.to_owned(), item: parameters.required_id("item")? };
     let limit = parameters.limit()?;
-    let state = parameters.text("state").map(state_of).transpose()?;
+    let only_waiting = parameters.text("state") == Some("waiting");
+    let state = parameters.text("state").filter(|_| !only_waiting).map(state_of).transpose()?;
     let bad_cursor = |_| parameters.wrong("cursor", "the `next_cursor` of the previous page");
     let after = parameters.text("cursor").map(str::parse).transpose().map_err(bad_cursor)?;
     let consistency = parameters.consistency(Consistency::Leader)?;
@@ -248,13 +253,17 @@ async fn page(
     if parameters.text("unit").is_some() {
         let is_wanted = |hold: &HoldView| {
             state.is_none_or(|state| state == hold.state)
+                && !only_waiting
                 && (buyer.is_none() || buyer == hold.buyer)
                 && after < Some(hold.id)
         };
         return seats::holder(front, call, parameters, &name, is_wanted).await;
     }
     let shards = spread::find_shards(front, call, &name, consistency).await?;
-    let query = Query::Holds { name, buyer, state, after, limit };
+    let mut query = Query::Holds { name, buyer, state, after, limit };
+    if only_waiting {
+        query.only_waiting();
+    }
     let mut all: Vec<HoldView> = Vec::new();
     let mut any_more = false;
     let mut last_origin = Origin::default();
@@ -281,6 +290,10 @@ fn state_of(word: &str) -> Result<HoldState, HttpError> {
     use HoldState::{Expired, Held, Released, Returned, Sold};
     let states = [Held, Sold, Released, Expired, Returned];
     states.into_iter().find(|state| state.word() == word).ok_or_else(|| {
-        explain::wrong("state", "held, sold, released, expired or returned", word.as_bytes())
+        explain::wrong(
+            "state",
+            "waiting, held, sold, released, expired or returned",
+            word.as_bytes(),
+        )
     })
 }

@@ -14,6 +14,7 @@ use crate::api;
 use crate::http::front::Front;
 use crate::http::problem::HttpError;
 use crate::http::request::HttpCall;
+use crate::http::response::bodies::StockBody;
 use crate::http::response::{self, HandlerResult};
 use crate::ledger::{Ledger, NameRef, ShardId, home_shard};
 
@@ -21,7 +22,8 @@ use crate::ledger::{Ledger, NameRef, ShardId, home_shard};
 #[derive(Serialize, ToSchema)]
 pub(crate) struct StockList {
     /// The items.
-    items: Vec<api::Availability>,
+    #[schema(value_type = Vec<api::Availability>)]
+    items: Vec<StockBody>,
     /// The cursor of the next page; absent on the last page.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -76,7 +78,7 @@ fn busiest(front: &Front, shards: &[ShardId], tenant: &str, limit: usize) -> Vec
 }
 
 /// Sums an item's buckets. Returns `None` if the item has just been deleted.
-fn stock_of(front: &Front, name: NameRef<'_>, shards: u16) -> Option<api::Availability> {
+fn stock_of(front: &Front, name: NameRef<'_>, shards: u16) -> Option<StockBody> {
     let read = |shard| front.read_local(shard, |ledger| ledger.stock_here(name)).flatten();
     let home = home_shard(name, shards);
     let (at_home, others) = read(home)?;
@@ -89,5 +91,5 @@ fn stock_of(front: &Front, name: NameRef<'_>, shards: u16) -> Option<api::Availa
     // A lagging donor still counts units that their receiver already has.
     let taken = stock.held.saturating_add(stock.sold).saturating_add(stock.earmarked);
     stock.available = stock.available.min(stock.total.saturating_sub(taken));
-    Some(stock)
+    Some(StockBody::new(stock, front.read_local(home, |ledger| ledger.waiting_for(name))?))
 }

@@ -12,6 +12,7 @@ use crate::http::front::Front;
 use crate::http::items;
 use crate::http::problem::{HttpError, Origin, not_found};
 use crate::http::request::HttpCall;
+use crate::http::response::bodies::StockBody;
 use crate::http::response::{self, HandlerResult};
 use crate::ledger::{Availability, Found, Mode, Query, ShardId};
 use crate::shard::Consistency;
@@ -26,7 +27,8 @@ pub(crate) async fn availability(front: &Front, call: &HttpCall) -> HandlerResul
         Some(_) => return Err(parameters.wrong("detail", "`buckets`")),
     };
     let name = call.item()?;
-    let shards = spread::find_shards(front, call, &name, consistency).await?;
+    let (item, _) = front.find_item(call, &name, consistency).await?;
+    let shards = spread::shards_of(&item);
     let query = Query::Availability(name.clone());
     let found = front.find_in(call, &shards, &query, consistency).await?;
     let mut read = Vec::with_capacity(found.len());
@@ -44,7 +46,16 @@ pub(crate) async fn availability(front: &Front, call: &HttpCall) -> HandlerResul
     let Some((_, at_home)) = read.iter().find(|(shard, _)| *shard == home) else {
         return Err(HttpError::from(not_found("item")).with_origin(home_origin));
     };
-    let answer = sum_stock(name.item, at_home.clone(), &read, detail);
+    // The query's result has no room for the list, so the local replica supplies it.
+    let local = || front.read_local(home, |ledger| ledger.waiting_for(name.borrowed())).flatten();
+    let mut list = local();
+    if consistency != Consistency::Local
+        && (list.is_some() || item.definition.settings().waiting.is_some())
+    {
+        let lags = front.still_lags(&home_origin, call.deadline()?).await;
+        list = local().filter(|_| !lags);
+    }
+    let answer = StockBody::new(sum_stock(name.item, at_home.clone(), &read, detail), list);
     Ok(response::json(StatusCode::OK, &answer, &home_origin))
 }
 

@@ -24,7 +24,7 @@ use super::response::{self, HandlerResult};
 use super::route::Route;
 use crate::access::AccessControl;
 use crate::api::ProblemKind;
-use crate::ledger::PauseReason;
+use crate::ledger::{Ledger, PauseReason, WaitingFigures};
 use crate::service::{LogStatus, NodeStatus};
 use crate::shard::{Histogram, Role, ShardStatus};
 use crate::trace::TraceCounters;
@@ -53,6 +53,8 @@ pub(crate) async fn read(front: &Front, call: &HttpCall) -> HandlerResult {
             replica_metrics(scrape, shard);
             traffic_metrics(scrape, shard);
             ledger_metrics(scrape, shard);
+            let waiting = front.read_local(shard.shard, Ledger::waiting_figures);
+            waiting_metrics(scrape, waiting.unwrap_or_default());
         });
     });
     let failed = |_| HttpError::new(ProblemKind::Internal, "The metrics could not be encoded.");
@@ -233,6 +235,13 @@ fn traffic_metrics(m: &mut Scrape, shard: &ShardStatus) {
     m.histogram("commit_duration_seconds", "Time from proposal to answer", &traffic.commit_seconds);
     m.histogram("apply_duration_seconds", "Time to apply an entry", &traffic.apply_seconds);
     m.histogram("batch_commands", "Commands per entry", &traffic.batch_commands);
+}
+
+fn waiting_metrics(m: &mut Scrape, WaitingFigures { totals, offers, lapses }: WaitingFigures) {
+    m.gauge("waiting_holds", "Holds in waiting lists", totals.holds);
+    m.gauge("waiting_units", "Units that waiting holds ask for", totals.units);
+    m.counter("waiting_offers", "Waiting holds that got their units", offers);
+    m.counter("waiting_lapses", "Waits that expired without units", lapses);
 }
 
 fn ledger_metrics(m: &mut Scrape, shard: &ShardStatus) {

@@ -12,6 +12,7 @@ pub(super) mod route_doc;
 pub(super) mod routes;
 mod schemas;
 mod seats;
+mod waiting;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -62,6 +63,7 @@ pub fn document() -> OpenApi {
         paths.add_path_operation(route.path(), vec![method(route)], registry.operation(route));
     }
     registry.add_members();
+    registry.add_waiting();
     for mut body in std::mem::take(&mut registry.bodies) {
         registry.allow_null(&mut body);
     }

@@ -18,6 +18,7 @@ pub(crate) use super::seats::*;
 use crate::api::{self, ProblemKind as K};
 use crate::http::items::overview::StockList;
 use crate::http::problem::draws::NOT_ADMITTED;
+use crate::http::problem::waiting::{HOLD_WAITING, WAITING_LIST_FULL};
 use crate::http::seats::problems::{NOT_ADJACENT, UNITS_ARE_NAMED, UNITS_TAKEN};
 
 const PROPAGATING: &str = "Applied on the home shard; still propagating to the other shards.";
@@ -160,6 +161,8 @@ pub(crate) fn place_hold() -> RouteDoc {
         .example(json!({"quantity": 2, "buyer": "ann", "reference": "cart-81"}))
         .returns::<api::Hold>(201, "Placed.")
         .returns::<api::Hold>(200, "A replay: the hold that this key placed.")
+        .returns::<api::Hold>(202, "With `wait_ms`: the hold is `waiting` and has no units yet.")
+        .or(&[WAITING_LIST_FULL])
         .or(&[K::NotFound, K::KeyVoided, K::SaleNotOpen])
         .or(&[UNITS_TAKEN, NOT_ADJACENT])
         .or(&[NOT_ADMITTED])
@@ -168,7 +171,7 @@ pub(crate) fn place_hold() -> RouteDoc {
 }
 
 pub(crate) fn list_holds() -> RouteDoc {
-    let states = one_of(&["held", "sold", "released", "expired", "returned"]);
+    let states = one_of(&["waiting", "held", "sold", "released", "expired", "returned"]);
     RouteDoc::read("holds", "Lists an item's holds")
         .with(item_in_query())
         .with(query("buyer", unicode_name(), "Filters by buyer."))
@@ -187,6 +190,7 @@ pub(crate) fn read_hold() -> RouteDoc {
 pub(crate) fn extend_hold() -> RouteDoc {
     transition::<api::ExtendHold>("Extends a hold within its budget")
         .example(json!({"ttl_ms": 300_000}))
+        .or(&[HOLD_WAITING])
         .or(&ENDED)
         .or(&[K::ExtendBudgetSpent])
 }
@@ -195,6 +199,7 @@ pub(crate) fn confirm_hold() -> RouteDoc {
     transition::<api::ConfirmHold>("Sells a hold's units")
         .example(json!({"reference": "payment-81"}))
         .or(&[UNITS_TAKEN])
+        .or(&[HOLD_WAITING])
         .or(&ENDED)
         .or(&NO_STOCK)
 }
@@ -210,6 +215,7 @@ pub(crate) fn return_hold() -> RouteDoc {
         .example(json!({"quantity": 1}))
         .or(&ENDED)
         .or(&[K::HoldNotSold])
+        .or(&[HOLD_WAITING])
 }
 
 pub(crate) fn batch_holds() -> RouteDoc {

@@ -6,7 +6,7 @@
 
 use std::borrow::Cow;
 
-use super::{draws, holds};
+use super::{draws, holds, waiting};
 use crate::api::{Problem, ProblemKind};
 use crate::http::access::problems::{FORBIDDEN, TOO_MANY_REQUESTS, UNAUTHENTICATED, UNKNOWN_HOST};
 use crate::http::events::CURSOR_EXPIRED;
@@ -25,6 +25,8 @@ const EXTENSIONS: &[ProblemType] = &[
     UNITS_ARE_NAMED,
     draws::NOT_ADMITTED,
     draws::ALREADY_DRAWN,
+    waiting::HOLD_WAITING,
+    waiting::WAITING_LIST_FULL,
     holds::HOLD_GATHERING,
     holds::PART_OF_CART,
 ];
@@ -124,7 +126,8 @@ const EXPLANATIONS: [(ProblemKind, &str); 33] = [
         ProblemKind::SoldOut,
         "No stock was left for this attempt. An earlier, unanswered attempt may still succeed: \
          resolve it by retrying or voiding its key. This attempt did not consume its key. \
-         `may_return` is true if held units may come back.",
+         `may_return` is true if held units may come back. An item with a waiting list adds \
+         `waiting`, the units waited for; send `wait_ms` to join the list.",
     ),
     (
         ProblemKind::KeyVoided,

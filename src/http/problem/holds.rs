@@ -1,7 +1,7 @@
 //! The problems for each [`HoldRefusal`].
 
-use super::HttpError;
 use super::catalog::ProblemType;
+use super::{HttpError, waiting};
 use crate::http::seats::problems as seats;
 use crate::ledger::HoldRefusal;
 
@@ -32,6 +32,12 @@ impl From<HoldRefusal> for HttpError {
             HoldRefusal::UnitsTaken { units, may_return } => seats::units_taken(units, may_return),
             HoldRefusal::NotAdjacent => seats::not_adjacent(),
             HoldRefusal::UnitsAreNamed => seats::units_are_named(),
+            HoldRefusal::Waiting { ahead } => waiting::hold_waiting(ahead),
+            HoldRefusal::WaitingListFull { max } => waiting::list_full(max),
+            HoldRefusal::SoldOutWithList { may_return, waiting } => {
+                waiting::sold_out(may_return, waiting)
+            }
+            HoldRefusal::OpenWaits { waiting } => waiting::open_waits(waiting),
             HoldRefusal::Gathering => HttpError::new(
                 HOLD_GATHERING,
                 "The cart is still gathering its lines. Repeat the placing call with its key.",

@@ -9,6 +9,7 @@ pub(super) mod draws;
 pub(super) mod holds;
 pub(super) mod pages;
 pub(super) mod refusals;
+pub(super) mod waiting;
 
 use std::borrow::Cow;
 

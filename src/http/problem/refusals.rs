@@ -138,6 +138,12 @@ fn not_open(opens_at: Option<UnixMs>, closes_at: Option<UnixMs>) -> Problem {
 pub(crate) fn hold_problem(kind: K, hold: Box<HoldView>) -> Problem {
     let expired_at = response::time(hold.expires_at);
     let detail = match hold.state {
+        HoldState::Expired if hold.lacks_offer() => {
+            format!("The wait ended at {expired_at} without units. A new hold needs a fresh key.")
+        }
+        HoldState::Released if hold.lacks_offer() => {
+            "The hold has left the waiting list. Place a new hold with a fresh key.".to_owned()
+        }
         HoldState::Expired => format!(
             "The hold expired at {expired_at}. Void the payment, or confirm with \
              `\"reacquire\": true` while units are left. A new hold needs a fresh key."

@@ -7,7 +7,7 @@ use serde::{Serialize, Serializer};
 use crate::api;
 use crate::http::items::settings::SettingsBody;
 use crate::http::response;
-use crate::ledger::{HoldFacts, HoldState, HoldView, ItemView};
+use crate::ledger::{HoldFacts, HoldState, HoldView, ItemView, WaitingTotals};
 use crate::shard::NotAdmitted;
 
 /// An [`api::Item`] with `buyer_required` and the settings.
@@ -28,6 +28,24 @@ impl From<ItemView> for ItemBody {
             settings: view.definition.settings().into(),
             item: response::item(view),
         }
+    }
+}
+
+/// An [`api::Availability`] with the size of the waiting list, if the item has one.
+#[derive(Debug, Serialize)]
+pub(crate) struct StockBody {
+    #[serde(flatten)]
+    stock: api::Availability,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    waiting: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    waiting_holds: Option<u64>,
+}
+
+impl StockBody {
+    pub(crate) fn new(stock: api::Availability, list: Option<WaitingTotals>) -> StockBody {
+        let (waiting, waiting_holds) = list.map(|list| (list.units, list.holds)).unzip();
+        StockBody { stock, waiting, waiting_holds }
     }
 }
 
@@ -56,11 +74,21 @@ pub(crate) struct FactMembers {
     adjacent: Option<bool>,
     #[serde(skip_serializing_if = "Option::is_none")]
     ahead: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    wait_ms: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    offered_at: Option<api::Timestamp>,
 }
 
 impl From<HoldFacts> for FactMembers {
     fn from(facts: HoldFacts) -> FactMembers {
-        FactMembers { units: facts.units, adjacent: facts.adjacent, ahead: facts.ahead }
+        FactMembers {
+            units: facts.units,
+            adjacent: facts.adjacent,
+            ahead: facts.ahead,
+            wait_ms: facts.wait.map(|wait| wait.wait_ms),
+            offered_at: facts.wait.and_then(|wait| wait.offered_at).map(api::Timestamp),
+        }
     }
 }
 
@@ -81,6 +109,13 @@ impl From<HoldView> for HoldBody {
     }
 }
 
+impl HoldBody {
+    fn is_waiting(&self) -> bool {
+        let lacks_offer = |it: &FactMembers| it.wait_ms.is_some() && it.offered_at.is_none();
+        self.hold.state == api::HoldState::Held && self.facts.as_deref().is_some_and(lacks_offer)
+    }
+}
+
 impl Serialize for HoldBody {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         #[derive(Serialize)]
@@ -94,6 +129,12 @@ impl Serialize for HoldBody {
         }
         match self {
             HoldBody { hold, note: None, facts: None } => hold.serialize(serializer),
+            // `api::HoldState` cannot name this state.
+            HoldBody { hold, note, facts } if self.is_waiting() => {
+                let mut body = serde_json::json!(Noted { hold, note, facts });
+                body["state"] = "waiting".into();
+                body.serialize(serializer)
+            }
             HoldBody { hold, note, facts } => Noted { hold, note, facts }.serialize(serializer),
         }
     }

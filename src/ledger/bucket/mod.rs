@@ -29,6 +29,7 @@ use super::slot::chunk::chunk_of;
 use super::slot::segment::segment_of;
 use super::slot::{HoldSlot, chunk};
 use super::totals::TotalsShare;
+use super::waiting::WaitingHold;
 use super::{BucketRef, RegionOrdinal};
 use crate::planted::{Fault, planted};
 
@@ -130,6 +131,8 @@ pub(super) struct Bucket {
 pub(super) struct Contribution {
     held: u64,
     sold: u64,
+    /// Units waited for. They count for the buyer only.
+    waiting: u64,
     deadline: Option<u64>,
     counts: (u8, u8, u8),
 }
@@ -137,18 +140,20 @@ pub(super) struct Contribution {
 impl Contribution {
     /// Returns the contribution of a new hold.
     pub(super) fn of_hold(units: u64, expires_at: u64) -> Contribution {
-        Contribution { held: units, sold: 0, deadline: Some(expires_at), counts: (1, 0, 0) }
+        let deadline = Some(expires_at);
+        Contribution { held: units, sold: 0, waiting: 0, deadline, counts: (1, 0, 0) }
     }
 
     fn of(record: &HoldRecord<'_>) -> Contribution {
         let counts = match record.status {
-            RecordStatus::Held => (1, 0, 0),
+            RecordStatus::Held | RecordStatus::Waiting => (1, 0, 0),
             RecordStatus::Sold => (0, 1, 0),
             RecordStatus::Released | RecordStatus::Expired | RecordStatus::Returned => (0, 0, 1),
             RecordStatus::Voided => (0, 0, 0),
         };
         let deadline = (record.status == RecordStatus::Held).then_some(record.expires_at);
-        Contribution { held: record.open(), sold: record.sold, deadline, counts }
+        let waiting = record.claimed().saturating_sub(record.open());
+        Contribution { held: record.open(), sold: record.sold, waiting, deadline, counts }
     }
 
     fn units(&self) -> u64 {
@@ -156,7 +161,8 @@ impl Contribution {
     }
 
     fn share(&self) -> BuyerShare {
-        BuyerShare { held: self.held, sold: self.sold, live: self.deadline.is_some() }
+        let live = self.deadline.is_some() || self.waiting > 0;
+        BuyerShare { held: self.held.saturating_add(self.waiting), sold: self.sold, live }
     }
 }
 
@@ -176,6 +182,7 @@ impl Bucket {
 
     /// Marks the counters dirty. Call this before changing them.
     pub(super) fn touch(&mut self, books: &mut Bookkeeping) {
+        books.waiting.notice(self.key);
         if !self.touched {
             self.touch_first(books);
         }
@@ -281,6 +288,10 @@ impl Bucket {
         records.index.insert(fragment, sequence);
         OperationKeys::default().replace(&OperationKeys::of(record), sequence, records);
         self.has_quoted_keys |= record.key.starts_with('"');
+        if record.status == RecordStatus::Waiting {
+            let hold = WaitingHold::of(slot, sequence, record);
+            self.fault |= !hold.is_some_and(|hold| books.waiting.insert(self.key, hold));
+        }
         self.update_slot(slot, sequence, buyer, Contribution::default(), contribution, books);
     }
 
@@ -320,6 +331,7 @@ impl Bucket {
         let Some(mut record) = HoldRecord::decode(bytes) else { return };
         let before = Contribution::of(&record);
         let units_before = UnitShare::of(&record);
+        let listed = WaitingHold::of(slot, sequence, &record);
         let old = books.hash(name, |out| out.extend_from_slice(bytes));
         let keys = OperationKeys::of(&record);
         let mark = HoldMark::of(&record);
@@ -331,6 +343,9 @@ impl Bucket {
         }
         let after = Contribution::of(&record);
         let units_after = UnitShare::of(&record);
+        if let Some(hold) = listed.filter(|_| record.status != RecordStatus::Waiting) {
+            books.waiting.remove(self.key, hold);
+        }
         let new = books.hash(name, |out| record.encode(out));
         books.digest.replace(old, new);
         let KeyHashes { buyer, .. } = books.hasher.hashes(record.buyer, record.key);

@@ -206,7 +206,7 @@ impl Bucket {
             return;
         };
         let (status, compacted) = (summary.status, summary.compacted);
-        if status == RecordStatus::Held {
+        if status.is_live() {
             self.sweep(slot, sequence, books);
         }
         if status == RecordStatus::Sold && !compacted && !retired {

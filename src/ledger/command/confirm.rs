@@ -77,7 +77,10 @@ impl Confirm {
                 }
                 return ledger.leave_receipt(&hold, operation);
             }
-            RecordStatus::Released | RecordStatus::Returned | RecordStatus::Voided => {
+            RecordStatus::Released
+            | RecordStatus::Returned
+            | RecordStatus::Voided
+            | RecordStatus::Waiting => {
                 return ledger.ended(&hold, status);
             }
             RecordStatus::Expired if !confirm.reacquire => return ledger.ended(&hold, status),

@@ -53,7 +53,7 @@ impl Handler for Extend {
         if hold.item.record.mode == Mode::Paused {
             return refuse(Refusal::ItemPaused { reason: PauseReason::Operator });
         }
-        let latest = record.placed_at.saturating_add(rules.hold.lifetime_ms_max);
+        let latest = record.held_since().saturating_add(rules.hold.lifetime_ms_max);
         let expires_at = now.saturating_add(ttl).max(record.expires_at);
         let extends_used = u32::from(record.extends_used);
         // An extension that does not move the deadline uses no budget.

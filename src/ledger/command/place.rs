@@ -101,6 +101,8 @@ pub(crate) struct PlacePlan {
     pub(in crate::ledger) parts: OwnedParts,
     /// Replaces the deadline that follows from the lifetime.
     pub(in crate::ledger) expires_at: Option<u64>,
+    /// Whether the hold joins the waiting list instead of taking units.
+    pub(in crate::ledger) waits: bool,
 }
 
 impl<P: Placement> Handler<P> for Place {
@@ -175,6 +177,9 @@ impl Ledger {
         self.check_on_sale(item, location.region)?;
         self.check_sale_window(item)?;
         let units = bucket.plan_units(options.choice.as_ref(), place.quantity, &self.books)?;
+        if let Some(wait_ms) = options.wait_ms {
+            return self.plan_wait(place, wait_ms, (location, item, bucket));
+        }
         let demand = self.grant(location, bucket, buyer, item.rules.limit, place.quantity)?;
         let mut plan = PlacePlan {
             location,
@@ -182,6 +187,7 @@ impl Ledger {
             sweeps_first: false,
             parts: OwnedParts::default(),
             expires_at: None,
+            waits: false,
         };
         match units {
             UnitPlan::Counted => {}
@@ -207,11 +213,9 @@ impl Ledger {
         check_retry((place.quantity != record.quantity).then_some("quantity"))?;
         check_retry((!self.is_same_ttl(place.ttl_ms, record)).then_some("ttl_ms"))?;
         check_retry((place.reference != record.reference).then_some("reference"))?;
-        if status == RecordStatus::Held {
-            self.already_done(hold)
-        } else {
-            self.ended(hold, status)
-        }
+        let wait_ms = record.parts.get::<HoldWait>().map(|wait| wait.wait_ms);
+        check_retry((options.wait_ms != wait_ms).then_some("wait_ms"))?;
+        if status.is_live() { self.already_done(hold) } else { self.ended(hold, status) }
     }
 
     pub(in crate::ledger) fn place(&mut self, place: PlaceRef<'_>, hashes: KeyHashes) -> Answer {
@@ -237,9 +241,13 @@ impl Ledger {
         else {
             return Answer::Refused(Refusal::NotOwner);
         };
-        bucket.reclaim_units(plan.parts.borrowed(), books);
-        bucket.reclaim(place.quantity, books);
         let mut record = new_hold(place, item, books);
+        if plan.waits {
+            record.status = RecordStatus::Waiting;
+        } else {
+            bucket.reclaim_units(plan.parts.borrowed(), books);
+            bucket.reclaim(place.quantity, books);
+        }
         let expires_at = plan.expires_at.unwrap_or(record.expires_at);
         (record.expires_at, record.parts) = (expires_at, plan.parts.borrowed());
         // The first receipt needs a timer even if kept sales have one: theirs may be much later.

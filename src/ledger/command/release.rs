@@ -38,7 +38,7 @@ impl Handler for Release {
             ledger.operation(&release.hold, &release.tenant, &release.key, asked)?;
         let status = hold.record.status_at(ledger.books.now.0);
         match status {
-            RecordStatus::Held | RecordStatus::Expired => {
+            RecordStatus::Held | RecordStatus::Waiting | RecordStatus::Expired => {
                 Ok(hold.change(operation, HoldEffect::Release))
             }
             RecordStatus::Released => ledger.leave_receipt(&hold, operation),

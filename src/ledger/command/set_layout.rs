@@ -68,7 +68,7 @@ impl Handler for SetLayout {
         let added: Vec<NewRegion> = new
             .map(|(name, plan)| ledger.new_region(name, plan, &set.shards))
             .collect::<Checked<_>>()?;
-        if !added.is_empty() && item.waiting_rules().is_some() {
+        if !added.is_empty() && ledger.waiting_for(set.name.borrowed()).is_some() {
             return invalid("regions", "cannot be added to an item with a waiting list");
         }
         check_layout_size(&added, &regions, &item.record.layout)?;

@@ -18,6 +18,7 @@ use crate::ledger::{
     Answer, BucketRef, Commands, Demand, HoldId, HoldTerms, Ledger, PREFETCH_MAX, PlaceRef, Placed,
     Precheck, Prefetched, QUANTITY_MAX, UnixMs, validate,
 };
+use crate::planted::{Fault, planted};
 
 /// The maximum number of placements in a run.
 const RUN_MAX: usize = 1_024;
@@ -133,6 +134,7 @@ impl Ledger {
                     answers.push(command.execute(self));
                 }
                 (at, prefetched) = (at.saturating_add(1), rest);
+                self.serve_changed_lists(at);
             }
         }
         self.books.prefetched = prefetched;
@@ -264,12 +266,13 @@ impl Ledger {
             .and_then(|()| self.check_sale_window(item))
             .ok()?;
         let ttl_ms = first.ttl_ms.unwrap_or(item.rules.hold.ttl_ms);
-        // The general path sets the retention timer for the first hold, and handles earmarks
-        // and named units.
+        // The general path sets the retention timer for the first hold, and handles earmarks,
+        // waiting lists and named units.
         if !(1..=item.rules.hold.ttl_ms_max).contains(&ttl_ms)
             || bucket.generations.is_empty()
             || bucket.earmark > 0
             || bucket.hall.is_some()
+            || (self.books.waiting.has(bucket.key) && !planted(Fault::RunPassesList))
         {
             return None;
         }

@@ -4,6 +4,7 @@
 //! same entry on every replica; it never stops a node.
 
 use crate::ledger::bucket::Bucket;
+use crate::ledger::item::lookup::first_bucket;
 use crate::ledger::item::{ItemKey, StoredItem};
 use crate::ledger::page::value::encode_value_page;
 use crate::ledger::page::{PageId, PageKind, value};
@@ -34,6 +35,7 @@ impl Ledger {
     /// Marks an item's record dirty and returns the item. Call this before every change.
     pub(in crate::ledger) fn touch_item(&mut self, key: ItemKey) -> Option<&mut StoredItem> {
         let item = self.items.get_mut(&key)?;
+        self.books.waiting.notice(first_bucket(key));
         if !std::mem::replace(&mut item.touched, true) {
             let page = PageId::of_item(PageKind::Item, key, 0);
             self.books.pages.touch(page, || Some(encode_value_page(&item.record)));

@@ -41,6 +41,7 @@ impl Ledger {
         self.begin_entry(batch.budget(), batch.count());
         self.sweep_due();
         self.forget_old();
+        self.serve_due_lists();
         self.apply_commands(batch, answers);
         self.finish_entry();
     }

@@ -44,6 +44,7 @@ impl HoldMark {
             RecordStatus::Released => EventKind::Released,
             RecordStatus::Expired => EventKind::Expired,
             RecordStatus::Returned => EventKind::Returned,
+            RecordStatus::Waiting => EventKind::Waiting,
             RecordStatus::Voided => return None,
         };
         (before != Some(self)).then_some(kind)

@@ -9,7 +9,7 @@ use crate::ledger::bucket::Bucket;
 use crate::ledger::envelope::{pack, unpack};
 use crate::ledger::record::HoldRecord;
 use crate::ledger::v4_fields::{JOINED_BYTES_MAX, LENGTH_DIGITS, append_at, text_before};
-use crate::ledger::{HoldView, Ledger};
+use crate::ledger::{HoldView, HoldWait, Ledger};
 
 const FACTS_OFFSET: usize = LENGTH_DIGITS + JOINED_BYTES_MAX;
 
@@ -22,6 +22,8 @@ pub(crate) struct HoldFacts {
     pub(crate) adjacent: Option<bool>,
     /// The number of buyers ahead, while the hold is waiting.
     pub(crate) ahead: Option<u64>,
+    /// The wait, if the placement had `wait_ms`.
+    pub(crate) wait: Option<HoldWait>,
 }
 
 impl Ledger {
@@ -31,7 +33,8 @@ impl Ledger {
         bucket: &Bucket,
         record: &HoldRecord<'_>,
     ) -> HoldFacts {
-        let mut facts = HoldFacts::default();
+        let (ahead, wait) = (self.ahead_of(bucket.key, record), record.parts.get());
+        let mut facts = HoldFacts { ahead, wait, ..HoldFacts::default() };
         bucket.describe_units(record, &mut facts);
         facts
     }

@@ -139,6 +139,7 @@ impl Ledger {
             allowance =
                 buyer.map(|b| (buyer_in_region(secret, location.item.1, location.region, b), left));
         }
+        self.check_not_promised(bucket)?;
         let free = bucket.reachable(now, quantity, self.books.sweeps_left);
         if free < quantity && !planted(Fault::StockUnchecked) {
             return refuse(self.shortage(location.item, bucket, free));
@@ -149,11 +150,13 @@ impl Ledger {
     /// Returns the refusal for too little stock. Only an item's sole bucket, with no transfers, can
     /// report sold out.
     fn shortage(&self, item: ItemKey, bucket: &Bucket, free: u64) -> Refusal {
-        let known = self.items.get(&item).map(|item| &item.record);
-        let alone = known.is_some_and(|record| record.home.is_some() && record.layout.len() == 1)
-            && bucket.pairs.is_empty();
-        if bucket.sellable(self.books.now.0) == 0 && alone {
-            Refusal::SoldOut { may_return: bucket.live(self.books.now.0) > 0 }
+        if let Some(item) = self.items.get(&item)
+            && item.record.home.is_some()
+            && item.record.layout.len() == 1
+            && bucket.pairs.is_empty()
+            && bucket.sellable(self.books.now.0) == 0
+        {
+            self.sold_out(item, bucket)
         } else {
             Refusal::InsufficientStock { available: self.reported_stock(bucket, free) }
         }

@@ -26,6 +26,14 @@ pub(crate) enum HoldRefusal {
     Gathering,
     /// The hold is a line, which only its cart can end.
     PartOfCart { cart: HoldId },
+    /// The hold has no units yet, and `ahead` holds have waited longer.
+    Waiting { ahead: u64 },
+    /// The units do not suffice, and `max` holds are waiting already.
+    WaitingListFull { max: u32 },
+    /// `Refusal::SoldOut` for an item with a waiting list, with the units waited for.
+    SoldOutWithList { may_return: bool, waiting: u64 },
+    /// The item cannot be deleted, because this many units are waited for.
+    OpenWaits { waiting: u64 },
 }
 
 impl HoldRefusal {
@@ -34,6 +42,8 @@ impl HoldRefusal {
             HoldRefusal::UnitsTaken { .. } | HoldRefusal::NotAdjacent => SHORTAGE,
             HoldRefusal::UnitsAreNamed => CONFLICT,
             HoldRefusal::Gathering | HoldRefusal::PartOfCart { .. } => CONFLICT,
+            HoldRefusal::Waiting { .. } | HoldRefusal::OpenWaits { .. } => CONFLICT,
+            HoldRefusal::WaitingListFull { .. } | HoldRefusal::SoldOutWithList { .. } => SHORTAGE,
         }
     }
 

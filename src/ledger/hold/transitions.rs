@@ -14,7 +14,9 @@ use crate::ledger::record::{
     HoldOperation, HoldRecord, NO_OP_RECEIPTS_MAX, OperationReceipt, RecordStatus,
 };
 use crate::ledger::validate::{Checked, answer_now, check_retry, refuse};
-use crate::ledger::{Answer, BucketRef, Demand, HoldId, HoldView, Ledger, Refusal, validate};
+use crate::ledger::{
+    Answer, BucketRef, Demand, HoldId, HoldRefusal, HoldView, Ledger, Refusal, validate,
+};
 use crate::planted::{Fault, planted};
 
 /// A hold with its item and bucket.
@@ -181,6 +183,10 @@ impl Ledger {
             RecordStatus::Expired => Refusal::HoldExpired { hold },
             RecordStatus::Released | RecordStatus::Returned => Refusal::HoldReleased { hold },
             RecordStatus::Voided => Refusal::HoldNotFound,
+            RecordStatus::Waiting => {
+                let ahead = hold.facts().and_then(|facts| facts.ahead).unwrap_or(0);
+                HoldRefusal::Waiting { ahead }.into()
+            }
         })
     }
 

@@ -6,8 +6,9 @@
 //! home shard's leader repeats `EraseCopy` to each shard until `CopyState::Erased` is logged.
 
 use super::ItemKey;
+use super::lookup::first_bucket;
 use crate::ledger::validate::{Checked, refuse};
-use crate::ledger::{BucketRef, Delete, Ledger, Mode, Refusal, UnixMs};
+use crate::ledger::{BucketRef, Delete, HoldRefusal, Ledger, Mode, Refusal, UnixMs};
 use crate::planted::{Fault, planted};
 
 impl Ledger {
@@ -33,6 +34,10 @@ impl Ledger {
         let held = self.held_here(key);
         if held > 0 && !planted(Fault::DeletesHeld) {
             return refuse(Refusal::OpenHolds { held });
+        }
+        let waiting = self.books.waiting.totals(first_bucket(key)).units;
+        if waiting > 0 {
+            return refuse(HoldRefusal::OpenWaits { waiting }.into());
         }
         Ok(())
     }

@@ -183,7 +183,7 @@ impl StoredItem {
         self.rules = rules_of(&definition);
         self.settings = settings::cached(&definition);
         self.record.lifetime_ms_ever =
-            self.record.lifetime_ms_ever.max(definition.rules.lifetime_ms_max);
+            self.record.lifetime_ms_ever.max(definition.longest_life_ms());
         self.record.definition = definition;
     }
 
@@ -285,7 +285,7 @@ impl ItemRecord {
             invariant_broken: false,
             retired: false,
             erase_after: UnixMs(0),
-            lifetime_ms_ever: definition.rules.lifetime_ms_max,
+            lifetime_ms_ever: definition.longest_life_ms(),
             regions: Vec::new(),
             layout: Vec::new(),
             created_at: now,

@@ -288,6 +288,7 @@ impl PageLoader {
             check_bucket(ledger, key)?;
             ledger.schedule_forgetting(key);
         }
+        ledger.schedule_loaded_lists();
         ledger.books.swept = 0;
         ledger.load_totals();
         ledger.expect_next_entry();

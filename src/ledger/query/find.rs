@@ -57,7 +57,7 @@ impl Ledger {
             Query::Sums(name) => self.find_audit(named(name)?, AuditSource::SlotSums),
             Query::Recount { name, from } => Found::Recount(self.recount(named(name)?.0, *from)),
             Query::Holds { name, buyer, state, after, limit } => {
-                let wanted = HoldFilter { buyer: buyer.as_deref(), state: *state };
+                let wanted = HoldFilter::new(buyer.as_deref(), *state);
                 self.find_holds(name, &wanted, after.as_ref(), *limit)
             }
             Query::SoldOut { tenant, after, limit } => {
@@ -337,12 +337,34 @@ impl Ledger {
     }
 }
 
+/// Precedes the buyer in a query for waiting holds, which `HoldState` cannot name. No buyer has
+/// this character, so an older node finds no hold, as it should.
+const ONLY_WAITING: char = '\0';
+
+impl Query {
+    /// Narrows a [`Query::Holds`] to waiting holds.
+    pub(crate) fn only_waiting(&mut self) {
+        if let Query::Holds { buyer, state, .. } = self {
+            buyer.get_or_insert_default().insert(0, ONLY_WAITING);
+            *state = Some(HoldState::Held);
+        }
+    }
+}
+
 struct HoldFilter<'a> {
     buyer: Option<&'a str>,
     state: Option<HoldState>,
+    /// Whether `HoldState::Held` stands for waiting holds instead of held ones.
+    waiting: bool,
 }
 
-impl HoldFilter<'_> {
+impl<'a> HoldFilter<'a> {
+    fn new(buyer: Option<&'a str>, state: Option<HoldState>) -> Self {
+        let marked = buyer.and_then(|buyer| buyer.strip_prefix(ONLY_WAITING));
+        let buyer = marked.or(buyer).filter(|_| marked != Some(""));
+        HoldFilter { buyer, state, waiting: marked.is_some() }
+    }
+
     /// Iterates over matching records from a slot and sequence on. A buyer's records share one
     /// slot.
     fn records<'b>(
@@ -365,8 +387,10 @@ impl HoldFilter<'_> {
     }
 
     fn names(&self, record: &HoldRecord<'_>, now: u64) -> bool {
-        let Some(state) = record.status_at(now).hold_state() else { return false };
-        self.state.is_none_or(|wanted| wanted == state)
+        let status = record.status_at(now);
+        let Some(state) = status.hold_state() else { return false };
+        let is_waiting = status == RecordStatus::Waiting;
+        self.state.is_none_or(|wanted| wanted == state && self.waiting == is_waiting)
             && self.buyer.is_none_or(|buyer| record.buyer == Some(buyer))
     }
 }

@@ -251,8 +251,8 @@ fn length(text: &str) -> u8 {
 }
 
 pub(crate) fn decode_status(number: u8) -> Option<RecordStatus> {
-    use RecordStatus::{Expired, Held, Released, Returned, Sold, Voided};
-    [Held, Sold, Released, Expired, Returned, Voided].get(usize::from(number)).copied()
+    use RecordStatus::{Expired, Held, Released, Returned, Sold, Voided, Waiting};
+    [Held, Sold, Released, Expired, Returned, Voided, Waiting].get(usize::from(number)).copied()
 }
 
 fn encode_operation(operation: &OperationReceipt, out: &mut Vec<u8>) {

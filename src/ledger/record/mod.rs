@@ -35,6 +35,8 @@ pub(super) enum RecordStatus {
     Returned,
     /// No hold: the key is void.
     Voided,
+    /// In the waiting list, without units, until the deadline (schema version 5).
+    Waiting,
 }
 
 /// The rules in force at a hold's placement.
@@ -173,9 +175,14 @@ impl<'a> HoldRecord<'a> {
         if self.status == RecordStatus::Held { self.quantity } else { 0 }
     }
 
+    /// Returns the units that are set aside or waited for. They count against the buyer's limit.
+    pub(super) fn claimed(&self) -> u64 {
+        if self.status.is_live() { self.quantity } else { 0 }
+    }
+
     /// Returns whether the hold is past its deadline but not yet swept.
     pub(super) fn is_due(&self, now: u64) -> bool {
-        self.status == RecordStatus::Held && now >= self.expires_at
+        self.status.is_live() && now >= self.expires_at
     }
 
     /// Returns the status at `now`. A due hold counts as expired.
@@ -193,10 +200,15 @@ fn truncate(text: &str) -> &str {
 const TEXT_BYTES_MAX: usize = 255;
 
 impl RecordStatus {
+    /// Returns whether a record of this status expires at its deadline.
+    pub(super) fn is_live(self) -> bool {
+        matches!(self, RecordStatus::Held | RecordStatus::Waiting)
+    }
+
     /// Returns the state that callers see. A voided key has none.
     pub(super) fn hold_state(self) -> Option<HoldState> {
         match self {
-            RecordStatus::Held => Some(HoldState::Held),
+            RecordStatus::Held | RecordStatus::Waiting => Some(HoldState::Held),
             RecordStatus::Sold => Some(HoldState::Sold),
             RecordStatus::Released => Some(HoldState::Released),
             RecordStatus::Expired => Some(HoldState::Expired),

@@ -55,6 +55,11 @@ impl RecordSummary {
         if self.status == RecordStatus::Held { self.quantity } else { 0 }
     }
 
+    /// Returns the units that are set aside or waited for.
+    pub(crate) fn claimed(&self) -> u64 {
+        if self.status.is_live() { self.quantity } else { 0 }
+    }
+
     /// Returns whether the hold is past its deadline but not yet swept.
     pub(crate) fn is_due(&self, now: u64) -> bool {
         self.status == RecordStatus::Held && now >= self.expires_at

@@ -259,7 +259,7 @@ impl HoldSlot {
         let due = |low: u32| {
             let record = self.record(full_sequence(low, self.next));
             let record = record.filter(|it| it.is_due(now) && it.buyer == Some(buyer));
-            record.map_or(0, |record| record.open())
+            record.map_or(0, |record| record.claimed())
         };
         match self.buyers.of(hash) {
             BuyerUsage::Nothing => (0, 0),
@@ -275,6 +275,6 @@ impl HoldSlot {
 
     /// Returns the units held by the hold with these low bits of its sequence.
     fn units(&self, low: u32) -> u64 {
-        self.summary(full_sequence(low, self.next)).map_or(0, |summary| summary.open())
+        self.summary(full_sequence(low, self.next)).map_or(0, |summary| summary.claimed())
     }
 }

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::ledger::Definition;
 use crate::ledger::item::StoredItem;
 use crate::ledger::validate::{Checked, LIFETIME_MS_LIMIT, invalid};
+use crate::planted::{Fault, planted};
 
 /// The limits of an item's waiting list.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,6 +42,15 @@ impl WaitingRules {
             return invalid("waiting", "needs an item of one bucket and one region");
         }
         Ok(())
+    }
+}
+
+impl Definition {
+    /// Returns the longest time from a placement to its last deadline, in ms. Retention counts from
+    /// the placement, so it must include the wait.
+    pub(in crate::ledger) fn longest_life_ms(&self) -> u64 {
+        let waiting = self.settings().waiting.filter(|_| !planted(Fault::WaitNotRetained));
+        self.rules.lifetime_ms_max.saturating_add(waiting.map_or(0, |rules| rules.longest_ms))
     }
 }
 

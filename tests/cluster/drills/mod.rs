@@ -25,3 +25,4 @@ mod steps;
 mod stopped;
 mod traces;
 mod versions;
+mod waiting;

@@ -71,6 +71,7 @@ impl Worker {
                 | Workload::Tail
                 | Workload::Empty
                 | Workload::Rolling
+                | Workload::Waiting
                 | Workload::Resize => {
                     if let Some(id) = self.place().await {
                         self.tally.keep(&id);

@@ -1,0 +1,145 @@
+//! `holdfast bench waiting`: the latency of other requests while a restock serves a long list.
+
+use std::cell::Cell;
+use std::time::Duration;
+
+use futures_util::future::try_join_all;
+use http::Method;
+use serde_json::{Value, json};
+
+use super::Bench;
+use super::request::TTL_MS;
+use super::testbed::Testbed;
+use super::verdict::invalid_run;
+use crate::cli::hold::placed;
+use crate::cli::json::JsonFields;
+use crate::cli::output::format::millis;
+use crate::cli::output::progress;
+use crate::cli::request::{availability_path, create_trial_item, item_path};
+use crate::cli::{Failure, GlobalArgs, audit};
+use crate::client::{Client, NewHold};
+use crate::runtime::{now, sleep};
+
+/// The callers whose latency is measured. More would measure their own queue.
+const PROBES: usize = 4;
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// The longest time for all offers.
+const OFFERS_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Lets `--holds` holds wait, and adds units for half of them.
+pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<(), Failure> {
+    let mut testbed = Testbed::open(bench, global).await?;
+    let (client, item) = (&testbed.client, &format!("{}-waiting", testbed.item));
+    let rules = json!({"total": 0, "limit_per_buyer": 1, "waiting": {"max": bench.holds}});
+    create_trial_item(client, item, rules, TTL_MS).await?;
+    let ids = fill(bench, client, item).await?;
+    let units = bench.holds.div_ceil(2);
+    let idle = async {
+        sleep(bench.warm_up).await;
+        Ok(())
+    };
+    let before = Box::pin(probe_during(client, item, idle)).await?;
+    let begun = now();
+    let during = Box::pin(probe_during(client, item, restock(client, item, units))).await?;
+    let took = now() - begun;
+    let mut faults = audit::violations(&audit::read(client, item).await?, units);
+    for (id, state) in ids.iter().skip(units as usize - 1).zip(["held", "waiting"]) {
+        let hold = client.get(&format!("/v1/holds/{id}")).await?.body;
+        if (hold.text("state"), hold.count("ahead")) != (state, 0) {
+            faults.push(format!("the list was served out of order: {hold}"));
+        }
+    }
+    if let Some(local) = testbed.local.take() {
+        local.stop().await?;
+    }
+    if !faults.is_empty() {
+        return Err(invalid_run(&faults));
+    }
+    global.console().object(&json!({
+        "holds_waiting": bench.holds,
+        "units_added": units,
+        "all_offered_in_ms": millis(took),
+        "requests_before": before,
+        "requests_during": during,
+        "fdatasync_p50_ms": testbed.sync_p50.map(millis),
+    }));
+    Ok(())
+}
+
+/// Returns the ids of the waiting holds, in the order of the list.
+async fn fill(bench: &Bench, client: &Client, item: &str) -> Result<Vec<String>, Failure> {
+    let bar = progress::bar(bench.holds, "waiting holds");
+    let mut places = Vec::new();
+    for first in (0..bench.holds).step_by(bench.batch as usize) {
+        let operations = (first..bench.holds.min(first + bench.batch)).map(|n| {
+            json!({"op": "place", "key": "wait", "item": item, "quantity": 1,
+                "buyer": format!("b{n}"), "ttl_ms": TTL_MS, "wait_ms": TTL_MS})
+        });
+        let body = json!({"operations": Value::from_iter(operations)});
+        let sent =
+            client.send(Method::POST, "/v1/holds:batch", Some(&body), None, client.deadline());
+        for result in sent.await?.body.list("results") {
+            if result["status"] != 202 {
+                return Err(Failure::Unavailable(format!(
+                    "a hold did not join the list: {result}"
+                )));
+            }
+            places.push((result["hold"].count("ahead"), result["hold"].text("id").to_owned()));
+            bar.inc(1);
+        }
+    }
+    places.sort();
+    Ok(places.into_iter().map(|(_, id)| id).collect())
+}
+
+/// Adds the units, and waits until all are held.
+async fn restock(client: &Client, item: &str, units: u64) -> Result<(), Failure> {
+    let (path, body) =
+        (item_path(item, "/adjustments"), json!({"delta": units, "reason": "bench"}));
+    client.send(Method::POST, &path, Some(&body), Some("restock"), client.deadline()).await?;
+    let until = now() + OFFERS_TIMEOUT;
+    while client.get(&availability_path(item)).await?.body.count("held") < units {
+        if now() > until {
+            return Err(Failure::Broken("units lie idle although holds wait".into()));
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+    Ok(())
+}
+
+/// Sends requests for the item until `work` ends, and summarises their latency.
+async fn probe_during(
+    client: &Client,
+    item: &str,
+    work: impl Future<Output = Result<(), Failure>>,
+) -> Result<Value, Failure> {
+    let is_done = Cell::new(false);
+    let probes = try_join_all((0..PROBES).map(|_| probe(client, item, &is_done)));
+    let (times, ()) = tokio::try_join!(probes, async { work.await.map(|()| is_done.set(true)) })?;
+    let mut times = times.concat();
+    times.sort();
+    let at = |percent: usize| times.get(times.len().saturating_sub(1) * percent / 100).copied();
+    let [p50, p99, max] = [50, 99, 100].map(|percent| at(percent).map(millis));
+    Ok(json!({"count": times.len(), "p50_ms": p50, "p99_ms": p99, "max_ms": max}))
+}
+
+/// Alternates a placement, which must be refused, and a void, which goes through the log.
+async fn probe(
+    client: &Client,
+    item: &str,
+    is_done: &Cell<bool>,
+) -> Result<Vec<Duration>, Failure> {
+    let mut times = Vec::new();
+    while !is_done.get() {
+        let (key, begun) = (client.fresh_key(), now());
+        match placed(client.place(item, &NewHold::new(1, &key), &key, client.deadline()).await) {
+            Ok(_) => return Err(Failure::Broken("a newcomer passed the waiting list".into())),
+            Err(Failure::Refused(_)) => times.push(now() - begun),
+            Err(failure) => return Err(failure),
+        }
+        let begun = now();
+        client.void(item, Some(&key), None, &key, client.deadline()).await?;
+        times.push(now() - begun);
+    }
+    Ok(times)
+}
