@@ -312,3 +312,41 @@ fn check_text(field: &str, text: Option<&str>, max: usize) -> Result<(), Refusal
 fn require(is_valid: bool, field: &str, rule: &str) -> Result<(), Refusal> {
     if is_valid { Ok(()) } else { Err(Refusal::Invalid { field: field.into(), rule: rule.into() }) }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ledger::seats::Hall;
+
+    /// Counts the heap bytes of a hall. The ranking's summaries take less than a byte a row.
+    fn bytes(hall: &Hall) -> usize {
+        let sections = hall.sections.iter().map(|Section { record, rows, words, changed: _ }| {
+            let holders = words.iter().flat_map(|word| word.holders.as_deref()).map(size_of_val);
+            let plan = record.name.len() + record.rows.len() + size_of_val(&record.blocked[..]);
+            plan + size_of_val(&rows[..]) + size_of_val(&words[..]) + holders.sum::<usize>()
+        });
+        let ranking = size_of_val(hall.ranking.all()) + hall.ranking.len();
+        sections.sum::<usize>() + hall.sections.capacity() * size_of::<Section>() + ranking
+    }
+
+    #[test]
+    fn hall_takes_two_bytes_a_seat_and_seven_more_while_it_is_full() {
+        let mut hall = Hall::default();
+        for name in 0..50 {
+            let mut record = SectionRecord { name: name.to_string(), ..SectionRecord::default() };
+            for row in (1..=40).map(|row: u32| row.to_string()) {
+                let places = RowPlaces::Numbers { first: 1, last: 25, step: 1 };
+                RowPlan { name: Some(&row), places, ..RowPlan::default() }
+                    .append_to(&mut record.rows);
+            }
+            hall.put(Section::new(record).expect("a valid plan"), LogIndex(1));
+        }
+        let empty = bytes(&hall);
+        (0..50_000).for_each(|at| hall.sections[at % 50].occupy(at / 50, Holder::default(), false));
+        let full = bytes(&hall);
+        println!("50,000 seats: {empty} bytes when empty, {full} when full");
+        assert!(empty <= 2 * 50_000 && full - empty <= 7 * 50_000);
+        (0..50_000).for_each(|at| hall.sections[at % 50].vacate(at / 50));
+        assert_eq!(bytes(&hall), empty);
+    }
+}
