@@ -173,3 +173,36 @@ async fn map_respects_tenants_and_hidden_positions() {
     assert_eq!(map.text_of("revision"), "0.0.0");
     assert_eq!(map.header("cache-control"), Some("private, max-age=1"));
 }
+
+#[tokio::test]
+async fn item_has_sections_or_a_waiting_list_but_never_both() {
+    let (fleet, node) = concert(1).await;
+    let gets = async |status, call: Call| call.gets(status, &fleet, node).await;
+    let waiting = json!({"total": 0, "limit_per_buyer": 1, "waiting": {}});
+    assert_eq!(gets(409, call("PUT ~").json(waiting.clone())).await.slug(), "units-are-named");
+    gets(201, call("PUT /v1/items/other").json(waiting)).await;
+    let section = json!({"rows": [{"numbers": [1, 2]}]});
+    let add_section = || call("PUT /v1/items/other/sections/s").json(section.clone());
+    gets(422, add_section()).await;
+    let wait = json!({"buyer": "ann", "quantity": 1, "wait_ms": 60_000});
+    assert_eq!(gets(409, place("k", wait.clone())).await.slug(), "units-are-named");
+    let waiter = gets(202, call("POST /v1/items/other/holds").key("k").json(wait)).await;
+    gets(200, finish(&waiter.body, "release", json!({}))).await;
+    gets(200, call("PUT /v1/items/other").json(json!({}))).await;
+    gets(422, add_section()).await;
+}
+
+#[tokio::test]
+async fn events_name_the_units_and_do_not_count_blocked_ones_as_available() {
+    let (fleet, node) = concert(1).await;
+    let now = call("GET /v1/events?after=now").gets(200, &fleet, node).await;
+    place("k", json!({"units": ["box.1"]})).gets(201, &fleet, node).await;
+    for (kind, member, expected) in
+        [("hold.placed", "units", json!(["box.1"])), ("stock.changed", "available", json!(36))]
+    {
+        let line =
+            format!("GET /v1/events?wait_ms=10000&type={kind}&after={}", now.text_of("next"));
+        let page = call(&line).gets(200, &fleet, node).await;
+        assert_eq!(page.body["events"][0]["data"][member], expected, "{}", page.text);
+    }
+}

@@ -164,7 +164,7 @@ pub(crate) fn place_hold() -> RouteDoc {
         .returns::<api::Hold>(202, "With `wait_ms`: the hold is `waiting` and has no units yet.")
         .or(&[WAITING_LIST_FULL])
         .or(&[K::NotFound, K::KeyVoided, K::SaleNotOpen])
-        .or(&[UNITS_TAKEN, NOT_ADJACENT])
+        .or(&[UNITS_TAKEN, NOT_ADJACENT, UNITS_ARE_NAMED])
         .or(&[NOT_ADMITTED])
         .or(&NO_STOCK)
         .or(&ENDED)

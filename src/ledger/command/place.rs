@@ -176,6 +176,9 @@ impl Ledger {
         check_buyer(item, buyer)?;
         self.check_on_sale(item, location.region)?;
         self.check_sale_window(item)?;
+        if options.wait_ms.is_some() {
+            self.check_counted(location.item)?;
+        }
         let units = bucket.plan_units(options.choice.as_ref(), place.quantity, &self.books)?;
         if let Some(wait_ms) = options.wait_ms {
             return self.plan_wait(place, wait_ms, (location, item, bucket));

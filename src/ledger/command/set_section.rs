@@ -64,7 +64,7 @@ impl Handler for SetSection {
         } else if sections >= SECTIONS_MAX {
             return invalid("section", "cannot be added: an item has at most 1024 sections");
         } else if hall.is_none() {
-            check_first_section(item, bucket)?;
+            check_first_section(item, bucket, ledger.books.settings.slots)?;
         }
         if rows.saturating_add(section.rows().len()) > ITEM_ROWS_MAX {
             return invalid("rows", "cannot be added: an item has at most 65536 rows");
@@ -125,7 +125,7 @@ impl SetSection {
 }
 
 /// Refuses to make an item distinct if any of its units or holds could lack a name.
-fn check_first_section(item: &StoredItem, bucket: &Bucket) -> Checked<()> {
+fn check_first_section(item: &StoredItem, bucket: &Bucket, slots: u16) -> Checked<()> {
     if item.record.layout.len() > 1 || !bucket.pairs.is_empty() {
         return invalid("item", "must have one region and one bucket to have sections");
     }
@@ -133,8 +133,11 @@ fn check_first_section(item: &StoredItem, bucket: &Bucket) -> Checked<()> {
         return invalid("item", "cannot have both a waiting list and sections");
     }
     // An expired hold of counted units could be reacquired, even after the total went back to 0.
-    if bucket.stock.received > 0 && !planted(Fault::CountedGetsSeats) {
-        let rule = "has had counted units, so it cannot have sections. Create an item with total 0";
+    // A hold may also have waited for units that never came. A voided key has no quantity.
+    let mut records = (0..slots).filter_map(|at| bucket.slot(at)).flat_map(|it| it.records_from(0));
+    let was_counted = bucket.stock.received > 0 || records.any(|(_, record)| record.quantity > 0);
+    if was_counted && !planted(Fault::CountedGetsSeats) {
+        let rule = "has had counted units or holds. Sections need a new item with a total of 0";
         return invalid("item", rule);
     }
     Ok(())
