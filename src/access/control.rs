@@ -96,6 +96,8 @@ struct AccessTable {
     /// checkpoint, in which a revoked token may still be active.
     floor: u64,
     lease_from: Option<Instant>,
+    /// Whether the node is empty or removed, and so cannot know which tokens exist.
+    lacks_replica: bool,
 }
 
 impl AccessTable {
@@ -158,6 +160,11 @@ impl AccessControl {
         (table.known, table.stored, table.floor) = (mark, mark, mark.revision);
         let generation = if mark == AccessMark::default() { 0 } else { self.generation() + 1 };
         self.generation.store(generation, Ordering::Release);
+    }
+
+    /// Sets whether the node lacks a replica. Callers with stored tokens then go to another node.
+    pub(crate) fn set_lacks_replica(&self, lacks: bool) {
+        self.table.write().lacks_replica = lacks;
     }
 
     /// Accepts no token until the replica has reached the newest revision heard of so far.
@@ -298,7 +305,7 @@ impl AccessControl {
         let unless_stale = |denial| {
             let known = table.known.revision;
             let is_sure = known == 0 || (known == table.revision && table.is_current());
-            Err(if is_sure { denial } else { Denial::Stale })
+            Err(if is_sure && !table.lacks_replica { denial } else { Denial::Stale })
         };
         let token = table.tokens.get(id).filter(|token| secret::matches(text, &token.hash));
         let Some(token) = token else { return unless_stale(Denial::Unknown) };

@@ -22,6 +22,7 @@ impl NodeController {
             AccessMode::Required | AccessMode::Open => self.access.mark(),
         };
         self.reset_access(mark).map_err(|error| NodeError::io("the access mode", error))?;
+        self.access.set_lacks_replica(!has_members);
         let hosts = server.http.hosts.as_deref().map(|list| {
             list.split(',')
                 .chain(self.config.http.advertise.as_deref())

@@ -21,6 +21,7 @@ const RENEW_INTERVAL: Duration = Duration::from_millis(500);
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(in crate::node) fn start(controller: &Arc<NodeController>, running: &Arc<RunningNode>) {
+    controller.access.set_lacks_replica(false);
     let following = follow(Arc::downgrade(controller), Arc::downgrade(running));
     (running.front)(Box::pin(vital::task("the access watch", following)));
 }

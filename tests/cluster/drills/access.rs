@@ -27,6 +27,9 @@ async fn required_cluster_is_closed_while_founding_joining_restarting_and_recove
     fleet.set_on(1, "node.schema_max", 4);
     fleet.start_node(1);
     assert_closed(&fleet, 1).await;
+    // A 401 would keep the clients of a wiped or removed node from trying another node.
+    let stored = call("hft_0123456789_secret", "GET /v1/self").on(&mut fleet.caller(1)).await;
+    assert_eq!((stored.status, stored.text_of("reason")), (503, "access-stale"));
     let dir = fleet.dir().display().to_string();
     let flags = format!("--shards 1 --plan {dir}/plan --token-file {dir}/operator");
     run(&fleet, &format!("cluster init --nodes {} {flags}", fleet.url(1)));
