@@ -118,6 +118,19 @@ faults! {
     RunPassesList "run-passes-list" "13: a run of placements takes units ahead of waiting holds",
     LapsedWaitServed "lapsed-wait-served" "7: a wait that has run out still gets units",
     WaitNotRetained "wait-not-retained" "3: a hold is forgotten before its wait ends",
+    LineExpires "line-expires" "7: a cart's line expires by its own shard's clock",
+    ClockEndsLines "clock-ends-lines" "7: lines end before an entry has expired their cart",
+    GatheredTwice "gathered-twice" "3: a refused attempt releases a cart that another completed",
+    LateLineHeld "late-line-held" "9: a line that arrives after its cart's end is held for ever",
+    ReturnReleasesLines "return-releases-lines" "9: the lines of a returned cart are not sold",
+    CartReacquired "cart-reacquired" "7: an expired cart is sold without its lines",
+    ConfirmsGathering "confirms-gathering" "2: a cart is sold before it has its lines",
+    ForgetsHeldLine "forgets-held-line" "5: a held line is forgotten with its hour",
+    ForgetsOwingCart "forgets-owing-cart" "9: a cart is forgotten before its lines have ended",
+    DeletesOwingCart "deletes-owing-cart" "9: a cart's item is deleted before its lines end",
+    LineOfSuccessor "line-of-successor" "9: a line takes units of a deleted item's successor",
+    EarlyLineRefused "early-line-refused" "7: one shard's late clock refuses an open cart",
+    OwnLineRefuses "own-line-refuses" "6: a cart's retry is refused because of its own line",
 }
 
 impl fmt::Display for Fault {
@@ -127,16 +140,27 @@ impl fmt::Display for Fault {
 }
 
 /// Returns whether the fault is enabled in this process.
-#[cfg(not(feature = "planted"))]
+#[cfg(not(any(feature = "planted", test)))]
 #[inline(always)]
 pub const fn planted(_: Fault) -> bool {
     false
 }
 
 /// Returns whether the fault is enabled in this process.
-#[cfg(feature = "planted")]
+#[cfg(any(feature = "planted", test))]
 pub fn planted(fault: Fault) -> bool {
+    #[cfg(test)]
+    if ON_THIS_THREAD.get() == Some(fault) {
+        return true;
+    }
     carried() == Some(fault)
+}
+
+#[cfg(test)]
+thread_local! {
+    /// A fault that a unit test enables for itself, in any build.
+    pub(crate) static ON_THIS_THREAD: std::cell::Cell<Option<Fault>> =
+        const { std::cell::Cell::new(None) };
 }
 
 /// Returns the fault that is enabled in this process.

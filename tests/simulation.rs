@@ -231,6 +231,11 @@ fn seat_has_one_holder_at_any_moment_under_faults() {
 }
 
 #[test]
+fn lines_end_as_their_carts_do_under_all_faults() {
+    play_seeds("carts", number("SIM_CART_SEEDS").unwrap_or(16));
+}
+
+#[test]
 fn late_and_reordered_messages_break_no_law() {
     play_seeds("slow-links", 6);
 }

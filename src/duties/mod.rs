@@ -1,11 +1,13 @@
 //! Background work of a shard: expiry, draws, checkpoints, leader placement and replica comparison.
 
+mod carts;
 mod checkpoints;
 mod comparison;
 mod config;
 mod draws;
 mod maintenance;
 
+pub(crate) use carts::CartSettlement;
 pub use comparison::Comparison;
 pub use config::MaintenanceConfig;
 pub(crate) use draws::raise_marks;

@@ -14,6 +14,7 @@ mod access;
 mod admin;
 mod backend;
 mod batch;
+mod carts;
 mod dashboard;
 mod events;
 mod front;

@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use super::bucket::expiry::SWEPT_FOR_COMMANDS_MAX;
+use super::cart::index::CartIndex;
 use super::entry::slot_order::SlotOrder;
 use super::events::recorder::EventRecorder;
 use super::item::ItemKey;
@@ -33,6 +34,7 @@ pub(super) struct Bookkeeping {
     pub(super) due: BTreeSet<(u64, BucketRef)>,
     /// Buckets by the time at which their oldest records reach the end of their retention.
     pub(super) forget: BTreeSet<(u64, BucketRef)>,
+    pub(super) carts: CartIndex,
     /// Buckets with unacknowledged transfers.
     pub(super) unsettled: BTreeSet<BucketRef>,
     /// Items at home whose copies are behind, or that are being lowered or deleted.
@@ -79,6 +81,7 @@ impl Bookkeeping {
             totals: RunningTotals::default(),
             due: BTreeSet::new(),
             forget: BTreeSet::new(),
+            carts: CartIndex::default(),
             unsettled: BTreeSet::new(),
             items_with_duties: BTreeSet::new(),
             window_events: BTreeSet::new(),

@@ -15,6 +15,7 @@
 //! | `waiting/` | waiting lists |
 //! | `seats/` | distinct items: sections, named and best units, the map |
 //! | `draw/` | draws: buyers' numbers and the mark |
+//! | `cart/` | holds on several items that end together |
 //! | `key/` | idempotency keys |
 //! | `slot/`, `record/` | holds in memory, and their indexes |
 //! | `events/` | the changes that an entry makes, for consumers |
@@ -30,6 +31,7 @@ pub(crate) mod access;
 mod answer;
 mod books;
 mod bucket;
+pub(crate) mod cart;
 mod command;
 mod compat;
 pub(crate) mod draw;

@@ -8,6 +8,12 @@ mod access;
 #[cfg(test)]
 mod batch_placement;
 #[cfg(test)]
+mod cart_model;
+#[cfg(test)]
+mod cart_shop;
+#[cfg(test)]
+mod carts;
+#[cfg(test)]
 mod cut;
 #[cfg(test)]
 mod deadline;

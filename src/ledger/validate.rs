@@ -1,5 +1,6 @@
 //! Validates the fields of commands, independently of the HTTP layer and of ledger state.
 
+use super::cart::is_line_key;
 use super::{Answer, Definition, KeyScope, NameRef, QUANTITY_MAX, Refusal};
 use crate::printable::is_printable;
 
@@ -80,7 +81,7 @@ pub(super) fn placing(region: Option<&str>, buyer: Option<&str>, key: &str) -> C
     if let Some(buyer) = buyer {
         wide_name("buyer", buyer)?;
     }
-    self::key(key)
+    if is_key(key) || is_line_key(key) { Ok(()) } else { self::key(key) }
 }
 
 /// Validates a hold's reference or reason.

@@ -9,7 +9,7 @@ use futures_util::future::{BoxFuture, join_all};
 use tokio::sync::watch;
 
 use crate::access::AccessControl;
-use crate::duties::{Comparison, Maintenance, MaintenanceConfig, raise_marks};
+use crate::duties::{CartSettlement, Comparison, Maintenance, MaintenanceConfig, raise_marks};
 use crate::feed::EventFeed;
 use crate::ledger::{Command, NodeId, ShardId};
 use crate::membership::{Coordinator, Reconciler};
@@ -61,13 +61,14 @@ impl Service {
         shard: &ShardHandle,
         config: MaintenanceConfig,
         stop: &watch::Receiver<bool>,
-    ) -> [BoxFuture<'static, ()>; 6] {
+    ) -> [BoxFuture<'static, ()>; 7] {
         let Service { router, exchange, coordinator, .. } = self;
         let (shard, stop) = (|| shard.clone(), || stop.clone());
         [
             Box::pin(Maintenance::for_shard(shard(), Arc::clone(router), config, stop()).run()),
             Box::pin(Comparison::for_shard(shard(), Arc::clone(router), config, stop()).run()),
             Box::pin(raise_marks(shard(), Arc::clone(router), stop())),
+            Box::pin(CartSettlement::run(shard(), Arc::clone(router), stop())),
             Box::pin(Delivery::for_shard(shard(), Arc::clone(exchange), stop()).run()),
             Box::pin(Balancer::for_shard(shard(), Arc::clone(exchange), stop()).run()),
             Box::pin(Reconciler::for_shard(shard(), Arc::clone(coordinator), stop()).run()),

@@ -151,7 +151,8 @@ fn would_compete(answer: &Answer, state: &AppliedState) -> bool {
     if let Answer::Refused(Refusal::SaleNotOpen { opens_at, .. }) = answer {
         return opens_at.zip(state.time()).is_some_and(|(opens_at, now)| opens_at <= now);
     }
-    refuses_new_attempt(answer)
+    // The probe of a cart's line answers `Noted` in place of a grant.
+    refuses_new_attempt(answer) || matches!(answer, Answer::Noted)
 }
 
 /// Returns whether a refused placement may meet a draw in entries that are not applied yet.

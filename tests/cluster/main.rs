@@ -1,6 +1,7 @@
 //! Clusters of real processes on the loopback: races, kills, stops, resizing and upgrades.
 
 mod access;
+mod carts;
 #[path = "../dice/mod.rs"]
 mod dice;
 mod draw;

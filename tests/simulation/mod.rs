@@ -9,6 +9,7 @@
 pub(crate) mod books;
 pub(crate) mod buyers;
 pub(crate) mod call;
+pub(crate) mod carts;
 pub(crate) mod cut;
 pub(crate) mod events;
 pub(crate) mod finale;

@@ -284,6 +284,10 @@ fn read(json: Json<'_>, tenant: &str, packer: &mut Packer) -> Result<ParsedOpera
     let key = fields.id_text("key").unwrap_or_default();
     if action == HoldAction::Place {
         let item = fields.required().id_text("item").unwrap_or_default();
+        if fields.list("lines").is_some() {
+            fields
+                .reject("lines", "cannot be used in a batch: place a cart with a call of its own");
+        }
         let placement = PlaceFields::read(&mut fields);
         let placement = finish(fields, has_key, placement)?;
         let place = placement.of(NameRef { tenant, item: &item }, &key);

@@ -9,6 +9,7 @@ use std::borrow::Cow;
 use axum::http::StatusCode;
 
 use self::shortage::StockRequest;
+use super::carts;
 use super::front::Front;
 use super::items::spread;
 use super::problem::refusals::require_held;
@@ -96,7 +97,7 @@ impl<'a> PlaceFields<'a> {
         let ttl_ms = fields.ttl("ttl_ms");
         let reference = fields.text("reference", NOTE_BYTES_MAX);
         let choice = choice::read(fields, &mut quantity);
-        let options = PlaceOptions { choice, wait_ms: fields.ttl("wait_ms") };
+        let options = PlaceOptions { choice, wait_ms: fields.ttl("wait_ms"), cart: None };
         Some(PlaceFields { quantity: quantity?, buyer, region, ttl_ms, reference, options })
     }
 
@@ -158,6 +159,10 @@ pub(crate) async fn place(front: &Front, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
     let (tenant, item, key) = (call.tenant()?, call.id_in_path(2, "item")?, call.key()?);
     let mut fields = call.fields()?;
+    if let Some(lines) = fields.list("lines").filter(|lines| !lines.is_empty()) {
+        let order = carts::order::read(fields, lines, NameRef { tenant, item: &item }, &key)?;
+        return Box::pin(carts::place(front, call, order)).await;
+    }
     let placement = PlaceFields::read(&mut fields);
     let placement = fields.finish_with(placement)?;
     let place = placement.of(NameRef { tenant, item: &item }, &key);
@@ -166,7 +171,7 @@ pub(crate) async fn place(front: &Front, call: &HttpCall) -> HandlerResult {
     let decided = front.decide(call, question).await;
     let (answer, origin) =
         shortage::reviewed(front, call, Some(StockRequest::Place(place)), decided).await?;
-    respond(HoldAction::Place, answer.shown(place), &origin)
+    respond(HoldAction::Place, answer.shown(place), None, &origin)
 }
 
 /// `POST /v1/holds/{id}/extend`, `/confirm`, `/release`, `/return`
@@ -185,13 +190,19 @@ pub(crate) async fn transition(
     let request = reacquire.as_deref().map(StockRequest::Reacquire);
     let decided = front.change(call, command).await;
     let (answer, origin) = shortage::reviewed(front, call, request, decided).await?;
-    respond(action, answer, &origin)
+    let lines = carts::lines::settle_answer(front, &answer, call.deadline()?).await;
+    respond(action, answer, lines, &origin)
 }
 
-fn respond(action: HoldAction, answer: Answer, origin: &Origin) -> HandlerResult {
+pub(super) fn respond(
+    action: HoldAction,
+    answer: Answer,
+    lines: Option<Vec<HoldView>>,
+    origin: &Origin,
+) -> HandlerResult {
     let done = classify(action, answer).map_err(|failure| failure.with_origin(*origin))?;
     let Some(hold) = done.hold else { return Err(HttpError::unexpected(&done)) };
-    let body = HoldBody::from(*hold);
+    let body = HoldBody::from(*hold).with_lines(lines);
     let mut response = response::json(done.status, &body, origin);
     if matches!(done.status, StatusCode::CREATED | StatusCode::ACCEPTED) {
         response::set_location(&mut response, format!("/v1/holds/{}", body.hold.id));
@@ -207,7 +218,8 @@ pub(crate) async fn read(front: &Front, call: &HttpCall) -> HandlerResult {
     let query = Query::Hold { id: call.hold()?, tenant };
     match front.find(call, query, consistency).await? {
         (Found::Hold(hold), origin) => {
-            Ok(response::json(StatusCode::OK, &HoldBody::from(*hold), &origin))
+            let lines = carts::lines::read(front, &hold, consistency, call.deadline()?).await?;
+            Ok(response::json(StatusCode::OK, &HoldBody::from(*hold).with_lines(lines), &origin))
         }
         (Found::NotFound, origin) => Err(HttpError::from(not_found("hold")).with_origin(origin)),
         (other, _) => Err(HttpError::unexpected(&other)),

@@ -7,6 +7,7 @@ use serde::Serialize;
 use super::keys::{self, KeyStatus};
 use super::{HoldAction, classify};
 use crate::api::{self, ReceiptState};
+use crate::http::carts;
 use crate::http::front::Front;
 use crate::http::problem::{HttpError, Origin, Success, map_answer, map_reply, not_found};
 use crate::http::request::fields::Fields;
@@ -80,6 +81,7 @@ pub(crate) async fn read(front: &Front, call: &HttpCall) -> HandlerResult {
     let (state, hold) = match success {
         Success::InFlight => (ReceiptState::InFlight, None),
         Success::Found(Found::Receipt(receipt)) => match receipt {
+            Receipt::Committed(hold) if hold.is_gathering() => (ReceiptState::InFlight, None),
             Receipt::Committed(hold) => (ReceiptState::Committed, Some(hold)),
             Receipt::Voided => (ReceiptState::Voided, None),
             Receipt::Unknown => (ReceiptState::NotFound, None),
@@ -115,6 +117,7 @@ pub(crate) async fn void(front: &Front, call: &HttpCall) -> HandlerResult {
     {
         (answer, origin) = map_answer(reply)?;
     }
+    carts::lines::settle_answer(front, &answer, call.deadline()?).await;
     let done = classify(HoldAction::Void, answer).map_err(|failure| failure.with_origin(origin))?;
     let state = if done.hold.is_some() { ReceiptState::Committed } else { ReceiptState::Voided };
     let mut response = respond(state, done.hold, &origin);

@@ -17,6 +17,7 @@ pub(super) mod transfers;
 use axum::http::{StatusCode, header};
 use axum::response::Response;
 
+use super::carts;
 use super::front::Front;
 use super::problem::{HttpError, Origin};
 use super::request::fields::Fields;
@@ -233,6 +234,7 @@ pub(crate) async fn delete(front: &Front, call: &HttpCall) -> HandlerResult {
     call.optional_fields()?.finish()?;
     let name = call.item()?;
     let item = name.item.clone();
+    carts::lines::wait_before_deletion(front, name.borrowed(), call.deadline()?).await;
     let (number, origin) = match conditions::revision(front, call).await? {
         Some(revision) => multi_step::delete_at(front, call, name, revision).await?,
         None => multi_step::delete(front, call, name).await?,

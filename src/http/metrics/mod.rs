@@ -55,6 +55,7 @@ pub(crate) async fn read(front: &Front, call: &HttpCall) -> HandlerResult {
             ledger_metrics(scrape, shard);
             let waiting = front.read_local(shard.shard, Ledger::waiting_figures);
             waiting_metrics(scrape, waiting.unwrap_or_default());
+            cart_metrics(scrape, front, shard);
         });
     });
     let failed = |_| HttpError::new(ProblemKind::Internal, "The metrics could not be encoded.");
@@ -242,6 +243,14 @@ fn waiting_metrics(m: &mut Scrape, WaitingFigures { totals, offers, lapses }: Wa
     m.gauge("waiting_units", "Units that waiting holds ask for", totals.units);
     m.counter("waiting_offers", "Waiting holds that got their units", offers);
     m.counter("waiting_lapses", "Waits that expired without units", lapses);
+}
+
+fn cart_metrics(m: &mut Scrape, front: &Front, shard: &ShardStatus) {
+    let backlog = front.read_local(shard.shard, |ledger| ledger.cart_backlog());
+    let (count, since) = backlog.unwrap_or_default();
+    m.gauge("carts_owing", "Ended carts whose lines have not all acknowledged it", count as u64);
+    let age_ms = since.map_or(0, |since| front.access.now().0.saturating_sub(since.0));
+    m.millis("carts_oldest_owing_seconds", "Time since the oldest owing cart ended", age_ms);
 }
 
 fn ledger_metrics(m: &mut Scrape, shard: &ShardStatus) {

@@ -4,6 +4,7 @@
 //! `docs/openapi.json` equal to the generated document.
 
 mod access;
+mod carts;
 mod draws;
 mod events;
 mod members;
@@ -69,6 +70,7 @@ pub fn document() -> OpenApi {
     }
     registry.name_operations();
     registry.add_unit_members();
+    registry.add_cart_members();
     let components = ComponentsBuilder::new()
         .schemas_from_iter(registry.schemas)
         .security_scheme(access::SCHEME, access::scheme())

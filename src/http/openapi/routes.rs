@@ -18,6 +18,7 @@ pub(crate) use super::seats::*;
 use crate::api::{self, ProblemKind as K};
 use crate::http::items::overview::StockList;
 use crate::http::problem::draws::NOT_ADMITTED;
+use crate::http::problem::holds::{HOLD_GATHERING, PART_OF_CART};
 use crate::http::problem::waiting::{HOLD_WAITING, WAITING_LIST_FULL};
 use crate::http::seats::problems::{NOT_ADJACENT, UNITS_ARE_NAMED, UNITS_TAKEN};
 
@@ -193,6 +194,7 @@ pub(crate) fn extend_hold() -> RouteDoc {
         .or(&[HOLD_WAITING])
         .or(&ENDED)
         .or(&[K::ExtendBudgetSpent])
+        .or(&[HOLD_GATHERING, PART_OF_CART])
 }
 
 pub(crate) fn confirm_hold() -> RouteDoc {
@@ -200,6 +202,7 @@ pub(crate) fn confirm_hold() -> RouteDoc {
         .example(json!({"reference": "payment-81"}))
         .or(&[UNITS_TAKEN])
         .or(&[HOLD_WAITING])
+        .or(&[HOLD_GATHERING, PART_OF_CART])
         .or(&ENDED)
         .or(&NO_STOCK)
 }
@@ -207,6 +210,7 @@ pub(crate) fn confirm_hold() -> RouteDoc {
 pub(crate) fn release_hold() -> RouteDoc {
     transition::<api::ReleaseHold>("Releases a hold's units")
         .example(json!({"reason": "cart emptied"}))
+        .or(&[PART_OF_CART])
         .or(&[K::HoldConfirmed, K::HoldReleased])
 }
 

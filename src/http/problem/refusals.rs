@@ -144,6 +144,10 @@ pub(crate) fn hold_problem(kind: K, hold: Box<HoldView>) -> Problem {
         HoldState::Released if hold.lacks_offer() => {
             "The hold has left the waiting list. Place a new hold with a fresh key.".to_owned()
         }
+        HoldState::Expired if hold.cart().is_some() => format!(
+            "The cart expired at {expired_at} and cannot be reacquired. Void the payment, or place \
+             a new cart with a fresh key."
+        ),
         HoldState::Expired => format!(
             "The hold expired at {expired_at}. Void the payment, or confirm with \
              `\"reacquire\": true` while units are left. A new hold needs a fresh key."

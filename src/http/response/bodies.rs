@@ -68,6 +68,8 @@ pub(crate) struct HoldBody {
 /// The members that show [`HoldFacts`].
 #[derive(Debug, Serialize)]
 pub(crate) struct FactMembers {
+    #[serde(flatten)]
+    cart: CartMembers,
     #[serde(skip_serializing_if = "Option::is_none")]
     units: Option<Vec<String>>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -80,9 +82,44 @@ pub(crate) struct FactMembers {
     offered_at: Option<api::Timestamp>,
 }
 
+/// The members of a cart or a line.
+#[derive(Debug, Serialize)]
+struct CartMembers {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    cart: Option<String>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    gathering: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    line_count: Option<usize>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lines: Option<Vec<HoldBody>>,
+}
+
+impl CartMembers {
+    fn of(facts: &HoldFacts) -> CartMembers {
+        CartMembers {
+            cart: facts.line.map(|line| line.cart.to_string()),
+            gathering: facts.is_gathering,
+            line_count: facts.cart.as_ref().map(|cart| cart.terms.sites.len()),
+            lines: None,
+        }
+    }
+}
+
+impl HoldBody {
+    /// Adds a cart's lines, which come from their own shards.
+    pub(crate) fn with_lines(mut self, lines: Option<Vec<HoldView>>) -> HoldBody {
+        if let (Some(facts), Some(lines)) = (&mut self.facts, lines) {
+            facts.cart.lines = Some(lines.into_iter().map(HoldBody::from).collect());
+        }
+        self
+    }
+}
+
 impl From<HoldFacts> for FactMembers {
     fn from(facts: HoldFacts) -> FactMembers {
         FactMembers {
+            cart: CartMembers::of(&facts),
             units: facts.units,
             adjacent: facts.adjacent,
             ahead: facts.ahead,

@@ -17,6 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use self::deadlines::Deadlines;
 use self::pages::{FLOORS_PER_PAGE, chunk_page, floor_hash};
 use super::books::{Bookkeeping, reschedule};
+use super::cart::index::CartShare;
 use super::events::recorder::HoldMark;
 use super::key::hashes::KeyHashes;
 use super::key::usage::OperationKeys;
@@ -278,6 +279,8 @@ impl Bucket {
         books: &mut Bookkeeping,
     ) {
         let KeyHashes { slot, fragment, buyer, .. } = hashes;
+        let at = (self.key, slot, sequence);
+        books.carts.replace(at, CartShare::default(), CartShare::of(record), books.now);
         let generations = if record.compacted { &mut self.sales } else { &mut self.generations };
         let records = generations.entry(record.placed_at / HOUR_MS).or_default();
         *records = records.saturating_add(1);
@@ -333,8 +336,8 @@ impl Bucket {
         let units_before = UnitShare::of(&record);
         let listed = WaitingHold::of(slot, sequence, &record);
         let old = books.hash(name, |out| out.extend_from_slice(bytes));
-        let keys = OperationKeys::of(&record);
         let mark = HoldMark::of(&record);
+        let (keys, cart) = (OperationKeys::of(&record), CartShare::of(&record));
         record.parts = parts.map_or(record.parts, OwnedParts::borrowed);
         change(&mut record);
         record.note = note.or(record.note);
@@ -349,6 +352,7 @@ impl Bucket {
         let new = books.hash(name, |out| record.encode(out));
         books.digest.replace(old, new);
         let KeyHashes { buyer, .. } = books.hasher.hashes(record.buyer, record.key);
+        books.carts.replace((self.key, slot, sequence), cart, CartShare::of(&record), books.now);
         keys.replace(&OperationKeys::of(&record), sequence, records);
         records.rewrite(sequence, books.last_encoded());
         self.account(before, after);
@@ -371,6 +375,8 @@ impl Bucket {
         let Some(record) = HoldRecord::decode(bytes) else { return };
         let KeyHashes { fragment, buyer, .. } = books.hasher.hashes(record.buyer, record.key);
         let contribution = Contribution::of(&record);
+        let at = (self.key, slot, sequence);
+        books.carts.replace(at, CartShare::of(&record), CartShare::default(), books.now);
         let (compacted, hour) = (record.compacted, record.placed_at / HOUR_MS);
         books.remove_from_digest(name, |out| out.extend_from_slice(bytes));
         OperationKeys::of(&record).replace(&OperationKeys::default(), sequence, records);

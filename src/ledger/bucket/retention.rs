@@ -93,7 +93,8 @@ impl Ledger {
         let retention = self.retention((key.home, key.item));
         let Some(bucket) = self.buckets.get_mut(&key) else { return };
         let first = |generations: &std::collections::BTreeMap<u64, u64>, compacted| {
-            generations.keys().next().map(|hour| retention.over(*hour, compacted))
+            let hour = *generations.keys().next()?;
+            (!self.books.carts.keeps(key, hour)).then(|| retention.over(hour, compacted))
         };
         let receipts = first(&bucket.generations, false);
         let sales = first(&bucket.sales, true);
@@ -158,7 +159,9 @@ impl Bucket {
             while done < budget {
                 let generations = if compacted { &self.sales } else { &self.generations };
                 let Some(hour) = generations.keys().next().copied() else { break };
-                if !retention.retired && retention.over(hour, compacted) > now {
+                let is_kept =
+                    retention.over(hour, compacted) > now || books.carts.keeps(self.key, hour);
+                if !retention.retired && is_kept {
                     break;
                 }
                 let Some((slot, sequence)) = self.next_of(hour, compacted) else {

@@ -29,12 +29,15 @@ mod delete_abort;
 mod delete_begin;
 mod delete_commit;
 mod draw_value;
+mod end_line;
 pub(crate) mod envelope;
 mod erase_copy;
 #[cfg(test)]
 mod example;
 mod extend;
 mod finish_units;
+mod gathered;
+mod lines_ended;
 mod lower_abort;
 mod lower_begin;
 mod lower_commit;
@@ -43,6 +46,7 @@ mod move_stock;
 mod open_bucket;
 mod place;
 mod prelude;
+mod read_line;
 mod record_actions;
 mod release;
 mod retire;
@@ -60,7 +64,11 @@ mod settle_stock;
 mod void;
 
 pub(crate) use self::draw_value::{DrawReply, DrawValue};
+pub(crate) use self::end_line::EndLine;
 pub(crate) use self::finish_units::FinishUnits;
+pub(crate) use self::gathered::Gathered;
+pub(crate) use self::lines_ended::LinesEnded;
+pub(crate) use self::read_line::ReadLine;
 pub(crate) use self::record_actions::RecordActions;
 pub(crate) use self::set_access::{AccessReply, SetAccess};
 pub(crate) use self::set_mark::SetMark;
@@ -91,6 +99,10 @@ const ENVELOPED: &[EnvelopeKind] = &[
     EnvelopeKind::of::<SetMark>(),
     EnvelopeKind::of::<SetAccess>(),
     EnvelopeKind::of::<RecordActions>(),
+    EnvelopeKind::of::<Gathered>(),
+    EnvelopeKind::of::<EndLine>(),
+    EnvelopeKind::of::<LinesEnded>(),
+    EnvelopeKind::of::<ReadLine>(),
     #[cfg(test)]
     EnvelopeKind::of::<example::SetLabel>(),
 ];

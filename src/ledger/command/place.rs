@@ -4,6 +4,7 @@
 //! similar placements take the faster path in `entry/batch_placement.rs`.
 
 use super::prelude::*;
+use crate::ledger::bucket::HOUR_MS;
 use crate::ledger::hold::buyer_limit::check_buyer;
 use crate::ledger::hold::grant::{KeyLocation, new_hold};
 use crate::ledger::hold::transitions::HoldRef;
@@ -55,6 +56,12 @@ impl<'a> PlaceRef<'a> {
     /// Returns the identity by which duplicates of the placement are recognised.
     pub fn scope(&self) -> Scope<'a> {
         Scope::Placing(self.key_scope())
+    }
+
+    pub(crate) fn owned(&self) -> Place {
+        let KeyScope { name, region, buyer, key } = self.key_scope().owned();
+        let reference = self.reference.map(str::to_owned);
+        Place { name, region, buyer, key, quantity: self.quantity, ttl_ms: self.ttl_ms, reference }
     }
 
     /// Returns the key with its item, region and buyer.
@@ -169,6 +176,7 @@ impl Ledger {
                 &HoldRef { location, sequence, item, bucket, record },
             );
         }
+        self.check_cart_role(place, options, location, item)?;
         let ttl_ms_max = item.rules.hold.ttl_ms_max;
         if place.ttl_ms.is_some_and(|ttl| ttl > ttl_ms_max) {
             return invalid("ttl_ms", &format!("must be at most {ttl_ms_max}"));
@@ -197,6 +205,9 @@ impl Ledger {
             UnitPlan::Chosen(units) => plan.parts.set(&units),
             UnitPlan::SweepFirst => plan.sweeps_first = true,
         }
+        if let Some(role) = &options.cart {
+            self.plan_cart_role(place, role, item, &mut plan)?;
+        }
         Ok(plan)
     }
 
@@ -214,6 +225,7 @@ impl Ledger {
         }
         hold.check_same_choice(options.choice.as_ref())?;
         check_retry((place.quantity != record.quantity).then_some("quantity"))?;
+        record.check_same_lines(options)?;
         check_retry((!self.is_same_ttl(place.ttl_ms, record)).then_some("ttl_ms"))?;
         check_retry((place.reference != record.reference).then_some("reference"))?;
         let wait_ms = record.parts.get::<HoldWait>().map(|wait| wait.wait_ms);
@@ -257,6 +269,9 @@ impl Ledger {
         let is_first = bucket.generations.is_empty();
         let sequence = bucket.insert(hashes, record, books);
         if is_first && (!planted(Fault::ForgetsLate) || bucket.sales.is_empty()) {
+            self.schedule_forgetting(location.bucket);
+        }
+        if self.books.carts.keeps(location.bucket, self.books.now.0 / HOUR_MS) {
             self.schedule_forgetting(location.bucket);
         }
         if self.books.unanswered {

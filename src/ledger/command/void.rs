@@ -1,4 +1,5 @@
-//! Voids a placement key, or returns the hold that the key has created.
+//! Voids a placement key, or returns the hold that the key has created. Releases a cart that is
+//! still gathering.
 
 use super::prelude::*;
 use crate::ledger::hold::grant::KeyLocation;
@@ -28,6 +29,9 @@ impl Handler for Void {
         if record.status == RecordStatus::Voided {
             return answer_now(Answer::Voided { replayed: true });
         }
+        if record.is_gathering(ledger.now().0) {
+            return Ok(location);
+        }
         let hold = ledger.view(item, bucket, location.slot, sequence, &record);
         answer_now(Answer::Hold { hold, replayed: true })
     }
@@ -36,7 +40,22 @@ impl Handler for Void {
         if planted(Fault::VoidForgets) {
             return Answer::Voided { replayed: false };
         }
-        let Ledger { buckets, items, books, .. } = ledger;
+        match location.sequence {
+            Some(cart) => ledger.release_at((location.bucket, location.slot, cart)),
+            None => ledger.void_key(location, void.scope.buyer.as_deref(), &void.scope.key),
+        }
+    }
+}
+
+impl Ledger {
+    /// Stores the record that voids an unused key.
+    pub(super) fn void_key(
+        &mut self,
+        location: KeyLocation,
+        buyer: Option<&str>,
+        key: &str,
+    ) -> Answer {
+        let Ledger { buckets, items, books, .. } = self;
         let (Some(bucket), Some(item)) =
             (buckets.get_mut(&location.bucket), items.get(&location.item))
         else {
@@ -47,19 +66,13 @@ impl Handler for Void {
             placed_at: now,
             expires_at: now,
             revision: books.index.0,
-            ..HoldRecord::of(
-                &void.scope.key,
-                void.scope.buyer.as_deref(),
-                None,
-                item.rules,
-                RecordStatus::Voided,
-            )
+            ..HoldRecord::of(key, buyer, None, item.rules, RecordStatus::Voided)
         };
         let hashes = books.hasher.hashes(record.buyer, record.key);
         let is_first = bucket.generations.is_empty();
         bucket.insert(hashes, record, books);
         if is_first {
-            ledger.schedule_forgetting(location.bucket);
+            self.schedule_forgetting(location.bucket);
         }
         Answer::Voided { replayed: false }
     }

@@ -6,6 +6,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::ledger::bucket::Bucket;
+use crate::ledger::cart::{CartPart, LinePart};
 use crate::ledger::envelope::{pack, unpack};
 use crate::ledger::record::HoldRecord;
 use crate::ledger::v4_fields::{JOINED_BYTES_MAX, LENGTH_DIGITS, append_at, text_before};
@@ -16,6 +17,9 @@ const FACTS_OFFSET: usize = LENGTH_DIGITS + JOINED_BYTES_MAX;
 /// The fields of a hold that [`HoldView`] does not have.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct HoldFacts {
+    pub(crate) cart: Option<CartPart>,
+    pub(crate) is_gathering: bool,
+    pub(crate) line: Option<LinePart>,
     /// The ids of the hold's units, if its item is distinct.
     pub(crate) units: Option<Vec<String>>,
     /// Whether those units lie side by side.
@@ -34,7 +38,9 @@ impl Ledger {
         record: &HoldRecord<'_>,
     ) -> HoldFacts {
         let (ahead, wait) = (self.ahead_of(bucket.key, record), record.parts.get());
-        let mut facts = HoldFacts { ahead, wait, ..HoldFacts::default() };
+        let (cart, line) = (record.parts.get(), record.parts.get());
+        let is_gathering = record.is_gathering(self.now().0);
+        let mut facts = HoldFacts { cart, is_gathering, line, ahead, wait, ..HoldFacts::default() };
         bucket.describe_units(record, &mut facts);
         facts
     }
@@ -47,8 +53,11 @@ impl HoldView {
         unpack(self.reference.as_deref()?.get(FACTS_OFFSET..)?)
     }
 
-    /// Adds or replaces the facts.
+    /// Adds or replaces the facts. A line shows its cart's latest deadline as its own.
     pub(crate) fn set_facts(&mut self, facts: &HoldFacts) {
+        if let Some(line) = facts.line {
+            (self.expires_at, self.extends_left) = (line.latest, 0);
+        }
         let packed = pack(facts).unwrap_or_default();
         self.reference = Some(append_at(self.texts(), FACTS_OFFSET, &packed));
     }

@@ -7,6 +7,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::ledger::PlaceRef;
+use crate::ledger::cart::CartRole;
 use crate::ledger::envelope::{pack, unpack};
 use crate::ledger::seats::UnitChoice;
 use crate::ledger::v4_fields::{marked, unmarked};
@@ -21,6 +22,7 @@ pub(crate) struct PlaceOptions {
     pub(crate) choice: Option<UnitChoice>,
     /// The longest wait for units, in ms.
     pub(crate) wait_ms: Option<u64>,
+    pub(crate) cart: Option<Box<CartRole>>,
 }
 
 impl PlaceOptions {

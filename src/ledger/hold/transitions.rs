@@ -137,6 +137,7 @@ impl Ledger {
             check_retry(self.operation_conflict(asked, &known, &hold.record))?;
             return self.replayed(&hold, &asked);
         }
+        self.check_cart_operation(&hold, asked)?;
         Ok((hold, OperationReceipt { key, asked, units: 0 }))
     }
 

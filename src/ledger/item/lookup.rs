@@ -85,9 +85,11 @@ impl Ledger {
         Err(Box::new(self.answer_item(key, false, true)))
     }
 
-    /// Returns the units of an item's unexpired holds on this shard.
+    /// Returns the units of an item's unexpired holds on this shard. The result is positive as long
+    /// as a cart on the item owes its lines an end.
     pub(in crate::ledger) fn held_here(&self, key: ItemKey) -> u64 {
-        self.buckets_of(key).map(|bucket| bucket.live(self.now().0)).fold(0, u64::saturating_add)
+        let held = |it: &Bucket| it.live(self.now().0).max(self.books.carts.unfinished_in(it.key));
+        self.buckets_of(key).map(held).fold(0, u64::saturating_add)
     }
 }
 

@@ -262,6 +262,7 @@ impl PageLoader {
             return error("the pages belong to another shard or have different settings");
         }
         ledger.books.now = meta.now;
+        ledger.books.carts.owing.values_mut().for_each(|since| *since = meta.now);
         ledger.books.index = meta.index;
         ledger.next_item = meta.next_item;
         let hash = ledger.books.hash(PageId::META, |out| value::encode(&meta, out));

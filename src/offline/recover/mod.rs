@@ -38,6 +38,7 @@ use self::source::{SourceDirectory, recover_shard};
 use crate::clock::WallClock;
 use crate::collect::CollectTree;
 use crate::config::Config;
+use crate::ledger::cart::reconcile_carts;
 use crate::ledger::{ItemName, LeaderId, Ledger, LogIndex, NodeId, Settings, ShardId};
 use crate::node::files;
 use crate::node::limits;
@@ -209,9 +210,15 @@ impl ClusterRecovery {
         let votes = sources.iter().flat_map(|source| source.log.shards().into_values());
         let votes = votes.filter_map(|log| StoredVote::read(&log.vote?).ok());
         let term = votes.map(|vote| vote.leader.term).fold(term, u64::max) + 1;
+        // A cart whose confirm was lost must be sold before time advances and expires it.
+        let partial_carts = reconcile_carts(&mut ledgers);
         let end = ledgers.iter().map(Ledger::now).max().unwrap_or_default();
         ledgers.iter_mut().for_each(|ledger| ledger.set_lost_ids_aside(end));
         let (paused, mut doubts) = pause::pause_all(&mut ledgers).map_err(refusal)?;
+        doubts.extend(partial_carts.iter().map(|cart| {
+            let why = format!("the sold cart {} has lost a line; sell or refund it", cart.id);
+            ItemWarning::new(&cart.name, 0, why)
+        }));
         doubts.extend(transfers::reconcile(&mut ledgers));
         let given_up =
             sources.iter().filter_map(|one| RetiredDirectory::read(one.visit.path())).collect();

@@ -1,0 +1,131 @@
+//! Reads the request for a cart, and finds the buckets of its lines.
+
+use crate::http::front::Front;
+use crate::http::holds::PlaceFields;
+use crate::http::problem::advice::unknown_as_late;
+use crate::http::problem::{HttpError, Success, map_reply};
+use crate::http::request::fields::Fields;
+use crate::http::request::json::Json;
+use crate::ledger::cart::{CartOrder, CartSurvey, LINES_MAX, LineSite, OrderedHold};
+use crate::ledger::{
+    Answer, BucketRef, Found, Ledger, NameRef, Place, Precheck, Query, Refusal, ShardId, home_shard,
+};
+use crate::runtime::Instant;
+use crate::shard::{Consistency, Question};
+
+/// Reads a placement with the given, non-empty `lines`.
+pub(crate) fn read<'a>(
+    mut fields: Fields<'a>,
+    lines: Vec<Json<'a>>,
+    name: NameRef<'_>,
+    key: &str,
+) -> Result<CartOrder, HttpError> {
+    if lines.len() > LINES_MAX {
+        return Err(HttpError::invalid("lines", format!("must have at most {LINES_MAX} elements")));
+    }
+    if !fields.has("buyer") {
+        fields.reject("buyer", "is required for a hold with `lines`");
+    }
+    let cart = read_hold(&mut fields, name, key);
+    let buyer = cart.as_ref().and_then(|cart| cart.place.buyer.as_ref());
+    let read_line = |line: &mut Fields<'a>| {
+        let item = line.required().id_text("item").unwrap_or_default();
+        let mut ordered = read_hold(line, NameRef { tenant: name.tenant, item: &item }, key)?;
+        if ordered.place.ttl_ms.is_some() {
+            line.reject("ttl_ms", "must be omitted: a line ends with its cart");
+        }
+        let buyer = buyer?;
+        if ordered.place.buyer.replace(buyer.clone()).is_some_and(|own| own != *buyer) {
+            line.reject("buyer", "must be omitted, or the buyer of the cart");
+        }
+        Some(ordered)
+    };
+    let mut ordered = Vec::with_capacity(lines.len());
+    for (at, json) in lines.into_iter().enumerate() {
+        ordered.extend(fields.nested(&format!("lines.{at}"), json, read_line).flatten());
+    }
+    fields.finish_with(cart.map(|cart| CartOrder { cart, lines: ordered }))
+}
+
+fn read_hold(fields: &mut Fields<'_>, name: NameRef<'_>, key: &str) -> Option<OrderedHold> {
+    let placement = PlaceFields::read(fields)?;
+    if placement.options.wait_ms.is_some() {
+        fields.reject("wait_ms", "must be omitted: a cart and its lines cannot wait");
+    }
+    Some(OrderedHold { place: placement.of(name, key).owned(), options: placement.options })
+}
+
+/// Surveys the lines in this node's replicas, and asks a leader about any item that they lack.
+pub(super) async fn survey(
+    front: &Front,
+    order: &CartOrder,
+    deadline: Instant,
+) -> Result<CartSurvey, HttpError> {
+    let (shards, name) = (front.all_shards()?, order.cart.place.name.borrowed());
+    let opens_at = front.read_local(home_of(name, &shards), |ledger| ledger.opening_of(name));
+    let mut survey = CartSurvey {
+        sites: Vec::with_capacity(order.lines.len()),
+        life_ms: u64::MAX,
+        doubtful: Vec::new(),
+        refused: None,
+        open_by: front.access.now().max(opens_at.flatten().unwrap_or_default()),
+    };
+    for (at, line) in order.lines.iter().enumerate() {
+        let found = match local_site(front, &shards, line) {
+            Some(found) => Ok(found),
+            None => remote_site(front, &line.place, deadline).await?,
+        };
+        let (site, life_ms) = match found {
+            Ok(found) => found,
+            Err(refusal) => return Ok(CartSurvey { refused: Some((at, refusal)), ..survey }),
+        };
+        survey.sites.push(site);
+        survey.life_ms = survey.life_ms.min(life_ms);
+        if front.read_local(site.shard, |ledger| would_grant(ledger, line)) != Some(true) {
+            survey.doubtful.push(at);
+        }
+    }
+    Ok(survey)
+}
+
+fn would_grant(ledger: &Ledger, line: &OrderedHold) -> bool {
+    // Only the gate knows whether a draw admits the buyer.
+    ledger.draw_named(line.place.name.borrowed()).is_none()
+        && ledger.foresee(&line.probe()) == Precheck::Answer(Answer::Noted)
+}
+
+fn home_of(name: NameRef<'_>, shards: &[ShardId]) -> ShardId {
+    home_shard(name, u16::try_from(shards.len()).unwrap_or(u16::MAX))
+}
+
+fn local_site(front: &Front, shards: &[ShardId], line: &OrderedHold) -> Option<(LineSite, u64)> {
+    let name = line.place.name.borrowed();
+    let home = home_of(name, shards);
+    let site_on = |shard| front.read_local(shard, |ledger| ledger.site_of(line)).flatten();
+    // Another shard may still have a copy of a deleted item of this name.
+    let is_current = |(site, _): &(LineSite, u64)| {
+        front.read_local(home, |ledger| ledger.is_bucket_of(name, site.bucket)) == Some(true)
+    };
+    site_on(home).or_else(|| shards.iter().copied().filter_map(site_on).find(is_current))
+}
+
+async fn remote_site(
+    front: &Front,
+    line: &Place,
+    deadline: Instant,
+) -> Result<Result<(LineSite, u64), Refusal>, HttpError> {
+    let question = Question::query(Query::Item(line.name.clone()), None);
+    let reply = front.forward(question, Consistency::Leader, deadline).await;
+    let (Success::Found(Found::Item(item)), _) = map_reply(unknown_as_late(reply))? else {
+        return Ok(Err(Refusal::ItemNotFound));
+    };
+    let Some(owner) = item.owner(line.region.as_deref(), line.buyer.as_deref(), &line.key) else {
+        return Ok(Err(Refusal::RegionNotFound));
+    };
+    if item.behind().any(|shard| shard == owner.shard) {
+        // The bucket may not be open yet.
+        return Ok(Err(Refusal::NotOwner));
+    }
+    let bucket = BucketRef { home: item.home, item: item.number, bucket: owner.bucket };
+    Ok(Ok((LineSite { shard: owner.shard, bucket }, item.definition.rules.lifetime_ms_max)))
+}
