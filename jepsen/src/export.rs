@@ -21,7 +21,7 @@ pub(crate) fn porcupine(history: &History, mut out: impl Write) -> std::io::Resu
     let end = history.events.last().map_or(0, |event| event.time.saturating_add(1));
     let mut exported = 0;
     for (name, item) in &indexed.items {
-        if item.spread || item.timed || item.ops.is_empty() {
+        if !item.is_one_counter() || item.timed || item.ops.is_empty() {
             continue;
         }
         let ops = item.ops.iter().map(|at| indexed.ops[*at]).filter(|op| !op.is_local());

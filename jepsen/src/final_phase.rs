@@ -1,13 +1,14 @@
 //! The final phase: voids unsettled keys, then reads every item from its leader and each replica.
 
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use crate::check::index::FINAL;
 use crate::history::{Action, Kind, Process, Value};
 use crate::observer::Observer;
 use crate::recorder::Recorder;
 use crate::worker::{Context, Placed, Worker};
+use crate::workload::Workload;
 
 /// Attempts per read or void.
 const TRIES: u32 = 12;
@@ -18,6 +19,8 @@ const PHASE_TIMEOUT: Duration = Duration::from_secs(60);
 const PER_ITEM: Duration = Duration::from_millis(60);
 /// How long the replicas may take to reach the same index.
 const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(15);
+/// How long the last carts may take to expire and to end their lines.
+const CARTS_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Runs the phase under a generous timeout. Returns a description if it could not finish.
 pub(crate) async fn phase(
@@ -47,11 +50,16 @@ async fn settle_and_read(
         |text: &str| text.clone_into(&mut now.lock().expect("the lock is not poisoned"));
     set_activity("voiding unsettled keys");
     settle(worker, context).await;
+    set_activity("waiting for the last carts to end");
+    await_carts(worker, items).await;
     note(&context.recorder);
     for (at, item) in items.iter().enumerate() {
         set_activity(&format!("final reads, {} of {}", at + 1, items.len()));
         for action in [Action::Holds, Action::Audit, Action::Stock] {
             read(worker, action, item).await;
+        }
+        if item.seats.is_some() {
+            read(worker, Action::Map, item).await;
         }
     }
     set_activity("waiting for the replicas to converge");
@@ -66,9 +74,25 @@ async fn settle_and_read(
     (!converged).then(|| format!("the replicas did not converge within {CONVERGENCE_TIMEOUT:?}"))
 }
 
+/// Waits until carts hold no units. The checker reports a line that outlasts the wait.
+async fn await_carts(worker: &mut Worker, items: &[Value]) {
+    let began = Instant::now();
+    for item in items.iter().filter(|item| item.workload.as_deref() == Some(Workload::Carts.name()))
+    {
+        while began.elapsed() < CARTS_TIMEOUT
+            && worker.call(Action::Stock, input(item, "linearizable")).await.value.held != Some(0)
+        {
+            tokio::time::sleep(RETRY_DELAY).await;
+        }
+    }
+}
+
 /// Reads every item from one replica; `false` when it does not answer.
 async fn read_replica(worker: &mut Worker, node: u64, items: &[Value]) -> bool {
     for item in items {
+        if item.seats.is_some() {
+            worker.call_at(node, Action::Map, input(item, "local")).await;
+        }
         let mut tries = 0;
         loop {
             let read = worker.call_at(node, Action::Holds, input(item, "local")).await;

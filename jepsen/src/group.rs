@@ -5,7 +5,7 @@
 
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use crate::history::{Action, Kind, Value};
+use crate::history::Value;
 use crate::profile::Pace;
 use crate::worker::Worker;
 use crate::workload::Workload;
@@ -80,20 +80,27 @@ impl ClientGroup {
             let name = format!("{}-{}-{}", self.workload.name(), self.number, state.generation);
             self.workload.definition(name, state.generation)
         };
-        let created = worker.call(Action::Create, plan.clone()).await;
+        let created = self.create(worker, plan).await;
         let mut state = self.state();
         state.used = self.pace.generation;
-        if created.kind != Kind::Ok {
-            return None;
-        }
+        let created = created?;
         *state = State {
-            item: Some(created.value.clone()),
+            item: Some(created.clone()),
             generation: state.generation,
             used: 1,
             ..State::default()
         };
-        self.created.lock().expect("the lock is not poisoned").push(created.value.clone());
-        Some(created.value)
+        Some(created)
+    }
+
+    /// Creates an item and its companions, and registers them for the final reads.
+    async fn create(&self, worker: &mut Worker, plan: Value) -> Option<Value> {
+        let mut items = Vec::new();
+        for plan in self.workload.companions(&plan).into_iter().chain([plan]) {
+            items.push(Box::pin(worker.create(plan)).await?);
+        }
+        self.created.lock().expect("the lock is not poisoned").extend_from_slice(&items);
+        items.pop()
     }
 
     /// Shares a hold with the other clients.

@@ -34,6 +34,10 @@ pub(crate) enum Kind {
 pub(crate) enum Action {
     /// Creates an item.
     Create,
+    /// Adds the seats of a hall.
+    Section,
+    /// Reads a hall's map.
+    Map,
     Place,
     Extend,
     Confirm,
@@ -101,6 +105,7 @@ impl Action {
     pub(crate) fn changes(self) -> bool {
         match self {
             Action::Create
+            | Action::Section
             | Action::Place
             | Action::Extend
             | Action::Confirm
@@ -115,6 +120,7 @@ impl Action {
             | Action::Close
             | Action::Move => true,
             Action::Layout
+            | Action::Map
             | Action::Receipt
             | Action::Stock
             | Action::Hold
@@ -142,7 +148,7 @@ impl Action {
                 self,
                 Action::Receipt | Action::Stock | Action::Hold | Action::Audit | Action::Holds
             )
-            || self == Action::Layout
+            || matches!(self, Action::Layout | Action::Map)
     }
 }
 
@@ -216,6 +222,29 @@ pub(crate) struct HoldRow {
     pub(crate) expires_at: u64,
     /// The log index of its last change.
     pub(crate) revision: u64,
+    #[serde(flatten)]
+    pub(crate) facts: HoldFacts,
+}
+
+/// The members of a hold that only seats and carts have.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct HoldFacts {
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) units: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) lines: Vec<LineRow>,
+    /// The cart of a line.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) cart: Option<String>,
+}
+
+/// A line as its cart shows it.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct LineRow {
+    pub(crate) id: Option<String>,
+    pub(crate) item: String,
 }
 
 macro_rules! value {
@@ -241,9 +270,17 @@ value! {
     quantity: u64;
     ttl_ms: u64;
     reacquire: bool;
+    /// The seats to hold, sell or return.
+    units: Vec<String>;
+    adjacent: bool;
+    /// The other items of a cart.
+    lines: Vec<Value>;
+    /// A hall's map, with one letter a seat.
+    map: String;
     /// The definition of a new item.
     total: u64;
     limit: u64;
+    seats: u64;
     buckets: u64;
     regions: serde_json::Value;
     delta: i64;

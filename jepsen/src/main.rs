@@ -21,6 +21,7 @@ mod disk;
 mod export;
 mod final_phase;
 mod group;
+mod hall;
 mod history;
 mod model;
 mod nemesis;

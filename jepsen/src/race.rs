@@ -1,9 +1,11 @@
 //! The opening race: thousands of buyers compete for 100 units while the leader is killed.
+//! As many compete for 100 named seats, if the build has them.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use crate::history::{Action, Kind, Value};
+use crate::hall;
+use crate::history::{Action, Value};
 use crate::worker::{Placed, Worker};
 use crate::workload::LONG_MS;
 
@@ -12,8 +14,8 @@ const UNITS: u64 = 100;
 /// Clients that run at once.
 pub(crate) const RUNNERS: u64 = 24;
 
-/// Creates the item.
-pub(crate) async fn prepare(worker: &mut Worker) -> Option<Value> {
+/// Creates the counted item, and the hall if `has_seats`.
+pub(crate) async fn prepare(worker: &mut Worker, has_seats: bool) -> Vec<Value> {
     let input = Value {
         item: Some("great-race".to_owned()),
         workload: Some("great-race".to_owned()),
@@ -21,19 +23,25 @@ pub(crate) async fn prepare(worker: &mut Worker) -> Option<Value> {
         ttl_ms: Some(LONG_MS),
         ..Value::default()
     };
-    let created = worker.call(Action::Create, input).await;
-    (created.kind == Kind::Ok).then_some(created.value)
+    let hall = Value { item: Some("seat-race".to_owned()), seats: Some(UNITS), ..input.clone() };
+    let mut items = Vec::from_iter(worker.create(input).await);
+    if has_seats {
+        items.extend(worker.create(hall).await);
+    }
+    items
 }
 
-/// Sends `buyers` placements. A third of the winners confirm and a third release.
-pub(crate) async fn run(mut runners: Vec<Worker>, item: Value, buyers: u64) {
+/// Sends `buyers` placements to each item. A third of the winners confirm and a third release.
+pub(crate) async fn run(mut runners: Vec<Worker>, items: Vec<Value>, buyers: u64) {
     let next = Arc::new(AtomicU64::new(0));
     let mut tasks = Vec::new();
     while let Some(mut runner) = runners.pop() {
-        let (item, next) = (item.clone(), Arc::clone(&next));
+        let (items, next) = (items.clone(), Arc::clone(&next));
         tasks.push(tokio::spawn(async move {
             while next.fetch_add(1, Ordering::Relaxed) < buyers {
-                buy(&mut runner, &item).await;
+                for item in &items {
+                    Box::pin(buy(&mut runner, item)).await;
+                }
             }
         }));
     }
@@ -50,6 +58,7 @@ async fn buy(runner: &mut Worker, item: &Value) {
         buyer: Some(format!("b-{key}")),
         key: Some(key),
         quantity: Some(1),
+        units: item.seats.map(|seats| vec![hall::seat(runner.rng.below(seats))]),
         ..Value::default()
     };
     let Placed::Hold(row) = runner.place(input.clone()).await else { return };

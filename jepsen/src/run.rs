@@ -14,6 +14,7 @@ use crate::cluster::{Cluster, ClusterPlan, Isolation};
 use crate::disk::DiskKind;
 use crate::final_phase;
 use crate::group::ClientGroup;
+use crate::hall;
 use crate::history::{Action, Kind, Value};
 use crate::nemesis::{Fault, Nemesis};
 use crate::observer::Observer;
@@ -187,13 +188,15 @@ async fn work(
     let mut prober =
         Prober::new(worker(clients - 2, 400), Arc::clone(recorder), cluster.plan.shards).await?;
     let mut reader = worker(clients - 1, 2_000);
+    let has_seats = schema_version(&mut reader).await? >= hall::SCHEMA_VERSION;
     let mut items = Vec::new();
     if run_plan.profile.racers > 0 && !run_plan.no_faults {
         let runners = run_plan.profile.clients()..run_plan.profile.clients() + RUNNERS;
         let runners = runners.map(|number| worker(number, DEADLINE_MS)).collect();
-        items.extend(race(run_plan, cluster, nemesis, &mut prober, &mut reader, runners).await);
+        items = race::prepare(&mut reader, has_seats).await;
+        race(run_plan, cluster, nemesis, &mut prober, items.clone(), runners).await;
     }
-    let groups = supported_workloads(run_plan, &mut reader, skipped).await?;
+    let groups = supported_workloads(run_plan, &mut reader, has_seats, skipped).await?;
     let watching = tokio::spawn(Observer::new(&cluster.roster, Arc::clone(recorder)).watch());
     let mut running = Clients {
         context: context.clone(),
@@ -228,21 +231,19 @@ async fn work(
     }
 }
 
-/// Runs the opening race and kills the leader during it. Returns the item.
+/// Runs the opening race and kills the leader during it.
 async fn race(
     run_plan: &RunPlan,
     cluster: &mut Cluster,
     nemesis: &mut Nemesis,
     prober: &mut Prober,
-    reader: &mut Worker,
+    items: Vec<Value>,
     runners: Vec<Worker>,
-) -> Option<Value> {
-    let item = race::prepare(reader).await?;
-    let running = tokio::spawn(race::run(runners, item.clone(), run_plan.profile.racers));
+) {
+    let running = tokio::spawn(race::run(runners, items, run_plan.profile.racers));
     tokio::time::sleep(RACE_UNTIL_KILL).await;
     nemesis.round(cluster, prober, &[Fault::KillLeader], RACE_UNTIL_KILL).await;
     let _ = running.await;
-    Some(item)
 }
 
 /// Returns the workloads that this build supports. An unavailable cluster is an error, not an older
@@ -250,6 +251,7 @@ async fn race(
 async fn supported_workloads(
     run_plan: &RunPlan,
     worker: &mut Worker,
+    has_seats: bool,
     skipped: &mut Vec<String>,
 ) -> Result<Vec<(Workload, u64)>, String> {
     let mut groups = Vec::new();
@@ -262,6 +264,11 @@ async fn supported_workloads(
             skipped.push(format!("workload {name}: this version of Holdfast has no such call"));
             continue;
         }
+        if workload.has_seats() && !has_seats {
+            let (name, version) = (workload.name(), hall::SCHEMA_VERSION);
+            skipped.push(format!("workload {name}: needs schema version {version} on every node"));
+            continue;
+        }
         if workload.is_spread() {
             let input = workload.definition(format!("offered-{}", workload.name()), 0);
             if let Some(why) = unsupported_reason(worker, &input).await? {
@@ -272,6 +279,16 @@ async fn supported_workloads(
         groups.push((*workload, *clients));
     }
     Ok(groups)
+}
+
+async fn schema_version(worker: &mut Worker) -> Result<u64, String> {
+    for _ in 0..TRIALS {
+        if let Some(version) = worker.schema_version().await {
+            return Ok(version);
+        }
+        tokio::time::sleep(RETRY_DELAY).await;
+    }
+    Err("no node gives its schema version; see the nodes' logs".to_owned())
 }
 
 async fn openapi(worker: &mut Worker) -> Result<String, String> {

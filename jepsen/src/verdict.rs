@@ -204,6 +204,7 @@ pub(crate) fn floors(figures: &Figures, report: &Report, wanted: &Floors) -> Vec
     let vacuous: Vec<String> = Property::ALL
         .into_iter()
         .filter(|property| !Property::OF_FAULTS.contains(property) && !lacks_verb(property))
+        .filter(|property| report.carts > 0 || !Property::OF_CARTS.contains(property))
         .filter(|property| report.properties.get(property).is_none_or(|o| o.checked == 0))
         .map(Property::name)
         .collect();

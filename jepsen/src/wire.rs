@@ -3,10 +3,12 @@
 //! 2xx is `ok`. A refusal (4xx, or 503, which promises no effect) is `fail`. Any other write that
 //! may have reached a node is `info`.
 
+use serde::Deserialize;
 use serde_json::{Map, Value as Json, json};
 
 use crate::client::{Request, Response, SendError, encode};
-use crate::history::{Action, Commit, HoldRow, HoldState, Kind, Value};
+use crate::hall;
+use crate::history::{Action, Commit, HoldFacts, HoldRow, HoldState, Kind, Value};
 
 /// How an operation ended.
 #[derive(Debug, Clone)]
@@ -52,19 +54,17 @@ pub(crate) fn request(action: Action, input: &Value) -> Request {
         body: Some(body),
         ..Request::default()
     };
+    let put = |path, body| Request { method: "PUT", ..post(path, None, body) };
     match action {
-        Action::Create => Request {
-            method: "PUT",
-            path: format!("/v1/items/{}", item()),
-            body: Some(definition(input)),
-            ..Request::default()
-        },
+        Action::Create => put(format!("/v1/items/{}", item()), definition(input)),
+        Action::Section => {
+            let body = hall::section(input.seats.expect("is a hall"));
+            put(format!("/v1/items/{}/sections/{}", item(), hall::SECTION), body)
+        }
+        Action::Map => read_request(format!("/v1/items/{}/units?", item()), input),
         Action::Relayout => Request {
-            method: "PUT",
-            path: format!("/v1/items/{}/layout", item()),
             if_match: input.revision,
-            body: Some(json!({"regions": input.regions})),
-            ..Request::default()
+            ..put(format!("/v1/items/{}/layout", item()), json!({"regions": input.regions}))
         },
         Action::Delete => Request {
             method: "DELETE",
@@ -141,7 +141,8 @@ fn definition(input: &Value) -> Json {
     let hold = json!({
         "ttl_ms": ttl, "max_ttl_ms": ttl * 4, "max_extends": 3, "max_lifetime_ms": ttl * 16,
     });
-    let mut body = json!({"total": input.total, "hold": hold});
+    let total = if input.seats.is_some() { Some(0) } else { input.total };
+    let mut body = json!({"total": total, "hold": hold});
     let members = body.as_object_mut().expect("an object");
     if let Some(limit) = input.limit {
         members.insert("limit_per_buyer".to_owned(), json!(limit));
@@ -170,6 +171,12 @@ pub(crate) fn placement_body(input: &Value) -> Json {
     let mut body = scope(input);
     body.insert("quantity".to_owned(), json!(input.quantity));
     body.insert("reference".to_owned(), json!(input.key));
+    let choice = [("units", json!(input.units)), ("adjacent", json!(input.adjacent))];
+    for (name, value) in choice.into_iter().chain([("lines", json!(input.lines))]) {
+        if !value.is_null() {
+            body.insert(name.to_owned(), value);
+        }
+    }
     if let Some(ttl) = input.ttl_ms {
         body.insert("ttl_ms".to_owned(), json!(ttl));
     }
@@ -178,7 +185,9 @@ pub(crate) fn placement_body(input: &Value) -> Json {
 
 fn hold_action_body(action: Action, input: &Value) -> Json {
     let mut body = Map::new();
-    if action == Action::Confirm {
+    if let Some(units) = &input.units {
+        body.insert("units".to_owned(), json!(units));
+    } else if action == Action::Confirm {
         if let Some(quantity) = input.quantity {
             body.insert("quantity".to_owned(), json!(quantity));
         }
@@ -268,6 +277,11 @@ fn read_output(action: Action, body: &Json, value: &mut Value) -> Result<(), Str
             value.receipt = Some(body["state"].as_str().ok_or("no state")?.to_owned());
             value.row = row(&body["hold"]);
         }
+        Action::Section => value.seats = Some(number("units")?),
+        Action::Map => {
+            let map = body["sections"][hall::SECTION].as_str().and_then(hall::decode_map);
+            value.map = Some(map.ok_or("no map")?);
+        }
         Action::Delete => value.number = Some(number("number")?),
         Action::Move => value.sent = Some(number("sent")?),
         Action::Pause | Action::Resume | Action::Close | Action::Relayout | Action::Layout => {
@@ -331,6 +345,7 @@ pub(crate) fn row(body: &Json) -> Option<HoldRow> {
         placed_at: unix_ms(&body["placed_at"])?,
         expires_at: unix_ms(&body["expires_at"])?,
         revision: body["revision"].as_u64()?,
+        facts: HoldFacts::deserialize(body).ok()?,
     })
 }
 

@@ -53,7 +53,7 @@ pub(crate) struct Context {
 #[derive(Debug, Clone)]
 pub(crate) enum Placed {
     /// The key has this hold.
-    Hold(HoldRow),
+    Hold(Box<HoldRow>),
     /// The key has no hold and never will.
     Nothing(Box<Completion>),
     /// The outcome is still unknown.
@@ -114,6 +114,21 @@ impl Worker {
             }
         }
         None
+    }
+
+    /// Returns the schema version that the cluster writes, or `None` if no node responds.
+    pub(crate) async fn schema_version(&mut self) -> Option<u64> {
+        let (node, request) = (self.any_node(), crate::client::Request::get("/admin/v1/cluster"));
+        let answer = self.http.send(node, &request, self.timeouts).await.ok()?;
+        (answer.status == 200).then(|| answer.body["schema"]["active"].as_u64().unwrap_or(0))
+    }
+
+    /// Creates an item, with its seats if it is a hall. Returns `None` unless all of it exists.
+    pub(crate) async fn create(&mut self, plan: Value) -> Option<Value> {
+        let created = self.call(Action::Create, plan.clone()).await;
+        let is_whole = created.kind == Kind::Ok
+            && (plan.seats.is_none() || self.call(Action::Section, plan).await.kind == Kind::Ok);
+        is_whole.then_some(created.value)
     }
 
     /// Pauses between 0 and twice `mean`.
@@ -198,7 +213,7 @@ impl Worker {
         for attempt in 1..=ATTEMPTS {
             unknown |= completion.kind == Kind::Info;
             if let Some(row) = completion.row() {
-                return Placed::Hold(row.clone());
+                return Placed::Hold(Box::new(row.clone()));
             }
             let again = completion.kind == Kind::Info || completion.was_unavailable();
             if !again || attempt == ATTEMPTS {
@@ -219,7 +234,7 @@ impl Worker {
         for _ in 0..VOIDS {
             let completion = self.call(Action::Void, scope.clone()).await;
             if let Some(row) = completion.row() {
-                return Placed::Hold(row.clone());
+                return Placed::Hold(Box::new(row.clone()));
             }
             if completion.kind == Kind::Ok {
                 return Placed::Nothing(Box::new(completion));

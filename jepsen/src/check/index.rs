@@ -27,6 +27,10 @@ pub(crate) struct ItemHistory<'a> {
     pub(crate) timed: bool,
     /// Whether the item has several buckets.
     pub(crate) spread: bool,
+    /// Whether the item is a hall.
+    pub(crate) has_seats: bool,
+    /// Whether its holds are carts and lines.
+    pub(crate) has_carts: bool,
     pub(crate) ttl_ms: u64,
     /// The item's operations, as positions in [`HistoryIndex::ops`].
     pub(crate) ops: Vec<usize>,
@@ -34,6 +38,13 @@ pub(crate) struct ItemHistory<'a> {
     pub(crate) last: Option<&'a [HoldRow]>,
     /// Each replica's final list of holds.
     pub(crate) replicas: Vec<(u64, &'a [HoldRow])>,
+}
+
+impl ItemHistory<'_> {
+    /// Returns whether the sequential model of one counter covers the item.
+    pub(crate) fn is_one_counter(&self) -> bool {
+        !self.spread && !self.has_seats && !self.has_carts
+    }
 }
 
 /// The operations on one placing key.
@@ -75,7 +86,7 @@ impl<'a> HistoryIndex<'a> {
             if op.input().workload.as_deref() == Some(Workload::ReCreate.name()) {
                 continue;
             }
-            if op.f() == Action::Create {
+            if matches!(op.f(), Action::Create | Action::Section) {
                 indexed.define(name, op);
                 continue;
             }
@@ -101,6 +112,8 @@ impl<'a> HistoryIndex<'a> {
         let spread = Workload::ALL.iter().any(|w| Some(w.name()) == workload && w.is_spread());
         let item = self.items.entry(name).or_default();
         item.total = input.total.unwrap_or(0);
+        item.has_seats = input.seats.is_some();
+        item.has_carts = workload == Some(Workload::Carts.name());
         item.limit = input.limit;
         item.ttl_ms = input.ttl_ms.unwrap_or(LONG_MS);
         item.timed = item.ttl_ms < LONG_MS;

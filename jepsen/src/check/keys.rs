@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::index::{HistoryIndex, KeyHistory};
+use super::index::{HistoryIndex, ItemHistory, KeyHistory};
 use super::{Property, Report};
 use crate::history::{Action, Kind};
 
@@ -81,9 +81,10 @@ fn is_refused(indexed: &HistoryIndex<'_>, key: &KeyHistory) -> bool {
 fn refused_left_nothing(indexed: &HistoryIndex<'_>, report: &mut Report) {
     let outcome = report.of(Property::RefusedLeftNothing);
     let ids = ids_by_key(indexed);
+    // A refused cart may leave ended holds, and lines have no key. `carts` checks those.
+    let is_checked = |item: &ItemHistory<'_>| item.last.is_some() && !item.has_carts;
     for ((item, key), known) in &indexed.keys {
-        if is_refused(indexed, known) && indexed.item(item).is_some_and(|item| item.last.is_some())
-        {
+        if is_refused(indexed, known) && indexed.item(item).is_some_and(is_checked) {
             let hold = ids.get(&(*item, *key));
             outcome.expect(hold.is_none(), || {
                 let first = indexed.ops[known.places[0]].show();
@@ -91,7 +92,7 @@ fn refused_left_nothing(indexed: &HistoryIndex<'_>, report: &mut Report) {
             });
         }
     }
-    for (name, item) in &indexed.items {
+    for (name, item) in indexed.items.iter().filter(|(_, item)| is_checked(item)) {
         for row in item.last.unwrap_or_default() {
             let key = row.reference.as_deref().unwrap_or_default();
             let input = indexed.keys.get(&(*name, key)).is_some_and(|key| !key.places.is_empty());

@@ -3,6 +3,7 @@
 //! The first tier scans the whole history and uses the log positions that Holdfast reports. The
 //! second ignores them and searches each item's operations for a linearization.
 
+mod carts;
 mod freshness;
 mod holds;
 pub(crate) mod index;
@@ -12,6 +13,7 @@ mod order;
 mod replay;
 mod replicas;
 pub(crate) mod search;
+mod seats;
 mod steps;
 mod stock;
 mod time;
@@ -61,10 +63,15 @@ pub(crate) enum Property {
     StoppedSellsNothing,
     MovesOnce,
     DeletionIsClean,
+    OneHolderPerSeat,
+    SeatsAsAsked,
+    MapMatchesHolds,
+    CartIsWhole,
+    LinesFollowCart,
 }
 
 impl Property {
-    pub(crate) const ALL: [Property; 28] = [
+    pub(crate) const ALL: [Property; 33] = [
         Property::OneKeyOneHold,
         Property::RefusedLeftNothing,
         Property::VoidIsFinal,
@@ -93,6 +100,11 @@ impl Property {
         Property::StoppedSellsNothing,
         Property::MovesOnce,
         Property::DeletionIsClean,
+        Property::OneHolderPerSeat,
+        Property::SeatsAsAsked,
+        Property::MapMatchesHolds,
+        Property::CartIsWhole,
+        Property::LinesFollowCart,
     ];
 
     /// Properties that only certain faults exercise.
@@ -105,11 +117,17 @@ impl Property {
     ];
 
     /// Properties that only runs with this operation exercise.
-    pub(crate) const OF_VERBS: [(Property, Action); 3] = [
+    pub(crate) const OF_VERBS: [(Property, Action); 6] = [
         (Property::StoppedSellsNothing, Action::Pause),
         (Property::MovesOnce, Action::Move),
         (Property::DeletionIsClean, Action::Delete),
+        (Property::OneHolderPerSeat, Action::Map),
+        (Property::SeatsAsAsked, Action::Map),
+        (Property::MapMatchesHolds, Action::Map),
     ];
+
+    /// Properties that only runs with carts exercise.
+    pub(crate) const OF_CARTS: [Property; 2] = [Property::CartIsWhole, Property::LinesFollowCart];
 
     /// The property as a sentence.
     pub(crate) fn sentence(self) -> &'static str {
@@ -151,6 +169,13 @@ impl Property {
             Property::StoppedSellsNothing => "a paused or closed item grants no hold",
             Property::MovesOnce => "a manual move of stock happens once per key",
             Property::DeletionIsClean => "a deletion spares open holds and leaves nothing behind",
+            Property::OneHolderPerSeat => "a seat has one holder at a time",
+            Property::SeatsAsAsked => {
+                "a hold gets, sells and returns the seats that were asked for"
+            }
+            Property::MapMatchesHolds => "every replica's map shows the seats of the final holds",
+            Property::CartIsWhole => "a cart is held with all its lines, or keeps nothing",
+            Property::LinesFollowCart => "every line ends after its cart, and as its cart does",
             Property::Linearizable => "an order of the operations explains every answer",
         }
     }
@@ -213,6 +238,9 @@ pub(crate) struct Report {
     pub(crate) unread: Vec<String>,
     /// Writes whose outcome stayed unknown.
     pub(crate) unresolved: u64,
+    /// The carts that clients asked for, and those that were sold.
+    pub(crate) carts: u64,
+    pub(crate) carts_sold: u64,
 }
 
 impl Report {
@@ -248,6 +276,8 @@ pub(crate) fn judge(history: &History) -> Report {
     order::check(&indexed, &mut report);
     freshness::check(&indexed, &mut report);
     verbs::check(&indexed, &mut report);
+    seats::check(&indexed, &mut report);
+    carts::check(&indexed, &mut report);
     replay::check(&indexed, &mut report);
     replicas::check(&indexed, &mut report);
     members::check(&indexed, &mut report);

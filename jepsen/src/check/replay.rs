@@ -46,7 +46,7 @@ struct Replay<'a> {
 
 pub(super) fn check(indexed: &HistoryIndex<'_>, report: &mut Report) {
     for (name, item) in &indexed.items {
-        if item.timed || item.spread || item.last.is_none() {
+        if item.timed || !item.is_one_counter() || item.last.is_none() {
             continue;
         }
         match Replay::of(indexed, item) {

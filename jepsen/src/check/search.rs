@@ -30,7 +30,7 @@ pub(super) enum SearchResult {
 
 pub(super) fn check(indexed: &HistoryIndex<'_>, times: &LedgerTimes, report: &mut Report) {
     for (name, item) in &indexed.items {
-        if item.spread || item.ops.is_empty() {
+        if !item.is_one_counter() || item.ops.is_empty() {
             continue;
         }
         let entries = steps::entries(indexed, times, item);

@@ -124,6 +124,8 @@ fn step(action: Action, ask: Placement, op: &Op<'_>) -> Option<Step> {
         | Action::Adjust
         | Action::Relayout
         | Action::Layout
+        | Action::Section
+        | Action::Map
         | Action::Stock
         | Action::Audit
         | Action::Holds
@@ -219,6 +221,8 @@ impl<'a> FinalState<'a> {
             | Action::Adjust
             | Action::Relayout
             | Action::Layout
+            | Action::Section
+            | Action::Map
             | Action::Stock
             | Action::Hold
             | Action::Audit

@@ -31,7 +31,8 @@ impl LedgerTimes {
     pub(super) fn of(indexed: &HistoryIndex<'_>) -> LedgerTimes {
         let mut times: BTreeMap<u64, BTreeMap<u64, Stamp>> = BTreeMap::new();
         for op in indexed.ops.iter().filter(|op| op.f() == Action::Place && op.is_fresh_change()) {
-            if let (Some(row), Some(commit)) = (op.row(), op.commit()) {
+            // The position in the response to a cart is later than its placement.
+            if let (Some(row), Some(commit), None) = (op.row(), op.commit(), &op.input().lines) {
                 let stamp = Stamp { ms: row.placed_at, invoked_at: op.invoke.time };
                 let of_entry = times.entry(commit.shard).or_default().entry(commit.index);
                 let last = of_entry.or_insert(stamp);

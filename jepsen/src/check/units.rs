@@ -35,6 +35,10 @@ pub(super) fn check(indexed: &HistoryIndex<'_>, times: &LedgerTimes, report: &mu
     let requests = freeing_requests(indexed);
     for (id, observations) in &indexed.holds {
         let Some(name) = indexed.item_of.get(id) else { continue };
+        // Carts and lines can end without a request that names them.
+        if indexed.items[name].has_carts {
+            continue;
+        }
         let requests = requests.get(id).map_or(&[][..], Vec::as_slice);
         changes.entry(name).or_default().extend(taken(
             indexed,

@@ -4,6 +4,7 @@
 mod detection;
 mod mutations;
 mod output;
+mod seats;
 mod spread;
 mod starved;
 mod verbs;
@@ -55,7 +56,7 @@ fn assert_rejected(property: Property, mutations: &[mutations::Mutation]) {
         for seed in 0..SEEDS_MAX {
             let mut history = world::history(seed, OPERATIONS);
             let mut rng = Rng::new(seed, name);
-            if Property::OF_VERBS.iter().any(|(of, _)| *of == property) {
+            if verbs::is_scripted(property) {
                 verbs::append(&mut history, &mut rng);
             }
             if mutation(&mut history, &mut rng).is_none() {
@@ -103,6 +104,11 @@ mutation_tests! {
     second_hold_of_a_key_is_found OneKeyOneHold;
     hold_of_a_refused_key_is_found RefusedLeftNothing;
     hold_of_a_voided_key_is_found VoidIsFinal;
+    second_holder_of_a_seat_is_found OneHolderPerSeat;
+    wrong_seat_is_found SeatsAsAsked;
+    wrong_map_is_found MapMatchesHolds;
+    cart_in_parts_is_found CartIsWhole;
+    line_that_leaves_its_cart_is_found LinesFollowCart;
     lost_hold_is_found NothingLost;
     second_end_of_a_hold_is_found HoldEndsOnce;
     confirm_after_expiry_is_found NoConfirmAfterExpiry;

@@ -35,6 +35,11 @@ pub(super) fn about(property: Property) -> Vec<Mutation> {
         Property::RefusedLeftNothing => {
             vec![("a refused key has a hold", refused_has), ("a hold comes from nowhere", phantom)]
         }
+        Property::OneHolderPerSeat => super::seats::HOLDER_MUTATIONS.to_vec(),
+        Property::SeatsAsAsked => super::seats::CHOICE_MUTATIONS.to_vec(),
+        Property::MapMatchesHolds => super::seats::MAP_MUTATIONS.to_vec(),
+        Property::CartIsWhole => super::seats::CART_MUTATIONS.to_vec(),
+        Property::LinesFollowCart => super::seats::LINE_MUTATIONS.to_vec(),
         Property::VoidIsFinal => vec![("a key with a hold is voided", voided)],
         Property::NothingLost => {
             vec![("a hold is gone", gone), ("a sold hold is held again", undone)]
@@ -212,6 +217,7 @@ pub(super) fn invented(item: &str, key: &str) -> HoldRow {
         placed_at: 0,
         expires_at: u64::MAX,
         revision: 1,
+        facts: Default::default(),
     }
 }
 

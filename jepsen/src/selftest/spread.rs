@@ -71,6 +71,7 @@ fn row(number: u64, state: HoldState) -> HoldRow {
         placed_at: 0,
         expires_at: LONG_MS,
         revision: 1,
+        facts: Default::default(),
     }
 }
 

@@ -62,7 +62,7 @@ fn safety_violation_is_invalid_however_starved() {
         let (name, mutation) = mutations::about(property).pop().expect("every property has one");
         let falsified = (0..SEEDS_MAX).find_map(|seed| {
             let (mut history, mut rng) = (world::history(seed, OPERATIONS), Rng::new(seed, name));
-            if Property::OF_VERBS.iter().any(|(of, _)| *of == property) {
+            if verbs::is_scripted(property) {
                 verbs::append(&mut history, &mut rng);
             }
             mutation(&mut history, &mut rng).map(|()| history)

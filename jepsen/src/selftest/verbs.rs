@@ -1,6 +1,7 @@
 //! A valid script of operators' verbs, and falsifications of its labelled steps.
 
 use super::mutations::{Mutation, invented};
+use crate::check::Property;
 use crate::history::Kind::{Fail, Info, Ok};
 use crate::history::{Action, Event, History, Kind, MS, Process, Value};
 use crate::rng::Rng;
@@ -32,9 +33,15 @@ pub(super) const DELETION_MUTATIONS: [Mutation; 6] = [
     }),
 ];
 
+/// Returns whether the property's mutations need the scripts of [`append`].
+pub(super) fn is_scripted(property: Property) -> bool {
+    Property::OF_VERBS.iter().any(|(of, _)| *of == property)
+        || Property::OF_CARTS.contains(&property)
+}
+
 /// Changes both events of a step. The invocation keeps its kind.
-fn edit(history: &mut History, label: &str, change: fn(&mut Event)) -> Option<()> {
-    let at = history.events.iter().position(|event| event.value.note.as_deref() == Some(label))?;
+pub(super) fn edit(history: &mut History, label: &str, change: fn(&mut Event)) -> Option<()> {
+    let at = history.events.iter().position(|event| event.value.proof.as_deref() == Some(label))?;
     history.events[at..=at + 1].iter_mut().for_each(change);
     history.events[at].kind = Kind::Invoke;
     Some(())
@@ -52,7 +59,7 @@ pub(super) fn push(history: &mut History, f: Action, outcome: Kind, value: Value
     }
 }
 
-/// Appends the script. The seed decides which responses are lost.
+/// Appends this script and that of seats. The seed decides which responses are lost.
 pub(super) fn append(history: &mut History, rng: &mut Rng) {
     let plain = || Value {
         item: Some("gig".to_owned()),
@@ -93,6 +100,7 @@ pub(super) fn append(history: &mut History, rng: &mut Rng) {
         ("buy while closed", Action::Place, Fail, keyed("sixth")),
     ];
     for (label, action, outcome, value) in script {
-        push(history, action, outcome, Value { note: Some(label.to_owned()), ..value });
+        push(history, action, outcome, Value { proof: Some(label.to_owned()), ..value });
     }
+    super::seats::append(history);
 }

@@ -375,6 +375,7 @@ impl World {
             placed_at: known.placed_at,
             expires_at: known.expires_at,
             revision: known.revision,
+            facts: Default::default(),
         })
     }
 

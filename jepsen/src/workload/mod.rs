@@ -3,6 +3,7 @@
 //! Each workload's file defines one turn of one client, which may consist of several operations.
 
 mod batches;
+mod carts;
 mod expiry;
 mod freshness;
 mod last_unit;
@@ -10,6 +11,7 @@ mod life_cycle;
 mod operator;
 mod recreate;
 mod retries;
+mod seats;
 mod spread;
 mod storm;
 
@@ -38,10 +40,12 @@ pub(crate) enum Workload {
     Freshness,
     Operator,
     ReCreate,
+    Seats,
+    Carts,
 }
 
 impl Workload {
-    pub(crate) const ALL: [Workload; 12] = [
+    pub(crate) const ALL: [Workload; 14] = [
         Workload::LastUnit,
         Workload::LifeCycle,
         Workload::Expiry,
@@ -54,6 +58,8 @@ impl Workload {
         Workload::Freshness,
         Workload::Operator,
         Workload::ReCreate,
+        Workload::Seats,
+        Workload::Carts,
     ];
 
     pub(crate) fn name(self) -> &'static str {
@@ -70,6 +76,8 @@ impl Workload {
             Workload::Freshness => "freshness",
             Workload::Operator => "operator",
             Workload::ReCreate => "re-create",
+            Workload::Seats => "seats",
+            Workload::Carts => "carts",
         }
     }
 
@@ -91,6 +99,8 @@ impl Workload {
             Workload::Freshness => "one writer and linearizable readers, fastest during handovers",
             Workload::Operator => "a sale that is paused, resumed and closed while stock is moved",
             Workload::ReCreate => "an item is sold, deleted and created again under its name",
+            Workload::Seats => "named and best seats are held, sold and returned, also in part",
+            Workload::Carts => "crossing carts of seats, a counted item and a spread item",
         }
     }
 
@@ -104,7 +114,9 @@ impl Workload {
             | Workload::Buckets
             | Workload::Regions
             | Workload::ReLayout
-            | Workload::Operator => 2,
+            | Workload::Operator
+            | Workload::Seats
+            | Workload::Carts => 2,
         }
     }
 
@@ -112,6 +124,16 @@ impl Workload {
     /// cover.
     pub(crate) fn is_spread(self) -> bool {
         matches!(self, Workload::Buckets | Workload::Regions | Workload::ReLayout)
+    }
+
+    /// Returns whether it needs [`crate::hall::SCHEMA_VERSION`].
+    pub(crate) fn has_seats(self) -> bool {
+        matches!(self, Workload::Seats | Workload::Carts)
+    }
+
+    /// Returns the further items that each generation needs.
+    pub(crate) fn companions(self, item: &Value) -> Vec<Value> {
+        if self == Workload::Carts { carts::companions(item) } else { Vec::new() }
     }
 
     /// Returns a required route that older builds may lack.
@@ -124,7 +146,9 @@ impl Workload {
         match self {
             Workload::Storm => generation,
             Workload::Freshness | Workload::Operator | Workload::ReCreate => generation / 20,
-            Workload::LastUnit | Workload::Batches => generation / 3,
+            Workload::LastUnit | Workload::Batches | Workload::Seats | Workload::Carts => {
+                generation / 3
+            }
             Workload::LifeCycle
             | Workload::Expiry
             | Workload::Retries
@@ -150,6 +174,13 @@ impl Workload {
                 Value { total: Some(4), ttl_ms: Some(400 + generation % 4 * 200), ..plain }
             }
             Workload::Retries => Value { total: Some(40), limit: Some(3), ..plain },
+            Workload::Seats => {
+                let ttl_ms = Some(if generation % 2 == 1 { 800 } else { LONG_MS });
+                Value { total: Some(30), seats: Some(30), ttl_ms, ..plain }
+            }
+            Workload::Carts => {
+                Value { total: Some(40), seats: Some(40), ttl_ms: Some(carts::TTL_MS), ..plain }
+            }
             Workload::Storm => Value { total: Some(2), ..plain },
             Workload::Batches => Value { total: Some(60), ..plain },
             Workload::Freshness => Value { total: Some(1_000), ..plain },
@@ -185,6 +216,8 @@ impl Workload {
             Workload::LifeCycle => life_cycle::turn(group, worker, item).await,
             Workload::Expiry => expiry::turn(group, worker, item).await,
             Workload::Retries => retries::turn(group, worker, item).await,
+            Workload::Seats => Box::pin(seats::turn(group, worker, item)).await,
+            Workload::Carts => Box::pin(carts::turn(group, worker, item)).await,
             Workload::Storm => storm::turn(group, worker, item).await,
             Workload::Batches => batches::turn(group, worker, item).await,
             Workload::Buckets => spread::turn(group, worker, item, &[]).await,
@@ -236,7 +269,7 @@ async fn place(
     input: Value,
 ) -> Option<HoldRow> {
     match worker.place(input).await {
-        Placed::Hold(row) => Some(row),
+        Placed::Hold(row) => Some(*row),
         Placed::Nothing(completion) => {
             note_refusal(group, item, &completion);
             None

@@ -1,0 +1,109 @@
+//! Carts: held whole or not at all, and every line ends as its cart does.
+//!
+//! Each cart has its own buyer, which finds its holds even if no response ever listed them.
+
+use std::collections::BTreeMap;
+
+use super::index::HistoryIndex;
+use super::{Outcome, Property, Report, seats};
+use crate::history::{Action, HoldRow, HoldState, Kind, Op, Value};
+
+/// The attempts to place one cart, and its holds in the final lists.
+#[derive(Default)]
+struct CartHistory<'a> {
+    attempts: Vec<Op<'a>>,
+    head: Option<&'a HoldRow>,
+    /// Each line with its item.
+    lines: Vec<(&'a str, &'a HoldRow)>,
+}
+
+pub(super) fn check(indexed: &HistoryIndex<'_>, report: &mut Report) {
+    let mut carts: BTreeMap<Option<&str>, CartHistory<'_>> = BTreeMap::new();
+    for op in indexed.ops.iter().filter(|op| op.input().lines.is_some()) {
+        carts.entry(op.input().buyer.as_deref()).or_default().attempts.push(*op);
+    }
+    for (name, item) in indexed.items.iter().filter(|(_, item)| item.has_carts) {
+        for row in item.last.unwrap_or_default() {
+            let cart = carts.entry(row.buyer.as_deref()).or_default();
+            match row.facts.cart {
+                Some(_) => cart.lines.push((name, row)),
+                None => cart.head = Some(row),
+            }
+        }
+    }
+    report.carts = carts.len() as u64;
+    report.carts_sold =
+        carts.values().filter(|cart| cart.head.is_some_and(was_sold)).count() as u64;
+    let was_read = |part: &Value| {
+        let item = part.item.as_deref().and_then(|name| indexed.item(name));
+        item.is_some_and(|item| item.last.is_some())
+    };
+    for (buyer, cart) in &carts {
+        let Some(asked) = cart.attempts.first().map(Op::input) else {
+            report.of(Property::CartIsWhole).expect(false, || format!("{buyer:?} placed no cart"));
+            continue;
+        };
+        if asked.lines.iter().flatten().chain([asked]).all(was_read) {
+            is_whole(indexed, cart, asked, report.of(Property::CartIsWhole));
+            lines_follow(indexed, cart, report.of(Property::LinesFollowCart));
+        }
+    }
+}
+
+fn was_sold(row: &HoldRow) -> bool {
+    matches!(row.state, HoldState::Sold | HoldState::Returned)
+}
+
+fn is_whole(
+    indexed: &HistoryIndex<'_>,
+    cart: &CartHistory<'_>,
+    asked: &Value,
+    outcome: &mut Outcome,
+) {
+    let CartHistory { attempts, head, lines } = cart;
+    let describe = |fault| format!("{fault}: {head:?} with {lines:?}: {}", attempts[0].show());
+    let was_granted = attempts.iter().any(Op::is_ok) || head.is_some_and(was_sold);
+    for line in asked.lines.iter().flatten() {
+        let is_as_asked = |(item, row): &(&str, &HoldRow)| {
+            Some(row.quantity) == line.quantity
+                && (!indexed.items[item].has_seats || seats::fulfils(row, line))
+        };
+        let mut found = lines.iter().filter(|(item, _)| line.item.as_deref() == Some(item));
+        let fits = found.next().map_or(!was_granted, is_as_asked) && found.next().is_none();
+        outcome.expect(fits, || describe("a line is missing, wrong or doubled"));
+    }
+    if attempts.iter().all(|op| op.kind() == Kind::Fail) {
+        // A cart can expire while it gathers, and the refusal then reports that.
+        let has_lapsed = attempts.iter().any(|op| op.refusal() == Some("hold-expired"));
+        let is_undone = |row: &HoldRow| {
+            row.state == HoldState::Released || (has_lapsed && row.state == HoldState::Expired)
+        };
+        outcome.expect(head.is_none_or(is_undone), || describe("a refused cart kept its units"));
+    }
+}
+
+fn lines_follow(indexed: &HistoryIndex<'_>, cart: &CartHistory<'_>, outcome: &mut Outcome) {
+    let sightings = |row: &HoldRow| {
+        indexed.holds[&*row.id].iter().map(|seen| (seen.row.state, indexed.ops[seen.op]))
+    };
+    for (_, line) in &cart.lines {
+        let Some(head) = cart.head.filter(|head| line.facts.cart.as_ref() == Some(&head.id)) else {
+            outcome.expect(false, || format!("a line has no cart: {line:?}"));
+            continue;
+        };
+        let is_open = line.state == HoldState::Held;
+        outcome.expect(!is_open && was_sold(line) == was_sold(head), || {
+            format!("{line:?} did not end as its cart did: {head:?}")
+        });
+        // A cart that was extended or sold by a request was undecided when that request began.
+        let undecided = sightings(head).map(|(_, op)| op).filter(|op| {
+            matches!(op.f(), Action::Extend | Action::Confirm) && op.is_fresh_change()
+        });
+        let until = undecided.map(|op| op.invoke.time).max().unwrap_or(0);
+        let early =
+            sightings(line).find(|(state, op)| *state != HoldState::Held && op.ended() < until);
+        outcome.expect(early.is_none(), || {
+            format!("a line ended before its cart: {:?}", early.map(|(_, op)| op.show()))
+        });
+    }
+}
