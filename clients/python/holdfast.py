@@ -50,6 +50,10 @@ class Hold:
     buyer: str | None = None
     reference: str | None = None
     ahead: int | None = None
+    units: list[str] | None = field(default=None, hash=False)
+    adjacent: bool | None = None
+    lines: list[Hold] | None = field(default=None, hash=False)
+    cart: str | None = None
 
 
 @dataclass(frozen=True)
@@ -143,12 +147,16 @@ def _classify(status: int, body: Json | None, replayed: bool) -> _Attempt:
     if status >= 500 and not (status == 503 and slug):
         return _Attempt("unanswered", detail, body)
     stays_paused = slug == "item-paused" and body.get("reason") in ("operator", "invariant")
-    if status in (421, 425, 429, 503) and not stays_paused:
+    # A cart that lost a line has been released, which uses up its key.
+    spent = "line" in body and body.get("retry_same_key") is False
+    if status in (421, 425, 429, 503) and not stays_paused and not spent:
         return _Attempt("retry", detail, body, back_off=status == 429 or slug == "overloaded")
     return _Attempt("refused", detail, body, slug or f"http-{status}")
 
 
 def _hold(body: Json) -> Hold:
+    if "lines" in body:
+        body = body | {"lines": [_hold(line) for line in body["lines"]]}
     return Hold(**{f.name: body[f.name] for f in fields(Hold) if f.name in body})
 
 
@@ -206,17 +214,32 @@ class Client:
     def place(
         self,
         item: str,
-        quantity: int = 1,
+        quantity: int | None = None,
         *,
         key: str,
         buyer: str | None = None,
         region: str | None = None,
         ttl_ms: int | None = None,
         reference: str | None = None,
+        units: list[str] | None = None,
+        category: str | None = None,
+        section: str | None = None,
+        row: str | None = None,
+        adjacent: bool | None = None,
+        lines: list[Json] | None = None,
         again: bool = False,
     ) -> Held | Refused | Unknown:
-        """Sets units aside. Pass `again` if an earlier call with this key has no known result."""
-        terms = _present(quantity=quantity, ttl_ms=ttl_ms, reference=reference)
+        """Sets units aside. Pass `again` if an earlier call with this key has no known result.
+
+        `quantity` defaults to 1, or to the number of `units`. Without `units`, a distinct item
+        gives its best. `lines`, like `[{"item": "parking", "quantity": 1}]`, make the hold a cart.
+        """
+        if quantity is None and units is None:
+            quantity = 1
+        terms = _present(quantity=quantity, ttl_ms=ttl_ms, reference=reference, lines=lines or None)
+        terms |= _present(
+            units=units, category=category, section=section, row=row, adjacent=adjacent
+        )
         return self._place(item, key, _present(buyer=buyer, region=region), terms, again)
 
     def place_or_wait(
@@ -250,8 +273,10 @@ class Client:
         json.dumps([_segment(item), body])
         deadline = time.monotonic() + self._timeout
         time_to_void = min(self._timeout / 4, 1.0)
+        # A cart cannot travel in a batch.
+        send = self._send_alone if "lines" in body else self._submit
         last, doubt = self._retry(
-            lambda until: self._submit(_Placement(item, key, body, until)), deadline - time_to_void
+            lambda until: send(_Placement(item, key, body, until)), deadline - time_to_void
         )
         if last.kind == "ok":
             return Held(_hold(last.body), last.replayed)
@@ -262,6 +287,10 @@ class Client:
         void, _ = self._call("POST", path, scope | {"item": item}, key, deadline)
         if void.kind == "ok" and void.body.get("hold"):
             hold = _hold(void.body["hold"])
+            if "lines" in body and hold.state in ("held", "sold"):
+                # A receipt omits a cart's lines.
+                read, _ = self._call("GET", f"/v1/holds/{hold.id}", None, None, deadline)
+                hold = _hold(read.body) if read.kind == "ok" else hold
             if hold.state in ("held", "sold") or (hold.state == "waiting" and "wait_ms" in body):
                 return Held(hold, replayed=True)
             return Refused(f"hold-{hold.state}", f"the key made {hold.id}, which is {hold.state}")
@@ -275,12 +304,13 @@ class Client:
         *,
         key: str,
         quantity: int | None = None,
+        units: list[str] | None = None,
         reacquire: bool = False,
         reference: str | None = None,
         again: bool = False,
     ) -> Done | Refused | Unknown:
-        """Sells a hold, or `quantity` of its units. Refund nothing while the result is unknown."""
-        body = _present(quantity=quantity, reacquire=reacquire, reference=reference)
+        """Sells a hold, or some of its units. Refund nothing while the result is unknown."""
+        body = _present(quantity=quantity, units=units, reacquire=reacquire, reference=reference)
         return self._change(hold_id, "confirm", body, key, again)
 
     def extend(
@@ -296,10 +326,16 @@ class Client:
         return self._change(hold_id, "release", _present(reason=reason), key, again)
 
     def return_units(
-        self, hold_id: str, *, key: str, quantity: int | None = None, again: bool = False
+        self,
+        hold_id: str,
+        *,
+        key: str,
+        quantity: int | None = None,
+        units: list[str] | None = None,
+        again: bool = False,
     ) -> Done | Refused | Unknown:
-        """Brings sold units back to stock: `quantity`, or all of them."""
-        return self._change(hold_id, "return", _present(quantity=quantity), key, again)
+        """Brings sold units back to stock: `quantity`, the named `units`, or all of them."""
+        return self._change(hold_id, "return", _present(quantity=quantity, units=units), key, again)
 
     def availability(self, item: str, *, linearizable: bool = False) -> Json:
         """Reads an item's figures. Raises `HoldfastError`."""

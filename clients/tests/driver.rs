@@ -1,9 +1,13 @@
-//! Makes the call of a job (JSON on stdin) with the Rust client, and prints the result.
+//! Makes the calls of a job (JSON on stdin) at once with the Rust client; prints the results.
 
 use std::error::Error;
 use std::time::Duration;
 
-use holdfast::client::{Changed, Client, ClientConfig, Joining, NewHold, Placing, Step};
+use futures_util::future::join_all;
+use holdfast::client::{
+    Changed, Client, ClientConfig, Hold, HoldDetails, HoldOrder, Joining, NewHold, Placing,
+    Problem, Selection, Step,
+};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -12,7 +16,7 @@ struct Job {
     nodes: Vec<String>,
     tenant: String,
     timeout_ms: u64,
-    calls: [Call; 1],
+    calls: Vec<Call>,
 }
 
 #[derive(Deserialize)]
@@ -30,6 +34,34 @@ struct Options {
     again: bool,
     reacquire: bool,
     wait_ms: Option<u64>,
+    quantity: Option<u64>,
+    units: Option<Vec<String>>,
+    category: Option<String>,
+    adjacent: bool,
+    lines: Vec<Line>,
+}
+
+#[derive(Deserialize)]
+struct Line {
+    item: String,
+    quantity: u64,
+}
+
+impl Options {
+    /// Returns the order, if the call is about seats.
+    fn order(&self) -> Option<HoldOrder> {
+        let mut selection = match &self.units {
+            Some(units) => Selection::named(units),
+            None => Selection::any(self.quantity.unwrap_or(1)).in_category(self.category.as_ref()?),
+        };
+        selection.adjacent = self.adjacent;
+        let order = HoldOrder::new(selection, &self.buyer);
+        Some(
+            self.lines.iter().fold(order, |order, line| {
+                order.with_line(&line.item, Selection::any(line.quantity))
+            }),
+        )
+    }
 }
 
 #[tokio::main(flavor = "current_thread")]
@@ -40,25 +72,39 @@ async fn main() -> Result<(), Box<dyn Error>> {
     config.operation_within = Duration::from_millis(job.timeout_ms);
     config.attempt_within = config.operation_within / 3;
     let client = Client::new(config)?;
-    let [call] = job.calls;
-    let result = match call.call.as_str() {
-        "place" | "place_or_wait" => place(&client, &call).await,
-        "extend" => change(&client, &call, Step::Extend { ttl_ms: None }).await,
-        "release" => change(&client, &call, Step::Release { reason: None }).await,
-        "return" => change(&client, &call, Step::Return { quantity: None }).await,
+    let results = join_all(job.calls.iter().map(|call| run(&client, call))).await;
+    println!("{}", json!(results));
+    Ok(())
+}
+
+async fn run(client: &Client, call: &Call) -> Value {
+    match call.call.as_str() {
+        "place" | "place_or_wait" => place(client, call).await,
+        "extend" => change(client, call, Step::Extend { ttl_ms: None }).await,
+        "release" => change(client, call, Step::Release { reason: None }).await,
+        "return" => change(client, call, Step::Return { quantity: None }).await,
         "confirm" => {
             let reacquire = call.options.reacquire;
             let step = Step::Confirm { quantity: None, reacquire, reference: None };
-            change(&client, &call, step).await
+            change(client, call, step).await
         }
-        other => return Err(format!("unknown call `{other}`").into()),
-    };
-    println!("[{result}]");
-    Ok(())
+        other => json!({"outcome": "invalid", "detail": format!("unknown call `{other}`")}),
+    }
+}
+
+fn succeeded(outcome: &str, hold: &Hold, details: &HoldDetails, replayed: bool) -> Value {
+    let HoldDetails { units, lines, .. } = details;
+    let hold = json!({"id": hold.id, "buyer": hold.buyer, "units": units, "lines": lines});
+    json!({"outcome": outcome, "replayed": replayed, "hold": hold})
+}
+
+fn refused(problem: &Problem) -> Value {
+    json!({"outcome": "refused", "reason": problem.slug, "problem": problem.members})
 }
 
 async fn place(client: &Client, Call { target, options, .. }: &Call) -> Value {
     let wanted = NewHold::new(1, &options.buyer);
+    let mut details = HoldDetails::default();
     let placing = if let Some(wait) = options.wait_ms.map(Duration::from_millis) {
         match client.place_or_wait(target, &wanted, wait, &options.key, client.deadline()).await {
             Joining::Waiting { replayed, .. } => {
@@ -67,14 +113,18 @@ async fn place(client: &Client, Call { target, options, .. }: &Call) -> Value {
             Joining::Other(placing) => placing,
             other => return json!({"outcome": "invalid", "detail": format!("{other:?}")}),
         }
+    } else if let Some(order) = options.order() {
+        let result = client.place_order(target, &order, &options.key, client.deadline()).await;
+        details = result.1;
+        result.0
     } else if options.again {
         client.place_again(target, &wanted, &options.key, client.deadline()).await
     } else {
         client.place(target, &wanted, &options.key, client.deadline()).await
     };
     match placing {
-        Placing::Placed { replayed, .. } => json!({"outcome": "held", "replayed": replayed}),
-        Placing::Refused(problem) => json!({"outcome": "refused", "reason": problem.slug}),
+        Placing::Placed { hold, replayed } => succeeded("held", &hold, &details, replayed),
+        Placing::Refused(problem) => refused(&problem),
         Placing::GaveUp { .. } => json!({"outcome": "refused", "reason": "unavailable"}),
         Placing::Unresolved { key, .. } => json!({"outcome": "unknown", "key": key}),
         Placing::Invalid(detail) => json!({"outcome": "invalid", "detail": detail}),
@@ -82,9 +132,14 @@ async fn place(client: &Client, Call { target, options, .. }: &Call) -> Value {
 }
 
 async fn change(client: &Client, call: &Call, step: Step) -> Value {
-    match client.change(&call.target, &step, &call.options.key, client.deadline()).await {
-        Changed::Done { replayed, .. } => json!({"outcome": "done", "replayed": replayed}),
-        Changed::Refused(problem) => json!({"outcome": "refused", "reason": problem.slug}),
+    let (hold, key, until) = (&call.target, &call.options.key, client.deadline());
+    let (changed, details) = match call.options.units.as_deref() {
+        None => (client.change(hold, &step, key, until).await, HoldDetails::default()),
+        units => client.change_units(hold, &step, units, key, until).await,
+    };
+    match changed {
+        Changed::Done { hold, replayed } => succeeded("done", &hold, &details, replayed),
+        Changed::Refused(problem) => refused(&problem),
         Changed::Unavailable(_) => json!({"outcome": "refused", "reason": "unavailable"}),
         Changed::Unresolved { key, .. } => json!({"outcome": "unknown", "key": key}),
         Changed::Invalid(detail) => json!({"outcome": "invalid", "detail": detail}),

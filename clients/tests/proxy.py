@@ -1,6 +1,6 @@
 """A proxy in front of a real node that plays a script of faults, one step for each request.
 
-The last step repeats. Steps:
+The last step repeats. Reads always pass. Steps:
 
     pass          forwards the request and its answer
     lose-answer   forwards the request, then closes the connection
@@ -34,13 +34,13 @@ class Proxy(ThreadingHTTPServer):
         self.shutdown()
         self.server_close()
 
-    def forward(self, request):
+    def forward(self, request, method="POST"):
         """Repeats until the node decides, so that only the script's faults reach the client."""
         headers = request.headers | {"holdfast-deadline-ms": "10000"}
         headers.pop("holdfast-deadline-at", None)
         for _ in range(200):
             with closing(http.client.HTTPConnection(self.node, timeout=30)) as connection:
-                connection.request("POST", request.path, request.body, headers)
+                connection.request(method, request.path, request.body, headers)
                 response = connection.getresponse()
                 body = response.read()
             if response.status < 500 or json.loads(body).get("reason") == "operator":
@@ -59,6 +59,10 @@ class Handler(BaseHTTPRequestHandler):
     def handle(self):
         with suppress(ConnectionError):
             super().handle()
+
+    def do_GET(self):
+        headers = {name.lower(): value for name, value in self.headers.items()}
+        self.answer(*self.server.forward(Request(self.path, headers, None), "GET"))
 
     def do_POST(self):
         proxy = self.server

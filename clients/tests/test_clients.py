@@ -129,7 +129,7 @@ def test_case(nodes, language, case):
 
 
 @pytest.mark.parametrize("script", [["pass"], ["lose-answer"] * 3 + ["break", "pass"]], ids=len)
-@pytest.mark.parametrize("language", CHECKOUTS)
+@pytest.mark.parametrize("language", DRIVERS)
 def test_simultaneous_callers_share_batches_and_get_their_own_answers(nodes, language, script):
     shop, buyers = Shop(nodes, 60), [f"buyer-{n}" for n in range(100)]
     with Proxy(shop.node, script) as proxy:

@@ -23,6 +23,10 @@ export interface Hold {
   buyer?: string;
   reference?: string;
   ahead?: number;
+  units?: string[];
+  adjacent?: boolean;
+  lines?: Hold[];
+  cart?: string;
 }
 
 /** The key has a hold. `replayed` is true if an earlier attempt made it. */
@@ -70,9 +74,29 @@ export interface Keyed {
   again?: boolean;
 }
 
-export interface PlaceOptions extends Keyed {
-  /** Defaults to 1. */
+/** The units to take from one item. Without `units`, a distinct item gives its best. */
+export interface UnitSelection {
+  /** Defaults to 1, or to the number of `units`. */
   quantity?: number;
+  units?: readonly string[];
+  category?: string;
+  section?: string;
+  row?: string;
+  adjacent?: boolean;
+}
+
+/** A further item of a cart. */
+export interface Line extends UnitSelection {
+  item: string;
+  region?: string;
+}
+
+/** Some of a hold's units: a number, or names on a distinct item. Defaults to all. */
+export type Part = Pick<UnitSelection, "quantity" | "units">;
+
+export interface PlaceOptions extends Keyed, UnitSelection {
+  /** Makes the hold a cart, which is held, confirmed and released as one. Needs `buyer`. */
+  lines?: readonly Line[];
   buyer?: string;
   region?: string;
   ttl_ms?: number;
@@ -164,7 +188,9 @@ function classify(status: number, json: unknown, replayed: boolean): Attempt {
   if (status >= 500 && !(status === 503 && slug)) return attempt("unanswered", detail, { body });
   const staysPaused =
     slug === "item-paused" && (body.reason === "operator" || body.reason === "invariant");
-  if ([421, 425, 429, 503].includes(status) && !staysPaused) {
+  // A cart that lost a line has been released, which uses up its key.
+  const spent = "line" in body && body.retry_same_key === false;
+  if ([421, 425, 429, 503].includes(status) && !staysPaused && !spent) {
     return attempt("retry", detail, { body, backOff: status === 429 || slug === "overloaded" });
   }
   return attempt("refused", detail, { body, slug: slug || `http-${status}` });
@@ -173,6 +199,10 @@ function classify(status: number, json: unknown, replayed: boolean): Attempt {
 function refusal({ kind, slug, detail, body }: Attempt): Refused {
   const reason = kind === "refused" ? slug : "unavailable";
   return { outcome: "refused", reason, detail, problem: body };
+}
+
+function selection({ quantity, units, category, section, row, adjacent }: UnitSelection): Json {
+  return { quantity: quantity ?? units?.length ?? 1, units, category, section, row, adjacent };
 }
 
 function segment(name: string): string {
@@ -242,8 +272,12 @@ export class Client {
     options: PlaceOptions,
     waitMs?: number,
   ): Promise<Held | Refused | Unknown> {
-    const { key, again, quantity = 1, buyer, region, ttl_ms, reference } = options;
-    const body = { quantity, buyer, region, ttl_ms, reference, wait_ms: waitMs };
+    const { key, again, buyer, region, ttl_ms, reference } = options;
+    const lines = options.lines?.length
+      ? options.lines.map((line) => ({ ...line, ...selection(line) }))
+      : undefined;
+    const terms = { buyer, region, ttl_ms, reference, lines, wait_ms: waitMs };
+    const body = { ...selection(options), ...terms };
     const call = { method: "POST", path: `/v1/items/${segment(item)}/holds`, body, key };
     const voidPath = `/v1/receipts/${segment(checkHeader("key", key))}/void`;
     // A value that cannot be sent must throw here, not in a batch with other callers.
@@ -251,7 +285,8 @@ export class Client {
     const deadline = performance.now() + this.#timeoutMs;
     const timeToVoid = Math.min(this.#timeoutMs / 4, 1_000);
     const { last, doubt } = await this.#retry(
-      (until) => this.#submit(item, call, until),
+      // A cart cannot travel in a batch.
+      (until) => (lines ? this.#send(call, until) : this.#submit(item, call, until)),
       deadline - timeToVoid,
     );
     if (last.kind === "ok") {
@@ -264,8 +299,13 @@ export class Client {
     const voiding = { method: "POST", path: voidPath, body: { item, buyer, region }, key };
     const { last: receipt } = await this.#call(voiding, deadline);
     if (receipt.kind === "ok" && receipt.body.hold) {
-      const hold = receipt.body.hold as Hold;
+      let hold = receipt.body.hold as Hold;
       const live = waitMs === undefined ? ["held", "sold"] : ["held", "sold", "waiting"];
+      if (lines && live.includes(hold.state)) {
+        // A receipt omits a cart's lines.
+        const read = await this.#call({ method: "GET", path: `/v1/holds/${hold.id}` }, deadline);
+        if (read.last.kind === "ok") hold = read.last.body as unknown as Hold;
+      }
       if (live.includes(hold.state)) return { outcome: "held", hold, replayed: true };
       const detail = `the key made ${hold.id}, which is ${hold.state}`;
       return { outcome: "refused", reason: `hold-${hold.state}`, detail, problem: {} };
@@ -277,10 +317,10 @@ export class Client {
     return { outcome: "unknown", key, detail };
   }
 
-  /** Sells a hold, or `quantity` of its units. Refund nothing while the outcome is unknown. */
+  /** Sells a hold, or some of its units. Refund nothing while the outcome is unknown. */
   confirm(
     holdId: string,
-    options: Keyed & { quantity?: number; reacquire?: boolean; reference?: string },
+    options: Keyed & Part & { reacquire?: boolean; reference?: string },
   ): Promise<Changed> {
     return this.#change(holdId, "confirm", options);
   }
@@ -295,8 +335,8 @@ export class Client {
     return this.#change(holdId, "release", options);
   }
 
-  /** Brings sold units back to stock: `quantity`, or all of them. */
-  returnUnits(holdId: string, options: Keyed & { quantity?: number }): Promise<Changed> {
+  /** Brings sold units back to stock: `quantity`, the named `units`, or all of them. */
+  returnUnits(holdId: string, options: Keyed & Part): Promise<Changed> {
     return this.#change(holdId, "return", options);
   }
 

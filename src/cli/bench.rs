@@ -5,6 +5,7 @@
 
 mod connection;
 mod events;
+mod goods;
 mod items;
 mod load;
 mod machine;
@@ -16,6 +17,7 @@ mod resize;
 mod rolling;
 mod routes;
 mod run;
+mod seats;
 mod security;
 mod tally;
 mod testbed;
@@ -66,9 +68,13 @@ pub(super) enum Workload {
     Resize,
     /// Preload, kill all nodes, and time their restart (needs --cluster).
     Restart,
+    /// Named and best seats beside counted units, the map, memory, and a race (see --only).
+    Seats,
+    /// Carts of three items beside single holds, and a race of crossing carts (see --only).
+    Carts,
 }
 
-#[derive(Debug, Args)]
+#[derive(Debug, Clone, Args)]
 #[command(after_help = "Examples:
   holdfast bench --cluster 3 --connections 64
   holdfast bench batch --batch 1000 --connections 8 --cluster 3 --data /mnt/disk/bench
@@ -89,6 +95,8 @@ pub(super) enum Workload {
   holdfast bench unary --buckets 8 --kill-leader --cluster 3
   holdfast bench unary --buckets 4 --total 2000000 --skew 50 --cluster 3
   holdfast bench tail --buckets 4 --total 10000 --cluster 3
+  holdfast bench seats --cluster 3
+  holdfast bench carts --only single,race --cluster 3
   holdfast bench --url http://n1:7101,http://n2:7101,http://n3:7101 --json
 
 Exits 1, and reports no figures, when the audit afterwards finds a law broken or an acknowledged
@@ -118,7 +126,7 @@ pub(super) struct Bench {
     /// number of callers, who share one client on each thread.
     #[arg(long)]
     client_batching: bool,
-    /// Total units of each new item.
+    /// Total units of each new item; for `seats`, at most 4,096,000.
     #[arg(long, value_parser = quantity, default_value = "1000000000000")]
     total: u64,
     /// Number of shards to spread the new item over; --cluster gets at least as many. Single
@@ -139,8 +147,10 @@ pub(super) struct Bench {
     /// Number of distinct buyers.
     #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u64).range(1..))]
     buyers: u64,
-    /// Operations per request in `batch`, `preload`, `resize` and `restart`.
-    #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u64).range(1..=1_000))]
+    /// Operations per request in `batch`, `preload`, `resize` and `restart`. Default for `seats`:
+    /// 100.
+    #[arg(long, default_value_t = 1_000, default_value_if("mode", "seats", "100"),
+        value_parser = clap::value_parser!(u64).range(1..=1_000))]
     batch: u64,
     /// Placements per second in `rolling`, regardless of response times.
     #[arg(long, default_value_t = 5_000,
@@ -178,6 +188,14 @@ pub(super) struct Bench {
     /// --token-file with the scopes `configure` and `sell`.
     #[arg(long)]
     token: bool,
+    /// Run only these parts of `seats` or `carts`.
+    #[arg(long, value_name = "PARTS", value_delimiter = ',')]
+    only: Vec<seats::BenchPart>,
+    /// Number of halls whose memory `seats` measures.
+    #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u64).range(1..=10_000))]
+    halls: u64,
+    #[arg(skip)]
+    goods: goods::Goods,
 }
 
 /// Parses whole or fractional seconds, up to one day.
@@ -209,6 +227,9 @@ impl Bench {
         if self.client_batching && !matches!(self.mode, Unary | SoldOut | Tail) {
             let message = "--client-batching works with `unary`, `sold-out` and `tail`";
             return Err(Failure::Usage(message.into()));
+        }
+        if !self.only.is_empty() && !matches!(self.mode, Workload::Seats | Workload::Carts) {
+            return Err(Failure::Usage("--only works with `seats` and `carts`".into()));
         }
         let needs_cluster = matches!(
             self.mode,
@@ -244,6 +265,7 @@ impl Bench {
             Workload::Rolling => rolling::run(self, global).await,
             Workload::Events => Box::pin(events::run(self, global)).await,
             Workload::Resize => resize::run(self, global).await,
+            Workload::Seats | Workload::Carts => Box::pin(seats::run(self, global)).await,
             Workload::Empty => run::empty_only(self, global).await,
             Workload::Unary
             | Workload::Batch

@@ -4,6 +4,7 @@ mod crowd;
 mod live;
 mod report;
 mod sale;
+mod seats;
 
 use std::path::PathBuf;
 
@@ -15,6 +16,7 @@ use super::output::Console;
 use super::{Failure, GlobalArgs, audit, serve};
 use crowd::CrowdSale;
 use sale::DemoSale;
+use seats::HallSale;
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
@@ -22,6 +24,7 @@ use sale::DemoSale;
   holdfast demo --live             # keeps selling, for the dashboard in your browser
   holdfast demo --crowd            # 100,000 buyers, a draw and a waiting list
   holdfast demo --http-port 8101   # on ports 8101 to 8103
+  holdfast demo --seats            # sells a hall, and draws it while it fills
   holdfast demo --once --json      # for scripts: sells, audits, exits 0
 
 The leader is killed (kill -9) in the middle of the sale unless --no-kill is given.")]
@@ -57,6 +60,9 @@ pub(super) struct Demo {
     #[arg(long, default_value_t = 100, value_parser = count_from(2),
         default_value_if("crowd", "true", "1000"))]
     units: u32,
+    /// Sell a hall of 508 seats, some in carts with parking, and draw it while it fills.
+    #[arg(long, conflicts_with_all = ["units", "crowd"])]
+    seats: bool,
     /// Do not kill the leader.
     #[arg(long)]
     no_kill: bool,
@@ -100,6 +106,8 @@ impl Demo {
         let Demo { buyers, units, .. } = self;
         let item = if self.crowd {
             CrowdSale { client: &client, global, buyers, units, kill }.run(&mut cluster).await?
+        } else if self.seats {
+            Box::pin(HallSale::new(&client).run(&mut cluster, global, buyers, kill)).await?
         } else {
             let sale = DemoSale::new(client.clone(), buyers, units);
             let outcome = sale.run(&mut cluster, global, kill).await?;

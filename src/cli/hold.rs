@@ -1,22 +1,20 @@
 //! `holdfast hold`: places, changes and looks up holds.
 
-use std::io::Read;
+mod place;
+
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use http::Method;
-use serde_json::{Value, json};
+use serde_json::Value;
 
-use super::json::JsonFields;
+use super::json::{JsonFields, read_input};
 use super::output::advice::shell_quote;
 use super::output::{Console, list_in, rows};
-use super::parse::{quantity, span_ms, whole_ms};
+use super::parse::{quantity, whole_ms};
 use super::request::{KeyArg, with_key};
 use super::{Failure, GlobalArgs};
-use crate::client::{
-    Changed, Client, Hold, Joining, NewHold, Placing, Problem, Step, Voiding, path_segment,
-};
+use crate::client::{Changed, Client, Hold, Placing, Problem, Step, path_segment};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum HoldVerb {
@@ -24,35 +22,17 @@ pub(super) enum HoldVerb {
     #[command(after_help = "Examples:
   holdfast hold place ticket-1 --quantity 2 --buyer ann
   holdfast hold place ticket-1 --buyer ann --wait 1h    # join the waiting list if sold out
-  holdfast hold place ticket-1 --buyer ann --key 7c9e   # safe to repeat")]
-    Place {
-        /// The item's id.
-        item: String,
-        /// Number of units.
-        #[arg(long, default_value = "1", value_parser = quantity, allow_negative_numbers = true)]
-        quantity: u64,
-        /// The buyer's id.
-        #[arg(long)]
-        buyer: Option<String>,
-        /// The buyer's region.
-        #[arg(long)]
-        region: Option<String>,
-        /// Lifetime of the hold, in ms.
-        #[arg(long, value_name = "MS", value_parser = whole_ms)]
-        ttl_ms: Option<u64>,
-        /// If too few units are free, join the item's waiting list for this long, like 15m or 1h.
-        /// The command returns at once.
-        #[arg(long, value_name = "TIME", value_parser = span_ms, requires = "buyer")]
-        wait: Option<u64>,
-        /// Your own reference, such as a cart or order id.
-        #[arg(long)]
-        reference: Option<String>,
-        #[command(flatten)]
-        key: KeyArg,
-    },
-    /// Show a hold.
-    #[command(after_help = "Example:
-  holdfast hold get hld_...")]
+  holdfast hold place ticket-1 --buyer ann --key 7c9e   # safe to repeat
+  holdfast hold place concert --unit 104.12.8 --unit 104.12.9 --buyer ann
+  holdfast hold place concert --quantity 2 --category gold --adjacent --buyer ann
+  holdfast hold place concert --quantity 2 --line parking=1 --line shirt=2 --buyer ann")]
+    Place(Box<place::PlaceArgs>),
+    /// Show a hold, with its units and lines.
+    #[command(
+        visible_alias = "show",
+        after_help = "Example:
+  holdfast hold get hld_..."
+    )]
     Get {
         /// The hold's id.
         id: String,
@@ -74,11 +54,15 @@ pub(super) enum HoldVerb {
     #[command(after_help = "Examples:
   holdfast hold confirm hld_...
   holdfast hold confirm hld_... --quantity 1        # sell one, release the rest
+  holdfast hold confirm hld_... --unit 104.12.8     # the same, for seats
   holdfast hold confirm hld_... --reacquire         # even after expiry, if stock remains")]
     Confirm {
         /// Sell only this many units and release the rest.
         #[arg(long, value_parser = quantity)]
         quantity: Option<u64>,
+        /// Sell only this unit and release the rest (repeatable).
+        #[arg(long = "unit", value_name = "UNIT", conflicts_with = "quantity")]
+        units: Option<Vec<String>>,
         /// If the hold has expired, take its units from stock again.
         #[arg(long)]
         reacquire: bool,
@@ -99,9 +83,13 @@ pub(super) enum HoldVerb {
         hold: HoldArgs,
     },
     /// Return sold units to stock.
-    #[command(after_help = "Example:
-  holdfast hold return hld_... --quantity 1")]
+    #[command(after_help = "Examples:
+  holdfast hold return hld_... --quantity 1
+  holdfast hold return hld_... --unit 104.12.8")]
     Return {
+        /// Return only this unit (repeatable).
+        #[arg(long = "unit", value_name = "UNIT", conflicts_with = "quantity")]
+        units: Option<Vec<String>>,
         /// Number of units. Default: all.
         #[arg(long, value_parser = quantity)]
         quantity: Option<u64>,
@@ -122,6 +110,9 @@ pub(super) enum HoldVerb {
         /// List only this buyer's holds.
         #[arg(long)]
         buyer: Option<String>,
+        /// List only the hold that has this unit.
+        #[arg(long)]
+        unit: Option<String>,
         /// List only holds in this state.
         #[arg(long, value_parser = ["waiting", "held", "sold", "released", "expired", "returned"])]
         state: Option<String>,
@@ -182,51 +173,40 @@ impl HoldVerb {
         let client = global.client()?;
         let console = global.console();
         match self {
-            HoldVerb::Place { item, quantity, buyer, region, ttl_ms, wait, reference, key } => {
-                let new = NewHold { quantity, buyer, region, ttl_ms, reference };
-                let until = client.deadline();
-                let is_fresh = key.key.is_none();
-                let key = key.or_fresh(&client);
-                let placing = with_key(&key, async {
-                    if let Some(wait) = wait.map(Duration::from_millis) {
-                        return client.place_or_wait(&item, &new, wait, &key, until).await;
-                    }
-                    Joining::Other(match is_fresh {
-                        true => client.place(&item, &new, &key, until).await,
-                        // An earlier run with this key may have had an unknown outcome.
-                        false => client.place_again(&item, &new, &key, until).await,
-                    })
-                });
-                show_placement(console, Box::pin(placing).await?)?;
-            }
+            HoldVerb::Place(place) => Box::pin(place.run(&client, console)).await?,
             HoldVerb::Get { id, local } => {
                 let tail = if local { "?consistency=local" } else { "" };
                 let path = format!("/v1/holds/{}{tail}", path_segment(&id));
                 console.object(&client.get(&path).await?.body);
             }
             HoldVerb::Extend { ttl_ms, hold } => {
-                hold.change(&client, console, Step::Extend { ttl_ms }).await?;
+                hold.change(&client, console, Step::Extend { ttl_ms }, None).await?;
             }
-            HoldVerb::Confirm { quantity, reacquire, reference, hold } => {
+            HoldVerb::Confirm { quantity, reacquire, reference, units, hold } => {
                 let step = Step::Confirm { quantity, reacquire, reference };
-                hold.change(&client, console, step).await?;
+                hold.change(&client, console, step, units).await?;
             }
             HoldVerb::Release { reason, hold } => {
-                hold.change(&client, console, Step::Release { reason }).await?;
+                hold.change(&client, console, Step::Release { reason }, None).await?;
             }
-            HoldVerb::Return { quantity, hold } => {
-                hold.change(&client, console, Step::Return { quantity }).await?;
+            HoldVerb::Return { quantity, units, hold } => {
+                hold.change(&client, console, Step::Return { quantity }, units).await?;
             }
-            HoldVerb::List { item, item_named, buyer, state, limit, cursor } => {
+            HoldVerb::List { item, item_named, buyer, unit, state, limit, cursor } => {
                 let query = query(&[
                     ("item", item.or(item_named)),
                     ("buyer", buyer),
+                    ("unit", unit),
                     ("state", state),
                     ("limit", Some(limit.to_string())),
                     ("cursor", cursor),
                 ]);
                 let shown = client.get(&format!("/v1/holds?{query}")).await?.body;
-                let columns = ["id", "state", "quantity", "sold", "buyer", "region", "expires_at"];
+                let mut columns =
+                    vec!["id", "state", "quantity", "sold", "buyer", "region", "expires_at"];
+                columns.extend(
+                    list_in(&shown).iter().any(|hold| hold.has("units")).then_some("units"),
+                );
                 console.data(&shown, || rows(list_in(&shown), &columns));
                 if let Some(next) = shown["next_cursor"].as_str() {
                     console.message(&format!("more: --cursor {next}"));
@@ -255,24 +235,6 @@ impl HoldVerb {
     }
 }
 
-fn show_placement(console: Console, outcome: Joining) -> Result<(), Failure> {
-    let (hold, replayed) = match outcome {
-        Joining::Waiting { hold, replayed } => (json!(hold), replayed),
-        Joining::Other(placing) => {
-            placed(placing).map(|(hold, replayed)| (json!(hold), replayed))?
-        }
-    };
-    console.object(&hold);
-    if replayed {
-        console.message("(replayed: this key already created this hold)");
-    }
-    if hold["state"] == "waiting" {
-        let id = hold.text("id");
-        console.message(&format!("no units are set aside yet. To check: holdfast hold get {id}"));
-    }
-    Ok(())
-}
-
 /// Converts a placement's outcome to the hold and its replay flag, or to a failure.
 pub(super) fn placed(placing: Placing) -> Result<(Hold, bool), Failure> {
     match placing {
@@ -296,11 +258,22 @@ pub(super) fn placed(placing: Placing) -> Result<(Hold, bool), Failure> {
 }
 
 impl HoldArgs {
-    async fn change(self, client: &Client, console: Console, step: Step) -> Result<(), Failure> {
+    async fn change(
+        self,
+        client: &Client,
+        console: Console,
+        step: Step,
+        units: Option<Vec<String>>,
+    ) -> Result<(), Failure> {
         let (id, key) = (&self.id, self.key.or_fresh(client));
-        match with_key(&key, client.change(id, &step, &key, client.deadline())).await? {
+        let changing = client.change_raw(id, &step, units.as_deref(), &key, client.deadline());
+        let (shown, changed) = match with_key(&key, changing).await? {
+            Ok(raw) => (raw.parse().unwrap_or_default(), raw.into_changed()),
+            Err(failed) => (Value::Null, *failed),
+        };
+        match changed {
             Changed::Done { hold, replayed } => {
-                console.object(&json!(hold));
+                console.object(&shown);
                 if replayed {
                     console.message("(already done: nothing was changed now)");
                 } else if !moved_deadline(&step, hold.expires_in_ms) {
@@ -330,42 +303,35 @@ fn moved_deadline(step: &Step, expires_in_ms: u64) -> bool {
 
 async fn void(client: &Client, console: Console, scope: &ReceiptArgs) -> Result<(), Failure> {
     let (buyer, region) = (scope.buyer.as_deref(), scope.region.as_deref());
-    match client.send_void(&scope.item, buyer, region, &scope.key, client.deadline()).await? {
-        Ok(Voiding::Voided) => {
+    match client.void_raw(&scope.item, buyer, region, &scope.key, client.deadline()).await? {
+        None => {
             console.object(&serde_json::json!({ "key": scope.key, "state": "voided" }));
             console.message(crate::api::VOIDED_MEANS);
         }
-        Err(waiting) => {
-            console.object(&json!(waiting));
+        Some(hold) if hold["state"] == "waiting" => {
+            console.object(&hold);
             console.message(&format!(
                 "the key had already joined the list. To leave it: holdfast hold release {}",
-                waiting.id
+                hold.text("id")
             ));
         }
-        Ok(Voiding::Made(hold)) => {
-            console.object(&json!(hold));
+        Some(hold) if hold.has("lines") && hold["state"] == "released" => {
+            console.object(&hold);
+            console.message("the key had created this cart, which is released");
+        }
+        Some(hold) => {
+            console.object(&hold);
             console.message(&format!(
                 "the key had already created this hold. To release it: holdfast hold release {}",
-                hold.id
+                hold.text("id")
             ));
         }
     }
     Ok(())
 }
 
-/// The largest file that `hold batch` reads, in bytes.
-const BATCH_BYTES_MAX: u64 = 16 << 20;
-
 async fn batch(client: &Client, console: Console, file: &Path) -> Result<(), Failure> {
-    let mut text = String::new();
-    let mut source: Box<dyn Read> = if file.as_os_str() == "-" {
-        Box::new(std::io::stdin().lock())
-    } else {
-        Box::new(std::fs::File::open(file).map_err(|e| Failure::file(file, e))?)
-    };
-    source.by_ref().take(BATCH_BYTES_MAX).read_to_string(&mut text)?;
-    // Windows editors begin a UTF-8 file with a byte order mark.
-    let body: Value = serde_json::from_str(text.trim_start_matches('\u{feff}'))
+    let body: Value = serde_json::from_str(&read_input(file)?)
         .map_err(|e| Failure::Usage(format!("the operations are not JSON: {e}")))?;
     let answered =
         client.send(Method::POST, "/v1/holds:batch", Some(&body), None, client.deadline()).await?;

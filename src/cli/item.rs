@@ -7,6 +7,7 @@ mod export;
 mod import;
 mod layout;
 mod rules;
+pub(super) mod sections;
 mod sheet;
 mod waiting;
 
@@ -74,6 +75,19 @@ pub(super) enum ItemVerb {
   holdfast item export > stock.csv
   holdfast item export stock.csv --delimiter semicolon")]
     Export(export::ExportArgs),
+    /// Show an item's sections of named units, or add and change them from a file.
+    ///
+    /// Create the item with --total 0 first. The file is safe to apply again: it can change
+    /// categories, ranks and labels, and block units. It never unblocks a unit (see `unit unblock`)
+    /// or removes a section, and a section's units are fixed once it exists.
+    #[command(after_help = r#"Examples:
+  holdfast item sections concert --file hall.json
+  holdfast item sections concert --json > hall.json
+
+hall.json:
+  {"sections": [{"section": "104", "category": "gold",
+                 "rows": [{"row": "12", "numbers": [1, 40]}, {"row": "W", "names": ["A"]}]}]}"#)]
+    Sections(sections::SectionsArgs),
     /// Change an item's total.
     #[command(after_help = "Examples:
   holdfast item adjust ticket-1 --delta 50 --reason 'second batch'
@@ -170,7 +184,7 @@ async fn concurrency(client: &Client) -> usize {
 impl ItemVerb {
     /// Returns whether the verb may take long and shows its own progress.
     pub(super) fn shows_progress(&self) -> bool {
-        matches!(self, ItemVerb::Import(_) | ItemVerb::Export(_))
+        matches!(self, ItemVerb::Import(_) | ItemVerb::Export(_) | ItemVerb::Sections(_))
     }
 
     /// Prompts for confirmation on a terminal before an item is closed.
@@ -201,6 +215,7 @@ impl ItemVerb {
                 changed
             }
             ItemVerb::Get(ItemArg { item }) => client.get(&item_path(&item, "")).await?.body,
+            ItemVerb::Sections(args) => return Box::pin(args.run(&client, console)).await,
             ItemVerb::List => {
                 let list = client.get("/v1/items").await?.body;
                 let columns = ["item", "state", "total", "limit_per_buyer", "revision"];

@@ -13,6 +13,7 @@ mod demo;
 mod doctor;
 mod events;
 mod failure;
+mod hall;
 mod hold;
 mod item;
 mod json;
@@ -31,6 +32,7 @@ mod status;
 mod tenant;
 mod tls;
 mod token;
+mod unit;
 
 use std::ffi::OsString;
 use std::pin::pin;
@@ -181,6 +183,9 @@ enum CliVerb {
     Hold(hold::HoldVerb),
     /// Print the changes of holds, stock and items, in order.
     Events(events::EventsArgs),
+    /// List, block and unblock seats and other named units.
+    #[command(subcommand)]
+    Unit(unit::UnitVerb),
     /// Add, drain, replace and remove the nodes of a running cluster.
     #[command(
         subcommand,
@@ -270,6 +275,7 @@ fn run_verb(line: CommandLine) -> ExitCode {
             .and_then(|()| block_on(with_wait_notice(console, item.run(global)))),
         CliVerb::Hold(hold) => block_on(with_wait_notice(console, hold.run(global))),
         CliVerb::Events(events) => block_on(events.run(global)),
+        CliVerb::Unit(unit) => block_on(with_wait_notice(console, unit.run(global))),
         CliVerb::Node(node) => block_on(node.run(global)),
         CliVerb::Shard(shard) => block_on(with_wait_notice(console, shard.run(global))),
         CliVerb::Token(token) => block_on(with_wait_notice(console, token.run(global))),

@@ -10,14 +10,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::Method;
 use serde::Serialize;
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::batcher::BatchOperation;
 use super::retry::{ClientRequest, RetryEnd};
-use super::{
-    CallError, Client, Hold, HoldState, Incoming, Joining, NewHold, Problem, WaitingHold,
-    path_segment, to_json,
-};
+use super::{CallError, Client, Hold, Incoming, NewHold, Problem, path_segment, to_json};
 use crate::planted::{Fault, planted};
 use crate::runtime::{Instant, now};
 
@@ -158,6 +156,69 @@ pub enum Changed {
     Invalid(String),
 }
 
+/// The parts of a placement that its retries and its void depend on.
+#[derive(Clone, Copy)]
+pub(crate) struct PlaceCall<'a> {
+    pub(crate) item: &'a str,
+    pub(crate) buyer: Option<&'a str>,
+    pub(crate) region: Option<&'a str>,
+    pub(crate) key: &'a str,
+    /// Whether an earlier call may have left the key unresolved.
+    pub(crate) key_was_used: bool,
+    /// A cart cannot travel in a batch.
+    pub(crate) is_cart: bool,
+}
+
+impl<'a> PlaceCall<'a> {
+    pub(super) fn new(item: &'a str, new: &'a NewHold, key: &'a str) -> PlaceCall<'a> {
+        let (buyer, region) = (new.buyer.as_deref(), new.region.as_deref());
+        PlaceCall { item, buyer, region, key, key_was_used: false, is_cart: false }
+    }
+}
+
+/// A hold as the node sent it, including the members and states that [`Hold`] lacks.
+#[derive(Clone)]
+pub(crate) struct RawHold {
+    json: Bytes,
+    pub(crate) replayed: bool,
+}
+
+impl RawHold {
+    fn of(answer: Incoming) -> RawHold {
+        RawHold {
+            replayed: answer.header(crate::api::HEADER_REPLAYED) == Some("true"),
+            json: answer.body,
+        }
+    }
+
+    fn found_by_void(hold: &Value) -> RawHold {
+        RawHold { json: hold.to_string().into(), replayed: true }
+    }
+
+    pub(crate) fn parse<T: DeserializeOwned>(&self) -> Result<T, String> {
+        serde_json::from_slice(&self.json).map_err(|e| format!("the answer is not a hold: {e}"))
+    }
+
+    fn hold(&self) -> Result<Hold, String> {
+        self.parse().map_err(|reason| match self.waiting().map(|hold| hold.id) {
+            Some(id) => {
+                format!("the key made {id}, which is waiting: release it to leave the list")
+            }
+            None => reason,
+        })
+    }
+
+    pub(crate) fn into_placing(self) -> Placing {
+        let replayed = self.replayed;
+        self.hold().map_or_else(Placing::Invalid, |hold| Placing::Placed { hold, replayed })
+    }
+
+    pub(crate) fn into_changed(self) -> Changed {
+        let replayed = self.replayed;
+        self.hold().map_or_else(Changed::Invalid, |hold| Changed::Done { hold, replayed })
+    }
+}
+
 /// An attempt that may still create a hold, so that its key must be voided.
 struct OpenAttempt {
     /// Whether the attempt belongs to this call rather than an earlier one.
@@ -180,7 +241,8 @@ impl Client {
     /// unanswered attempt. The whole call ends by `deadline`, plus the transit time of the last
     /// response.
     pub async fn place(&self, item: &str, new: &NewHold, key: &str, deadline: Instant) -> Placing {
-        self.place_with_key(item, new, to_json(new), key, deadline, false).await.without_wait()
+        let placed = self.place_raw(PlaceCall::new(item, new, key), new, deadline).await;
+        placed.map_or_else(|failed| *failed, RawHold::into_placing)
     }
 
     /// Places a hold under a key that an earlier call may have left unresolved.
@@ -195,44 +257,34 @@ impl Client {
         key: &str,
         deadline: Instant,
     ) -> Placing {
-        self.place_with_key(item, new, to_json(new), key, deadline, true).await.without_wait()
+        let call = PlaceCall { key_was_used: true, ..PlaceCall::new(item, new, key) };
+        let placed = self.place_raw(call, new, deadline).await;
+        placed.map_or_else(|failed| *failed, RawHold::into_placing)
     }
 
-    pub(super) async fn place_with_key(
+    /// Runs any placement. Returns the key's live hold, or any outcome but [`Placing::Placed`].
+    pub(crate) async fn place_raw(
         &self,
-        item: &str,
-        new: &NewHold,
-        body: Result<Bytes, CallError>,
-        key: &str,
+        call: PlaceCall<'_>,
+        body: &impl Serialize,
         deadline: Instant,
-        key_was_used: bool,
-    ) -> Joining {
+    ) -> Result<RawHold, Box<Placing>> {
+        let PlaceCall { item, key, key_was_used, .. } = call;
         let path = format!("/v1/items/{}/holds", path_segment(item));
-        let body = match body {
-            Ok(body) => body,
-            Err(e) => return Joining::Other(Placing::Invalid(e.to_string())),
-        };
+        let body = to_json(body).map_err(|e| Placing::Invalid(e.to_string()))?;
         let started = now();
         let left = if deadline > started { deadline - started } else { Duration::ZERO };
         let until = started + (left - (left / 4).min(VOID_RESERVE_MAX));
         let request = ClientRequest::new(Method::POST, &path, Some(key), body);
-        let operation = BatchOperation::new("place", item, key, &request.body);
-        let outcome = self.retry_batched(&request, Some(operation), until).await;
-        if let RetryEnd::Answered(answer) = &outcome.end
-            && answer.status == http::StatusCode::ACCEPTED
-            && let Ok(hold) = serde_json::from_slice(&answer.body)
-        {
-            let replayed = answer.header(crate::api::HEADER_REPLAYED) == Some("true");
-            return Joining::Waiting { hold, replayed };
-        }
-        Joining::Other(match outcome.end {
-            RetryEnd::Answered(answer) => match read_hold(&answer) {
-                Ok((hold, replayed)) => {
-                    let replayed = replayed || answer.status == http::StatusCode::OK;
-                    Placing::Placed { hold, replayed }
-                }
-                Err(e) => Placing::Invalid(e.to_string()),
-            },
+        let operation =
+            (!call.is_cart).then(|| BatchOperation::new("place", item, key, &request.body));
+        let outcome = self.retry_batched(&request, operation, until).await;
+        let failed = match outcome.end {
+            RetryEnd::Answered(answer) => {
+                let is_old = answer.status == http::StatusCode::OK;
+                let raw = RawHold::of(answer);
+                return Ok(RawHold { replayed: raw.replayed || is_old, ..raw });
+            }
             RetryEnd::Refused(problem)
                 if !outcome.unanswered
                     || settles_placement(&problem)
@@ -242,9 +294,7 @@ impl Client {
             }
             RetryEnd::Refused(problem) => {
                 let open = OpenAttempt { by_this_call: true, last: problem.to_string() };
-                return self
-                    .resolve(item, new, key, deadline, open, Placing::Refused(problem))
-                    .await;
+                return self.resolve(call, deadline, open, Placing::Refused(problem)).await;
             }
             RetryEnd::OutOfTime(last) if !outcome.unanswered && !key_was_used => {
                 Placing::GaveUp { key: key.to_owned(), last }
@@ -252,37 +302,35 @@ impl Client {
             RetryEnd::OutOfTime(last) => {
                 let gave_up = Placing::GaveUp { key: key.to_owned(), last: last.clone() };
                 let open = OpenAttempt { by_this_call: outcome.unanswered, last };
-                return self.resolve(item, new, key, deadline, open, gave_up).await;
+                return self.resolve(call, deadline, open, gave_up).await;
             }
             RetryEnd::Invalid(reason) => Placing::Invalid(reason),
-        })
+        };
+        Err(Box::new(failed))
     }
 
     /// Voids the key after an unanswered attempt. Returns `voided` if the key created no hold.
     async fn resolve(
         &self,
-        item: &str,
-        new: &NewHold,
-        key: &str,
+        call: PlaceCall<'_>,
         deadline: Instant,
         open: OpenAttempt,
         voided: Placing,
-    ) -> Joining {
+    ) -> Result<RawHold, Box<Placing>> {
         let OpenAttempt { by_this_call, last } = open;
-        let (buyer, region) = (new.buyer.as_deref(), new.region.as_deref());
-        let sent = self.send_void(item, buyer, region, key, deadline).await;
-        if let Ok(Err(hold)) = sent {
-            return Joining::Waiting { hold, replayed: true };
-        }
-        Joining::Other(match sent.and_then(not_waiting) {
-            Ok(Voiding::Voided) => voided,
-            Ok(Voiding::Made(hold)) => match hold.state {
-                HoldState::Held | HoldState::Sold => Placing::Placed { hold, replayed: true },
-                HoldState::Released | HoldState::Expired | HoldState::Returned => {
-                    let last = format!("{last}; the key had made {}, which has ended", hold.id);
-                    Placing::GaveUp { key: key.to_owned(), last }
+        let PlaceCall { item, buyer, region, key, .. } = call;
+        let failed = match self.void_raw(item, buyer, region, key, deadline).await {
+            Ok(None) => voided,
+            Ok(Some(hold)) => {
+                let id = hold["id"].as_str().unwrap_or_default();
+                if !matches!(hold["state"].as_str(), Some("released" | "expired" | "returned")) {
+                    let whole =
+                        if call.is_cart { self.read_cart(id, deadline).await } else { None };
+                    return Ok(RawHold::found_by_void(whole.as_ref().unwrap_or(&hold)));
                 }
-            },
+                let last = format!("{last}; the key had made {id}, which has ended");
+                Placing::GaveUp { key: key.to_owned(), last }
+            }
             // The caller also used the key for another operation. As a placing key it is void now.
             Err(CallError::Refused(problem)) if problem.slug == "idempotency-key-reused" => voided,
             Err(CallError::Refused(problem)) if settles_placement(&problem) => {
@@ -297,7 +345,15 @@ impl Client {
                 by_this_call,
                 last: format!("{last}; and the void failed: {e}"),
             },
-        })
+        };
+        Err(Box::new(failed))
+    }
+
+    /// Reads a cart with its lines, which a receipt omits.
+    async fn read_cart(&self, id: &str, deadline: Instant) -> Option<Value> {
+        let path = format!("/v1/holds/{}", path_segment(id));
+        let read = self.send::<()>(Method::GET, &path, None, None, deadline).await;
+        read.ok().map(|answer| answer.body)
     }
 
     /// Voids a placement key permanently, retrying until the deadline. A void neither stops nor
@@ -316,28 +372,28 @@ impl Client {
         key: &str,
         deadline: Instant,
     ) -> Result<Voiding, CallError> {
-        self.send_void(item, buyer, region, key, deadline).await.and_then(not_waiting)
+        let Some(hold) = self.void_raw(item, buyer, region, key, deadline).await? else {
+            return Ok(Voiding::Voided);
+        };
+        RawHold::found_by_void(&hold).hold().map(Voiding::Made).map_err(CallError::Invalid)
     }
 
-    /// As [`Client::void`], and returns the key's hold apart if it is waiting.
-    pub(crate) async fn send_void(
+    /// As [`Client::void`], and returns the key's hold as the node sent it.
+    pub(crate) async fn void_raw(
         &self,
         item: &str,
         buyer: Option<&str>,
         region: Option<&str>,
         key: &str,
         deadline: Instant,
-    ) -> Result<Result<Voiding, WaitingHold>, CallError> {
+    ) -> Result<Option<Value>, CallError> {
         let path = format!("/v1/receipts/{}/void", path_segment(key));
         let body = VoidBody { item, buyer, region };
         let request = ClientRequest::new(Method::POST, &path, Some(key), to_json(&body)?);
         // A void is idempotent, so the first response is final.
         match self.retry(&request, deadline).await.end {
-            RetryEnd::Answered(answer) => match WaitingHold::in_receipt(&answer) {
-                Some(hold) => Ok(Err(hold)),
-                None => read_void(&answer).map(Ok),
-            },
-            RetryEnd::Refused(problem) if problem.slug == "key-voided" => Ok(Ok(Voiding::Voided)),
+            RetryEnd::Answered(answer) => read_void(&answer),
+            RetryEnd::Refused(problem) if problem.slug == "key-voided" => Ok(None),
             RetryEnd::Refused(problem) => Err(CallError::Refused(problem)),
             RetryEnd::OutOfTime(last) => {
                 Err(CallError::Unknown { key: Some(key.to_owned()), last })
@@ -348,20 +404,31 @@ impl Client {
 
     /// Changes a hold under `key`, retrying with the same key until the deadline.
     pub async fn change(&self, hold: &str, step: &Step, key: &str, deadline: Instant) -> Changed {
+        let changed = self.change_raw(hold, step, None, key, deadline).await;
+        changed.map_or_else(|failed| *failed, RawHold::into_changed)
+    }
+
+    /// Runs any change. Returns the hold, or any outcome but [`Changed::Done`].
+    pub(crate) async fn change_raw(
+        &self,
+        hold: &str,
+        step: &Step,
+        units: Option<&[String]>,
+        key: &str,
+        deadline: Instant,
+    ) -> Result<RawHold, Box<Changed>> {
         let path = format!("/v1/holds/{}/{}", path_segment(hold), step.verb());
-        let body = match to_json(&step.body()) {
-            Ok(body) => body,
-            Err(e) => return Changed::Invalid(e.to_string()),
-        };
+        let mut body = step.body();
+        if let Some(units) = units {
+            body["units"] = json!(units);
+        }
+        let body = to_json(&body).map_err(|e| Changed::Invalid(e.to_string()))?;
         let operation = BatchOperation::new(step.verb(), hold, key, &body);
         let request = ClientRequest::new(Method::POST, &path, Some(key), body);
         let outcome = self.retry_batched(&request, Some(operation), deadline).await;
         let unresolved = |last: String| Changed::Unresolved { key: key.to_owned(), last };
-        match outcome.end {
-            RetryEnd::Answered(answer) => match read_hold(&answer) {
-                Ok((hold, replayed)) => Changed::Done { hold, replayed },
-                Err(e) => Changed::Invalid(e.to_string()),
-            },
+        let failed = match outcome.end {
+            RetryEnd::Answered(answer) => return Ok(RawHold::of(answer)),
             RetryEnd::Refused(problem) if !outcome.unanswered || step.settled_by(&problem) => {
                 Changed::Refused(problem)
             }
@@ -369,7 +436,8 @@ impl Client {
             RetryEnd::OutOfTime(last) if !outcome.unanswered => Changed::Unavailable(last),
             RetryEnd::OutOfTime(last) => unresolved(last),
             RetryEnd::Invalid(reason) => Changed::Invalid(reason),
-        }
+        };
+        Err(Box::new(failed))
     }
 }
 
@@ -379,21 +447,11 @@ fn settles_placement(problem: &Problem) -> bool {
     problem.settles() || problem.slug == "hold-expired"
 }
 
-fn not_waiting(found: Result<Voiding, WaitingHold>) -> Result<Voiding, CallError> {
-    found.map_err(|hold| CallError::Invalid(hold.unexpected()))
-}
-
-fn read_hold(answer: &Incoming) -> Result<(Hold, bool), CallError> {
-    let hold = serde_json::from_slice(&answer.body)
-        .map_err(|e| CallError::Invalid(format!("the answer is not a hold: {e}")))?;
-    Ok((hold, answer.header(crate::api::HEADER_REPLAYED) == Some("true")))
-}
-
-fn read_void(answer: &Incoming) -> Result<Voiding, CallError> {
+fn read_void(answer: &Incoming) -> Result<Option<Value>, CallError> {
     let invalid = || CallError::Invalid("the answer to a void is neither a hold nor void".into());
     let body: Value = serde_json::from_slice(&answer.body).map_err(|_| invalid())?;
-    if let Some(hold) = body.get("hold").filter(|hold| !hold.is_null()) {
-        return serde_json::from_value(hold.clone()).map(Voiding::Made).map_err(|_| invalid());
+    if let Some(hold) = body.get("hold").filter(|hold| hold["id"].is_string()) {
+        return Ok(Some(hold.clone()));
     }
-    if body["state"] == "voided" { Ok(Voiding::Voided) } else { Err(invalid()) }
+    if body["state"] == "voided" { Ok(None) } else { Err(invalid()) }
 }

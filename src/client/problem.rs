@@ -78,7 +78,10 @@ impl Problem {
     /// Returns whether the attempt had no effect and a retry with the same key may soon succeed.
     pub fn nothing_taken_yet(&self) -> bool {
         let soon = matches!(self.status, 425 | 429 | 503) && !self.waits_for_an_operator();
-        soon && !self.outcome_unknown()
+        // A cart that lost a line has been released, which uses up its key.
+        let is_spent = self.members.contains_key("line")
+            && self.members.get("retry_same_key") == Some(&Value::Bool(false));
+        soon && !is_spent && !self.outcome_unknown()
     }
 
     /// Returns whether the response came from a removed node or a peer port. Neither will ever

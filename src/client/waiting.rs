@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Client, Incoming, NewHold, Placing};
+use super::holds::RawHold;
+use super::{Client, NewHold, PlaceCall, Placing};
 use crate::api::Timestamp;
 use crate::runtime::Instant;
 
@@ -49,26 +50,10 @@ pub struct WaitingHold {
     pub reference: Option<String>,
 }
 
-impl WaitingHold {
-    /// Returns the hold that a void found, if that hold is waiting.
-    pub(crate) fn in_receipt(answer: &Incoming) -> Option<WaitingHold> {
-        let receipt: serde_json::Value = serde_json::from_slice(&answer.body).ok()?;
-        WaitingHold::deserialize(&receipt["hold"]).ok()
-    }
-
-    /// Explains the hold to a caller whose result type cannot carry it.
-    pub(super) fn unexpected(&self) -> String {
-        format!("the key made {}, which is waiting: release it to leave the list", self.id)
-    }
-}
-
-impl Joining {
-    /// Converts the outcome of a placement that did not ask to wait.
-    pub(super) fn without_wait(self) -> Placing {
-        match self {
-            Joining::Waiting { hold, .. } => Placing::Invalid(hold.unexpected()),
-            Joining::Other(placing) => placing,
-        }
+impl RawHold {
+    /// Returns the hold if it is waiting.
+    pub(super) fn waiting(&self) -> Option<WaitingHold> {
+        self.parse().ok()
     }
 }
 
@@ -88,6 +73,13 @@ impl Client {
     ) -> Joining {
         let mut body = serde_json::json!(new);
         body["wait_ms"] = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX).into();
-        self.place_with_key(item, new, super::to_json(&body), key, deadline, true).await
+        let call = PlaceCall { key_was_used: true, ..PlaceCall::new(item, new, key) };
+        match self.place_raw(call, &body, deadline).await {
+            Ok(raw) => match raw.waiting() {
+                Some(hold) => Joining::Waiting { hold, replayed: raw.replayed },
+                None => Joining::Other(raw.into_placing()),
+            },
+            Err(failed) => Joining::Other(*failed),
+        }
     }
 }

@@ -15,6 +15,7 @@ mod machine;
 mod monitoring;
 mod race;
 mod retry;
+mod seat_verbs;
 mod seats;
 mod stock;
 mod tls;

@@ -42,12 +42,15 @@ pub(super) struct LoadPlan {
     pub(super) tls: Option<LoadTls>,
     /// With `--client-batching`, the client of each thread.
     pub(super) clients: Vec<Client>,
+    /// A request to repeat instead of placing holds.
+    pub(super) read: Option<Vec<u8>>,
 }
 
 impl LoadPlan {
     pub(super) fn new(bench: &Bench, item: &str, tenant: Option<&str>) -> LoadPlan {
         let requests = RequestWriter::new(item, tenant, bench.buyers, bench.batch, TTL_MS)
-            .over_items(bench.items);
+            .over_items(bench.items)
+            .selling(bench.goods);
         let mix = BuyerMix { regions: bench.regions.into(), skew: bench.skew.into() };
         LoadPlan {
             mode: bench.mode,
@@ -56,11 +59,12 @@ impl LoadPlan {
             threads: usize::from(bench.threads),
             warm_up: bench.warm_up,
             duration: bench.duration,
-            holds: None,
+            holds: bench.goods.hall_seats(),
             round_robin: bench.spans_shards(),
             routes: None,
             tls: None,
             clients: Vec::new(),
+            read: None,
         }
     }
 
@@ -249,6 +253,7 @@ mod tests {
             routes: None,
             tls: None,
             clients: Vec::new(),
+            read: None,
         };
         let shared = Arc::new(LoadState::new(plan, vec![target], target));
         let ended = start(&shared).expect("it starts");

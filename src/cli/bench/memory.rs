@@ -69,7 +69,7 @@ pub(super) fn growth_each(before: &[u64], after: &[u64], count: u64) -> Vec<f64>
 }
 
 /// Returns each node's memory once it stops shrinking: request buffers are released late.
-async fn at_rest(pids: &[u32]) -> Vec<u64> {
+pub(super) async fn at_rest(pids: &[u32]) -> Vec<u64> {
     let _spinner = spinner("waiting for the nodes to release unused memory");
     let until = now() + RESTING_TIMEOUT;
     let (mut least, mut since) = (resident(pids), now());

@@ -5,6 +5,7 @@ use std::time::Duration;
 use comfy_table::Table;
 use serde_json::{Value, json};
 
+use super::goods::Goods;
 use super::machine::CpuUse;
 use super::metrics::{ProposalCounts, TransferCounts};
 use super::tally::LoadTally;
@@ -194,6 +195,8 @@ pub(super) fn describe_run(bench: &Bench) -> String {
         Workload::NotAdmitted => "not-admitted refusals, one a request".to_owned(),
         Workload::LifeCycle => "place, extend, confirm or release".to_owned(),
         Workload::Tail => format!("{} units sold out, one a request", bench.total),
+        Workload::Seats => "seats".to_owned(),
+        Workload::Carts => "carts".to_owned(),
         Workload::Empty => "an empty handler".to_owned(),
         Workload::Preload => format!("{} holds placed", bench.holds),
         Workload::Restart => format!("a restart with {} holds", bench.holds),
@@ -204,6 +207,12 @@ pub(super) fn describe_run(bench: &Bench) -> String {
     if bench.is_spread() {
         text += &format!(", {} regions of {} buckets", bench.regions, bench.buckets);
     }
+    text += match bench.goods {
+        Goods::Counted => "",
+        Goods::NamedSeats(_) => ", named seats",
+        Goods::BestSeats(_) => ", best seats",
+        Goods::Carts => ", carts",
+    };
     if bench.items > 1 {
         text += &format!(", {} items", bench.items);
     }

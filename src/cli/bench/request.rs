@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::io::Write;
 
+use super::goods::{Goods, seat_id};
 use super::items::item_name;
 use super::tally::KeyRange;
 use crate::client::{Credentials, NewHold, path_segment};
@@ -24,6 +25,7 @@ pub(super) struct RequestWriter {
     item_segment: String,
     /// The number of items, which operations take in turn.
     items: u64,
+    goods: Goods,
     /// The end of the request line, and the headers of every request.
     head: String,
     key_prefix: String,
@@ -64,6 +66,7 @@ impl RequestWriter {
             item_json,
             item_segment: path_segment(item),
             items: 1,
+            goods: Goods::Counted,
             head,
             key_prefix: format!("bench-{:08x}", rand::random::<u32>()),
             buyers: buyers.max(1),
@@ -87,6 +90,15 @@ impl RequestWriter {
     /// Distributes the operations over `items` items.
     pub(super) fn over_items(self, items: u64) -> RequestWriter {
         RequestWriter { items, ..self }
+    }
+
+    pub(super) fn selling(self, goods: Goods) -> RequestWriter {
+        RequestWriter { goods, ..self }
+    }
+
+    /// Returns the number of lines in each placement.
+    pub(super) fn lines_each(&self) -> u64 {
+        if self.goods == Goods::Carts { self.items - 1 } else { 0 }
     }
 
     /// Adds the token, if there is one, to every request.
@@ -146,16 +158,30 @@ impl RequestWriter {
         usize::try_from(self.buyer_number(number) % regions).unwrap_or(0)
     }
 
-    /// Returns the `region` field of the body, or an empty string.
-    fn region_member(&self, number: u64) -> String {
-        let region = self.region(number);
-        region.map(|region| format!(",\"region\":\"{region}\"")).unwrap_or_default()
+    /// Returns the body's `region`, `units` or `lines` with a leading comma, or an empty string.
+    fn extra_member(&self, number: u64) -> String {
+        match self.goods {
+            Goods::Counted | Goods::BestSeats(_) => {
+                let region = self.region(number);
+                region.map(|region| format!(",\"region\":\"{region}\"")).unwrap_or_default()
+            }
+            Goods::NamedSeats(seats) => [",\"units\":[\"", &seat_id(number, seats), "\"]"].concat(),
+            Goods::Carts => {
+                let line = |at| format!(r#"{{"item":"{}","quantity":1}}"#, self.item(number + at));
+                format!(",\"lines\":[{}]", Vec::from_iter((1..self.items).map(line)).join(","))
+            }
+        }
+    }
+
+    /// Returns a GET request.
+    pub(super) fn get(&self, path: &str) -> Vec<u8> {
+        format!("GET {path}{}\r\n", self.head).into_bytes()
     }
 
     /// Writes a placement of one unit.
     pub(super) fn place(&self, number: u64, out: &mut Vec<u8>) {
-        let (buyer, region) = (self.buyer_number(number), self.region_member(number));
-        let length = PLACE_BODY_BYTES + digits(buyer) + digits(self.ttl_ms) + region.len();
+        let (buyer, extra) = (self.buyer_number(number), self.extra_member(number));
+        let length = PLACE_BODY_BYTES + digits(buyer) + digits(self.ttl_ms) + extra.len();
         out.clear();
         out.extend_from_slice(b"POST /v1/items/");
         out.extend_from_slice(self.item_segment.as_bytes());
@@ -163,7 +189,7 @@ impl RequestWriter {
         write!(
             out,
             "/holds{}idempotency-key: {}-{number}\r\ncontent-length: {length}\r\n\r\n\
-             {{\"quantity\":1,\"buyer\":\"b{buyer}\",\"ttl_ms\":{}{region}}}",
+             {{\"quantity\":1,\"buyer\":\"b{buyer}\",\"ttl_ms\":{}{extra}}}",
             self.head, self.key_prefix, self.ttl_ms
         )
         .expect("a Vec takes every write");
@@ -197,7 +223,7 @@ impl RequestWriter {
             out.extend_from_slice(br#"","quantity":1,"buyer":"b"#);
             out.extend_from_slice(digits.format(self.buyer_number(number)).as_bytes());
             out.extend_from_slice(behind_buyer.as_bytes());
-            out.extend_from_slice(self.region_member(number).as_bytes());
+            out.extend_from_slice(self.extra_member(number).as_bytes());
             out.push(b'}');
         }
         out.extend_from_slice(b"]}");

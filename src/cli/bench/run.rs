@@ -30,6 +30,16 @@ const AFTER_RUN_PAUSE: Duration = Duration::from_millis(100);
 
 /// Measures a workload that runs for a fixed duration.
 pub(super) async fn measure(bench: &Bench, global: &GlobalArgs) -> Result<(), Failure> {
+    let report = Box::pin(verified(bench, global)).await?;
+    global.console().data(&report.to_json(), || report.to_table());
+    if report.disturbed() {
+        global.console().message("other processes used the CPU during the run: measure again");
+    }
+    Ok(())
+}
+
+/// Runs such a workload on a new testbed, and verifies it.
+pub(super) async fn verified(bench: &Bench, global: &GlobalArgs) -> Result<BenchReport, Failure> {
     let empty = if bench.compare_empty { Some(empty_report(bench).await?) } else { None };
     let mut testbed = Testbed::open(bench, global).await?;
     let mut plan = testbed.plan(bench, global);
@@ -54,11 +64,7 @@ pub(super) async fn measure(bench: &Bench, global: &GlobalArgs) -> Result<(), Fa
         sleep(AFTER_RUN_PAUSE).await;
     }
     report.verdict = Some(testbed.finish(bench.mode, &requests, &report.tally).await?);
-    global.console().data(&report.to_json(), || report.to_table());
-    if report.disturbed() {
-        global.console().message("other processes used the CPU during the run: measure again");
-    }
-    Ok(())
+    Ok(report)
 }
 
 /// Measures the empty handler alone.
@@ -133,6 +139,8 @@ pub(super) async fn drive(
     };
     let (tally, killed, settled) = tokio::join!(watch(&shared, running, &what), killing, settled);
     killed?;
+    // A hall may sell out before the time is over.
+    let measured = bench.duration.min((now() - begun).saturating_sub(warm_up));
     let moved = match settled {
         Some(settled) => MetricSums::read(global, &urls).await.moved_since(&settled),
         None => None,
@@ -143,7 +151,7 @@ pub(super) async fn drive(
         what,
         mode: bench.mode,
         item: testbed.item.clone(),
-        seconds: bench.duration.as_secs_f64(),
+        seconds: measured.as_secs_f64(),
         tally: tally?,
         sync_p50: testbed.sync_p50,
         ran_for: now() - begun,

@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde_json::json;
 
 use super::connection::{LoadTls, authority_of, resolve};
+use super::goods::build_hall;
 use super::items::{audit_all, for_each, item_name};
 use super::load::LoadPlan;
 use super::memory::resident;
@@ -129,6 +130,14 @@ impl Testbed {
             .collect()
     }
 
+    /// Stops a local cluster.
+    pub(super) async fn stop(&mut self) -> Result<(), Failure> {
+        match self.local.take() {
+            Some(local) => local.stop().await,
+            None => Ok(()),
+        }
+    }
+
     /// Verifies the run against the cluster, then stops a local cluster.
     ///
     /// # Errors
@@ -145,10 +154,9 @@ impl Testbed {
         verdict.look_up_unknown(self, requests, tally).await?;
         verdict.look_up_acknowledged(self, tally).await?;
         verdict.audit = audit_all(&self.client, &self.item, self.homes.len() as u64).await?;
+        verdict.before += requests.lines_each() * (tally.placed + verdict.unknown_made);
         verdict.compare(mode, tally);
-        if let Some(local) = self.local.take() {
-            local.stop().await?;
-        }
+        self.stop().await?;
         if verdict.passed() { Ok(verdict) } else { Err(invalid_run(&verdict.faults)) }
     }
 }
@@ -161,6 +169,10 @@ pub(super) async fn units_taken(client: &Client, first: &str, count: u64) -> Res
 
 /// Creates the item and, for `sold-out`, takes its only unit.
 async fn create_item(bench: &Bench, client: &Client, item: &str) -> Result<TrialItem, Failure> {
+    if let Some(seats) = bench.goods.hall_seats() {
+        let created = create_trial_item(client, item, json!({"total": 0}), TTL_MS).await?;
+        return build_hall(client, item, seats).await.map(|()| created);
+    }
     let refuses = matches!(bench.mode, Workload::SoldOut | Workload::NotAdmitted);
     let total = if refuses { 1 } else { bench.total };
     let mut body = json!({"total": total});

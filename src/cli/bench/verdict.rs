@@ -33,7 +33,7 @@ const IN_FLIGHT_PAUSE: Duration = Duration::from_millis(50);
 #[derive(Debug, Default)]
 pub(super) struct BenchVerdict {
     pub(super) audit: Value,
-    /// Units held or sold that the load did not place.
+    /// Units held or sold that the tally does not count: earlier holds, and the lines of carts.
     pub(super) before: u64,
     /// Unknown keys that created a hold.
     pub(super) unknown_made: u64,

@@ -69,6 +69,18 @@ pub(super) fn results(body: &[u8]) -> Option<Vec<RawResult<'_>>> {
     Some(serde_json::from_str::<RawResults<'_>>(str::from_utf8(body).ok()?).ok()?.results)
 }
 
+/// Returns the `Retry-After` that a single call has with this problem.
+fn retry_after_s(problem: &str) -> Option<u64> {
+    #[derive(Deserialize)]
+    struct RetryHint {
+        retry_after_ms: Option<u64>,
+    }
+    match serde_json::from_str::<RetryHint>(problem).ok()?.retry_after_ms {
+        Some(ms) => Some(ms.div_ceil(1_000)),
+        None => serde_json::from_str::<api::Problem>(problem).ok()?.retry_after_s(),
+    }
+}
+
 impl RawResult<'_> {
     /// Returns the node id in `shard:term.node:index`.
     pub(super) fn leader(&self) -> Option<&str> {
@@ -86,8 +98,7 @@ impl RawResult<'_> {
         if self.replayed {
             headers.insert(api::HEADER_REPLAYED, HeaderValue::from_static("true"));
         }
-        let problem = self.problem.and_then(|raw| serde_json::from_str(raw.get()).ok());
-        if let Some(seconds) = problem.as_ref().and_then(api::Problem::retry_after_s) {
+        if let Some(seconds) = self.problem.and_then(|raw| retry_after_s(raw.get())) {
             headers.insert(RETRY_AFTER, seconds.into());
         }
         let body = whole.slice_ref(self.problem.or(self.hold)?.get().as_bytes());

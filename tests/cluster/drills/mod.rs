@@ -18,6 +18,7 @@ mod membership;
 mod quorum;
 mod recover;
 mod restart;
+mod seat_sales;
 mod seats;
 mod shards;
 mod snapshot;

@@ -64,6 +64,7 @@ impl Worker {
         }
         while !self.shared.is_over() {
             match self.shared.plan.mode {
+                _ if self.shared.plan.read.is_some() => self.read().await,
                 Workload::Unary
                 | Workload::Events
                 | Workload::SoldOut
@@ -71,6 +72,8 @@ impl Worker {
                 | Workload::Tail
                 | Workload::Empty
                 | Workload::Rolling
+                | Workload::Seats
+                | Workload::Carts
                 | Workload::Waiting
                 | Workload::Resize => {
                     if let Some(id) = self.place().await {
@@ -246,6 +249,19 @@ impl Worker {
             _ => self.record_failure(keys, &sent).await,
         }
         None
+    }
+
+    async fn read(&mut self) {
+        if self.request.is_empty() {
+            self.request = self.shared.plan.read.clone().unwrap_or_default();
+        }
+        match self.send().await {
+            Ok(sent) if sent.head.status == 200 => {
+                self.measure(&sent.time, 1);
+            }
+            Ok(sent) => self.tally.fault(format!("a read failed with {}", sent.head.status)),
+            Err(_) => self.tally.fault("a read got no response".into()),
+        }
     }
 
     async fn place_batch(&mut self) {

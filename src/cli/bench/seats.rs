@@ -1,0 +1,229 @@
+//! `holdfast bench seats` and `carts`: several measurements, each beside one of counted items.
+//!
+//! With `--cluster`, every measurement gets a new cluster, so that none inherits another's holds.
+
+mod race;
+
+use std::time::Duration;
+
+use clap::ValueEnum;
+use serde_json::{Value, json};
+
+use super::goods::{Goods, HALL_SEATS_MAX, ROW_SEATS};
+use super::items::item_name;
+use super::load::LoadPlan;
+use super::memory::{at_rest, growth_each};
+use super::report::BenchReport;
+use super::testbed::Testbed;
+use super::verdict::invalid_run;
+use super::{Bench, Workload, run};
+use crate::cli::hold::placed;
+use crate::cli::json::JsonFields;
+use crate::cli::latency::Latencies;
+use crate::cli::output::format::millis;
+use crate::cli::request::item_path;
+use crate::cli::{Failure, GlobalArgs};
+use crate::client::{Changed, Client, HoldOrder, NewHold, Selection, Step, path_segment};
+use crate::runtime::{now, sleep};
+
+/// The seats of a hall whose map or memory is measured.
+const ARENA_SEATS: u64 = 50_000;
+const CART_ITEMS: u64 = 3;
+/// The pause before each timed confirmation, in which the cluster finishes earlier work.
+const IDLE: Duration = Duration::from_millis(10);
+
+/// One measurement of `seats` or `carts`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(super) enum BenchPart {
+    /// One placement per request.
+    Single,
+    /// Named and best seats in batches (`seats`).
+    Batches,
+    /// The map of 50,000 seats, whole and as changes (`seats`).
+    Map,
+    /// The memory of `--halls` halls of 50,000 seats, and of held seats (`seats`, with --cluster).
+    Memory,
+    /// The latency of a confirmation on an idle cluster (`carts`).
+    Confirm,
+    /// 10,000 buyers race for 100 seats. With --cluster 3 or more, the leader is killed.
+    Race,
+}
+
+impl BenchPart {
+    fn applies_to(self, bench: &Bench) -> bool {
+        match self {
+            BenchPart::Single | BenchPart::Race => true,
+            BenchPart::Batches | BenchPart::Map => bench.mode == Workload::Seats,
+            BenchPart::Memory => bench.mode == Workload::Seats && bench.cluster.is_some(),
+            BenchPart::Confirm => bench.mode == Workload::Carts,
+        }
+    }
+}
+
+pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<(), Failure> {
+    if bench.spans_shards() || bench.item.is_some() || bench.kill_leader || bench.compare_empty {
+        let flags = "--item, --items, --buckets, --regions, --kill-leader and --compare-empty";
+        return Err(Failure::Usage(format!("`seats` and `carts` take none of {flags}")));
+    }
+    if !bench.only.iter().all(|part| part.applies_to(bench)) {
+        return Err(Failure::Usage("--only names a part that this run lacks: see --help".into()));
+    }
+    let parts = if bench.only.is_empty() { BenchPart::value_variants() } else { &bench.only };
+    let seats = bench.total.min(HALL_SEATS_MAX).next_multiple_of(ROW_SEATS);
+    let (named, best) = (("named", Goods::NamedSeats(seats)), ("best", Goods::BestSeats(seats)));
+    let single = if bench.mode == Workload::Carts { ("carts", Goods::Carts) } else { named };
+    let mut report = json!({});
+    for part in parts.iter().filter(|part| part.applies_to(bench)) {
+        let (name, figures) = match part {
+            BenchPart::Single => ("single", rates(bench, global, Workload::Unary, &[single]).await),
+            BenchPart::Batches => {
+                ("batches", rates(bench, global, Workload::Batch, &[named, best]).await)
+            }
+            BenchPart::Map => ("map", Box::pin(map(bench, global)).await),
+            BenchPart::Memory => ("memory", Box::pin(memory(bench, global)).await),
+            BenchPart::Confirm => ("confirm", Box::pin(confirm_latency(bench, global)).await),
+            BenchPart::Race => ("race", Box::pin(race::run(bench, global)).await),
+        };
+        report[name] = figures?;
+    }
+    global.console().object(&report);
+    Ok(())
+}
+
+/// Returns the options of one load. `--total` limits only halls.
+fn variant(bench: &Bench, mode: Workload, goods: Goods) -> Bench {
+    let items = if goods == Goods::Carts { CART_ITEMS } else { 1 };
+    let data = bench.data.as_ref().map(|dir| dir.join(format!("{:08x}", rand::random::<u32>())));
+    Bench { mode, goods, items, data, total: 1 << 40, ..bench.clone() }
+}
+
+fn rounded(value: f64) -> f64 {
+    (value * 100.0).round() / 100.0
+}
+
+/// Measures counted items, then each of the other goods.
+async fn rates(
+    bench: &Bench,
+    global: &GlobalArgs,
+    mode: Workload,
+    others: &[(&str, Goods)],
+) -> Result<Value, Failure> {
+    let (mut all, mut counted) = (json!({}), None);
+    for (name, goods) in [&[("counted", Goods::Counted)], others].concat() {
+        let report = Box::pin(run::verified(&variant(bench, mode, goods), global)).await?;
+        if report.tally.granted == 0 {
+            let advice = "shorten --warm-up, or raise --total or --duration";
+            return Err(Failure::Usage(format!("{name}: no hold was measured: {advice}")));
+        }
+        let rate = report.per_second(report.tally.granted);
+        all[name] = figures(&report, rate);
+        match counted {
+            Some(counted) => all[name]["of_counted"] = json!(rounded(rate / counted)),
+            None => counted = Some::<f64>(rate),
+        }
+    }
+    Ok(all)
+}
+
+fn figures(report: &BenchReport, rate: f64) -> Value {
+    let p99_ms = millis(report.tally.latency.at(0.99));
+    json!({"per_s": rate.round() as u64, "p99_ms": p99_ms, "disturbed": report.disturbed()})
+}
+
+/// Reads a partly held hall: its whole map, and the change that one more hold made.
+async fn map(bench: &Bench, global: &GlobalArgs) -> Result<Value, Failure> {
+    let bench = &variant(bench, Workload::Unary, Goods::NamedSeats(ARENA_SEATS));
+    let mut testbed = Testbed::open(bench, global).await?;
+    let plan = testbed.plan(bench, global);
+    let filling = LoadPlan { connections: 1, ..plan.clone() }.preload(ARENA_SEATS / 50);
+    run::drive(bench, filling, &mut testbed, global).await?;
+    let (client, whole) = (testbed.client.clone(), item_path(&testbed.item, "/units"));
+    let before = client.get(&format!("{whole}?consistency=leader")).await?.body;
+    let changes = format!("{whole}?since={}", path_segment(before.text("revision")));
+    placed(client.place(&testbed.item, &NewHold::new(1, "last"), "last", client.deadline()).await)?;
+    let counted = item_path(&testbed.item, "/availability");
+    let (mut all, mut baseline) = (json!({}), None);
+    for (name, path) in [("availability", counted), ("whole", whole), ("changes", changes)] {
+        let reading = LoadPlan { read: Some(plan.requests.get(&path)), ..plan.clone() };
+        let report = run::drive(bench, reading, &mut testbed, global).await?;
+        if !report.tally.faults.is_empty() {
+            return Err(invalid_run(&report.tally.faults));
+        }
+        let rate = report.per_second(report.tally.requests);
+        all[name] = figures(&report, rate);
+        all[name]["bytes"] = json!(client.get_text(&path).await?.len());
+        match baseline {
+            Some(baseline) => all[name]["of_availability"] = json!(rounded(rate / baseline)),
+            None => baseline = Some::<f64>(rate),
+        }
+    }
+    testbed.stop().await?;
+    Ok(all)
+}
+
+/// Measures the resident memory of empty halls, of counted holds, and of holds of one seat.
+async fn memory(bench: &Bench, global: &GlobalArgs) -> Result<Value, Failure> {
+    let median = |mut nodes: Vec<f64>| {
+        nodes.sort_by(f64::total_cmp);
+        nodes[nodes.len() / 2]
+    };
+    let arena = variant(bench, Workload::Preload, Goods::NamedSeats(ARENA_SEATS));
+    let mut testbed = Testbed::open(&Bench { items: bench.halls, ..arena }, global).await?;
+    let halls = median(growth_each(&testbed.resident_empty, &at_rest(&testbed.pids()).await, 1));
+    testbed.stop().await?;
+    let mut bytes_a_hold = Vec::new();
+    for goods in [Goods::Counted, Goods::NamedSeats(HALL_SEATS_MAX)] {
+        let bench = &variant(bench, Workload::Preload, goods);
+        let mut testbed = Testbed::open(bench, global).await?;
+        let plan = testbed.plan(bench, global).preload(bench.holds.min(HALL_SEATS_MAX));
+        let (requests, before) = (plan.requests.clone(), at_rest(&testbed.pids()).await);
+        let tally = run::drive(bench, plan, &mut testbed, global).await?.tally;
+        let after = at_rest(&testbed.pids()).await;
+        bytes_a_hold.push(median(growth_each(&before, &after, tally.placed.max(1))));
+        testbed.finish(bench.mode, &requests, &tally).await?;
+    }
+    Ok(json!({
+        "halls": bench.halls,
+        "halls_mb": rounded(halls / 1e6),
+        "bytes_a_seat": rounded(halls / (bench.halls * ARENA_SEATS) as f64),
+        "bytes_a_counted_hold": rounded(bytes_a_hold[0]),
+        "bytes_more_a_held_seat": rounded(bytes_a_hold[1] - bytes_a_hold[0]),
+    }))
+}
+
+/// Confirms plain holds and carts in turn, one at a time.
+async fn confirm_latency(bench: &Bench, global: &GlobalArgs) -> Result<Value, Failure> {
+    let mut testbed = Testbed::open(&variant(bench, Workload::Unary, Goods::Carts), global).await?;
+    let (client, item) = (testbed.selling_client(bench, global).await?, &testbed.item);
+    let plain = HoldOrder::new(Selection::any(1), "buyer");
+    let add_line = |cart: HoldOrder, at| cart.with_line(item_name(item, at), Selection::any(1));
+    let cart = (1..CART_ITEMS).fold(plain.clone(), add_line);
+    let mut timed = [plain, cart].map(|order| (order, Latencies::default()));
+    let until = now() + bench.duration;
+    while now() < until {
+        for (order, latencies) in &mut timed {
+            let key = client.fresh_key();
+            let (hold, _) =
+                placed(client.place_order(item, order, &key, client.deadline()).await.0)?;
+            sleep(IDLE).await;
+            let begun = now();
+            confirm(&client, &hold.id).await?;
+            latencies.record(now() - begun);
+        }
+    }
+    testbed.stop().await?;
+    let [counted, cart] = timed.map(|(_, latencies)| millis(latencies.at(0.5)));
+    let ratio = rounded(cart / counted);
+    Ok(json!({"counted_p50_ms": counted, "cart_p50_ms": cart, "of_counted": ratio}))
+}
+
+async fn confirm(client: &Client, hold: &str) -> Result<(), Failure> {
+    let step = Step::Confirm { quantity: None, reacquire: false, reference: None };
+    match client.change(hold, &step, &client.fresh_key(), client.deadline()).await {
+        Changed::Done { .. } => Ok(()),
+        Changed::Refused(problem) => Err(Failure::Refused(problem)),
+        Changed::Unavailable(last) | Changed::Unresolved { last, .. } | Changed::Invalid(last) => {
+            Err(Failure::Unavailable(last))
+        }
+    }
+}

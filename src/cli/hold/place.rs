@@ -1,0 +1,119 @@
+//! `holdfast hold place`: counted units, seats, carts and waits.
+
+use clap::Args;
+use serde_json::{Value, json};
+
+use super::placed;
+use crate::cli::Failure;
+use crate::cli::json::{JsonFields, without_nulls};
+use crate::cli::output::Console;
+use crate::cli::parse::{quantity, span_ms, whole_ms};
+use crate::cli::request::{KeyArg, with_key};
+use crate::client::{Client, HoldOrder, OrderLine, PlaceCall, Selection};
+
+#[derive(Debug, Args)]
+pub(in crate::cli) struct PlaceArgs {
+    /// The item's id.
+    item: String,
+    /// Number of units. Default: 1, or the number of --unit flags.
+    #[arg(long, value_parser = quantity, allow_negative_numbers = true)]
+    quantity: Option<u64>,
+    /// The buyer's id.
+    #[arg(long)]
+    buyer: Option<String>,
+    /// The buyer's region.
+    #[arg(long)]
+    region: Option<String>,
+    /// Lifetime of the hold, in ms.
+    #[arg(long, value_name = "MS", value_parser = whole_ms)]
+    ttl_ms: Option<u64>,
+    /// If too few units are free, join the item's waiting list for this long, like 15m or 1h.
+    /// The command returns at once.
+    #[arg(long, value_name = "TIME", value_parser = span_ms, requires = "buyer")]
+    wait: Option<u64>,
+    /// Your own reference, such as a cart or order id.
+    #[arg(long)]
+    reference: Option<String>,
+    /// Take this unit, like 104.12.8 (repeatable): all of them or none.
+    #[arg(long = "unit", value_name = "UNIT",
+        conflicts_with_all = ["category", "section", "row", "adjacent"])]
+    units: Vec<String>,
+    /// Take the best units of this category.
+    #[arg(long)]
+    category: Option<String>,
+    /// Take the best units of this section.
+    #[arg(long)]
+    section: Option<String>,
+    /// Take the best units of this row.
+    #[arg(long)]
+    row: Option<String>,
+    /// Take only units that are side by side.
+    #[arg(long)]
+    adjacent: bool,
+    /// Add an item to make a cart, like parking=1 or late-show=104.12.8,104.12.9 (repeatable).
+    #[arg(long = "line", value_name = "ITEM=UNITS", value_parser = line, requires = "buyer")]
+    lines: Vec<OrderLine>,
+    #[command(flatten)]
+    key: KeyArg,
+}
+
+/// Parses `item=quantity` or `item=unit,unit`. Every unit's id has a dot.
+fn line(text: &str) -> Result<OrderLine, String> {
+    let parts = text.rsplit_once('=').filter(|(item, _)| !item.is_empty());
+    let (item, units) = parts.ok_or("must look like parking=1 or late-show=104.12.8,104.12.9")?;
+    let selection = if units.contains('.') {
+        Selection::named(units.split(',').map(str::trim))
+    } else {
+        Selection::any(quantity(units).map_err(|rule| format!("the quantity {rule}"))?)
+    };
+    Ok(OrderLine { item: item.to_owned(), selection, region: None })
+}
+
+impl PlaceArgs {
+    pub(super) async fn run(self, client: &Client, console: Console) -> Result<(), Failure> {
+        let PlaceArgs { units, category, section, row, adjacent, .. } = self;
+        let quantity = self.quantity.unwrap_or(units.len().max(1) as u64);
+        let selection = Selection { quantity, units, category, section, row, adjacent };
+        let PlaceArgs { buyer, region, ttl_ms, reference, lines, .. } = self;
+        let order = HoldOrder { selection, buyer, region, ttl_ms, reference, lines };
+        let mut body = json!(order);
+        body["wait_ms"] = json!(self.wait);
+        // An earlier run with this key may have had an unknown outcome.
+        let key_was_used = self.key.key.is_some();
+        let (key, body) = (self.key.or_fresh(client), without_nulls(body));
+        let call = PlaceCall { key_was_used, ..order.call(&self.item, &key) };
+        let raw = match with_key(&key, client.place_raw(call, &body, client.deadline())).await? {
+            Ok(raw) => raw,
+            Err(failed) => return placed(*failed).map(drop),
+        };
+        let hold: Value = raw.parse().map_err(Failure::Usage)?;
+        let is_waiting = hold["state"] == "waiting";
+        if !is_waiting {
+            placed(raw.clone().into_placing())?;
+        }
+        console.object(&hold);
+        if raw.replayed {
+            console.message("(replayed: this key already created this hold)");
+        }
+        if is_waiting {
+            let id = hold.text("id");
+            console
+                .message(&format!("no units are set aside yet. To check: holdfast hold get {id}"));
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn line_has_a_quantity_or_names_its_units() {
+        assert_eq!(json!(line("a=b=2").unwrap()), json!({"item": "a=b", "quantity": 2}));
+        assert_eq!(line("a=1.2, 1.3").unwrap().selection, Selection::named(["1.2", "1.3"]));
+        for bad in ["a", "=1", "a=", "a=0", "a=two"] {
+            assert!(line(bad).is_err(), "{bad}");
+        }
+    }
+}

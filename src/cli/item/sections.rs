@@ -1,0 +1,139 @@
+//! `holdfast item sections`: shows a distinct item's plan, or applies a hall file to it.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use http::Method;
+use serde_json::{Value, json};
+
+use crate::cli::Failure;
+use crate::cli::hall::section_path;
+use crate::cli::json::{JsonFields, read_input};
+use crate::cli::output::advice::shell_quote;
+use crate::cli::output::{Console, progress, rows};
+use crate::cli::request::{item_path, repeatable, send};
+use crate::client::{CallError, Client};
+
+/// How often an edit starts over because the section changed meanwhile.
+const EDIT_TRIES: usize = 20;
+
+#[derive(Debug, Args)]
+pub(in crate::cli) struct SectionsArgs {
+    /// The item's id.
+    item: String,
+    /// A JSON file of at most 16 MiB with the sections to add or change, or `-` for stdin.
+    #[arg(long)]
+    file: Option<PathBuf>,
+}
+
+impl SectionsArgs {
+    pub(super) async fn run(self, client: &Client, console: Console) -> Result<(), Failure> {
+        if let Some(file) = &self.file {
+            self.apply(client, console, file).await?;
+        }
+        let plan = client.get(&item_path(&self.item, "/sections")).await?.body;
+        console.data(&plan, || {
+            let mut sections = plan.list("sections").to_vec();
+            for section in &mut sections {
+                for list in ["rows", "blocked"] {
+                    section[list] = json!(section.list(list).len());
+                }
+            }
+            rows(&sections, &["section", "category", "rows", "units", "blocked", "resale"])
+        });
+        Ok(())
+    }
+
+    async fn apply(&self, client: &Client, console: Console, file: &Path) -> Result<(), Failure> {
+        let hall = serde_json::from_str(&read_input(file)?)
+            .map_err(|error| Failure::file(file, format!("not valid JSON: {error}")))?;
+        let wanted = sections_in(&hall).map_err(|reason| Failure::file(file, reason))?;
+        let before = client.get(&item_path(&self.item, "/sections")).await;
+        if matches!(&before, Err(CallError::Refused(problem)) if problem.status == 404) {
+            let item = shell_quote(&self.item);
+            console
+                .message(&format!("create the item first: holdfast item create {item} --total 0"));
+        }
+        let before = before?.body;
+        let shown = progress::bar(wanted.len() as u64, "sections");
+        let (mut added, mut changed) = (0, 0);
+        // One after another, because the order of creation ranks the sections.
+        for (done, section) in wanted.iter().enumerate() {
+            let name = section.text("section");
+            let path = section_path(&self.item, name);
+            let known = before.list("sections").iter().find(|live| live["section"] == name);
+            let result = match known {
+                None => send(client, Method::PUT, &path, Some(section)).await,
+                Some(_) => edit_section(client, &path, |live| keep_blocked(section, live)).await,
+            };
+            let after = result.inspect_err(|_| {
+                shown.finish_and_clear();
+                console.message(&format!(
+                    "stopped at section {name:?}, with {done} of {} applied. It is safe to run the \
+                     whole file again",
+                    wanted.len()
+                ));
+            })?;
+            added += usize::from(known.is_none());
+            changed += usize::from(known.is_some_and(|live| *live != after));
+            shown.inc(1);
+        }
+        drop(shown);
+        let same = wanted.len() - added - changed;
+        console.message(&format!("sections: {added} added, {changed} changed, {same} unchanged"));
+        Ok(())
+    }
+}
+
+/// Returns a hall file's sections, which have distinct names.
+fn sections_in(hall: &Value) -> Result<&[Value], String> {
+    let sections = hall.as_array().map_or(hall.list("sections"), Vec::as_slice);
+    if sections.is_empty() {
+        return Err(r#"expected {"sections": [{"section": "104", "rows": [...]}, ...]}"#.into());
+    }
+    let mut names = BTreeSet::new();
+    for (section, number) in sections.iter().zip(1..) {
+        let name = section.text("section");
+        if name.is_empty() {
+            return Err(format!(
+                r#"section {number} needs a name in quotes, like "section": "104""#
+            ));
+        }
+        if !names.insert(name) {
+            return Err(format!("section {name:?} appears twice"));
+        }
+    }
+    Ok(sections)
+}
+
+/// Adds the live blocks to a file's section. A repeated file must not put a broken seat or a
+/// returned licence on sale again.
+fn keep_blocked(wanted: &Value, live: &Value) -> Value {
+    let mut merged = wanted.clone();
+    // The node explains a `blocked` of another type.
+    if wanted["blocked"].is_array() || wanted["blocked"].is_null() {
+        let mut blocked = [wanted.list("blocked"), live.list("blocked")].concat();
+        blocked.sort_by_cached_key(Value::to_string);
+        blocked.dedup();
+        merged["blocked"] = blocked.into();
+    }
+    merged
+}
+
+/// Replaces a section by an edit of its current state, without losing concurrent changes.
+pub(in crate::cli) async fn edit_section(
+    client: &Client,
+    path: &str,
+    edit: impl Fn(&Value) -> Value,
+) -> Result<Value, Failure> {
+    for _ in 0..EDIT_TRIES {
+        let live = client.get(path).await?.body;
+        let (body, revision) = (edit(&live), live.count("revision"));
+        match repeatable(client.put_if_match(path, &body, revision, client.deadline())).await? {
+            Err(CallError::Refused(problem)) if problem.slug == "revision-mismatch" => {}
+            result => return Ok(result?.body),
+        }
+    }
+    Err(Failure::Unavailable("others keep changing the section: run the command again".into()))
+}

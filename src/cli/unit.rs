@@ -1,0 +1,140 @@
+//! `holdfast unit`: lists, draws, blocks and unblocks the units of a distinct item.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use clap::{Args, Subcommand};
+use serde_json::{Value, json};
+use unicode_normalization::UnicodeNormalization;
+
+use super::hall::{ChartRow, HallChart, SeatState, section_path};
+use super::item::sections::edit_section;
+use super::json::JsonFields;
+use super::output::{Console, rows};
+use super::{Failure, GlobalArgs};
+use crate::client::Client;
+
+#[derive(Debug, Subcommand)]
+pub(super) enum UnitVerb {
+    /// List units with their states.
+    #[command(after_help = "Examples:
+  holdfast unit list concert --state free
+  holdfast unit list concert 104.12 105           # a row and a section
+  holdfast hold list concert --unit 104.12.7      # who has this seat")]
+    List {
+        /// The item's id.
+        item: String,
+        /// Units, rows or sections, like 104.12.7, 104.12 or 104. Default: all.
+        #[arg(value_name = "UNIT")]
+        units: Vec<String>,
+        /// List only units in this state.
+        #[arg(long)]
+        state: Option<SeatState>,
+        /// Draw the rows of these units instead, one symbol a unit.
+        #[arg(long, conflicts_with = "state")]
+        map: bool,
+    },
+    /// Take units off sale. A held or sold unit stays with its buyer, and is not sold again.
+    #[command(after_help = "Examples:
+  holdfast unit block concert 104.12.7 104.12.8
+  holdfast unit block concert 104                 # the whole section")]
+    Block(BlockArgs),
+    /// Put blocked units on sale again.
+    #[command(after_help = "Example:
+  holdfast unit unblock concert 104.12.7")]
+    Unblock(BlockArgs),
+}
+
+#[derive(Debug, Args)]
+pub(super) struct BlockArgs {
+    /// The item's id.
+    item: String,
+    /// Units, rows or sections, like 104.12.7, 104.12 or 104. Each section changes atomically.
+    #[arg(value_name = "UNIT", required = true)]
+    units: Vec<String>,
+}
+
+impl UnitVerb {
+    pub(super) async fn run(self, global: GlobalArgs) -> Result<(), Failure> {
+        let (client, console) = (global.client()?, global.console());
+        match self {
+            UnitVerb::List { item, units, state, map } => {
+                let mut chart = HallChart::read(&client, &item).await?;
+                let chosen = select(&chart, &units)?;
+                let is_chosen = |id: &String| units.is_empty() || chosen.contains(id);
+                chart.rows.retain(|row| row.units().any(|(id, _)| is_chosen(&id)));
+                if map && !console.is_json() {
+                    console.line(&chart.draw());
+                    return Ok(());
+                }
+                let listed = chart.rows.iter().flat_map(|row| {
+                    row.units()
+                        .filter(|(id, is)| is_chosen(id) && state.is_none_or(|state| state == *is))
+                        .map(|(id, is)| json!({"unit": id, "state": is, "category": row.category}))
+                });
+                let shown = json!({"units": listed.collect::<Value>()});
+                console.data(&shown, || rows(shown.list("units"), &["unit", "state", "category"]));
+                Ok(())
+            }
+            UnitVerb::Block(args) => args.set_blocked(&client, console, true).await,
+            UnitVerb::Unblock(args) => args.set_blocked(&client, console, false).await,
+        }
+    }
+}
+
+/// Expands ids of units, rows and sections to unit ids. Fails if one matches nothing.
+fn select(chart: &HallChart, names: &[String]) -> Result<BTreeSet<String>, Failure> {
+    let all: BTreeSet<_> = chart.rows.iter().flat_map(ChartRow::units).map(|(id, _)| id).collect();
+    let mut chosen = BTreeSet::new();
+    for name in names {
+        let name: String = if all.contains(name) { name.clone() } else { name.nfc().collect() };
+        // `/` is the character after `.`.
+        let mut within = all.range(format!("{name}.")..format!("{name}/")).peekable();
+        if all.contains(&name) {
+            chosen.insert(name);
+        } else if within.peek().is_some() {
+            chosen.extend(within.cloned());
+        } else {
+            let example = all.first().map_or("", String::as_str);
+            return Err(Failure::Usage(format!(
+                "the item has no unit, row or section {name:?}. Its ids look like {example:?}"
+            )));
+        }
+    }
+    Ok(chosen)
+}
+
+impl BlockArgs {
+    async fn set_blocked(
+        self,
+        client: &Client,
+        console: Console,
+        block: bool,
+    ) -> Result<(), Failure> {
+        let mut chart = HallChart::read(client, &self.item).await?;
+        let chosen = select(&chart, &self.units)?;
+        let mut by_section: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
+        for (section, place) in chosen.iter().filter_map(|id| id.split_once('.')) {
+            by_section.entry(section).or_default().insert(place);
+        }
+        for (section, places) in by_section {
+            let edit = |live: &Value| {
+                let old =
+                    BTreeSet::from_iter(live.list("blocked").iter().filter_map(Value::as_str));
+                let mut edited = live.clone();
+                edited["blocked"] = json!(if block { &old | &places } else { &old - &places });
+                edited
+            };
+            edit_section(client, &section_path(&self.item, section), edit).await?;
+        }
+        let (verb, count) = (if block { "blocked" } else { "unblocked" }, chosen.len());
+        let plural = if count == 1 { "" } else { "s" };
+        console.report(&json!({verb: chosen}), || format!("{count} unit{plural} {verb}"));
+        if block && chart.refresh(client).await.is_ok() {
+            let taken = chart.units_in(SeatState::Held).chain(chart.units_in(SeatState::Sold));
+            if let taken @ 1.. = taken.filter(|id| chosen.contains(id)).count() {
+                console.message(&format!("held or sold, and kept by their buyers: {taken}"));
+            }
+        }
+        Ok(())
+    }
+}
