@@ -1,7 +1,5 @@
 //! Identifiers, names and units, each with its own type.
 
-use std::borrow::Borrow;
-use std::cmp::Ordering;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -119,50 +117,6 @@ impl NameRef<'_> {
     /// Returns the owned form.
     pub fn owned(&self) -> ItemName {
         ItemName { tenant: self.tenant.to_owned(), item: self.item.to_owned() }
-    }
-}
-
-/// Allows a map keyed by [`ItemName`] to be searched with a [`NameRef`].
-pub(super) trait AsNameRef {
-    fn name(&self) -> NameRef<'_>;
-}
-
-impl AsNameRef for ItemName {
-    fn name(&self) -> NameRef<'_> {
-        self.borrowed()
-    }
-}
-
-impl AsNameRef for NameRef<'_> {
-    fn name(&self) -> NameRef<'_> {
-        *self
-    }
-}
-
-impl<'a> Borrow<dyn AsNameRef + 'a> for ItemName {
-    fn borrow(&self) -> &(dyn AsNameRef + 'a) {
-        self
-    }
-}
-
-impl PartialEq for dyn AsNameRef + '_ {
-    fn eq(&self, other: &Self) -> bool {
-        self.name() == other.name()
-    }
-}
-
-impl Eq for dyn AsNameRef + '_ {}
-
-impl PartialOrd for dyn AsNameRef + '_ {
-    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl Ord for dyn AsNameRef + '_ {
-    // The order of the owned names: tenant, then item.
-    fn cmp(&self, other: &Self) -> Ordering {
-        self.name().cmp(&other.name())
     }
 }
 

@@ -19,6 +19,7 @@
 //! | `key/` | idempotency keys |
 //! | `slot/`, `record/` | holds in memory, and their indexes |
 //! | `events/` | the changes that an entry makes, for consumers |
+//! | `compact/` | containers that keep an item small |
 //! | `access/` | tokens, tenants, the audit log |
 //! | `page/` | checkpoints, loading, the digest |
 //!
@@ -33,6 +34,7 @@ mod books;
 mod bucket;
 pub(crate) mod cart;
 mod command;
+mod compact;
 mod compat;
 pub(crate) mod draw;
 mod entry;
@@ -72,6 +74,7 @@ pub(crate) use item::settings::ItemSettings;
 pub use key::hashes::home_shard;
 pub(crate) use key::quotes::{respelled, unquoted};
 pub(crate) use key::usage::KeyUse;
+pub(crate) use page::load::PageLoader;
 pub use query::duties::DutyCursor;
 pub use query::*;
 pub use roster::*;
@@ -79,16 +82,16 @@ pub use schema::{SchemaRange, SchemaVersion};
 pub(crate) use waiting::rules::WaitingRules;
 pub(crate) use waiting::{HoldWait, WaitingFigures, WaitingTotals};
 
-use std::collections::BTreeMap;
-
 use serde::{Deserialize, Serialize};
 
 use self::access::AccessPages;
 use self::books::Bookkeeping;
-use self::bucket::Bucket;
+use self::bucket::map::BucketMap;
 use self::draw::DrawPages;
+use self::item::StoredItem;
+use self::item::map::ItemMap;
+use self::item::names::ItemNames;
 use self::item::revisions::DeletedRevisions;
-use self::item::{ItemKey, StoredItem};
 use self::page::singleton::Singleton;
 use self::page::{PageId, PageKind};
 use self::validate::Checked;
@@ -117,9 +120,9 @@ pub struct Settings {
 /// derived state (indexes, sums, deadlines, digest) agrees with the records.
 #[derive(Debug)]
 pub struct Ledger {
-    items: BTreeMap<ItemKey, StoredItem>,
-    names: BTreeMap<ItemName, ItemKey>,
-    buckets: BTreeMap<BucketRef, Bucket>,
+    items: ItemMap<StoredItem>,
+    names: ItemNames,
+    buckets: BucketMap,
     /// The number of the next item that is created here; never reused.
     next_item: u64,
     draws: DrawPages,
@@ -199,9 +202,9 @@ impl Ledger {
     /// Returns an empty ledger of one shard.
     pub fn new(shard: ShardId, settings: Settings) -> Ledger {
         let mut ledger = Ledger {
-            items: BTreeMap::new(),
-            names: BTreeMap::new(),
-            buckets: BTreeMap::new(),
+            items: ItemMap::default(),
+            names: ItemNames::new(&settings),
+            buckets: BucketMap::default(),
             next_item: 1,
             draws: DrawPages::default(),
             books: Bookkeeping::new(shard, settings),

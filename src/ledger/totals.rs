@@ -3,7 +3,7 @@
 //! Status calls read these instead of walking the buckets under the ledger's lock. They are derived
 //! state: not stored, not in the digest, and never read by a command.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -23,7 +23,8 @@ pub(crate) struct ActivityRank {
 /// The values with which a bucket is currently counted.
 #[derive(Debug, Default)]
 pub(super) struct TotalsShare {
-    counters: [u64; 6],
+    /// The [`counters`] after the first.
+    counters: [u64; 5],
     /// The hash of the tenant, and the rank.
     ranked: Option<(u64, ActivityRank)>,
 }
@@ -36,21 +37,44 @@ pub(super) struct RunningTotals {
     broken: BTreeSet<ItemKey>,
     /// The items and copies that have a draw.
     pub(super) with_draws: BTreeSet<ItemKey>,
+    /// Items at home here that have several buckets and are not deleted.
+    pub(super) spread: BTreeSet<ItemKey>,
+    /// Remembered holds by tenant. Never zero.
+    holds: BTreeMap<Box<str>, u64>,
     /// Buckets that have had holds, by the hash of their tenant and their rank.
     ranking: BTreeSet<((u64, ActivityRank), BucketRef)>,
 }
 
-fn counters(Bucket { stock, counts, .. }: &Bucket) -> [u64; 6] {
-    [stock.held, stock.sold, stock.available, counts.held, counts.sold, counts.ended]
+impl TotalsShare {
+    pub(super) const NONE: TotalsShare = TotalsShare { counters: [0; 5], ranked: None };
+}
+
+fn counters(Bucket { stock, holds, .. }: &Bucket) -> [u64; 6] {
+    let counts = holds.counts;
+    [stock.available, stock.held, stock.sold, counts.held, counts.sold, counts.ended]
+}
+
+/// Returns the [`counters`] with which a bucket is currently counted.
+fn counted(bucket: &Bucket) -> [u64; 6] {
+    let mut all = [bucket.counted_available; 6];
+    all[1..].copy_from_slice(&bucket.holds.totals_share.counters);
+    all
 }
 
 impl RunningTotals {
     /// Counts a bucket that was changed or loaded.
     pub(super) fn count_bucket(&mut self, bucket: &mut Bucket, tenant: &str, now: UnixMs) {
-        let new @ [held, sold, ..] = counters(bucket);
-        let share = &mut bucket.totals_share;
-        let old @ [old_held, old_sold, ..] = std::mem::replace(&mut share.counters, new);
+        let (old, new) = (counted(bucket), counters(bucket));
         self.replace(old, new);
+        let [available, of_holds @ ..] = new;
+        bucket.counted_available = available;
+        if bucket.holds.totals_share.counters == of_holds {
+            return;
+        }
+        self.count_tenant(tenant, old, new);
+        let share = &mut bucket.holds.totals_share;
+        let [held, sold, ..] = of_holds;
+        let [old_held, old_sold, ..] = std::mem::replace(&mut share.counters, of_holds);
         let magnitude = held.saturating_add(sold).max(1).ilog10();
         let rank = ActivityRank { minute: now.0 / 60_000, magnitude };
         if (held, sold) != (old_held, old_sold) && share.ranked.is_none_or(|old| old.1 != rank) {
@@ -62,9 +86,10 @@ impl RunningTotals {
         }
     }
 
-    pub(super) fn remove_bucket(&mut self, bucket: &Bucket) {
-        self.replace(bucket.totals_share.counters, [0; 6]);
-        if let Some(ranked) = bucket.totals_share.ranked {
+    pub(super) fn remove_bucket(&mut self, bucket: &Bucket, tenant: &str) {
+        self.replace(counted(bucket), [0; 6]);
+        self.count_tenant(tenant, counted(bucket), [0; 6]);
+        if let Some(ranked) = bucket.holds.totals_share.ranked {
             self.ranking.remove(&(ranked, bucket.key));
         }
     }
@@ -79,6 +104,24 @@ impl RunningTotals {
         } else {
             self.broken.remove(&key);
         }
+        if item.record.home.is_some() && item.record.layout.len() > 1 && !item.record.retired {
+            self.spread.insert(key);
+        } else {
+            self.spread.remove(&key);
+        }
+    }
+
+    fn count_tenant(&mut self, tenant: &str, old: [u64; 6], new: [u64; 6]) {
+        let holds = |[.., held, sold, ended]: [u64; 6]| held.wrapping_add(sold).wrapping_add(ended);
+        let added = holds(new).wrapping_sub(holds(old));
+        if let Some(sum) = self.holds.get_mut(tenant) {
+            *sum = sum.wrapping_add(added);
+            if *sum == 0 {
+                self.holds.remove(tenant);
+            }
+        } else if added > 0 {
+            self.holds.insert(tenant.into(), added);
+        }
     }
 
     fn replace(&mut self, old: [u64; 6], new: [u64; 6]) {
@@ -92,7 +135,7 @@ impl Ledger {
     /// Returns counts for metrics, at a cost that grows with neither holds nor items.
     pub fn figures(&self) -> Figures {
         let totals = &self.books.totals;
-        let [units_held, units_sold, units_available, holds_held, holds_sold, holds_ended] =
+        let [units_available, units_held, units_sold, holds_held, holds_sold, holds_ended] =
             totals.sums.map(|sum| u64::try_from(sum).unwrap_or(u64::MAX));
         let broken = totals.broken.iter().filter(|key| self.items.contains_key(key));
         Figures {
@@ -107,6 +150,11 @@ impl Ledger {
             pages_dirty: self.books.pages.dirty_count(),
             invariant_broken: broken.count() as u64,
         }
+    }
+
+    /// Counts the holds that this shard remembers for a tenant, including those of deleted items.
+    pub(crate) fn remembered_holds(&self, tenant: &str) -> u64 {
+        self.books.totals.holds.get(tenant).copied().unwrap_or(0)
     }
 
     /// Returns the names of up to `limit` of a tenant's items with holds here, the busiest first.
@@ -127,21 +175,26 @@ impl Ledger {
     /// Counts all buckets and items of a freshly loaded ledger.
     pub(super) fn load_totals(&mut self) {
         let totals = &mut self.books.totals;
-        for (key, bucket) in &mut self.buckets {
-            let item = self.items.get(&(key.home, key.item));
+        for bucket in self.buckets.values_mut() {
+            let item = self.items.get(&(bucket.key.home, bucket.key.item));
             let tenant = item.map_or("", |item| &item.record.name.tenant);
             totals.count_bucket(bucket, tenant, UnixMs(0));
         }
-        self.items.iter().for_each(|(key, item)| totals.count_item(*key, item));
+        self.items.iter().for_each(|(key, item)| totals.count_item(key, item));
     }
 
     /// Compares the sums with a recount. Skips large ledgers, to keep debug builds usable.
     pub(super) fn totals_are_exact(&self) -> bool {
-        if self.buckets.len() > 64 {
+        if self.items.len() > 64 {
             return true;
         }
         let mut recount = RunningTotals::default();
-        self.buckets.values().for_each(|bucket| recount.replace([0; 6], counters(bucket)));
-        recount.sums == self.books.totals.sums
+        for (key, item) in self.items.iter() {
+            for bucket in self.buckets_of(key) {
+                recount.replace([0; 6], counters(bucket));
+                recount.count_tenant(&item.record.name.tenant, [0; 6], counters(bucket));
+            }
+        }
+        recount.sums == self.books.totals.sums && recount.holds == self.books.totals.holds
     }
 }

@@ -24,7 +24,7 @@ use crate::http::encode_event;
 use crate::ledger::ShardId;
 use crate::peer::{LocalIdentity, Network, PeerId, Spawner};
 use crate::planted::{Fault, planted};
-use crate::raft::{PeerDirectory, StartOptions, start_group_with};
+use crate::raft::{PeerDirectory, StartError, StartOptions, start_group_with};
 use crate::routing::MemberSpec;
 use crate::runtime::{self, Instant};
 use crate::service::{SURVEY_TIMEOUT, Service};
@@ -35,6 +35,8 @@ use crate::transfer::SalesRatePolicy;
 
 /// How long a start without a checkpoint asks the members for one.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(20);
+/// The most shards that load at once. Each needs a copy of its checkpoint on the disk.
+const OPENED_AT_ONCE: usize = 4;
 
 /// The inputs for starting a node.
 pub(crate) struct NodeStartup {
@@ -79,21 +81,14 @@ impl NodeStartup {
         let offset_ms_max = self.config.clock.offset_ms_max;
         let clocks = Clocks::new(node, wall, offset_ms_max, &self.members, abstaining.clone());
         let clocks = Arc::new(clocks);
-        let (mut shards, mut spawners) = (Vec::new(), Vec::new());
-        for shard in (0..self.identity.settings.shards).map(ShardId) {
-            let spawner = (self.parts.place)(shard)
-                .map_err(|error| NodeError::io(format!("the thread of shard {shard}"), error))?;
-            let context = ShardContext {
-                log: &log,
-                network: &network,
-                directory: &directory,
-                clocks: &clocks,
-                events: &events,
-            };
-            let opened = self.open_shard(shard, &spawner, context, abstaining.clone());
-            shards.push(opened.await?);
-            spawners.push(spawner);
-        }
+        let context = ShardContext {
+            log: &log,
+            network: &network,
+            directory: &directory,
+            clocks: &clocks,
+            events: &events,
+        };
+        let (shards, spawners) = self.open_shards(context, &abstaining).await?;
         let service = Service::open(
             node,
             &shards,
@@ -233,6 +228,36 @@ impl NodeStartup {
         self.is_new || planted(Fault::PortAtOnce)
     }
 
+    /// Opens all shards, several at a time, each on its own thread.
+    async fn open_shards(
+        &self,
+        context: ShardContext<'_>,
+        abstaining: &Abstaining,
+    ) -> Result<(Vec<ShardHandle>, Vec<Spawner>), NodeError> {
+        let mut placed = Vec::new();
+        for shard in (0..self.identity.settings.shards).map(ShardId) {
+            let spawner = (self.parts.place)(shard)
+                .map_err(|error| NodeError::io(format!("the thread of shard {shard}"), error))?;
+            placed.push((shard, spawner));
+        }
+        let mut shards = Vec::new();
+        for some in placed.chunks(OPENED_AT_ONCE) {
+            let open =
+                |at: usize| self.open_shard(some[at].0, &some[at].1, context, abstaining.clone());
+            let results = futures_util::future::join_all((0..some.len()).map(open)).await;
+            for (at, mut opened) in results.into_iter().enumerate() {
+                // The disk may have room for only one private copy of a checkpoint.
+                if some.len() > 1
+                    && matches!(opened, Err(NodeError::Shard(StartError::DiskFull { .. })))
+                {
+                    opened = Box::pin(open(at)).await;
+                }
+                shards.push(opened?);
+            }
+        }
+        Ok((shards, placed.into_iter().map(|(_, spawner)| spawner).collect()))
+    }
+
     async fn open_shard(
         &self,
         shard: ShardId,
@@ -260,7 +285,7 @@ impl NodeStartup {
             let service = open_shard(group, limits, agreed, abstaining);
             // A separate cause, so that lifting another one does not make the node electable.
             service.stand(FenceCause::Node, stands);
-            Ok::<_, crate::raft::StartError>(service)
+            Ok::<_, StartError>(service)
         });
         let gone = |error| NodeError::io(format!("the thread of shard {shard}"), error);
         Ok(opened.await.map_err(gone)??)

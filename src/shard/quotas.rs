@@ -13,7 +13,7 @@ use crate::ledger::{Answer, HoldRefusal, LeaderId, Ledger, Precheck, Refusal};
 use crate::raft::PackedCommand;
 use crate::runtime::{self, Instant};
 
-/// The least time between two counts of a tenant's holds, each of which visits every item.
+/// The least time between two counts of a tenant's holds. A count misses those in flight.
 const RECOUNT_AFTER: Duration = Duration::from_secs(1);
 /// The `Retry-After` at the limit of holds. Room returns only when retention ends.
 const HOLDS_WAIT: Duration = Duration::from_secs(60);

@@ -10,6 +10,9 @@
 mod campaign;
 #[path = "../http/http_desk/mod.rs"]
 mod http_desk;
+mod memory;
+#[path = "../node/node_parts/mod.rs"]
+mod node_parts;
 mod targets;
 #[path = "../storage/wal_world/mod.rs"]
 mod wal_world;

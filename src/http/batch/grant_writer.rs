@@ -12,6 +12,12 @@ use crate::ledger::{CommitPoint, HoldTerms, PlaceRef, Placed};
 #[derive(Debug, Default)]
 pub(crate) struct GrantWriter {
     item: (String, Vec<u8>),
+    /// By shard, because a batch over many items alternates between their log entries.
+    entries: [CachedEntry; 16],
+}
+
+#[derive(Debug, Default)]
+struct CachedEntry {
     terms: Option<CachedTerms>,
     commit: (Option<CommitPoint>, Vec<u8>),
 }
@@ -71,8 +77,10 @@ impl GrantWriter {
             out.extend_from_slice(b",\"buyer\":");
             text(buyer, out);
         }
-        let known = self.terms.take().filter(|terms| terms.matches(&placed.terms));
-        let terms = self.terms.insert(known.unwrap_or_else(|| CachedTerms::new(&placed.terms)));
+        let shard = commit.map_or(0, |commit| usize::from(commit.shard.0)) % self.entries.len();
+        let entry = &mut self.entries[shard];
+        let known = entry.terms.take().filter(|terms| terms.matches(&placed.terms));
+        let terms = entry.terms.insert(known.unwrap_or_else(|| CachedTerms::new(&placed.terms)));
         out.extend_from_slice(&terms.written);
         if let Some(reference) = place.reference {
             out.extend_from_slice(b",\"reference\":");
@@ -80,10 +88,10 @@ impl GrantWriter {
         }
         out.push(b'}');
         if let Some(commit) = commit {
-            if self.commit.0.as_ref() != Some(commit) {
-                self.commit = (Some(*commit), format!(",\"commit\":\"{commit}\"").into_bytes());
+            if entry.commit.0.as_ref() != Some(commit) {
+                entry.commit = (Some(*commit), format!(",\"commit\":\"{commit}\"").into_bytes());
             }
-            out.extend_from_slice(&self.commit.1);
+            out.extend_from_slice(&entry.commit.1);
         }
         out.push(b'}');
     }

@@ -95,14 +95,4 @@ impl Ledger {
     pub(crate) fn access(&self) -> &AccessPages {
         &self.access
     }
-
-    /// Counts the holds that this shard remembers for a tenant, including those of deleted items.
-    /// Visits every item of the shard.
-    pub(crate) fn remembered_holds(&self, tenant: &str) -> u64 {
-        let items = self.items.iter().filter(|(_, item)| item.record.name.tenant == tenant);
-        items
-            .flat_map(|(key, _)| self.buckets_of(*key))
-            .flat_map(|bucket| [bucket.counts.held, bucket.counts.sold, bucket.counts.ended])
-            .fold(0, u64::saturating_add)
-    }
 }

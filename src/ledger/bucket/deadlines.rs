@@ -6,7 +6,9 @@
 //! Invariants: a cell's `units` is the sum of its list; no list contains a zero; `due` is the sum
 //! of all deadlines ≤ `counted_to`.
 
-use std::collections::BTreeMap;
+use smallvec::SmallVec;
+
+use crate::ledger::compact::SmallMap;
 
 /// Width of a cell in ms.
 const CELL_MS: u64 = 256;
@@ -14,25 +16,32 @@ const CELL_MS: u64 = 256;
 /// Sums of a bucket's live holds by deadline.
 #[derive(Debug, Default)]
 pub(crate) struct Deadlines {
-    cells: BTreeMap<u64, DeadlineCell>,
+    cells: SmallMap<u64, DeadlineCell>,
     counted_to: u64,
     due: u64,
+    /// No deadline is earlier. Saves reading the cells while nothing is due.
+    earliest: u64,
 }
 
 #[derive(Debug, Default)]
 struct DeadlineCell {
     units: u64,
     /// (offset within the cell, units), sorted.
-    moments: Vec<(u8, u64)>,
+    moments: SmallVec<[(u8, u64); 1]>,
 }
 
 impl Deadlines {
+    pub(crate) const fn new() -> Deadlines {
+        Deadlines { cells: SmallMap::new(), counted_to: 0, due: 0, earliest: 0 }
+    }
+
     /// Adds `units` due at `at` ms.
     pub(crate) fn add(&mut self, at: u64, units: u64) {
         if units == 0 {
             return;
         }
-        let cell = self.cells.entry(at / CELL_MS).or_default();
+        self.earliest = if self.cells.is_empty() { at } else { self.earliest.min(at) };
+        let cell = self.cells.or_default(at / CELL_MS);
         cell.units = cell.units.saturating_add(units);
         let offset = (at % CELL_MS) as u8;
         match cell.moments.binary_search_by_key(&offset, |moment| moment.0) {
@@ -42,6 +51,11 @@ impl Deadlines {
         if at <= self.counted_to {
             self.due = self.due.saturating_add(units);
         }
+    }
+
+    /// Prefetches the cell after which a new deadline usually goes.
+    pub(crate) fn prefetch(&self) -> Option<u64> {
+        self.cells.last_key().copied()
     }
 
     /// Removes `units` due at `at` ms.
@@ -61,6 +75,7 @@ impl Deadlines {
         }
         if cell.moments.is_empty() {
             self.cells.remove(&number);
+            self.earliest = self.cells.first_key().map_or(0, |first| first.saturating_mul(CELL_MS));
         }
         if at <= self.counted_to {
             self.due = self.due.saturating_sub(units);
@@ -83,7 +98,7 @@ impl Deadlines {
 
     /// Returns the units with `counted_to` < deadline ≤ `now`.
     fn between(&self, now: u64) -> u64 {
-        if now <= self.counted_to {
+        if now <= self.counted_to || now < self.earliest {
             return 0;
         }
         let (first, last) = (self.counted_to / CELL_MS, now / CELL_MS);

@@ -18,7 +18,7 @@ pub(crate) const SWEPT_FOR_COMMANDS_MAX: u32 = 2_048;
 impl Bucket {
     /// Returns the units of holds that are past their deadline but not yet swept.
     pub(crate) fn due(&self, now: u64) -> u64 {
-        self.deadlines.due_at(now)
+        self.holds.deadlines.due_at(now)
     }
 
     /// Returns available plus due units.
@@ -54,7 +54,7 @@ impl Bucket {
 
     /// Returns the earliest deadline of a live hold, due ones included.
     pub(crate) fn next_due(&self) -> Option<u64> {
-        self.due_order.first().map(|first| first.0)
+        self.holds.due_order.first_key().map(|first| first.0)
     }
 
     /// Returns [`Bucket::sellable`]. If freeing `units` would take more than `sweeps` sweeps,
@@ -81,7 +81,8 @@ impl Bucket {
     /// Sums the earliest due holds, stopping after `holds` holds or on reaching `units`.
     fn first_due(&self, now: u64, units: u64, holds: u32) -> u64 {
         // Slots join the merge as their earliest deadline comes up.
-        let mut slots = self.due_order.range(..=(now, u16::MAX)).peekable();
+        let mut slots =
+            self.holds.due_order.range(..=(now, u16::MAX)).map(|(slot, ())| slot).peekable();
         let mut cursors = BTreeMap::new();
         let mut heads = BinaryHeap::new();
         let mut sum = 0_u64;
@@ -113,7 +114,8 @@ impl Bucket {
     /// Sweeps the earliest due hold. Returns false if no hold is due.
     pub(crate) fn sweep_first(&mut self, books: &mut Bookkeeping) -> bool {
         let now = books.now.0;
-        let Some((_, slot)) = self.due_order.first().filter(|first| first.0 <= now) else {
+        let Some((_, slot)) = self.holds.due_order.first_key().filter(|first| first.0 <= now)
+        else {
             return false;
         };
         let slot = *slot;

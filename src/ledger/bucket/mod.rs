@@ -9,15 +9,17 @@
 pub(super) mod deadlines;
 pub(super) mod escrow;
 pub(super) mod expiry;
+mod holds;
+pub(super) mod map;
 pub(super) mod pages;
 pub(super) mod retention;
+mod slots;
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use self::deadlines::Deadlines;
+use self::holds::BucketHolds;
 use self::pages::{FLOORS_PER_PAGE, chunk_page, floor_hash};
 use super::books::{Bookkeeping, reschedule};
 use super::cart::index::CartShare;
+use super::compact::{LazyBox, SmallMap};
 use super::events::recorder::HoldMark;
 use super::key::hashes::KeyHashes;
 use super::key::usage::OperationKeys;
@@ -27,9 +29,7 @@ use super::record::{HoldRecord, RecordStatus};
 use super::seats::{Hall, UnitShare};
 use super::slot::buyer_counts::BuyerShare;
 use super::slot::chunk::chunk_of;
-use super::slot::segment::segment_of;
 use super::slot::{HoldSlot, chunk};
-use super::totals::TotalsShare;
 use super::waiting::WaitingHold;
 use super::{BucketRef, RegionOrdinal};
 use crate::planted::{Fault, planted};
@@ -77,20 +77,12 @@ pub(super) struct TransferCounters {
     pub(super) floor_accepted: u64,
 }
 
-/// The number of records by status.
-#[derive(Debug, Clone, Copy, Default)]
-pub(super) struct HoldCounts {
-    pub(super) held: u64,
-    pub(super) sold: u64,
-    pub(super) ended: u64,
-}
-
 #[derive(Debug, Default)]
 pub(super) struct Bucket {
     pub(super) key: BucketRef,
     pub(super) stock: StockCounters,
     /// Counters by peer.
-    pub(super) pairs: BTreeMap<u16, TransferCounters>,
+    pub(super) pairs: LazyBox<SmallMap<u16, TransferCounters>>,
     /// Units accepted from all peers.
     pub(super) accepted: u64,
     /// Units sent to all peers.
@@ -101,24 +93,12 @@ pub(super) struct Bucket {
     pub(super) earmark: u64,
     /// The named units, if the item is distinct.
     pub(super) hall: Option<Box<Hall>>,
-    /// The slots, allocated on first use.
-    pub(super) slots: Vec<Option<Box<HoldSlot>>>,
-    /// Units by deadline.
-    pub(super) deadlines: Deadlines,
-    /// Slots by their earliest deadline.
-    pub(super) due_order: BTreeSet<(u64, u16)>,
-    pub(super) counts: HoldCounts,
-    /// Records whose receipts are kept, by hour of placement.
-    pub(super) generations: BTreeMap<u64, u64>,
-    /// Records that are kept for their sale only, by hour of placement.
-    pub(super) sales: BTreeMap<u64, u64>,
-    /// The slots at which forgetting resumes, for receipts and for sales. Only an optimisation.
-    pub(super) forget_slot: [u16; 2],
-    /// The bucket's timer in `books.forget`.
-    pub(super) forget_at: Option<u64>,
+    /// Allocated with the first record.
+    pub(super) holds: LazyBox<BucketHolds>,
     /// The hash currently included in the digest.
     pub(super) digest_share: u128,
-    pub(super) totals_share: TotalsShare,
+    /// The available units currently included in the running totals.
+    pub(super) counted_available: u64,
     /// Whether the current entry has made a change.
     pub(super) touched: bool,
     /// Whether a record may have a key in quotes. Only saves lookups.
@@ -168,13 +148,14 @@ impl Contribution {
 }
 
 impl Bucket {
-    pub(super) fn new(key: BucketRef, stock: StockCounters, slots: u16) -> Bucket {
-        Bucket { key, stock, slots: (0..slots).map(|_| None).collect(), ..Bucket::default() }
+    pub(super) fn new(key: BucketRef, stock: StockCounters) -> Bucket {
+        Bucket { key, stock, ..Bucket::default() }
     }
 
-    /// Returns a slot, if it is allocated.
+    /// Returns a slot, if it has records.
+    #[inline]
     pub(super) fn slot(&self, number: u16) -> Option<&HoldSlot> {
-        self.slots.get(usize::from(number))?.as_deref()
+        self.holds.slots.get(number)
     }
 
     pub(super) fn record(&self, slot: u16, sequence: u64) -> Option<HoldRecord<'_>> {
@@ -198,7 +179,9 @@ impl Bucket {
         if let Some(events) = &mut books.events {
             events.before_bucket(self);
         }
-        self.deadlines.advance(books.now.0);
+        if let Some(holds) = self.holds.allocated() {
+            holds.deadlines.advance(books.now.0);
+        }
     }
 
     /// Writes a new record and returns its sequence.
@@ -209,13 +192,12 @@ impl Bucket {
         books: &mut Bookkeeping,
     ) -> u64 {
         let slot = hashes.slot;
-        let Some(records) = self.slots.get_mut(usize::from(slot)) else { return 0 };
-        let sequence = records.get_or_insert_default().next;
+        let sequence = self.holds.slots.get_or_new(slot).next;
         self.touch(books);
         self.mark(slot, sequence, books);
         let name = PageId::of_bucket(PageKind::Records, self.key, slot, sequence);
         books.add_to_digest(name, |out| record.encode(out));
-        if let Some(records) = slot_mut(&mut self.slots, slot) {
+        if let Some(records) = self.holds.slots.get_mut(slot) {
             records.append(sequence, books.last_encoded());
         }
         let contribution = Contribution::of(&record);
@@ -229,16 +211,18 @@ impl Bucket {
     }
 
     /// Loads and indexes a page of records. Leaves the stock counters alone: they have their own
-    /// page. Returns `None` for a malformed record, or an occupied or invalid position.
+    /// page. Returns `None` for a malformed record, an occupied or invalid position, or a record
+    /// placed before `newest`, the placement time of the slot's previous record.
     pub(super) fn load(
         &mut self,
         slot: u16,
         number: u64,
         body: &[u8],
+        newest: &mut u64,
         books: &mut Bookkeeping,
     ) -> Option<()> {
-        let records = self.slots.get_mut(usize::from(slot))?.get_or_insert_default();
-        if body.is_empty() || records.chunk(number).is_some() {
+        let records = self.holds.slots.get_or_new(slot);
+        if slot >= books.settings.slots || body.is_empty() || records.chunk(number).is_some() {
             return None;
         }
         let first = number.checked_mul(chunk::CHUNK_RECORDS)?;
@@ -252,6 +236,9 @@ impl Bucket {
             if empty || position < least || sequence == 0 || sequence == u64::MAX {
                 return None;
             }
+            if std::mem::replace(newest, record.placed_at) > record.placed_at {
+                return None;
+            }
             least = position.saturating_add(1);
             let name = PageId::of_bucket(PageKind::Records, self.key, slot, sequence);
             books.add_to_digest(name, |out| out.extend_from_slice(bytes));
@@ -261,9 +248,9 @@ impl Bucket {
             self.index_record(KeyHashes { slot, ..hashes }, sequence, &record, contribution, books);
             if planted(Fault::ReceiptsLostAtLoad)
                 && contribution.units() == 0
-                && let Some(records) = slot_mut(&mut self.slots, slot)
+                && let Some(records) = self.holds.slots.get_mut(slot)
             {
-                records.index.remove(hashes.fragment, sequence);
+                records.remove_key(hashes.fragment, sequence);
             }
         }
         entries.is_done().then_some(())
@@ -281,15 +268,18 @@ impl Bucket {
         let KeyHashes { slot, fragment, buyer, .. } = hashes;
         let at = (self.key, slot, sequence);
         books.carts.replace(at, CartShare::default(), CartShare::of(record), books.now);
-        let generations = if record.compacted { &mut self.sales } else { &mut self.generations };
-        let records = generations.entry(record.placed_at / HOUR_MS).or_default();
+        let generations =
+            if record.compacted { &mut self.holds.sales } else { &mut self.holds.generations };
+        let records = generations.or_default(record.placed_at / HOUR_MS);
         *records = records.saturating_add(1);
-        let Some(records) = slot_mut(&mut self.slots, slot) else {
+        let Some(records) = self.holds.slots.get_mut(slot) else {
             return;
         };
         records.next = records.next.max(sequence.saturating_add(1));
-        records.index.insert(fragment, sequence);
-        OperationKeys::default().replace(&OperationKeys::of(record), sequence, records);
+        records.insert_key(fragment, sequence);
+        if record.operations.len() > 0 {
+            OperationKeys::default().replace(&OperationKeys::of(record), sequence, records);
+        }
         self.has_quoted_keys |= record.key.starts_with('"');
         if record.status == RecordStatus::Waiting {
             let hold = WaitingHold::of(slot, sequence, record);
@@ -327,7 +317,7 @@ impl Bucket {
         self.touch(books);
         self.mark(slot, sequence, books);
         let name = PageId::of_bucket(PageKind::Records, self.key, slot, sequence);
-        let Some(records) = slot_mut(&mut self.slots, slot) else {
+        let Some(records) = self.holds.slots.get_mut(slot) else {
             return;
         };
         let Some(bytes) = records.bytes(sequence) else { return };
@@ -368,7 +358,7 @@ impl Bucket {
         self.touch(books);
         self.mark(slot, sequence, books);
         let name = PageId::of_bucket(PageKind::Records, self.key, slot, sequence);
-        let Some(records) = slot_mut(&mut self.slots, slot) else {
+        let Some(records) = self.holds.slots.get_mut(slot) else {
             return;
         };
         let Some(bytes) = records.bytes(sequence) else { return };
@@ -380,13 +370,13 @@ impl Bucket {
         let (compacted, hour) = (record.compacted, record.placed_at / HOUR_MS);
         books.remove_from_digest(name, |out| out.extend_from_slice(bytes));
         OperationKeys::of(&record).replace(&OperationKeys::default(), sequence, records);
-        records.index.remove(fragment, sequence);
+        records.remove_key(fragment, sequence);
         let newest = records.next == sequence.saturating_add(1);
         self.stock.sold_forgotten = self.stock.sold_forgotten.saturating_add(contribution.sold);
         self.leave_generation(compacted, hour);
         self.count(contribution, Contribution::default());
         self.update_slot(slot, sequence, buyer, contribution, Contribution::default(), books);
-        let records = slot_mut(&mut self.slots, slot);
+        let records = self.holds.slots.get_mut(slot);
         if records.is_some_and(|records| records.remove(sequence)) {
             let number = chunk_of(sequence);
             books.pages.mark_deleted(PageId::of_bucket(PageKind::Records, self.key, slot, number));
@@ -394,6 +384,7 @@ impl Bucket {
         if newest {
             self.raise_floor(slot, sequence.saturating_add(1), books);
         }
+        self.holds.slots.free_if_empty(slot);
     }
 
     /// Forgets a sold hold's receipts and keeps its sale.
@@ -402,17 +393,18 @@ impl Bucket {
         let hour = record.placed_at / HOUR_MS;
         self.update(slot, sequence, None, books, |record| record.compact());
         self.leave_generation(false, hour);
-        let records = self.sales.entry(hour).or_default();
+        let records = self.holds.sales.or_default(hour);
         *records = records.saturating_add(1);
     }
 
     fn leave_generation(&mut self, compacted: bool, hour: u64) {
-        let generations = if compacted { &mut self.sales } else { &mut self.generations };
+        let generations =
+            if compacted { &mut self.holds.sales } else { &mut self.holds.generations };
         if let Some(records) = generations.get_mut(&hour) {
             *records = records.saturating_sub(1);
             if *records == 0 {
                 generations.remove(&hour);
-                self.forget_slot[usize::from(compacted)] = 0;
+                self.holds.forget_slot[usize::from(compacted)] = 0;
             }
         }
     }
@@ -423,11 +415,7 @@ impl Bucket {
             PageId::of_bucket(PageKind::Floors, self.key, 0, u64::from(slot / FLOORS_PER_PAGE));
         books.pages.touch(page, || self.encode_floors(slot / FLOORS_PER_PAGE));
         let name = PageId::of_bucket(PageKind::Floors, self.key, slot, 0);
-        let Some(records) = slot_mut(&mut self.slots, slot) else {
-            return;
-        };
-        let old = floor_hash(name, records.floor, books);
-        records.floor = next;
+        let old = floor_hash(name, self.holds.slots.floors.insert(slot, next).unwrap_or(1), books);
         let new = floor_hash(name, next, books);
         books.digest.replace(old, new);
     }
@@ -447,17 +435,17 @@ impl Bucket {
 
     /// Updates the hold counts and the sums by deadline.
     fn count(&mut self, before: Contribution, after: Contribution) {
-        let Bucket { counts, fault, .. } = self;
+        let (counts, fault) = (&mut self.holds.counts, &mut self.fault);
         let ((a, b, c), (x, y, z)) = (after.counts, before.counts);
         shift(&mut counts.held, a.into(), x.into(), fault);
         shift(&mut counts.sold, b.into(), y.into(), fault);
         shift(&mut counts.ended, c.into(), z.into(), fault);
         if before.deadline != after.deadline || before.held != after.held {
             if let Some(at) = before.deadline {
-                self.deadlines.remove(at, before.held);
+                self.holds.deadlines.remove(at, before.held);
             }
             if let Some(at) = after.deadline {
-                self.deadlines.add(at, after.held);
+                self.holds.deadlines.add(at, after.held);
             }
         }
     }
@@ -473,7 +461,7 @@ impl Bucket {
         after: Contribution,
         books: &mut Bookkeeping,
     ) {
-        let Some(records) = slot_mut(&mut self.slots, slot) else {
+        let Some(records) = self.holds.slots.get_mut(slot) else {
             return;
         };
         shift(&mut records.units.0, after.held, before.held, &mut self.fault);
@@ -481,7 +469,7 @@ impl Bucket {
         if let Some(buyer) = buyer
             && before.share() != after.share()
         {
-            records.count(buyer, sequence as u32, (before.share(), after.share()), &mut self.fault);
+            records.count(buyer, sequence, (before.share(), after.share()), &mut self.fault);
         }
         if before.deadline == after.deadline {
             return;
@@ -502,7 +490,12 @@ impl Bucket {
         let is = records.first_due().map(|first| first.0);
         if was != is {
             let earliest = self.next_due();
-            reschedule(&mut self.due_order, slot, was, is);
+            if let Some(at) = is {
+                self.holds.due_order.insert((at, slot), ());
+            }
+            if let Some(at) = was {
+                self.holds.due_order.remove(&(at, slot));
+            }
             reschedule(&mut books.due, self.key, earliest, self.next_due());
         }
     }
@@ -518,18 +511,17 @@ impl Bucket {
     #[cold]
     fn mark_page(&mut self, slot: u16, sequence: u64, books: &mut Bookkeeping) {
         let pages = &mut books.pages;
-        let Some(records) = self.slots.get_mut(usize::from(slot)) else { return };
-        let records = records.get_or_insert_default();
-        let segment = records.segment_or_new(segment_of(sequence), pages.plan());
-        segment.catch_up(pages.plan());
+        let records = self.holds.slots.get_or_new(slot);
+        let marks = records.open_page(sequence, pages.plan());
+        let is_claimed = marks.claim(sequence);
+        pages.count(marks.mark(sequence));
         let number = chunk_of(sequence);
         let page = PageId::of_bucket(PageKind::Records, self.key, slot, number);
-        if segment.chunk(sequence).is_empty() {
-            pages.mark_created(page);
-        } else if segment.claim(sequence) {
-            pages.claimed(page, Some(chunk_page(segment.chunk(sequence))));
+        match records.chunk(number) {
+            None => pages.mark_created(page),
+            Some(chunk) if is_claimed => pages.claimed(page, Some(chunk_page(chunk))),
+            Some(_) => {}
         }
-        pages.count(segment.mark(sequence));
         if self.tracked_epoch != pages.epoch {
             self.tracked_epoch = pages.epoch;
             pages.track_bucket(self.key);
@@ -546,10 +538,4 @@ pub(super) fn shift(counter: &mut u64, plus: u64, minus: u64, fault: &mut bool) 
             *fault = true;
         }
     }
-}
-
-/// Borrows one slot, and leaves the bucket's other fields free to be borrowed.
-#[inline]
-pub(super) fn slot_mut(slots: &mut [Option<Box<HoldSlot>>], number: u16) -> Option<&mut HoldSlot> {
-    slots.get_mut(usize::from(number))?.as_deref_mut()
 }

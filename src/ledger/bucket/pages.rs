@@ -59,13 +59,9 @@ impl Bucket {
         let first = number.saturating_mul(FLOORS_PER_PAGE);
         let last = first.saturating_add(FLOORS_PER_PAGE.saturating_sub(1));
         let mut page = vec![PAGE_VERSION];
-        for slot in first..=last {
-            if let Some(records) = self.slot(slot)
-                && records.floor > 1
-            {
-                put_u64(&mut page, u64::from(slot));
-                put_u64(&mut page, records.floor);
-            }
+        for (slot, floor) in self.holds.slots.floors.range(first..=last) {
+            put_u64(&mut page, u64::from(*slot));
+            put_u64(&mut page, *floor);
         }
         (page.len() > 1).then_some(page)
     }

@@ -4,8 +4,9 @@
 //! Reads do not depend on the progress, except that forgotten keys become unknown.
 
 use super::pages::{FLOORS_PER_PAGE, PAIRS_PER_PAGE, floor_hash};
-use super::{Bucket, HOUR_MS, slot_mut};
+use super::{Bucket, HOUR_MS};
 use crate::ledger::books::{Bookkeeping, reschedule};
+use crate::ledger::compact::SmallMap;
 use crate::ledger::item::ItemKey;
 use crate::ledger::page::{PageId, PageKind};
 use crate::ledger::record::RecordStatus;
@@ -92,19 +93,21 @@ impl Ledger {
     pub(in crate::ledger) fn schedule_forgetting(&mut self, key: BucketRef) {
         let retention = self.retention((key.home, key.item));
         let Some(bucket) = self.buckets.get_mut(&key) else { return };
-        let first = |generations: &std::collections::BTreeMap<u64, u64>, compacted| {
-            let hour = *generations.keys().next()?;
+        let first = |generations: &SmallMap<u64, u64>, compacted| {
+            let hour = *generations.first_key()?;
             (!self.books.carts.keeps(key, hour)).then(|| retention.over(hour, compacted))
         };
-        let receipts = first(&bucket.generations, false);
-        let sales = first(&bucket.sales, true);
+        let receipts = first(&bucket.holds.generations, false);
+        let sales = first(&bucket.holds.sales, true);
         let at = match retention.retired {
             true if bucket.is_forgotten() => Some(retention.erase_after),
             true => Some(0),
             false => receipts.into_iter().chain(sales).min(),
         };
-        reschedule(&mut self.books.forget, key, bucket.forget_at, at);
-        bucket.forget_at = at;
+        if bucket.holds.forget_at != at {
+            reschedule(&mut self.books.forget, key, bucket.holds.forget_at, at);
+            bucket.holds.forget_at = at;
+        }
     }
 
     /// Removes a deleted item's empty bucket, and the item with its last bucket. Removes
@@ -125,6 +128,8 @@ impl Ledger {
         }
         self.summarise_bucket(key);
         let Some(mut bucket) = self.buckets.remove(&key) else { return steps };
+        let tenant = self.items.get(&item_key).map_or("", |item| &item.record.name.tenant);
+        self.books.totals.remove_bucket(&bucket, tenant);
         bucket.erase(&mut self.books);
         // An item of several buckets waits for its copies to be erased.
         let home = self.items.get(&item_key).and_then(|item| item.record.home.as_ref());
@@ -143,7 +148,7 @@ impl Ledger {
 impl Bucket {
     /// Returns whether the bucket has no records.
     pub(crate) fn is_forgotten(&self) -> bool {
-        self.generations.is_empty() && self.sales.is_empty()
+        self.holds.generations.is_empty() && self.holds.sales.is_empty()
     }
 
     /// Forgets up to `budget` records of generations that are over; returns how many.
@@ -157,8 +162,9 @@ impl Bucket {
         let mut done = 0_usize;
         for compacted in [false, true] {
             while done < budget {
-                let generations = if compacted { &self.sales } else { &self.generations };
-                let Some(hour) = generations.keys().next().copied() else { break };
+                let generations =
+                    if compacted { &self.holds.sales } else { &self.holds.generations };
+                let Some(hour) = generations.first_key().copied() else { break };
                 let is_kept =
                     retention.over(hour, compacted) > now || books.carts.keeps(self.key, hour);
                 if !retention.retired && is_kept {
@@ -167,9 +173,9 @@ impl Bucket {
                 let Some((slot, sequence)) = self.next_of(hour, compacted) else {
                     // The generation is empty, regardless of its count.
                     let generations =
-                        if compacted { &mut self.sales } else { &mut self.generations };
+                        if compacted { &mut self.holds.sales } else { &mut self.holds.generations };
                     generations.remove(&hour);
-                    self.forget_slot[usize::from(compacted)] = 0;
+                    self.holds.forget_slot[usize::from(compacted)] = 0;
                     continue;
                 };
                 self.forget_or_compact(slot, sequence, retention.retired, books);
@@ -182,12 +188,10 @@ impl Bucket {
     /// Finds the next record of a generation, by slot and sequence. Reads one record per slot and
     /// never rescans compacted sales.
     fn next_of(&mut self, hour: u64, compacted: bool) -> Option<(u16, u64)> {
-        let slots = u16::try_from(self.slots.len()).unwrap_or(u16::MAX);
-        for number in self.forget_slot[usize::from(compacted)]..slots {
-            self.forget_slot[usize::from(compacted)] = number;
-            let Some(slot) = slot_mut(&mut self.slots, number) else {
-                continue;
-            };
+        let holds = self.holds.allocated()?;
+        let resume = &mut holds.forget_slot[usize::from(compacted)];
+        for (number, slot) in holds.slots.iter_mut_from(*resume) {
+            *resume = number;
             let first = if compacted { slot.first_sale() } else { slot.first_receipt() };
             let found = first.filter(|(_, summary)| summary.placed_at / HOUR_MS <= hour);
             if let Some((sequence, _)) = found {
@@ -223,28 +227,24 @@ impl Bucket {
     fn erase(&mut self, books: &mut Bookkeeping) {
         self.touch(books);
         books.digest.replace(self.digest_share, 0);
-        books.totals.remove_bucket(self);
         let mut pages: Vec<u16> = self.pairs.keys().map(|peer| peer / PAIRS_PER_PAGE).collect();
         pages.dedup();
         for page in pages {
             let name = PageId::of_bucket(PageKind::Pairs, self.key, 0, u64::from(page));
             books.pages.touch(name, || self.encode_pairs(page));
         }
-        for (peer, pair) in &self.pairs {
+        for (peer, pair) in self.pairs.iter() {
             let name = PageId::of_bucket(PageKind::Pairs, self.key, 0, u64::from(*peer));
             books.remove_from_digest(name, |out| pair.encode(out));
         }
-        for slot in 0..u16::try_from(self.slots.len()).unwrap_or(u16::MAX) {
-            let floor = self.slot(slot).map_or(1, |slot| slot.floor);
-            if floor > 1 {
-                let page = slot / FLOORS_PER_PAGE;
-                let name = PageId::of_bucket(PageKind::Floors, self.key, 0, u64::from(page));
-                books.pages.touch(name, || self.encode_floors(page));
-                let name = PageId::of_bucket(PageKind::Floors, self.key, slot, 0);
-                let hash = floor_hash(name, floor, books);
-                books.digest.replace(hash, 0);
-            }
+        for (&slot, &floor) in self.holds.slots.floors.iter() {
+            let page = slot / FLOORS_PER_PAGE;
+            let name = PageId::of_bucket(PageKind::Floors, self.key, 0, u64::from(page));
+            books.pages.touch(name, || self.encode_floors(page));
+            let name = PageId::of_bucket(PageKind::Floors, self.key, slot, 0);
+            let hash = floor_hash(name, floor, books);
+            books.digest.replace(hash, 0);
         }
-        reschedule(&mut books.forget, self.key, self.forget_at.take(), None);
+        reschedule(&mut books.forget, self.key, self.holds.forget_at, None);
     }
 }

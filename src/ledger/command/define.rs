@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use super::prelude::*;
-use crate::collect::CollectTree;
 use crate::ledger::item::definition::{DEFAULT_REGION, ITEMS_MAX};
 use crate::ledger::item::layout::{NewRegion, extended};
 use crate::ledger::item::lookup::first_bucket;
@@ -123,7 +122,7 @@ impl Ledger {
             self.check_counted(key)?;
             return refuse(Refusal::UseAdjustments { total: home.total });
         }
-        if !define.regions.is_empty() && define.regions != home.plans {
+        if !define.regions.is_empty() && define.regions != home.plans.to_tree() {
             return invalid("regions", "are changed by the item's layout, not by its definition");
         }
         if define.definition == record.definition {
@@ -144,7 +143,7 @@ impl Ledger {
         let mut record = ItemRecord::new(&define.name, &define.definition, revision, self.now());
         record.home = Some(HomeRecord {
             total,
-            plans: added.into_iter().map(|new| (new.name, new.plan)).collect_tree(),
+            plans: added.into_iter().map(|new| (new.name, new.plan)).collect(),
             config: revision,
             copies: Vec::new(),
             lowering: None,

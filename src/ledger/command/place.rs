@@ -266,9 +266,9 @@ impl Ledger {
         let expires_at = plan.expires_at.unwrap_or(record.expires_at);
         (record.expires_at, record.parts) = (expires_at, plan.parts.borrowed());
         // The first receipt needs a timer even if kept sales have one: theirs may be much later.
-        let is_first = bucket.generations.is_empty();
+        let is_first = bucket.holds.generations.is_empty();
         let sequence = bucket.insert(hashes, record, books);
-        if is_first && (!planted(Fault::ForgetsLate) || bucket.sales.is_empty()) {
+        if is_first && (!planted(Fault::ForgetsLate) || bucket.holds.sales.is_empty()) {
             self.schedule_forgetting(location.bucket);
         }
         if self.books.carts.keeps(location.bucket, self.books.now.0 / HOUR_MS) {

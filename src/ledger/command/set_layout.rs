@@ -51,7 +51,7 @@ impl Handler for SetLayout {
         }
         let mut regions: Vec<RegionInfo> =
             item.record.regions.iter().map(RegionRecord::info).collect();
-        let mut plans = home.plans.clone();
+        let mut plans = home.plans.to_tree();
         for region in &mut regions {
             let Some(was) = home.plans.get(&region.name) else { continue };
             let Some(plan) = set.regions.get(&region.name) else {
@@ -64,7 +64,7 @@ impl Handler for SetLayout {
             ledger.check_quota_covers_stock(key, region.ordinal, was, plan)?;
             plans.insert(region.name.clone(), *plan);
         }
-        let new = set.regions.iter().filter(|(name, _)| !home.plans.contains_key(*name));
+        let new = set.regions.iter().filter(|(name, _)| !home.plans.contains_key(name));
         let added: Vec<NewRegion> = new
             .map(|(name, plan)| ledger.new_region(name, plan, &set.shards))
             .collect::<Checked<_>>()?;
@@ -74,7 +74,7 @@ impl Handler for SetLayout {
         check_layout_size(&added, &regions, &item.record.layout)?;
         let (regions, layout) = extended(&added, &regions, &item.record.layout);
         plans.extend(added.into_iter().map(|new| (new.name, new.plan)));
-        if plans == home.plans {
+        if plans == home.plans.to_tree() {
             return ledger.item_unchanged(key);
         }
         Ok(LayoutPlan { item: key, plans, regions, layout })
@@ -84,7 +84,7 @@ impl Handler for SetLayout {
         if let Some(item) = ledger.touch_item(plan.item) {
             item.revise_copies();
             if let Some(home) = &mut item.record.home {
-                home.plans = plan.plans;
+                home.plans = plan.plans.into_iter().collect();
             }
         }
         ledger.apply_layout(plan.item, &plan.regions, plan.layout);

@@ -69,7 +69,7 @@ impl Ledger {
             ..HoldRecord::of(key, buyer, None, item.rules, RecordStatus::Voided)
         };
         let hashes = books.hasher.hashes(record.buyer, record.key);
-        let is_first = bucket.generations.is_empty();
+        let is_first = bucket.holds.generations.is_empty();
         bucket.insert(hashes, record, books);
         if is_first {
             self.schedule_forgetting(location.bucket);

@@ -118,7 +118,7 @@ impl Ledger {
     ) {
         let mut prefetched = std::mem::take(&mut self.books.prefetched);
         let mut members = Vec::with_capacity(batch.count().min(RUN_MAX));
-        let mut at = 0;
+        let (mut at, mut warm_until) = (0, 0);
         while at < batch.count() {
             let until = at.saturating_add(RUN_MAX).min(batch.count());
             self.hash_all((at..until).map(|at| batch.placing(at)), &mut prefetched);
@@ -128,6 +128,13 @@ impl Ledger {
                 (at, prefetched) = (at.saturating_add(sold), &prefetched[sold..]);
                 let Some((own, rest)) = prefetched.split_first() else { break };
                 if let Some(place) = batch.placing(at) {
+                    if at >= warm_until && sold == 0 && !rest.is_empty() {
+                        warm_until = at.saturating_add(PREFETCH_MAX);
+                        let ahead = (at..warm_until).zip(prefetched);
+                        self.prefetch_items(ahead.filter_map(|(at, own)| {
+                            Some((batch.placing(at)?.name, own.0.as_ref()?))
+                        }));
+                    }
                     let hashes = own.0.unwrap_or_else(|| self.hashes(place.buyer, place.key));
                     answers.push(self.place(place, hashes));
                 } else if let Some(command) = batch.other(at) {
@@ -158,7 +165,8 @@ impl Ledger {
         if self.books.one_by_one {
             return 0;
         }
-        let first = batch.placing(from);
+        let second = prefetched.get(1).and_then(|_| batch.placing(from.saturating_add(1)));
+        let first = batch.placing(from).filter(|first| is_run(first, second));
         let Some(mut run) = first.and_then(|first| self.start_run(first)) else { return 0 };
         let Ledger { buckets, books, .. } = self;
         let Some(bucket) = buckets.get_mut(&run.bucket) else { return 0 };
@@ -181,7 +189,7 @@ impl Ledger {
         let mut later = Vec::new();
         for some in slot_order.by_slot(books.settings.slots).chunks(PREFETCH_MAX) {
             let some = || some.iter().map(|(_, at)| (usize::from(*at), &members[usize::from(*at)]));
-            bucket.prefetch(|| some().map(|(_, member)| &member.hashes));
+            bucket.prefetch(some().map(|(_, member)| &member.hashes));
             for (at, member) in some() {
                 let slot = member.hashes.slot;
                 let is_deferred = deferred_slot == Some(slot);
@@ -222,10 +230,12 @@ impl Ledger {
     ) {
         foreseen.clear();
         let mut run: Option<(PlacementRun<'a>, &Bucket)> = None;
-        for (place, prefetched) in places.zip(prefetched) {
+        let mut places = places.zip(prefetched).peekable();
+        while let Some((place, prefetched)) = places.next() {
             foreseen.push(place.map(|place| {
                 if !run.as_ref().is_some_and(|(run, _)| run.accepts(&place)) {
-                    let opened = self.start_run(place);
+                    let second = places.peek().and_then(|(second, _)| *second);
+                    let opened = if is_run(&place, second) { self.start_run(place) } else { None };
                     let bucket = opened.as_ref().and_then(|run| self.buckets.get(&run.bucket));
                     run = opened.zip(bucket);
                 }
@@ -269,7 +279,7 @@ impl Ledger {
         // The general path sets the retention timer for the first hold, and handles earmarks,
         // waiting lists and named units.
         if !(1..=item.rules.hold.ttl_ms_max).contains(&ttl_ms)
-            || bucket.generations.is_empty()
+            || bucket.holds.generations.is_empty()
             || bucket.earmark > 0
             || bucket.hall.is_some()
             || (self.books.waiting.has(bucket.key) && !planted(Fault::RunPassesList))
@@ -293,6 +303,11 @@ impl Ledger {
             sold: (0, 0),
         })
     }
+}
+
+/// Returns whether a run is worth its setup: a lone placement is faster on the general path.
+fn is_run(first: &PlaceRef<'_>, second: Option<PlaceRef<'_>>) -> bool {
+    second.is_some_and(|second| second.name.is(&first.name))
 }
 
 impl PlacementRun<'_> {
@@ -355,14 +370,14 @@ impl Bucket {
     ) -> Option<u64> {
         self.allowance(run, member, books)?;
         let KeyHashes { slot, fragment, buyer, .. } = member.hashes;
-        let sequence = self.slots.get_mut(usize::from(slot))?.get_or_insert_default().next;
+        let sequence = self.holds.slots.get_or_new(slot).next;
         self.touch(books);
         self.mark(slot, sequence, books);
         let name = PageId::of_bucket(PageKind::Records, self.key, slot, sequence);
         books.add_to_digest(name, |out| member.encode(&run.template, out));
-        let records = self.slots.get_mut(usize::from(slot))?.as_mut()?;
+        let records = self.holds.slots.get_mut(slot)?;
         records.append(sequence, books.last_encoded());
-        records.index.insert(fragment, sequence);
+        records.insert_key(fragment, sequence);
         let contribution = Contribution::of_hold(member.quantity, run.terms.expires_at.0);
         self.update_slot(slot, sequence, buyer, Contribution::default(), contribution, books);
         if let Some(events) = &mut books.events {
@@ -380,12 +395,12 @@ impl Bucket {
     /// Adds the run's holds to the counters.
     fn add_run_totals(&mut self, run: &PlacementRun<'_>, books: &Bookkeeping) {
         let (units, holds) = run.sold;
-        let Bucket { stock, fault, counts, .. } = self;
+        let Bucket { stock, fault, .. } = self;
         shift(&mut stock.available, 0, units, fault);
         shift(&mut stock.held, units, 0, fault);
-        shift(&mut counts.held, holds, 0, fault);
-        self.deadlines.add(run.terms.expires_at.0, units);
-        let placed = self.generations.entry(books.now.0 / HOUR_MS).or_default();
+        shift(&mut self.holds.counts.held, holds, 0, fault);
+        self.holds.deadlines.add(run.terms.expires_at.0, units);
+        let placed = self.holds.generations.or_default(books.now.0 / HOUR_MS);
         *placed = placed.saturating_add(holds);
     }
 }

@@ -4,7 +4,12 @@
 //! Reading those locations for many placements in a tight loop overlaps the cache misses.
 //! Prefetching affects neither state nor answers.
 
+use std::hint::black_box;
+
+use smallvec::SmallVec;
+
 use crate::ledger::bucket::Bucket;
+use crate::ledger::item::ItemRecord;
 use crate::ledger::key::hashes::{KeyHashes, item_region_hash};
 use crate::ledger::{Ledger, NameRef, PlaceRef, ScopeRef};
 
@@ -55,28 +60,59 @@ impl Ledger {
         places: impl Iterator<Item = Option<PlaceRef<'a>>>,
         prefetched: &mut Vec<Prefetched>,
     ) {
-        let first = self.hash_all(places, prefetched);
-        // A batch nearly always has one item, so only the first item is prefetched.
-        let Some(first) = first else { return };
-        let Ok((item, _)) = self.item_named(first.name) else { return };
-        if let Some(bucket) = self.buckets_of(item).next() {
-            bucket.prefetch(|| prefetched.iter().filter_map(|prefetched| prefetched.0.as_ref()));
+        let mut names = SmallVec::<[_; PREFETCH_MAX]>::new();
+        self.hash_all(places.inspect(|place| names.extend(place.map(|it| it.name))), prefetched);
+        let Some((first, last)) = names.first().zip(names.last()) else { return };
+        let hashes = || prefetched.iter().filter_map(|prefetched| prefetched.0.as_ref());
+        if !first.is(last) {
+            return self.prefetch_items(names.iter().copied().zip(hashes()));
+        }
+        if let Some(bucket) = self.named(*first).and_then(|(key, _)| self.buckets_of(key).next()) {
+            bucket.prefetch(hashes());
         }
     }
 
-    /// Like [`Ledger::look_at`], but only hashes. Returns the first placement.
+    /// Prefetches for placements on different items. Each loop follows one level of pointers.
+    pub(super) fn prefetch_items<'a, 'h>(
+        &self,
+        places: impl Iterator<Item = (NameRef<'a>, &'h KeyHashes)>,
+    ) {
+        let hashed: SmallVec<[_; PREFETCH_MAX]> =
+            places.map(|(name, hashes)| (self.names.hash(name), hashes)).collect();
+        black_box(hashed.iter().filter(|(name, _)| self.names.prefetch(*name)).count());
+        let found = hashed.iter().filter_map(|(name, hashes)| {
+            let key = self.names.candidates(*name).next()?;
+            Some((self.items.get(&key)?, self.buckets.of_item(key).first()?, *hashes))
+        });
+        let found: SmallVec<[_; PREFETCH_MAX]> = found.collect();
+        for (item, Bucket { stock, digest_share, touched, .. }, _) in &found {
+            let ItemRecord { name, definition, mode, regions, home, .. } = &item.record;
+            black_box((name.item.len(), definition.opens_at, *mode, regions.len(), home.is_some()));
+            black_box((item.rules, stock.available, *digest_share, *touched));
+        }
+        for (item, Bucket { holds, .. }, _) in &found {
+            let ItemRecord { name, regions, .. } = &item.record;
+            black_box((name.tenant.bytes().next(), name.item.bytes().next()));
+            black_box((regions.first().map(|region| region.default), holds.counts.held));
+            black_box((holds.due_order.len(), holds.forget_at, holds.slots.floors.len()));
+        }
+        for (_, bucket @ Bucket { holds, .. }, _) in &found {
+            black_box((bucket.next_due(), holds.generations.first_key().copied()));
+            black_box((holds.deadlines.prefetch(), holds.slots.iter().next().map(|slot| slot.0)));
+        }
+        prefetch_slots(found.iter().map(|(_, bucket, hashes)| (*bucket, *hashes)));
+    }
+
+    /// Like [`Ledger::look_at`], but only hashes.
     pub(in crate::ledger) fn hash_all<'a>(
         &self,
         places: impl Iterator<Item = Option<PlaceRef<'a>>>,
         prefetched: &mut Vec<Prefetched>,
-    ) -> Option<PlaceRef<'a>> {
+    ) {
         prefetched.clear();
-        let mut first = None;
         for place in places {
             prefetched.push(Prefetched(place.map(|place| self.hashes(place.buyer, place.key))));
-            first = first.or(place);
         }
-        first
     }
 
     pub(in crate::ledger) fn hashes(&self, buyer: Option<&str>, key: &str) -> KeyHashes {
@@ -85,16 +121,19 @@ impl Ledger {
 }
 
 impl Bucket {
-    /// Prefetches buyer counts, key indexes and slot tails. Each has its own loop, because shorter
-    /// loops overlap more cache misses.
-    pub(crate) fn prefetch<'t, T: Iterator<Item = &'t KeyHashes>>(
-        &self,
-        all_hashes: impl Fn() -> T,
-    ) {
-        let slots = || all_hashes().filter_map(|hashes| Some((self.slot(hashes.slot)?, hashes)));
-        let buyers = slots().filter(|(slot, hashes)| slot.buyers.prefetch(hashes.buyer));
-        let keys = slots().filter(|(slot, hashes)| slot.index.prefetch(hashes.fragment));
-        let ends = slots().map(|(slot, _)| slot.prefetch_tail());
-        std::hint::black_box((buyers.count(), keys.count(), ends.fold(0, usize::wrapping_add)));
+    /// Prefetches for placements on this bucket.
+    pub(crate) fn prefetch<'h>(&self, hashes: impl Iterator<Item = &'h KeyHashes>) {
+        prefetch_slots(hashes.map(|hashes| (self, hashes)));
     }
+}
+
+/// Prefetches buyer counts, key indexes and slot tails. Each has its own loop, because shorter
+/// loops overlap more cache misses.
+fn prefetch_slots<'b, 'h>(places: impl Iterator<Item = (&'b Bucket, &'h KeyHashes)>) {
+    let slots: SmallVec<[_; PREFETCH_MAX]> =
+        places.filter_map(|(bucket, hashes)| Some((bucket.slot(hashes.slot)?, hashes))).collect();
+    black_box(slots.iter().filter(|(slot, hashes)| slot.prefetch_buyer(hashes.buyer)).count());
+    black_box(slots.iter().filter(|(slot, hashes)| slot.prefetch_key(hashes.fragment)).count());
+    black_box(slots.iter().map(|(slot, _)| slot.prefetch_tail()).fold(0, usize::wrapping_add));
+    black_box(slots.iter().filter(|(slot, hashes)| slot.prefetch_group(hashes.buyer)).count());
 }

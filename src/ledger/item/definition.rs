@@ -11,8 +11,8 @@ use crate::ledger::{BucketRef, Ledger, UnixMs};
 
 /// The region of an item that names none.
 pub(crate) const DEFAULT_REGION: &str = "default";
-/// The maximum number of items per shard, including copies and deleted items not yet erased. Each
-/// takes a few kilobytes of memory.
+/// The maximum number of items per shard, including copies and deleted items not yet erased. Part
+/// of the log format: every build must refuse the same definitions.
 pub(crate) const ITEMS_MAX: usize = 65_536;
 
 /// Rules that a hold gets at its placement and keeps.
@@ -110,7 +110,7 @@ impl Ledger {
     pub(in crate::ledger) fn add_item(&mut self, key: ItemKey, record: ItemRecord) {
         let page = PageId::of_item(PageKind::Item, key, 0);
         self.books.pages.touch(page, || None);
-        self.names.insert(record.name.clone(), key);
+        self.names.insert(&record.name, key);
         let mut item = StoredItem::new(record);
         item.touched = true;
         self.books.touched_items.push(key);
@@ -120,9 +120,9 @@ impl Ledger {
     pub(in crate::ledger) fn add_bucket(&mut self, key: BucketRef, stock: StockCounters) {
         let page = PageId::of_bucket(PageKind::Bucket, key, 0, 0);
         self.books.pages.touch(page, || None);
-        let mut bucket = Bucket::new(key, stock, self.books.settings.slots);
+        let mut bucket = Bucket::new(key, stock);
         bucket.touched = true;
         self.books.touched_buckets.push(key);
-        self.buckets.insert(key, bucket);
+        self.buckets.insert(bucket);
     }
 }

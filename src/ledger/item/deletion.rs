@@ -66,6 +66,7 @@ impl Ledger {
     pub(in crate::ledger) fn erase_item(&mut self, key: ItemKey) {
         self.touch_item(key);
         self.books.items_with_duties.remove(&key);
+        self.books.totals.spread.remove(&key);
         if let Some(item) = self.items.remove(&key) {
             self.books.digest.replace(item.digest_share, 0);
             self.books.window_events.remove(&(item.window_event_at.unwrap_or_default(), key));

@@ -70,6 +70,7 @@ impl Ledger {
         let shard = self.books.shard;
         let Some(item) = self.items.get_mut(&key) else { return };
         item.record.layout = layout;
+        item.record.layout.shrink_to_fit();
         if let Some(home) = &mut item.record.home {
             let known: BTreeSet<ShardId> = home.copies.iter().map(|copy| copy.shard).collect_tree();
             let all: BTreeSet<ShardId> =
@@ -114,6 +115,7 @@ impl Ledger {
         let first = item.first_of(info.ordinal).map(|first| bucket_ref(key, first.bucket));
         let known = item.record.regions.iter_mut().find(|known| known.ordinal == info.ordinal);
         let Some(region) = known else {
+            item.record.regions.reserve_exact(1);
             item.record.regions.push(RegionRecord::new(info));
             return;
         };

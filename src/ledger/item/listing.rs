@@ -28,19 +28,18 @@ impl Ledger {
         self.items.get(&(home, item))?.view((home, item))
     }
 
-    /// Scans up to `steps` items. Returns those at home here that have several buckets, with their
-    /// revisions, and the next cursor. The cursor wraps around at the end.
+    /// Returns up to `steps` items at home here that have several buckets, with their revisions,
+    /// and the next cursor. The cursor wraps around at the end. Visits no other item.
     pub fn spread_from(&self, from: ItemCursor, steps: usize) -> (Vec<(ItemRef, u64)>, ItemCursor) {
         let after = from.0.map_or(Bound::Unbounded, Bound::Excluded);
         let mut last = None;
         let mut found = Vec::new();
-        for (looked, (key, item)) in self.items.range((after, Bound::Unbounded)).enumerate() {
+        for (looked, key) in self.books.totals.spread.range((after, Bound::Unbounded)).enumerate() {
             if looked >= steps {
                 return (found, ItemCursor(last));
             }
             last = Some(*key);
-            let is_home = item.record.home.is_some();
-            if is_home && item.record.layout.len() > 1 && !item.record.retired {
+            if let Some(item) = self.items.get(key) {
                 found.push((ItemRef { home: key.0, item: key.1 }, item.record.revision));
             }
         }

@@ -2,7 +2,6 @@
 
 use super::{HomeRecord, ItemKey, StoredItem};
 use crate::ledger::bucket::Bucket;
-use crate::ledger::ids::AsNameRef;
 use crate::ledger::validate::{Checked, refuse};
 use crate::ledger::{
     Answer, BucketId, BucketRef, ItemName, ItemNumber, Ledger, NameRef, Refusal, home_shard,
@@ -11,8 +10,10 @@ use crate::ledger::{
 
 impl Ledger {
     pub(in crate::ledger) fn named(&self, name: NameRef<'_>) -> Option<(ItemKey, &StoredItem)> {
-        let key = self.names.get(&name as &dyn AsNameRef)?;
-        Some((*key, self.items.get(key)?))
+        self.names.candidates(self.names.hash(name)).find_map(|key| {
+            let item = self.items.get(&key)?;
+            (item.record.name.borrowed() == name).then_some((key, item))
+        })
     }
 
     /// Returns whether `bucket` belongs to the item that now has this name on this shard.
@@ -50,8 +51,7 @@ impl Ledger {
 
     /// Returns the buckets of an item on this shard.
     pub(in crate::ledger) fn buckets_of(&self, item: ItemKey) -> impl Iterator<Item = &Bucket> {
-        let bucket = |number| bucket_ref(item, BucketId(number));
-        self.buckets.range(bucket(0)..=bucket(u16::MAX)).map(|(_, bucket)| bucket)
+        self.buckets.of_item(item).iter()
     }
 
     /// Returns the item of this name and number at home.

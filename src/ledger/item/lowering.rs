@@ -17,7 +17,7 @@ impl Ledger {
         if let Some(item) = self.touch_item(key) {
             item.revise();
             if let Some(home) = &mut item.record.home {
-                home.lowering = lowering;
+                home.lowering = lowering.map(Box::new);
             }
         }
         if let Some(bucket) = self.buckets.get_mut(&first_bucket(key)) {
@@ -31,7 +31,7 @@ impl Ledger {
         if item.keys.contains_key(&end.key) {
             return self.item_unchanged(key);
         }
-        match &home.lowering {
+        match home.lowering.as_deref() {
             Some(lowering) if lowering.begin.key == end.key => Ok((key, lowering)),
             Some(_) | None => refuse(Refusal::NotUnderWay),
         }

@@ -11,15 +11,17 @@ pub(super) mod layout;
 pub(super) mod listing;
 pub(super) mod lookup;
 pub(super) mod lowering;
+pub(super) mod map;
+pub(super) mod names;
 pub(super) mod revisions;
 pub(super) mod sale_window;
 pub(super) mod settings;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::compact::{LazyBox, SmallMap};
 use super::record::RuleSet;
 use super::{
     BucketId, BucketPlacement, Change, Configure, CopyView, Definition, ItemName, ItemNumber,
@@ -94,14 +96,14 @@ pub(crate) struct HomeRecord {
     /// The total number of units.
     pub(super) total: u64,
     /// Quota, floor and bucket count by region name.
-    pub(super) plans: BTreeMap<String, RegionPlan>,
+    pub(super) plans: SmallMap<String, RegionPlan>,
     /// The revision of the last change of definition, mode or layout. Every copy must acknowledge
     /// it. Also serves as the version of the layout.
     pub(super) config: u64,
     /// The last reported state of each copy that is not yet erased.
     pub(super) copies: Vec<CopyView>,
     /// The lowering in progress.
-    pub(super) lowering: Option<Lowering>,
+    pub(super) lowering: Option<Box<Lowering>>,
     /// The previous mode, while a deletion is in progress.
     pub(super) deleting: Option<Mode>,
     /// The number of the next adjustment's receipt.
@@ -139,9 +141,9 @@ pub(crate) struct StoredItem {
     /// The decoded settings of the definition, if it has any.
     pub(super) settings: Option<Box<settings::ItemSettings>>,
     /// Receipts of adjustments by number.
-    pub(super) adjustments: BTreeMap<u64, AdjustmentRecord>,
+    pub(super) adjustments: LazyBox<SmallMap<u64, AdjustmentRecord>>,
     /// Receipts of adjustments by key.
-    pub(super) keys: BTreeMap<String, u64>,
+    pub(super) keys: LazyBox<SmallMap<String, u64>>,
     /// The hash currently included in the digest.
     pub(super) digest_share: u128,
     /// Whether the current entry has made a change.
@@ -157,8 +159,8 @@ impl StoredItem {
             settings: settings::cached(&record.definition),
             record,
             rules,
-            adjustments: BTreeMap::new(),
-            keys: BTreeMap::new(),
+            adjustments: LazyBox::default(),
+            keys: LazyBox::default(),
             digest_share: 0,
             touched: false,
             window_event_at: None,
@@ -253,7 +255,7 @@ impl StoredItem {
             invariant_broken: self.record.invariant_broken,
             definition: self.record.definition.clone(),
             default_region: self.region(None).map_or_else(String::new, |r| (*r.name).to_owned()),
-            regions: home.plans.clone(),
+            regions: home.plans.to_tree(),
             buckets: self.record.layout.clone(),
             created_at: self.record.created_at,
             region_list: self.record.regions.iter().map(RegionRecord::info).collect(),

@@ -10,6 +10,7 @@ use siphasher::sip128::{Hasher128, SipHasher24};
 use smallvec::SmallVec;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use crate::ledger::compact::Empty;
 use crate::ledger::slot::table::{ProbeTable, TableEntry};
 use crate::ledger::{ItemNumber, NameRef, RegionOrdinal, Settings, ShardId};
 
@@ -174,6 +175,10 @@ impl TableEntry for KeyIndexEntry {
 /// which suffices because a slot never places 2^32 holds within the retention period.
 #[derive(Debug, Default)]
 pub(crate) struct KeyIndex(ProbeTable<KeyIndexEntry>);
+
+impl Empty for KeyIndex {
+    const EMPTY: &'static KeyIndex = &KeyIndex(ProbeTable::new());
+}
 
 impl KeyIndex {
     /// Finds a sequence with this hash that satisfies `matches`.

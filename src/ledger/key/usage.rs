@@ -76,8 +76,7 @@ impl Ledger {
         buyer: Option<&str>,
         hash: u128,
     ) -> Option<KeyUse> {
-        (0..self.books.settings.slots).find_map(|number| {
-            let slot = bucket.slot(number)?;
+        bucket.holds.slots.iter().find_map(|(number, slot)| {
             let sequence = slot.operations.find(hash as u32, slot.next, |_| true)?;
             let record = slot.record(sequence)?;
             if buyer.is_some() && record.buyer != buyer {

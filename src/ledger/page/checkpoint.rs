@@ -3,15 +3,13 @@
 //! A whole cut yields every page once: record pages last, the others in [`PageId`] order. No list
 //! of all pages is built, and the cost of a step does not grow with the pages before it.
 
-use std::ops::Bound;
-
 use super::dirty::{CutStatus, ScanStep};
 use super::value::encode_value_page;
 use super::{PageId, PageKind};
 use crate::ledger::bucket::Bucket;
 use crate::ledger::bucket::pages::{FLOORS_PER_PAGE, PAIRS_PER_PAGE};
 use crate::ledger::item::{ADJUSTMENTS_PER_PAGE, ItemKey};
-use crate::ledger::{BucketId, BucketRef, Ledger, PageKey, Turn};
+use crate::ledger::{Ledger, PageKey, Turn};
 
 impl Ledger {
     /// Begins a checkpoint into database `turn`. The cut contains the pages changed since that
@@ -98,8 +96,8 @@ impl Ledger {
         }
         let key = (page.home, page.item);
         self.page_in_item(key, page).or_else(|| self.section_page_after(key, page)).or_else(|| {
-            let next = self.items.range((Bound::Excluded(key), Bound::Unbounded)).next()?;
-            Some(PageId::of_item(PageKind::Item, *next.0, 0))
+            let next = self.items.iter_from(key).find(|next| next.0 > key)?;
+            Some(PageId::of_item(PageKind::Item, next.0, 0))
         })
     }
 
@@ -130,12 +128,11 @@ impl Ledger {
         kind: PageKind,
         after: Option<PageId>,
     ) -> Option<PageId> {
-        let bucket = |bucket| BucketRef { home: item.0, item: item.1, bucket: BucketId(bucket) };
         let first = after.map_or(0, |page| page.bucket.0);
-        self.buckets.range(bucket(first)..=bucket(u16::MAX)).find_map(|(key, bucket)| {
-            let after = after.filter(|page| page.bucket == key.bucket);
+        self.buckets_of(item).filter(|bucket| bucket.key.bucket.0 >= first).find_map(|bucket| {
+            let after = after.filter(|page| page.bucket == bucket.key.bucket);
             let number = bucket.page_after(kind, after.map(|page| page.number))?;
-            Some(PageId::of_bucket(kind, *key, 0, number))
+            Some(PageId::of_bucket(kind, bucket.key, 0, number))
         })
     }
 
@@ -143,7 +140,7 @@ impl Ledger {
     pub(in crate::ledger) fn next_page_of_records(&mut self) -> Option<PageId> {
         let Ledger { buckets, books, .. } = self;
         loop {
-            let next = |from| buckets.range((from, Bound::Unbounded)).next().map(|next| *next.0);
+            let next = |from| buckets.key_from(from);
             let (key, slot, segment) = books.pages.bucket_of_cut(next)?;
             let bucket = buckets.get_mut(&key);
             let found = bucket.and_then(|it| it.take_pending(slot, segment, books.pages.plan()));
@@ -167,14 +164,11 @@ impl Bucket {
         if self.is_forgotten() {
             return None;
         }
-        let slots = (slot..=u16::MAX).zip(self.slots.iter_mut().skip(usize::from(slot)));
-        slots.filter_map(|(number, slot)| Some((number, slot.as_mut()?))).find_map(
-            |(number, records)| {
-                let from = if number == slot { segment } else { 0 };
-                let (segment, page) = records.take_pending(from, plan)?;
-                Some((number, segment, page))
-            },
-        )
+        self.holds.slots.iter_mut_from(slot).find_map(|(number, records)| {
+            let from = if number == slot { segment } else { 0 };
+            let (segment, page) = records.take_pending(from, plan)?;
+            Some((number, segment, page))
+        })
     }
 
     /// Returns the number of the next page of `kind`, which is `Bucket`, `Pairs` or `Floors`.
@@ -188,9 +182,7 @@ impl Bucket {
             Some(u64::from(peer / PAIRS_PER_PAGE))
         } else {
             let first = u16::try_from(next.checked_mul(FLOORS_PER_PAGE.into())?).ok()?;
-            let slots = u16::try_from(self.slots.len()).unwrap_or(u16::MAX);
-            let floor = |slot: &u16| self.slot(*slot).is_some_and(|slot| slot.floor > 1);
-            let slot = (first..slots).find(floor)?;
+            let (slot, _) = self.holds.slots.floors.range(first..).next()?;
             Some(u64::from(slot / FLOORS_PER_PAGE))
         }
     }

@@ -1,6 +1,6 @@
 //! Tracks the dirty pages of both checkpoint databases, and the cut in progress.
 //!
-//! Record pages are numerous, so their dirty bits are in `slot/segment.rs` and only their buckets
+//! Record pages are numerous, so their dirty bits are in `slot/marks.rs` and only their buckets
 //! are listed here. All other pages, and deleted record pages, are listed individually.
 //!
 //! A cut contains each page as it was when the cut began, because writers call
@@ -8,8 +8,8 @@
 //! it dirty for the other. The cost of beginning a cut does not depend on the number of pages.
 
 use std::collections::BTreeSet;
-use std::ops::Bound;
 
+use super::set::PageSet;
 use super::{PageId, PageKind};
 use crate::ledger::{BucketId, BucketRef, ItemNumber, PageKey, ShardId, Turn};
 
@@ -22,7 +22,7 @@ pub(crate) struct DirtyPages {
     /// Counts the cuts. A segment's bits belong to one epoch.
     pub(crate) epoch: u32,
     /// Dirty pages. Record pages appear only if deleted.
-    dirty: [BTreeSet<PageId>; 2],
+    dirty: [PageSet; 2],
     /// Buckets that may have dirty record pages.
     buckets: [BTreeSet<BucketRef>; 2],
     /// An upper bound on the number of dirty record pages.
@@ -38,7 +38,7 @@ pub(crate) struct DirtyPages {
 struct ActiveCut {
     turn: Turn,
     /// Dirty pages not yet encoded. In a whole cut, only the deleted ones matter.
-    pending: BTreeSet<PageId>,
+    pending: PageSet,
     /// Pages that were encoded and are dirty again if the cut is not durable.
     encoded: Vec<PageId>,
     /// Record pages that were gone when the cut began and exist again.
@@ -176,16 +176,16 @@ impl DirtyPages {
     }
 
     /// Returns the bucket, slot and segment at which the search for record pages resumes. `next`
-    /// returns the ledger's first bucket from a bound on.
+    /// returns the ledger's first bucket from a key on.
     pub(crate) fn bucket_of_cut(
         &mut self,
-        next: impl Fn(Bound<BucketRef>) -> Option<BucketRef>,
+        next: impl Fn(BucketRef) -> Option<BucketRef>,
     ) -> Option<(BucketRef, u16, u64)> {
         let cut = self.cut.as_mut().filter(|cut| !cut.records_done)?;
-        let from = Bound::Included(cut.at.0);
+        let from = cut.at.0;
         let bucket = match cut.walk {
             Some(_) => next(from),
-            None => cut.buckets.range((from, Bound::Unbounded)).next().copied(),
+            None => cut.buckets.range(from..).next().copied(),
         };
         match bucket {
             Some(bucket) if bucket == cut.at.0 => {}
@@ -248,7 +248,7 @@ impl DirtyPages {
         let Some(ActiveCut { pending, walk: Some(walk), .. }) = &mut self.cut else {
             return ScanStep::All;
         };
-        let gone = pending.first().copied();
+        let gone = pending.first();
         let Some(page) = next.into_iter().chain(gone).min() else {
             walk.done = true;
             return ScanStep::All;
@@ -289,10 +289,14 @@ impl DirtyPages {
             if !durable {
                 self.failed.push((self.epoch, cut.turn));
                 let again = cut.encoded.iter().filter(|page| !cut.revived.contains(page));
-                self.dirty[turn].extend(again);
+                again.for_each(|page| self.dirty[turn].insert(*page));
             }
         }
-        self.dirty[turn].extend(cut.pending.iter().filter(|page| !cut.revived.contains(page)));
+        while let Some(page) = cut.pending.pop_first() {
+            if !cut.revived.contains(&page) {
+                self.dirty[turn].insert(page);
+            }
+        }
     }
 
     /// Returns an upper bound on the pages of the next checkpoint.

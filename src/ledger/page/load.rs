@@ -3,8 +3,6 @@
 //! Any input yields a ledger or an error, never a panic. Derived state and the digest are
 //! recomputed, and counters are verified against the records.
 
-use std::collections::BTreeSet;
-
 use super::digest::DigestSum;
 use super::dirty::DirtyPages;
 use super::varint::VarintReader;
@@ -26,7 +24,12 @@ fn error<T>(what: impl Into<String>) -> Result<T, LoadError> {
     Err(LoadError(what.into()))
 }
 
-struct PageLoader {
+/// Builds a ledger from pages in key order. A key begins with its kind, so items and buckets
+/// precede the pages that need them.
+pub(crate) struct PageLoader {
+    last: PageKey,
+    /// The slot of the last record, as its first page, and the record's placement time.
+    newest: (PageId, u64),
     ledger: Ledger,
     meta: Option<LedgerMeta>,
     sections: Vec<(PageId, SectionRecord)>,
@@ -45,34 +48,38 @@ impl Ledger {
         settings: Settings,
         pages: impl Iterator<Item = (PageKey, Vec<u8>)>,
     ) -> Result<Ledger, LoadError> {
-        let mut loader =
-            PageLoader { ledger: Ledger::new(shard, settings), meta: None, sections: Vec::new() };
-        loader.ledger.books.pages = DirtyPages::new();
-        loader.ledger.books.digest = DigestSum::default();
-        let (mut seen, mut later) = (BTreeSet::new(), Vec::new());
-        for (key, bytes) in pages {
-            let Some(page) = PageId::parse(&key.0) else {
-                return error("a page has no valid name");
-            };
-            if !seen.insert(page) {
-                return error(format!("two pages have the name {page:?}"));
-            }
-            // These pages need their item or bucket to be loaded first.
-            use PageKind::{Adjustments, Draw, Floors, Pairs, Records};
-            if matches!(page.kind, Adjustments | Draw | Pairs | Floors | Records) {
-                later.push((page, bytes));
-            } else {
-                loader.load_page(page, &bytes)?;
-            }
-        }
-        for (page, bytes) in later {
-            loader.load_page(page, &bytes)?;
-        }
+        let mut pages: Vec<_> = pages.collect();
+        pages.sort_unstable();
+        let mut loader = PageLoader::new(shard, settings);
+        pages.into_iter().try_for_each(|(key, bytes)| loader.add(key, &bytes))?;
         loader.finish()
     }
 }
 
 impl PageLoader {
+    pub(crate) fn new(shard: ShardId, settings: Settings) -> PageLoader {
+        let mut ledger = Ledger::new(shard, settings);
+        ledger.books.pages = DirtyPages::new();
+        ledger.books.digest = DigestSum::default();
+        PageLoader {
+            ledger,
+            meta: None,
+            last: PageKey(Vec::new()),
+            newest: (PageId::META, 0),
+            sections: Vec::new(),
+        }
+    }
+
+    /// Loads the next page. After an error, the loader must be dropped.
+    pub(crate) fn add(&mut self, key: PageKey, bytes: &[u8]) -> Result<(), LoadError> {
+        let Some(page) = PageId::parse(&key.0) else { return error("a page has no valid name") };
+        if key <= self.last {
+            return error(format!("two pages have the name {page:?}, or it is out of order"));
+        }
+        self.last = key;
+        self.load_page(page, bytes)
+    }
+
     fn load_page(&mut self, page: PageId, bytes: &[u8]) -> Result<(), LoadError> {
         let invalid = || LoadError(format!("the page {page:?} is not valid"));
         let body = bytes.strip_prefix(&[PAGE_VERSION]).ok_or_else(invalid)?;
@@ -110,10 +117,9 @@ impl PageLoader {
             return None;
         }
         let record: ItemRecord = value::decode(body)?;
-        if !record.retired {
-            // A recreated item may have taken over the name.
-            let bound = self.ledger.names.entry(record.name.clone()).or_insert(key);
-            *bound = (*bound).max(key);
+        // A recreated item may have taken over the name.
+        if !record.retired && self.ledger.names.get(&record.name).is_none_or(|bound| *bound < key) {
+            self.ledger.names.insert(&record.name, key);
         }
         let mut item = StoredItem::new(record);
         let books = &mut self.ledger.books;
@@ -183,10 +189,10 @@ impl PageLoader {
             return None;
         }
         let books = &mut self.ledger.books;
-        let mut bucket = Bucket::new(key, stock, books.settings.slots);
+        let mut bucket = Bucket::new(key, stock);
         bucket.digest_share = books.hash(page, |out| bucket.encode(out));
         books.digest.replace(0, bucket.digest_share);
-        self.ledger.buckets.insert(key, bucket);
+        self.ledger.buckets.insert(bucket);
         Some(())
     }
 
@@ -232,13 +238,14 @@ impl PageLoader {
         while !reader.is_done() {
             let number = u16::try_from(reader.u64()?).ok()?;
             let floor = reader.u64().filter(|floor| *floor > 1)?;
-            let slot = bucket.slots.get_mut(usize::from(number))?.get_or_insert_default();
-            if u64::from(number / FLOORS_PER_PAGE) != page.number || slot.floor > 1 {
-                return None;
+            let slots = &mut bucket.holds.slots;
+            if planted(Fault::IdsReused) {
+                slots.get_or_new(number);
             }
-            slot.floor = floor;
-            if !planted(Fault::IdsReused) {
-                slot.next = slot.next.max(floor);
+            let is_valid =
+                number < books.settings.slots && u64::from(number / FLOORS_PER_PAGE) == page.number;
+            if !is_valid || slots.floors.insert(number, floor).is_some() {
+                return None;
             }
             let name = PageId::of_bucket(PageKind::Floors, key, number, 0);
             let hash = floor_hash(name, floor, books);
@@ -250,10 +257,15 @@ impl PageLoader {
     fn load_records(&mut self, page: PageId, body: &[u8]) -> Option<()> {
         let key = page.bucket_ref();
         let Ledger { buckets, books, .. } = &mut self.ledger;
-        buckets.get_mut(&key)?.load(page.slot, page.number, body, books)
+        let slot = PageId { number: 0, ..page };
+        if self.newest.0 != slot {
+            self.newest = (slot, 0);
+        }
+        buckets.get_mut(&key)?.load(page.slot, page.number, body, &mut self.newest.1, books)
     }
 
-    fn finish(mut self) -> Result<Ledger, LoadError> {
+    /// Checks the pages against each other and returns the ledger.
+    pub(crate) fn finish(mut self) -> Result<Ledger, LoadError> {
         let Some(meta) = self.meta else { return error("there is no meta page") };
         let ledger = &mut self.ledger;
         let settings = &ledger.books.settings;
@@ -268,7 +280,7 @@ impl PageLoader {
         let hash = ledger.books.hash(PageId::META, |out| value::encode(&meta, out));
         ledger.books.digest.replace(0, hash);
         ledger.meta_digest_share = hash;
-        for (key, item) in &ledger.items {
+        for (key, item) in ledger.items.iter() {
             if key.0 == ledger.books.shard && key.1.0 >= meta.next_item {
                 return error(format!("item {} has a number that was never assigned", key.1));
             }
@@ -277,14 +289,14 @@ impl PageLoader {
             }
         }
         let items_with_duties = ledger.items.iter().filter(|(_, item)| item.has_duties());
-        ledger.books.items_with_duties = items_with_duties.map(|(key, _)| *key).collect();
-        let keys: Vec<ItemKey> = ledger.items.keys().copied().collect();
+        ledger.books.items_with_duties = items_with_duties.map(|(key, _)| key).collect();
+        let keys: Vec<ItemKey> = ledger.items.iter().map(|(key, _)| key).collect();
         for key in keys {
             ledger.schedule_window_event(key);
         }
         earmark(ledger);
         ledger.load_halls(self.sections)?;
-        let keys: Vec<BucketRef> = ledger.buckets.keys().copied().collect();
+        let keys: Vec<BucketRef> = ledger.buckets.values().map(|bucket| bucket.key).collect();
         for key in keys {
             check_bucket(ledger, key)?;
             ledger.schedule_forgetting(key);
@@ -300,10 +312,11 @@ impl PageLoader {
 /// Restores earmarks and the set of buckets with unacknowledged transfers.
 fn earmark(ledger: &mut Ledger) {
     let Ledger { items, buckets, books, .. } = ledger;
-    for (key, bucket) in buckets {
+    for bucket in buckets.values_mut() {
+        let key = bucket.key;
         let Some(item) = items.get(&(key.home, key.item)) else { continue };
         if !item.record.retired && in_transit(bucket) > 0 {
-            books.unsettled.insert(*key);
+            books.unsettled.insert(key);
         }
         let Some(home) = item.record.home.as_ref().filter(|_| key.bucket.0 == 0) else { continue };
         bucket.earmark = home.lowering.as_ref().map_or(0, |lowering| lowering.units);
@@ -320,22 +333,10 @@ fn check_bucket(ledger: &mut Ledger, key: BucketRef) -> Result<(), LoadError> {
         return error(format!("the bucket {key:?} belongs to no item"));
     }
     let (mut held, mut sold) = (0_u64, bucket.stock.sold_forgotten);
-    let mut order_holds = true;
-    for slot in bucket.slots.iter_mut().flatten() {
-        let (mut placed_at, mut first_receipt) = (0, None);
-        for (sequence, summary) in slot.summaries_from(0) {
-            held = held.saturating_add(summary.open());
-            sold = sold.saturating_add(summary.sold);
-            order_holds &= placed_at <= summary.placed_at;
-            placed_at = summary.placed_at;
-            if !summary.compacted {
-                first_receipt.get_or_insert(sequence);
-            }
-        }
-        slot.forget_from = first_receipt.unwrap_or(slot.next);
-    }
-    if !order_holds {
-        return error(format!("holds of {key:?} are not in the order of their placement"));
+    for (_, slot) in bucket.holds.allocated().into_iter().flat_map(|it| it.slots.iter_mut_from(0)) {
+        held = held.saturating_add(slot.units.0);
+        sold = sold.saturating_add(slot.units.1);
+        slot.first_receipt();
     }
     let counted = held == bucket.stock.held && sold == bucket.stock.sold && !bucket.fault;
     if !counted {

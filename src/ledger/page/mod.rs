@@ -4,6 +4,7 @@ pub(super) mod checkpoint;
 pub(super) mod digest;
 pub(super) mod dirty;
 pub(super) mod load;
+mod set;
 pub(super) mod singleton;
 pub(super) mod value;
 pub(super) mod varint;

@@ -38,30 +38,26 @@ impl<'a> VarintReader<'a> {
     }
 
     /// Reads an integer.
+    #[inline]
     pub(crate) fn u64(&mut self) -> Option<u64> {
         let (first, rest) = self.rest.split_first()?;
         if *first < 0x80 {
             self.rest = rest;
             return Some(u64::from(*first));
         }
-        self.long()
-    }
-
-    fn long(&mut self) -> Option<u64> {
-        let mut value = 0_u64;
-        for shift in (0..64).step_by(7) {
-            let byte = self.u8()?;
-            let part = u64::from(byte & 0x7f);
-            if (part << shift) >> shift != part {
-                return None;
-            }
-            value |= part << shift;
-            if byte & 0x80 == 0 {
-                let canonical = byte != 0 || shift == 0;
-                return canonical.then_some(value);
+        // Nine bytes cannot overflow.
+        let mut value = u64::from(first & 0x7f);
+        let mut bytes = rest.iter();
+        for shift in [7, 14, 21, 28, 35, 42, 49, 56] {
+            let byte = *bytes.next()?;
+            value |= u64::from(byte & 0x7f) << shift;
+            if byte < 0x80 {
+                self.rest = bytes.as_slice();
+                return (byte != 0).then_some(value);
             }
         }
-        None
+        self.rest = bytes.as_slice().strip_prefix(&[1])?;
+        Some(value | 1 << 63)
     }
 
     /// Reads `length` bytes.

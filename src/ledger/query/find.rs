@@ -110,15 +110,8 @@ impl Ledger {
         tenant: &'a str,
         after: Option<&str>,
     ) -> impl Iterator<Item = (ItemKey, &'a StoredItem)> {
-        let name = |item: &str| ItemName { tenant: tenant.to_owned(), item: item.to_owned() };
-        let from = match after {
-            Some(after) => Bound::Excluded(name(after)),
-            None => Bound::Included(name("")),
-        };
-        self.names
-            .range((from, Bound::Unbounded))
-            .take_while(move |(name, _)| name.tenant == tenant)
-            .filter_map(|(_, key)| Some((*key, self.items.get(key)?)))
+        let names = self.names.of_tenant(tenant, after.map_or(Bound::Unbounded, Bound::Excluded));
+        names.filter_map(|(_, key)| Some((key, self.items.get(&key)?)))
     }
 
     fn find_items(&self, tenant: &str, after: Option<&str>, limit: u32) -> Found {
@@ -136,10 +129,10 @@ impl Ledger {
     ) -> Vec<String> {
         let first = prefix.max(after.unwrap_or_default());
         self.names
-            .range(ItemName { tenant: tenant.to_owned(), item: first.to_owned() }..)
-            .take_while(|(name, _)| name.tenant == tenant && name.item.starts_with(prefix))
-            .filter(|(name, key)| key.0 == self.books.shard && after != Some(name.item.as_str()))
-            .map(|(name, _)| name.item.clone())
+            .of_tenant(tenant, Bound::Included(first))
+            .take_while(|(name, _)| name.starts_with(prefix))
+            .filter(|(name, key)| key.0 == self.books.shard && after != Some(*name))
+            .map(|(name, _)| name.to_owned())
             .take(limit)
             .collect()
     }
@@ -197,8 +190,7 @@ impl Ledger {
         let mut holds = 0_usize;
         for bucket in self.buckets_of(key) {
             let at = bucket.key.bucket;
-            for (number, slot) in (0_u16..).zip(&bucket.slots) {
-                let Some(slot) = slot.as_ref().filter(|_| (at, number) >= from) else { continue };
+            for (number, slot) in bucket.holds.slots.iter().filter(|slot| (at, slot.0) >= from) {
                 if holds >= RECOUNT_HOLDS_MAX {
                     recount.next = Some((at, number));
                     return recount;
@@ -226,7 +218,7 @@ impl Ledger {
         match counted {
             AuditSource::Records => {
                 for (_, summary) in
-                    bucket.slots.iter().flatten().flat_map(|slot| slot.summaries_from(0))
+                    bucket.holds.slots.iter().flat_map(|(_, slot)| slot.summaries_from(0))
                 {
                     let open = summary.open();
                     held = held.saturating_add(open);
@@ -236,7 +228,7 @@ impl Ledger {
             }
             AuditSource::SlotSums => {
                 due = bucket.due(now);
-                for slot in bucket.slots.iter().flatten() {
+                for (_, slot) in bucket.holds.slots.iter() {
                     held = held.saturating_add(slot.units.0);
                     sold = sold.saturating_add(slot.units.1);
                 }

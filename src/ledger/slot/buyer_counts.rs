@@ -1,11 +1,11 @@
 //! Counts held and sold units per buyer in one slot, for `hold/buyer_limit.rs`.
 //!
-//! Most buyers have a single live hold, and their entry only points to it. Other buyers have
-//! counts, and `live` lists their live holds. An entry covers all records with its hash. Two buyers
-//! collide with a chance of about 2^-63; the hash is keyed, so callers cannot force it. Results
-//! never depend on insertion order, which differs after a load.
+//! A buyer with a single live hold, or with sales only, needs just an entry in the table. Any other
+//! buyer also has a group, of one cache line, with counts and live holds. An entry covers all
+//! records with its hash. Two buyers collide with a chance of about 2^-63; the hash is keyed, so
+//! callers cannot force it. Results never depend on insertion order, which differs after a load.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use smallvec::SmallVec;
 
@@ -31,20 +31,42 @@ impl BuyerFingerprint {
 struct BuyerCount {
     /// The buyer's hash. The lowest bit is set if the entry points to a single hold.
     name: u64,
-    /// The low bits of the one hold's sequence, or units held.
-    held: u32,
-    /// Units sold.
-    sold: u32,
+    /// The low bits of the one hold's sequence, or the index of a group, or [`NO_GROUP`].
+    link: u32,
+    /// The units of the one hold, or the units sold by a buyer without a group.
+    units: u32,
 }
 
+const NO_GROUP: u32 = u32::MAX;
+
 impl BuyerCount {
+    fn is_one(&self) -> bool {
+        self.name & 1 == 1
+    }
+
+    fn group(&self) -> Option<usize> {
+        (!self.is_one() && self.link != NO_GROUP).then_some(self.link as usize)
+    }
+
+    /// Expands an entry that has no group.
+    fn implied_group(&self) -> BuyerGroup {
+        let mut group = BuyerGroup::default();
+        if self.is_one() {
+            group.held = self.units.into();
+            group.push(self.link);
+        } else {
+            group.sold = self.units.into();
+        }
+        group
+    }
+
     fn is_of(&self, name: BuyerFingerprint) -> bool {
         self.name | 1 == name.0 | 1
     }
 }
 
 impl TableEntry for BuyerCount {
-    const EMPTY: BuyerCount = BuyerCount { name: 0, held: 0, sold: 0 };
+    const EMPTY: BuyerCount = BuyerCount { name: 0, link: 0, units: 0 };
 
     fn is_vacant(&self) -> bool {
         self.name == 0
@@ -55,88 +77,79 @@ impl TableEntry for BuyerCount {
     }
 }
 
-/// A live hold of a buyer who has counts.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct LiveHold {
-    /// The two halves of the buyer's hash; never both zero.
-    name: (u32, u32),
-    /// The low bits of the hold's sequence.
-    low: u32,
+/// The number of live holds that fit a group. The rest go to a tree.
+const GROUP_HOLDS_MAX: usize = 11;
+/// Groups per allocation. A single vector would copy all groups as it grows.
+const BLOCK_GROUPS: usize = 64;
+
+#[derive(Debug, Clone, Copy, Default)]
+struct BuyerGroup {
+    held: u64,
+    sold: u64,
+    /// The low sequence bits of `count` live holds, in no order.
+    lows: [u32; GROUP_HOLDS_MAX],
+    count: u8,
 }
 
-impl TableEntry for LiveHold {
-    const EMPTY: LiveHold = LiveHold { name: (0, 0), low: 0 };
-
-    fn is_vacant(&self) -> bool {
-        self.name == (0, 0)
+impl BuyerGroup {
+    fn lows(&self) -> &[u32] {
+        &self.lows[..usize::from(self.count)]
     }
 
-    fn hash(&self) -> u32 {
-        self.name.0
+    /// Adds a hold. Returns false if the group is full.
+    fn push(&mut self, low: u32) -> bool {
+        let Some(free) = self.lows.get_mut(usize::from(self.count)) else { return false };
+        *free = low;
+        self.count = self.count.saturating_add(1);
+        true
+    }
+
+    /// Removes a hold. Returns whether the group had it.
+    fn remove(&mut self, low: u32) -> bool {
+        let Some(at) = self.lows().iter().position(|other| *other == low) else { return false };
+        self.count = self.count.saturating_sub(1);
+        self.lows[at] = self.lows[usize::from(self.count)];
+        true
     }
 }
 
-/// The maximum number of one buyer's holds in the table. The rest go to a tree, so they do not
-/// lengthen other buyers' probes.
-const INLINE_HOLDS_MAX: usize = 8;
-
-/// Live holds by buyer.
+/// A pool of groups with stable indexes. Frees its memory with the last group.
 #[derive(Debug, Default)]
-struct LiveHolds {
-    inline: ProbeTable<LiveHold>,
-    overflow: BTreeSet<(BuyerFingerprint, u32)>,
+struct BuyerGroups {
+    blocks: Vec<Vec<BuyerGroup>>,
+    /// The number of groups in `blocks`, free ones included.
+    len: u32,
+    free: Vec<u32>,
 }
 
-impl LiveHolds {
-    fn entry(name: BuyerFingerprint, low: u32) -> LiveHold {
-        LiveHold { name: (name.bits(), name.0 as u32), low }
+impl BuyerGroups {
+    fn at(&self, index: usize) -> &BuyerGroup {
+        &self.blocks[index / BLOCK_GROUPS][index % BLOCK_GROUPS]
     }
 
-    fn insert(&mut self, name: BuyerFingerprint, low: u32) {
-        let entry = Self::entry(name, low);
-        let (mut count, mut exists) = (0_usize, false);
-        for other in self.inline.candidates(entry.hash()).filter(|other| other.name == entry.name) {
-            count = count.saturating_add(1);
-            exists |= other.low == low;
-        }
-        if exists {
-            return;
-        }
-        if count < INLINE_HOLDS_MAX && !self.overflow.contains(&(name, low)) {
-            self.inline.insert(entry);
-        } else {
-            self.overflow.insert((name, low));
-        }
+    fn at_mut(&mut self, index: usize) -> &mut BuyerGroup {
+        &mut self.blocks[index / BLOCK_GROUPS][index % BLOCK_GROUPS]
     }
 
-    fn remove(&mut self, name: BuyerFingerprint, low: u32) {
-        let entry = Self::entry(name, low);
-        match self.inline.find(entry.hash(), |other| *other == entry) {
-            Some(place) => self.inline.remove(place),
-            None => {
-                self.overflow.remove(&(name, low));
-            }
+    fn add(&mut self, group: BuyerGroup) -> u32 {
+        if let Some(index) = self.free.pop() {
+            *self.at_mut(index as usize) = group;
+            return index;
         }
+        match self.blocks.last_mut().filter(|block| block.len() < BLOCK_GROUPS) {
+            Some(block) => block.push(group),
+            None => self.blocks.push(vec![group]),
+        }
+        let index = self.len;
+        self.len = index.saturating_add(1);
+        index
     }
 
-    /// Returns the low sequence bits of up to `most` of a buyer's listed holds, smallest first.
-    fn of(&self, name: BuyerFingerprint, most: usize) -> SmallVec<[u32; 16]> {
-        let half = Self::entry(name, 0).name;
-        let inline = self
-            .inline
-            .candidates(half.0)
-            .filter(|entry| entry.name == half)
-            .map(|entry| entry.low);
-        let crowd = self.overflow.range((name, 0)..=(name, u32::MAX)).map(|(_, low)| *low);
-        let mut holds: SmallVec<[u32; 16]> = inline.chain(crowd.take(most)).collect();
-        holds.sort_unstable();
-        holds.truncate(most);
-        holds
-    }
-
-    #[cfg(test)]
-    fn is_empty(&self) -> bool {
-        self.inline.is_empty() && self.overflow.is_empty()
+    fn remove(&mut self, index: u32) {
+        self.free.push(index);
+        if self.free.len() == self.len as usize {
+            *self = BuyerGroups::default();
+        }
     }
 }
 
@@ -166,27 +179,29 @@ pub(crate) struct BuyerShare {
 #[derive(Debug, Default)]
 pub(crate) struct BuyerCounts {
     counts: ProbeTable<BuyerCount>,
-    /// Counts beyond 32 bits.
-    large: BTreeMap<BuyerFingerprint, (u64, u64)>,
-    /// The live holds of buyers who have counts.
-    live: LiveHolds,
+    groups: BuyerGroups,
+    /// The live holds that did not fit their groups.
+    overflow: BTreeSet<(BuyerFingerprint, u32)>,
 }
 
 impl BuyerCounts {
-    pub(crate) fn of(&self, hash: u64) -> BuyerUsage {
+    #[inline]
+    fn entry(&self, hash: u64) -> Option<BuyerCount> {
         let name = BuyerFingerprint::of(hash);
-        match self.counts.find(name.bits(), |count| count.is_of(name)) {
-            Some(place) => {
-                let BuyerCount { name, held, sold } = self.counts.at(place);
-                match name & 1 {
-                    1 => BuyerUsage::One(held),
-                    _ => BuyerUsage::Units(u64::from(held), u64::from(sold)),
-                }
-            }
-            None => {
-                let large = self.large.get(&name);
-                large.map_or(BuyerUsage::Nothing, |(held, sold)| BuyerUsage::Units(*held, *sold))
-            }
+        self.counts.candidates(name.bits()).find(|count| count.is_of(name))
+    }
+
+    #[inline]
+    fn group(&self, hash: u64) -> Option<&BuyerGroup> {
+        Some(self.groups.at(self.entry(hash)?.group()?))
+    }
+
+    pub(crate) fn of(&self, hash: u64) -> BuyerUsage {
+        let Some(entry) = self.entry(hash) else { return BuyerUsage::Nothing };
+        match entry.group().map(|index| self.groups.at(index)) {
+            Some(group) => BuyerUsage::Units(group.held, group.sold),
+            None if entry.is_one() => BuyerUsage::One(entry.link),
+            None => BuyerUsage::Units(0, entry.units.into()),
         }
     }
 
@@ -195,73 +210,74 @@ impl BuyerCounts {
         hash.is_some_and(|hash| self.counts.prefetch(BuyerFingerprint::of(hash).bits()))
     }
 
-    /// The fast path for a buyer's first record, if that is a live hold. Returns whether it
-    /// applied.
-    pub(crate) fn insert_first(&mut self, hash: u64, low: u32, share: BuyerShare) -> bool {
-        let name = BuyerFingerprint::of(hash);
-        let one = BuyerCount { name: name.0 | 1, held: low, sold: 0 };
-        share.live
-            && share.sold == 0
-            && !self.large.contains_key(&name)
-            && self.counts.insert_first(one, |count| count.is_of(name))
+    /// Prefetches a buyer's group. The buyer's entry should be in the cache.
+    #[inline]
+    pub(crate) fn prefetch_group(&self, hash: Option<u64>) -> u8 {
+        let group = hash.filter(|_| self.groups.len > 0).and_then(|hash| self.group(hash));
+        group.map_or(0, |group| group.count)
     }
 
-    /// Returns the low sequence bits of up to `most` of a buyer's listed holds, smallest first.
+    /// Returns the low sequence bits of up to `most` holds of a buyer's group, smallest first.
     pub(crate) fn live(&self, hash: u64, most: usize) -> SmallVec<[u32; 16]> {
-        self.live.of(BuyerFingerprint::of(hash), most)
+        let name = BuyerFingerprint::of(hash);
+        let mut holds: SmallVec<[u32; 16]> =
+            SmallVec::from_slice(self.group(hash).map(BuyerGroup::lows).unwrap_or_default());
+        let crowd = self.overflow.range((name, 0)..=(name, u32::MAX));
+        holds.extend(crowd.map(|(_, low)| *low).take(most));
+        holds.sort_unstable();
+        holds.truncate(most);
+        holds
     }
 
-    /// Updates the counts for a changed record. For a new record, try [`BuyerCounts::insert_first`]
-    /// first. `units` returns the quantity of another live hold.
+    /// Updates the counts for a new, changed or forgotten record.
     pub(crate) fn update(
         &mut self,
         hash: u64,
         low: u32,
         (before, after): (BuyerShare, BuyerShare),
-        units: impl Fn(u32) -> u64,
         fault: &mut bool,
     ) {
-        let name = BuyerFingerprint::of(hash);
-        let one = after.live && after.sold == 0;
-        let (mut held, mut sold) = match self.of(hash) {
-            BuyerUsage::One(known) if known == low && one && before.held == after.held => return,
-            BuyerUsage::Nothing => (0, 0),
-            BuyerUsage::One(known) => {
-                self.live.insert(name, known);
-                (if known == low { before.held } else { units(known) }, 0)
-            }
-            BuyerUsage::Units(held, sold) => (held, sold),
-        };
-        shift(&mut held, after.held, before.held, fault);
-        shift(&mut sold, after.sold, before.sold, fault);
-        if after.live {
-            self.live.insert(name, low);
-        } else {
-            self.live.remove(name, low);
-        }
-        self.set(name, held, sold);
-    }
-
-    fn set(&mut self, name: BuyerFingerprint, held: u64, sold: u64) {
-        let place = self.counts.find(name.bits(), |count| count.is_of(name));
-        let small = u32::try_from(held).ok().zip(u32::try_from(sold).ok());
-        if let Some((held, sold)) = small.filter(|counts| *counts != (0, 0)) {
-            let count = BuyerCount { name: name.0, held, sold };
-            match place {
-                Some(place) => self.counts.set(place, count),
-                None => self.counts.insert(count),
-            }
-            self.large.remove(&name);
+        if before == after {
             return;
         }
-        if let Some(place) = place {
-            self.counts.remove(place);
+        let name = BuyerFingerprint::of(hash);
+        let is_new_hold = before == BuyerShare::default() && after.live && after.sold == 0;
+        let first = match u32::try_from(after.held) {
+            Ok(units) if is_new_hold => BuyerCount { name: name.0 | 1, link: low, units },
+            Ok(_) | Err(_) => BuyerCount { name: name.0, link: NO_GROUP, units: 0 },
+        };
+        let place = match self.counts.find_or_insert(first, |count| count.is_of(name)) {
+            Err(_) if first.is_one() => return,
+            Ok(place) | Err(place) => place,
+        };
+        let entry = self.counts.at(place);
+        let mut implied = entry.implied_group();
+        let group = entry.group().map_or(&mut implied, |index| self.groups.at_mut(index));
+        shift(&mut group.held, after.held, before.held, fault);
+        shift(&mut group.sold, after.sold, before.sold, fault);
+        if after.live && !before.live && !group.push(low) {
+            self.overflow.insert((name, low));
+        } else if before.live && !after.live && !group.remove(low) {
+            self.overflow.remove(&(name, low));
         }
-        if small.is_some() {
-            self.large.remove(&name);
-        } else {
-            self.large.insert(name, (held, sold));
+        // A live hold has at least one unit.
+        if let (0, Ok(units)) = (group.held, u32::try_from(group.sold)) {
+            if entry.group().is_some() {
+                self.groups.remove(entry.link);
+            }
+            match units {
+                0 => self.counts.remove(place),
+                _ => self.counts.set(place, BuyerCount { name: name.0, link: NO_GROUP, units }),
+            }
+        } else if entry.group().is_none() {
+            let link = self.groups.add(implied);
+            self.counts.set(place, BuyerCount { name: name.0, link, units: 0 });
         }
+    }
+
+    #[cfg(test)]
+    fn is_empty(&self) -> bool {
+        self.counts.is_empty() && self.groups.blocks.is_empty() && self.overflow.is_empty()
     }
 }
 
@@ -271,29 +287,32 @@ mod tests {
 
     #[test]
     fn a_crowd_of_one_buyers_holds_is_told_in_the_same_order_however_it_came() {
-        let (mut up, mut down) = (LiveHolds::default(), LiveHolds::default());
-        let (name, other) = (BuyerFingerprint::of(1 << 40), BuyerFingerprint::of(1 << 40 | 2));
+        let (mut up, mut down) = (BuyerCounts::default(), BuyerCounts::default());
+        let (name, other) = (1 << 40, 1 << 40 | 2);
+        let (placed, ended, fault) = ((NONE, held(1)), (held(1), NONE), &mut false);
         for low in 0..40 {
-            up.insert(name, low);
-            up.insert(name, low);
-            down.insert(name, 39 - low);
-            down.insert(other, low);
+            up.update(name, low, placed, fault);
+            up.update(name, low, (held(1), held(1)), fault);
+            down.update(name, 39 - low, placed, fault);
+            down.update(other, low, placed, fault);
         }
         for gone in [3, 39, 20] {
-            up.remove(name, gone);
-            down.remove(name, gone);
+            up.update(name, gone, ended, fault);
+            down.update(name, gone, ended, fault);
         }
         let first = (0..13).filter(|low| *low != 3).collect::<Vec<_>>();
-        assert_eq!(up.of(name, 12)[..], first);
-        assert_eq!(down.of(name, 12)[..], first);
-        assert_eq!((up.of(name, 99).len(), down.of(name, 99).len()), (37, 37));
-        assert_eq!(down.of(other, 99).len(), 40);
+        assert_eq!(up.live(name, 12)[..], first);
+        assert_eq!(down.live(name, 12)[..], first);
+        assert_eq!((up.live(name, 99).len(), down.live(name, 99).len()), (37, 37));
+        assert_eq!(down.live(other, 99).len(), 40);
         for low in 0..40 {
-            up.remove(name, low);
-            down.remove(name, low);
-            down.remove(other, low);
+            if ![3, 39, 20].contains(&low) {
+                up.update(name, low, ended, fault);
+                down.update(name, low, ended, fault);
+            }
+            down.update(other, low, ended, fault);
         }
-        assert!(up.is_empty() && down.is_empty());
+        assert!(up.is_empty() && down.is_empty() && !*fault);
     }
 
     const NONE: BuyerShare = BuyerShare { held: 0, sold: 0, live: false };
@@ -309,11 +328,8 @@ mod tests {
     #[test]
     fn a_buyers_units_are_those_of_the_holds_in_whatever_form_they_are_kept() {
         let (mut buyers, mut fault) = (BuyerCounts::default(), false);
-        let other = |low| if low == 9 { 5 } else { panic!("asked for {low}") };
         let mut update = |buyers: &mut BuyerCounts, low, before, after| {
-            if before != NONE || !buyers.insert_first(77, low, after) {
-                buyers.update(77, low, (before, after), other, &mut fault);
-            }
+            buyers.update(77, low, (before, after), &mut fault);
         };
         update(&mut buyers, 9, NONE, held(5));
         assert_eq!(buyers.of(77), BuyerUsage::One(9));
@@ -334,9 +350,9 @@ mod tests {
         update(&mut buyers, 11, held(2), sold(2));
         assert_eq!((buyers.of(77), buyers.live(77, 9).len()), (BuyerUsage::Units(0, 2), 0));
         update(&mut buyers, 11, sold(2), NONE);
-        assert!(buyers.counts.is_empty() && buyers.large.is_empty() && buyers.live.is_empty());
+        assert!(buyers.is_empty());
         assert!(!fault);
-        buyers.update(77, 12, (held(1), NONE), other, &mut fault);
+        buyers.update(77, 12, (held(1), NONE), &mut fault);
         assert!(fault, "units that nobody counted");
     }
 }

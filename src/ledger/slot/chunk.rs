@@ -12,7 +12,7 @@ pub(crate) const CHUNK_RECORDS: u64 = 8;
 /// Extra capacity reserved when a chunk must grow.
 const SPARE_BYTES: usize = 32;
 /// The maximum size of an entry's position and length: a record has fewer than 2^14 bytes.
-const HEAD_BYTES_MAX: usize = 3;
+pub(crate) const HEAD_BYTES_MAX: usize = 3;
 
 pub(crate) fn chunk_of(sequence: u64) -> u64 {
     sequence / CHUNK_RECORDS

@@ -11,7 +11,7 @@
 use std::collections::BTreeSet;
 use std::ops::Bound;
 
-use super::HoldSlot;
+use super::large::LargeSlot;
 use super::segment::{SlotSegment, segment_of};
 
 /// Runs per slot. One long-lived hold blocks its run for later holds with shorter lifetimes.
@@ -46,13 +46,14 @@ impl ExpiryQueue {
 }
 
 /// A position in the queue. Invalid once the slot changes.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct ExpiryCursor {
-    runs: [Option<Expiry>; RUNS],
-    overflow: Option<Expiry>,
+    pub(super) runs: [Option<Expiry>; RUNS],
+    /// The next hold that is in no run.
+    pub(super) overflow: Option<Expiry>,
 }
 
-impl HoldSlot {
+impl LargeSlot {
     /// Returns the live hold whose deadline comes first.
     pub(crate) fn first_due(&self) -> Option<Expiry> {
         let ExpiryQueue { runs, overflow } = &self.expiry_queue;
@@ -118,8 +119,7 @@ impl HoldSlot {
 
     /// Returns the first hold of a run after a sequence.
     fn next_in_run(&self, run: usize, sequence: u64) -> Option<Expiry> {
-        let first = self.find_segment(segment_of(sequence)).unwrap_or_else(|place| place);
-        let mut segments = self.segments.iter().skip(first);
+        let mut segments = self.segments_from(sequence).iter();
         let next = segments.find_map(|segment| SlotSegment::next_in_run(segment, run, sequence))?;
         Some((self.summary(next)?.expires_at, next))
     }
@@ -131,6 +131,7 @@ mod tests {
     use crate::ledger::HoldRules;
     use crate::ledger::page::dirty::DirtyPages;
     use crate::ledger::record::{HoldRecord, RecordStatus, RuleSet};
+    use crate::ledger::slot::{HoldSlot, SlotForm};
 
     /// Compares the queue with a sorted set under random placements, extensions and removals.
     #[test]
@@ -138,7 +139,7 @@ mod tests {
         let mut source = crate::ledger::tests::Random(0x9e37_79b9_7f4a_7c15);
         let mut random = |bound| source.below(bound);
         let pages = DirtyPages::new();
-        let (mut slot, mut plain) = (HoldSlot::default(), BTreeSet::new());
+        let (mut slot, mut plain) = (HoldSlot::starting_at(1), BTreeSet::new());
         let (mut overflow_most, mut most) = (0, 0);
         let write = |expires_at: u64| {
             let rules = RuleSet {
@@ -158,8 +159,9 @@ mod tests {
                 let sequence = slot.next;
                 let odd = random(8) == 0;
                 let at = 1_000 + step / 3 * 10 + if odd { random(900) } else { 500 };
-                slot.segment_or_new(segment_of(sequence), pages.plan());
+                slot.open_page(sequence, pages.plan());
                 slot.append(sequence, &write(at));
+                slot.insert_key((sequence as u32).reverse_bits(), sequence);
                 slot.schedule_expiry((at, sequence));
                 plain.insert((at, sequence));
             } else {
@@ -177,7 +179,9 @@ mod tests {
                     slot.remove(sequence);
                 }
             }
-            overflow_most = overflow_most.max(slot.expiry_queue.overflow.len());
+            if let SlotForm::Large(large) = &slot.form {
+                overflow_most = overflow_most.max(large.expiry_queue.overflow.len());
+            }
             most = most.max(plain.len());
             assert_eq!(slot.first_due(), plain.first().copied(), "step {step}");
             if step % 97 == 0 {

@@ -1,20 +1,30 @@
 //! A slot: one partition of a bucket's holds. Partitioning keeps tables and pages small.
 //!
-//! Invariants: sequences start at 1 and are never reused, even after records are forgotten
-//! (`floor`). Placement time never decreases with the sequence. Receipts are forgotten in sequence,
-//! so compacted sales precede all other records. `units`, `index`, `buyers` and `expiry_queue`
-//! agree with the records. Segments are sorted by number and never empty.
+//! Invariants: sequences start at 1 and are never reused, even after records are forgotten.
+//! Placement time never decreases with the sequence. Receipts are forgotten in sequence, so
+//! compacted sales precede all other records. `units` and the indexes agree with the records.
+//!
+//! A slot is small until it needs a second chunk. The form never affects a result: a replica that
+//! loads its pages may use the other one.
 
 pub(super) mod buyer_counts;
 pub(super) mod chunk;
 pub(super) mod expiry_queue;
-pub(super) mod segment;
+mod large;
+mod marks;
+mod segment;
+mod small;
 pub(super) mod table;
 
-use self::buyer_counts::{BuyerCounts, BuyerShare, BuyerUsage};
-use self::chunk::position_in_chunk;
-use self::expiry_queue::ExpiryQueue;
-use self::segment::{SlotSegment, segment_of};
+use self::SlotForm::{Large, Small};
+use self::buyer_counts::{BuyerShare, BuyerUsage};
+use self::chunk::{chunk_of, position_in_chunk};
+use self::expiry_queue::{Expiry, ExpiryCursor};
+use self::large::LargeSlot;
+use self::marks::{PageMarks, chunk_bit};
+use self::segment::segment_of;
+use self::small::SmallSlot;
+use super::compact::LazyBox;
 use super::key::hashes::{KeyIndex, full_sequence};
 use super::page::dirty::CutStatus;
 use super::record::HoldRecord;
@@ -28,61 +38,55 @@ const BUYERS_HOLDS_MAX: usize = 1_024;
 pub(super) struct HoldSlot {
     /// The next sequence.
     pub(super) next: u64,
-    /// A lower bound for `next` after a load. Set when the newest record is forgotten.
-    pub(super) floor: u64,
-    /// The records.
-    #[expect(clippy::vec_box, reason = "segments are large, so only pointers should move")]
-    pub(super) segments: Vec<Box<SlotSegment>>,
-
     /// Units held (due ones included) and sold by its records.
     pub(super) units: (u64, u64),
-    /// Records by buyer and key.
-    pub(super) index: KeyIndex,
     /// Records by the keys of their operations.
-    pub(super) operations: KeyIndex,
-    /// Units by buyer.
-    pub(super) buyers: BuyerCounts,
-    /// Live holds, due ones included, by deadline and sequence.
-    pub(super) expiry_queue: ExpiryQueue,
+    pub(super) operations: LazyBox<KeyIndex>,
     /// All records below this sequence are compacted. Only an optimisation.
     pub(super) forget_from: u64,
+    form: SlotForm,
 }
 
-impl Default for HoldSlot {
-    fn default() -> HoldSlot {
-        HoldSlot {
-            next: 1,
-            floor: 1,
-            segments: Vec::new(),
-
-            units: (0, 0),
-            index: KeyIndex::default(),
-            operations: KeyIndex::default(),
-            buyers: BuyerCounts::default(),
-            expiry_queue: ExpiryQueue::default(),
-            forget_from: 1,
-        }
-    }
+#[derive(Debug)]
+enum SlotForm {
+    Small(SmallSlot),
+    Large(Box<LargeSlot>),
 }
 
 impl HoldSlot {
+    pub(super) fn starting_at(next: u64) -> HoldSlot {
+        let form = Small(SmallSlot::default());
+        HoldSlot { next, units: (0, 0), operations: LazyBox::default(), forget_from: 1, form }
+    }
+
+    // Reading records.
+
+    pub(super) fn is_empty(&self) -> bool {
+        match &self.form {
+            Small(small) => small.chunk.is_empty(),
+            Large(large) => large.segments.is_empty(),
+        }
+    }
+
+    /// Returns a chunk's bytes, if the chunk exists.
+    #[inline]
+    pub(super) fn chunk(&self, number: u64) -> Option<&[u8]> {
+        let sequence = number.saturating_mul(chunk::CHUNK_RECORDS);
+        let bytes = match &self.form {
+            Small(small) => small.chunk_of(sequence),
+            Large(large) => large.chunk_of(sequence),
+        };
+        (!bytes.is_empty()).then_some(bytes)
+    }
+
     /// Returns the record of a sequence, as bytes.
     #[inline]
     pub(super) fn bytes(&self, sequence: u64) -> Option<&[u8]> {
-        let segment = self.segments.get(self.find_segment(segment_of(sequence)).ok()?)?;
-        chunk::record(segment.chunk(sequence), position_in_chunk(sequence))
+        chunk::record(self.chunk(chunk_of(sequence))?, position_in_chunk(sequence))
     }
 
     pub(super) fn record(&self, sequence: u64) -> Option<HoldRecord<'_>> {
         HoldRecord::decode(self.bytes(sequence)?)
-    }
-
-    /// Finds the sequence of the record with this buyer and key.
-    #[inline]
-    pub(super) fn find(&self, fragment: u32, buyer: Option<&str>, key: &str) -> Option<u64> {
-        self.index.find(fragment, self.next, |sequence| {
-            self.record(sequence).is_some_and(|record| record.answers(buyer, key))
-        })
     }
 
     pub(super) fn summary(&self, sequence: u64) -> Option<RecordSummary> {
@@ -112,169 +116,257 @@ impl HoldSlot {
     }
 
     fn bytes_from(&self, from: u64) -> impl Iterator<Item = (u64, &[u8])> {
-        let first = self.find_segment(segment_of(from)).unwrap_or_else(|position| position);
-        let segments = self.segments.iter().skip(first);
-        let records = segments.flat_map(move |segment| segment.records(from));
-        records.filter(move |(sequence, _)| *sequence >= from)
-    }
-
-    /// Returns a chunk's bytes, if the chunk exists.
-    #[inline]
-    pub(super) fn chunk(&self, number: u64) -> Option<&[u8]> {
-        let sequence = number.saturating_mul(chunk::CHUNK_RECORDS);
-        let segment = self.segments.get(self.find_segment(segment_of(sequence)).ok()?)?;
-        Some(segment.chunk(sequence)).filter(|bytes| !bytes.is_empty())
-    }
-
-    pub(super) fn segment_mut(&mut self, number: u64) -> Option<&mut SlotSegment> {
-        let position = self.find_segment(number).ok()?;
-        self.segments.get_mut(position).map(Box::as_mut)
-    }
-
-    pub(super) fn segment_or_new(&mut self, number: u64, plan: CutStatus<'_>) -> &mut SlotSegment {
-        let position = match self.find_segment(number) {
-            Ok(position) => position,
-            Err(position) => {
-                self.segments.insert(position, Box::new(SlotSegment::new(number, plan)));
-                position
-            }
+        let (first, only, segments) = match &self.form {
+            Small(small) => (small.first_sequence(), &small.chunk[..], &[][..]),
+            Large(large) => (0, &[][..], large.segments_from(from)),
         };
-        &mut self.segments[position]
+        chunk::entries(only)
+            .map(move |(position, record)| (first | position, record))
+            .chain(segments.iter().flat_map(move |segment| segment.records(from)))
+            .filter(move |(sequence, _)| *sequence >= from)
     }
+
+    // Writing records.
 
     /// Returns whether a record's page is marked dirty already, since the last cut began.
     #[inline]
     pub(super) fn is_marked(&self, sequence: u64, epoch: u32) -> bool {
-        let segment = self.find_segment(segment_of(sequence)).ok();
-        segment.is_some_and(|position| self.segments[position].is_marked(sequence, epoch))
+        let marks = match &self.form {
+            Small(small) => (small.number == chunk_of(sequence)).then_some(&small.marks),
+            Large(large) => large.segment(segment_of(sequence)).map(|segment| &segment.marks),
+        };
+        marks.is_some_and(|marks| marks.is_marked(sequence, epoch))
     }
 
-    /// Finds a segment's index, or its insertion point. Tries the last segment first, then assumes
-    /// that numbers have no gaps, then searches.
-    pub(super) fn find_segment(&self, number: u64) -> Result<usize, usize> {
-        let Some(last) = self.segments.last() else { return Err(0) };
-        if last.number == number {
-            return Ok(self.segments.len().saturating_sub(1));
-        }
-        let behind = usize::try_from(last.number.wrapping_sub(number)).unwrap_or(usize::MAX);
-        let guess = self.segments.len().wrapping_sub(1).wrapping_sub(behind);
-        if self.segments.get(guess).is_some_and(|segment| segment.number == number) {
-            return Ok(guess);
-        }
-        self.segments.binary_search_by_key(&number, |segment| segment.number)
-    }
-
-    /// Prefetches the memory where the next record will be written.
-    #[inline]
-    pub(super) fn prefetch_tail(&self) -> usize {
-        let Some(last) = self.segments.last() else { return 0 };
-        usize::from(last.chunk(self.next).last().copied().unwrap_or(0))
-    }
-
-    /// Appends a record. Its segment must exist.
-    pub(super) fn append(&mut self, sequence: u64, record: &[u8]) {
-        if position_in_chunk(sequence) == 0 {
-            self.seal(sequence);
-        }
-        self.next = self.next.max(sequence.saturating_add(1));
-        if let Some(segment) = self.segment_mut(segment_of(sequence)) {
-            chunk::append(segment.chunk_mut(sequence), position_in_chunk(sequence), record);
-        }
-    }
-
-    /// Shrinks the full chunk before `sequence` to fit, and reuses its buffer for the next chunk.
-    fn seal(&mut self, sequence: u64) {
-        let mut buffer = Vec::new();
-        let full = sequence.saturating_sub(1);
-        if let Some(segment) = self.segment_mut(segment_of(full)) {
-            let chunk = segment.chunk_mut(full);
-            if chunk.capacity() > chunk.len() {
-                let exact = chunk.as_slice().to_vec();
-                buffer = std::mem::replace(chunk, exact);
+    /// Makes room for a record's page, and returns the dirty bits, updated to the latest cut.
+    pub(super) fn open_page(&mut self, sequence: u64, plan: CutStatus<'_>) -> &mut PageMarks {
+        if let Small(small) = &mut self.form {
+            if small.chunk.is_empty() {
+                (small.number, small.marks) = (chunk_of(sequence), PageMarks::new(plan));
+            } else if small.number != chunk_of(sequence) {
+                self.form = Large(small.enlarge());
             }
         }
-        buffer.clear();
-        if let Some(segment) = self.segment_mut(segment_of(sequence)) {
-            *segment.chunk_mut(sequence) = buffer;
+        match &mut self.form {
+            Small(small) => {
+                small.marks.catch_up(plan, || chunk_bit(sequence));
+                &mut small.marks
+            }
+            Large(large) => large.segment_or_new(segment_of(sequence), plan).marks_at(plan),
+        }
+    }
+
+    /// Appends a record. Its page must be open.
+    #[inline]
+    pub(super) fn append(&mut self, sequence: u64, record: &[u8]) {
+        self.next = self.next.max(sequence.saturating_add(1));
+        match &mut self.form {
+            Small(small) => {
+                small.chunk.reserve_exact(record.len().saturating_add(chunk::HEAD_BYTES_MAX));
+                chunk::append(&mut small.chunk, position_in_chunk(sequence), record);
+            }
+            Large(large) => large.append(sequence, record),
         }
     }
 
     /// Stores a chunk from a page. The chunk must not exist yet.
     pub(super) fn take_chunk(&mut self, number: u64, bytes: &[u8], plan: CutStatus<'_>) {
         let sequence = number.saturating_mul(chunk::CHUNK_RECORDS);
-        let segment = self.segment_or_new(segment_of(sequence), plan);
-        *segment.chunk_mut(sequence) = bytes.to_vec();
+        self.open_page(sequence, plan);
+        if let Some(chunk) = self.chunk_mut(sequence) {
+            *chunk = bytes.to_vec();
+        }
     }
 
     pub(super) fn rewrite(&mut self, sequence: u64, record: &[u8]) {
-        if let Some(segment) = self.segment_mut(segment_of(sequence)) {
-            chunk::replace(segment.chunk_mut(sequence), position_in_chunk(sequence), record);
+        if let Some(chunk) = self.chunk_mut(sequence) {
+            chunk::replace(chunk, position_in_chunk(sequence), record);
         }
     }
 
-    /// Removes a record. Returns whether its chunk became empty.
-    pub(super) fn remove(&mut self, sequence: u64) -> bool {
-        let Ok(position) = self.find_segment(segment_of(sequence)) else { return false };
-        let Some(segment) = self.segments.get_mut(position) else { return false };
-        chunk::remove(segment.chunk_mut(sequence), position_in_chunk(sequence));
-        let gone = segment.chunk(sequence).is_empty();
-        if gone {
-            segment.mark_deleted(sequence);
-            if segment.is_empty() {
-                self.segments.remove(position);
-            }
+    fn chunk_mut(&mut self, sequence: u64) -> Option<&mut Vec<u8>> {
+        match &mut self.form {
+            Small(small) => (small.number == chunk_of(sequence)).then_some(&mut small.chunk),
+            Large(large) => Some(large.segment_mut(segment_of(sequence))?.chunk_mut(sequence)),
         }
-        gone
+    }
+
+    /// Removes a record, which must exist. Returns whether its chunk became empty.
+    pub(super) fn remove(&mut self, sequence: u64) -> bool {
+        match &mut self.form {
+            Small(small) => {
+                small.unlist(sequence);
+                chunk::remove(&mut small.chunk, position_in_chunk(sequence));
+                if small.chunk.is_empty() {
+                    small.marks.mark_deleted(sequence);
+                }
+                small.chunk.is_empty()
+            }
+            Large(large) => large.remove(sequence),
+        }
     }
 
     /// Takes the next pending chunk from segment `from` on. Returns the numbers of segment and
     /// chunk.
     pub(super) fn take_pending(&mut self, from: u64, plan: CutStatus<'_>) -> Option<(u64, u64)> {
-        let first = self.find_segment(from).unwrap_or_else(|position| position);
-        self.segments.iter_mut().skip(first).find_map(|segment| {
-            segment.catch_up(plan);
-            Some((segment.number, segment.take_pending()?))
-        })
+        match &mut self.form {
+            Small(small) => {
+                let first = small.first_sequence();
+                let segment = segment_of(first);
+                Some((segment, self.open_page(first, plan).take_pending(segment)?))
+            }
+            Large(large) => large.take_pending(from, plan),
+        }
     }
 
-    /// Updates a buyer's counts for a changed record.
+    // Keys.
+
+    /// Finds the sequence of the record with this buyer and key.
+    #[inline]
+    pub(super) fn find(&self, fragment: u32, buyer: Option<&str>, key: &str) -> Option<u64> {
+        let answers = |sequence| self.record(sequence).is_some_and(|it| it.answers(buyer, key));
+        match &self.form {
+            Small(small) => small.with_key(fragment).find(|sequence| answers(*sequence)),
+            Large(large) => large.index.find(fragment, self.next, answers),
+        }
+    }
+
+    /// Indexes a new record by its key. Call this before counting or scheduling the record.
+    #[inline]
+    pub(super) fn insert_key(&mut self, fragment: u32, sequence: u64) {
+        match &mut self.form {
+            Small(small) => small.list(fragment, sequence),
+            Large(large) => large.index.insert(fragment, sequence),
+        }
+    }
+
+    pub(super) fn remove_key(&mut self, fragment: u32, sequence: u64) {
+        match &mut self.form {
+            Small(small) => small.remove_key(sequence),
+            Large(large) => large.index.remove(fragment, sequence),
+        }
+    }
+
+    // Buyers.
+
+    /// Updates a buyer's counts for a changed record, from its shares before and after.
+    #[inline]
     pub(super) fn count(
         &mut self,
         buyer: u64,
-        low: u32,
-        (before, after): (BuyerShare, BuyerShare),
+        sequence: u64,
+        shares: (BuyerShare, BuyerShare),
         fault: &mut bool,
     ) {
-        if before == BuyerShare::default() && self.buyers.insert_first(buyer, low, after) {
-            return;
+        match &mut self.form {
+            Small(small) => small.set_share(sequence, buyer, shares.1),
+            Large(large) => large.buyers.update(buyer, sequence as u32, shares, fault),
         }
-        // Moves the counts out, so the closure can borrow the records.
-        let mut buyers = std::mem::take(&mut self.buyers);
-        buyers.update(buyer, low, (before, after), |low| self.units(low), fault);
-        self.buyers = buyers;
     }
 
     /// Returns a buyer's units at `now`: (in unexpired holds, sold).
     pub(super) fn usage(&self, hash: u64, buyer: &str, now: u64) -> (u64, u64) {
-        let due = |low: u32| {
-            let record = self.record(full_sequence(low, self.next));
+        let due = |sequence: u64| {
+            let record = self.record(sequence);
             let record = record.filter(|it| it.is_due(now) && it.buyer == Some(buyer));
             record.map_or(0, |record| record.claimed())
         };
-        match self.buyers.of(hash) {
+        let large = match &self.form {
+            Large(large) => large,
+            Small(small) => {
+                return small.shares(hash).fold((0, 0), |(held, sold), (sequence, share)| {
+                    let unexpired = share.held.saturating_sub(due(sequence));
+                    (unexpired.saturating_add(held), share.sold.saturating_add(sold))
+                });
+            }
+        };
+        let full = |low| full_sequence(low, self.next);
+        match large.buyers.of(hash) {
             BuyerUsage::Nothing => (0, 0),
-            BuyerUsage::One(low) => (self.units(low).saturating_sub(due(low)), 0),
+            BuyerUsage::One(low) => (large.units(full(low)).saturating_sub(due(full(low))), 0),
             BuyerUsage::Units(0, sold) => (0, sold),
             BuyerUsage::Units(held, sold) => {
-                let holds = self.buyers.live(hash, BUYERS_HOLDS_MAX).into_iter();
-                let due = holds.fold(0_u64, |sum, low| sum.saturating_add(due(low)));
+                let holds = large.buyers.live(hash, BUYERS_HOLDS_MAX).into_iter();
+                let due = holds.fold(0_u64, |sum, low| sum.saturating_add(due(full(low))));
                 (held.saturating_sub(due), sold)
             }
         }
     }
 
-    /// Returns the units held by the hold with these low bits of its sequence.
-    fn units(&self, low: u32) -> u64 {
-        self.summary(full_sequence(low, self.next)).map_or(0, |summary| summary.claimed())
+    // Deadlines.
+
+    /// Returns the live hold whose deadline comes first.
+    pub(super) fn first_due(&self) -> Option<Expiry> {
+        match &self.form {
+            Small(small) => small.due_after(None),
+            Large(large) => large.first_due(),
+        }
+    }
+
+    /// Returns true only if some deadline is at or before `at`. May miss one.
+    #[inline]
+    pub(super) fn is_due_by(&self, at: u64) -> bool {
+        matches!(&self.form, Large(large) if large.is_due_by(at))
+    }
+
+    /// Returns a cursor at the earliest hold.
+    pub(super) fn cursor(&self) -> ExpiryCursor {
+        match &self.form {
+            Small(small) => ExpiryCursor { overflow: small.due_after(None), ..Default::default() },
+            Large(large) => large.cursor(),
+        }
+    }
+
+    /// Returns the hold at the cursor and advances the cursor.
+    pub(super) fn step(&self, cursor: &mut ExpiryCursor) -> Option<Expiry> {
+        match &self.form {
+            Small(small) => {
+                let next = cursor.overflow?;
+                cursor.overflow = small.due_after(Some(next));
+                Some(next)
+            }
+            Large(large) => large.step(cursor),
+        }
+    }
+
+    /// Adds a live hold. Its record must exist.
+    #[inline]
+    pub(super) fn schedule_expiry(&mut self, expiry: Expiry) {
+        match &mut self.form {
+            Small(small) => small.set_deadline(expiry.1, Some(expiry.0)),
+            Large(large) => large.schedule_expiry(expiry),
+        }
+    }
+
+    /// Removes a live hold. Its record must exist.
+    pub(super) fn cancel_expiry(&mut self, expiry: Expiry) {
+        match &mut self.form {
+            Small(small) => small.set_deadline(expiry.1, None),
+            Large(large) => large.cancel_expiry(expiry),
+        }
+    }
+
+    // Prefetching. The results only keep the reads alive.
+
+    #[inline]
+    pub(super) fn prefetch_buyer(&self, buyer: Option<u64>) -> bool {
+        matches!(&self.form, Large(large) if large.buyers.prefetch(buyer))
+    }
+
+    #[inline]
+    pub(super) fn prefetch_group(&self, buyer: Option<u64>) -> bool {
+        matches!(&self.form, Large(large) if large.buyers.prefetch_group(buyer) > 0)
+    }
+
+    #[inline]
+    pub(super) fn prefetch_key(&self, fragment: u32) -> bool {
+        matches!(&self.form, Large(large) if large.index.prefetch(fragment))
+    }
+
+    /// Prefetches the memory where the next record will be written.
+    #[inline]
+    pub(super) fn prefetch_tail(&self) -> usize {
+        let tail = self.chunk(chunk_of(self.next)).and_then(<[u8]>::last);
+        usize::from(tail.copied().unwrap_or(0))
     }
 }

@@ -1,16 +1,11 @@
 //! A segment: consecutive chunks of a slot, with bitmaps of expiry runs and dirty pages.
-//!
-//! The dirty bits cover existing pages; `DirtyPages` lists deleted ones. The bits belong to
-//! `epoch`. [`SlotSegment::catch_up`] updates them before each use, so beginning a cut touches no
-//! segment.
 
 use super::chunk;
 use super::chunk::CHUNK_RECORDS;
 use super::expiry_queue::RUNS;
+use super::marks::{PageMarks, SEGMENT_CHUNKS, chunk_position};
 use crate::ledger::page::dirty::CutStatus;
 
-/// Chunks per segment.
-const SEGMENT_CHUNKS: u64 = 16;
 /// Records per segment: the width of a run's bitmap.
 const SEGMENT_RECORDS: u64 = SEGMENT_CHUNKS * CHUNK_RECORDS;
 
@@ -25,18 +20,12 @@ pub(crate) struct SlotSegment {
     chunks: [Vec<u8>; SEGMENT_CHUNKS as usize],
     /// A bitmap of the live holds in each run (`slot/expiry_queue.rs`).
     runs: [u128; RUNS],
-    epoch: u32,
-    /// Pages that are dirty for the next cut of each turn.
-    dirty: [u16; 2],
-    /// Pages of the current cut that are not yet encoded.
-    pending: [u16; 2],
-    /// All pages of the current cut.
-    cut: [u16; 2],
+    pub(super) marks: PageMarks,
 }
 
 impl SlotSegment {
-    pub(crate) fn new(number: u64, plan: CutStatus<'_>) -> SlotSegment {
-        SlotSegment { number, epoch: plan.epoch, ..SlotSegment::default() }
+    pub(crate) fn new(number: u64, marks: PageMarks) -> SlotSegment {
+        SlotSegment { number, marks, ..SlotSegment::default() }
     }
 
     pub(crate) fn chunk(&self, sequence: u64) -> &[u8] {
@@ -92,83 +81,12 @@ impl SlotSegment {
         (left != 0).then(|| first.saturating_add(u64::from(left.trailing_zeros())))
     }
 
-    // Dirty pages.
-
-    /// Updates the bits to the latest cut.
-    pub(crate) fn catch_up(&mut self, plan: CutStatus<'_>) {
-        if self.epoch == plan.epoch {
-            return;
-        }
-        let failed = plan.has_failed(self.epoch);
-        for turn in 0..2 {
-            // Unwritten pages, and all pages of a failed cut, are dirty again.
-            self.dirty[turn] |= if failed { self.cut[turn] } else { self.pending[turn] };
-            self.pending[turn] = 0;
-            self.cut[turn] = 0;
-        }
-        if let Some((turn, whole)) = plan.cut {
-            let turn = turn as usize;
-            let pages = if whole { self.existing() } else { self.dirty[turn] };
-            self.pending[turn] = pages;
-            self.cut[turn] = pages;
-            self.dirty[turn] = 0;
-        }
-        self.epoch = plan.epoch;
-    }
-
-    fn existing(&self) -> u16 {
+    /// Returns the dirty bits, updated to the latest cut.
+    pub(crate) fn marks_at(&mut self, plan: CutStatus<'_>) -> &mut PageMarks {
         let exists = self.chunks.iter().zip(0_u32..).filter(|(bytes, _)| !bytes.is_empty());
-        exists.fold(0, |bits, (_, position)| bits | 1 << position)
+        self.marks.catch_up(plan, || exists.fold(0, |bits, (_, position)| bits | 1 << position));
+        &mut self.marks
     }
-
-    /// Returns whether a page is marked dirty already, since the last cut began.
-    pub(crate) fn is_marked(&self, sequence: u64, epoch: u32) -> bool {
-        let bit = chunk_bit(sequence);
-        self.epoch == epoch && self.dirty[0] & self.dirty[1] & bit != 0
-    }
-
-    /// Marks a page dirty for both databases. Returns for each whether the page was clean.
-    pub(crate) fn mark(&mut self, sequence: u64) -> [bool; 2] {
-        let bit = chunk_bit(sequence);
-        self.dirty.each_mut().map(|dirty| {
-            let was = *dirty & bit != 0;
-            *dirty |= bit;
-            !was
-        })
-    }
-
-    /// Claims a page that is about to change. Returns whether the cut still needs its old content.
-    pub(crate) fn claim(&mut self, sequence: u64) -> bool {
-        let bit = chunk_bit(sequence);
-        let pending = (self.pending[0] | self.pending[1]) & bit != 0;
-        self.pending = self.pending.map(|pages| pages & !bit);
-        pending
-    }
-
-    /// Takes the number of the next pending page.
-    pub(crate) fn take_pending(&mut self) -> Option<u64> {
-        let turn = usize::from(self.pending[0] == 0);
-        let position = self.pending[turn].trailing_zeros();
-        let bit = 1_u16.checked_shl(position)?;
-        self.pending[turn] &= !bit;
-        Some(self.number.saturating_mul(SEGMENT_CHUNKS).saturating_add(u64::from(position)))
-    }
-
-    /// Clears the bits of a deleted page.
-    pub(crate) fn mark_deleted(&mut self, sequence: u64) {
-        let bit = chunk_bit(sequence);
-        for marks in [&mut self.dirty, &mut self.pending, &mut self.cut] {
-            *marks = marks.map(|pages| pages & !bit);
-        }
-    }
-}
-
-fn chunk_position(sequence: u64) -> usize {
-    (chunk::chunk_of(sequence) % SEGMENT_CHUNKS) as usize
-}
-
-fn chunk_bit(sequence: u64) -> u16 {
-    1 << chunk_position(sequence)
 }
 
 fn record_bit(sequence: u64) -> u128 {

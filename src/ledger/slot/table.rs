@@ -25,7 +25,17 @@ pub(crate) struct ProbeTable<E> {
 
 impl<E> Default for ProbeTable<E> {
     fn default() -> ProbeTable<E> {
+        ProbeTable::new()
+    }
+}
+
+impl<E> ProbeTable<E> {
+    pub(crate) const fn new() -> ProbeTable<E> {
         ProbeTable { positions: Vec::new(), used: 0 }
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.used
     }
 }
 
@@ -78,28 +88,32 @@ impl<E: TableEntry> ProbeTable<E> {
         }
     }
 
-    /// Adds an entry.
+    /// Adds an entry and returns its position.
     #[inline]
-    pub(crate) fn insert(&mut self, entry: E) {
+    pub(crate) fn insert(&mut self, entry: E) -> usize {
         if self.is_full() {
             let first = INITIAL_CAPACITY.saturating_add(entry.hash() as usize % INITIAL_CAPACITY);
             self.resize(self.positions.len().saturating_mul(2).max(first));
         }
         self.used = self.used.saturating_add(1);
-        self.put(entry);
+        self.put(entry)
     }
 
-    /// Inserts the entry unless a match exists. Returns whether it was inserted.
+    /// Finds the position of a match. Otherwise inserts the entry, and the error is its position.
     #[inline]
-    pub(crate) fn insert_first(&mut self, entry: E, matches: impl Fn(&E) -> bool) -> bool {
-        let Err(free) = self.probe(entry.hash(), matches) else { return false };
-        if self.is_full() {
-            self.insert(entry);
-        } else {
+    pub(crate) fn find_or_insert(
+        &mut self,
+        entry: E,
+        matches: impl Fn(&E) -> bool,
+    ) -> Result<usize, usize> {
+        self.probe(entry.hash(), matches).map_err(|free| {
+            if self.is_full() {
+                return self.insert(entry);
+            }
             self.used = self.used.saturating_add(1);
             self.set(free, entry);
-        }
-        true
+            free
+        })
     }
 
     /// Removes an entry, and shrinks the table when it is less than a quarter full.
@@ -137,9 +151,10 @@ impl<E: TableEntry> ProbeTable<E> {
         self.used.saturating_add(1).saturating_mul(3) > self.positions.len().saturating_mul(2)
     }
 
-    fn put(&mut self, entry: E) {
+    fn put(&mut self, entry: E) -> usize {
         let (Ok(free) | Err(free)) = self.probe(entry.hash(), |_| false);
         self.set(free, entry);
+        free
     }
 
     fn resize(&mut self, positions: usize) {

@@ -111,9 +111,8 @@ fn restarted_replica_reads_no_kept_sale_again_to_forget_receipts() {
     let database = whole(&mut shard.ledger);
     let restarted = loaded(&database, settings()).expect("whole");
     let bucket = restarted.buckets.values().next().expect("it has one");
-    assert_eq!(bucket.sales.values().sum::<u64>(), 40, "sales without receipts");
-    for (number, slot) in (0_u16..).zip(&bucket.slots) {
-        let Some(slot) = slot else { continue };
+    assert_eq!(bucket.holds.sales.values().sum::<u64>(), 40, "sales without receipts");
+    for (number, slot) in bucket.holds.slots.iter() {
         let first = if number == held.id.slot { held.id.sequence } else { slot.next };
         assert_eq!(slot.forget_from, first, "slot {number}");
     }

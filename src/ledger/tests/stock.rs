@@ -110,7 +110,7 @@ fn a_recount_goes_on_where_it_stopped_and_tells_which_bucket_is_astray() {
     assert!(first.next.is_some(), "20,000 holds are more than one step");
     assert_eq!(count(&shard.ledger, first.next).next, None);
     let bucket = shard.ledger.buckets.values_mut().next().expect("it has one");
-    let slots = bucket.slots.iter_mut().flatten();
+    let slots = bucket.holds.slots.iter_mut_from(0).map(|(_, slot)| slot);
     slots.last().expect("some slot is used").units.1 += 7;
     assert_eq!(count(&shard.ledger, None).astray, []);
     let astray = count(&shard.ledger, first.next).astray;

@@ -64,8 +64,9 @@ pub(crate) struct ReceivedSnapshot {
     pub(crate) ledger: Ledger,
 }
 
-/// One page on the wire: its key and its bytes.
-pub(crate) type WirePage = (Vec<u8>, Vec<u8>);
+/// One page on the wire: its key and its bytes. serde copies `Bytes` at once, but a vector byte
+/// by byte; the encoding is the same.
+pub(crate) type WirePage = (Vec<u8>, Bytes);
 
 /// One log entry on the wire: its position and payload.
 pub(crate) type WireEntry = (LogPosition, Bytes);
@@ -91,7 +92,7 @@ impl IncomingSnapshot {
     /// Writes the next pages, in key order.
     pub(crate) async fn write(&mut self, pages: Vec<WirePage>) -> io::Result<()> {
         let pages: Vec<(PageKey, Vec<u8>)> =
-            pages.into_iter().map(|(key, bytes)| (PageKey(key), bytes)).collect();
+            pages.into_iter().map(|(key, bytes)| (PageKey(key), bytes.into())).collect();
         self.receiver.write(pages.clone()).await?;
         self.pages.extend(pages);
         Ok(())
@@ -127,7 +128,7 @@ pub(crate) fn membership_of(
 
 /// Converts pages to their wire form.
 pub(crate) fn to_wire(pages: Vec<(PageKey, Vec<u8>)>) -> Vec<WirePage> {
-    pages.into_iter().map(|(key, page)| (key.0, page)).collect()
+    pages.into_iter().map(|(key, page)| (key.0, page.into())).collect()
 }
 
 /// openraft's snapshot type with our handle as its data.
@@ -161,7 +162,7 @@ mod tests {
                 let mut incoming = IncomingSnapshot::begin(&opened.checkpoints, header)
                     .await
                     .expect("a free place");
-                let pages = pages.iter().map(|(key, page)| (key.0.clone(), page.clone()));
+                let pages = pages.iter().map(|(key, page)| (key.0.clone(), page.clone().into()));
                 incoming.write(pages.collect()).await.expect("a healthy store");
                 let received = incoming.finish(SHARD, settings());
                 assert_eq!(received.is_ok(), lie == 0, "{:?}", received.err());

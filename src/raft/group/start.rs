@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 
 use super::{Group, GroupContext};
 use crate::ledger::{
-    Ledger, LogIndex, NodeId, PageKey, SchemaRange, SchemaVersion, Settings, ShardId,
+    Ledger, LoadError, LogIndex, NodeId, PageLoader, SchemaRange, SchemaVersion, Settings, ShardId,
 };
 use crate::peer::Network;
 use crate::planted::{Fault, planted};
@@ -267,8 +267,16 @@ async fn load(
             tracing::warn!(%shard, ?turn, "a checkpoint ends before the log begins");
             continue;
         }
-        let (header, pages) = match checkpoints.load(turn).await {
-            Ok(loaded) => loaded,
+        let mut loader = Ok(Box::new(PageLoader::new(shard, options.settings.clone())));
+        let streamed = checkpoints.stream(turn, |pages| {
+            if let Ok(open) = &mut loader
+                && let Err(error) = pages.into_iter().try_for_each(|(key, it)| open.add(key, &it))
+            {
+                loader = Err(error);
+            }
+        });
+        let header = match streamed.await {
+            Ok(header) => header,
             Err(CheckpointError::Io(error)) if is_failing_device(&error) => {
                 let why = format!("it cannot be read: {error}");
                 checkpoints.mark_damaged(turn, &why).await.map_err(|e| io(e.into()))?;
@@ -289,7 +297,7 @@ async fn load(
                 | CheckpointError::Refused(_)),
             ) => return Err(io(error.into())),
         };
-        match load_verified(shard, &options.settings, &header, pages) {
+        match verified(loader.and_then(|loader| loader.finish()), &header) {
             Ok(loaded) => return Ok(loaded),
             Err(why) => checkpoints.mark_damaged(turn, &why).await.map_err(|e| io(e.into()))?,
         }
@@ -309,14 +317,11 @@ fn is_failing_device(error: &io::Error) -> bool {
     error.raw_os_error() == Some(EIO)
 }
 
-fn load_verified(
-    shard: ShardId,
-    settings: &Settings,
+fn verified(
+    ledger: Result<Ledger, LoadError>,
     header: &CheckpointHeader,
-    pages: Vec<(PageKey, Vec<u8>)>,
 ) -> Result<LoadedState, String> {
-    let ledger = Ledger::load(shard, settings.clone(), pages.into_iter())
-        .map_err(|error| error.to_string())?;
+    let ledger = ledger.map_err(|error| error.to_string())?;
     if ledger.digest() != header.state.digest {
         return Err("its pages do not have the digest of its header".to_owned());
     }

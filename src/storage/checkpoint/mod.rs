@@ -46,7 +46,7 @@ const BLOAT_RATIO: u64 = 4;
 /// Bytes of files that a database may have beyond [`BLOAT_RATIO`] times its pages.
 const BLOAT_BYTES_MIN: u64 = 64 << 20;
 /// The size of one read while a database loads, in bytes.
-const LOAD_CHUNK_BYTES: usize = 4 << 20;
+const LOAD_CHUNK_BYTES: usize = 1 << 20;
 
 /// A failure to write or read a checkpoint.
 #[derive(Debug, thiserror::Error)]
@@ -360,24 +360,34 @@ impl Checkpoints {
         &self,
         turn: Turn,
     ) -> Result<(Arc<CheckpointHeader>, Vec<StoredPage>), CheckpointError> {
+        let mut pages = Vec::new();
+        let header = self.stream(turn, |chunk| pages.extend(chunk)).await?;
+        Ok((header, pages))
+    }
+
+    /// Like [`Checkpoints::load`], but passes the pages to `take` in chunks, in key order. The next
+    /// chunk is read while `take` runs.
+    pub(crate) async fn stream(
+        &self,
+        turn: Turn,
+        mut take: impl FnMut(Vec<StoredPage>),
+    ) -> Result<Arc<CheckpointHeader>, CheckpointError> {
         let reader = self.reader(turn).await?;
-        let mut pages: Vec<StoredPage> = Vec::new();
-        loop {
-            let after = pages.last().map(|(key, _)| key.clone());
-            let chunk = reader.read_chunk(after, LOAD_CHUNK_BYTES).await?;
-            if chunk.is_empty() {
-                break;
-            }
-            pages.extend(chunk);
+        let (mut pages, mut bytes) = (0, 0);
+        let mut chunk = reader.read_chunk(None, LOAD_CHUNK_BYTES).await?;
+        while let Some((last, _)) = chunk.last() {
+            pages += chunk.len() as u64;
+            bytes += chunk.iter().map(|(key, page)| key.0.len() + page.len()).sum::<usize>() as u64;
+            let next = reader.read_chunk(Some(last.clone()), LOAD_CHUNK_BYTES);
+            chunk = futures_util::future::join(next, async { take(chunk) }).await.0?;
         }
         let header = Arc::clone(reader.header());
-        let bytes: usize = pages.iter().map(|(key, value)| key.0.len() + value.len()).sum();
-        if (pages.len() as u64, bytes as u64) != (header.page_count, header.page_bytes) {
-            let reason = format!("found {} pages, expected {}", pages.len(), header.page_count);
+        if (pages, bytes) != (header.page_count, header.page_bytes) {
+            let reason = format!("found {pages} pages, expected {}", header.page_count);
             self.mark_damaged(turn, &reason).await?;
             return Err(self.shared.damaged(turn, &reason));
         }
-        Ok((header, pages))
+        Ok(header)
     }
 
     /// Checks every byte of a good database against its seal, and marks it damaged on a mismatch.
