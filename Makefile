@@ -14,7 +14,7 @@ RUST_TEST_THREADS ?= $(shell echo $$((2 * $$(nproc))))
 TEST = $(CARGO) test --workspace --no-fail-fast -- --test-threads $(RUST_TEST_THREADS)
 
 help: ## list the targets
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-16s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
 
 build: ## build the release binary
 	$(CARGO) build --release --workspace
@@ -106,6 +106,22 @@ monitoring: $(PYTHON_BIN)/pytest ## check the alert rules and the Grafana dashbo
 examples: $(PYTHON_BIN)/pytest ## run the load and strategy examples; needs wrk, k6 and PostgreSQL
 	$(CARGO) build --workspace --bins --example client_driver
 	$(PYTHON_BIN)/pytest --quiet -rs tests/operations/test_examples.py
+
+.PHONY: example-checkout example-orders test-consumers
+EXAMPLE_ENV = PYTHONPATH=clients/python:examples/strategies
+DEBUG_BINARY = $(or $(BINARY),$(or $(CARGO_TARGET_DIR),target)/debug/holdfast)
+
+example-checkout: ## run the checkout saga against an unreliable payment service; ARGS="…" is passed on
+	$(if $(BINARY),,$(CARGO) build)
+	$(EXAMPLE_ENV) python3 examples/checkout/run_checkout.py --holdfast "$(DEBUG_BINARY)" $(ARGS)
+
+example-orders: $(PYTHON_BIN)/pytest ## keep a table in step through 100 kills; needs PostgreSQL; ARGS="…" is passed on
+	$(if $(BINARY),,$(CARGO) build)
+	$(EXAMPLE_ENV) $(PYTHON_BIN)/python examples/orders/run_orders.py --holdfast "$(DEBUG_BINARY)" $(ARGS)
+
+test-consumers: $(PYTHON_BIN)/pytest ## run those two briefly, and an https webhook receiver; needs PostgreSQL
+	$(if $(BINARY),,$(CARGO) build)
+	$(PYTHON_BIN)/pytest --quiet tests/consumers
 
 tidy: ## check the house rules only: imports, names, sizes, banned calls
 	$(CARGO) test --package holdfast --test tidy

@@ -13,12 +13,22 @@ import re
 import ssl
 import threading
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, fields
 from typing import Any, Literal
-from urllib.parse import SplitResult, quote, urlsplit
+from urllib.parse import SplitResult, quote, urlencode, urlsplit
 
-__all__ = ["Client", "Done", "Held", "Hold", "HoldfastError", "Refused", "Unknown", "Waiting"]
+__all__ = [
+    "Client",
+    "Done",
+    "Held",
+    "Hold",
+    "HoldfastError",
+    "Json",
+    "Refused",
+    "Unknown",
+    "Waiting",
+]
 
 Json = dict[str, Any]
 
@@ -341,6 +351,16 @@ class Client:
         """Reads an item's figures. Raises `HoldfastError`."""
         query = "?consistency=linearizable" if linearizable else ""
         return self.request("GET", f"/v1/items/{_segment(item)}/availability{query}")
+
+    def walk(self, kind: Literal["items", "holds"], **parameters: str) -> Iterator[Json]:
+        """Lists items or holds, fetching page after page. Raises `HoldfastError`."""
+        query = {"limit": "1000"} | parameters
+        while True:
+            page = self.request("GET", f"/v1/{kind}?{urlencode(query, quote_via=quote)}")
+            yield from page[kind]
+            if not page.get("next_cursor"):
+                return
+            query["cursor"] = page["next_cursor"]
 
     def request(
         self, method: str, path: str, body: Json | None = None, *, key: str | None = None

@@ -5,8 +5,6 @@ import argparse
 import os
 import re
 import shutil
-import signal
-import sys
 from collections.abc import Callable
 from pathlib import Path
 
@@ -85,10 +83,9 @@ def parse_options() -> argparse.Namespace:
 
 def find_programs(holdfast: str) -> str:
     """Extends PATH, checks that every program is installed, and returns Holdfast's path."""
-    debian = sorted(Path("/usr/lib/postgresql").glob("*/bin"), reverse=True)
-    folders = [os.environ["PATH"], *debian, HERE.parent.parent / "target/release"]
-    os.environ["PATH"] = os.pathsep.join(map(str, folders))
-    for program in ("initdb", "pgbench", "psql", "wrk"):
+    servers.find_postgres()
+    os.environ["PATH"] += os.pathsep + str(HERE.parent.parent / "target/release")
+    for program in ("pgbench", "psql", "wrk"):
         if not shutil.which(program):
             raise Failure(f"{program} is missing: install PostgreSQL 15 or later, and wrk")
     if int(re.findall(r"\d+", servers.run("pgbench", "--version"))[0]) < 15:
@@ -109,18 +106,12 @@ def main() -> None:
         granted = race(PostgresSeller("no-lock", env), options.connections)
         print_row("no-lock (wrong)", "-", "-", str(granted - RACE_UNITS))
         rates = {name: measure(PostgresSeller(name, env), options) for name in STRATEGIES}
-    with servers.holdfast(options.dir, binary) as call:
-        rates["holdfast"] = measure(HoldfastSeller(call), options)
+    with servers.cluster(options.dir, binary) as nodes:
+        rates["holdfast"] = measure(HoldfastSeller(nodes.call), options)
     print(f"\nThe simplest strategy that reaches {HEADROOM} times a shop's peak on one item:")
     for peak in [options.peak] if options.peak else [100, 1_000, 3_000, 10_000]:
         print(f"{peak:>8,} holds/s  {advise(rates, peak)}")
 
 
 if __name__ == "__main__":
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
-    try:
-        main()
-    except (Failure, OSError) as error:
-        sys.exit(f"error: {error}")
-    except KeyboardInterrupt:
-        sys.exit(130)
+    servers.run_main(main)

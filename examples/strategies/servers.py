@@ -1,4 +1,4 @@
-"""Temporary PostgreSQL and Holdfast servers on free loopback ports."""
+"""Temporary PostgreSQL and Holdfast servers on free loopback ports, for all Python examples."""
 
 import json
 import os
@@ -8,19 +8,33 @@ import shutil
 import signal
 import socket
 import subprocess
+import sys
 import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, TypeVar
 
 T = TypeVar("T")
 START_SECONDS_MAX = 60
+WAIT_SECONDS_MAX = 120
 
 
 class Failure(Exception):
-    """The comparison cannot continue."""
+    """The example cannot continue."""
+
+
+def run_main(main: Callable[[], None]) -> None:
+    """Runs an example so that a failure, Ctrl-C and SIGTERM all stop its servers."""
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    try:
+        main()
+    except (Failure, OSError) as error:
+        sys.exit(f"error: {error}")
+    except KeyboardInterrupt:
+        sys.exit(130)
 
 
 def run(*command: str | Path, **options: Any) -> str:
@@ -41,6 +55,22 @@ def retry(attempt: Callable[[], T]) -> T:
             if time.monotonic() > deadline:
                 raise
             time.sleep(0.1)
+
+
+def wait_until(what: str, is_reached: Callable[[], bool]) -> None:
+    deadline = time.monotonic() + WAIT_SECONDS_MAX
+    while not is_reached():
+        if time.monotonic() > deadline:
+            raise Failure(f"not within {WAIT_SECONDS_MAX} s: {what}")
+        time.sleep(0.03)
+
+
+def find_postgres() -> None:
+    """Adds Debian's folders of PostgreSQL to PATH. Raises `Failure` if it is not installed."""
+    debian = sorted(Path("/usr/lib/postgresql").glob("*/bin"), reverse=True)
+    os.environ["PATH"] = os.pathsep.join(map(str, [os.environ["PATH"], *debian]))
+    if not shutil.which("initdb"):
+        raise Failure("initdb was not found: install the PostgreSQL server")
 
 
 def free_ports(count: int) -> list[int]:
@@ -75,7 +105,7 @@ def postgres(parent: Path, connections: int, standbys: int) -> Iterator[dict[str
             f"--max_connections={2 * connections + 10}",
             f"--synchronous_standby_names={'ANY 1 (*)' if standbys else ''}",
         ]
-        run("initdb", "-N", "-Upostgres", "--auth=password", "--pwfile=password", "db0", **owner)
+        run("initdb", "-NEUTF8", "-Upostgres", "-Apassword", "--pwfile=password", "db0", **owner)
         for n, port in enumerate(ports):
             if n > 0:
                 run("pg_basebackup", "-NR", "--checkpoint=fast", f"--pgdata=db{n}", **owner)
@@ -86,21 +116,72 @@ def postgres(parent: Path, connections: int, standbys: int) -> Iterator[dict[str
         yield env
 
 
+class Process:
+    """A child process that runs within a `with` block."""
+
+    def __init__(self, *command: object, **options: Any) -> None:
+        self._command, self._options = [str(word) for word in command], options
+        self.kills = 0
+
+    def __enter__(self) -> "Process":
+        self.start()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.kill()
+
+    def start(self) -> None:
+        self._child = subprocess.Popen(self._command, **self._options)
+
+    def kill(self) -> None:
+        self._child.kill()
+        self._child.wait()
+
+    def restart(self) -> None:
+        """Sends SIGKILL and starts the program again. Raises `Failure` if it had ended already."""
+        if self._child.poll() is not None:
+            raise Failure(f"{' '.join(self._command)} ended with {self._child.returncode}")
+        self.kill()
+        self.kills += 1
+        self.start()
+
+
+@dataclass
+class Cluster:
+    """Three running nodes. `urls` is separated by commas."""
+
+    binary: str
+    folder: str
+    urls: str
+    nodes: list[Process]
+    kills: int = 0
+
+    def call(self, *verb: str) -> Any:
+        """Runs a verb of the command line and returns its JSON."""
+        command = [self.binary, "--json", "--url", self.urls, *verb]
+        return json.loads(run(*command, cwd=self.folder, env={}))
+
+    def restart_next(self) -> None:
+        """Kills and restarts one node, each in turn."""
+        self.nodes[self.kills % len(self.nodes)].restart()
+        self.kills += 1
+
+
 @contextmanager
-def holdfast(parent: Path, binary: str) -> Iterator[Callable[..., Any]]:
-    """Runs three nodes. Yields a function that runs a verb on them and returns its JSON."""
+def cluster(parent: Path, binary: str, *settings: str, shards: int = 1) -> Iterator[Cluster]:
+    """Runs three nodes with extra `key=value` settings."""
+    if not (found := shutil.which(binary)):
+        raise Failure(f"{binary} was not found: pass --holdfast")
+    binary = os.path.abspath(found)
     with ExitStack() as stack:
         folder = stack.enter_context(TemporaryDirectory(prefix="holdfast-", dir=parent))
-        addresses = [f"127.0.0.1:{port}" for port in free_ports(6)]
+        addresses, nodes = [f"127.0.0.1:{port}" for port in free_ports(6)], []
         for n, (http, peer) in enumerate(zip(addresses[:3], addresses[3:], strict=True)):
-            keys = [f"node.data_dir=n{n}", f"http.listen={http}", f"peer.listen={peer}"]
+            keys = [f"node.data_dir=n{n}", f"http.listen={http}", f"peer.listen={peer}", *settings]
             command = [binary, "serve", *(f"--set={key}" for key in keys)]
-            node = subprocess.Popen(command, cwd=folder, env={}, stderr=subprocess.DEVNULL)
-            stack.callback(stack.enter_context(node).kill)
+            node = Process(*command, cwd=folder, env={}, stderr=subprocess.DEVNULL)
+            nodes.append(stack.enter_context(node))
         urls = ",".join(f"http://{http}" for http in addresses[:3])
-
-        def call(*verb: str) -> Any:
-            return json.loads(run(binary, "--json", "--url", urls, *verb, cwd=folder, env={}))
-
-        retry(lambda: call("cluster", "init", "--nodes", urls, "--shards", "1"))
-        yield call
+        running = Cluster(binary, folder, urls, nodes)
+        retry(lambda: running.call("cluster", "init", "--nodes", urls, "--shards", str(shards)))
+        yield running
