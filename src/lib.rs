@@ -99,3 +99,4 @@ pub mod storage;
 mod tls;
 mod trace;
 pub mod transfer;
+mod webhook;

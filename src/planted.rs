@@ -131,6 +131,9 @@ faults! {
     LineOfSuccessor "line-of-successor" "9: a line takes units of a deleted item's successor",
     EarlyLineRefused "early-line-refused" "7: one shard's late clock refuses an open cart",
     OwnLineRefuses "own-line-refuses" "6: a cart's retry is refused because of its own line",
+    WebhookSkips "webhook-skips" "12: a webhook moves on after a failed delivery",
+    WebhookIdReused "webhook-id-reused" "12: deliveries with the same first event share an id",
+    WebhookStaleReport "webhook-stale-report" "12: a late report undoes a webhook's rewind",
 }
 
 impl fmt::Display for Fault {

@@ -28,6 +28,7 @@ const FLOORS: &[(&str, u8)] = &[
     ("node", 9),
     ("http", 8),
     ("service", 7),
+    ("webhook", 7),
     ("duties", 6),
     ("feed", 6),
     ("membership", 6),

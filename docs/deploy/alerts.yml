@@ -120,3 +120,11 @@ groups:
         annotations:
           summary: Node {{ $labels.instance }} accepts calls from the network without a token.
           runbook_url: docs/operations.md#access-open
+
+      - alert: HoldfastWebhookStuck
+        expr: max by (job) (holdfast_webhooks{state="stopped"} > 0 or holdfast_webhook_lag_seconds > 600)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: A webhook has stopped, or is more than ten minutes behind.
+          runbook_url: docs/operations.md#webhook-stuck

@@ -16,6 +16,7 @@ import psycopg
 from holdfast import Client, HoldfastError, Json
 
 WAIT_MS = 5_000
+OPEN_STATES = ["waiting", "gathering", "held"]
 # A row of a snapshot includes every event of its revision.
 LAST_STEP = 2**63 - 1
 
@@ -39,9 +40,8 @@ def create_tables(db: psycopg.Connection) -> None:
 
 
 def stored_cursor(db: psycopg.Connection) -> str | None:
-    cursor: str | None
     [(cursor,)] = db.execute("SELECT cursor FROM feed WHERE name = 'orders'")
-    return cursor
+    return str(cursor) if cursor is not None else None
 
 
 def consume_page(db: psycopg.Connection, client: Client) -> None:
@@ -68,8 +68,8 @@ def take_snapshot(db: psycopg.Connection, client: Client, after: str | None, rea
         move_cursor(db, after, start)
         # A recovered cluster uses revisions again, so none of the stored ones may win. Within one
         # cluster only open holds are reset: they may have ended unseen and been forgotten.
-        reset = "UPDATE orders SET revision = 0, step = 0 WHERE %s OR state IN ('waiting', 'held')"
-        db.execute(reset, [reason != "too-old"])
+        reset = "UPDATE orders SET revision = 0, step = 0 WHERE %s OR state = ANY(%s)"
+        db.execute(reset, [reason != "too-old", OPEN_STATES])
         store(db, UPSERT, (hold | {"step": LAST_STEP} for hold in all_holds(client)))
         db.execute("UPDATE feed SET snapshots = snapshots + 1 WHERE name = 'orders'")
         [(unsettled,)] = db.execute("SELECT count(*) FROM unsettled")

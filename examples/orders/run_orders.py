@@ -31,6 +31,7 @@ from servers import (
 
 ITEMS = ["lamp", "chair", "desk"]
 BUYERS = 4
+FEW_EVENTS = f"events.bytes_max={1 << 20}"
 CONSUMER = Path(__file__).with_name("consumer.py")
 COLUMNS = ["item", "state", "quantity", "sold", "buyer", "reference", "expires_at"]
 
@@ -173,10 +174,9 @@ def main() -> None:
     options = parser.parse_args()
     if not 0 <= options.kills <= 10_000:
         parser.error("--kills must be from 0 to 10000")
-    few_events = f"events.bytes_max={1 << 20}"
     with (
         database() as (db, env),
-        cluster(Path(gettempdir()), options.holdfast, few_events, shards=2) as nodes,
+        cluster(Path(gettempdir()), options.holdfast, FEW_EVENTS, shards=2) as nodes,
     ):
         differences = run_drill(db, env, nodes, options.kills)
     if differences:

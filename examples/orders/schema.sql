@@ -23,4 +23,4 @@ INSERT INTO feed (name) VALUES ('orders') ON CONFLICT DO NOTHING;
 
 -- Orders that a snapshot should have found and did not. A person has to settle them.
 CREATE OR REPLACE VIEW unsettled AS
-    SELECT * FROM orders WHERE revision = 0 AND state IN ('waiting', 'held', 'sold');
+    SELECT * FROM orders WHERE revision = 0 AND state IN ('waiting', 'gathering', 'held', 'sold');

@@ -33,6 +33,7 @@ mod tenant;
 mod tls;
 mod token;
 mod unit;
+mod webhook;
 
 use std::ffi::OsString;
 use std::pin::pin;
@@ -202,6 +203,9 @@ enum CliVerb {
   holdfast shard list"
     )]
     Shard(shard::ShardVerb),
+    /// Send events to HTTP endpoints.
+    #[command(subcommand)]
+    Webhook(webhook::WebhookVerb),
     /// Create, list and revoke bearer tokens.
     #[command(subcommand)]
     Token(token::TokenVerb),
@@ -278,6 +282,7 @@ fn run_verb(line: CommandLine) -> ExitCode {
         CliVerb::Unit(unit) => block_on(with_wait_notice(console, unit.run(global))),
         CliVerb::Node(node) => block_on(node.run(global)),
         CliVerb::Shard(shard) => block_on(with_wait_notice(console, shard.run(global))),
+        CliVerb::Webhook(hook) => block_on(with_wait_notice(console, hook.run(global))),
         CliVerb::Token(token) => block_on(with_wait_notice(console, token.run(global))),
         CliVerb::Tenant(tenant) => block_on(with_wait_notice(console, tenant.run(global))),
         CliVerb::Access(access) => block_on(with_wait_notice(console, access.run(global))),

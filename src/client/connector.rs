@@ -26,34 +26,51 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_millis(1_800);
 /// idle connection. Without a limit, a short stall starts more handshakes than can finish in time.
 const HANDSHAKES_MAX: usize = 4;
 /// Marks a failure that a retry at the same node cannot cure.
-pub(super) const TLS_REJECTED: &str = "TLS failed: ";
+pub(crate) const TLS_REJECTED: &str = "TLS failed: ";
 
 #[derive(Debug, Clone)]
-pub(super) struct Connector {
+pub(crate) struct Connector {
     tcp: HttpConnector,
     credentials: Credentials,
+    connect_timeout: Duration,
+    handshake_timeout: Duration,
     /// The permits for handshakes, by node.
     handshakes: Arc<Mutex<BTreeMap<String, Arc<Semaphore>>>>,
 }
 
 impl Connector {
     pub(super) fn new(credentials: Credentials) -> Connector {
+        Connector::with_timeouts(credentials, CONNECT_TIMEOUT, HANDSHAKE_TIMEOUT)
+    }
+
+    /// `handshake_timeout` includes `connect_timeout`.
+    pub(crate) fn with_timeouts(
+        credentials: Credentials,
+        connect_timeout: Duration,
+        handshake_timeout: Duration,
+    ) -> Connector {
         let mut tcp = HttpConnector::new();
         tcp.enforce_http(false);
         tcp.set_nodelay(true);
-        tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
-        Connector { tcp, credentials, handshakes: Arc::default() }
+        tcp.set_connect_timeout(Some(connect_timeout));
+        Connector {
+            tcp,
+            credentials,
+            connect_timeout,
+            handshake_timeout,
+            handshakes: Arc::default(),
+        }
     }
 
     async fn connect(mut self, uri: Uri) -> Result<TokioIo<MaybeTls>, BoxError> {
         if uri.scheme_str() == Some("http") {
             return Ok(TokioIo::new(MaybeTls::Plain(self.tcp.call(uri).await?.into_inner())));
         }
-        let deadline = now() + HANDSHAKE_TIMEOUT;
+        let deadline = now() + self.handshake_timeout;
         let new = || Arc::new(Semaphore::new(HANDSHAKES_MAX));
         let permits = Arc::clone(self.handshakes.lock().entry(uri.to_string()).or_insert_with(new));
         // Meanwhile the pool gives the request any connection that becomes idle.
-        let _permit = timeout_at(now() + (HANDSHAKE_TIMEOUT - CONNECT_TIMEOUT), permits.acquire())
+        let _permit = timeout_at(deadline - self.connect_timeout, permits.acquire())
             .await
             .map_err(|_| "earlier TLS handshakes with this node have not finished")??;
         let stream = self.tcp.call(uri.clone()).await?.into_inner();

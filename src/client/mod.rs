@@ -13,7 +13,7 @@
 mod addresses;
 mod backoff;
 mod batcher;
-mod connector;
+pub(crate) mod connector;
 mod credentials;
 mod encoding;
 mod holds;

@@ -54,6 +54,12 @@ keys! {
         /// The most concurrent requests and streams that read events. Further ones get a 503. The
         /// tokens of one tenant get half.
         readers_max: usize = 64, Rule::Integer { min: 1, max: 4_096 };
+        /// The origins that webhooks may post to, separated by commas, as in
+        /// "https://shop.example.com". Set the same on every node. If empty, none are sent.
+        webhook_origins: Option<String> = None, Rule::OptionalText;
+        /// A PEM file with the authorities that webhooks trust, read at the start. If empty, those
+        /// of the system.
+        webhook_ca: Option<PathBuf> = None, Rule::OptionalText;
     }
 
     /// OpenTelemetry traces of requests whose `traceparent` is marked as sampled.

@@ -10,6 +10,8 @@ mod readers;
 mod retention;
 mod scan;
 
+#[cfg(all(test, not(feature = "sim")))]
+pub(crate) use page::FeedEvent;
 pub(crate) use page::{EventPage, FeedError, FeedQuery, FeedStart, PAGE_BYTES_MAX};
 pub(crate) use peers::{EVENTS_FRAME, UNKNOWN_FRAME};
 pub use reader::EventFeed;

@@ -43,11 +43,6 @@ pub(crate) struct FeedEvent {
 }
 
 impl FeedEvent {
-    /// Returns the `id` that the JSON has.
-    pub(crate) fn id(&self) -> String {
-        format!("{}-{}-{}", self.shard, self.index, self.step)
-    }
-
     /// Moves a cursor past this event.
     pub(crate) fn pass(&self, cursor: &mut EventCursor) {
         if let Some(position) = cursor.shards.get_mut(usize::from(self.shard.0)) {

@@ -27,6 +27,7 @@ use crate::runtime;
 use crate::service::NodeApi;
 use crate::tls::port::NodeTls;
 use crate::trace::{Recorder, TraceParent, TracedCall, Tracer};
+use crate::webhook::NodeWebhooks;
 
 /// The state that all requests to one node share.
 pub struct Front {
@@ -41,6 +42,8 @@ pub struct Front {
     pub(crate) lifecycle: Lifecycle,
     /// The node's certificates, for metrics and trouble reports.
     pub(crate) tls: OnceLock<NodeTls>,
+    /// Set at startup. Without it, no origin is allowed.
+    pub(crate) webhooks: OnceLock<Arc<NodeWebhooks>>,
     /// Caches that `SchemaVersion::WIDE_NAMES` is active.
     pub(super) wide_names: AtomicBool,
 }
@@ -130,6 +133,7 @@ impl Front {
             counts,
             lifecycle: Lifecycle::default(),
             tls: OnceLock::new(),
+            webhooks: OnceLock::new(),
             wide_names: AtomicBool::new(false),
         })
     }

@@ -30,6 +30,7 @@ mod route;
 mod schema_gate;
 mod seats;
 mod server;
+mod webhooks;
 
 pub(crate) use access::browser::host_name;
 pub(crate) use events::bodies::encode_event;

@@ -16,7 +16,7 @@ use super::problem::pages;
 use super::request::HttpCall;
 use super::response::HandlerResult;
 use super::seats::{map, sections};
-use super::{batch, dashboard, events, health, metrics, openapi};
+use super::{batch, dashboard, events, health, metrics, openapi, webhooks};
 use crate::ledger::access::TokenState;
 use crate::ledger::{Mode, OperationKind};
 
@@ -154,6 +154,10 @@ routes! {
     ReadDraw GET "/v1/items/{item}/draw" read_draw => items::draw::read;
     SetDrawValue POST "/v1/items/{item}/draw" set_draw_value => items::draw::set_value;
     RevealDrawKey POST "/v1/items/{item}/draw/key" reveal_draw_key => items::draw::reveal_key;
+    PutWebhook PUT "/v1/webhooks/{name}" put_webhook => webhooks::put;
+    ListWebhooks GET "/v1/webhooks" list_webhooks => webhooks::list;
+    ReadWebhook GET "/v1/webhooks/{name}" read_webhook => webhooks::read;
+    RemoveWebhook DELETE "/v1/webhooks/{name}" remove_webhook => webhooks::remove;
 }
 
 impl Route {

@@ -51,11 +51,12 @@ mod schema;
 pub(crate) mod seats;
 mod slot;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 mod totals;
 mod v4_fields;
 mod validate;
 mod waiting;
+pub(crate) mod webhooks;
 
 pub use answer::*;
 pub use command::*;
@@ -95,6 +96,7 @@ use self::item::revisions::DeletedRevisions;
 use self::page::singleton::Singleton;
 use self::page::{PageId, PageKind};
 use self::validate::Checked;
+use self::webhooks::WebhookPages;
 
 /// Settings that are fixed at the cluster's creation and equal on all replicas.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -135,6 +137,7 @@ pub struct Ledger {
     /// Has a page from the first entry of schema version 4 on.
     revisions: Singleton<DeletedRevisions>,
     access: AccessPages,
+    webhooks: WebhookPages,
 }
 
 /// The content of the meta page.
@@ -214,6 +217,7 @@ impl Ledger {
             recoveries: Singleton::new(PageKind::Recoveries),
             revisions: Singleton::new(PageKind::Revisions),
             access: AccessPages::new(),
+            webhooks: WebhookPages::new(PageKind::Webhooks),
         };
         ledger.books.pages.touch(PageId::META, || None);
         ledger.finish_entry();

@@ -39,6 +39,8 @@ mod stock;
 mod waiting;
 #[cfg(test)]
 mod waiting_model;
+#[cfg(test)]
+pub(crate) mod webhooks;
 
 use std::collections::BTreeMap;
 

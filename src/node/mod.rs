@@ -18,6 +18,7 @@ mod peer_port;
 pub(crate) mod process;
 pub(crate) mod running;
 mod startup;
+mod webhooks;
 
 pub use error::NodeError;
 

@@ -21,3 +21,4 @@ mod stock;
 mod tls;
 mod total;
 mod waiting;
+mod webhooks;

@@ -288,3 +288,21 @@ tests:
               summary: Node a accepts calls from the network without a token.
               runbook_url: docs/operations.md#access-open
       - {alertname: HoldfastAccessOpen, eval_time: 16m, exp_alerts: []}
+
+  - name: a stopped or lagging webhook fires once for its cluster
+    interval: 1m
+    input_series:
+      - series: holdfast_webhooks{job="holdfast",instance="a",state="stopped"}
+        values: 1x5 0x20
+      - series: holdfast_webhook_lag_seconds{job="holdfast",instance="a"}
+        values: 0+60x20
+    alert_rule_test:
+      - alertname: HoldfastWebhookStuck
+        eval_time: 5m
+        exp_alerts: &stuck
+          - exp_labels: {severity: warning, job: holdfast}
+            exp_annotations:
+              summary: A webhook has stopped, or is more than ten minutes behind.
+              runbook_url: docs/operations.md#webhook-stuck
+      - {alertname: HoldfastWebhookStuck, eval_time: 15m, exp_alerts: []}
+      - {alertname: HoldfastWebhookStuck, eval_time: 16m, exp_alerts: *stuck}

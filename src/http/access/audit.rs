@@ -15,7 +15,7 @@ use crate::ledger::access::{ACTION_TEXT_BYTES_MAX, ActionRecord};
 /// A response extension: a handler's description of its change. Bodies are never recorded,
 /// because some contain secrets.
 #[derive(Debug, Clone)]
-pub(super) struct AuditDetail(pub String);
+pub(crate) struct AuditDetail(pub String);
 
 /// Records a call. Refused calls reach only the node's log, at a limited rate, so that they cannot
 /// push real actions out of the ledger.

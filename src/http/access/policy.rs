@@ -48,6 +48,8 @@ impl Route {
             | MoveStock => Permission::Tenant(Scopes::CONFIGURE),
             ReadSection | ListSections | ReadUnits | ReadDraw => Permission::Tenant(Scopes::READ),
             PutSection | SetDrawValue | RevealDrawKey => Permission::Tenant(Scopes::CONFIGURE),
+            ListWebhooks | ReadWebhook => Permission::Tenant(Scopes::READ),
+            PutWebhook | RemoveWebhook => Permission::Tenant(Scopes::CONFIGURE),
             Metrics | Cluster | Digest | ListNodes | ListShards | ListOperations
             | ReadOperation | ListTokens | ListTenants | ReadTenant | ReadAccess | ListActions => {
                 Permission::Cluster(Scopes::READ)

@@ -24,11 +24,12 @@ use super::response::{self, HandlerResult};
 use super::route::Route;
 use crate::access::AccessControl;
 use crate::api::ProblemKind;
-use crate::ledger::{Ledger, PauseReason, WaitingFigures};
+use crate::ledger::{Ledger, PauseReason, ROSTER_SHARD, WaitingFigures};
 use crate::service::{LogStatus, NodeStatus};
 use crate::shard::{Histogram, Role, ShardStatus};
 use crate::trace::TraceCounters;
 use crate::transfer::StockTraffic;
+use crate::webhook::WebhookState;
 
 /// `GET /metrics`
 pub(crate) async fn read(front: &Front, call: &HttpCall) -> HandlerResult {
@@ -41,6 +42,7 @@ pub(crate) async fn read(front: &Front, call: &HttpCall) -> HandlerResult {
     log_metrics(&mut scrape, &status.log, front.node.log_sync_seconds());
     events::event_metrics(&mut scrape, front.node.events().as_deref());
     transfer_metrics(&mut scrape, &status.stock);
+    webhook_metrics(&mut scrape, front);
     let traces = front.tracer.get().map(|tracer| tracer.counters.clone());
     trace_metrics(&mut scrape, &traces.unwrap_or_default());
     scrape.each(&health::certificates::seconds_left(front, &status), |m, (port, left)| {
@@ -143,6 +145,25 @@ fn trace_metrics(m: &mut Scrape, traces: &TraceCounters) {
             m.counter("traces_dropped", "Sampled requests without an exported trace", count);
         });
     }
+}
+
+fn webhook_metrics(m: &mut Scrape, front: &Front) {
+    use WebhookState::{Active, Retrying, Stopped};
+    let stored = front.read_local(ROSTER_SHARD, |ledger| {
+        ledger.webhooks().map(|hook| hook.progress.clone()).collect::<Vec<_>>()
+    });
+    let (stored, now) = (stored.unwrap_or_default(), front.access.now());
+    for (word, state) in [("active", Active), ("retrying", Retrying), ("stopped", Stopped)] {
+        let count = stored.iter().filter(|hook| WebhookState::of(hook) == state).count() as u64;
+        m.labelled(&[("state", word)], |m| m.gauge("webhooks", "The cluster's webhooks", count));
+    }
+    let lag_ms = stored.iter().map(|hook| hook.lag_ms(now)).max().unwrap_or(0);
+    m.millis("webhook_lag_seconds", "Age of the oldest event in a pending delivery", lag_ms);
+    let node = front.webhooks.get().cloned().unwrap_or_default();
+    let load = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
+    m.counter("webhook_deliveries", "Deliveries that got a 2xx", load(&node.deliveries));
+    m.counter("webhook_events", "Events in deliveries that got a 2xx", load(&node.events));
+    m.counter("webhook_failed_attempts", "Attempts without a 2xx", load(&node.failed_attempts));
 }
 
 fn log_metrics(m: &mut Scrape, log: &LogStatus, syncs: Option<Histogram>) {

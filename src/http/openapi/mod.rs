@@ -14,6 +14,7 @@ pub(super) mod routes;
 mod schemas;
 mod seats;
 mod waiting;
+mod webhooks;
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -15,6 +15,7 @@ use super::parameter::{
 };
 use super::route_doc::RouteDoc;
 pub(crate) use super::seats::*;
+pub(crate) use super::webhooks::*;
 use crate::api::{self, ProblemKind as K};
 use crate::http::items::overview::StockList;
 use crate::http::problem::draws::NOT_ADMITTED;

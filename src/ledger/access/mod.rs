@@ -2,7 +2,7 @@
 //!
 //! A cluster that uses none of them has none of their pages.
 
-mod paged_list;
+pub(super) mod paged_list;
 mod records;
 
 pub(crate) use records::*;

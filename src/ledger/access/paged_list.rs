@@ -17,7 +17,7 @@ pub(in crate::ledger) struct PagedList<T, const PER_PAGE: usize> {
 }
 
 impl<T: Serialize + DeserializeOwned, const PER_PAGE: usize> PagedList<T, PER_PAGE> {
-    pub(super) fn new(kind: PageKind) -> Self {
+    pub(in crate::ledger) fn new(kind: PageKind) -> Self {
         PagedList { kind, pages: BTreeMap::new() }
     }
 
@@ -54,7 +54,7 @@ impl<T: Serialize + DeserializeOwned, const PER_PAGE: usize> PagedList<T, PER_PA
         self.page_mut(self.id(page.number)).load(page, body, books, is_valid)
     }
 
-    pub(super) fn page_after(&self, page: PageId) -> Option<PageId> {
+    pub(in crate::ledger) fn page_after(&self, page: PageId) -> Option<PageId> {
         self.pages.range(page..).map(|(id, _)| *id).find(|id| page < *id)
     }
 

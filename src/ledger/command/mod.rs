@@ -49,6 +49,7 @@ mod prelude;
 mod read_line;
 mod record_actions;
 mod release;
+mod remove_webhook;
 mod retire;
 mod return_units;
 mod scope;
@@ -60,8 +61,10 @@ mod set_mode;
 mod set_roster;
 mod set_schema;
 mod set_section;
+mod set_webhook;
 mod settle_stock;
 mod void;
+mod webhook_reached;
 
 pub(crate) use self::draw_value::{DrawReply, DrawValue};
 pub(crate) use self::end_line::EndLine;
@@ -70,9 +73,12 @@ pub(crate) use self::gathered::Gathered;
 pub(crate) use self::lines_ended::LinesEnded;
 pub(crate) use self::read_line::ReadLine;
 pub(crate) use self::record_actions::RecordActions;
+pub(crate) use self::remove_webhook::RemoveWebhook;
 pub(crate) use self::set_access::{AccessReply, SetAccess};
 pub(crate) use self::set_mark::SetMark;
 pub(crate) use self::set_section::{SectionReply, SetSection};
+pub(crate) use self::set_webhook::{SetWebhook, WebhookReply};
+pub(crate) use self::webhook_reached::WebhookReached;
 pub use self::{
     accept_stock::*, adjust::*, batch::*, configure::*, confirm::*, copy_answered::*, define::*,
     define_spread::*, delete_begin::*, erase_copy::*, extend::*, lower_begin::*, lower_commit::*,
@@ -103,6 +109,9 @@ const ENVELOPED: &[EnvelopeKind] = &[
     EnvelopeKind::of::<EndLine>(),
     EnvelopeKind::of::<LinesEnded>(),
     EnvelopeKind::of::<ReadLine>(),
+    EnvelopeKind::of::<SetWebhook>(),
+    EnvelopeKind::of::<RemoveWebhook>(),
+    EnvelopeKind::of::<WebhookReached>(),
     #[cfg(test)]
     EnvelopeKind::of::<example::SetLabel>(),
 ];

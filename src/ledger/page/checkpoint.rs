@@ -76,6 +76,7 @@ impl Ledger {
             PageKind::Tokens => self.access.tokens.encode(page),
             PageKind::Tenants => self.access.tenants.encode(page),
             PageKind::Actions => self.access.actions.encode(page),
+            PageKind::Webhooks => self.webhooks.encode(page),
         }
     }
 
@@ -90,6 +91,7 @@ impl Ledger {
             recoveries.page(),
             revisions.page(),
             self.access.page_after(page),
+            self.webhooks.page_after(page),
         ];
         if let Some(next) = singletons.into_iter().flatten().filter(|next| page < *next).min() {
             return Some(next);

@@ -107,6 +107,7 @@ impl PageLoader {
             PageKind::Tokens => access.tokens.load(page, body, books),
             PageKind::Tenants => access.tenants.load(page, body, books),
             PageKind::Actions => access.actions.load(page, body, books),
+            PageKind::Webhooks => self.ledger.webhooks.load(page, body, &mut self.ledger.books),
         };
         loaded.ok_or_else(invalid)
     }

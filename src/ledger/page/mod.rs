@@ -56,6 +56,8 @@ pub(super) enum PageKind {
     Section = 15,
     /// The value and the mark of a draw. The page's number is the item's.
     Draw = 16,
+    /// A webhook, on shard 0.
+    Webhooks = 17,
 }
 
 /// The name of a page or of one record, ordered by item so a scan has locality. `number` counts
@@ -136,6 +138,7 @@ impl PageId {
             PageKind::Actions,
             PageKind::Section,
             PageKind::Draw,
+            PageKind::Webhooks,
         ];
         let u16_at = |at: usize| bytes[at..].first_chunk().copied().map(u16::from_be_bytes);
         let u64_at = |at: usize| bytes[at..].first_chunk().copied().map(u64::from_be_bytes);

@@ -22,6 +22,8 @@ const PER_THREAD: usize = 6;
 const PER_SHARD: usize = 7;
 /// Votes, heartbeats, appends, digests and checkpoints, in both directions.
 const PER_SHARD_AND_PEER: usize = 8;
+/// A connection, and a name lookup or an idle connection.
+const PER_WEBHOOK: usize = 2;
 /// Peers that are always planned for: those of a cluster of three.
 const PEERS_MIN: usize = 2;
 /// Peers that may join while the clients hold their whole share.
@@ -40,6 +42,7 @@ pub(crate) struct DescriptorBudget {
     shards: usize,
     peers: usize,
     segments: usize,
+    webhooks: usize,
 }
 
 impl DescriptorBudget {
@@ -61,6 +64,7 @@ impl DescriptorBudget {
             shards: config.cluster.shards.into(),
             peers: PEERS_MIN,
             segments: 0,
+            webhooks: 0,
         };
         if budget.limit < LIMIT_MIN {
             let what = format!("a node needs at least {LIMIT_MIN} open files");
@@ -89,6 +93,8 @@ impl DescriptorBudget {
                 self.peers =
                     running.service.router.members().len().saturating_sub(1).max(PEERS_MIN);
                 self.segments = running.log.health().segments;
+                let first = running.shards.first();
+                self.webhooks = first.map_or(0, |it| it.replica.read().ledger.webhooks().count());
                 connections.set_ceiling(self.clients());
                 if before != (self.shards, self.peers) {
                     self.warn_if_short();
@@ -103,7 +109,7 @@ impl DescriptorBudget {
         // Each thread and the clock poll have a forwarding connection, in both directions.
         let per_peer = self.shards * PER_SHARD_AND_PEER + 2 * (self.threads + 1);
         let unadmitted = PeerLimits::default().handshakes_max + TURNED_AWAY_MAX;
-        files + (self.peers + JOINING_PEERS) * per_peer + unadmitted
+        files + (self.peers + JOINING_PEERS) * per_peer + unadmitted + self.webhooks * PER_WEBHOOK
     }
 
     fn warn_if_short(&self) {
@@ -138,9 +144,11 @@ mod tests {
             shards: 4,
             peers: 2,
             segments: 0,
+            webhooks: 0,
         };
         assert_eq!(usual.clients(), 584);
         assert_eq!(DescriptorBudget { segments: 100, ..usual }.clients(), 484);
+        assert_eq!(DescriptorBudget { webhooks: 50, ..usual }.clients(), usual.clients() - 100);
         assert_eq!(DescriptorBudget { peers: 4, ..usual }.clients(), 500);
         assert_eq!(DescriptorBudget { shards: 64, ..usual }.clients(), 128);
         assert_eq!(DescriptorBudget { limit: usize::MAX, ..usual }.clients(), 10_000);

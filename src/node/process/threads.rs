@@ -29,6 +29,7 @@ use crate::node::handle::NodeHandle;
 use crate::node::health::full_disk;
 use crate::node::limits;
 use crate::node::parts::{NetworkOf, Parts, sled_pages};
+use crate::node::webhooks::WebhookDuty;
 use crate::peer::{Network, PeerLimits, Spawner};
 #[cfg(feature = "sim")]
 use crate::peer::{SimDefaults, SimNetwork};
@@ -139,6 +140,7 @@ impl Node {
             return Err(NodeError::Mismatch(message.to_owned()));
         }
         let tls = certificates::load(&server)?;
+        let sending = WebhookDuty::configure(&server)?;
         let _certificates = CertificateWatcher::start(tls.clone())?;
         let threads = shard_thread_count(config.node.shard_threads, config.cluster.shards);
         let budget = DescriptorBudget::claim(&config, threads)?;
@@ -180,6 +182,7 @@ impl Node {
         }
         front.connections().set_ceiling(budget.clients());
         front.tls.get_or_init(|| tls);
+        front.webhooks.get_or_init(|| Arc::clone(&sending.webhooks));
         if members.is_some() {
             front.lifecycle.enter(ServiceStage::Loading);
         }
@@ -196,6 +199,7 @@ impl Node {
             node.shutdown().await;
             return Err(error);
         }
+        control(Box::pin(vital::task("webhooks", sending.run(Arc::downgrade(&node.controller)))));
         control(Box::pin(log_startup(Arc::downgrade(&node.controller))));
         control(Box::pin(
             budget.enforce(Arc::downgrade(&node.controller), node.front.connections()),

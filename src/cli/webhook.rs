@@ -1,0 +1,110 @@
+//! `holdfast webhook`: sets, lists and removes a tenant's webhooks.
+
+use clap::{Args, Subcommand};
+use http::Method;
+use serde_json::json;
+
+use super::json::JsonFields;
+use super::output::rows;
+use super::request::send;
+use super::{Failure, GlobalArgs};
+use crate::client::path_segment;
+
+const WEBHOOKS: &str = "/v1/webhooks";
+
+#[derive(Debug, Subcommand)]
+pub(super) enum WebhookVerb {
+    /// Create or change a webhook, and print its secret.
+    #[command(after_help = "Examples:
+  holdfast webhook set orders https://shop.example.com/holdfast --type hold.confirmed > secret
+  holdfast webhook set orders --rotate > secret
+  holdfast webhook set orders --after oldest")]
+    Set(WebhookArgs),
+    /// List the webhooks with their lag and last status.
+    #[command(after_help = "Example:
+  holdfast webhook list")]
+    List,
+    /// Remove a webhook, with its secret and position.
+    #[command(after_help = "Example:
+  holdfast webhook remove orders")]
+    Remove {
+        /// The webhook's name.
+        name: String,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(super) struct WebhookArgs {
+    /// The webhook's name.
+    name: String,
+    /// The receiver's URL, with an origin in `events.webhook_origins`. With it, the filters are
+    /// replaced too; without it, only the given options change.
+    receiver: Option<String>,
+    /// Send only this item's events.
+    #[arg(long)]
+    item: Option<String>,
+    /// Send only these types or groups, separated by commas.
+    #[arg(long = "type", value_name = "TYPE")]
+    types: Option<String>,
+    /// Continue from a cursor, `now` or `oldest`. Default: the present position; now if new.
+    #[arg(long, value_name = "CURSOR")]
+    after: Option<String>,
+    /// Make a new secret. The previous one also signs, until the next rotation.
+    #[arg(long, conflicts_with = "receiver")]
+    rotate: bool,
+}
+
+impl WebhookVerb {
+    pub(super) async fn run(self, global: GlobalArgs) -> Result<(), Failure> {
+        match self {
+            WebhookVerb::Set(arguments) => arguments.set(&global).await,
+            WebhookVerb::List => list(&global).await,
+            WebhookVerb::Remove { name } => {
+                let gone = send(&global.client()?, Method::DELETE, &path_of(&name), None).await?;
+                global.console().report(&gone, || format!("removed webhook {}", gone.text("name")));
+                Ok(())
+            }
+        }
+    }
+}
+
+impl WebhookArgs {
+    async fn set(self, global: &GlobalArgs) -> Result<(), Failure> {
+        let (client, console, path) = (global.client()?, global.console(), path_of(&self.name));
+        let old = match self.receiver {
+            Some(url) => json!({ "url": url }),
+            None => client.get(&path).await?.body,
+        };
+        let body = json!({
+            "url": old["url"],
+            "item": self.item.as_deref().or(old["item"].as_str()),
+            "type": self.types.as_deref().or(old["type"].as_str()),
+            "after": self.after,
+            "secret_version": self.rotate.then(|| old.count("secret_version") + 1),
+        });
+        let hook = send(&client, Method::PUT, &path, Some(&body)).await.inspect_err(|_| {
+            if self.rotate {
+                console.message("check the secret's version in `webhook list` before you retry");
+            }
+        })?;
+        console.report(&hook, || hook.text("secret").to_owned());
+        console.message(&format!("webhook {} sends to {}", hook.text("name"), hook.text("url")));
+        Ok(())
+    }
+}
+
+async fn list(global: &GlobalArgs) -> Result<(), Failure> {
+    let (console, response) = (global.console(), global.client()?.get(WEBHOOKS).await?.body);
+    let hooks = response.list("webhooks");
+    let columns =
+        ["name", "url", "item", "type", "secret_version", "state", "lag_ms", "last_status"];
+    console.data(&response, || rows(hooks, &columns));
+    for hook in hooks.iter().filter(|hook| hook["detail"].is_string()) {
+        console.message(&format!("{}: {}", hook.text("name"), hook.text("detail")));
+    }
+    Ok(())
+}
+
+fn path_of(name: &str) -> String {
+    format!("{WEBHOOKS}/{}", path_segment(name))
+}

@@ -1,0 +1,164 @@
+//! Runs one sender task for each webhook while this node leads shard 0.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+
+use super::NodeError;
+use super::controller::NodeController;
+use super::running::RunningNode;
+use crate::client::Credentials;
+use crate::clock::WallClock;
+use crate::config::ServerConfig;
+use crate::feed::{EventFeed, EventPage, FeedError, FeedQuery, FeedStart};
+use crate::ledger::envelope::Enveloped;
+use crate::ledger::events::EventCursor;
+use crate::ledger::webhooks::WebhookId;
+use crate::ledger::{ROSTER_SHARD, UnixMs, WebhookReached};
+use crate::routing::Router;
+use crate::runtime::{self, Instant, JoinHandle};
+use crate::shard::ShardHandle;
+use crate::webhook::{
+    AllowedOrigins, Assignment, NodeWebhooks, POLL_INTERVAL, PostOutcome, SenderHost,
+    WebhookSender, WebhookTransport,
+};
+
+const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The task that starts senders.
+#[derive(Clone)]
+pub(super) struct WebhookDuty {
+    pub webhooks: Arc<NodeWebhooks>,
+    transport: WebhookTransport,
+}
+
+impl WebhookDuty {
+    /// Reads the allowed origins and the trusted authorities.
+    pub(super) fn configure(server: &ServerConfig) -> Result<WebhookDuty, NodeError> {
+        let list = server.events.webhook_origins.as_deref().unwrap_or_default();
+        let origins = AllowedOrigins::parse(list).map_err(NodeError::Mismatch)?;
+        let mut authorities = Credentials::default();
+        if let Some(file) = &server.events.webhook_ca {
+            let invalid = |error| NodeError::Mismatch(format!("events.webhook_ca: {error}"));
+            authorities = authorities.ca_file(file).map_err(invalid)?;
+        } else if origins.has_https() {
+            // Loading the system's authorities blocks, so it must not wait for the first delivery.
+            authorities.tls();
+        }
+        let webhooks = Arc::new(NodeWebhooks { origins, ..NodeWebhooks::default() });
+        Ok(WebhookDuty { webhooks, transport: WebhookTransport::trusting(authorities) })
+    }
+
+    /// Runs until the node ends.
+    pub(super) async fn run(self, controller: Weak<NodeController>) {
+        let mut tasks: BTreeMap<WebhookId, JoinHandle<()>> = BTreeMap::new();
+        while let Some(controller) = controller.upgrade() {
+            tasks.retain(|_, task| task.now_or_never().is_none());
+            if let Some(running) = controller.running() {
+                for id in led_webhooks(&running) {
+                    let host = || self.host(&controller, &running);
+                    tasks.entry(id).or_insert_with(|| runtime::spawn(host().serve(id)));
+                }
+            }
+            drop(controller);
+            runtime::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    fn host(&self, controller: &NodeController, running: &RunningNode) -> LeaderHost {
+        LeaderHost {
+            duty: self.clone(),
+            shard: running.shards[usize::from(ROSTER_SHARD.0)].clone(),
+            router: Arc::clone(&running.service.router),
+            feed: Arc::clone(&running.feed),
+            clock: controller.parts.clock.clone(),
+            cluster_key: running.identity.settings.tag_key,
+            stop: running.stop.subscribe(),
+        }
+    }
+}
+
+fn led_webhooks(running: &RunningNode) -> Vec<WebhookId> {
+    match running.service.router.shard(ROSTER_SHARD).filter(|shard| shard.leads()) {
+        Some(shard) => shard.replica.read().ledger.webhooks().map(|hook| hook.id).collect(),
+        None => Vec::new(),
+    }
+}
+
+/// The parts of a node that a sender uses. A slow receiver must not keep the whole node alive.
+struct LeaderHost {
+    duty: WebhookDuty,
+    shard: ShardHandle,
+    router: Arc<Router>,
+    feed: Arc<EventFeed>,
+    clock: WallClock,
+    cluster_key: [u8; 16],
+    stop: tokio::sync::watch::Receiver<bool>,
+}
+
+impl LeaderHost {
+    /// Sends until the webhook is removed or this node stops leading.
+    async fn serve(self, id: WebhookId) {
+        let mut sender = None;
+        while let Some((job, is_current)) = self.assignment(id) {
+            let sender = sender.get_or_insert_with(|| WebhookSender::new(&job.hook, self.now()));
+            let pause = if is_current { sender.step(&self, &job).await } else { POLL_INTERVAL };
+            if pause.is_zero() { runtime::yield_now().await } else { runtime::sleep(pause).await }
+        }
+    }
+
+    /// Reads a webhook. The flag is whether the leadership fence vouches for it: a new or cut-off
+    /// leader may not know of its removal.
+    fn assignment(&self, id: WebhookId) -> Option<(Assignment, bool)> {
+        if *self.stop.borrow() || !self.shard.is_leader() {
+            return None;
+        }
+        let state = self.shard.replica.read();
+        let hook = state.ledger.webhooks().find(|hook| hook.id == id)?.clone();
+        let (webhooks, applied) = (state.ledger.webhooks().count() as u64, state.applied);
+        drop(state);
+        Some((Assignment { hook, webhooks }, self.shard.fence.may_answer(applied).is_ok()))
+    }
+}
+
+impl SenderHost for LeaderHost {
+    fn webhooks(&self) -> &NodeWebhooks {
+        &self.duty.webhooks
+    }
+
+    fn cluster_key(&self) -> &[u8] {
+        &self.cluster_key
+    }
+
+    fn now(&self) -> Instant {
+        runtime::now()
+    }
+
+    fn wall_time(&self) -> UnixMs {
+        self.clock.now()
+    }
+
+    fn read(
+        &self,
+        after: EventCursor,
+        query: FeedQuery,
+    ) -> BoxFuture<'_, Result<EventPage, FeedError>> {
+        Box::pin(async move { self.feed.read(FeedStart::After(after), &query).await })
+    }
+
+    fn post(&self, request: http::Request<Bytes>) -> BoxFuture<'_, PostOutcome> {
+        Box::pin(self.duty.transport.post(request))
+    }
+
+    /// Needs no check of the schema version: a stored webhook proves it.
+    fn report(&self, report: WebhookReached) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let command = report.wrap().expect("a report is smaller than its page");
+            self.router.command_on(ROSTER_SHARD, command, self.now() + REPORT_TIMEOUT).await;
+        })
+    }
+}

@@ -1,0 +1,32 @@
+//! Sends events to tenants' HTTP endpoints, signed as Standard Webhooks specify.
+//!
+//! Shard 0 stores the webhooks (`ledger/webhooks.rs`), and its leader runs one `sender` for each
+//! (`node/webhooks.rs`). A sender reads a page of events, makes a `delivery` of it, checks the URL
+//! against the operator's `origins`, adds the `signature` and hands the request to the `transport`.
+
+mod delivery;
+mod origins;
+mod sender;
+mod signature;
+#[cfg(not(feature = "sim"))]
+#[cfg(test)]
+mod tests;
+mod transport;
+mod trouble;
+
+pub(crate) use origins::AllowedOrigins;
+pub(crate) use sender::{Assignment, POLL_INTERVAL, SenderHost, WebhookSender};
+pub(crate) use signature::WebhookSecret;
+pub(crate) use transport::{PostOutcome, WebhookTransport};
+pub(crate) use trouble::WebhookState;
+
+use std::sync::atomic::AtomicU64;
+
+/// The webhook settings and counters of one node.
+#[derive(Debug, Default)]
+pub(crate) struct NodeWebhooks {
+    pub origins: AllowedOrigins,
+    pub deliveries: AtomicU64,
+    pub failed_attempts: AtomicU64,
+    pub events: AtomicU64,
+}

@@ -1,0 +1,82 @@
+//! Posts one request. It follows no redirect, uses no proxy and keeps no byte of a response's body.
+
+use std::error::Error;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::header::RETRY_AFTER;
+use http::{Request, StatusCode};
+use http_body_util::{BodyExt, Full, Limited};
+use hyper_util::client::legacy::{self, Client as Pool};
+use hyper_util::rt::{TokioExecutor, TokioTimer};
+
+use crate::client::Credentials;
+use crate::client::connector::{Connector, TLS_REJECTED};
+use crate::ledger::webhooks::WebhookTrouble;
+use crate::runtime;
+
+/// The time for a whole attempt. Standard Webhooks recommend 15 to 30 s.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(15);
+/// The time for opening a connection, and the same including TLS.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Many servers close an idle connection after 5 s, which would fail an attempt now and then.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(4);
+/// A body is read only to reuse its connection. A longer or slower one costs the connection.
+const DRAIN_BYTES_MAX: usize = 64 << 10;
+const DRAIN_TIMEOUT: Duration = Duration::from_millis(100);
+
+/// The result of one attempt.
+#[derive(Debug, Clone)]
+pub(crate) enum PostOutcome {
+    Response {
+        status: StatusCode,
+        retry_after: Duration,
+    },
+    /// `cause` is for the node's log only.
+    Failed {
+        trouble: WebhookTrouble,
+        cause: String,
+    },
+}
+
+#[derive(Debug, Clone)]
+pub(crate) struct WebhookTransport(Pool<Connector, Full<Bytes>>);
+
+impl WebhookTransport {
+    pub(crate) fn trusting(authorities: Credentials) -> WebhookTransport {
+        let pool = Pool::builder(TokioExecutor::new())
+            .pool_idle_timeout(IDLE_TIMEOUT)
+            .pool_timer(TokioTimer::new())
+            .build(Connector::with_timeouts(authorities, CONNECT_TIMEOUT, HANDSHAKE_TIMEOUT));
+        WebhookTransport(pool)
+    }
+
+    pub(crate) async fn post(&self, request: Request<Bytes>) -> PostOutcome {
+        let sent = self.0.request(request.map(Full::new));
+        let (head, body) = match runtime::timeout(ATTEMPT_TIMEOUT, sent).await {
+            Ok(Ok(response)) => response.into_parts(),
+            Ok(Err(error)) => return classify(&error),
+            Err(elapsed) => {
+                let cause = elapsed.to_string();
+                return PostOutcome::Failed { trouble: WebhookTrouble::NoResponse, cause };
+            }
+        };
+        let drain = async move { Limited::new(body, DRAIN_BYTES_MAX).collect().await.is_ok() };
+        runtime::timeout(DRAIN_TIMEOUT, drain).await.ok();
+        let wait_s = head.headers.get(RETRY_AFTER).and_then(|it| it.to_str().ok()?.parse().ok());
+        let retry_after = Duration::from_secs(wait_s.unwrap_or(0));
+        PostOutcome::Response { status: head.status, retry_after }
+    }
+}
+
+fn classify(error: &legacy::Error) -> PostOutcome {
+    let root = std::iter::successors(error.source(), |cause| (*cause).source()).last();
+    let cause = root.map_or_else(|| error.to_string(), ToString::to_string);
+    let trouble = match (error.is_connect(), cause.starts_with(TLS_REJECTED)) {
+        (true, true) => WebhookTrouble::Tls,
+        (true, false) => WebhookTrouble::NoConnection,
+        (false, _) => WebhookTrouble::NoResponse,
+    };
+    PostOutcome::Failed { trouble, cause }
+}

@@ -1,0 +1,61 @@
+"""Runs examples/checkout and examples/orders briefly, and shows that their reports can fail."""
+
+import shutil
+from dataclasses import replace
+from pathlib import Path
+
+import run_orders
+from consumer import consume_page
+from holdfast import Client, Done, Held
+from run_checkout import run_sale
+from servers import Process, cluster, free_ports, run
+
+
+def test_checkout_books_agree_and_each_undo_runs(binary: Path, tmp_path: Path) -> None:
+    with cluster(tmp_path, str(binary)) as nodes:
+        books = run_sale(tmp_path, nodes, customers=90)
+    assert not list(books.differences())
+    outcomes = {order.reason or order.state for order in books.orders}
+    assert outcomes >= {"paid", "payment-declined", "payment-timeout", "capture-declined"}
+    for wrong in replace(books, orders=[]), replace(books, payments={}), replace(books, holds=[]):
+        assert list(wrong.differences())
+
+
+def test_orders_survive_kills_and_an_expired_cursor(binary: Path, tmp_path: Path) -> None:
+    with (
+        run_orders.database() as (db, env),
+        cluster(tmp_path, str(binary), run_orders.FEW_EVENTS, shards=2) as nodes,
+    ):
+        assert not run_orders.run_drill(db, env, nodes, kills=5)
+        assert any(db.execute("SELECT 1 FROM feed WHERE snapshots >= 2"))
+        db.execute("UPDATE orders SET state = 'held' WHERE hold = (SELECT min(hold) FROM orders)")
+        assert len(run_orders.compare(db, Client(nodes.urls))) == 1
+
+
+def test_sale_lost_in_a_recovery_is_listed_as_unsettled(binary: Path, tmp_path: Path) -> None:
+    def sell(client: Client, order: str) -> str:
+        placed = client.place("lamp", key=order, reference=order)
+        assert isinstance(placed, Held)
+        assert isinstance(client.confirm(placed.hold.id, key="confirm"), Done)
+        return placed.hold.id
+
+    with run_orders.database() as (db, _):
+        with cluster(tmp_path, str(binary)) as nodes:
+            client = Client(nodes.urls, timeout=60)
+            client.request("PUT", "/v1/items/lamp", {"total": 9}, key="create")
+            # Without node 2, node 0 must store each entry.
+            nodes.nodes[2].kill()
+            kept = sell(client, "kept")
+            nodes.nodes[0].kill()
+            shutil.copytree(f"{nodes.folder}/n0", tmp_path / "old")
+            nodes.nodes[0].start()
+            sell(client, "lost")
+            client.return_units(kept, key="return")
+            consume_page(db, client)
+        http, peer = (f"127.0.0.1:{port}" for port in free_ports(2))
+        run(binary, "recover", "old", "--to=new", "--accept-loss", "--yes", cwd=tmp_path)
+        keys = ["node.data_dir=new", f"http.listen={http}", f"peer.listen={peer}"]
+        with Process(binary, "serve", *(f"--set={key}" for key in keys), cwd=tmp_path):
+            consume_page(db, Client(f"http://{http}", timeout=60))
+        assert list(db.execute("SELECT reference FROM unsettled")) == [("lost",)]
+        assert list(db.execute("SELECT state FROM orders WHERE hold = %s", [kept])) == [("sold",)]
