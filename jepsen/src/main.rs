@@ -16,6 +16,7 @@
 mod check;
 mod client;
 mod cluster;
+mod consumer;
 mod delay;
 mod disk;
 mod export;

@@ -11,6 +11,7 @@ use tokio::task::JoinHandle;
 use crate::check;
 use crate::client::Timeouts;
 use crate::cluster::{Cluster, ClusterPlan, Isolation};
+use crate::consumer::Consumer;
 use crate::disk::DiskKind;
 use crate::final_phase;
 use crate::group::ClientGroup;
@@ -206,7 +207,12 @@ async fn work(
         created: Arc::default(),
     };
     spawn_clients(run_plan, &groups, &mut running, worker);
-    schedule.run(&run_plan.profile, cluster, nemesis, &mut prober).await;
+    let mut consumer = Consumer::new(&cluster.roster);
+    consumer.catch_up().await;
+    tokio::select! {
+        () = Box::pin(schedule.run(&run_plan.profile, cluster, nemesis, &mut prober)) => {}
+        () = Box::pin(consumer.follow()) => {}
+    }
     running.stop.store(true, Ordering::Relaxed);
     let mut late = 0;
     for client in running.clients {
@@ -223,6 +229,9 @@ async fn work(
     let level =
         final_phase::phase(&mut reader, &running.context, &mut observer, &items, &nemesis.now)
             .await;
+    if level.is_none() {
+        skipped.extend(consumer.finish(recorder).await);
+    }
     nemesis.restart_exited(cluster);
     match (late, level) {
         (0, None) => Ok(()),

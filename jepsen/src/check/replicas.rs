@@ -1,12 +1,12 @@
 //! Replicas: equal digests at equal indices, equal final lists, no unexpected exits, and timely
 //! recovery.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::index::HistoryIndex;
 use super::{Property, Report};
 use crate::history::{Action, HoldRow, HoldState, millis};
-use crate::{cluster, prober};
+use crate::{cluster, consumer, prober};
 
 /// The time limit from healing to a shard's next commit.
 const RECOVERY_MS_MAX: u64 = 10_000;
@@ -20,6 +20,7 @@ const EXIT_NOTICED_MS: u64 = 45_000;
 pub(super) fn check(indexed: &HistoryIndex<'_>, report: &mut Report) {
     digests(indexed, report);
     lists(indexed, report);
+    consumed(indexed, report);
     recoveries(indexed, report);
     ends(indexed, report);
     damage(indexed, report);
@@ -71,6 +72,26 @@ fn lists(indexed: &HistoryIndex<'_>, report: &mut Report) {
                 format!("node {node} differs on {name}: lacks {missing:?}, has {more:?}")
             });
         }
+    }
+}
+
+/// Compares the consumer's tables with the final lists. An expiry has a revision only as an event.
+fn consumed(indexed: &HistoryIndex<'_>, report: &mut Report) {
+    fn shapes(rows: &[HoldRow]) -> BTreeSet<(&str, HoldState, u64, u64)> {
+        rows.iter().map(shape).map(|(id, state, units, sold, _)| (id, state, units, sold)).collect()
+    }
+    let values = indexed.events.iter().map(|event| &event.value);
+    let tables: BTreeMap<_, _> = values
+        .filter(|value| value.note.as_deref() == Some(consumer::TABLE))
+        .filter_map(|value| value.item.as_deref().zip(value.rows.as_deref()))
+        .collect();
+    for (name, item) in indexed.items.iter().filter(|_| !tables.is_empty()) {
+        let Some(last) = item.last else { continue };
+        let (found, wanted) = (shapes(tables.get(name).copied().unwrap_or_default()), shapes(last));
+        report.of(Property::ReplicasAgree).expect(found == wanted, || {
+            let differing: Vec<_> = found.symmetric_difference(&wanted).collect();
+            format!("the consumer of events differs on {name}: {differing:?}")
+        });
     }
 }
 

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 
 use nodes::{
     died, differs, drained_elected, drained_leads, drained_stands, endless, lacks, lists_more,
-    lists_nobody, never, never_done, other_digest, removed_answers, removed_refuses,
-    removed_silent, served, slow,
+    lists_nobody, misses_an_event, never, never_done, other_digest, removed_answers,
+    removed_refuses, removed_silent, served, slow,
 };
 
 use units::oversold_for_a_moment;
@@ -68,7 +68,11 @@ pub(super) fn about(property: Property) -> Vec<Mutation> {
         }
         Property::DigestsEqual => vec![("a replica has another digest", other_digest)],
         Property::ReplicasAgree => {
-            vec![("a replica lacks a hold", lacks), ("a replica has another state", differs)]
+            vec![
+                ("a replica lacks a hold", lacks),
+                ("an event is missed", misses_an_event),
+                ("a replica has another state", differs),
+            ]
         }
         Property::Recovers => {
             vec![("it took eleven seconds", slow), ("a node never came back", never)]

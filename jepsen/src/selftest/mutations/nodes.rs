@@ -27,6 +27,15 @@ pub(super) fn lacks(history: &mut History, rng: &mut Rng) -> Option<()> {
     Some(())
 }
 
+pub(super) fn misses_an_event(history: &mut History, rng: &mut Rng) -> Option<()> {
+    let mut table = history.events[replica_list(history, rng)?].clone();
+    table.value.rows.as_mut()?.pop()?;
+    table.value.note = Some(crate::consumer::TABLE.to_owned());
+    (table.kind, table.process, table.f) = (Kind::Info, Process::observer(), Action::Note);
+    history.events.push(table);
+    Some(())
+}
+
 pub(super) fn differs(history: &mut History, rng: &mut Rng) -> Option<()> {
     let at = replica_list(history, rng)?;
     let rows = history.events[at].value.rows.as_mut()?;
