@@ -3,6 +3,7 @@
 //! `ledger/events/` defines the events and `storage/events/` keeps them. Reading never takes a
 //! ledger's lock, and one thread of low priority does all decoding and encoding.
 
+mod freshness;
 mod page;
 mod peers;
 mod reader;

@@ -36,6 +36,7 @@ pub(crate) struct FeedRequest(pub(super) FeedQuestion);
 pub(super) enum FeedQuestion {
     Spans,
     Scan(ScanRequest),
+    Leading(ShardId),
 }
 
 /// Part of the peer format.
@@ -43,10 +44,12 @@ pub(super) enum FeedQuestion {
 pub(super) enum FeedResponse {
     Spans(KeptSpans),
     Scan(ScanOutcome),
-    /// The member records no events.
+    /// The member's build has no events.
     Off,
     /// The member could not read its files.
     Failed,
+    /// The member's applied index, if it leads the shard.
+    Leading(Option<u64>),
 }
 
 /// The entries whose events a member has, by shard.
@@ -87,6 +90,7 @@ impl FeedPeers {
                 }
                 FeedResponse::Scan(ScanOutcome::NotYet)
                 | FeedResponse::Spans(_)
+                | FeedResponse::Leading(_)
                 | FeedResponse::Failed => {
                     awaited = awaited.or((silence < SILENCE_TOLERATED).then_some(member.node));
                 }
@@ -106,7 +110,7 @@ impl FeedPeers {
             let spans = match self.ask(&member, &request, within).await {
                 FeedResponse::Spans(spans) => Some(spans),
                 FeedResponse::Off => Some(Vec::new()),
-                FeedResponse::Scan(_) | FeedResponse::Failed => None,
+                FeedResponse::Scan(_) | FeedResponse::Leading(_) | FeedResponse::Failed => None,
             };
             (member.node, spans)
         }))
@@ -127,7 +131,12 @@ impl FeedPeers {
         members
     }
 
-    async fn ask(&self, to: &MemberSpec, request: &FeedRequest, within: Duration) -> FeedResponse {
+    pub(super) async fn ask(
+        &self,
+        to: &MemberSpec,
+        request: &FeedRequest,
+        within: Duration,
+    ) -> FeedResponse {
         let Ok(body) = codec::encode(request) else { return FeedResponse::Failed };
         match self.router.link(to).send(EVENTS_FRAME, body.into(), runtime::now() + within).await {
             Ok(bytes) => codec::decode(&bytes).unwrap_or(FeedResponse::Failed),

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 
+use super::freshness::Freshness;
 use super::page::{EventPage, FeedError, FeedQuery, FeedStart};
 use super::peers::{FeedPeers, FeedQuestion, FeedRequest, FeedResponse, KeptSpans, require_half};
 use super::readers::ReaderLimit;
@@ -37,7 +38,8 @@ const FRUITLESS_SCANS_MAX: usize = 32;
 pub struct EventFeed {
     pub(crate) readers: Arc<ReaderLimit>,
     scanner: EventScanner,
-    peers: FeedPeers,
+    peers: Arc<FeedPeers>,
+    freshness: Arc<Freshness>,
     is_closed: AtomicBool,
     served: AtomicU64,
     expired: AtomicU64,
@@ -61,10 +63,12 @@ impl EventFeed {
         readers_max: usize,
         encode: EventEncoder,
     ) -> io::Result<Arc<EventFeed>> {
+        let peers = Arc::new(FeedPeers::new(router));
         Ok(Arc::new(EventFeed {
+            freshness: Freshness::new(Arc::clone(&peers), Arc::clone(&store)),
             readers: ReaderLimit::new(readers_max),
             scanner: EventScanner::start(store, identity, encode)?,
-            peers: FeedPeers::new(router),
+            peers,
             is_closed: AtomicBool::new(false),
             served: AtomicU64::new(0),
             expired: AtomicU64::new(0),
@@ -209,8 +213,7 @@ impl EventFeed {
     /// Returns whether every replica follows its leader, and fails if one has not for too long. A
     /// node that is cut off would otherwise look like a quiet shop.
     fn is_current(&self, cut_off_since: &mut Option<Instant>) -> Result<bool, FeedError> {
-        let mut shards = self.peers.router.shards().iter();
-        let cut_off = shards.find(|shard| !shard.leads() && !shard.group.follows_leader());
+        let cut_off = self.freshness.stale_shard();
         let Some(shard) = cut_off.filter(|_| !planted(Fault::CutOffIsQuiet)) else {
             *cut_off_since = None;
             return Ok(true);
@@ -219,7 +222,6 @@ impl EventFeed {
         if now - *cut_off_since.get_or_insert(now) < CUT_OFF_TOLERATED {
             return Ok(false);
         }
-        let shard = shard.shard();
         Err(unavailable(&format!("This node is not in step with a leader of shard {shard}.")))
     }
 
@@ -246,6 +248,7 @@ impl EventFeed {
     pub(crate) async fn serve(&self, request: FeedRequest) -> impl Serialize + Send + use<> {
         match request.0 {
             FeedQuestion::Spans => FeedResponse::Spans(self.spans()),
+            FeedQuestion::Leading(shard) => FeedResponse::Leading(self.freshness.leading_at(shard)),
             FeedQuestion::Scan(request) => {
                 self.scanner.scan(&request).await.map_or(FeedResponse::Failed, FeedResponse::Scan)
             }

@@ -82,6 +82,8 @@ async fn life_of_a_hold_is_read_by_pages_filters_and_waits() {
         assert_eq!(one, [event]);
         query = format!("limit=1&after={next}");
     }
+    fleet.put_units("c%2B%2B", 1).await;
+    assert_eq!(types(&page(&fleet, "", "item=c++&type=item").await.0), "item.changed");
     for bad in ["after=", "after=c1.x", "type=sold", "limit=0", "wait_ms=30001", "cursor=1"] {
         call("", &format!("GET /v1/events?{bad}")).gets(400, &fleet, 1).await;
     }

@@ -19,6 +19,7 @@ use super::route::Route;
 use crate::api::ProblemKind;
 use crate::feed::{FeedError, FeedQuery, FeedStart, PAGE_BYTES_MAX};
 use crate::ledger::events::{EventFilter, EventKinds};
+use crate::ledger::{NameRef, home_shard};
 
 pub(super) const LIMIT_MAX: u32 = 10_000;
 const LIMIT_DEFAULT: u32 = 500;
@@ -70,7 +71,7 @@ impl From<FeedError> for HttpError {
 
 /// `GET /v1/events`
 pub(crate) async fn read(front: &Front, call: &HttpCall) -> HandlerResult {
-    let parameters = call.query(&["after", "item", "type", "limit", "wait_ms"])?;
+    let parameters = parameters_of(front, call)?;
     let (start, query) = (start_of(call, &parameters)?, query_of(call, &parameters)?);
     // Only validated: `wait_ms` decides how long this call takes.
     call.deadline()?;
@@ -96,6 +97,20 @@ pub(crate) async fn read(front: &Front, call: &HttpCall) -> HandlerResult {
     };
     response.headers_mut().insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
     Ok(response)
+}
+
+/// Reads the query. A raw `+` is a plus if an item of that name exists.
+fn parameters_of(front: &Front, call: &HttpCall) -> Result<Parameters, HttpError> {
+    let known = ["after", "item", "type", "limit", "wait_ms"];
+    let (spaced, tenant) = (call.query(&known)?, call.tenant()?);
+    let exists = |item: &str| {
+        let name = NameRef { tenant, item };
+        let home = home_shard(name, front.node.shards().len().max(1) as u16);
+        item.contains('+')
+            && front.read_local(home, |ledger| ledger.default_region(name).is_some()) == Some(true)
+    };
+    let literal = call.literal_query(&known);
+    Ok(literal.filter(|literal| literal.text("item").is_some_and(exists)).unwrap_or(spaced))
 }
 
 /// Reads the cursor. A browser reconnects with its first URL, so `Last-Event-ID` wins over `after`.

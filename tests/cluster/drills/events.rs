@@ -171,3 +171,12 @@ async fn cursor_from_before_a_recovery_leads_to_a_snapshot() {
     agree(&fleet, &mut consumer).await;
     assert_eq!(consumer.snapshots, 1);
 }
+
+#[tokio::test]
+async fn follower_of_a_leader_without_a_quorum_sends_readers_away() {
+    let mut fleet = Fleet::start(Plan::new(4, 1).calm()).await;
+    let others = fleet.others(fleet.leader_of_shard(0).await.0);
+    fleet.kill_all(&others[1..]);
+    let read = fleet.caller(others[0]).get("/v1/events?wait_ms=10000").await.expect("a response");
+    assert_eq!(read.slug(), "not-serving", "{}", read.text);
+}
