@@ -46,9 +46,17 @@ def _spare_the_cluster(case):
         del query["allow_fewer"]
 
 
+def _shorten_waits(case):
+    """Keeps a valid long poll from using up the run's time."""
+    wait = str((case.query or {}).get("wait_ms"))
+    if re.fullmatch(r"[0-9]{2,5}", wait) and int(wait) <= 30_000:
+        case.query["wait_ms"] = int(wait) % 20
+
+
 @schemathesis.hook
 def before_call(context, case, kwargs):
     _spare_the_cluster(case)
+    _shorten_waits(case)
     if _is_negative(case):
         return
     path = case.path_parameters or {}
