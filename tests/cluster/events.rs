@@ -93,6 +93,22 @@ async fn life_of_a_hold_is_read_by_pages_filters_and_waits() {
 }
 
 #[tokio::test]
+async fn cart_is_placed_once_it_has_its_lines() {
+    let fleet = Fleet::start(Plan::new(1, 1)).await;
+    fleet.put_units("ticket", 10).await;
+    fleet.put_units("parking", 10).await;
+    let body =
+        json!({"quantity": 1, "buyer": "ann", "lines": [{"item": "parking", "quantity": 1}]});
+    let cart = fleet.insist(1, "/v1/items/ticket/holds", "k", &body).await;
+    let (events, _) = page(&fleet, "", "type=hold").await;
+    assert_eq!(types(&events), "hold.gathering hold.placed hold.placed");
+    let mut line = cart.body["lines"][0].clone();
+    line["step"] = events[1]["data"]["step"].clone();
+    line["expires_in_ms"] = events[1]["data"]["expires_in_ms"].clone();
+    assert_eq!((&events[1]["data"], &events[2]["data"]["id"]), (&line, &cart.body["id"]));
+}
+
+#[tokio::test]
 async fn stream_resumes_inside_an_entry_and_ends_when_its_node_stops() {
     let plan = Plan::new(1, 1).set("events.readers_max", 2).set("http.idle_timeout_ms", 1_000);
     let mut fleet = Fleet::start(plan).await;

@@ -30,7 +30,7 @@ struct EventBody {
     id: String,
     /// Names the cluster.
     source: String,
-    /// `hold.` and waiting, placed, extended, confirmed, released, expired or returned;
+    /// `hold.` and waiting, gathering, placed, extended, confirmed, released, expired or returned;
     /// `stock.changed`; `item.changed` or `item.deleted`. Ignore other types.
     #[serde(rename = "type")]
     kind: &'static str,

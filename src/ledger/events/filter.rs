@@ -15,10 +15,11 @@ pub(crate) enum EventKind {
     StockChanged,
     ItemChanged,
     ItemDeleted,
+    Gathering,
 }
 
 /// Every kind with its name, in the order of their numbers.
-const KINDS: [(EventKind, &str); 10] = [
+const KINDS: [(EventKind, &str); 11] = [
     (EventKind::Waiting, "hold.waiting"),
     (EventKind::Placed, "hold.placed"),
     (EventKind::Extended, "hold.extended"),
@@ -29,6 +30,7 @@ const KINDS: [(EventKind, &str); 10] = [
     (EventKind::StockChanged, "stock.changed"),
     (EventKind::ItemChanged, "item.changed"),
     (EventKind::ItemDeleted, "item.deleted"),
+    (EventKind::Gathering, "hold.gathering"),
 ];
 
 impl EventKind {
@@ -49,9 +51,9 @@ pub(crate) struct EventKinds(u32);
 impl EventKinds {
     pub(crate) const ALL: EventKinds = EventKinds(u32::MAX);
     /// Describes the text that [`EventKinds::parse`] accepts.
-    pub(crate) const RULE: &str = "a comma-separated list of hold, hold.waiting, hold.placed, \
-        hold.extended, hold.confirmed, hold.released, hold.expired, hold.returned, stock, \
-        stock.changed, item, item.changed or item.deleted";
+    pub(crate) const RULE: &str = "a comma-separated list of hold, hold.waiting, hold.gathering, \
+        hold.placed, hold.extended, hold.confirmed, hold.released, hold.expired, hold.returned, \
+        stock, stock.changed, item, item.changed or item.deleted";
 
     /// Parses a comma-separated list of types, such as `hold.placed`, and groups, such as `hold`.
     pub(crate) fn parse(text: &str) -> Option<EventKinds> {

@@ -22,6 +22,7 @@ const NO_KEY: &str = "-";
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::ledger) struct HoldMark {
     status: RecordStatus,
+    is_gathering: bool,
     sold: u64,
     expires_at: u64,
     revision: u64,
@@ -30,13 +31,17 @@ pub(in crate::ledger) struct HoldMark {
 impl HoldMark {
     pub(in crate::ledger) fn of(record: &HoldRecord<'_>) -> HoldMark {
         let HoldRecord { status, sold, expires_at, revision, .. } = *record;
-        HoldMark { status, sold, expires_at, revision }
+        // The stored state counts, even past the deadline.
+        let is_gathering = record.is_gathering(0);
+        HoldMark { status, is_gathering, sold, expires_at, revision }
     }
 
     /// Returns the event that leads from `before` to this state.
     fn event_since(self, before: Option<HoldMark>) -> Option<EventKind> {
-        let stays = before.is_some_and(|before| before.status == self.status);
+        let stays =
+            before.is_some_and(|before| before.status == self.status && !before.is_gathering);
         let kind = match self.status {
+            RecordStatus::Held if self.is_gathering => EventKind::Gathering,
             RecordStatus::Held if stays => EventKind::Extended,
             RecordStatus::Held => EventKind::Placed,
             RecordStatus::Sold if stays => EventKind::Returned,
