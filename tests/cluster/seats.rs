@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::access::{self, Call, OPERATOR};
-use crate::harness::{Answer, Fleet, Plan};
+use crate::harness::{Answer, Fleet, Plan, SOON, wait_for};
 
 /// Builds a call. `~` in its path stands for the item.
 fn call(line: &str) -> Call {
@@ -205,4 +205,32 @@ async fn events_name_the_units_and_do_not_count_blocked_ones_as_available() {
         let page = call(&line).gets(200, &fleet, node).await;
         assert_eq!(page.body["events"][0]["data"][member], expected, "{}", page.text);
     }
+}
+
+#[tokio::test]
+async fn seats_in_the_lines_of_a_cart_end_as_the_cart_does() {
+    let (fleet, node) = concert(1).await;
+    let gets = async |status, call: Call| call.gets(status, &fleet, node).await;
+    let cart = |key, own, line| {
+        let best = json!({"item": "concert", "quantity": 2, "category": "wheelchair"});
+        let lines = json!([best, {"item": "concert", "units": [line]}]);
+        place(key, json!({"buyer": "ann", "units": [own], "lines": lines}))
+    };
+    let refused = gets(409, cart("k1", "box.1", "stalls.B.1")).await;
+    assert_eq!((&refused.body["units"], refused.number_of("line")), (&json!(["stalls.B.1"]), 1));
+    let held = gets(201, cart("k2", "box.1", "box.2")).await;
+    let line = &held.body["lines"][0];
+    assert_eq!(line["units"], json!(["stalls.W.left", "stalls.W.right"]));
+    gets(422, cart("k2", "box.1", "box.3")).await;
+    let left = json!({"units": ["stalls.W.left"]});
+    assert_eq!(gets(409, finish(line, "confirm", left.clone())).await.slug(), "part-of-cart");
+    gets(200, finish(&held.body, "confirm", json!({"units": ["box.1"]}))).await;
+    wait_for("the lines are sold", SOON, async || {
+        let stock = gets(200, call("GET ~/availability")).await;
+        if stock.number_of("sold") == 4 { Ok(()) } else { Err(stock.text) }
+    })
+    .await;
+    gets(200, finish(line, "return", left)).await;
+    let map = gets(200, call("GET ~/units")).await;
+    assert_eq!(map.body["sections"], json!({"stalls": "AAAMAAAg", "balcony": "AAAA", "box": "oA"}));
 }
