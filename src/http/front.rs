@@ -9,6 +9,7 @@ use axum::extract::Request;
 use axum::response::Response;
 use axum::routing::{on, post};
 use axum::{Json, Router};
+use futures_util::future::BoxFuture;
 
 use super::access::guard::{Clearance, refuse_token_in_url};
 use super::health::lifecycle::Lifecycle;
@@ -61,17 +62,7 @@ pub fn router(front: &Arc<Front>) -> Router {
     let mut router = Router::new();
     for route in Route::ALL {
         let front = front.clone();
-        let handler = on(route.filter(), move |request: Request| {
-            let front = front.clone();
-            async move {
-                if let Some(tracer) = front.tracer.get()
-                    && let Some(parent) = tracer.admit(request.headers())
-                {
-                    return Box::pin(front.run_traced(*route, request, tracer, parent)).await;
-                }
-                front.run(*route, request).await
-            }
-        });
+        let handler = on(route.filter(), move |request: Request| front.handle(*route, request));
         if *route == Route::BatchHolds {
             // Some clients percent-encode the colon.
             router = router.route("/v1/holds%3Abatch", handler.clone());
@@ -141,6 +132,22 @@ impl Front {
     /// Returns the connections of the node, which its HTTP threads share.
     pub fn connections(&self) -> crate::http::Connections {
         self.counts.connections.clone()
+    }
+
+    /// Handles a request for `route`.
+    pub(super) fn handle(
+        self: Arc<Self>,
+        route: Route,
+        request: Request,
+    ) -> BoxFuture<'static, Response> {
+        Box::pin(async move {
+            if let Some(tracer) = self.tracer.get()
+                && let Some(parent) = tracer.admit(request.headers())
+            {
+                return Box::pin(self.run_traced(route, request, tracer, parent)).await;
+            }
+            self.run(route, request).await
+        })
     }
 
     /// Handles a sampled request, and queues its trace.

@@ -43,6 +43,7 @@ pub use problem::pages::page;
 pub(crate) use request::names::NameRule;
 pub use route::Route;
 pub use server::connections::Connections;
+pub(crate) use server::dispatch::Dispatcher;
 pub use server::listen::{bind, listen};
 pub use server::serve;
 pub(crate) use server::{TURNED_AWAY_MAX, serve_with};

@@ -14,6 +14,7 @@
 
 mod activity;
 pub(super) mod connections;
+pub(super) mod dispatch;
 mod encryption;
 mod framing;
 pub(super) mod listen;
@@ -29,7 +30,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use axum::Router;
-use axum::http::{Method, Version, header};
+use axum::http::{Version, header};
 use axum::response::Response;
 use hyper::body::{Body as _, Incoming};
 use hyper::server::conn::http1;
@@ -38,10 +39,10 @@ use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
-use tower::Service;
 
 use self::activity::{Activity, check_interval};
 use self::connections::{ConnectionPermit, Connections};
+use self::dispatch::Dispatcher;
 use self::encryption::{TlsPolicy, negotiate};
 use self::socket::MonitoredSocket;
 use super::Limits;
@@ -80,13 +81,13 @@ pub async fn serve(
     connections: Connections,
     shutdown: impl Future<Output = ()> + Send,
 ) -> io::Result<()> {
-    serve_with(listener, router, limits, connections, None, shutdown).await
+    serve_with(listener, router.into(), limits, connections, None, shutdown).await
 }
 
 /// Like [`serve`], with TLS on the same port if there is a certificate.
 pub(crate) async fn serve_with(
     listener: TcpListener,
-    router: Router,
+    dispatcher: Dispatcher,
     limits: Limits,
     connections: Connections,
     tls: Option<Arc<PortTls>>,
@@ -116,10 +117,10 @@ pub(crate) async fn serve_with(
         let tls = tls.clone();
         match connections.try_acquire(limits.connections_max, from.ip()) {
             Some(permit) => {
-                let (router, limits) = (router.clone(), limits.clone());
+                let (dispatcher, limits) = (dispatcher.clone(), limits.clone());
                 let phase_rx = phase.subscribe();
                 let visitor = Arc::clone(&permit.visitor);
-                let serving = serve_connection(stream, tls, router, limits, permit, phase_rx);
+                let serving = serve_connection(stream, tls, dispatcher, limits, permit, phase_rx);
                 drop(runtime::spawn(visitor.host(Box::pin(serving))));
             }
             None if rejecting.fetch_add(1, Ordering::Relaxed) < TURNED_AWAY_MAX => {
@@ -184,7 +185,7 @@ pub(super) fn raw_response(problem: &Problem, reason: &str, more: &str) -> Vec<u
 async fn serve_connection(
     stream: TcpStream,
     tls: Option<Arc<PortTls>>,
-    router: Router,
+    dispatcher: Dispatcher,
     limits: Arc<Limits>,
     permit: ConnectionPermit,
     mut phase_rx: watch::Receiver<ServerPhase>,
@@ -203,13 +204,9 @@ async fn serve_connection(
         Err(_) => return tracing::debug!("a TLS handshake timed out"),
     };
     let io = TokioIo::new(MonitoredSocket::new(stream, activity.clone(), limits.head_bytes_max));
-    let service = {
-        let guard = Arc::new(ConnectionGuard { permit, phase_rx: phase_rx.clone() });
-        let activity = activity.clone();
-        service_fn(move |request: hyper::Request<Incoming>| {
-            handle_request(router.clone(), activity.clone(), guard.clone(), policy, request)
-        })
-    };
+    let guard = Arc::new(ConnectionGuard { permit, phase_rx: phase_rx.clone() });
+    let service =
+        service_fn(|request| handle_request(&dispatcher, &activity, &guard, policy, request));
     let mut builder = http1::Builder::new();
     // A client may shut down its sending side and still read the response.
     builder.half_close(true);
@@ -261,9 +258,9 @@ impl ConnectionGuard {
 }
 
 async fn handle_request(
-    mut router: Router,
-    activity: Arc<Activity>,
-    guard: Arc<ConnectionGuard>,
+    dispatcher: &Dispatcher,
+    activity: &Activity,
+    guard: &Arc<ConnectionGuard>,
     policy: TlsPolicy,
     mut request: hyper::Request<Incoming>,
 ) -> io::Result<Response> {
@@ -278,22 +275,7 @@ async fn handle_request(
         activity.end();
         return Ok(encryption::refusal(request.headers()).into_response(request.uri()));
     }
-    let answered = if may_mutate(request.method()) {
-        // The change runs in its own task, so that a disconnect cannot cancel it halfway. A
-        // truncated body still fails there.
-        let work = runtime::spawn(async move {
-            tokio::select! {
-                biased;
-                answered = router.call(request) => Some(answered),
-                () = guard.closing() => None,
-            }
-        });
-        let ended = || io::Error::other("the request task ended without a response");
-        work.await.ok().flatten().ok_or_else(ended)?
-    } else {
-        router.call(request).await
-    };
-    let Ok(mut response) = answered;
+    let mut response = dispatcher.start(request, guard).await;
     // A stream is never idle. It closes its connection when it ends.
     if response.body().size_hint().exact().is_some() {
         activity.end();
@@ -319,9 +301,4 @@ fn host_error(request: &hyper::Request<Incoming>) -> Option<&'static str> {
 /// Returns whether a byte is allowed in `uri-host [":" port]` (RFC 3986 §3.2.2).
 fn is_host_byte(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || b"-._~%!$&'()*+,;=:[]".contains(&byte)
-}
-
-/// Returns whether a request with this method may change something.
-fn may_mutate(method: &Method) -> bool {
-    *method != Method::GET && *method != Method::HEAD && *method != Method::OPTIONS
 }

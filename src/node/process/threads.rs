@@ -269,7 +269,7 @@ fn serve_http(
     let connections = front.connections();
     for at in 0..config.http.thread_count() {
         let socket = listener.try_clone().map_err(|e| NodeError::io("the HTTP socket", e))?;
-        let router = http::router(front);
+        let dispatcher = http::Dispatcher::of(front);
         let (limits, connections) = (limits::http(config), connections.clone());
         let tls = front.tls.get().and_then(|tls| tls.http.clone());
         let mut stopped = stopped.clone();
@@ -278,7 +278,7 @@ fn serve_http(
                 stopped.wait_for(|stop| *stop).await.ok();
             };
             if let Err(error) =
-                http::serve_with(socket, router, limits, connections, tls, stop).await
+                http::serve_with(socket, dispatcher, limits, connections, tls, stop).await
             {
                 vital::report(format!("an HTTP thread ended: {error}"));
             }
