@@ -13,6 +13,7 @@ use futures_util::{FutureExt, StreamExt};
 use tokio::sync::mpsc;
 
 use self::linger::Linger;
+use self::load::SustainedLoad;
 use super::call::{CallBatch, GateLane, QueuedQuestion};
 use super::deadline::time_between;
 use super::gate::{AdmittedCommand, Gate, receipt_of, reply_at};
@@ -57,6 +58,7 @@ pub(crate) struct Batcher {
     proposed: VecDeque<ProposedEntry>,
     next_ticket: u64,
     linger: Linger,
+    load: SustainedLoad,
 }
 
 type Decision = futures_util::future::BoxFuture<'static, (u64, Result<Applied, ProposeError>)>;
@@ -82,6 +84,7 @@ impl Batcher {
             proposed: VecDeque::new(),
             next_ticket: 0,
             linger: Linger::default(),
+            load: SustainedLoad::default(),
         }
     }
 
@@ -210,6 +213,7 @@ impl Batcher {
         let ticket = self.next_ticket;
         self.next_ticket += 1;
         let proposed_at = runtime::now();
+        self.group.pacing.set_busy(self.load.is_busy(proposed_at));
         self.gate.meter.proposed(builder.count());
         self.proposed.push_back(ProposedEntry {
             ticket,
@@ -261,6 +265,7 @@ impl Batcher {
                 let Some(entry) = self.proposed.remove(at) else { return };
                 let callers = entry.commands.len() + self.under_way().1 + self.queued();
                 self.linger.answered(callers, runtime::now());
+                self.load.answered(callers, runtime::now());
                 self.gate.meter.committed(runtime::now() - entry.proposed_at);
                 self.answer_all(entry, applied);
             }
@@ -355,5 +360,6 @@ impl Batcher {
 }
 
 mod linger;
+mod load;
 #[cfg(test)]
 mod tests;

@@ -24,6 +24,7 @@ use self::start::StartOptions;
 use super::checkpoint::make_checkpoint;
 use super::checkpoint::throttle::Throttle;
 use super::entry::{Applied, Member, Payload, TypeConfig, index_of, leader_of, raft_leader};
+use super::network::pacing::Pacing;
 use super::replica::Replica;
 use super::replica::state_machine::StateMachine;
 use crate::collect::CollectTree;
@@ -43,6 +44,7 @@ pub struct Group {
     pub(super) checkpoints: Arc<Checkpoints>,
     pub(super) context: Arc<GroupContext>,
     pub(super) throttle: Throttle,
+    pub(crate) pacing: Pacing,
     /// Serialises membership changes and leadership transfers.
     pub(super) membership_lock: Arc<tokio::sync::Mutex<()>>,
 }

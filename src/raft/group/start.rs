@@ -183,14 +183,14 @@ pub(crate) async fn start_group_with(
     let store = LogStore::new(log, options.append_bytes_max, options.node, leader_contact);
     let peers = RaftClientFactory::new(network, shard, store.appended.clone(), throttle.clone());
     let config = config(&options).map_err(|error| StartError::Raft { shard, why: error })?;
-    let ticks = store.ticks.clone();
+    let (ticks, pacing) = (store.ticks.clone(), peers.pacing.clone());
     let raft = openraft::Raft::new(options.node.0, Arc::new(config), peers, store, machine)
         .await
         .map_err(|fatal| StartError::Raft { shard, why: fatal.to_string() })?;
     let raft = Arc::new(raft);
     ticks.connect(&raft);
     let (context, membership_lock) = (Arc::new(context), Arc::default());
-    let group = Group { raft, replica, checkpoints, context, throttle, membership_lock };
+    let group = Group { raft, replica, checkpoints, context, throttle, pacing, membership_lock };
     group.set_electable(options.electable);
     Ok(group)
 }

@@ -25,6 +25,7 @@ use serde::de::DeserializeOwned;
 
 use super::directory::address;
 use super::kind;
+use super::pacing::{Pacing, StreamPacer};
 use super::wire::{WireAppendResult, WireVoteRequest, WireVoteResponse};
 use crate::codec;
 use crate::ledger::{LogIndex, NodeId, ShardId};
@@ -42,6 +43,8 @@ use crate::storage::{CheckpointError, PinnedCheckpoint};
 /// the peer is catching up.
 pub(crate) const APPEND_ENTRIES_MAX: u16 = 300;
 const FULL_BYTES: usize = 512 << 10;
+/// Appends of this size gain nothing from being joined.
+const PACED_BYTES_MAX: usize = 64 << 10;
 
 /// Timeout of the liveness probe that precedes a checkpoint transfer.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -61,6 +64,7 @@ pub(crate) struct RaftClientFactory {
     shard: ShardId,
     appended: LogEnd,
     throttle: Throttle,
+    pub(crate) pacing: Pacing,
     /// Recent vote links, each with the end of its reuse.
     vote_links: Arc<Mutex<Vec<(Link, runtime::Instant)>>>,
 }
@@ -72,7 +76,8 @@ impl RaftClientFactory {
         appended: LogEnd,
         throttle: Throttle,
     ) -> RaftClientFactory {
-        RaftClientFactory { network, shard, appended, throttle, vote_links: Arc::default() }
+        let (pacing, vote_links) = (Pacing::default(), Arc::default());
+        RaftClientFactory { network, shard, appended, throttle, pacing, vote_links }
     }
 
     /// openraft makes a client for each vote and drops it at the vote's timeout. If that cancelled
@@ -106,6 +111,7 @@ impl RaftClientFactory {
             snapshots: link(Lane::Snapshot),
             chunk_bytes: chunk_bytes(self.network.limits()),
             in_flight: None,
+            pacing: self.pacing.clone(),
             appended: self.appended.clone(),
             throttle: self.throttle.clone(),
         }
@@ -133,6 +139,7 @@ pub(crate) struct RaftClient {
     chunk_bytes: usize,
     /// The checkpoint being sent. Holding it keeps its private copy for the next attempt.
     in_flight: Option<PinnedCheckpoint>,
+    pacing: Pacing,
     appended: LogEnd,
     throttle: Throttle,
 }
@@ -215,6 +222,8 @@ impl RaftNetworkV2<TypeConfig> for RaftClient {
             link: self.appends.clone(),
             appended: self.appended.clone(),
             throttle: self.throttle.clone(),
+            pacer: self.pacing.stream(self.appends.to().node.0),
+            last_sent: 0,
             step: None,
             catch_up: CatchUpProgress::default(),
             pause: None,
@@ -345,6 +354,9 @@ struct AppendStream<S> {
     link: Link,
     appended: LogEnd,
     throttle: Throttle,
+    pacer: StreamPacer,
+    /// The last index of the latest request.
+    last_sent: u64,
     /// The full request in flight to a learner, and its last index.
     step: Option<(ThrottledStep, u64)>,
     catch_up: CatchUpProgress,
@@ -405,6 +417,9 @@ impl<S> AppendStream<S> {
         let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
         let last = last.map_or(0, |last| last.index());
         self.step = step.map(|step| (step, last));
+        self.last_sent = last;
+        let may_wait = bytes < PACED_BYTES_MAX && self.appended.beyond(last) == 0;
+        self.pacer.sent(self.throttle.followers_needed(self.link.to().node.0).filter(|_| may_wait));
         self.sent.push_back(SentAppend { last, bytes, answer, result: None });
         Ok(())
     }
@@ -418,12 +433,19 @@ impl<S> AppendStream<S> {
         if self.is_paused(cx) {
             return false;
         }
-        let Some(newest) = self.sent.back() else { return true };
+        let target = self.link.to().node.0;
+        let has_entries = self.appended.is_beyond(self.last_sent, target, cx.waker());
+        if self.pacer.holds(has_entries, cx) {
+            return false;
+        }
+        if self.sent.is_empty() {
+            return true;
+        }
         let is_held = self.sent.front().is_some_and(|first| first.result.is_some());
         self.sent.len() < APPENDS_IN_FLIGHT
             && self.bytes_in_flight() < BYTES_IN_FLIGHT
             && !is_held
-            && self.appended.is_beyond(newest.last, self.link.to().node.0, cx.waker())
+            && has_entries
     }
 
     /// Returns whether a throttled request is in flight or its pause is running. `cx` is woken when
@@ -472,10 +494,13 @@ where
             }
         }
         if this.sent.is_empty() {
-            // With nothing in flight, the input or the pause has registered the waker.
+            // With nothing in flight, the input, the pause or the pacer has registered the waker.
             return if this.input.is_none() { Poll::Ready(None) } else { Poll::Pending };
         }
         let Poll::Ready(result) = poll_sent(&mut this.sent, cx) else { return Poll::Pending };
+        if let Ok(Ok(Some(matching))) = &result {
+            this.pacer.acknowledged(matching.index());
+        }
         this.ended = !matches!(result, Ok(Ok(_)));
         Poll::Ready(Some(result))
     }

@@ -2,6 +2,7 @@
 
 pub(super) mod client;
 pub(super) mod directory;
+pub(super) mod pacing;
 pub(super) mod server;
 pub(super) mod wire;
 

@@ -1,0 +1,172 @@
+//! Sends fewer, larger appends while a shard is busy.
+//!
+//! A commit needs only a majority. The voters that acknowledge first therefore get each entry at
+//! once, and the others get several entries in one append, with one sync. A commit index waits for
+//! the next entry. No message is held longer than [`HOLD_MAX`], so to Raft this is network delay.
+//! If a prompt voter stalls, another one overtakes it after that time and takes its place.
+
+use std::sync::Arc;
+use std::task::Context;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
+
+use crate::runtime::{self, Instant};
+
+/// The longest time that an append is held back after the previous one.
+const HOLD_MAX: Duration = Duration::from_millis(20);
+
+/// The pacing of one shard's replication streams. Clones share the state.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Pacing(Arc<Mutex<PacingState>>);
+
+#[derive(Debug, Default)]
+struct PacingState {
+    is_busy: bool,
+    /// Voters and their acknowledged indexes, highest first. The earlier of two equals leads.
+    ranking: Vec<(u64, u64)>,
+}
+
+impl Pacing {
+    /// Sets whether the shard has so many callers that another entry will follow soon.
+    pub(crate) fn set_busy(&self, is_busy: bool) {
+        self.0.lock().is_busy = is_busy;
+    }
+
+    /// Starts pacing a stream to `target`.
+    pub(super) fn stream(&self, target: u64) -> StreamPacer {
+        StreamPacer { shard: self.clone(), target, needed: None, held_until: None, timer: None }
+    }
+}
+
+/// Decides when one stream sends.
+pub(super) struct StreamPacer {
+    shard: Pacing,
+    target: u64,
+    /// The number of followers that a commit needs, if the target is one that may be left out.
+    needed: Option<usize>,
+    held_until: Option<Instant>,
+    /// May end before `held_until`: re-arming it for every append would cost more.
+    timer: Option<BoxFuture<'static, ()>>,
+}
+
+impl StreamPacer {
+    /// Records an append. With `needed`, the number of followers in a majority, the next may wait.
+    pub(super) fn sent(&mut self, needed: Option<usize>) {
+        self.needed = needed;
+        let holds = needed.is_some() && self.shard.0.lock().is_busy;
+        self.held_until = holds.then(|| runtime::now() + HOLD_MAX);
+    }
+
+    /// Records that the target has synced the log up to `index`.
+    pub(super) fn acknowledged(&self, index: u64) {
+        let ranking = &mut self.shard.0.lock().ranking;
+        if self.needed.is_some() && ranking.contains(&(self.target, index)) {
+            return;
+        }
+        ranking.retain(|(voter, _)| *voter != self.target);
+        if self.needed.is_some() {
+            let rank = ranking.partition_point(|(_, reached)| *reached >= index);
+            ranking.insert(rank, (self.target, index));
+        }
+    }
+
+    /// Returns whether the next append must wait. If so, `cx` is woken when the hold ends.
+    pub(super) fn holds(&mut self, has_entries: bool, cx: &mut Context<'_>) -> bool {
+        let Some(until) = self.held_until else { return false };
+        if has_entries && self.is_prompt() {
+            return false;
+        }
+        while self.timer.as_mut().is_none_or(|timer| timer.poll_unpin(cx).is_ready()) {
+            if runtime::now() >= until {
+                (self.held_until, self.timer) = (None, None);
+                return false;
+            }
+            self.timer = Some(runtime::sleep_until(until).boxed());
+        }
+        true
+    }
+
+    fn is_prompt(&self) -> bool {
+        let state = self.shard.0.lock();
+        let rank = state.ranking.iter().take_while(|(voter, _)| *voter != self.target).count();
+        !state.is_busy || self.needed.is_none_or(|needed| rank < needed)
+    }
+}
+
+impl Drop for StreamPacer {
+    fn drop(&mut self) {
+        self.shard.0.lock().ranking.retain(|(voter, _)| *voter != self.target);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::poll_fn;
+    use std::task::{Poll, Waker};
+
+    use super::*;
+    use crate::raft::fixtures::run;
+
+    /// Returns the streams of a busy shard of five, whose followers acknowledged in this order.
+    fn followers() -> (Pacing, Vec<StreamPacer>) {
+        let shard = Pacing::default();
+        shard.set_busy(true);
+        let mut streams: Vec<_> = (2..=5).map(|target| shard.stream(target)).collect();
+        for stream in &mut streams {
+            stream.sent(Some(2));
+            stream.acknowledged(7);
+        }
+        (shard, streams)
+    }
+
+    fn prompt(streams: &[StreamPacer]) -> Vec<u64> {
+        streams.iter().filter(|stream| stream.is_prompt()).map(|stream| stream.target).collect()
+    }
+
+    #[test]
+    fn majority_that_acknowledges_first_gets_entries_at_once() {
+        run(async {
+            let (shard, mut streams) = followers();
+            assert_eq!(prompt(&streams), [2, 3]);
+            streams[0].acknowledged(7);
+            assert_eq!(prompt(&streams), [2, 3], "a repeated index keeps its rank");
+            streams[1].acknowledged(8);
+            streams[3].acknowledged(8);
+            assert_eq!(prompt(&streams), [3, 5], "node 2 has stalled");
+            streams.pop();
+            assert_eq!(prompt(&streams), [2, 3], "node 5 is gone");
+            shard.set_busy(false);
+            assert_eq!(prompt(&streams), [2, 3, 4]);
+        });
+    }
+
+    #[test]
+    fn learner_is_never_held_and_displaces_no_voter() {
+        run(async {
+            let (shard, streams) = followers();
+            let mut learner = shard.stream(9);
+            learner.sent(None);
+            learner.acknowledged(8);
+            assert!(!learner.holds(false, &mut Context::from_waker(Waker::noop())));
+            assert_eq!(prompt(&streams), [2, 3]);
+        });
+    }
+
+    #[test]
+    fn hold_ends_without_another_entry() {
+        run(async {
+            let began = runtime::now();
+            let (_, mut streams) = followers();
+            for (stream, has_entries) in streams.iter_mut().zip([false, false, true, true]) {
+                let released = poll_fn(|cx| {
+                    if stream.holds(has_entries, cx) { Poll::Pending } else { Poll::Ready(()) }
+                });
+                released.await;
+                assert!(runtime::now() - began >= HOLD_MAX);
+            }
+        });
+    }
+}
