@@ -151,6 +151,51 @@ async fn refusal_that_admission_would_not_lift_is_shown_to_every_buyer() {
     assert_eq!(call("", DRAW).gets(200, &fleet, 1).await.text_of("key"), key.trim());
 }
 
+#[tokio::test]
+async fn draw_applies_to_waits_and_carts_and_leaves_their_keys_unused() {
+    let fleet = Fleet::start(Plan::new(1, 2)).await;
+    open(&fleet, "", json!({"total": 2_000, "limit_per_buyer": 2_000, "waiting": {}})).await;
+    fleet.put_units("parking", 9).await;
+    let order = |body: Value| call("", PLACE).key("k").json(body);
+    let cart = |buyer: &str, first: &str, line: &str| {
+        let body = json!({"buyer": buyer, "quantity": 1, "lines": [{"item": line, "quantity": 1}]});
+        call("", &format!("POST /v1/items/{first}/holds")).key("cart").json(body)
+    };
+    let (_, buyers) = draw(&fleet, "").await;
+    let (number, late) = buyers.last().expect("a buyer");
+    for _ in 0..2 {
+        excluded(cart(late, "ticket", "parking"), &fleet, 1).await;
+        let line = excluded(cart(late, "parking", "ticket"), &fleet, 1).await;
+        assert_eq!((line.number_of("line"), line.number_of("number")), (0, *number));
+        assert!(line.body["retry_same_key"] == true && line.header("retry-after").is_some());
+    }
+    cart(&buyers[0].1, "parking", "ticket").gets(201, &fleet, 1).await;
+    order(json!({"buyer": buyers[0].1, "quantity": 1_999})).gets(201, &fleet, 1).await;
+    let wait = |buyer: &str| order(json!({"buyer": buyer, "quantity": 1, "wait_ms": 600_000}));
+    excluded(wait(late), &fleet, 1).await;
+    wait(&buyers[1].1).gets(202, &fleet, 1).await;
+    let stock = call("", "GET /v1/stock").gets(200, &fleet, 1).await.body["items"].take();
+    assert!(stock[0]["held"] == 1 && stock[0].get("mark").is_none(), "{stock}");
+    assert!(stock[1]["waiting"] == 1 && stock[1]["mark"].as_u64() > Some(0), "{stock}");
+}
+
+#[tokio::test]
+async fn draw_applies_to_seats_and_does_not_count_blocked_ones_as_free() {
+    let fleet = Fleet::start(Plan::new(1, 1)).await;
+    open(&fleet, "", json!({"total": 0})).await;
+    let row = |n: u32| json!({"row": n.to_string(), "numbers": [1, 50]});
+    let plan = json!({"rows": (1..=40).map(row).collect::<Vec<_>>(), "blocked": ["1.2"]});
+    call("", "PUT /v1/items/ticket/sections/A").json(plan).gets(201, &fleet, 1).await;
+    let (_, buyers) = draw(&fleet, "").await;
+    let (_, late) = buyers.last().expect("a buyer");
+    let seat =
+        |buyer: &str| call("", PLACE).key("k").json(json!({"buyer": buyer, "units": ["A.1.1"]}));
+    assert_eq!(excluded(seat(late), &fleet, 1).await.number_of("available"), 1_999);
+    seat(&buyers[0].1).gets(201, &fleet, 1).await;
+    excluded(seat(late), &fleet, 1).await;
+    excluded(place("", late, "best"), &fleet, 1).await;
+}
+
 /// At the opening, the gate's state is outdated, and it lets the log decide refused placements.
 #[tokio::test]
 async fn nobody_slips_past_the_draw_at_the_moment_of_the_opening() {

@@ -21,8 +21,8 @@ use crate::runtime::{now, sleep};
 
 /// The time from the announcement to the opening, in which to open the dashboard.
 const OPENS_AFTER_MS: u64 = 5_000;
-/// The pause between two steps of the crowd.
-const STEP_PAUSE: Duration = Duration::from_millis(200);
+/// The least time from one step of the crowd to the next.
+const STEP_EVERY: Duration = Duration::from_millis(300);
 /// The interval between lines of progress.
 const REPORT_EVERY: Duration = Duration::from_secs(5);
 /// The time from the opening to the kill, and from the kill to the restart.
@@ -102,12 +102,13 @@ impl CrowdSale<'_> {
         row(header.map(str::to_owned));
         let (begun, mut report_at, mut has_queue) = (now(), now(), false);
         loop {
+            let step_begun = now();
             let mark = read_draw(self.client, item).await?.count("mark");
             crowd.step(mark).await?;
             let stock = get(self.client, &availability_path(item)).await?;
             let is_sold_out = stock.count("sold") == u64::from(self.units);
             let is_over = crowd.is_done(&stock);
-            if crowd.waiting() > 0 && !std::mem::replace(&mut has_queue, true) {
+            if stock.count("waiting") > 0 && !std::mem::replace(&mut has_queue, true) {
                 self.say(
                     "No unit is free: the mark rests, and admitted buyers join the waiting list.",
                 );
@@ -115,10 +116,10 @@ impl CrowdSale<'_> {
             }
             if is_over || now() >= report_at {
                 report_at = now() + REPORT_EVERY;
-                let [free, held, sold] =
-                    ["available", "held", "sold"].map(|name| grouped(stock.float(name)));
-                let [arrived, admitted, waiting] =
-                    [crowd.arrived(), crowd.admitted(), crowd.waiting()].map(|n| grouped(n as f64));
+                let [free, held, waiting, sold] =
+                    ["available", "held", "waiting", "sold"].map(|name| grouped(stock.float(name)));
+                let [arrived, admitted] =
+                    [crowd.arrived(), crowd.admitted()].map(|n| grouped(n as f64));
                 let time = format!("{} s", (now() - begun).as_secs());
                 row([time, arrived, admitted_share(mark), admitted, free, held, waiting, sold]);
             }
@@ -126,7 +127,7 @@ impl CrowdSale<'_> {
                 self.say(if is_sold_out { "Sold out." } else { "Every buyer has had a turn." });
                 return Ok(());
             }
-            sleep(STEP_PAUSE).await;
+            sleep(STEP_EVERY.saturating_sub(now() - step_begun)).await;
         }
     }
 

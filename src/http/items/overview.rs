@@ -91,5 +91,10 @@ fn stock_of(front: &Front, name: NameRef<'_>, shards: u16) -> Option<StockBody> 
     // A lagging donor still counts units that their receiver already has.
     let taken = stock.held.saturating_add(stock.sold).saturating_add(stock.earmarked);
     stock.available = stock.available.min(stock.total.saturating_sub(taken));
-    Some(StockBody::new(stock, front.read_local(home, |ledger| ledger.waiting_for(name))?))
+    let (list, mark) = front.read_local(home, |ledger| {
+        (ledger.waiting_for(name), ledger.draw_named(name).map(|draw| draw.mark().level))
+    })?;
+    let mut body = StockBody::new(stock, list);
+    body.mark = mark;
+    Some(body)
 }

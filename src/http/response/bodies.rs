@@ -31,7 +31,7 @@ impl From<ItemView> for ItemBody {
     }
 }
 
-/// An [`api::Availability`] with the size of the waiting list, if the item has one.
+/// An [`api::Availability`] with the size of the item's waiting list and the mark of its draw.
 #[derive(Debug, Serialize)]
 pub(crate) struct StockBody {
     #[serde(flatten)]
@@ -40,12 +40,14 @@ pub(crate) struct StockBody {
     waiting: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     waiting_holds: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) mark: Option<u64>,
 }
 
 impl StockBody {
     pub(crate) fn new(stock: api::Availability, list: Option<WaitingTotals>) -> StockBody {
         let (waiting, waiting_holds) = list.map(|list| (list.units, list.holds)).unzip();
-        StockBody { stock, waiting, waiting_holds }
+        StockBody { stock, waiting, waiting_holds, mark: None }
     }
 }
 

@@ -3,6 +3,7 @@
 use serde_json::json;
 
 use crate::access::{OPERATOR, call, id_of, secured, shop};
+use crate::draw;
 use crate::harness::{Browser, Buying, Fleet, Plan, seed};
 
 const MARKUP: &str = "<img src=x onerror=alert(1)>";
@@ -99,6 +100,26 @@ async fn token_decides_what_the_dashboard_shows() {
     browser.type_at("token", &format!("{OPERATOR}\tother\n")).await;
     browser.sees("222 available").await;
     assert!(browser.sees("Node 1 up").await.contains("Cluster"));
+}
+
+#[tokio::test]
+async fn dashboard_shows_a_draw_and_a_waiting_list() {
+    let fleet = Fleet::start(Plan::new(1, 1)).await;
+    let Some(browser) = Browser::start().await else { return };
+    let total = 10_000_000;
+    draw::open(&fleet, "", json!({"total": total, "limit_per_buyer": total, "waiting": {}})).await;
+    browser.send("/url", json!({"url": fleet.url(1)})).await;
+    browser.sees("The draw has no value yet").await;
+    let path = "/v1/items/ticket/holds";
+    for (path, body) in [
+        ("/v1/items/ticket/draw", json!({"value": "5f0c"})),
+        (path, json!({"buyer": "ann", "quantity": total})),
+        (path, json!({"buyer": "bob", "quantity": 2, "wait_ms": 600_000})),
+    ] {
+        fleet.insist(1, path, "k", &body).await;
+    }
+    assert!(browser.sees("2 units waited for").await.contains("Draw admits 100% of buyers"));
+    check_view(&browser).await;
 }
 
 #[tokio::test]

@@ -22,7 +22,9 @@ const WAIT_MS: u64 = 3_600_000;
 const RETURN_MS: std::ops::Range<u64> = 6_000..14_000;
 /// The time that a buyer with a hold takes to decide, in ms.
 const DECISION_MS: std::ops::Range<u64> = 500..3_000;
-const ARRIVALS_PER_STEP: usize = 2_000;
+/// A step ends after this many batches or this time.
+const BATCHES_PER_STEP: usize = 4;
+const STEP_TIME_MAX: Duration = Duration::from_millis(500);
 const OPERATIONS_PER_BATCH: usize = 500;
 
 /// A call on behalf of a buyer.
@@ -84,11 +86,12 @@ impl<'a> Crowd<'a> {
         for (_, buyer) in std::mem::replace(&mut self.outside, above) {
             self.plan(rand::random_range(RETURN_MS), BuyerCall::Place(buyer));
         }
-        for buyer in (self.tally.arrived..self.buyers).take(ARRIVALS_PER_STEP) {
-            self.plan(0, BuyerCall::Place(buyer));
-            self.tally.arrived += 1;
+        let until = now() + STEP_TIME_MAX;
+        for _ in 0..BATCHES_PER_STEP {
+            if now() >= until || !self.send_batch().await? {
+                break;
+            }
         }
-        self.send_due().await?;
         self.find_offers().await
     }
 
@@ -96,24 +99,31 @@ impl<'a> Crowd<'a> {
     pub(super) async fn dismiss(&mut self) -> Result<(), Failure> {
         let waiting = std::mem::take(&mut self.waiting);
         self.planned = waiting.into_iter().map(|hold| (now(), BuyerCall::Release(hold))).collect();
-        self.send_due().await
+        while self.send_batch().await? {}
+        Ok(())
     }
 
-    async fn send_due(&mut self) -> Result<(), Failure> {
+    /// Sends the calls that are due, and fills the batch with new arrivals. Returns whether there
+    /// was any call.
+    async fn send_batch(&mut self) -> Result<bool, Failure> {
+        // Payments go first, or on a slow machine their holds would expire behind the placements.
+        self.planned.sort_by_key(|(_, call)| matches!(call, BuyerCall::Place(_)));
         let now = now();
-        loop {
-            let due = self.planned.extract_if(.., |(at, _)| *at <= now);
-            let calls: Vec<_> = due.take(OPERATIONS_PER_BATCH).map(|(_, call)| call).collect();
-            if calls.is_empty() {
-                return Ok(());
-            }
-            let operations: Vec<_> = calls.iter().map(|call| self.operation(call)).collect();
-            let body = Value::from_iter([("operations", operations)]);
-            let response = post(self.client, "/v1/holds:batch", &body).await?;
-            for (call, result) in calls.into_iter().zip(response.list("results")) {
-                self.record(call, result);
-            }
+        let due = self.planned.extract_if(.., |(at, _)| *at <= now).map(|(_, call)| call);
+        let mut arrivals = self.tally.arrived..self.buyers;
+        let calls = due.chain(arrivals.by_ref().map(BuyerCall::Place));
+        let calls: Vec<_> = calls.take(OPERATIONS_PER_BATCH).collect();
+        self.tally.arrived = arrivals.start;
+        if calls.is_empty() {
+            return Ok(false);
         }
+        let operations: Vec<_> = calls.iter().map(|call| self.operation(call)).collect();
+        let body = Value::from_iter([("operations", operations)]);
+        let response = post(self.client, "/v1/holds:batch", &body).await?;
+        for (call, result) in calls.into_iter().zip(response.list("results")) {
+            self.record(call, result);
+        }
+        Ok(true)
     }
 
     fn operation(&self, call: &BuyerCall) -> Value {
@@ -202,10 +212,6 @@ impl<'a> Crowd<'a> {
 
     pub(super) fn admitted(&self) -> usize {
         self.tally.admitted
-    }
-
-    pub(super) fn waiting(&self) -> usize {
-        self.waiting.len()
     }
 
     /// Returns the report's rows: JSON member, label and count.
