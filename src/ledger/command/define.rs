@@ -125,7 +125,7 @@ impl Ledger {
         if !define.regions.is_empty() && define.regions != home.plans.to_tree() {
             return invalid("regions", "are changed by the item's layout, not by its definition");
         }
-        if define.definition == record.definition {
+        if define.definition == record.definition.to_definition() {
             return self.item_unchanged(key);
         }
         self.check_settings(&define.definition, found, record.layout.len())?;

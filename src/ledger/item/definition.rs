@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{ItemKey, ItemRecord, StoredItem};
 use crate::ledger::bucket::{Bucket, StockCounters};
+use crate::ledger::compact::SmallMap;
 use crate::ledger::page::{PageId, PageKind};
 use crate::ledger::{BucketRef, Ledger, UnixMs};
 
@@ -80,6 +81,38 @@ pub struct Definition {
     pub closes_at: Option<UnixMs>,
     /// The caller's metadata, at most 4 KiB in total, stored unchanged.
     pub metadata: BTreeMap<String, String>,
+}
+
+/// A [`Definition`] with the same encoding, in less memory.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct StoredDefinition {
+    rules: HoldRules,
+    limit_per_buyer: Option<u64>,
+    pub(crate) opens_at: Option<UnixMs>,
+    pub(crate) closes_at: Option<UnixMs>,
+    pub(in crate::ledger) metadata: SmallMap<String, String>,
+}
+
+impl StoredDefinition {
+    pub(crate) fn new(definition: Definition) -> StoredDefinition {
+        let Definition { rules, limit_per_buyer, opens_at, closes_at, metadata } = definition;
+        let metadata = metadata.into_iter().collect();
+        StoredDefinition { rules, limit_per_buyer, opens_at, closes_at, metadata }
+    }
+
+    pub(crate) fn to_definition(&self) -> Definition {
+        self.with_metadata(self.metadata.to_tree())
+    }
+
+    /// See [`Definition::buyer_required`].
+    pub(crate) fn buyer_required(&self) -> bool {
+        self.with_metadata(BTreeMap::new()).buyer_required()
+    }
+
+    fn with_metadata(&self, metadata: BTreeMap<String, String>) -> Definition {
+        let StoredDefinition { rules, limit_per_buyer, opens_at, closes_at, .. } = *self;
+        Definition { rules, limit_per_buyer, opens_at, closes_at, metadata }
+    }
 }
 
 /// Determines which operations an item allows.

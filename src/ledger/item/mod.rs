@@ -21,6 +21,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use self::definition::StoredDefinition;
 use super::compact::{LazyBox, SmallMap};
 use super::record::RuleSet;
 use super::{
@@ -40,7 +41,7 @@ pub(super) struct ItemRecord {
     /// The name.
     pub(super) name: ItemName,
     /// The current definition.
-    pub(super) definition: Definition,
+    pub(super) definition: StoredDefinition,
     /// Increases with every change of definition, total, mode or layout. A copy has the revision of
     /// its last `Configure`.
     pub(super) revision: u64,
@@ -154,9 +155,10 @@ pub(crate) struct StoredItem {
 
 impl StoredItem {
     pub(super) fn new(record: ItemRecord) -> StoredItem {
-        let rules = rules_of(&record.definition);
+        let definition = record.definition.to_definition();
+        let rules = rules_of(&definition);
         StoredItem {
-            settings: settings::cached(&record.definition),
+            settings: settings::cached(&definition),
             record,
             rules,
             adjustments: LazyBox::default(),
@@ -186,7 +188,7 @@ impl StoredItem {
         self.settings = settings::cached(&definition);
         self.record.lifetime_ms_ever =
             self.record.lifetime_ms_ever.max(definition.longest_life_ms());
-        self.record.definition = definition;
+        self.record.definition = StoredDefinition::new(definition);
     }
 
     /// Increments the revision.
@@ -253,7 +255,7 @@ impl StoredItem {
             revision: self.record.revision,
             mode: self.record.mode,
             invariant_broken: self.record.invariant_broken,
-            definition: self.record.definition.clone(),
+            definition: self.record.definition.to_definition(),
             default_region: self.region(None).map_or_else(String::new, |r| (*r.name).to_owned()),
             regions: home.plans.to_tree(),
             buckets: self.record.layout.clone(),
@@ -281,7 +283,7 @@ impl ItemRecord {
     ) -> Self {
         ItemRecord {
             name: name.clone(),
-            definition: definition.clone(),
+            definition: StoredDefinition::new(definition.clone()),
             revision,
             mode: Mode::Open,
             invariant_broken: false,
@@ -297,7 +299,8 @@ impl ItemRecord {
 
     /// Returns the command that sets a copy to this record at `revision`.
     fn to_configure(&self, item: ItemRef, revision: u64) -> Configure {
-        let ItemRecord { name, mode, definition, layout, .. } = self.clone();
+        let ItemRecord { name, mode, layout, .. } = self.clone();
+        let definition = self.definition.to_definition();
         let regions = self.regions.iter().map(RegionRecord::info).collect();
         Configure { item, name, revision, mode, definition, regions, layout }
     }
