@@ -118,7 +118,7 @@ async fn try_checkpoint(
             }
             if let (Some(throttle), Some(step)) = (throttle, &mut step) {
                 if !replica.checkpoint_lock.is_contended() {
-                    runtime::sleep(throttle.checkpoint_pause(*step)).await;
+                    runtime::sleep(throttle.pause_after(*step)).await;
                 }
                 *step = throttle.begin();
             }

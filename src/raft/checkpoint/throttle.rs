@@ -19,11 +19,10 @@ use crate::raft::replica::Replica;
 use crate::runtime::{self, Instant};
 use crate::storage::ShardLog;
 
-/// The length of a pause, as a multiple of the preceding step.
-const PAUSE_FACTOR: u32 = 6;
-/// The pause factor for a regular checkpoint, which must finish before the next is due even under
-/// batch load, where its steps take a sixth of their processor.
-const CHECKPOINT_PAUSE_FACTOR: u32 = 2;
+/// The length of a pause, as a multiple of the preceding step. A checkpoint must finish before the
+/// next is due even under batch load, where its steps take a sixth of their processor. A slower
+/// learner would also have more log to catch up with.
+const PAUSE_FACTOR: u32 = 2;
 /// The longest pause: well below the receiver's idle timeout.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
@@ -74,11 +73,6 @@ impl Throttle {
     pub(crate) fn pause_after(&self, step: ThrottledStep) -> Duration {
         let frames = self.log.frames_of_node().saturating_sub(step.frames);
         pause(runtime::now() - step.began, frames)
-    }
-
-    /// Returns the pause after a step of a regular checkpoint.
-    pub(crate) fn checkpoint_pause(&self, step: ThrottledStep) -> Duration {
-        self.pause_after(step) * CHECKPOINT_PAUSE_FACTOR / PAUSE_FACTOR
     }
 
     /// Returns whether `target` has no vote.
@@ -158,7 +152,7 @@ mod tests {
     fn a_sender_rests_in_lengths_of_its_message_while_its_node_is_busy() {
         assert_eq!(pause(ms(30), 0), Duration::ZERO);
         assert_eq!(pause(ms(30), 1), Duration::ZERO, "a frame now and then is no sale");
-        assert_eq!(pause(ms(30), 9), ms(180));
+        assert_eq!(pause(ms(30), 9), ms(60));
         assert_eq!(pause(ms(2_000), 99), Duration::ZERO);
         assert_eq!(pause(ms(2_000), 900), PAUSE_MAX);
     }
@@ -176,9 +170,8 @@ mod tests {
             }
             assert!(throttle.log.frames_of_node() >= step.frames + 41);
             let step = ThrottledStep { began: step.began - ms(30), ..step };
-            let (own, sender) = (throttle.checkpoint_pause(step), throttle.pause_after(step));
-            assert!(own >= ms(60), "a step of its own checkpoint rests too: {own:?}");
-            assert!(own * 3 <= sender, "but not as long: {own:?}, {sender:?}");
+            let pause = throttle.pause_after(step);
+            assert!(pause >= ms(60), "{pause:?}");
             opened.close().await;
         });
     }
