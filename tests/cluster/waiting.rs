@@ -1,6 +1,6 @@
 //! The waiting list through HTTP and the command line, on real nodes.
 
-use crate::harness::{Answer, Fleet, Plan, SOON, holdfast, wait_for};
+use crate::harness::{Answer, Fleet, Plan, SOON, holdfast, try_again, wait_for};
 use serde_json::{Value, json};
 
 const HOLDS: &str = "/v1/items/lamp/holds";
@@ -11,6 +11,14 @@ fn wait(buyer: &str, quantity: u64) -> Value {
 
 fn path_of(hold: &Answer, tail: &str) -> String {
     format!("/v1/holds/{}{tail}", hold.text_of("id"))
+}
+
+async fn put(fleet: &Fleet, body: &Value) -> Answer {
+    wait_for("a definite answer", SOON, async || {
+        let sent = fleet.caller(1).send("PUT", "/v1/items/lamp", &[], Some(body)).await;
+        if try_again(&sent) { Err(format!("{sent:?}")) } else { Ok(sent.expect("answered")) }
+    })
+    .await
 }
 
 async fn wait_state(fleet: &Fleet, hold: &Answer, state: &str) -> Answer {
@@ -109,6 +117,24 @@ async fn idle_shard_ends_waits_and_passes_on_an_offer_that_runs_out() {
 }
 
 #[tokio::test]
+async fn line_of_a_cart_cannot_pass_the_list_and_frees_its_unit_for_it() {
+    let fleet = Fleet::start(Plan::new(1, 2).calm()).await;
+    fleet.put_item("lamp", &json!({"total": 1, "limit_per_buyer": 1, "waiting": {}})).await;
+    fleet.put_units("desk", 9).await;
+    let cart = async |buyer: &str| {
+        let lines = json!([{"item": "lamp", "quantity": 1}]);
+        let body = json!({"quantity": 1, "buyer": buyer, "lines": lines});
+        fleet.insist(1, "/v1/items/desk/holds", "k", &body).await
+    };
+    let ann = cart("ann").await;
+    let bob = fleet.insist(1, HOLDS, "k", &wait("bob", 1)).await;
+    let eve = cart("eve").await;
+    assert_eq!((eve.slug(), eve.number_of("line"), eve.number_of("waiting")), ("sold-out", 0, 1));
+    fleet.insist(1, &path_of(&ann, "/release"), "r", &json!({})).await;
+    wait_state(&fleet, &bob, "held").await;
+}
+
+#[tokio::test]
 async fn invalid_lists_and_waits_are_refused_by_field() {
     let fleet = Fleet::start(Plan::new(1, 2).calm()).await;
     let check = |answer: Answer, field: &str| {
@@ -120,7 +146,7 @@ async fn invalid_lists_and_waits_are_refused_by_field() {
         (json!({"total": 5, "limit_per_buyer": 1, "waiting": {"max": 0}}), "waiting.max"),
         (json!({"total": 5, "waiting": {}, "metadata": {"\0settings": ""}}), "metadata"),
     ] {
-        check(fleet.order("PUT", "/v1/items/lamp", &body).await, field);
+        check(put(&fleet, &body).await, field);
     }
     fleet.put_units("lamp", 5).await;
     check(fleet.insist(1, HOLDS, "k", &wait("ann", 1)).await, "wait_ms");
@@ -143,8 +169,7 @@ async fn cluster_of_schema_version_4_refuses_lists_and_waits() {
     let fleet = Fleet::start(Plan::new(1, 1).calm().set("node.schema_max", 4)).await;
     fleet.put_units("lamp", 1).await;
     let list = json!({"limit_per_buyer": 1, "waiting": {}});
-    let put = fleet.order("PUT", "/v1/items/lamp", &list).await;
-    for answer in [put, fleet.insist(1, HOLDS, "k", &wait("ann", 1)).await] {
+    for answer in [put(&fleet, &list).await, fleet.insist(1, HOLDS, "k", &wait("ann", 1)).await] {
         assert_eq!((answer.status, answer.text_of("reason")), (409, "schema-version"));
     }
 }

@@ -26,7 +26,7 @@ async fn hammer(client: usize, node: SocketAddr, refusals: Arc<AtomicU64>) {
                 assert!(matches!(answer.slug(), "sold-out" | "insufficient-stock"), "{answer:?}");
                 refusals.fetch_add(1, Ordering::Relaxed);
             }
-            Ok(_) | Err(_) => pass(Duration::from_millis(200)).await,
+            Ok(_) | Err(_) => pass(Duration::from_millis(500)).await,
         }
     }
 }
@@ -90,7 +90,12 @@ async fn thousand_clients_never_pass_a_hundred_waiting_while_leaders_die() {
     let maximum = getrlimit(Resource::Nofile).maximum;
     setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).expect("within the limit");
     let mut dice = Dice(seed());
-    let mut fleet = Fleet::start(Plan::new(3, 1).calm()).await;
+    // The timers outlast the load, and still allow three elections in a short test.
+    let plan = Plan::new(3, 1)
+        .set("raft.election_min_ms", 1_000)
+        .set("raft.election_max_ms", 1_500)
+        .set("raft.pause_after_ms", 900);
+    let mut fleet = Fleet::start(plan).await;
     fleet.put_item("lamp", &json!({"total": 0, "limit_per_buyer": 3, "waiting": {}})).await;
     let mut list = Vec::new();
     for n in 0..WAITING {
