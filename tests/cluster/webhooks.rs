@@ -176,3 +176,13 @@ async fn tenant_gets_only_its_own_events_and_is_not_delayed_by_another() {
     assert!(events.len() == 1 && events[0]["data"]["buyer"] == "ann", "{events:?}");
     assert_eq!(call(&other, GET).gets(200, &fleet, 1).await.body["failures"], 0);
 }
+
+#[tokio::test]
+async fn webhook_is_refused_before_schema_version_5() {
+    let receiver = Receiver::start().await;
+    let plan = Plan::new(1, 1).set("node.schema_max", 4);
+    let fleet = Fleet::start(plan.set("events.webhook_origins", &receiver.url)).await;
+    let refused = call("", PUT).json(json!({"url": receiver.url})).gets(409, &fleet, 1).await;
+    assert_eq!(refused.body["reason"], "schema-version");
+    call("", DELETE).gets(404, &fleet, 1).await;
+}
