@@ -3,7 +3,11 @@
 use crate::harness::{Answer, Fleet, Plan, SOON, wait_for};
 use serde_json::{Value, json};
 
-const HOLDS: &str = "/v1/items/concert/holds";
+/// Places with a long deadline: a retry would turn the first answer into a replay.
+async fn place(fleet: &Fleet, node: usize, key: &str, body: &Value) -> Answer {
+    let sent = fleet.caller(node).post_within("/v1/items/concert/holds", key, body, SOON).await;
+    sent.expect("an answer")
+}
 
 fn cart(parking: u64) -> Value {
     let lines =
@@ -47,13 +51,13 @@ async fn cart_is_placed_refused_and_ended_as_one() {
     refused_carts_keep_nothing(&fleet).await;
     sold_lines_are_returned_singly(&fleet).await;
 
-    let released = fleet.insist(1, HOLDS, "released", &cart(2)).await;
+    let released = place(&fleet, 1, "released", &cart(2)).await;
     act(&fleet, released.text_of("id"), "release").await;
     wait_states(&fleet, released.text_of("id"), ["released"; 3]).await;
     fleet.settle().await;
     let mut brief = cart(2);
     brief["ttl_ms"] = json!(300);
-    let brief = fleet.insist(3, HOLDS, "brief", &brief).await;
+    let brief = place(&fleet, 3, "brief", &brief).await;
     assert!(matches!(brief.status, 200 | 201 | 410), "{brief:?}");
     for item in ["parking", "concert"] {
         wait_for("the expired cart frees its items", SOON, async || {
@@ -85,37 +89,38 @@ async fn malformed_carts_name_their_field(fleet: &Fleet) {
     ] {
         let mut body = cart(1);
         body[member] = value;
-        let answer = fleet.insist(1, HOLDS, "k", &body).await;
+        let answer = place(fleet, 1, "k", &body).await;
         assert_eq!(answer.body["errors"][0]["field"], field, "{answer:?}");
     }
 }
 
 async fn refused_carts_keep_nothing(fleet: &Fleet) {
     let verdict = |it: &Answer| json!([it.slug(), it.body["line"], it.body["retry_same_key"]]);
-    let early = fleet.insist(1, HOLDS, "k", &cart(3)).await;
+    let early = place(fleet, 1, "k", &cart(3)).await;
     assert_eq!(verdict(&early), json!(["insufficient-stock", 0, true]), "{early:?}");
     let mut body = cart(2);
     body["lines"][1]["item"] = json!("hat");
-    let unknown = fleet.insist(2, HOLDS, "k", &body).await;
+    let unknown = place(fleet, 2, "k", &body).await;
     assert_eq!((unknown.status, unknown.text_of("item")), (404, "hat"), "{unknown:?}");
     // Each line fits alone, so this refusal comes only after the cart is placed.
     body["lines"][1] = body["lines"][0].clone();
-    let late = fleet.insist(3, HOLDS, "late", &body).await;
+    let late = place(fleet, 3, "late", &body).await;
     assert_eq!(verdict(&late), json!(["sold-out", 1, false]), "{late:?}");
     assert!(!late.text_of("detail").contains("same key"), "{late:?}");
-    assert_eq!(fleet.insist(1, HOLDS, "late", &body).await.slug(), "hold-released");
+    assert_eq!(place(fleet, 1, "late", &body).await.slug(), "hold-released");
+    fleet.settle().await;
 }
 
 async fn sold_lines_are_returned_singly(fleet: &Fleet) {
-    let placed = fleet.insist(1, HOLDS, "k", &cart(2)).await;
+    let placed = place(fleet, 1, "k", &cart(2)).await;
     assert_eq!((placed.status, states(&placed)), (201, vec!["held"; 3]), "{placed:?}");
     let (id, line) = (placed.text_of("id"), &placed.body["lines"][0]);
     assert_eq!(json!([line["item"], line["cart"]]), json!(["parking", id]));
     let old: holdfast::api::Hold = serde_json::from_str(&placed.text).expect("an ordinary hold");
     assert_eq!(old.reference.as_deref(), Some("order-1"));
-    let again = fleet.insist(2, HOLDS, "\"k\"", &cart(2)).await;
+    let again = place(fleet, 2, "\"k\"", &cart(2)).await;
     assert_eq!((again.status, &again.body["lines"][0]["id"]), (200, &line["id"]), "{again:?}");
-    assert_eq!(fleet.insist(3, HOLDS, "k", &cart(1)).await.text_of("field"), "lines");
+    assert_eq!(place(fleet, 3, "k", &cart(1)).await.text_of("field"), "lines");
 
     let line = line["id"].as_str().expect("an id");
     let alone = act(fleet, line, "release").await;

@@ -97,6 +97,12 @@ async fn buy(world: &Arc<World>, buyer: &str) -> Result<Option<bool>, String> {
         Some(answer) if matches!(answer.status, 409 | 410) => return Ok(Some(false)),
         Some(answer) => return Err(format!("a valid cart is refused: {answer:?}")),
         None => {
+            let receipt = Ask::get(format!("/v1/receipts/k?item={}&buyer={buyer}", ITEMS[first]));
+            if let Told::Answer(answer) = world.call(world.pick(NODES), receipt).await
+                && answer.body["hold"]["gathering"] == true
+            {
+                return Err(format!("a gathering cart has a receipt: {}", answer.body));
+            }
             if world.pick(2) == 0 {
                 let scope = json!({"item": ITEMS[first], "buyer": buyer});
                 ask(world, "/v1/receipts/k/void".to_owned(), "k", scope).await;

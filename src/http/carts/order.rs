@@ -8,7 +8,8 @@ use crate::http::request::fields::Fields;
 use crate::http::request::json::Json;
 use crate::ledger::cart::{CartOrder, CartSurvey, LINES_MAX, LineSite, OrderedHold};
 use crate::ledger::{
-    Answer, BucketRef, Found, Ledger, NameRef, Place, Precheck, Query, Refusal, ShardId, home_shard,
+    Answer, BucketRef, Found, HoldRefusal, Ledger, NameRef, Place, Precheck, Query, Refusal,
+    ShardId, home_shard,
 };
 use crate::runtime::Instant;
 use crate::shard::{Consistency, Question};
@@ -62,13 +63,14 @@ pub(super) async fn survey(
     deadline: Instant,
 ) -> Result<CartSurvey, HttpError> {
     let (shards, name) = (front.all_shards()?, order.cart.place.name.borrowed());
-    let opens_at = front.read_local(home_of(name, &shards), |ledger| ledger.opening_of(name));
+    let own = |ledger: &Ledger| (ledger.opening_of(name), is_sold_out(ledger, &order.cart));
+    let (opens_at, is_hopeless) = front.read_local(home_of(name, &shards), own).unwrap_or_default();
     let mut survey = CartSurvey {
         sites: Vec::with_capacity(order.lines.len()),
         life_ms: u64::MAX,
         doubtful: Vec::new(),
         refused: None,
-        open_by: front.access.now().max(opens_at.flatten().unwrap_or_default()),
+        open_by: front.access.now().max(opens_at.unwrap_or_default()),
     };
     for (at, line) in order.lines.iter().enumerate() {
         let found = match local_site(front, &shards, line) {
@@ -81,11 +83,21 @@ pub(super) async fn survey(
         };
         survey.sites.push(site);
         survey.life_ms = survey.life_ms.min(life_ms);
-        if front.read_local(site.shard, |ledger| would_grant(ledger, line)) != Some(true) {
+        // Most carts of a rush are refused for their own item, and need no probes.
+        if !is_hopeless
+            && front.read_local(site.shard, |ledger| would_grant(ledger, line)) != Some(true)
+        {
             survey.doubtful.push(at);
         }
     }
     Ok(survey)
+}
+
+fn is_sold_out(ledger: &Ledger, cart: &OrderedHold) -> bool {
+    let Precheck::Answer(Answer::Refused(why)) = ledger.foresee(&cart.probe()) else {
+        return false;
+    };
+    matches!(why, Refusal::SoldOut { .. }) || HoldRefusal::is_shortage(&why)
 }
 
 fn would_grant(ledger: &Ledger, line: &OrderedHold) -> bool {

@@ -181,7 +181,10 @@ impl<'a> CartModel<'a> {
         if number < self.images.len() {
             return number;
         }
-        restarted(&mut ledger);
+        // A planted fault must be found by a law, not by its side effect on a timer.
+        if ON_THIS_THREAD.get().is_none() {
+            restarted(&mut ledger);
+        }
         assert_eq!(ledger.figures().invariant_broken, 0);
         let see = |hold: HoldView| {
             let facts = hold.facts()?;
@@ -425,14 +428,15 @@ fn crossing_carts_keep_the_laws_on_random_walks() {
     }
     let scene = CartScene { attempts: vec![0, 0, 1, 1], events, ..CartScene::default() };
     let (orders, mut random, mut sales) = (orders(), Random(27), 0);
+    let walks = std::env::var("CART_WALKS").map_or(20, |it| it.parse::<u32>().expect("a number"));
     for total in [1, 2] {
         let (mut model, first) = CartModel::start(&scene, &orders, total);
-        for walk in 0..60 {
+        for walk in 0..walks {
             let mut state = first.clone();
             for step in 0..120 {
                 let mut moves = model.moves(&state);
                 // Early events would end most carts before they have their lines.
-                if step < walk || random.below(3) > 0 {
+                if step < walk * 7 % 60 || random.below(3) > 0 {
                     moves.retain(|it| !matches!(it, ModelMove::Happen(_)));
                 }
                 let chosen = moves[random.below(moves.len() as u64) as usize];

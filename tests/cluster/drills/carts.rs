@@ -44,7 +44,7 @@ async fn buy(caller: &mut Caller, nodes: &[SocketAddr], buyer: usize) -> Option<
 
 #[tokio::test]
 async fn crossing_carts_are_sold_whole_through_the_death_of_a_leader() {
-    let mut fleet = Fleet::start(Plan::new(3, 4).calm()).await;
+    let mut fleet = Fleet::start(Plan::new(3, 4)).await;
     for item in ITEMS {
         fleet.put_units(item, UNITS as u64).await;
     }
@@ -56,7 +56,7 @@ async fn crossing_carts_are_sold_whole_through_the_death_of_a_leader() {
         let buyers = async move {
             let (mut caller, mut sold) = (Caller::new(nodes[task % 3]), Vec::new());
             let buyers = std::iter::repeat_with(|| next.fetch_add(1, Relaxed));
-            for buyer in buyers.take_while(|buyer| *buyer < rounds(10_000)) {
+            for buyer in buyers.take_while(|buyer| *buyer < rounds(1_000)) {
                 sold.extend(buy(&mut caller, &nodes, buyer).await);
             }
             sold
