@@ -52,11 +52,13 @@ async fn each_of_a_hundred_seats_has_one_buyer_although_the_leader_is_killed() {
     let next = Arc::new(AtomicUsize::new(0));
     let tasks: JoinSet<_> =
         (0..CONNECTIONS).map(|at| buy(fleet.all_http(), at, Arc::clone(&next))).collect();
-    wait_for("a third of the buyers have asked", SOON, async || {
-        let asked = next.load(Ordering::Acquire);
-        if asked > BUYERS / 3 { Ok(()) } else { Err(asked.to_string()) }
-    })
-    .await;
+    for reached in (0..BUYERS / 3).step_by(CONNECTIONS) {
+        wait_for("more buyers have asked", SOON, async || {
+            let asked = next.load(Ordering::Acquire);
+            if asked > reached { Ok(()) } else { Err(asked.to_string()) }
+        })
+        .await;
+    }
     fleet.kill(leader);
     let mut owners = BTreeMap::new();
     for (seat, buyer) in tasks.join_all().await.concat() {
