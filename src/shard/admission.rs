@@ -142,7 +142,7 @@ impl DrawAdmission {
 /// Returns whether the answer comes from the key's own hold. Receipts come before admission.
 fn shows_hold(answer: &Answer) -> bool {
     use Refusal::{HoldConfirmed, HoldExpired, HoldReleased};
-    let Answer::Refused(refusal) = answer else { return true };
+    let Answer::Refused(refusal) = answer else { return matches!(answer, Answer::Hold { .. }) };
     matches!(refusal, HoldConfirmed { .. } | HoldExpired { .. } | HoldReleased { .. })
 }
 

@@ -17,7 +17,9 @@ use crate::cli::request::{availability_path, create_trial_item, item_path, leade
 use crate::cli::{Failure, GlobalArgs, audit};
 use crate::client::Client;
 use crate::clock::WallClock;
+use crate::ledger::draw::Numbering;
 use crate::runtime::{now, sleep};
+use crate::shard::time_between;
 
 /// The time from the announcement to the opening, in which to open the dashboard.
 const OPENS_AFTER_MS: u64 = 5_000;
@@ -43,8 +45,10 @@ impl CrowdSale<'_> {
     pub(super) async fn run(&self, cluster: &mut LocalCluster) -> Result<String, Failure> {
         let item = format!("sneakers-{:04x}", rand::random::<u16>());
         self.say(&format!("\nDashboard: {}\n", cluster.urls()[0]));
-        self.announce(&item).await?;
-        let (begun, mut crowd) = (now(), Crowd::new(self.client, &item, self.buyers));
+        let begun = now() + Duration::from_millis(OPENS_AFTER_MS);
+        let rule = self.announce(&item).await?;
+        let mut crowd = Crowd::new(self.client, &item, self.buyers, &rule);
+        sleep(time_between(now(), begun)).await;
         let ((), killed) =
             tokio::try_join!(self.sell(&item, &mut crowd), self.kill_leader(&item, cluster))?;
         let took = now() - begun;
@@ -72,8 +76,8 @@ impl CrowdSale<'_> {
         if faults.is_empty() { Ok(item) } else { Err(Failure::Broken(faults.join("\n"))) }
     }
 
-    /// Creates the item, draws, and waits for the opening.
-    async fn announce(&self, item: &str) -> Result<(), Failure> {
+    /// Creates the item and draws. Returns the rule for the buyers' numbers.
+    async fn announce(&self, item: &str) -> Result<Numbering, Failure> {
         let opens_at = Timestamp(WallClock::system().now().0 + OPENS_AFTER_MS);
         let rules = json!({"total": self.units, "limit_per_buyer": 1, "waiting": {},
             "sale": {"opens_at": opens_at}, "draw": {"source": "the demo's own dice"}});
@@ -91,14 +95,15 @@ impl CrowdSale<'_> {
             "A random value then gives every buyer a number:\n  value       {value}\n\
              Buyers below the mark may buy, and the mark rises while units are free.\n"
         ));
-        sleep(Duration::from_millis(OPENS_AFTER_MS)).await;
-        Ok(())
+        let draw = post(self.client, &item_path(item, "/draw/key"), &json!({})).await?;
+        let byte = |at: usize| u8::from_str_radix(draw.text("key").get(at..at + 2)?, 16).ok();
+        Ok(Numbering::new(&Vec::from_iter((0..).step_by(2).map_while(byte)), &value))
     }
 
     /// Steps the crowd until every unit is sold or no buyer is left.
     async fn sell(&self, item: &str, crowd: &mut Crowd<'_>) -> Result<(), Failure> {
         let row = |cells: [String; 8]| self.say(&cells.map(|cell| format!("{cell:>9}")).join(" "));
-        let header = ["time", "arrived", "mark", "admitted", "free", "held", "waiting", "sold"];
+        let header = ["time", "too early", "mark", "admitted", "free", "held", "waiting", "sold"];
         row(header.map(str::to_owned));
         let (begun, mut report_at, mut has_queue) = (now(), now(), false);
         loop {
@@ -118,10 +123,10 @@ impl CrowdSale<'_> {
                 report_at = now() + REPORT_EVERY;
                 let [free, held, waiting, sold] =
                     ["available", "held", "waiting", "sold"].map(|name| grouped(stock.float(name)));
-                let [arrived, admitted] =
-                    [crowd.arrived(), crowd.admitted()].map(|n| grouped(n as f64));
+                let [refused, admitted] =
+                    [crowd.refused(), crowd.admitted()].map(|n| grouped(n as f64));
                 let time = format!("{} s", (now() - begun).as_secs());
-                row([time, arrived, admitted_share(mark), admitted, free, held, waiting, sold]);
+                row([time, refused, admitted_share(mark), admitted, free, held, waiting, sold]);
             }
             if is_over {
                 self.say(if is_sold_out { "Sold out." } else { "Every buyer has had a turn." });

@@ -10,7 +10,7 @@ mod pages;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::mark::{DrawMark, RAISE_EVERY_MS};
-pub(crate) use self::number::{DrawKey, NUMBER_RANGE};
+pub(crate) use self::number::{DrawKey, NUMBER_RANGE, Numbering};
 pub(super) use self::pages::DrawPages;
 use self::pages::StoredDraw;
 use super::item::{ItemKey, StoredItem};

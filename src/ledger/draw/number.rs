@@ -41,17 +41,17 @@ impl DrawKey {
 /// Computes the first 52 bits of HMAC-SHA-256(key, value ‖ 0 ‖ buyer). The key and the value are
 /// hashed once, which leaves two blocks for a typical buyer.
 #[derive(Debug)]
-pub(super) struct Numbering(hmac::Context);
+pub(crate) struct Numbering(hmac::Context);
 
 impl Numbering {
-    fn new(key: &[u8], value: &str) -> Numbering {
+    pub(crate) fn new(key: &[u8], value: &str) -> Numbering {
         let mut mac = keyed(key);
         mac.update(value.as_bytes());
         mac.update(&[0]);
         Numbering(mac)
     }
 
-    pub(super) fn of(&self, buyer: &str) -> u64 {
+    pub(crate) fn of(&self, buyer: &str) -> u64 {
         let mut mac = self.0.clone();
         mac.update(buyer.as_bytes());
         let first = *mac.sign().as_ref().first_chunk().expect("a tag has 32 bytes");

@@ -1,7 +1,8 @@
 //! The simulated buyers of `demo --crowd`, and the shop that sends their calls in batches.
 //!
-//! Every buyer tries once. One that is turned away watches the mark, and returns after it has
-//! passed. Each step waits for its responses, so a slow machine gets a slower crowd.
+//! The shop computes every number as a CDN worker would, and calls a buyer in once the mark has
+//! passed. Meanwhile the other buyers try their luck at the nodes, as fast as the machine allows.
+//! The sale therefore takes the same course on a slow machine.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -13,31 +14,43 @@ use crate::cli::Failure;
 use crate::cli::json::JsonFields;
 use crate::cli::request::for_each_listed;
 use crate::client::Client;
+use crate::ledger::draw::Numbering;
 use crate::runtime::{Instant, now};
 
 /// The lifetime of a hold: short, so that abandoned holds expire during the demo.
 pub(super) const TTL_MS: u64 = 6_000;
 const WAIT_MS: u64 = 3_600_000;
-/// The time that a buyer takes to return after being admitted, in ms.
-const RETURN_MS: std::ops::Range<u64> = 6_000..14_000;
+/// The time that a buyer takes to come in after being admitted, in ms.
+const REACTION_MS: std::ops::Range<u64> = 5_000..12_000;
 /// The time that a buyer with a hold takes to decide, in ms.
 const DECISION_MS: std::ops::Range<u64> = 500..3_000;
 /// A step ends after this many batches or this time.
-const BATCHES_PER_STEP: usize = 4;
-const STEP_TIME_MAX: Duration = Duration::from_millis(500);
-const OPERATIONS_PER_BATCH: usize = 500;
+const BATCHES_PER_STEP: usize = 10;
+const STEP_TIME_MAX: Duration = Duration::from_millis(250);
+const OPERATIONS_PER_BATCH: usize = 100;
+
+#[derive(Clone, Copy)]
+struct Shopper {
+    id: u32,
+    number: u64,
+}
+
+fn buyer_name(id: u32) -> String {
+    format!("buyer-{id}")
+}
 
 /// A call on behalf of a buyer.
 enum BuyerCall {
-    Place(usize),
+    /// A placement before the buyer's turn.
+    TryEarly(Shopper),
+    Place(Shopper),
     Confirm(String),
     Release(String),
 }
 
 #[derive(Default)]
 struct CrowdTally {
-    arrived: usize,
-    admitted: usize,
+    refused: usize,
     waited: usize,
     served_from_list: usize,
     confirmed: usize,
@@ -47,10 +60,14 @@ struct CrowdTally {
 pub(super) struct Crowd<'a> {
     client: &'a Client,
     item: &'a str,
-    buyers: usize,
     mark: u64,
-    /// The buyers that watch the mark, by their numbers.
-    outside: BTreeSet<(u64, usize)>,
+    /// All buyers, by number. The first `admitted` were called in, and the last `tried` have tried
+    /// early.
+    buyers: Vec<Shopper>,
+    admitted: usize,
+    tried: usize,
+    /// The highest number that got a hold.
+    highest_served: u64,
     /// The calls to make, each with its earliest time.
     planned: Vec<(Instant, BuyerCall)>,
     /// The ids of the holds that wait, and of those that have had their unit.
@@ -62,13 +79,23 @@ pub(super) struct Crowd<'a> {
 }
 
 impl<'a> Crowd<'a> {
-    pub(super) fn new(client: &'a Client, item: &'a str, buyers: u32) -> Crowd<'a> {
+    pub(super) fn new(
+        client: &'a Client,
+        item: &'a str,
+        buyers: u32,
+        rule: &Numbering,
+    ) -> Crowd<'a> {
+        let numbered = |id| Shopper { id, number: rule.of(&buyer_name(id)) };
+        let mut buyers: Vec<_> = (0..buyers).map(numbered).collect();
+        buyers.sort_unstable_by_key(|buyer| buyer.number);
         Crowd {
             client,
             item,
-            buyers: buyers as usize,
+            buyers,
             mark: 0,
-            outside: BTreeSet::new(),
+            admitted: 0,
+            tried: 0,
+            highest_served: 0,
             planned: Vec::new(),
             waiting: BTreeSet::new(),
             served: BTreeSet::new(),
@@ -77,14 +104,17 @@ impl<'a> Crowd<'a> {
         }
     }
 
-    /// Lets more buyers arrive, calls back those below `mark`, and makes the calls that are due.
+    /// Calls in the buyers below `mark`, and makes the calls that are due.
     pub(super) async fn step(&mut self, mark: u64) -> Result<(), Failure> {
         if mark < std::mem::replace(&mut self.mark, mark) {
             self.fault("the mark fell");
         }
-        let above = self.outside.split_off(&(mark, 0));
-        for (_, buyer) in std::mem::replace(&mut self.outside, above) {
-            self.plan(rand::random_range(RETURN_MS), BuyerCall::Place(buyer));
+        if self.highest_served >= mark {
+            self.fault("a buyer above the mark got a hold");
+        }
+        while let Some(&buyer) = self.buyers.get(self.admitted).filter(|next| next.number < mark) {
+            self.admitted += 1;
+            self.plan(rand::random_range(REACTION_MS), BuyerCall::Place(buyer));
         }
         let until = now() + STEP_TIME_MAX;
         for _ in 0..BATCHES_PER_STEP {
@@ -97,23 +127,25 @@ impl<'a> Crowd<'a> {
 
     /// Takes the remaining buyers off the waiting list.
     pub(super) async fn dismiss(&mut self) -> Result<(), Failure> {
+        self.tried = self.buyers.len();
         let waiting = std::mem::take(&mut self.waiting);
         self.planned = waiting.into_iter().map(|hold| (now(), BuyerCall::Release(hold))).collect();
         while self.send_batch().await? {}
         Ok(())
     }
 
-    /// Sends the calls that are due, and fills the batch with new arrivals. Returns whether there
+    /// Sends the calls that are due, and fills the batch with early tries. Returns whether there
     /// was any call.
     async fn send_batch(&mut self) -> Result<bool, Failure> {
         // Payments go first, or on a slow machine their holds would expire behind the placements.
         self.planned.sort_by_key(|(_, call)| matches!(call, BuyerCall::Place(_)));
         let now = now();
         let due = self.planned.extract_if(.., |(at, _)| *at <= now).map(|(_, call)| call);
-        let mut arrivals = self.tally.arrived..self.buyers;
-        let calls = due.chain(arrivals.by_ref().map(BuyerCall::Place));
+        // The mark may rise while the batch is under way.
+        let untried = self.buyers.iter().rev().skip(self.tried).copied();
+        let early = untried.take_while(|buyer| buyer.number >= 2 * self.mark);
+        let calls = due.chain(early.inspect(|_| self.tried += 1).map(BuyerCall::TryEarly));
         let calls: Vec<_> = calls.take(OPERATIONS_PER_BATCH).collect();
-        self.tally.arrived = arrivals.start;
         if calls.is_empty() {
             return Ok(false);
         }
@@ -128,8 +160,10 @@ impl<'a> Crowd<'a> {
 
     fn operation(&self, call: &BuyerCall) -> Value {
         match call {
-            BuyerCall::Place(buyer) => json!({"op": "place", "item": self.item, "key": "order",
-                "quantity": 1, "buyer": format!("buyer-{buyer}"), "wait_ms": WAIT_MS}),
+            BuyerCall::TryEarly(buyer) | BuyerCall::Place(buyer) => {
+                json!({"op": "place", "item": self.item, "key": "order", "quantity": 1,
+                    "buyer": buyer_name(buyer.id), "wait_ms": WAIT_MS})
+            }
             BuyerCall::Confirm(hold) => json!({"op": "confirm", "hold": hold, "key": "pay"}),
             BuyerCall::Release(hold) => json!({"op": "release", "hold": hold, "key": "leave"}),
         }
@@ -138,22 +172,24 @@ impl<'a> Crowd<'a> {
     fn record(&mut self, call: BuyerCall, result: &Value) {
         let (hold, problem) = (&result["hold"], &result["problem"]);
         let slug = problem.text("type").trim_start_matches("/problems/");
-        if result.count("status") >= 500 || slug == "sale-not-open" {
-            return self.plan(200, call);
-        }
+        let is_undecided = result.count("status") >= 500 || slug == "sale-not-open";
         match (call, slug) {
-            (BuyerCall::Place(buyer), "not-admitted") => {
-                self.outside.insert((problem.count("number"), buyer));
+            (BuyerCall::TryEarly(_), _) if is_undecided => {}
+            (call, _) if is_undecided => self.plan(200, call),
+            (BuyerCall::TryEarly(buyer), "not-admitted") => {
+                self.tally.refused += 1;
+                if problem["number"] != buyer.number {
+                    self.fault("a node's number differs from the public rule");
+                }
+            }
+            (BuyerCall::TryEarly(buyer), "") => {
+                self.highest_served = self.highest_served.max(buyer.number);
             }
             (BuyerCall::Place(_), "") if hold["state"] == "waiting" => {
-                self.tally.admitted += 1;
                 self.tally.waited += 1;
                 self.waiting.insert(hold.text("id").to_owned());
             }
-            (BuyerCall::Place(_), "") => {
-                self.tally.admitted += 1;
-                self.decide(hold.text("id"));
-            }
+            (BuyerCall::Place(_), "") => self.decide(hold.text("id")),
             (BuyerCall::Confirm(_), "") => self.tally.confirmed += 1,
             (BuyerCall::Release(id), "") => {
                 self.tally.released += usize::from(self.served.contains(&id));
@@ -201,25 +237,25 @@ impl<'a> Crowd<'a> {
     /// Returns whether no further step can sell a unit. `stock` is the item's availability.
     pub(super) fn is_done(&self, stock: &Value) -> bool {
         let is_sold_out = stock["sold"] == stock["total"];
-        self.tally.arrived == self.buyers
-            && self.planned.is_empty()
-            && (is_sold_out || (self.outside.is_empty() && stock.count("held") == 0))
+        self.planned.is_empty()
+            && (is_sold_out || (self.admitted == self.buyers.len() && stock.count("held") == 0))
     }
 
-    pub(super) fn arrived(&self) -> usize {
-        self.tally.arrived
+    pub(super) fn refused(&self) -> usize {
+        self.tally.refused
     }
 
     pub(super) fn admitted(&self) -> usize {
-        self.tally.admitted
+        self.admitted
     }
 
     /// Returns the report's rows: JSON member, label and count.
-    pub(super) fn figures(&self) -> [(&'static str, &'static str, usize); 8] {
-        let CrowdTally { admitted, waited, served_from_list, confirmed, released, .. } = self.tally;
+    pub(super) fn figures(&self) -> [(&'static str, &'static str, usize); 9] {
+        let CrowdTally { refused, waited, served_from_list, confirmed, released } = self.tally;
         [
-            ("not_admitted", "turned away, without a write", self.outside.len()),
-            ("admitted", "admitted by the draw", admitted),
+            ("refused", "early tries, refused without a write", refused),
+            ("not_admitted", "never admitted", self.buyers.len() - self.admitted),
+            ("admitted", "admitted by the draw", self.admitted),
             ("waited", "  joined the waiting list", waited),
             ("served_from_list", "  got a unit from the list", served_from_list),
             ("placed", "held a unit", self.served.len()),
