@@ -104,7 +104,9 @@ impl<'a> HallSale<'a> {
             let frame = async {
                 sleep(FRAME).await;
                 // During the election the last drawing stays.
-                chart.refresh(client).await.ok();
+                if is_interactive() {
+                    chart.refresh(client).await.ok();
+                }
             };
             tokio::select! {
                 done = &mut selling => break done?,
@@ -113,6 +115,9 @@ impl<'a> HallSale<'a> {
             if let Some(id) = victim.take_if(|_| self.tally.lock().sold.len() > seats.len() / 3) {
                 cluster.kill(id)?;
                 killed = Some(id);
+            }
+            if !is_interactive() {
+                continue;
             }
             let note = killed.map(|id| format!("; kill -9 of the leader, node {id}"));
             let (buyers, note) = (self.tally.lock().buyers, note.unwrap_or_default());

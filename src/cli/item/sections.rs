@@ -75,6 +75,11 @@ impl SectionsArgs {
                     wanted.len()
                 ));
             })?;
+            if section.has("blocked") && after.list("blocked").len() > section.list("blocked").len()
+            {
+                let note = "keeps blocks that the file lacks: `holdfast unit unblock` lifts them";
+                shown.suspend(|| console.message(&format!("section {name:?} {note}")));
+            }
             added += usize::from(known.is_none());
             changed += usize::from(known.is_some_and(|live| *live != after));
             shown.inc(1);

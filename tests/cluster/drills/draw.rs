@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use crate::access::{PLACE, call, place};
 use crate::draw::{DRAW, RANGE, draw, excluded, open};
-use crate::harness::{Fleet, Plan, SOON, holdfast, pass};
+use crate::harness::{Fleet, Plan, SOON, holdfast_with_cluster, pass};
 
 /// Reads the mark through every running node, and checks that it has not fallen.
 async fn watch(fleet: &Fleet, mark: &mut u64) {
@@ -72,8 +72,14 @@ async fn mark_never_falls_through_killed_leaders_and_rests_while_nothing_is_free
 
 #[test]
 fn crowd_demo_sells_out_and_accounts_for_every_buyer() {
-    let finished =
-        holdfast(&["demo", "--crowd", "--once", "--json", "--buyers=20000", "--units=200"]);
+    let finished = holdfast_with_cluster(&[
+        "demo",
+        "--crowd",
+        "--once",
+        "--json",
+        "--buyers=20000",
+        "--units=200",
+    ]);
     assert_eq!(finished.code, Some(0), "{}", finished.words());
     let report: Value = serde_json::from_str(&finished.stdout).expect("JSON");
     let count = |name: &str| report["sale"][name].as_u64().expect("a count");

@@ -2,10 +2,10 @@
 
 use serde_json::Value;
 
-use crate::harness::holdfast;
+use crate::harness::holdfast_with_cluster;
 
 fn run(line: &str) -> Value {
-    let done = holdfast(&Vec::from_iter(line.split(' ').chain(["--json"])));
+    let done = holdfast_with_cluster(&Vec::from_iter(line.split(' ').chain(["--json"])));
     assert_eq!(done.code, Some(0), "{line}: {}", done.words());
     serde_json::from_str(&done.stdout).expect("the output is JSON")
 }

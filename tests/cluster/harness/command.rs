@@ -2,6 +2,10 @@
 
 use std::process::{Command, Stdio};
 
+use parking_lot::Mutex;
+
+use super::turn::Turn;
+
 /// The result of a finished command.
 #[derive(Debug)]
 pub(crate) struct Finished {
@@ -32,6 +36,13 @@ pub(crate) fn command(arguments: &[&str]) -> Command {
 /// Runs the built binary to its end.
 pub(crate) fn holdfast(arguments: &[&str]) -> Finished {
     finish(&mut command(arguments))
+}
+
+/// Runs a verb that starts its own cluster. Such verbs prefer the same ports, so they take turns.
+pub(crate) fn holdfast_with_cluster(arguments: &[&str]) -> Finished {
+    static PORTS: Mutex<()> = Mutex::new(());
+    let (_ports, _turn) = (PORTS.lock(), Turn::wait(false));
+    holdfast(arguments)
 }
 
 /// Runs a [`command`] to its end.
