@@ -2,22 +2,22 @@
 
 import argparse
 import random
-import sys
 import time
 from collections import Counter
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 from tempfile import TemporaryDirectory
+from threading import Thread
 
 from holdfast import Client, Json
 from json_http import post_until_answered, serve
 from payments import Payment, PaymentService
 from saga import ITEM, PRICE_CENTS, Order, OrderStore
-from servers import Cluster, Failure, Process, cluster, free_ports, run_main, wait_until
+from servers import Cluster, Failure, Process, cluster, free_ports, python, run_main, wait_until
 
 CUSTOMERS_PER_SECOND = 25
+CLICKS_AT_ONCE = 20
 
 
 @dataclass(frozen=True)
@@ -63,19 +63,19 @@ class Books:
 
 def crowd(customers: int, shop_url: str, shop: Process, nodes: Cluster) -> None:
     """Sends the customers, of whom every tenth clicks twice, and kills processes meanwhile."""
-    with ThreadPoolExecutor(32) as pool:
-        clicks = []
-        for n in range(1, customers + 1):
-            order = {"order_id": f"order-{n}", "quantity": random.randint(1, 3)}
-            for _ in range(2 if n % 10 == 0 else 1):
-                clicks.append(pool.submit(post_until_answered, f"{shop_url}/orders", order))
-            time.sleep(random.expovariate(CUSTOMERS_PER_SECOND))
-            if n % 30 == 0:
-                shop.restart()
-            if n % 100 == 50:
-                nodes.restart_next()
-        for click in clicks:
-            click.result()
+    clicks: list[Thread] = []
+    for n in range(1, customers + 1):
+        request = f"{shop_url}/orders", {"order_id": f"order-{n}", "quantity": random.randint(1, 3)}
+        for _ in range(2 if n % 10 == 0 else 1):
+            clicks.append(Thread(target=post_until_answered, args=request, daemon=True))
+            clicks[-1].start()
+        time.sleep(random.expovariate(CUSTOMERS_PER_SECOND))
+        while len(clicks) > CLICKS_AT_ONCE:
+            clicks.pop(0).join()
+        if n % 30 == 0:
+            shop.restart()
+        if n % 100 == 50:
+            nodes.restart_next()
     print(f"kill -9: {shop.kills} of the shop, {nodes.kills} of a node")
 
 
@@ -87,8 +87,9 @@ def run_sale(folder: Path, nodes: Cluster, customers: int) -> Books:
     orders, bank = OrderStore(database), PaymentService(f"{shop_url}/payments")
     serve(ports[1], {"/authorise": bank.authorise, "/capture": bank.capture, "/void": bank.void})
     program = Path(__file__).with_name("shop.py")
-    with Process(sys.executable, program, ports[0], database, nodes.urls, payments_url) as shop:
+    with python(program, ports[0], database, nodes.urls, payments_url) as shop:
         crowd(customers, shop_url, shop, nodes)
+        wait_until("every customer has an order", lambda: len(orders.all()) == customers)
         wait_until("every order has ended", lambda: bank.is_idle() and not orders.unfinished())
     holds = list(stock.walk("holds", item=ITEM, consistency="linearizable"))
     return Books(

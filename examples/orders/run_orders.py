@@ -1,9 +1,7 @@
 """Kills the consumer under load, lets its cursor expire, and compares its table with Holdfast."""
 
 import argparse
-import os
 import random
-import sys
 import threading
 import time
 import uuid
@@ -21,10 +19,10 @@ from holdfast import Client, Held, HoldfastError
 from servers import (
     Cluster,
     Failure,
-    Process,
     cluster,
     find_postgres,
     postgres,
+    python,
     run_main,
     wait_until,
 )
@@ -125,7 +123,7 @@ def run_drill(db: psycopg.Connection, env: dict[str, str], nodes: Cluster, kills
     client = Client(nodes.urls, timeout=60, attempt_timeout=10)
     for item in ITEMS:
         client.request("PUT", f"/v1/items/{item}", {"total": 10**9}, key="create")
-    start = partial(Process, sys.executable, CONSUMER, env=env | {"HOLDFAST_URL": nodes.urls})
+    start = partial(python, CONSUMER, HOLDFAST_URL=nodes.urls, **env)
     with ExitStack() as running:
         with load(client):
             # The snapshot comes before the kills, because it would repair any damage they do.
@@ -164,7 +162,7 @@ def database() -> Iterator[tuple[psycopg.Connection, dict[str, str]]]:
         ) as db,
     ):
         create_tables(db)
-        yield db, env | {"PYTHONPATH": os.pathsep.join(sys.path)}
+        yield db, env
 
 
 def main() -> None:

@@ -146,6 +146,12 @@ class Process:
         self.start()
 
 
+def python(*command: object, **variables: str) -> Process:
+    """Prepares a script that finds this process's modules and sees only these variables."""
+    env = variables | {"PYTHONPATH": os.pathsep.join(sys.path)}
+    return Process(sys.executable, *command, env=env)
+
+
 @dataclass
 class Cluster:
     """Three running nodes. `urls` is separated by commas."""
