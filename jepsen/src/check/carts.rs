@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use super::index::HistoryIndex;
+use super::time::LedgerTimes;
 use super::{Outcome, Property, Report, seats};
 use crate::history::{Action, HoldRow, HoldState, Kind, Op, Value};
 
@@ -17,7 +18,7 @@ struct CartHistory<'a> {
     lines: Vec<(&'a str, &'a HoldRow)>,
 }
 
-pub(super) fn check(indexed: &HistoryIndex<'_>, report: &mut Report) {
+pub(super) fn check(indexed: &HistoryIndex<'_>, times: &LedgerTimes, report: &mut Report) {
     let mut carts: BTreeMap<Option<&str>, CartHistory<'_>> = BTreeMap::new();
     for op in indexed.ops.iter().filter(|op| op.input().lines.is_some()) {
         carts.entry(op.input().buyer.as_deref()).or_default().attempts.push(*op);
@@ -45,6 +46,7 @@ pub(super) fn check(indexed: &HistoryIndex<'_>, report: &mut Report) {
         };
         if asked.lines.iter().flatten().chain([asked]).all(was_read) {
             is_whole(indexed, cart, asked, report.of(Property::CartIsWhole));
+            refusal_keeps_nothing(indexed, times, cart, report.of(Property::CartIsWhole));
             lines_follow(indexed, cart, report.of(Property::LinesFollowCart));
         }
     }
@@ -72,14 +74,28 @@ fn is_whole(
         let fits = found.next().map_or(!was_granted, is_as_asked) && found.next().is_none();
         outcome.expect(fits, || describe("a line is missing, wrong or doubled"));
     }
-    if attempts.iter().all(|op| op.kind() == Kind::Fail) {
-        // A cart can expire while it gathers, and the refusal then reports that.
-        let has_lapsed = attempts.iter().any(|op| op.refusal() == Some("hold-expired"));
-        let is_undone = |row: &HoldRow| {
-            row.state == HoldState::Released || (has_lapsed && row.state == HoldState::Expired)
-        };
-        outcome.expect(head.is_none_or(is_undone), || describe("a refused cart kept its units"));
+}
+
+/// Checks that a cart which was only ever refused is released, unless it expired while it gathered.
+fn refusal_keeps_nothing(
+    indexed: &HistoryIndex<'_>,
+    times: &LedgerTimes,
+    cart: &CartHistory<'_>,
+    outcome: &mut Outcome,
+) {
+    let CartHistory { attempts, head: Some(head), .. } = cart else { return };
+    if attempts.iter().any(|op| op.kind() != Kind::Fail) {
+        return;
     }
+    let lists =
+        indexed.holds[&*head.id].iter().filter(|seen| indexed.ops[seen.op].f() == Action::Holds);
+    let shard = lists.filter_map(|seen| seen.commit).map(|commit| commit.shard).next();
+    let expiry = times.earliest_expiry(shard, attempts[0].invoke.time, head);
+    let has_lapsed =
+        head.state == HoldState::Expired && attempts.iter().any(|op| op.ended() >= expiry);
+    outcome.expect(head.state == HoldState::Released || has_lapsed, || {
+        format!("a refused cart kept its units: {head:?}: {}", attempts[0].show())
+    });
 }
 
 fn lines_follow(indexed: &HistoryIndex<'_>, cart: &CartHistory<'_>, outcome: &mut Outcome) {

@@ -277,7 +277,7 @@ pub(crate) fn judge(history: &History) -> Report {
     freshness::check(&indexed, &mut report);
     verbs::check(&indexed, &mut report);
     seats::check(&indexed, &mut report);
-    carts::check(&indexed, &mut report);
+    carts::check(&indexed, &times, &mut report);
     replay::check(&indexed, &mut report);
     replicas::check(&indexed, &mut report);
     members::check(&indexed, &mut report);

@@ -41,7 +41,9 @@ pub(super) const CART_MUTATIONS: [Mutation; 5] = [
     }),
     ("a line is too large", |h, _| edit_hold(h, "lot", "eve", |row| row.quantity = 2)),
     ("a line has no order", |h, _| edit_hold(h, "lot", "fay", |row| row.buyer = None)),
-    ("a refused cart stays", |h, _| edit_hold(h, "show", "fay", |row| row.state = Expired)),
+    ("a refused cart stays", |h, _| {
+        edit_hold(h, "show", "fay", |row| (row.state, row.expires_at) = (Expired, 60_000))
+    }),
 ];
 
 pub(super) const LINE_MUTATIONS: [Mutation; 5] = [
