@@ -5,6 +5,8 @@
 //! regenerate them: a build that cannot read them cannot upgrade a running cluster.
 //! `HOLDFAST_MAKE_FORMATS=vN` creates the files of a new version, once.
 
+mod sales;
+
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -153,7 +155,8 @@ async fn make(name: &str) {
         Plan::new(1, 1)
             .set("log.segment_bytes", 1 << 20)
             .set("peer.append_bytes_max", 1 << 18)
-            .set("checkpoint.interval_ms", 500),
+            .set("checkpoint.interval_ms", 500)
+            .set("events.webhook_origins", sales::WEBHOOK_ORIGIN),
     )
     .await;
     // The retention is years long, so no record expires.
@@ -166,7 +169,7 @@ async fn make(name: &str) {
         "peer_addr": "127.0.0.1:7201", "http_addr": "127.0.0.1:7101"});
     ask(&fleet, "/admin/v1/begin", "k", &json!({"members": [own]})).await;
     fleet.wait_ready().await;
-    let version: u16 = name.trim_start_matches('v').parse().expect("a version");
+    let version: u16 = name[1..].trim_end_matches("-sales").parse().expect("a version");
     for next in 1..version {
         ask(&fleet, "/admin/v1/cluster/upgrade", &format!("k{next}"), &json!({})).await;
     }
@@ -201,6 +204,7 @@ async fn make(name: &str) {
         }
         if version >= 5 {
             tokens.extend(add_version_5_records(&fleet, round).await);
+            sales::add_records(&fleet, round).await;
         }
         if round == 0 {
             wait_for("a purged log", SOON, async || {
@@ -216,11 +220,13 @@ async fn make(name: &str) {
         let invited = json!({"region": "eu", "valid_ms": 604_800_000});
         ask(&fleet, "/admin/v1/nodes", "k", &invited).await;
     }
+    let sales = if version >= 5 { sales::read_back(&fleet).await } else { Value::Null };
     fleet.terminate(1);
     fleet.wait_exit(1, Duration::from_secs(10)).await;
     let data = fleet.data_dir(1);
     let mut told = contents(&data);
     told["sold"] = json!(sold);
+    told["sales"] = sales;
     told["tokens"] = json!(tokens);
     fs::remove_file(data.join("operator-token")).expect("removed");
     fs::create_dir_all(formats()).expect("a directory");
@@ -285,7 +291,7 @@ async fn data_of_each_version_is_read_to_its_known_contents_and_goes_on_in_this_
     if let Some(name) = std::env::var_os("HOLDFAST_MAKE_FORMATS") {
         make(&name.into_string().expect("a name")).await;
     }
-    for (name, schema) in [("v1", 1), ("v2", 2), ("v3", 3), ("v4", 4), ("v5", 5)] {
+    for (name, schema) in [("v1", 1), ("v2", 2), ("v3", 3), ("v4", 4), ("v5", 5), ("v5-sales", 5)] {
         goes_on(name, schema).await;
     }
 }
@@ -294,6 +300,7 @@ async fn goes_on(name: &str, schema: u16) {
     let (dir, mut told) = kept(name);
     let sold = told.as_object_mut().expect("an object").remove("sold").expect("sold holds");
     let tokens = told.as_object_mut().expect("an object").remove("tokens").unwrap_or_default();
+    let sales = told.as_object_mut().expect("an object").remove("sales");
     let data = dir.path().join("data");
     assert_eq!(contents(&data), told, "{name}");
     let doctor = holdfast(&["doctor", "--json", &data.display().to_string()]);
@@ -325,7 +332,14 @@ async fn goes_on(name: &str, schema: u16) {
     let audit = fleet.audit("ticket").await;
     assert_eq!(audit.number_of("total"), 110);
     let replayed = &told["replayed"][0];
-    assert_eq!(json!(audit.number_of("sold")), replayed["sold"], "{replayed}");
+    let mut units_sold = audit.number_of("sold");
+    if let Some(sales) = sales {
+        assert_eq!(sales::read_back(&fleet).await, sales, "{name}");
+        for hall in ["hall-0", "hall-1"] {
+            units_sold += fleet.audit(hall).await.number_of("sold");
+        }
+    }
+    assert_eq!(json!(units_sold), replayed["sold"], "{replayed}");
     let placed = ask(&fleet, "/v1/items/ticket/holds", "new", &json!({"quantity": 1})).await;
     assert_eq!(placed["state"], "held");
     // Upgrading to the newest version keeps the old data.
