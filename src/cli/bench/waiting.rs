@@ -76,9 +76,7 @@ async fn fill(bench: &Bench, client: &Client, item: &str) -> Result<Vec<String>,
                 "buyer": format!("b{n}"), "ttl_ms": TTL_MS, "wait_ms": TTL_MS})
         });
         let body = json!({"operations": Value::from_iter(operations)});
-        let sent =
-            client.send(Method::POST, "/v1/holds:batch", Some(&body), None, client.deadline());
-        for result in sent.await?.body.list("results") {
+        for result in send_batch(client, &body).await?.list("results") {
             if result["status"] != 202 {
                 return Err(Failure::Unavailable(format!(
                     "a hold did not join the list: {result}"
@@ -90,6 +88,19 @@ async fn fill(bench: &Bench, client: &Client, item: &str) -> Result<Vec<String>,
     }
     places.sort();
     Ok(places.into_iter().map(|(_, id)| id).collect())
+}
+
+/// Sends a batch, and repeats it until the deadline while a result is undecided.
+async fn send_batch(client: &Client, body: &Value) -> Result<Value, Failure> {
+    let until = client.deadline();
+    loop {
+        let answer = client.send(Method::POST, "/v1/holds:batch", Some(body), None, until).await?;
+        let is_decided = answer.body.list("results").iter().all(|it| it.count("status") < 500);
+        if is_decided || now() >= until {
+            return Ok(answer.body);
+        }
+        sleep(POLL_INTERVAL).await;
+    }
 }
 
 /// Adds the units, and waits until all are held.

@@ -170,10 +170,11 @@ fn sold_out_item_admits_waits_until_its_list_is_full() {
 fn entry_makes_at_most_2048_offers_and_the_rest_are_due_at_once() {
     let mut shard = Shard::new(Settings { sweep_max: 65_536, ..settings() });
     shard.one(0, define_list(0, RULES.max));
-    shard.apply(1, crowd(2_100));
-    shard.one(2, raise(2_090));
-    assert_eq!((shard.stock(), shard.ledger.next_due()), ((42, 2_048, 0), Some(UnixMs(2))));
-    assert_eq!(shard.one(2, Command::Advance), Answer::Advanced { swept: 42 });
+    shard.apply(1, crowd(2_200));
+    shard.apply(2, [vec![Command::Advance; 600], vec![raise(2_190)]].concat());
+    assert_eq!((shard.stock(), shard.ledger.next_due()), ((142, 2_048, 0), Some(UnixMs(2))));
+    assert_eq!(shard.one(2, Command::Advance), Answer::Advanced { swept: 128 });
+    assert_eq!(shard.one(2, Command::Advance), Answer::Advanced { swept: 14 });
     assert_eq!(shard.ledger.next_due(), Some(UnixMs(502)));
 }
 

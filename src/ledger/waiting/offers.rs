@@ -13,8 +13,11 @@ use crate::planted::{Fault, planted};
 
 /// The greatest budget of an entry, in steps. Part of the log format.
 const STEPS_MAX: u32 = 2_048;
-/// The budget starts at `sweep_max` and grows by this much with each command, so a large restock
-/// does not delay the offers of other items. Part of the log format.
+/// The budget before the first command, unless `sweep_max` is lower. An offer takes about 5 µs, so
+/// a backlog adds less than a millisecond to each entry. Part of the log format.
+const STEPS_AT_START: u32 = 128;
+/// The budget grows by this much with each command, so a large restock does not delay the offers of
+/// other items. Part of the log format.
 const STEPS_PER_COMMAND: u32 = 4;
 
 enum ListStep {
@@ -38,7 +41,8 @@ impl Ledger {
         if !self.books.waiting.changed.is_empty() {
             let earned = u32::try_from(commands).unwrap_or(u32::MAX);
             let earned = earned.saturating_mul(STEPS_PER_COMMAND);
-            self.serve_lists(earned.saturating_add(self.books.settings.sweep_max).min(STEPS_MAX));
+            let initial = self.books.settings.sweep_max.min(STEPS_AT_START);
+            self.serve_lists(earned.saturating_add(initial).min(STEPS_MAX));
         }
     }
 
