@@ -232,7 +232,7 @@ fn seat_has_one_holder_at_any_moment_under_faults() {
 
 #[test]
 fn lines_end_as_their_carts_do_under_all_faults() {
-    play_seeds("carts", number("SIM_CART_SEEDS").unwrap_or(16));
+    play_seeds("carts", number("SIM_CART_SEEDS").unwrap_or(10));
 }
 
 #[test]

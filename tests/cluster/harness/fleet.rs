@@ -459,7 +459,9 @@ impl Fleet {
             let made = self.caller(id).send("PUT", &path, &headers, Some(body)).await;
             match made {
                 Ok(answer) if answer.status == 200 || answer.status == 201 => Ok(()),
-                Ok(answer) if answer.status < 500 => panic!("{item}: {answer:?}"),
+                Ok(answer) if answer.status < 500 && answer.status != 202 => {
+                    panic!("{item}: {answer:?}")
+                }
                 other => Err(format!("{other:?}")),
             }
         })
