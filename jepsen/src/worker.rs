@@ -144,7 +144,7 @@ impl Worker {
     /// One attempt at any node.
     pub(crate) async fn call(&mut self, action: Action, input: Value) -> Completion {
         let node = self.any_node();
-        self.call_at(node, action, input).await
+        Box::pin(self.call_at(node, action, input)).await
     }
 
     /// One attempt at a node.
