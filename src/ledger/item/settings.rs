@@ -49,7 +49,8 @@ impl Definition {
 
     #[inline]
     pub(crate) fn has_settings(&self) -> bool {
-        self.limit_per_buyer.is_some_and(|field| field & FLAG != 0)
+        // A number with the highest bit is just an invalid limit.
+        self.limit_per_buyer.is_some_and(|field| field & (1 << 63 | FLAG) == FLAG)
     }
 
     /// Decodes the settings. The ledger reads the cached `StoredItem::settings` instead.
@@ -72,6 +73,9 @@ impl Definition {
     /// Returns `limit_per_buyer` as it would be without settings.
     #[inline]
     pub(in crate::ledger) fn limit_field(&self) -> Option<u64> {
+        if !self.has_settings() {
+            return self.limit_per_buyer;
+        }
         self.limit_per_buyer.filter(|field| *field != FLAG).map(|field| field & !FLAG)
     }
 
