@@ -231,6 +231,11 @@ fn seat_has_one_holder_at_any_moment_under_faults() {
 }
 
 #[test]
+fn one_of_two_crossing_carts_wins() {
+    play_seeds("crossing-carts", 3);
+}
+
+#[test]
 fn lines_end_as_their_carts_do_under_all_faults() {
     play_seeds("carts", number("SIM_CART_SEEDS").unwrap_or(10));
 }

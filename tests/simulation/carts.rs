@@ -56,6 +56,28 @@ pub(super) fn scene(seed: u64, trace: Trace) -> Verdict {
     })
 }
 
+/// Two carts take the last units of two items in opposite order. Without faults, one of them wins.
+pub(super) fn crossing(seed: u64, trace: Trace) -> Verdict {
+    let plan = Plan { schema: SchemaVersion::NEWEST.0, ..Plan::bare(seed, 2, Vec::new()) };
+    super::stage::play_plan(plan, trace, async |world: Arc<World>| {
+        for item in ["a", "b"] {
+            let create = Ask::put(format!("/v1/items/{item}"), json!({"total": 1}));
+            ask_until(&world, 0, create, &[200, 201]).await?;
+        }
+        runtime::sleep(Duration::from_millis(500)).await;
+        let [one, other] = [("a", "b"), ("b", "a")].map(|(own, line)| {
+            let lines = json!([{"item": line, "quantity": 1}]);
+            let body = json!({"buyer": own, "quantity": 1, "lines": lines});
+            world.carry_out(0, Ask::post(format!("/v1/items/{own}/holds"), "k", body))
+        });
+        let (one, other) = join(one, other).await;
+        match (one.status(), other.status()) {
+            (Some(201), Some(409)) | (Some(409), Some(201)) => Ok(()),
+            statuses => Err(format!("crossing carts have no single winner: {statuses:?}")),
+        }
+    })
+}
+
 async fn shop(
     world: &Arc<World>,
     stop: &AtomicBool,

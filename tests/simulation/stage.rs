@@ -27,7 +27,7 @@ use super::world::World;
 pub(crate) type Scene = fn(u64, Trace) -> Verdict;
 
 /// Every scene by its name.
-pub(crate) const SCENES: [(&str, Scene); 21] = [
+pub(crate) const SCENES: [(&str, Scene); 22] = [
     ("retry-after-exhaustion", retry_after_exhaustion),
     ("stopped-leader", stopped_leader),
     ("attempt-after-its-void", attempt_after_its_void),
@@ -44,6 +44,7 @@ pub(crate) const SCENES: [(&str, Scene); 21] = [
     ("long-faults", super::long_faults::scene),
     ("revocation", super::revocation::scene),
     ("seats", super::seats::scene),
+    ("crossing-carts", super::carts::crossing),
     ("carts", super::carts::scene),
     ("slow-links", super::slow_links::scene),
     ("item-lifecycle", super::lifecycle::scene),

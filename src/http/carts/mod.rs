@@ -13,12 +13,15 @@ use super::problem::{HttpError, Origin, map_reply, validation};
 use super::request::HttpCall;
 use super::response::HandlerResult;
 use crate::ledger::cart::{CartDriver, CartOrder, CartOutcome, CartStep, LineRefusal};
-use crate::ledger::{Answer, Command, HoldState, Placement, Refusal, SchemaVersion};
+use crate::ledger::{Answer, Command, HoldRefusal, HoldState, Placement, Refusal, SchemaVersion};
 use crate::runtime::{self, Instant};
 use crate::shard::{Consistency, Hop, Outcome, Reply, Request};
 
 /// The pause before an unanswered step is repeated.
 const RETRY_AFTER: Duration = Duration::from_millis(20);
+
+/// The pauses before a line that [`has_right_of_way`] is asked again, in ms.
+const CROSSING_PAUSES_MS: [u64; 4] = [10, 30, 80, 180];
 
 /// The origin of each answer of an attempt, oldest first.
 type StepOrigins = Vec<(CartStep, Origin)>;
@@ -28,7 +31,7 @@ pub(super) async fn place(front: &Front, call: &HttpCall, order: CartOrder) -> H
     let deadline = call.deadline()?;
     front.require_schema("a hold with `lines`", SchemaVersion::ENVELOPES, deadline).await?;
     let driver = CartDriver::new(&order, order::survey(front, &order, deadline).await?);
-    let (outcome, origins) = drive(front, driver, deadline).await?;
+    let (outcome, origins) = drive(front, &order, driver, deadline).await?;
     let origin = origins.last().map(|(_, origin)| *origin).unwrap_or_default();
     let (hold, lines, replayed) = match outcome {
         CartOutcome::Gathered { cart, lines } => (cart, Some(lines), false),
@@ -58,20 +61,30 @@ pub(super) async fn place(front: &Front, call: &HttpCall, order: CartOrder) -> H
 /// repeated until the deadline, and then the outcome is unknown.
 async fn drive(
     front: &Front,
+    order: &CartOrder,
     mut driver: CartDriver<'_>,
     deadline: Instant,
 ) -> Result<(CartOutcome, StepOrigins), HttpError> {
     let (mut origins, mut previous) = (Vec::new(), Vec::new());
+    let mut pauses = CROSSING_PAUSES_MS.map(Duration::from_millis).into_iter();
+    let mut crossing: Option<Duration> = None;
     loop {
         let (steps, commands): (Vec<_>, Vec<_>) = driver.pending().into_iter().unzip();
-        if steps == previous && !pause(deadline).await {
+        if let Some(wait) = crossing.take().filter(|_| steps != [CartStep::Decision]) {
+            pauses.next();
+            runtime::sleep(wait).await;
+        } else if steps == previous && !pause(deadline).await {
             return Err(HttpError::unknown());
         }
         let replies = send(front, commands, Consistency::Leader, deadline).await;
+        let patience = pauses.clone().next().filter(|wait| runtime::now() + *wait * 4 < deadline);
         for (step, reply) in steps.iter().zip(replies) {
             origins.push((*step, Origin::of(&reply)));
             if let Outcome::Answered(answer) = reply.outcome {
-                if let Some(outcome) = driver.advance(*step, answer) {
+                if patience.is_some() && has_right_of_way(order, *step, &answer) {
+                    // To the driver this is a lost answer, so the line stays pending.
+                    crossing = patience;
+                } else if let Some(outcome) = driver.advance(*step, answer) {
                     return Ok((outcome, origins));
                 }
             } else if let CartStep::Probe(_) = step {
@@ -82,6 +95,16 @@ async fn drive(
         }
         previous = steps;
     }
+}
+
+/// Returns whether a line that lacks units should be asked again. Two crossing carts hold each
+/// other's lines, and would both give up. Only the one whose own item sorts first tries again.
+fn has_right_of_way(order: &CartOrder, step: CartStep, answer: &Answer) -> bool {
+    use Refusal::{InsufficientStock, SoldOut};
+    let (CartStep::Line(at), Answer::Refused(why)) = (step, answer) else { return false };
+    let may_return = matches!(why, SoldOut { may_return: true } | InsufficientStock { .. })
+        || HoldRefusal::is_shortage(why);
+    may_return && order.cart.place.name < order.lines[at].place.name
 }
 
 /// Sends commands to their leaders in parallel.
