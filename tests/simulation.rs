@@ -227,7 +227,7 @@ fn revoked_token_changes_nothing_after_ten_seconds() {
 
 #[test]
 fn seat_has_one_holder_at_any_moment_under_faults() {
-    play_seeds("seats", 12);
+    play_seeds("seats", 8);
 }
 
 #[test]

@@ -73,8 +73,9 @@ fn section(number: usize, blocked: &[String]) -> Ask {
 impl Sale<'_> {
     /// Tries up to three nodes, and returns the body of a success.
     async fn ask(&self, ask: Ask) -> Option<Value> {
-        for _ in 0..3 {
-            runtime::sleep(Duration::from_millis(self.world.draw(1..150))).await;
+        let ask = Ask { deadline_ms: 400, ..ask };
+        for pause_ms in [20, 100, 200] {
+            runtime::sleep(Duration::from_millis(self.world.draw(1..pause_ms))).await;
             match self.world.call(self.world.pick(NODES), ask.clone()).await {
                 Told::Answer(answer) if answer.status < 500 => {
                     return (answer.status < 300).then_some(answer.body);
