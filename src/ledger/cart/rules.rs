@@ -183,6 +183,6 @@ impl Ledger {
 
     /// Returns the start of an item's sale, if it has one.
     pub(crate) fn opening_of(&self, name: NameRef<'_>) -> Option<UnixMs> {
-        self.named(name)?.1.record.definition.opens_at
+        self.named(name)?.1.record.definition.terms.opens_at
     }
 }

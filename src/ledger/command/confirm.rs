@@ -98,7 +98,7 @@ impl Confirm {
                 ledger.check_on_sale(hold.item, hold.location.region)?;
                 ledger.check_sale_window(hold.item)?;
                 check_buyer(hold.item, record.buyer)?;
-                let rules = if ledger.has_v4_rules() { hold.item.rules } else { record.rules };
+                let rules = if ledger.has_v4_rules() { *hold.item.rules } else { record.rules };
                 let (buyer, limit) = (record.buyer, rules.limit);
                 (
                     sell_units()?,

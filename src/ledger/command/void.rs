@@ -66,7 +66,7 @@ impl Ledger {
             placed_at: now,
             expires_at: now,
             revision: books.index.0,
-            ..HoldRecord::of(key, buyer, None, item.rules, RecordStatus::Voided)
+            ..HoldRecord::of(key, buyer, None, *item.rules, RecordStatus::Voided)
         };
         let hashes = books.hasher.hashes(record.buyer, record.key);
         let is_first = bucket.holds.generations.is_empty();

@@ -86,7 +86,7 @@ impl<'a> DrawRef<'a> {
     }
 
     pub(crate) fn mark(self) -> DrawMark {
-        let opens_at = self.stored.record.definition.opens_at.unwrap_or_default();
+        let opens_at = self.stored.record.definition.terms.opens_at.unwrap_or_default();
         self.drawn.map(StoredDraw::mark).unwrap_or_default().not_before(opens_at)
     }
 
@@ -116,7 +116,7 @@ impl<'a> DrawRef<'a> {
     pub(crate) fn is_over(self) -> bool {
         let record = &self.stored.record;
         let has_passed = |end| end <= self.ledger.now();
-        record.mode == Mode::Closed || record.definition.closes_at.is_some_and(has_passed)
+        record.mode == Mode::Closed || record.definition.terms.closes_at.is_some_and(has_passed)
     }
 }
 
@@ -189,7 +189,7 @@ impl Ledger {
             return invalid("draw", "cannot be added to an item that has had holds");
         }
         // The home shard does not know the holds of the other shards.
-        if item.record.layout.len() > 1 && !is_ahead(item.record.definition.opens_at) {
+        if item.record.layout.len() > 1 && !is_ahead(item.record.definition.terms.opens_at) {
             return invalid("draw", "cannot be added to a spread item whose sale has opened");
         }
         Ok(())

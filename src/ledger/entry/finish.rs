@@ -84,6 +84,7 @@ impl Ledger {
                 books.items_with_duties.remove(&key);
             }
             self.schedule_window_event(key);
+            self.share_terms(key);
         }
         self.pass_window_events();
         let (meta, old) = (self.meta(), self.meta_digest_share);

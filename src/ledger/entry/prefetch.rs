@@ -87,8 +87,14 @@ impl Ledger {
         let found: SmallVec<[_; PREFETCH_MAX]> = found.collect();
         for (item, Bucket { stock, digest_share, touched, .. }, _) in &found {
             let ItemRecord { name, definition, mode, regions, home, .. } = &item.record;
-            black_box((name.item.len(), definition.opens_at, *mode, regions.len(), home.is_some()));
-            black_box((item.rules, stock.available, *digest_share, *touched));
+            black_box((
+                name.item.len(),
+                definition.terms.opens_at,
+                *mode,
+                regions.len(),
+                home.is_some(),
+            ));
+            black_box((item.rules.limit, stock.available, *digest_share, *touched));
         }
         for (item, Bucket { holds, .. }, _) in &found {
             let ItemRecord { name, regions, .. } = &item.record;

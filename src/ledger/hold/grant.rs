@@ -41,7 +41,7 @@ pub(crate) fn new_hold<'a>(
         expires_at: now.saturating_add(place.ttl_ms.unwrap_or(item.rules.hold.ttl_ms)),
         ttl_asked: place.ttl_ms.unwrap_or(0),
         revision: books.index.0,
-        ..HoldRecord::of(place.key, place.buyer, place.reference, item.rules, RecordStatus::Held)
+        ..HoldRecord::of(place.key, place.buyer, place.reference, *item.rules, RecordStatus::Held)
     }
 }
 
@@ -107,7 +107,7 @@ impl Ledger {
     /// Refuses outside the sale window.
     pub(in crate::ledger) fn check_sale_window(&self, item: &StoredItem) -> Checked<()> {
         let (opens_at, closes_at) =
-            (item.record.definition.opens_at, item.record.definition.closes_at);
+            (item.record.definition.terms.opens_at, item.record.definition.terms.closes_at);
         let now = self.books.now;
         if opens_at.is_some_and(|opens| now < opens) || closes_at.is_some_and(|end| now >= end) {
             // Report only a future opening: a finished sale does not reopen.

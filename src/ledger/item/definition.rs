@@ -1,6 +1,7 @@
 //! An item's definition and mode, and the functions that add items and buckets to the ledger.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
@@ -8,7 +9,7 @@ use super::{ItemKey, ItemRecord, StoredItem};
 use crate::ledger::bucket::{Bucket, StockCounters};
 use crate::ledger::compact::SmallMap;
 use crate::ledger::page::{PageId, PageKind};
-use crate::ledger::{BucketRef, Ledger, UnixMs};
+use crate::ledger::{BucketRef, ItemNumber, Ledger, UnixMs};
 
 /// The region of an item that names none.
 pub(crate) const DEFAULT_REGION: &str = "default";
@@ -86,18 +87,25 @@ pub struct Definition {
 /// A [`Definition`] with the same encoding, in less memory.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct StoredDefinition {
+    pub(crate) terms: Arc<SaleTerms>,
+    pub(in crate::ledger) metadata: SmallMap<String, String>,
+}
+
+/// The part of a definition that most items of a shop have in common.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct SaleTerms {
     rules: HoldRules,
     limit_per_buyer: Option<u64>,
     pub(crate) opens_at: Option<UnixMs>,
     pub(crate) closes_at: Option<UnixMs>,
-    pub(in crate::ledger) metadata: SmallMap<String, String>,
 }
 
 impl StoredDefinition {
     pub(crate) fn new(definition: Definition) -> StoredDefinition {
         let Definition { rules, limit_per_buyer, opens_at, closes_at, metadata } = definition;
         let metadata = metadata.into_iter().collect();
-        StoredDefinition { rules, limit_per_buyer, opens_at, closes_at, metadata }
+        let terms = Arc::new(SaleTerms { rules, limit_per_buyer, opens_at, closes_at });
+        StoredDefinition { terms, metadata }
     }
 
     pub(crate) fn to_definition(&self) -> Definition {
@@ -110,7 +118,7 @@ impl StoredDefinition {
     }
 
     fn with_metadata(&self, metadata: BTreeMap<String, String>) -> Definition {
-        let StoredDefinition { rules, limit_per_buyer, opens_at, closes_at, .. } = *self;
+        let SaleTerms { rules, limit_per_buyer, opens_at, closes_at } = *self.terms;
         Definition { rules, limit_per_buyer, opens_at, closes_at, metadata }
     }
 }
@@ -136,6 +144,26 @@ impl Ledger {
         let buckets: Vec<BucketRef> = self.buckets_of(key).map(|bucket| bucket.key).collect();
         for bucket in buckets {
             self.schedule_forgetting(bucket);
+        }
+    }
+
+    /// Lets a new or changed item share equal values with one of the items just before it.
+    pub(in crate::ledger) fn share_terms(&mut self, key: ItemKey) {
+        const NEIGHBOURS: u64 = 8;
+        let Some(item) = self.items.get(&key) else { return };
+        let alike = (key.1.0.saturating_sub(NEIGHBOURS)..key.1.0)
+            .rev()
+            .filter_map(|number| self.items.get(&(key.0, ItemNumber(number))))
+            .find(|other| other.record.definition.terms == item.record.definition.terms);
+        let Some(alike) = alike else { return };
+        let shared = (Arc::clone(&alike.record.definition.terms), Arc::clone(&alike.rules));
+        let region = alike.record.regions.first().map(|region| Arc::clone(&region.name));
+        let Some(item) = self.items.get_mut(&key) else { return };
+        (item.record.definition.terms, item.rules) = shared;
+        if let Some((own, name)) = item.record.regions.first_mut().zip(region)
+            && own.name == name
+        {
+            own.name = name;
         }
     }
 

@@ -138,7 +138,7 @@ pub(super) struct AdjustmentRecord {
 pub(crate) struct StoredItem {
     pub(super) record: ItemRecord,
     /// The rules of holds placed from now on.
-    pub(super) rules: RuleSet,
+    pub(super) rules: Arc<RuleSet>,
     /// The decoded settings of the definition, if it has any.
     pub(super) settings: Option<Box<settings::ItemSettings>>,
     /// Receipts of adjustments by number.
@@ -269,8 +269,8 @@ impl StoredItem {
     }
 }
 
-fn rules_of(definition: &Definition) -> RuleSet {
-    RuleSet { hold: definition.rules, limit: definition.buyer_limit() }
+fn rules_of(definition: &Definition) -> Arc<RuleSet> {
+    Arc::new(RuleSet { hold: definition.rules, limit: definition.buyer_limit() })
 }
 
 impl ItemRecord {

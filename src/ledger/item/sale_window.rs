@@ -10,8 +10,8 @@ use crate::ledger::{Ledger, UnixMs};
 impl StoredItem {
     /// Returns the next moment after `now` at which its sale opens or closes.
     fn next_window_event(&self, now: UnixMs) -> Option<u64> {
-        let definition = &self.record.definition;
-        let moments = [definition.opens_at, definition.closes_at].into_iter().flatten();
+        let terms = &self.record.definition.terms;
+        let moments = [terms.opens_at, terms.closes_at].into_iter().flatten();
         moments.filter(|at| !self.record.retired && *at > now).map(|at| at.0).min()
     }
 }

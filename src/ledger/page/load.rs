@@ -127,6 +127,7 @@ impl PageLoader {
         item.digest_share = books.hash(page, |out| value::encode(&item.record, out));
         books.digest.replace(0, item.digest_share);
         self.ledger.items.insert(key, item);
+        self.ledger.share_terms(key);
         Some(())
     }
 

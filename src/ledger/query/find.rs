@@ -166,8 +166,8 @@ impl Ledger {
             total: item.record.home.as_ref().map(|home| home.total),
             mode: item.record.mode,
             invariant_broken: item.record.invariant_broken,
-            opens_at: item.record.definition.opens_at,
-            closes_at: item.record.definition.closes_at,
+            opens_at: item.record.definition.terms.opens_at,
+            closes_at: item.record.definition.terms.closes_at,
             buckets: buckets.collect(),
             as_of: self.books.now,
         }

@@ -97,7 +97,7 @@ impl Ledger {
             return Some(now);
         }
         let ends_at = self.books.waiting.lists.get(&key)?.first_to_end().map(|hold| hold.ends_at);
-        let opens_at = self.items.get(&(key.home, key.item))?.record.definition.opens_at;
+        let opens_at = self.items.get(&(key.home, key.item))?.record.definition.terms.opens_at;
         let opens_at = opens_at.map(|at| at.0).filter(|at| *at > now);
         [ends_at, opens_at, self.buckets.get(&key)?.next_due()].into_iter().flatten().min()
     }
