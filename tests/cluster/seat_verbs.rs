@@ -42,6 +42,18 @@ impl BoxOffice {
 }
 
 #[tokio::test]
+async fn creation_of_a_hall_is_repeatable_after_its_sections() {
+    let office = BoxOffice::open().await;
+    assert_eq!(office.run("item create hall --total 0", 0)["total"], 10);
+    let refusal = holdfast(&["item", "create", "hall", "--total", "12", "--url", &office.0.url(1)]);
+    assert!(refusal.words().contains("item sections hall"), "{}", refusal.words());
+    office.run("item create parking --total 1", 0);
+    let refusal =
+        holdfast(&["item", "create", "parking", "--total", "0", "--url", &office.0.url(1)]);
+    assert!(refusal.words().contains("item adjust parking"), "{}", refusal.words());
+}
+
+#[tokio::test]
 async fn hall_file_is_repeatable_and_never_unblocks() {
     let office = BoxOffice::open().await;
     office.run("unit block hall a.1.1 b", 0);

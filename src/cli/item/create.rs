@@ -82,7 +82,9 @@ async fn create(
         }
         Ok(found) => {
             let found = found.body;
-            if let Some(message) = difference(item, &asked, &found) {
+            let is_distinct =
+                asked["total"] != found["total"] && has_sections(client, item).await?;
+            if let Some(message) = difference(item, &asked, &found, is_distinct) {
                 return Err(Failure::Broken(message));
             }
             console.message(&format!("{item} exists already, as asked: nothing was changed"));
@@ -99,6 +101,15 @@ async fn create(
         ));
     }
     Ok(made.body)
+}
+
+async fn has_sections(client: &Client, item: &str) -> Result<bool, CallError> {
+    match client.get(&item_path(item, "/sections")).await {
+        Ok(plan) => Ok(!plan.body.list("sections").is_empty()),
+        // An older node does not have the route.
+        Err(CallError::Refused(_)) => Ok(false),
+        Err(error) => Err(error),
+    }
 }
 
 /// The differences between an existing item and the request.
@@ -118,13 +129,19 @@ impl Difference {
 }
 
 /// Describes the differences and their remedies. Returns `None` if the item matches.
-fn difference(item: &str, asked: &Value, found: &Value) -> Option<String> {
+fn difference(item: &str, asked: &Value, found: &Value, is_distinct: bool) -> Option<String> {
     let item = &shell_quote(item);
     let mut all = Difference::default();
     let number = |value: &Value| value["total"].as_i64();
-    if let Some((asked, is)) = number(asked).zip(number(found)).filter(|(asked, is)| asked != is) {
+    // A distinct item is created with a total of 0, which its sections then raise.
+    let total = number(asked).filter(|total| !is_distinct || *total > 0);
+    if let Some((asked, is)) = total.zip(number(found)).filter(|(asked, is)| asked != is) {
         all.add("--total", &asked.to_string(), found.get("total"));
-        all.remedies.push(format!("holdfast item adjust {item} --delta {}", asked - is));
+        all.remedies.push(if is_distinct {
+            format!("holdfast item sections {item} --file …   # the sections set the total")
+        } else {
+            format!("holdfast item adjust {item} --delta {}", asked - is)
+        });
     }
     compare_buckets(item, asked, found, &mut all);
     let mut set = String::new();
@@ -217,7 +234,7 @@ mod tests {
             json!({"total": 100, "limit_per_buyer": 2, "metadata": {"a": "b"}, "buckets": 1}),
             json!({"total": 100, "hold": {"ttl_ms": 5}, "regions": {"default": {"quota": 100}}}),
         ] {
-            assert_eq!(difference("x", &asked, &ticket()), None, "{asked}");
+            assert_eq!(difference("x", &asked, &ticket(), false), None, "{asked}");
         }
     }
 
@@ -239,7 +256,7 @@ mod tests {
             (json!({"buckets": 4}), "--buckets 4: it is 1", "item regions x"),
             (json!({"regions": {"eu": {"quota": 100}}}), "--region eu=100:0:1", "item regions x"),
         ] {
-            let response = difference("x", &asked, &ticket()).expect("it differs");
+            let response = difference("x", &asked, &ticket(), false).expect("it differs");
             assert!(response.contains(line) && response.contains(help), "{asked}: {response}");
             assert!(response.contains("nothing was changed"), "{response}");
         }
