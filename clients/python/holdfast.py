@@ -303,6 +303,9 @@ class Client:
                 hold = _hold(read.body) if read.kind == "ok" else hold
             if hold.state in ("held", "sold") or (hold.state == "waiting" and "wait_ms" in body):
                 return Held(hold, replayed=True)
+            # The refusal of a line is the reason that its cart has ended.
+            if "line" in last.body:
+                return last.refusal()
             return Refused(f"hold-{hold.state}", f"the key made {hold.id}, which is {hold.state}")
         if void.body.get("state") == "voided" or void.slug == "idempotency-key-reused":
             return last.refusal()

@@ -68,3 +68,11 @@ def test_cart_reports_the_problem_of_its_line(shop, language):
     [refused] = run(shop, language, call("place", "x", "ann", category="box", lines=PARKING))
     assert (refused["reason"], refused["problem"]["item"]) == ("item-paused", "parking")
     assert shop.figures()["held"] == 0
+
+
+def test_cart_released_after_an_unanswered_attempt_reports_its_line(shop, language):
+    # Each line fits alone, so the cart is placed before one of them is refused.
+    cart = call("place", "x", "ann", category="box", lines=PARKING * 4)
+    [refused] = run(shop, language, cart, script=["break", "pass"])
+    assert (refused["reason"], refused["problem"]["retry_same_key"]) == ("sold-out", False)
+    assert shop.figures()["held"] == 0

@@ -307,6 +307,8 @@ export class Client {
         if (read.last.kind === "ok") hold = read.last.body as unknown as Hold;
       }
       if (live.includes(hold.state)) return { outcome: "held", hold, replayed: true };
+      // The refusal of a line is the reason that its cart has ended.
+      if ("line" in last.body) return refusal(last);
       const detail = `the key made ${hold.id}, which is ${hold.state}`;
       return { outcome: "refused", reason: `hold-${hold.state}`, detail, problem: {} };
     }

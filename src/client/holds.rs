@@ -328,6 +328,10 @@ impl Client {
                         if call.is_cart { self.read_cart(id, deadline).await } else { None };
                     return Ok(RawHold::found_by_void(whole.as_ref().unwrap_or(&hold)));
                 }
+                // The refusal of a line is the reason that its cart has ended.
+                if matches!(&voided, Placing::Refused(why) if why.members.contains_key("line")) {
+                    return Err(Box::new(voided));
+                }
                 let last = format!("{last}; the key had made {id}, which has ended");
                 Placing::GaveUp { key: key.to_owned(), last }
             }

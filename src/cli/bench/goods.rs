@@ -1,5 +1,6 @@
 //! The goods of a load (counted units, seats or carts), and the halls that seats are in.
 
+use futures_util::{StreamExt, TryStreamExt, stream};
 use http::Method;
 use serde_json::{Value, json};
 
@@ -45,12 +46,16 @@ pub(super) fn seat_id(number: u64, seats: u64) -> String {
 
 /// Gives an empty item `seats` seats, a multiple of [`ROW_SEATS`].
 pub(super) async fn build_hall(client: &Client, item: &str, seats: u64) -> Result<(), Failure> {
-    for section in 0..seats.div_ceil(SECTION_SEATS) {
+    let sections = seats.div_ceil(SECTION_SEATS);
+    let add = |section: u64| async move {
         let rows = (seats - section * SECTION_SEATS).min(SECTION_SEATS) / ROW_SEATS;
         let row = |row: u64| json!({"row": row.to_string(), "numbers": [1, ROW_SEATS]});
         let body = json!({"rows": (0..rows).map(row).collect::<Value>()});
         let path = section_path(item, &section.to_string());
         client.send(Method::PUT, &path, Some(&body), None, client.deadline()).await?;
-    }
-    Ok(())
+        Ok::<(), Failure>(())
+    };
+    // Small halls are built many at a time, so only a large one adds concurrency of its own.
+    let concurrency = sections.div_ceil(16) as usize;
+    stream::iter(0..sections).map(Ok).try_for_each_concurrent(concurrency, add).await
 }

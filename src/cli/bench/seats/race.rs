@@ -70,7 +70,7 @@ pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<Value, Fai
         "seats": SEATS,
         "seats_with_one_buyer": winners.len(),
         "killed_node": victim,
-        "longest_wait_ms": longest,
+        "longest_wait_ms": longest.round(),
     }))
 }
 
