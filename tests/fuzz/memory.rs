@@ -79,6 +79,7 @@ fn item_costs_a_node_at_most_a_kilobyte_and_its_first_holds_less() {
     config.cluster.shards = 1;
     config.peer.listen = free_address();
     // No checkpoint is due, so every page stays dirty and every entry stays in the log's cache.
+    config.checkpoint.interval_ms = 3_600_000;
     config.log.segment_bytes = 8 << 20;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.expect("a runtime").block_on(async {
