@@ -91,7 +91,7 @@ impl Demo {
             shards: self.shards,
             data: self.data,
             http_port: self.http_port,
-            set: Vec::new(),
+            set: if self.crowd { crowd::node_settings() } else { Vec::new() },
         };
         let mut cluster = LocalCluster::start(wanted, global).await?;
         console.message(&format!(

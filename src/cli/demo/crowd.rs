@@ -32,6 +32,17 @@ const KILL_AFTER: Duration = Duration::from_secs(12);
 /// The timeout of one call; longer than a failover.
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// Lengthens the nodes' timers: the crowd can saturate the machine, which delays heartbeats.
+pub(super) fn node_settings() -> Vec<(String, String)> {
+    let timers = [
+        ("raft.heartbeat_ms", "100"),
+        ("raft.election_min_ms", "3000"),
+        ("raft.election_max_ms", "4000"),
+        ("raft.pause_after_ms", "2500"),
+    ];
+    timers.iter().map(|(key, ms)| ((*key).to_owned(), (*ms).to_owned())).collect()
+}
+
 pub(super) struct CrowdSale<'a> {
     pub(super) client: &'a Client,
     pub(super) global: &'a GlobalArgs,
@@ -146,7 +157,8 @@ impl CrowdSale<'_> {
             return Ok(None);
         }
         sleep(KILL_AFTER).await;
-        let found = self.client.get(&item_path(item, "")).await?;
+        let (path, deadline) = (item_path(item, ""), now() + CALL_TIMEOUT);
+        let found = self.client.send::<()>(Method::GET, &path, None, None, deadline).await?;
         let leader = found.commit.as_deref().and_then(leader_of_commit);
         // Node 1 serves the dashboard and must stay, so its leadership moves first.
         let victim = leader.filter(|id| *id != 1).unwrap_or(2);
