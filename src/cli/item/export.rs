@@ -60,11 +60,12 @@ fn header() -> Vec<&'static str> {
 
 async fn read_rows(client: &Client, console: Console) -> Result<Vec<Vec<Value>>, Failure> {
     let bar = progress::bar(0, "items");
-    let (mut items, mut has_regions) = (Vec::new(), false);
+    let (mut items, mut has_regions, mut has_settings) = (Vec::new(), false, false);
     let path = format!("/v1/items?limit={LIST_LIMIT_MAX}");
     for_each_listed(client, &path, async |item: &Value| {
         let item = with_buckets(item.clone());
         has_regions |= !item.has("buckets") || item["default_region"] != "default";
+        has_settings |= item.has("waiting") || item.has("draw");
         let rules: Vec<Value> = COLUMNS[1..].iter().map(|column| column.read(&item)).collect();
         items.push((item.text("item").to_owned(), rules));
         bar.inc_length(1);
@@ -81,6 +82,9 @@ async fn read_rows(client: &Client, console: Console) -> Result<Vec<Vec<Value>>,
     bar.finish_and_clear();
     if has_regions {
         console.message("note: regions and their quotas are not exported");
+    }
+    if has_settings {
+        console.message("note: waiting lists and draws are not exported");
     }
     Ok(rows)
 }
