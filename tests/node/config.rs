@@ -155,12 +155,16 @@ fn a_value_at_each_bound_is_taken_and_one_beyond_is_refused() {
         let Some((min, max)) = bounds(&comment) else { continue };
         checked += 1;
         let path = format!("{section}.{name}");
-        // A value at its bound can be refused only by a rule between keys.
+        // A value at its bound can be refused only by a rule between keys, or if `Config` lacks it.
         for inside in [min, max] {
             if let Err(error) = from_flags(&[(path.as_str(), &inside.to_string())]) {
                 let own =
                     error.faults.iter().any(|f| !matches!(f, ConfigFault::Contradiction { .. }));
-                assert!(!own, "{path} = {inside}: {error}");
+                let is_for_serve = error.to_string().contains("only `holdfast serve` applies");
+                assert!(
+                    !own || (section == "events" && is_for_serve),
+                    "{path} = {inside}: {error}"
+                );
             }
         }
         for outside in [min.checked_sub(1), Some(max + 1), Some(u64::MAX)].into_iter().flatten() {

@@ -137,7 +137,7 @@ impl Cluster {
         };
         let define = Command::Define(Define {
             name: show(),
-            total: Some(100),
+            total: Some(100_000),
             regions: BTreeMap::new(),
             definition,
             if_revision: None,

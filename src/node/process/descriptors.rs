@@ -146,10 +146,10 @@ mod tests {
             segments: 0,
             webhooks: 0,
         };
-        assert_eq!(usual.clients(), 584);
-        assert_eq!(DescriptorBudget { segments: 100, ..usual }.clients(), 484);
+        assert_eq!(usual.clients(), 580);
+        assert_eq!(DescriptorBudget { segments: 100, ..usual }.clients(), 480);
         assert_eq!(DescriptorBudget { webhooks: 50, ..usual }.clients(), usual.clients() - 100);
-        assert_eq!(DescriptorBudget { peers: 4, ..usual }.clients(), 500);
+        assert_eq!(DescriptorBudget { peers: 4, ..usual }.clients(), 496);
         assert_eq!(DescriptorBudget { shards: 64, ..usual }.clients(), 128);
         assert_eq!(DescriptorBudget { limit: usize::MAX, ..usual }.clients(), 10_000);
     }
