@@ -66,8 +66,17 @@ async fn crossing_carts_are_sold_whole_through_the_death_of_a_leader() {
     let under_way = async || (next.load(Relaxed) > 80).then_some(()).ok_or_else(String::new);
     local.run_until(wait_for("the sale is under way", SOON, under_way)).await;
     fleet.kill(leader);
-    let sold: BTreeSet<String> =
+    let mut sold: BTreeSet<String> =
         local.run_until(tasks.join_all()).await.into_iter().flatten().collect();
+    // The last carts may have been released after the crowd left. Latecomers buy those units.
+    let (nodes, mut latecomer) = (fleet.all_http(), 2 * rounds(1_000));
+    let mut caller = Caller::new(nodes[0]);
+    wait_for("every unit is sold", SOON, async || {
+        latecomer += 2;
+        sold.extend(buy(&mut caller, &nodes, latecomer).await);
+        if sold.len() >= UNITS { Ok(()) } else { Err(format!("{} carts", sold.len())) }
+    })
+    .await;
     assert_eq!(sold.len(), UNITS);
 
     fleet.start_node(leader);
