@@ -217,7 +217,7 @@ async fn retry_after_exhaustion_takes_no_second_unit() {
 
 #[tokio::test]
 async fn request_larger_than_any_buckets_rest_is_served_by_all_of_them_together() {
-    let fleet = Fleet::start(Plan::new(3, 4).calm()).await;
+    let fleet = Fleet::start(Plan::new(3, 4).calm().set("stock.wait_ms_max", 1_000)).await;
     put_spread(&fleet, "ticket", 40, 4).await;
     wait_spread(&fleet, "ticket").await;
     // Each of the four buckets has ten units.
