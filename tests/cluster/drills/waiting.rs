@@ -64,6 +64,10 @@ fn hand_out(list: &mut [Expected], mut units: u64) {
 /// Waits until a node's replica has exactly the expected holds.
 async fn expect(fleet: &Fleet, node: usize, list: &[Expected]) {
     wait_for("every freed unit goes by the rule", SOON, async || {
+        // A restarted node is ready before it has replayed its log.
+        if fleet.read(node, "/v1/holds?item=lamp&limit=1&consistency=local").await.status == 404 {
+            return Err("the replica lacks the item".into());
+        }
         let holds = all_holds(fleet, node, "lamp").await;
         assert!(holds.len() <= WAITING, "a newcomer got a unit");
         list.iter().try_for_each(|Expected { id, state, .. }| {
