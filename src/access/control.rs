@@ -162,9 +162,13 @@ impl AccessControl {
         self.generation.store(generation, Ordering::Release);
     }
 
-    /// Sets whether the node lacks a replica. Callers with stored tokens then go to another node.
+    /// Sets whether the node lacks a replica. Services then go to another node.
     pub(crate) fn set_lacks_replica(&self, lacks: bool) {
         self.table.write().lacks_replica = lacks;
+    }
+
+    pub(crate) fn lacks_replica(&self) -> bool {
+        self.table.read().lacks_replica
     }
 
     /// Accepts no token until the replica has reached the newest revision heard of so far.
@@ -305,7 +309,7 @@ impl AccessControl {
         let unless_stale = |denial| {
             let known = table.known.revision;
             let is_sure = known == 0 || (known == table.revision && table.is_current());
-            Err(if is_sure && !table.lacks_replica { denial } else { Denial::Stale })
+            Err(if is_sure { denial } else { Denial::Stale })
         };
         let token = table.tokens.get(id).filter(|token| secret::matches(text, &token.hash));
         let Some(token) = token else { return unless_stale(Denial::Unknown) };

@@ -86,10 +86,16 @@ impl Front {
     }
 
     fn authenticate(&self, call: &HttpCall, is_change: bool) -> Result<Principal, HttpError> {
+        // An empty or removed node knows no stored token. A service should try another node; an
+        // operator means this one, and needs its operator token.
+        let redirect = |denial| {
+            let is_service = call.parts.uri.path().starts_with("/v1/");
+            if is_service && self.access.lacks_replica() { Denial::Stale } else { denial }
+        };
         let mut has_foreign = false;
         // A proxy may add credentials of its own.
         for bearer in call.parts.headers.get_all(header::AUTHORIZATION).iter().filter_map(bearer) {
-            match self.access.identify(bearer, is_change)? {
+            match self.access.identify(bearer, is_change).map_err(redirect)? {
                 Principal::Anonymous => has_foreign = true,
                 known @ (Principal::Operator | Principal::Token(_)) => return Ok(known),
             }
