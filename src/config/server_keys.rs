@@ -55,7 +55,7 @@ keys! {
         /// tokens of one tenant get half.
         readers_max: usize = 64, Rule::Integer { min: 1, max: 4_096 };
         /// The origins that webhooks may post to, separated by commas, as in
-        /// "https://shop.example.com". Set the same on every node. If empty, none are sent.
+        /// `https://shop.example.com`. Set the same on every node. If empty, none are sent.
         webhook_origins: Option<String> = None, Rule::OptionalText;
         /// A PEM file with the authorities that webhooks trust, read at the start. If empty, those
         /// of the system.
