@@ -22,6 +22,7 @@ mod security;
 mod tally;
 mod testbed;
 mod timeline;
+mod turns;
 mod verdict;
 mod waiting;
 
@@ -78,7 +79,9 @@ pub(super) enum Workload {
 #[command(after_help = "Examples:
   holdfast bench --cluster 3 --connections 64
   holdfast bench batch --batch 1000 --connections 8 --cluster 3 --data /mnt/disk/bench
-  holdfast bench --items 100 --cluster 3
+  holdfast bench --items 100 --cluster 3 --against unary
+  holdfast bench --cluster 3 --against 'unary --set events.bytes_max=0'
+  holdfast bench --dashboards 100 --cluster 3 --against unary
   holdfast bench batch --items 100000 --connections 1 --cluster 3
   holdfast bench --client-batching --connections 256 --cluster 3
   holdfast bench sold-out --compare-empty --cluster 3
@@ -177,6 +180,14 @@ pub(super) struct Bench {
     /// Measure an empty handler first, with the same client, and report the ratio.
     #[arg(long)]
     compare_empty: bool,
+    /// Compare with a second workload, given with its flags as one argument. Each gets its own
+    /// --cluster and the whole --duration, in turns of a quarter of a second. Reports the ratio.
+    #[arg(long, value_name = "WORKLOAD", allow_hyphen_values = true)]
+    against: Option<String>,
+    /// Number of open dashboards whose requests the leader serves beside the load.
+    #[arg(long, default_value_t = 0, conflicts_with = "token",
+        value_parser = clap::value_parser!(u16).range(..=10_000))]
+    dashboards: u16,
     /// Kill the leader (kill -9) half-way. Report the time to the next grant and the share of
     /// throughput kept in the following second (needs --cluster).
     #[arg(long, requires = "cluster")]
@@ -218,6 +229,12 @@ impl Bench {
         self.is_spread() || self.items > 1
     }
 
+    /// Returns these options with a new directory below `--data`, for one of several clusters.
+    fn with_own_data(&self) -> Bench {
+        let data = self.data.as_ref().map(|dir| dir.join(format!("{:08x}", rand::random::<u32>())));
+        Bench { data, ..self.clone() }
+    }
+
     /// Refuses flags that the workload cannot honour.
     fn check_flags(&self) -> Result<(), Failure> {
         use Workload::{Empty, Resize, Rolling, SoldOut, Tail, Unary};
@@ -227,6 +244,9 @@ impl Bench {
         if self.client_batching && !matches!(self.mode, Unary | SoldOut | Tail) {
             let message = "--client-batching works with `unary`, `sold-out` and `tail`";
             return Err(Failure::Usage(message.into()));
+        }
+        if self.dashboards > 0 && matches!(self.mode, Empty | Rolling | Workload::Waiting) {
+            return Err(Failure::Usage("this measurement takes no --dashboards".into()));
         }
         if !self.only.is_empty() && !matches!(self.mode, Workload::Seats | Workload::Carts) {
             return Err(Failure::Usage("--only works with `seats` and `carts`".into()));
@@ -259,6 +279,9 @@ impl Bench {
     }
 
     async fn measure(&self, global: &GlobalArgs) -> Result<(), Failure> {
+        if let Some(words) = &self.against {
+            return Box::pin(turns::compare(self, words, global)).await;
+        }
         match self.mode {
             Workload::Preload | Workload::Restart => memory::run(self, global).await,
             Workload::Waiting => Box::pin(waiting::run(self, global)).await,

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::oneshot::Receiver;
+use tokio::sync::{RwLock, RwLockReadGuard};
 
 use super::connection::LoadTls;
 use super::request::{BuyerMix, RequestWriter, TTL_MS};
@@ -44,6 +45,10 @@ pub(super) struct LoadPlan {
     pub(super) clients: Vec<Client>,
     /// A request to repeat instead of placing holds.
     pub(super) read: Option<Vec<u8>>,
+    /// The number of dashboards that poll beside the load.
+    pub(super) dashboards: u16,
+    /// Each request holds a read lock, so a writer pauses the load and waits for its responses.
+    pub(super) gate: Option<Arc<RwLock<()>>>,
 }
 
 impl LoadPlan {
@@ -65,19 +70,25 @@ impl LoadPlan {
             tls: None,
             clients: Vec::new(),
             read: None,
+            dashboards: bench.dashboards,
+            gate: None,
         }
     }
 
-    /// Turns the plan into one that places `holds` holds in batches, within one hour.
+    /// Turns the plan into one that places `holds` holds in batches.
     pub(super) fn preload(self, holds: u64) -> LoadPlan {
-        let (warm_up, duration) = (Duration::ZERO, Duration::from_secs(3_600));
-        LoadPlan { mode: Workload::Preload, holds: Some(holds), warm_up, duration, ..self }
+        LoadPlan { mode: Workload::Preload, holds: Some(holds), ..self.open_ended() }
+    }
+
+    /// Lets the load run until it is stopped, for an hour at most.
+    pub(super) fn open_ended(self) -> LoadPlan {
+        LoadPlan { warm_up: Duration::ZERO, duration: Duration::from_secs(3_600), ..self }
     }
 }
 
 /// State shared by all connections.
 pub(super) struct LoadState {
-    plan: LoadPlan,
+    pub(super) plan: LoadPlan,
     nodes: Vec<SocketAddr>,
     target: Mutex<SocketAddr>,
     turn: AtomicUsize,
@@ -126,7 +137,16 @@ impl LoadState {
         self.next_key.fetch_add(count, Ordering::Relaxed)
     }
 
-    fn is_over(&self) -> bool {
+    /// Waits while the load is paused. Returns `None` once it is over.
+    async fn next_request(&self) -> Option<Option<RwLockReadGuard<'_, ()>>> {
+        let permit = match &self.plan.gate {
+            Some(gate) => Some(gate.read().await),
+            None => None,
+        };
+        (!self.is_over()).then_some(permit)
+    }
+
+    pub(super) fn is_over(&self) -> bool {
         let enough = |holds| self.placed.load(Ordering::Relaxed) >= holds;
         self.stop.load(Ordering::Relaxed)
             || self.plan.holds.is_some_and(enough)
@@ -160,7 +180,20 @@ pub(super) fn start(shared: &Arc<LoadState>) -> Result<Receiver<LoadTally>, Fail
             shared.plan.clients.get(thread).cloned(),
         ))
     });
-    on_thread(sum(running.collect::<Result<_, _>>()?))
+    let (running, shared) = (running.collect::<Result<_, _>>()?, shared.clone());
+    on_thread(async move {
+        let count = shared.plan.dashboards;
+        let phases = (0..count).map(|at| f64::from(at) / f64::from(count));
+        let open = |phase| spawn(Worker::new(shared.clone(), 0, 0).watch_sale(phase));
+        let (mut tally, viewers) = tokio::join!(sum(running), sum(phases.map(open).collect()));
+        tally.add(viewers);
+        tally
+    })
+}
+
+/// Returns the failure of a load that ended without a tally.
+pub(super) fn died() -> Failure {
+    Failure::Unavailable("the load generator died".into())
 }
 
 async fn connect_all(
@@ -254,6 +287,8 @@ mod tests {
             tls: None,
             clients: Vec::new(),
             read: None,
+            dashboards: 0,
+            gate: None,
         };
         let shared = Arc::new(LoadState::new(plan, vec![target], target));
         let ended = start(&shared).expect("it starts");

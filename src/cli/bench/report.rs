@@ -18,6 +18,11 @@ use crate::cli::output::table;
 /// A run is marked as disturbed if other processes use more than this many cores.
 pub(super) const OTHERS_MAX: f64 = 0.1;
 
+/// Rounds a figure to three decimals.
+pub(super) fn rounded(value: f64) -> f64 {
+    (value * 1_000.0).round() / 1_000.0
+}
+
 /// The results of one run.
 #[derive(Default)]
 pub(super) struct BenchReport {
@@ -218,6 +223,9 @@ pub(super) fn describe_run(bench: &Bench) -> String {
     }
     if bench.skew > 0 {
         text += &format!(", {} % by one buyer", bench.skew);
+    }
+    if bench.dashboards > 0 {
+        text += &format!(", {} dashboards", bench.dashboards);
     }
     text += if bench.tls { ", TLS" } else { "" };
     text += if bench.token { ", a token" } else { "" };

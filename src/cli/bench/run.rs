@@ -39,21 +39,10 @@ pub(super) async fn measure(bench: &Bench, global: &GlobalArgs) -> Result<(), Fa
 }
 
 /// Runs such a workload on a new testbed, and verifies it.
-pub(super) async fn verified(bench: &Bench, global: &GlobalArgs) -> Result<BenchReport, Failure> {
+async fn verified(bench: &Bench, global: &GlobalArgs) -> Result<BenchReport, Failure> {
     let empty = if bench.compare_empty { Some(empty_report(bench).await?) } else { None };
     let mut testbed = Testbed::open(bench, global).await?;
-    let mut plan = testbed.plan(bench, global);
-    if bench.spans_shards() && !bench.any_node {
-        plan.routes = BuyerRoutes::read(&testbed, bench.regions).await?.map(Arc::new);
-    }
-    if bench.spans_shards() && plan.routes.is_none() {
-        plan.requests = plan.requests.forwarded();
-    }
-    if bench.client_batching {
-        for _ in 0..bench.threads {
-            plan.clients.push(testbed.selling_client(bench, global).await?);
-        }
-    }
+    let plan = routed_plan(bench, &testbed, global).await?;
     let requests = plan.requests.clone();
     let counters = MetricSums::read(global, &testbed.urls).await;
     let mut report = drive(bench, plan, &mut testbed, global).await?;
@@ -65,6 +54,27 @@ pub(super) async fn verified(bench: &Bench, global: &GlobalArgs) -> Result<Bench
     }
     report.verdict = Some(testbed.finish(bench.mode, &requests, &report.tally).await?);
     Ok(report)
+}
+
+/// Returns the testbed's plan, with the routes and clients that the flags ask for.
+pub(super) async fn routed_plan(
+    bench: &Bench,
+    testbed: &Testbed,
+    global: &GlobalArgs,
+) -> Result<LoadPlan, Failure> {
+    let mut plan = testbed.plan(bench, global);
+    if bench.spans_shards() && !bench.any_node {
+        plan.routes = BuyerRoutes::read(testbed, bench.regions).await?.map(Arc::new);
+    }
+    if bench.spans_shards() && plan.routes.is_none() {
+        plan.requests = plan.requests.forwarded();
+    }
+    if bench.client_batching {
+        for _ in 0..bench.threads {
+            plan.clients.push(testbed.selling_client(bench, global).await?);
+        }
+    }
+    Ok(plan)
 }
 
 /// Measures the empty handler alone.
@@ -109,15 +119,12 @@ pub(super) async fn drive(
     testbed: &mut Testbed,
     global: &GlobalArgs,
 ) -> Result<BenchReport, Failure> {
-    let nodes = testbed.addresses()?;
-    let target = nodes.get(testbed.leader.map_or(0, |id| id - 1)).copied();
-    let target = target.ok_or_else(|| Failure::Usage("there is no node to measure".into()))?;
     let (warm_up, half) = (plan.warm_up, plan.warm_up + plan.duration / 2);
     let (urls, pids, what) = (testbed.urls.clone(), testbed.pids(), describe_run(bench));
     let begun = now();
     // A killed node's CPU time disappears from `/proc` and would count as other processes' time.
     let cpu = CpuReading::take(&pids).filter(|_| testbed.local.is_some() && !bench.kill_leader);
-    let mut shared = LoadState::new(plan, nodes, target);
+    let mut shared = testbed.load_state(plan)?;
     shared.tail = SelloutTimer::of(bench.total);
     let shared = Arc::new(shared);
     let running = load::start(&shared)?;
@@ -182,7 +189,7 @@ pub(super) async fn watch(
     loop {
         tokio::select! {
             ended = &mut running => {
-                return ended.map_err(|_| Failure::Unavailable("the load generator died".into()));
+                return ended.map_err(|_| load::died());
             }
             () = sleep(TICK) => {
                 let decided = shared.decided.load(Ordering::Relaxed);

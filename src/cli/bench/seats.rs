@@ -13,10 +13,11 @@ use super::goods::{Goods, HALL_SEATS_MAX, ROW_SEATS};
 use super::items::item_name;
 use super::load::LoadPlan;
 use super::memory::{at_rest, growth_each};
-use super::report::BenchReport;
+use super::report::rounded;
+use super::tally::LoadTally;
 use super::testbed::Testbed;
 use super::verdict::invalid_run;
-use super::{Bench, Workload, run};
+use super::{Bench, Workload, run, turns};
 use crate::cli::hold::placed;
 use crate::cli::json::JsonFields;
 use crate::cli::latency::Latencies;
@@ -93,41 +94,37 @@ pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<(), Failur
 /// Returns the options of one load. `--total` limits only halls.
 fn variant(bench: &Bench, mode: Workload, goods: Goods) -> Bench {
     let items = if goods == Goods::Carts { CART_ITEMS } else { 1 };
-    let data = bench.data.as_ref().map(|dir| dir.join(format!("{:08x}", rand::random::<u32>())));
-    Bench { mode, goods, items, data, total: 1 << 40, ..bench.clone() }
+    Bench { mode, goods, items, total: 1 << 40, ..bench.with_own_data() }
 }
 
-fn rounded(value: f64) -> f64 {
-    (value * 100.0).round() / 100.0
-}
-
-/// Measures counted items, then each of the other goods.
+/// Measures counted items and the other goods in turns.
 async fn rates(
     bench: &Bench,
     global: &GlobalArgs,
     mode: Workload,
     others: &[(&str, Goods)],
 ) -> Result<Value, Failure> {
-    let (mut all, mut counted) = (json!({}), None);
-    for (name, goods) in [&[("counted", Goods::Counted)], others].concat() {
-        let report = Box::pin(run::verified(&variant(bench, mode, goods), global)).await?;
-        if report.tally.granted == 0 {
+    let goods = [&[("counted", Goods::Counted)], others].concat();
+    let loads = Vec::from_iter(goods.iter().map(|(_, it)| (variant(bench, mode, *it), global)));
+    let (rates, mut all) = (Box::pin(turns::measure(&loads)).await?, json!({}));
+    for ((name, goods), own) in goods.into_iter().zip(&rates) {
+        if own.per_second() == 0.0 {
             let advice = "shorten --warm-up, or raise --total or --duration";
             return Err(Failure::Usage(format!("{name}: no hold was measured: {advice}")));
         }
-        let rate = report.per_second(report.tally.granted);
-        all[name] = figures(&report, rate);
-        match counted {
-            Some(counted) => all[name]["of_counted"] = json!(rounded(rate / counted)),
-            None => counted = Some::<f64>(rate),
+        all[name] = figures(own.per_second(), &own.tally, own.disturbed);
+        if goods != Goods::Counted {
+            let (ratio, margin) = own.ratio_to(&rates[0]);
+            all[name]["of_counted"] = json!(rounded(ratio));
+            all[name]["plus_or_minus"] = json!(margin.map(rounded));
         }
     }
     Ok(all)
 }
 
-fn figures(report: &BenchReport, rate: f64) -> Value {
-    let p99_ms = millis(report.tally.latency.at(0.99));
-    json!({"per_s": rate.round() as u64, "p99_ms": p99_ms, "disturbed": report.disturbed()})
+fn figures(rate: f64, tally: &LoadTally, disturbed: bool) -> Value {
+    let p99_ms = millis(tally.latency.at(0.99));
+    json!({"per_s": rate.round() as u64, "p99_ms": p99_ms, "disturbed": disturbed})
 }
 
 /// Reads a partly held hall: its whole map, and the change that one more hold made.
@@ -150,7 +147,7 @@ async fn map(bench: &Bench, global: &GlobalArgs) -> Result<Value, Failure> {
             return Err(invalid_run(&report.tally.faults));
         }
         let rate = report.per_second(report.tally.requests);
-        all[name] = figures(&report, rate);
+        all[name] = figures(rate, &report.tally, report.disturbed());
         all[name]["bytes"] = json!(client.get_text(&path).await?.len());
         match baseline {
             Some(baseline) => all[name]["of_availability"] = json!(rounded(rate / baseline)),

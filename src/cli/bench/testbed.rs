@@ -8,7 +8,7 @@ use serde_json::json;
 use super::connection::{LoadTls, authority_of, resolve};
 use super::goods::build_hall;
 use super::items::{audit_all, for_each, item_name};
-use super::load::LoadPlan;
+use super::load::{LoadPlan, LoadState};
 use super::memory::resident;
 use super::request::{RequestWriter, TTL_MS};
 use super::tally::LoadTally;
@@ -94,6 +94,14 @@ impl Testbed {
     pub(super) fn plan(&self, bench: &Bench, global: &GlobalArgs) -> LoadPlan {
         let plan = LoadPlan::new(bench, &self.item, global.tenant.as_deref());
         LoadPlan { requests: plan.requests.authorized(&self.seller), tls: self.tls.clone(), ..plan }
+    }
+
+    /// Returns the state of a load that begins at the item's leader.
+    pub(super) fn load_state(&self, plan: LoadPlan) -> Result<LoadState, Failure> {
+        let nodes = self.addresses()?;
+        let target = nodes.get(self.leader.map_or(0, |id| id - 1)).copied();
+        let target = target.ok_or_else(|| Failure::Usage("there is no node to measure".into()))?;
+        Ok(LoadState::new(plan, nodes, target))
     }
 
     /// Returns a client with the load's credentials. It follows leaders unless `--any-node` is set.

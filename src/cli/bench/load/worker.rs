@@ -1,5 +1,6 @@
 //! The request loop of one connection.
 
+mod dashboard;
 mod library;
 
 use std::net::SocketAddr;
@@ -62,7 +63,8 @@ impl Worker {
             self.place_through(&client).await;
             return self.tally;
         }
-        while !self.shared.is_over() {
+        let shared = Arc::clone(&self.shared);
+        while let Some(_permit) = shared.next_request().await {
             match self.shared.plan.mode {
                 _ if self.shared.plan.read.is_some() => self.read().await,
                 Workload::Unary
@@ -255,13 +257,19 @@ impl Worker {
         if self.request.is_empty() {
             self.request = self.shared.plan.read.clone().unwrap_or_default();
         }
+        if let Some(time) = self.send_read().await {
+            self.measure(&time, 1);
+        }
+    }
+
+    /// Sends `self.request`, which must succeed. Returns its start and end.
+    async fn send_read(&mut self) -> Option<Range<Instant>> {
         match self.send().await {
-            Ok(sent) if sent.head.status == 200 => {
-                self.measure(&sent.time, 1);
-            }
+            Ok(sent) if sent.head.status == 200 => return Some(sent.time),
             Ok(sent) => self.tally.fault(format!("a read failed with {}", sent.head.status)),
             Err(_) => self.tally.fault("a read got no response".into()),
         }
+        None
     }
 
     async fn place_batch(&mut self) {

@@ -8,7 +8,8 @@ use crate::runtime::now;
 impl Worker {
     /// Places single units through a shared client until the load is over.
     pub(super) async fn place_through(&mut self, client: &Client) {
-        while !self.shared.is_over() {
+        let shared = self.shared.clone();
+        while let Some(_permit) = shared.next_request().await {
             let number = self.shared.take_keys(1);
             let requests = &self.shared.plan.requests;
             let (item, key) = (requests.item(number), requests.key(number));

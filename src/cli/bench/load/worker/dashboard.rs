@@ -1,0 +1,36 @@
+//! `--dashboards`: a worker that makes the requests of an open dashboard.
+
+use std::time::Duration;
+
+use super::Worker;
+use crate::cli::bench::tally::LoadTally;
+use crate::runtime::{now, sleep_until};
+
+/// The page's polls, in `http/dashboard/main.js`: one a second, every second one with the cluster.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const STOCK: &str = "/v1/stock?limit=20&order=name";
+const CLUSTER: &str = "/admin/v1/cluster";
+
+impl Worker {
+    /// Polls until the load is over. `phase`, from 0 to 1, spreads the pages over two polls.
+    pub(in crate::cli::bench::load) async fn watch_sale(mut self, phase: f64) -> LoadTally {
+        let offset = 2.0 * phase;
+        let mut due = now() + POLL_INTERVAL.mul_f64(offset.fract());
+        for paths in [&[STOCK, CLUSTER][..], &[STOCK]].into_iter().cycle().skip(offset as usize) {
+            sleep_until(due).await;
+            due += POLL_INTERVAL;
+            if self.shared.is_over() {
+                break;
+            }
+            // A poll that is postponed to the load's next turn would double the rate there.
+            if self.shared.plan.gate.as_ref().is_some_and(|gate| gate.try_read().is_err()) {
+                continue;
+            }
+            for path in paths {
+                self.request = self.shared.plan.requests.get(path);
+                self.send_read().await;
+            }
+        }
+        self.tally
+    }
+}

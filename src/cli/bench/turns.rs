@@ -1,0 +1,211 @@
+//! Compares loads in one run. Each has its own cluster, and they take short turns.
+//!
+//! A machine's speed drifts by more than most differences between two settings. It hardly drifts
+//! within a second, so the ratio of neighbouring turns is steady where that of two runs is not.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use clap::{Args, Command, FromArgMatches};
+use serde_json::json;
+use tokio::sync::oneshot::Receiver;
+use tokio::sync::{OwnedRwLockWriteGuard, RwLock};
+
+use super::load::{self, LoadPlan, LoadState};
+use super::machine::CpuReading;
+use super::report::{OTHERS_MAX, describe_run, rounded};
+use super::tally::LoadTally;
+use super::testbed::Testbed;
+use super::{Bench, Workload, run, security};
+use crate::cli::output::progress::bar;
+use crate::cli::{Failure, GlobalArgs};
+use crate::runtime::{now, sleep};
+
+/// The time for which a load may start requests.
+const TURN: Duration = Duration::from_millis(250);
+/// The pause after a turn, in which lagging followers finish their work.
+const SETTLE: Duration = Duration::from_millis(30);
+/// The interval between checks whether a load has sold everything.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// The measured turns of one load.
+#[derive(Default)]
+pub(super) struct TurnRates {
+    /// The decisions and the length of each turn.
+    turns: Vec<(u64, Duration)>,
+    pub(super) tally: LoadTally,
+    /// Whether other processes used too much CPU.
+    pub(super) disturbed: bool,
+}
+
+impl TurnRates {
+    /// Returns the decisions per second over all turns.
+    pub(super) fn per_second(&self) -> f64 {
+        let decisions = self.turns.iter().map(|turn| turn.0).sum();
+        rate((decisions, self.turns.iter().map(|turn| turn.1).sum()))
+    }
+
+    /// Returns the ratio of the two rates, and twice its standard error if there are several turns.
+    pub(super) fn ratio_to(&self, other: &TurnRates) -> (f64, Option<f64>) {
+        let (own, base) = (self.per_second(), other.per_second().max(1e-9));
+        let (ratio, count) = (own / base, self.turns.len() as f64);
+        let pairs = self.turns.iter().zip(&other.turns);
+        let squares: f64 = pairs.map(|(a, b)| (rate(*a) - ratio * rate(*b)).powi(2)).sum();
+        (ratio, (count > 1.0).then(|| 2.0 * (squares / (count * (count - 1.0))).sqrt() / base))
+    }
+}
+
+fn rate((decisions, time): (u64, Duration)) -> f64 {
+    decisions as f64 / time.as_secs_f64().max(1e-9)
+}
+
+/// A load that waits for its next turn. Dropping it ends the load.
+struct PausedLoad {
+    testbed: Testbed,
+    shared: Arc<LoadState>,
+    running: Receiver<LoadTally>,
+    gate: Arc<RwLock<()>>,
+    closed: Option<OwnedRwLockWriteGuard<()>>,
+    turns: Vec<(u64, Duration)>,
+}
+
+impl Drop for PausedLoad {
+    fn drop(&mut self) {
+        self.shared.stop();
+    }
+}
+
+impl PausedLoad {
+    async fn start(bench: &Bench, global: &GlobalArgs) -> Result<PausedLoad, Failure> {
+        let testbed = Testbed::open(bench, global).await?;
+        let gate = Arc::new(RwLock::new(()));
+        let closed = Some(Arc::clone(&gate).write_owned().await);
+        let plan = run::routed_plan(bench, &testbed, global).await?;
+        let plan = LoadPlan { gate: Some(Arc::clone(&gate)), ..plan.open_ended() };
+        let shared = Arc::new(testbed.load_state(plan)?);
+        let running = load::start(&shared)?;
+        Ok(PausedLoad { testbed, shared, running, gate, closed, turns: Vec::new() })
+    }
+
+    /// Lets the load send for `length`, and waits for its last responses.
+    async fn take_turn(&mut self, length: Duration) -> (u64, Duration) {
+        let (before, begun) = (self.shared.decided.load(Ordering::Relaxed), now());
+        self.closed = None;
+        while now() - begun < length && !self.shared.is_over() {
+            sleep(POLL_INTERVAL).await;
+        }
+        self.closed = Some(Arc::clone(&self.gate).write_owned().await);
+        let turn = (self.shared.decided.load(Ordering::Relaxed) - before, now() - begun);
+        sleep(SETTLE).await;
+        turn
+    }
+
+    /// Ends the load, and verifies it as any other run.
+    async fn finish(mut self, mode: Workload, disturbed: bool) -> Result<TurnRates, Failure> {
+        self.shared.stop();
+        self.closed = None;
+        let tally = (&mut self.running).await.map_err(|_| load::died())?;
+        self.testbed.finish(mode, &self.shared.plan.requests, &tally).await?;
+        Ok(TurnRates { turns: std::mem::take(&mut self.turns), tally, disturbed })
+    }
+}
+
+/// Gives each load the first one's warm-up and duration, or less if one has sold everything.
+pub(super) async fn measure(loads: &[(Bench, &GlobalArgs)]) -> Result<Vec<TurnRates>, Failure> {
+    let Some((first, _)) = loads.first() else { return Ok(Vec::new()) };
+    let mut paused = Vec::new();
+    for (bench, global) in loads {
+        paused.push(Box::pin(PausedLoad::start(bench, global)).await?);
+    }
+    for load in paused.iter_mut().filter(|_| !first.warm_up.is_zero()) {
+        load.take_turn(first.warm_up).await;
+    }
+    let pids: Vec<u32> = paused.iter().flat_map(|load| load.testbed.pids()).collect();
+    let cpu = CpuReading::take(&pids).filter(|_| !pids.is_empty());
+    let rounds = first.duration.div_duration_f64(TURN).ceil() as u64;
+    let shown = bar(rounds, "taking turns");
+    for _ in 0..rounds {
+        if paused.iter().any(|load| load.shared.is_over()) {
+            break;
+        }
+        for load in &mut paused {
+            let turn = load.take_turn(TURN).await;
+            load.turns.push(turn);
+        }
+        shown.inc(1);
+    }
+    drop(shown);
+    let cpu = cpu.and_then(|before| Some(CpuReading::take(&pids)?.since(&before)));
+    let disturbed = cpu.is_some_and(|cpu| cpu.others > OTHERS_MAX);
+    let mut rates = Vec::new();
+    for (load, (bench, _)) in paused.into_iter().zip(loads) {
+        rates.push(Box::pin(load.finish(bench.mode, disturbed)).await?);
+    }
+    Ok(rates)
+}
+
+/// `--against`: reports the ratio of the run's rate to that of the workload in `words`.
+pub(super) async fn compare(
+    bench: &Bench,
+    words: &str,
+    global: &GlobalArgs,
+) -> Result<(), Failure> {
+    let (mut other, mut other_global) = (parse(words, bench)?, global.clone());
+    let _secrets = security::prepare(&mut other, &mut other_global)?;
+    let loads = [(bench.with_own_data(), global), (other.with_own_data(), &other_global)];
+    let rates = Box::pin(measure(&loads)).await?;
+    let (ratio, margin) = rates[0].ratio_to(&rates[1]);
+    global.console().object(&json!({
+        "what": describe_run(bench),
+        "against": describe_run(&other),
+        "decisions_per_s": rates[0].per_second().round() as u64,
+        "against_per_s": rates[1].per_second().round() as u64,
+        "ratio": rounded(ratio),
+        "plus_or_minus": margin.map(rounded),
+        "turns": rates[0].turns.len(),
+        "disturbed": rates[0].disturbed,
+    }));
+    Ok(())
+}
+
+/// Reads the second workload. It takes `--cluster` and `--data` from the first unless it has them.
+fn parse(words: &str, first: &Bench) -> Result<Bench, Failure> {
+    let command = Bench::augment_args(Command::new("--against").no_binary_name(true));
+    let matches = command.try_get_matches_from(words.split_whitespace());
+    let other = matches.and_then(|matches| Bench::from_arg_matches(&matches)).map_err(|error| {
+        let text = error.to_string();
+        let cause = text.lines().next().unwrap_or_default().trim_start_matches("error: ");
+        Failure::Usage(format!("--against takes a workload and its flags: {cause}"))
+    })?;
+    let (cluster, data) = (other.cluster.or(first.cluster), other.data.clone());
+    let other = Bench { cluster, data: data.or_else(|| first.data.clone()), ..other };
+    other.check_flags()?;
+    for bench in [first, &other] {
+        use Workload::{Batch, LifeCycle, NotAdmitted, SoldOut, Unary};
+        let is_steady = matches!(bench.mode, Unary | Batch | SoldOut | NotAdmitted | LifeCycle);
+        if !is_steady || bench.kill_leader || bench.compare_empty || other.against.is_some() {
+            let rule = "--against compares two of `unary`, `batch`, `sold-out`, `not-admitted` \
+                        and `life-cycle`, without --kill-leader and --compare-empty";
+            return Err(Failure::Usage(rule.into()));
+        }
+    }
+    Ok(other)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn rates(decisions: &[u64]) -> TurnRates {
+        let turns = decisions.iter().map(|count| (*count, Duration::from_secs(1))).collect();
+        TurnRates { turns, ..TurnRates::default() }
+    }
+
+    #[test]
+    fn drift_that_both_loads_share_leaves_no_margin() {
+        assert_eq!(rates(&[50, 100, 150]).ratio_to(&rates(&[100, 200, 300])), (0.5, Some(0.0)));
+        assert_eq!(rates(&[90, 110]).ratio_to(&rates(&[100, 100])), (1.0, Some(0.2)));
+        assert_eq!(rates(&[90]).ratio_to(&rates(&[100])), (0.9, None));
+    }
+}
