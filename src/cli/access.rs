@@ -8,7 +8,7 @@ use super::json::JsonFields;
 use super::output::format::{listed, trouble};
 use super::output::{Console, cell, rows};
 use super::request::send;
-use super::{Failure, GlobalArgs};
+use super::{CliError, GlobalArgs};
 
 const ACCESS: &str = "/admin/v1/access";
 
@@ -45,7 +45,7 @@ pub(super) enum AccessVerb {
 }
 
 impl AccessVerb {
-    pub(super) async fn run(self, global: GlobalArgs) -> Result<(), Failure> {
+    pub(super) async fn run(self, global: GlobalArgs) -> Result<(), CliError> {
         let (client, console) = (global.client()?, global.console());
         let (mode, done) = match self {
             AccessVerb::Status | AccessVerb::Require { dry_run: true } => {

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::json::JsonFields;
 use super::output::{Console, members, rows, table};
 use super::request::{for_each_listed, item_path};
-use super::{Failure, GlobalArgs};
+use super::{CliError, GlobalArgs};
 use crate::client::Client;
 
 /// Items per page of the item list.
@@ -29,7 +29,7 @@ pub(super) struct AuditVerb {
 }
 
 impl AuditVerb {
-    pub(super) async fn run(self, global: GlobalArgs) -> Result<(), Failure> {
+    pub(super) async fn run(self, global: GlobalArgs) -> Result<(), CliError> {
         let client = global.client()?;
         let console = global.console();
         match self.item.or(self.item_named) {
@@ -44,7 +44,7 @@ pub(super) async fn show_item(
     client: &Client,
     console: Console,
     item: &str,
-) -> Result<(), Failure> {
+) -> Result<(), CliError> {
     let audit = read(client, item).await?;
     console.report(&audit, || render(&audit));
     verdict(&[(item.to_owned(), is_conserved(&audit))])
@@ -101,11 +101,11 @@ fn by_region(buckets: &[Value]) -> Vec<(String, usize, [u64; 4])> {
     regions
 }
 
-async fn show_all(client: &Client, console: Console) -> Result<(), Failure> {
+async fn show_all(client: &Client, console: Console) -> Result<(), CliError> {
     let mut audits = Vec::new();
     let visit = async |item: &Value| {
         let Some(name) = item["item"].as_str() else {
-            return Err(Failure::Usage("an item in the list has no name".into()));
+            return Err(CliError::Usage("an item in the list has no name".into()));
         };
         audits.push((name.to_owned(), read(client, name).await?));
         Ok(())
@@ -130,7 +130,7 @@ async fn show_all(client: &Client, console: Console) -> Result<(), Failure> {
 }
 
 /// Reads one item's audit.
-pub(super) async fn read(client: &Client, item: &str) -> Result<Value, Failure> {
+pub(super) async fn read(client: &Client, item: &str) -> Result<Value, CliError> {
     Ok(client.get(&item_path(item, "/audit")).await?.body)
 }
 
@@ -169,7 +169,7 @@ fn audits_table(audits: &[(String, Value)]) -> Table {
     shown
 }
 
-fn verdict(verdicts: &[(String, bool)]) -> Result<(), Failure> {
+fn verdict(verdicts: &[(String, bool)]) -> Result<(), CliError> {
     let broken: Vec<_> = verdicts
         .iter()
         .filter(|(_, is_conserved)| !is_conserved)
@@ -178,7 +178,7 @@ fn verdict(verdicts: &[(String, bool)]) -> Result<(), Failure> {
     if broken.is_empty() {
         return Ok(());
     }
-    Err(Failure::Broken(format!("A LAW IS BROKEN for {}", broken.join(", "))))
+    Err(CliError::Broken(format!("A LAW IS BROKEN for {}", broken.join(", "))))
 }
 
 #[cfg(test)]

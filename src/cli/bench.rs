@@ -34,7 +34,7 @@ use tokio::sync::oneshot::Receiver;
 
 use super::parse::{pair, quantity};
 use super::serve::stop_signal;
-use super::{Failure, GlobalArgs};
+use super::{CliError, GlobalArgs};
 
 /// The largest `--total` that `tail` accepts.
 const TAIL_UNITS_MAX: u64 = 100_000_000;
@@ -236,49 +236,49 @@ impl Bench {
     }
 
     /// Refuses flags that the workload cannot honour.
-    fn check_flags(&self) -> Result<(), Failure> {
+    fn check_flags(&self) -> Result<(), CliError> {
         use Workload::{Empty, Resize, Rolling, SoldOut, Tail, Unary};
         if self.items > 1 && matches!(self.mode, Tail | Empty | Rolling | Resize) {
-            return Err(Failure::Usage("this measurement uses one item: omit --items".into()));
+            return Err(CliError::Usage("this measurement uses one item: omit --items".into()));
         }
         if self.client_batching && !matches!(self.mode, Unary | SoldOut | Tail) {
             let message = "--client-batching works with `unary`, `sold-out` and `tail`";
-            return Err(Failure::Usage(message.into()));
+            return Err(CliError::Usage(message.into()));
         }
         if self.dashboards > 0 && matches!(self.mode, Empty | Rolling | Workload::Waiting) {
-            return Err(Failure::Usage("this measurement takes no --dashboards".into()));
+            return Err(CliError::Usage("this measurement takes no --dashboards".into()));
         }
         if !self.only.is_empty() && !matches!(self.mode, Workload::Seats | Workload::Carts) {
-            return Err(Failure::Usage("--only works with `seats` and `carts`".into()));
+            return Err(CliError::Usage("--only works with `seats` and `carts`".into()));
         }
         let needs_cluster = matches!(
             self.mode,
             Workload::Preload | Workload::Restart | Workload::Rolling | Workload::Resize
         );
         if needs_cluster && self.cluster.is_none() {
-            return Err(Failure::Usage("this measurement needs --cluster N".into()));
+            return Err(CliError::Usage("this measurement needs --cluster N".into()));
         }
         if self.mode == Workload::Tail && self.total > TAIL_UNITS_MAX {
             let message =
                 format!("`tail` sells every unit: set --total to at most {TAIL_UNITS_MAX}");
-            return Err(Failure::Usage(message));
+            return Err(CliError::Usage(message));
         }
         Ok(())
     }
 
-    pub(super) async fn run(mut self, mut global: GlobalArgs) -> Result<(), Failure> {
+    pub(super) async fn run(mut self, mut global: GlobalArgs) -> Result<(), CliError> {
         self.check_flags()?;
         let _secrets = security::prepare(&mut self, &mut global)?;
         // Ctrl-C drops the run, which kills a local cluster.
         tokio::select! {
             done = self.measure(&global) => done,
             stopped = stop_signal() => {
-                Err(Failure::Unavailable(format!("{}: the run was aborted", stopped?)))
+                Err(CliError::Unavailable(format!("{}: the run was aborted", stopped?)))
             }
         }
     }
 
-    async fn measure(&self, global: &GlobalArgs) -> Result<(), Failure> {
+    async fn measure(&self, global: &GlobalArgs) -> Result<(), CliError> {
         if let Some(words) = &self.against {
             return Box::pin(turns::compare(self, words, global)).await;
         }
@@ -303,7 +303,7 @@ impl Bench {
 /// Runs a task on a new thread with its own event loop. The receiver fails if the task panics.
 fn on_thread<T: Send + 'static>(
     task: impl Future<Output = T> + Send + 'static,
-) -> Result<Receiver<T>, Failure> {
+) -> Result<Receiver<T>, CliError> {
     let (runtime, (sender, receiver)) = (super::event_loop()?, tokio::sync::oneshot::channel());
     // The receiver is gone if the run was interrupted.
     std::thread::Builder::new().spawn(move || drop(sender.send(runtime.block_on(task))))?;

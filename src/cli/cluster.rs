@@ -22,7 +22,7 @@ use super::json::JsonFields;
 use super::output::format::listed;
 use super::output::progress::spinner;
 use super::request::send;
-use super::{Failure, GlobalArgs};
+use super::{CliError, GlobalArgs};
 use crate::api::{Adopt, Adopted, Begin, ClusterSettings, Member};
 use crate::client::{CallError, Client, Problem};
 use crate::collect::CollectTree;
@@ -71,14 +71,14 @@ pub(super) struct Init {
 }
 
 impl ClusterVerb {
-    pub(super) async fn run(self, global: GlobalArgs) -> Result<(), Failure> {
+    pub(super) async fn run(self, global: GlobalArgs) -> Result<(), CliError> {
         let console = global.console();
         let init = match self {
             ClusterVerb::Init(init) => init,
             ClusterVerb::Upgrade { dry_run } => return upgrade(&global, dry_run).await,
         };
         let proposed = NodeConfig::load(init.config.as_deref(), std::env::vars(), [])
-            .map_err(|e| Failure::Usage(e.to_string()))?
+            .map_err(|e| CliError::Usage(e.to_string()))?
             .base
             .cluster;
         // Only an explicit shard count is compared with an existing cluster.
@@ -101,7 +101,7 @@ impl ClusterVerb {
 }
 
 /// Upgrades a running cluster to the next schema version.
-async fn upgrade(global: &GlobalArgs, dry_run: bool) -> Result<(), Failure> {
+async fn upgrade(global: &GlobalArgs, dry_run: bool) -> Result<(), CliError> {
     let (client, console) = (global.client()?, global.console());
     let query = if dry_run { "?dry_run=true" } else { "" };
     let path = format!("/admin/v1/cluster/upgrade{query}");
@@ -134,23 +134,23 @@ fn settings(proposed: config::Cluster) -> ClusterSettings {
 ///
 /// # Errors
 ///
-/// A [`Failure`] that names the node and its problem. The call is safe to repeat.
+/// A [`CliError`] that names the node and its problem. The call is safe to repeat.
 pub(super) async fn initialise(
     global: &GlobalArgs,
     nodes: &[String],
     shards: Option<u16>,
     mut proposed: config::Cluster,
     plan_file: &Path,
-) -> Result<InitResult, Failure> {
+) -> Result<InitResult, CliError> {
     proposed.shards = shards.unwrap_or(proposed.shards);
     let distinct: BTreeSet<_> = nodes.iter().map(|url| url.trim_end_matches('/')).collect_tree();
     if distinct.len() != nodes.len() {
-        return Err(Failure::Usage("a node is listed twice".into()));
+        return Err(CliError::Usage("a node is listed twice".into()));
     }
     let clients = nodes
         .iter()
         .map(|url| Ok((url.as_str(), global.client_for(std::slice::from_ref(url))?)))
-        .collect::<Result<Vec<_>, Failure>>()?;
+        .collect::<Result<Vec<_>, CliError>>()?;
     let offered = plan_file.exists();
     let bar = spinner("contacting the nodes");
     let views = views(&clients).await?;
@@ -166,7 +166,7 @@ pub(super) async fn initialise(
     let plan = load_or_create(plan_file, nodes, settings(proposed))?;
     let foreign = known.iter().flatten().find(|cluster| **cluster != plan.cluster_id);
     if let Some(cluster) = foreign {
-        return Err(Failure::Usage(format!(
+        return Err(CliError::Usage(format!(
             "{} offers cluster {}, but a node belongs to cluster {cluster}",
             plan_file.display(),
             plan.cluster_id
@@ -213,7 +213,7 @@ struct MemberAddress {
 }
 
 /// Fetches each node's view of its cluster.
-async fn views(clients: &[(&str, Client)]) -> Result<Vec<Option<InitView>>, Failure> {
+async fn views(clients: &[(&str, Client)]) -> Result<Vec<Option<InitView>>, CliError> {
     let mut views = Vec::new();
     for (url, client) in clients {
         views.push(match client.get("/admin/v1/cluster").await {
@@ -225,7 +225,7 @@ async fn views(clients: &[(&str, Client)]) -> Result<Vec<Option<InitView>>, Fail
             {
                 None
             }
-            Err(e) => return Err(Failure::Unavailable(format!("cannot query {url}: {e}"))),
+            Err(e) => return Err(CliError::Unavailable(format!("cannot query {url}: {e}"))),
         });
     }
     Ok(views)
@@ -235,14 +235,14 @@ async fn views(clients: &[(&str, Client)]) -> Result<Vec<Option<InitView>>, Fail
 ///
 /// # Errors
 ///
-/// [`Failure::Usage`] lists the differences. [`Failure::Unavailable`] means that no node is active.
-fn check_same_cluster(views: &[&InitView], shards: Option<u16>) -> Result<(), Failure> {
+/// [`CliError::Usage`] lists the differences. [`CliError::Unavailable`]: no node is active.
+fn check_same_cluster(views: &[&InitView], shards: Option<u16>) -> Result<(), CliError> {
     let named: BTreeSet<u64> = views.iter().map(|view| view.node).collect_tree();
     let Some(view) = views.iter().find(|view| view.stopped.is_none() && !view.nodes.is_empty())
     else {
         let why = views.iter().find_map(|view| view.stopped.clone()).unwrap_or_default();
         let message = format!("these nodes belong to a cluster but are not active in it: {why}");
-        return Err(Failure::Unavailable(message));
+        return Err(CliError::Unavailable(message));
     };
     let members: BTreeMap<u64, &str> =
         view.nodes.iter().map(|node| (node.id, node.http_addr.as_str())).collect_tree();
@@ -260,7 +260,7 @@ fn check_same_cluster(views: &[&InitView], shards: Option<u16>) -> Result<(), Fa
     if differences.is_empty() {
         return Ok(());
     }
-    Err(Failure::Usage(format!(
+    Err(CliError::Usage(format!(
         "already a cluster, which differs from the request; nothing was changed: {}",
         differences.join("; ")
     )))
@@ -270,23 +270,23 @@ fn check_same_cluster(views: &[&InitView], shards: Option<u16>) -> Result<(), Fa
 ///
 /// # Errors
 ///
-/// [`Failure::Usage`] if the nodes belong to different clusters, or only some belong to one and
+/// [`CliError::Usage`] if the nodes belong to different clusters, or only some belong to one and
 /// there is no plan to resume.
-fn existing_cluster(known: &[Option<String>], offered: bool) -> Result<Option<String>, Failure> {
+fn existing_cluster(known: &[Option<String>], offered: bool) -> Result<Option<String>, CliError> {
     let named: BTreeSet<_> = known.iter().flatten().collect_tree();
     let all = known.iter().all(Option::is_some);
     match (named.len(), all) {
         (0, _) => Ok(None),
         (1, true) if !offered => Ok(known.first().cloned().flatten()),
         (1, _) if offered => Ok(None),
-        (1, _) => Err(Failure::Usage(
+        (1, _) => Err(CliError::Usage(
             "some of these nodes belong to a cluster already and others are empty. Use `holdfast \
              node add` for a new node, or `holdfast node replace ID` for one that lost its disk \
              (docs/operations.md). To resume an interrupted `cluster init`, run it again with its \
              plan file"
                 .into(),
         )),
-        (_, _) => Err(Failure::Usage(format!(
+        (_, _) => Err(CliError::Usage(format!(
             "these nodes belong to different clusters: {}",
             listed(named)
         ))),
@@ -294,9 +294,9 @@ fn existing_cluster(known: &[Option<String>], offered: bool) -> Result<Option<St
 }
 
 /// Adds recovery advice when a running node refuses the member list.
-fn lost(url: &str, failure: Failure) -> Failure {
-    let Failure::Refused(problem) = failure else { return failure };
-    Failure::Usage(format!(
+fn lost(url: &str, failure: CliError) -> CliError {
+    let CliError::Refused(problem) = failure else { return failure };
+    CliError::Usage(format!(
         "{} Nothing was founded: the cluster of {url} exists, and some of its nodes have lost \
          their disks. If a majority is left, run `holdfast --url {url} node replace ID` for each; \
          otherwise see `holdfast recover --help`",
@@ -305,7 +305,7 @@ fn lost(url: &str, failure: Failure) -> Failure {
 }
 
 /// Step 1: gives each node its identity, and collects its log id and addresses.
-async fn adopt(clients: &[(&str, Client)], plan: &InitPlan) -> Result<Vec<Member>, Failure> {
+async fn adopt(clients: &[(&str, Client)], plan: &InitPlan) -> Result<Vec<Member>, CliError> {
     let mut members: Vec<Member> = Vec::new();
     for ((url, client), id) in clients.iter().zip(1_u64..) {
         let offer = Adopt {
@@ -318,7 +318,7 @@ async fn adopt(clients: &[(&str, Client)], plan: &InitPlan) -> Result<Vec<Member
         let twin =
             members.iter().find(|other| other.log_uuid == log_uuid || other.peer_addr == peer_addr);
         if let Some(twin) = twin {
-            return Err(Failure::Usage(format!(
+            return Err(CliError::Usage(format!(
                 "{url} is the same node as {} or shares its peer address {peer_addr}",
                 twin.http_addr
             )));
@@ -328,15 +328,15 @@ async fn adopt(clients: &[(&str, Client)], plan: &InitPlan) -> Result<Vec<Member
     Ok(members)
 }
 
-async fn post(client: &Client, url: &str, path: &str, body: &Value) -> Result<Value, Failure> {
+async fn post(client: &Client, url: &str, path: &str, body: &Value) -> Result<Value, CliError> {
     let key = client.fresh_key();
     match client.send(Method::POST, path, Some(body), Some(&key), client.deadline()).await {
         Ok(answer) => Ok(answer.body),
-        Err(CallError::Refused(problem)) => Err(Failure::Refused(Problem {
+        Err(CallError::Refused(problem)) => Err(CliError::Refused(Problem {
             detail: format!("{url}: {}", problem.detail),
             ..problem
         })),
-        Err(e) => Err(Failure::Unavailable(format!(
+        Err(e) => Err(CliError::Unavailable(format!(
             "{url}{path}: {e}\nBoth steps may be repeated: run the same command again"
         ))),
     }
@@ -347,7 +347,7 @@ async fn wait_for_leaders(
     clients: &[(&str, Client)],
     cluster: &str,
     is_new: bool,
-) -> Result<InitResult, Failure> {
+) -> Result<InitResult, CliError> {
     let bar = spinner("waiting for leader elections");
     let until = now() + LEADERS_TIMEOUT;
     let mut missing = "no node responded".to_owned();
@@ -369,12 +369,12 @@ async fn wait_for_leaders(
         bar.set_message(format!("waiting for leader elections: {missing}"));
         sleep(POLL_INTERVAL).await;
     }
-    Err(Failure::Unavailable(format!("the cluster was created but is not serving: {missing}")))
+    Err(CliError::Unavailable(format!("the cluster was created but is not serving: {missing}")))
 }
 
 /// Upgrades a new cluster to the newest schema version that all its nodes support. This is safe
 /// because the cluster has no data from an older build.
-async fn upgrade_to_newest(clients: &[(&str, Client)]) -> Result<(), Failure> {
+async fn upgrade_to_newest(clients: &[(&str, Client)]) -> Result<(), CliError> {
     let Some((_, first)) = clients.first() else { return Ok(()) };
     let version =
         |response: &Value, at: &str| response.pointer(at).and_then(Value::as_u64).unwrap_or(1);
@@ -387,7 +387,7 @@ async fn upgrade_to_newest(clients: &[(&str, Client)]) -> Result<(), Failure> {
     for _ in active..newest {
         match send(first, Method::POST, "/admin/v1/cluster/upgrade", None).await {
             Ok(_) => {}
-            Err(Failure::Refused(problem)) if is_held_back(&problem) => return Ok(()),
+            Err(CliError::Refused(problem)) if is_held_back(&problem) => return Ok(()),
             Err(failure) => return Err(failure),
         }
     }
@@ -397,7 +397,7 @@ async fn upgrade_to_newest(clients: &[(&str, Client)]) -> Result<(), Failure> {
         while version(&client.get("/admin/v1/cluster").await?.body, "/schema/active") < newest {
             if now() >= until {
                 let message = format!("{url} has not reached schema version {newest}");
-                return Err(Failure::Unavailable(message));
+                return Err(CliError::Unavailable(message));
             }
             sleep(POLL_INTERVAL).await;
         }
@@ -410,9 +410,9 @@ fn is_held_back(problem: &Problem) -> bool {
     problem.members.get("reason").and_then(Value::as_str) == Some("every-node-reads-it")
 }
 
-fn decode<T: serde::de::DeserializeOwned>(url: &str, body: Value) -> Result<T, Failure> {
+fn decode<T: serde::de::DeserializeOwned>(url: &str, body: Value) -> Result<T, CliError> {
     serde_json::from_value(body)
-        .map_err(|e| Failure::Usage(format!("{url} does not respond like a Holdfast node: {e}")))
+        .map_err(|e| CliError::Usage(format!("{url} does not respond like a Holdfast node: {e}")))
 }
 
 #[cfg(test)]

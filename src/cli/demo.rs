@@ -13,7 +13,7 @@ use serde_json::json;
 
 use super::local_cluster::{LocalCluster, LocalSpec};
 use super::output::Console;
-use super::{Failure, GlobalArgs, audit, serve};
+use super::{CliError, GlobalArgs, audit, serve};
 use crowd::CrowdSale;
 use sale::DemoSale;
 use seats::HallSale;
@@ -74,7 +74,7 @@ fn count_from(least: i64) -> clap::builder::RangedI64ValueParser<u32> {
 }
 
 impl Demo {
-    pub(super) async fn run(self, mut global: GlobalArgs) -> Result<(), Failure> {
+    pub(super) async fn run(self, mut global: GlobalArgs) -> Result<(), CliError> {
         // Credentials in the environment belong to another cluster.
         global.credentials = Default::default();
         let console = global.console();
@@ -85,7 +85,7 @@ impl Demo {
         }
     }
 
-    async fn show(self, global: &GlobalArgs, console: Console) -> Result<(), Failure> {
+    async fn show(self, global: &GlobalArgs, console: Console) -> Result<(), CliError> {
         let wanted = LocalSpec {
             nodes: self.nodes,
             shards: self.shards,
@@ -116,7 +116,7 @@ impl Demo {
             let data = json!({ "sale": outcome.to_json(), "audit": audited, "faults": faults });
             console.data(&data, || report::table_of(&outcome, &audited));
             if !faults.is_empty() {
-                return Err(Failure::Broken(faults.join("\n")));
+                return Err(CliError::Broken(faults.join("\n")));
             }
             outcome.item
         };

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 
 use super::output::format::{bar, size, trouble};
-use super::{Failure, GlobalArgs};
+use super::{CliError, GlobalArgs};
 use crate::offline::doctor::{
     DatabaseFacts, DatabaseState, DirectoryKind, InspectOptions, Inspection, LogFacts, LogVerdict,
     Severity, inspect,
@@ -36,15 +36,15 @@ pub(super) struct Doctor {
 }
 
 impl Doctor {
-    pub(super) fn run(self, global: &GlobalArgs) -> Result<(), Failure> {
+    pub(super) fn run(self, global: &GlobalArgs) -> Result<(), CliError> {
         let console = global.console();
         let scratch = self.scratch.unwrap_or_else(std::env::temp_dir);
         let how = InspectOptions { scratch, reads_pages: !self.quick };
         let found = inspect(&self.dir, &how).map_err(|error| match error {
-            DataDirError::InUse { .. } => Failure::Unavailable(format!(
+            DataDirError::InUse { .. } => CliError::Unavailable(format!(
                 "{error}. Query that node with `holdfast status`, or stop it first"
             )),
-            DataDirError::Io { .. } => Failure::Usage(error.to_string()),
+            DataDirError::Io { .. } => CliError::Usage(error.to_string()),
         })?;
         if console.is_json() {
             let json = serde_json::to_string(&found).map_err(std::io::Error::other)?;
@@ -57,22 +57,22 @@ impl Doctor {
 }
 
 /// Maps the findings to an exit code.
-fn verdict(found: &Inspection) -> Result<(), Failure> {
+fn verdict(found: &Inspection) -> Result<(), CliError> {
     let dir = &found.dir;
     match (found.kind, found.worst) {
-        (DirectoryKind::NotOurs, _) => Err(Failure::Usage(format!(
+        (DirectoryKind::NotOurs, _) => Err(CliError::Usage(format!(
             "{dir} is not a Holdfast data directory. A directory from `demo --data` has one for \
              each node: {dir}/n1, {dir}/n2 …"
         ))),
-        (DirectoryKind::Empty, _) => Err(Failure::Usage(format!(
+        (DirectoryKind::Empty, _) => Err(CliError::Usage(format!(
             "{dir} contains no node data. Is its disk mounted? A node started here is new: it \
              waits for `holdfast cluster init` or joins with `holdfast serve --join`"
         ))),
         (DirectoryKind::Node, Some(Severity::Broken)) => {
-            Err(Failure::Broken("this node cannot rejoin in this state: see above".to_owned()))
+            Err(CliError::Broken("this node cannot rejoin in this state: see above".to_owned()))
         }
         (DirectoryKind::Node, Some(Severity::Warning)) => {
-            Err(Failure::Attention("the node starts, but needs attention".to_owned()))
+            Err(CliError::Attention("the node starts, but needs attention".to_owned()))
         }
         (DirectoryKind::Node, Some(Severity::Note) | None) => Ok(()),
     }

@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::json::JsonFields;
 use super::output::{Console, cell};
 use super::serve::stop_signal;
-use super::{Failure, GlobalArgs};
+use super::{CliError, GlobalArgs};
 use crate::client::{CallError, Client, path_segment};
 use crate::ledger::events::{EventCursor, EventKinds};
 use crate::runtime::sleep;
@@ -66,7 +66,7 @@ fn cursor(text: &str) -> Result<String, &'static str> {
 }
 
 impl EventsArgs {
-    pub(super) async fn run(mut self, global: GlobalArgs) -> Result<(), Failure> {
+    pub(super) async fn run(mut self, global: GlobalArgs) -> Result<(), CliError> {
         let (client, console, start) = (global.client()?, global.console(), self.after.clone());
         let wait_ms = if self.follow { WAIT_MS.min(global.timeout_ms / 2) } else { 0 };
         let done = tokio::select! {
@@ -86,7 +86,7 @@ impl EventsArgs {
         client: &Client,
         console: Console,
         wait_ms: u64,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), CliError> {
         let mut has_connected = false;
         loop {
             let page = match client.get(&self.path(wait_ms)).await {

@@ -6,7 +6,7 @@ use clap::ValueEnum;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::Failure;
+use super::CliError;
 use super::json::JsonFields;
 use super::output::escape_controls;
 use super::request::item_path;
@@ -46,12 +46,12 @@ pub(super) fn section_path(item: &str, section: &str) -> String {
 
 impl HallChart {
     /// Reads the plan and the map from the item's leader.
-    pub(super) async fn read(client: &Client, item: &str) -> Result<HallChart, Failure> {
+    pub(super) async fn read(client: &Client, item: &str) -> Result<HallChart, CliError> {
         let plan = client.get(&item_path(item, "/sections")).await?.body;
         let rows: Vec<_> = plan.list("sections").iter().flat_map(ChartRow::all_of).collect();
         if rows.is_empty() {
             let message = "the item has no named units: see `holdfast item sections --help`";
-            return Err(Failure::Usage(message.into()));
+            return Err(CliError::Usage(message.into()));
         }
         let mut chart = HallChart { item: item.to_owned(), revision: None, rows };
         chart.refresh(client).await?;
@@ -59,12 +59,12 @@ impl HallChart {
     }
 
     /// Fetches the sections that changed since the last read.
-    pub(super) async fn refresh(&mut self, client: &Client) -> Result<(), Failure> {
+    pub(super) async fn refresh(&mut self, client: &Client) -> Result<(), CliError> {
         let since = self.revision.as_deref().map(|at| format!("&since={}", path_segment(at)));
         let tail = format!("/units?consistency=leader{}", since.unwrap_or_default());
         let map = client.get(&item_path(&self.item, &tail)).await?.body;
         self.apply(&map).ok_or_else(|| {
-            Failure::Unavailable("the map does not match the item's sections: try again".into())
+            CliError::Unavailable("the map does not match the item's sections: try again".into())
         })
     }
 

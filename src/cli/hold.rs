@@ -13,7 +13,7 @@ use super::output::advice::shell_quote;
 use super::output::{Console, list_in, rows};
 use super::parse::{quantity, whole_ms};
 use super::request::{KeyArg, with_key};
-use super::{Failure, GlobalArgs};
+use super::{CliError, GlobalArgs};
 use crate::client::{Changed, Client, Hold, Placing, Problem, Step, path_segment};
 
 #[derive(Debug, Subcommand)]
@@ -169,7 +169,7 @@ pub(super) struct ReceiptArgs {
 }
 
 impl HoldVerb {
-    pub(super) async fn run(self, global: GlobalArgs) -> Result<(), Failure> {
+    pub(super) async fn run(self, global: GlobalArgs) -> Result<(), CliError> {
         let client = global.client()?;
         let console = global.console();
         match self {
@@ -236,24 +236,26 @@ impl HoldVerb {
 }
 
 /// Converts a placement's outcome to the hold and its replay flag, or to a failure.
-pub(super) fn placed(placing: Placing) -> Result<(Hold, bool), Failure> {
+pub(super) fn placed(placing: Placing) -> Result<(Hold, bool), CliError> {
     match placing {
         Placing::Placed { hold, replayed } => Ok((hold, replayed)),
-        Placing::Refused(problem) => Err(Failure::Refused(problem)),
-        Placing::GaveUp { key, last } => Err(Failure::Unavailable(format!(
+        Placing::Refused(problem) => Err(CliError::Refused(problem)),
+        Placing::GaveUp { key, last } => Err(CliError::Unavailable(format!(
             "gave up; there is certainly no hold. Retry with another key than {key}, which may be \
              void.\nLast response: {last}"
         ))),
-        Placing::Unresolved { key, by_this_call: true, last } => Err(Failure::unknown(&key, &last)),
+        Placing::Unresolved { key, by_this_call: true, last } => {
+            Err(CliError::unknown(&key, &last))
+        }
         Placing::Unresolved { key, by_this_call: false, last } => {
             let key = shell_quote(&key);
-            Err(Failure::Unavailable(format!(
+            Err(CliError::Unavailable(format!(
                 "no node could act in time, and this run took nothing: {last}\nRun the same \
                  command again with --key {key}: it also finds the hold of an earlier run with \
                  this key, if there is one"
             )))
         }
-        Placing::Invalid(message) => Err(Failure::Usage(message)),
+        Placing::Invalid(message) => Err(CliError::Usage(message)),
     }
 }
 
@@ -264,7 +266,7 @@ impl HoldArgs {
         console: Console,
         step: Step,
         units: Option<Vec<String>>,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), CliError> {
         let (id, key) = (&self.id, self.key.or_fresh(client));
         let changing = client.change_raw(id, &step, units.as_deref(), &key, client.deadline());
         let (shown, changed) = match with_key(&key, changing).await? {
@@ -281,16 +283,16 @@ impl HoldArgs {
                 }
                 Ok(())
             }
-            Changed::Refused(problem) => Err(Failure::Refused(problem)),
-            Changed::Unavailable(last) => Err(Failure::Unavailable(format!(
+            Changed::Refused(problem) => Err(CliError::Refused(problem)),
+            Changed::Unavailable(last) => Err(CliError::Unavailable(format!(
                 "no node could act in time, and nothing was changed: {last}\nRun it again"
             ))),
             Changed::Unresolved { key, last } if matches!(step, Step::Confirm { .. }) => {
                 let last = format!("{last}\nDo not refund until this confirmation has an answer.");
-                Err(Failure::unknown(&key, &last))
+                Err(CliError::unknown(&key, &last))
             }
-            Changed::Unresolved { key, last } => Err(Failure::unknown(&key, &last)),
-            Changed::Invalid(message) => Err(Failure::Usage(message)),
+            Changed::Unresolved { key, last } => Err(CliError::unknown(&key, &last)),
+            Changed::Invalid(message) => Err(CliError::Usage(message)),
         }
     }
 }
@@ -301,7 +303,7 @@ fn moved_deadline(step: &Step, expires_in_ms: u64) -> bool {
     !matches!(step, Step::Extend { ttl_ms: Some(ttl_ms) } if expires_in_ms > *ttl_ms)
 }
 
-async fn void(client: &Client, console: Console, scope: &ReceiptArgs) -> Result<(), Failure> {
+async fn void(client: &Client, console: Console, scope: &ReceiptArgs) -> Result<(), CliError> {
     let (buyer, region) = (scope.buyer.as_deref(), scope.region.as_deref());
     match client.void_raw(&scope.item, buyer, region, &scope.key, client.deadline()).await? {
         None => {
@@ -330,9 +332,9 @@ async fn void(client: &Client, console: Console, scope: &ReceiptArgs) -> Result<
     Ok(())
 }
 
-async fn batch(client: &Client, console: Console, file: &Path) -> Result<(), Failure> {
+async fn batch(client: &Client, console: Console, file: &Path) -> Result<(), CliError> {
     let body: Value = serde_json::from_str(&read_input(file)?)
-        .map_err(|e| Failure::Usage(format!("the operations are not JSON: {e}")))?;
+        .map_err(|e| CliError::Usage(format!("the operations are not JSON: {e}")))?;
     let answered =
         client.send(Method::POST, "/v1/holds:batch", Some(&body), None, client.deadline()).await?;
     let (answer, in_doubt) = (answered.body, answered.after_unanswered);
@@ -349,14 +351,14 @@ async fn batch(client: &Client, console: Console, file: &Path) -> Result<(), Fai
     let unknown = results.iter().filter(|result| status(result) >= 400 && is_open(result)).count();
     let refused = failed - unknown;
     if unknown > 0 {
-        return Err(Failure::Unavailable(format!(
+        return Err(CliError::Unavailable(format!(
             "{unknown} operations are undecided or unknown: run the same file again. To abandon a \
              placement, void its key (`holdfast hold void`). Other operations cannot be \
              abandoned: do not refund until a confirmation has an answer"
         )));
     }
     if refused > 0 {
-        return Err(Failure::Broken(format!("{refused} operations were refused")));
+        return Err(CliError::Broken(format!("{refused} operations were refused")));
     }
     Ok(())
 }

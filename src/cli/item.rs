@@ -19,7 +19,7 @@ use super::json::JsonFields;
 use super::output::advice::shell_quote;
 use super::output::{Console, list_in, prompt, rows};
 use super::request::{item_path, repeatable, send};
-use super::{Failure, GlobalArgs};
+use super::{CliError, GlobalArgs};
 use crate::client::{CallError, Client};
 use rules::RuleArgs;
 
@@ -188,7 +188,7 @@ impl ItemVerb {
     }
 
     /// Prompts for confirmation on a terminal before an item is closed.
-    pub(super) fn confirm(&self, console: Console) -> Result<(), Failure> {
+    pub(super) fn confirm(&self, console: Console) -> Result<(), CliError> {
         let ItemVerb::Close { named: ItemArg { item }, yes: false } = self else { return Ok(()) };
         let question = format!(
             "Closing is final: the item never takes a hold again.\n\
@@ -197,14 +197,14 @@ impl ItemVerb {
         prompt::confirm(console, &question)
     }
 
-    pub(super) async fn run(self, global: GlobalArgs) -> Result<(), Failure> {
+    pub(super) async fn run(self, global: GlobalArgs) -> Result<(), CliError> {
         let client = global.client()?;
         let console = global.console();
         let shown = match self {
             ItemVerb::Create(create) => create.run(&client, console).await?,
             ItemVerb::Set { item, total: Some(total), .. } => {
                 let item = shell_quote(&item);
-                return Err(Failure::Usage(format!(
+                return Err(CliError::Usage(format!(
                     "`item set` cannot change the total: use `holdfast item adjust {item}` with \
                      `--delta UNITS`, or with `--set-total {total} --if-match REVISION`"
                 )));
@@ -257,7 +257,7 @@ impl ItemVerb {
 }
 
 impl ItemArg {
-    async fn post(self, client: &Client, tail: &str) -> Result<Value, Failure> {
+    async fn post(self, client: &Client, tail: &str) -> Result<Value, CliError> {
         send(client, Method::POST, &item_path(&self.item, tail), None).await
     }
 }
@@ -266,7 +266,7 @@ impl ItemArg {
 const SET_TRIES: usize = 10;
 
 /// Applies the rules by read-modify-write, conditional on the item's revision.
-async fn set(client: &Client, item: &str, rules: &RuleArgs) -> Result<Value, Failure> {
+async fn set(client: &Client, item: &str, rules: &RuleArgs) -> Result<Value, CliError> {
     let path = item_path(item, "");
     for _ in 0..SET_TRIES {
         let current = client.get(&path).await?.body;
@@ -279,7 +279,7 @@ async fn set(client: &Client, item: &str, rules: &RuleArgs) -> Result<Value, Fai
         }
     }
     let message = format!("{item} keeps changing concurrently: nothing was changed, try again");
-    Err(Failure::Unavailable(message))
+    Err(CliError::Unavailable(message))
 }
 
 /// Returns the fields of an item that `PUT` would reset if they were left out.

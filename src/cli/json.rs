@@ -6,7 +6,7 @@ use std::path::Path;
 
 use serde_json::Value;
 
-use super::Failure;
+use super::CliError;
 
 /// The largest file that [`read_input`] reads, in MiB.
 const INPUT_MIB_MAX: u64 = 16;
@@ -52,26 +52,26 @@ pub(super) fn without_nulls(mut object: Value) -> Value {
 }
 
 /// Reads a user's UTF-8 file, or stdin for `-`. An error names the file.
-pub(super) fn read_input(file: &Path) -> Result<String, Failure> {
+pub(super) fn read_input(file: &Path) -> Result<String, CliError> {
     let source: Box<dyn Read> = if file.as_os_str() == "-" {
         Box::new(std::io::stdin().lock())
     } else {
-        Box::new(std::fs::File::open(file).map_err(|e| Failure::file(file, e))?)
+        Box::new(std::fs::File::open(file).map_err(|e| CliError::file(file, e))?)
     };
     let (mut source, mut bytes) = (source.take((INPUT_MIB_MAX << 20) + 1), Vec::new());
-    source.read_to_end(&mut bytes).map_err(|e| Failure::file(file, e))?;
+    source.read_to_end(&mut bytes).map_err(|e| CliError::file(file, e))?;
     if source.limit() == 0 {
-        return Err(Failure::file(file, format!("larger than {INPUT_MIB_MAX} MiB: split it")));
+        return Err(CliError::file(file, format!("larger than {INPUT_MIB_MAX} MiB: split it")));
     }
     match str::from_utf8(&bytes) {
         // Windows editors begin a UTF-8 file with a byte order mark.
         Ok(text) if !text.contains('\0') => Ok(text.trim_start_matches('\u{feff}').to_owned()),
-        Ok(_) | Err(_) => Err(Failure::file(file, "not UTF-8: save it in that encoding")),
+        Ok(_) | Err(_) => Err(CliError::file(file, "not UTF-8: save it in that encoding")),
     }
 }
 
 /// Reads and parses a JSON file. An error names the file.
-pub(super) fn read_file<T: serde::de::DeserializeOwned>(file: &Path) -> Result<T, Failure> {
-    let text = std::fs::read_to_string(file).map_err(|e| Failure::file(file, e))?;
-    serde_json::from_str(&text).map_err(|e| Failure::file(file, e))
+pub(super) fn read_file<T: serde::de::DeserializeOwned>(file: &Path) -> Result<T, CliError> {
+    let text = std::fs::read_to_string(file).map_err(|e| CliError::file(file, e))?;
+    serde_json::from_str(&text).map_err(|e| CliError::file(file, e))
 }

@@ -17,7 +17,7 @@ use super::credentials::CredentialArgs;
 use super::json::read_file;
 use super::output::Console;
 use super::output::progress::spinner;
-use super::{Failure, GlobalArgs, cluster};
+use super::{CliError, GlobalArgs, cluster};
 use crate::runtime::{now, sleep};
 
 /// The default HTTP port of node 1. Further nodes count up.
@@ -75,7 +75,7 @@ impl LocalCluster {
     pub(super) async fn start(
         wanted: LocalSpec,
         global: &GlobalArgs,
-    ) -> Result<LocalCluster, Failure> {
+    ) -> Result<LocalCluster, CliError> {
         let console = global.console();
         let temporary = wanted.data.is_none();
         let data = wanted.data.unwrap_or_else(|| {
@@ -90,7 +90,7 @@ impl LocalCluster {
             None => {
                 let layout =
                     LocalLayout::choose(wanted.nodes, wanted.shards, wanted.http_port, console)?;
-                fs::create_dir_all(&data).map_err(|e| Failure::file(&data, e))?;
+                fs::create_dir_all(&data).map_err(|e| CliError::file(&data, e))?;
                 layout.write(&data)?;
                 layout
             }
@@ -138,18 +138,18 @@ impl LocalCluster {
     }
 
     /// Starts one node.
-    pub(super) fn start_node(&mut self, id: usize) -> Result<(), Failure> {
+    pub(super) fn start_node(&mut self, id: usize) -> Result<(), CliError> {
         self.spawn(id, &[])
     }
 
     /// Starts a stopped node and waits until it responds.
-    pub(super) async fn restart(&mut self, id: usize, global: &GlobalArgs) -> Result<(), Failure> {
+    pub(super) async fn restart(&mut self, id: usize, global: &GlobalArgs) -> Result<(), CliError> {
         self.start_node(id)?;
         self.wait_until_up(id, global).await
     }
 
     /// Starts an additional node, which joins through node 1.
-    pub(super) fn start_new_node(&mut self, token: &str) -> Result<(), Failure> {
+    pub(super) fn start_new_node(&mut self, token: &str) -> Result<(), CliError> {
         // Binding both at once guarantees distinct ports.
         let (http, peer) = (free_listener()?, free_listener()?);
         let ports = NodePorts { http: http.local_addr()?, peer: peer.local_addr()? };
@@ -161,9 +161,9 @@ impl LocalCluster {
         self.spawn(self.layout.nodes.len(), &["--join", &first, "--token", token])
     }
 
-    fn spawn(&mut self, id: usize, more: &[&str]) -> Result<(), Failure> {
+    fn spawn(&mut self, id: usize, more: &[&str]) -> Result<(), CliError> {
         let dir = self.dir(id);
-        let cannot = |e: std::io::Error| Failure::Usage(format!("cannot start node {id}: {e}"));
+        let cannot = |e: std::io::Error| CliError::Usage(format!("cannot start node {id}: {e}"));
         fs::create_dir_all(&dir).map_err(cannot)?;
         let config = dir.join("node.toml");
         let ports = &self.layout.nodes[id - 1];
@@ -197,15 +197,15 @@ impl LocalCluster {
     ///
     /// # Errors
     ///
-    /// [`Failure::Unavailable`] on a timeout, or with the tail of the log if the node exited.
-    async fn wait_until_up(&mut self, id: usize, global: &GlobalArgs) -> Result<(), Failure> {
+    /// [`CliError::Unavailable`] on a timeout, or with the tail of the log if the node exited.
+    async fn wait_until_up(&mut self, id: usize, global: &GlobalArgs) -> Result<(), CliError> {
         let client = global.with_timeout_ms(200).client_for(&self.urls()[id - 1..id])?;
         let until = now() + UP_TIMEOUT;
         while now() < until {
             if let Some(child) = self.children[id - 1].as_mut()
                 && let Some(status) = child.try_wait()?
             {
-                return Err(Failure::Unavailable(format!(
+                return Err(CliError::Unavailable(format!(
                     "node {id} stopped ({status}); the end of its log:\n{}",
                     log_tail(&self.dir(id))
                 )));
@@ -216,11 +216,11 @@ impl LocalCluster {
             }
             sleep(POLL_INTERVAL).await;
         }
-        Err(Failure::Unavailable(format!("node {id} does not answer")))
+        Err(CliError::Unavailable(format!("node {id} does not answer")))
     }
 
     /// Kills one node with SIGKILL.
-    pub(super) fn kill(&mut self, id: usize) -> Result<(), Failure> {
+    pub(super) fn kill(&mut self, id: usize) -> Result<(), CliError> {
         if let Some(mut child) = self.children[id - 1].take() {
             child.kill()?;
             child.wait()?;
@@ -229,7 +229,7 @@ impl LocalCluster {
     }
 
     /// Sends SIGTERM to one node.
-    pub(super) fn terminate(&self, id: usize) -> Result<(), Failure> {
+    pub(super) fn terminate(&self, id: usize) -> Result<(), CliError> {
         if let Some(child) = &self.children[id - 1] {
             let pid = rustix::process::Pid::from_child(child);
             rustix::process::kill_process(pid, rustix::process::Signal::TERM)
@@ -239,7 +239,7 @@ impl LocalCluster {
     }
 
     /// Returns whether a node's process is still running.
-    pub(super) fn is_running(&mut self, id: usize) -> Result<bool, Failure> {
+    pub(super) fn is_running(&mut self, id: usize) -> Result<bool, CliError> {
         let Some(child) = &mut self.children[id - 1] else { return Ok(false) };
         if child.try_wait()?.is_some() {
             self.children[id - 1] = None;
@@ -249,7 +249,7 @@ impl LocalCluster {
     }
 
     /// Stops all nodes gracefully. A temporary data directory is removed.
-    pub(super) async fn stop(mut self) -> Result<(), Failure> {
+    pub(super) async fn stop(mut self) -> Result<(), CliError> {
         let _spinner = spinner("stopping the nodes");
         for child in self.children.iter_mut().flatten() {
             drop(child.stdin.take());
@@ -278,20 +278,20 @@ impl Drop for LocalCluster {
 }
 
 impl LocalLayout {
-    fn read(data: &Path) -> Result<Option<LocalLayout>, Failure> {
+    fn read(data: &Path) -> Result<Option<LocalLayout>, CliError> {
         let file = data.join(LAYOUT_FILE);
         file.exists().then(|| read_file(&file)).transpose()
     }
 
-    fn write(&self, data: &Path) -> Result<(), Failure> {
-        let text = serde_json::to_vec_pretty(self).map_err(|e| Failure::Usage(e.to_string()))?;
+    fn write(&self, data: &Path) -> Result<(), CliError> {
+        let text = serde_json::to_vec_pretty(self).map_err(|e| CliError::Usage(e.to_string()))?;
         Ok(fs::write(data.join(LAYOUT_FILE), text)?)
     }
 
     /// Refuses to move a stored cluster: its nodes know each other by their ports.
-    fn check_first_port(&self, asked: Option<u16>) -> Result<(), Failure> {
+    fn check_first_port(&self, asked: Option<u16>) -> Result<(), CliError> {
         match asked.zip(self.nodes.first().map(|node| node.http.port())) {
-            Some((asked, stored)) if asked != stored => Err(Failure::Usage(format!(
+            Some((asked, stored)) if asked != stored => Err(CliError::Usage(format!(
                 "the cluster in this directory starts at port {stored}, not {asked}: omit \
                  --http-port, or use another --data"
             ))),
@@ -305,14 +305,14 @@ impl LocalLayout {
         shards: u16,
         http_port: Option<u16>,
         console: Console,
-    ) -> Result<LocalLayout, Failure> {
+    ) -> Result<LocalLayout, CliError> {
         // The listeners stay open until the end, so that all ports are distinct.
         let mut open = Vec::new();
-        let mut choose = |wanted: u16, is_fixed: bool| -> Result<SocketAddr, Failure> {
+        let mut choose = |wanted: u16, is_fixed: bool| -> Result<SocketAddr, CliError> {
             let listener = match TcpListener::bind((Ipv4Addr::LOCALHOST, wanted)) {
                 Ok(listener) => listener,
                 Err(e) if is_fixed => {
-                    return Err(Failure::Usage(format!(
+                    return Err(CliError::Usage(format!(
                         "port {wanted} cannot be used ({e}): choose another --http-port"
                     )));
                 }
@@ -333,7 +333,7 @@ impl LocalLayout {
                 let http = choose(port, http_port.is_some())?;
                 Ok(NodePorts { http, peer: choose(port + PEER_PORT_OFFSET, false)? })
             })
-            .collect::<Result<Vec<_>, Failure>>()?;
+            .collect::<Result<Vec<_>, CliError>>()?;
         Ok(LocalLayout { shards, nodes })
     }
 }

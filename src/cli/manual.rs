@@ -9,7 +9,7 @@ use clap_mangen::Man;
 use clap_mangen::roff::{Roff, roman};
 use serde_json::json;
 
-use super::Failure;
+use super::CliError;
 use super::output::Console;
 
 #[derive(Debug, Args)]
@@ -22,7 +22,7 @@ pub(super) struct CompletionsArgs {
 }
 
 impl CompletionsArgs {
-    pub(super) fn run(self, mut command: Command, console: Console) -> Result<(), Failure> {
+    pub(super) fn run(self, mut command: Command, console: Console) -> Result<(), CliError> {
         // The generator panics on a closed pipe, so it writes to memory.
         let mut script = Vec::new();
         clap_complete::generate(self.shell, &mut command, "holdfast", &mut script);
@@ -41,12 +41,12 @@ pub(super) struct ManArgs {
 }
 
 impl ManArgs {
-    pub(super) fn run(self, command: Command, console: Console) -> Result<(), Failure> {
+    pub(super) fn run(self, command: Command, console: Console) -> Result<(), CliError> {
         let mut command = command.disable_help_subcommand(true);
         command.build();
         let pages = std::fs::create_dir_all(&self.dir)
             .and_then(|()| write_pages(&command, &self.dir))
-            .map_err(|error| Failure::file(&self.dir, error))?;
+            .map_err(|error| CliError::file(&self.dir, error))?;
         let text = || format!("wrote {pages} pages to {}", self.dir.display());
         console.report(&json!({ "pages": pages }), text);
         Ok(())

@@ -1,7 +1,7 @@
 //! The command line, with one file per verb. Data goes to stdout and messages to stderr.
 //!
 //! With `--json`, stdout carries only JSON, even for usage errors. The exit code classifies the
-//! result (`Failure`), and an unknown outcome is never reported as a refusal. Progress is drawn
+//! result (`CliError`), and an unknown outcome is never reported as a refusal. Progress is drawn
 //! only on a terminal.
 
 mod access;
@@ -11,8 +11,8 @@ mod cluster;
 mod credentials;
 mod demo;
 mod doctor;
+mod error;
 mod events;
-mod failure;
 mod hall;
 mod hold;
 mod item;
@@ -47,7 +47,7 @@ use clap::{Args, CommandFactory, Parser, Subcommand};
 use crate::client::{CallError, Client, ClientConfig};
 use crate::ledger::{SchemaRange, SchemaVersion};
 use crate::runtime;
-use failure::Failure;
+use error::CliError;
 use output::{Console, is_interactive};
 
 /// Exit codes, for `--help`.
@@ -120,11 +120,11 @@ struct GlobalArgs {
 }
 
 impl GlobalArgs {
-    fn client(&self) -> Result<Client, Failure> {
+    fn client(&self) -> Result<Client, CliError> {
         self.client_for(&self.url)
     }
 
-    fn client_for(&self, nodes: &[String]) -> Result<Client, Failure> {
+    fn client_for(&self, nodes: &[String]) -> Result<Client, CliError> {
         Ok(self.credentials.client(&self.url, self.client_config(nodes))?)
     }
 
@@ -261,7 +261,7 @@ fn reject_arguments(error: &clap::Error, is_json: bool) -> ExitCode {
         let message = message.and_then(|message| message.split("\n\nUsage:").next());
         let message = message.unwrap_or("a verb or an argument is missing: see `holdfast --help`");
         let message = message.split("\n\nFor more information").next().unwrap_or(message).trim();
-        Console::new(true).failure_json(&Failure::Usage(message.to_owned()));
+        Console::new(true).failure_json(&CliError::Usage(message.to_owned()));
     }
     ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(2))
 }
@@ -308,8 +308,8 @@ fn run_verb(line: CommandLine) -> ExitCode {
 /// Runs a normally quick verb, and prints a notice on a terminal if it is slow.
 async fn with_wait_notice(
     console: Console,
-    verb: impl Future<Output = Result<(), Failure>>,
-) -> Result<(), Failure> {
+    verb: impl Future<Output = Result<(), CliError>>,
+) -> Result<(), CliError> {
     let mut verb = pin!(verb);
     tokio::select! {
         done = verb.as_mut() => return done,
@@ -322,14 +322,14 @@ async fn with_wait_notice(
 }
 
 /// Runs a verb on this thread.
-fn block_on(verb: impl Future<Output = Result<(), Failure>>) -> Result<(), Failure> {
+fn block_on(verb: impl Future<Output = Result<(), CliError>>) -> Result<(), CliError> {
     // Boxed, so that the event loop is compiled once for all verbs.
     event_loop()?.block_on(futures_util::FutureExt::boxed_local(verb))
 }
 
-fn event_loop() -> Result<tokio::runtime::Runtime, Failure> {
+fn event_loop() -> Result<tokio::runtime::Runtime, CliError> {
     let built = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    built.map_err(|e| Failure::Unavailable(format!("cannot start an event loop: {e}")))
+    built.map_err(|e| CliError::Unavailable(format!("cannot start an event loop: {e}")))
 }
 
 #[cfg(test)]
@@ -354,12 +354,12 @@ mod tests {
     #[test]
     fn a_refusal_exits_1_a_wrong_line_2_and_an_unknown_outcome_3() {
         let problem = Problem::from_members(409, serde_json::Map::new(), None);
-        assert_eq!(Failure::from(CallError::Refused(problem)).exit_code(), 1);
-        assert_eq!(Failure::Broken(String::new()).exit_code(), 1);
-        assert_eq!(Failure::from(CallError::Invalid(String::new())).exit_code(), 2);
-        assert_eq!(Failure::from(CallError::Unavailable(String::new())).exit_code(), 3);
+        assert_eq!(CliError::from(CallError::Refused(problem)).exit_code(), 1);
+        assert_eq!(CliError::Broken(String::new()).exit_code(), 1);
+        assert_eq!(CliError::from(CallError::Invalid(String::new())).exit_code(), 2);
+        assert_eq!(CliError::from(CallError::Unavailable(String::new())).exit_code(), 3);
         let unknown = CallError::Unknown { key: Some("k-1".into()), last: "504".into() };
-        let failure = Failure::from(unknown);
+        let failure = CliError::from(unknown);
         assert_eq!(failure.exit_code(), 3);
         assert!(failure.to_string().contains("--key k-1"), "{failure}");
     }

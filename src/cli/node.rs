@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use super::json::{JsonFields, without_nulls};
 use super::output::{Console, cell, is_interactive, rows, schema_range};
 use super::request::send;
-use super::{Failure, GlobalArgs};
+use super::{CliError, GlobalArgs};
 use crate::client::{CallError, Client, Problem};
 use follow::OperationWatcher;
 use machine::EmptyMachine;
@@ -177,7 +177,7 @@ impl ChangeRequest {
 }
 
 impl NodeVerb {
-    pub(super) async fn run(self, global: GlobalArgs) -> Result<(), Failure> {
+    pub(super) async fn run(self, global: GlobalArgs) -> Result<(), CliError> {
         let (client, console) = (global.client()?, global.console());
         let post = |node: u64, verb: &str, options| {
             ChangeRequest::post(format!("/admin/v1/nodes/{node}{verb}"), options)
@@ -222,7 +222,11 @@ impl NodeVerb {
     }
 }
 
-async fn begin(client: &Client, change: ChangeRequest, global: &GlobalArgs) -> Result<(), Failure> {
+async fn begin(
+    client: &Client,
+    change: ChangeRequest,
+    global: &GlobalArgs,
+) -> Result<(), CliError> {
     let (url, console) = (change.url(), global.console());
     let machine = match &change.machine {
         Some(url) => Some(EmptyMachine::find(global, url).await?),
@@ -236,7 +240,7 @@ async fn begin(client: &Client, change: ChangeRequest, global: &GlobalArgs) -> R
         None => send(client, change.method, &url, None).await,
     };
     let mut response = match response {
-        Err(Failure::Refused(problem)) if is_already_done(&change.path, &problem) => {
+        Err(CliError::Refused(problem)) if is_already_done(&change.path, &problem) => {
             console.object(&json!({ "done": problem.detail }));
             return Ok(());
         }
@@ -290,10 +294,10 @@ fn is_already_done(path: &str, problem: &Problem) -> bool {
 }
 
 /// Requests a join token at most once: a retry would create a second token and lose the first.
-async fn invite(client: &Client, url: &str, body: &Value) -> Result<Value, Failure> {
+async fn invite(client: &Client, url: &str, body: &Value) -> Result<Value, CliError> {
     match client.send_once(Method::POST, url, Some(body), client.deadline()).await {
         Ok(answered) => Ok(answered.body),
-        Err(CallError::Unknown { last, .. }) => Err(Failure::Unavailable(format!(
+        Err(CallError::Unknown { last, .. }) => Err(CliError::Unavailable(format!(
             "the outcome is unknown: {last}\nAny token is lost. Check `holdfast node list`, \
              cancel a waiting operation with `holdfast node cancel ID`, then run this command \
              again"
@@ -302,7 +306,7 @@ async fn invite(client: &Client, url: &str, body: &Value) -> Result<Value, Failu
     }
 }
 
-async fn list(client: &Client, console: Console) -> Result<(), Failure> {
+async fn list(client: &Client, console: Console) -> Result<(), CliError> {
     let response = client.get("/admin/v1/nodes").await?.body;
     if console.is_json() {
         console.line(&response.to_string());

@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use comfy_table::{ContentArrangement, Table, presets};
 use serde_json::{Value, json};
 
-use super::Failure;
+use super::CliError;
 
 /// Whether stdout has been written to. A failure after data adds no second JSON object.
 static HAS_PRINTED: AtomicBool = AtomicBool::new(false);
@@ -99,13 +99,13 @@ impl Console {
     }
 
     /// Reports a failure on stderr and, with `--json`, on stdout.
-    pub(super) fn failure(self, failure: &Failure) {
+    pub(super) fn failure(self, failure: &CliError) {
         self.message(&format!("holdfast: {failure}"));
         self.failure_json(failure);
     }
 
     /// With `--json`, prints a failure on stdout unless data was already printed.
-    pub(super) fn failure_json(self, failure: &Failure) {
+    pub(super) fn failure_json(self, failure: &CliError) {
         if self.json && !HAS_PRINTED.load(Ordering::Relaxed) {
             self.line(&as_json(failure).to_string());
         }
@@ -113,9 +113,9 @@ impl Console {
 }
 
 /// Returns a failure as JSON: `error`, `exit_code`, and `problem` if the cluster refused.
-fn as_json(failure: &Failure) -> Value {
+fn as_json(failure: &CliError) -> Value {
     let mut value = json!({ "error": failure.to_string(), "exit_code": failure.exit_code() });
-    if let Failure::Refused(problem) = failure {
+    if let CliError::Refused(problem) = failure {
         value["problem"] = json!(problem.members);
     }
     value
@@ -238,15 +238,15 @@ mod tests {
     fn every_failure_has_one_shape_for_programs() {
         let problem = crate::client::Problem::from_members(409, serde_json::Map::new(), None);
         for (failure, code) in [
-            (Failure::Refused(problem), 1),
-            (Failure::Broken("b".into()), 1),
-            (Failure::Usage("u".into()), 2),
-            (Failure::Unavailable("n".into()), 3),
+            (CliError::Refused(problem), 1),
+            (CliError::Broken("b".into()), 1),
+            (CliError::Usage("u".into()), 2),
+            (CliError::Unavailable("n".into()), 3),
         ] {
             let value = as_json(&failure);
             assert_eq!(value["exit_code"], code);
             assert!(value["error"].is_string(), "{value}");
-            assert_eq!(value.get("problem").is_some(), matches!(failure, Failure::Refused(_)));
+            assert_eq!(value.get("problem").is_some(), matches!(failure, CliError::Refused(_)));
         }
     }
 

@@ -5,7 +5,7 @@ use futures_util::future::join_all;
 use serde_json::json;
 
 use super::output::escape_controls;
-use super::{Failure, GlobalArgs};
+use super::{CliError, GlobalArgs};
 
 /// The most characters of a response that a failure repeats.
 const REASON_CHARS_MAX: usize = 2_000;
@@ -23,7 +23,7 @@ pub(super) struct ReadyArgs {
 }
 
 impl ReadyArgs {
-    pub(super) async fn run(self, mut global: GlobalArgs) -> Result<(), Failure> {
+    pub(super) async fn run(self, mut global: GlobalArgs) -> Result<(), CliError> {
         // The file may not exist before the node has started.
         global.credentials.token_file = None;
         let (path, state) = if self.live { ("/livez", "alive") } else { ("/readyz", "ready") };
@@ -33,7 +33,7 @@ impl ReadyArgs {
             reasons.extend(reason?);
         }
         if !reasons.is_empty() {
-            return Err(Failure::Unavailable(escape_controls(&reasons.join("\n"))));
+            return Err(CliError::Unavailable(escape_controls(&reasons.join("\n"))));
         }
         global.console().report(&json!({ "state": state }), || state.to_owned());
         Ok(())
@@ -41,7 +41,7 @@ impl ReadyArgs {
 }
 
 /// Returns the reason why a node fails the check, or `None` if it passes.
-async fn probe(global: &GlobalArgs, url: &str, path: &str) -> Result<Option<String>, Failure> {
+async fn probe(global: &GlobalArgs, url: &str, path: &str) -> Result<Option<String>, CliError> {
     let reason = match global.client_for(&[url.to_owned()])?.probe(path).await {
         Ok(response) if response.status.is_success() => return Ok(None),
         Ok(response) => {

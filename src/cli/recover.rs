@@ -10,7 +10,7 @@ use serde_json::json;
 use self::survey::OldClusterSurvey;
 use super::output::format::listed;
 use super::output::prompt;
-use super::{Failure, GlobalArgs};
+use super::{CliError, GlobalArgs};
 use crate::clock::WallClock;
 use crate::offline::recover::{
     ClusterRecovery, RecoverError, RecoverOverrides, RecoveryPlan, Voters,
@@ -61,19 +61,19 @@ pub(super) struct Recover {
     scratch: Option<PathBuf>,
 }
 
-impl From<RecoverError> for Failure {
-    fn from(error: RecoverError) -> Failure {
+impl From<RecoverError> for CliError {
+    fn from(error: RecoverError) -> CliError {
         match error {
             RecoverError::Dir(crate::storage::DataDirError::InUse { .. }) => {
-                Failure::Unavailable(format!("{error}. Stop that node first"))
+                CliError::Unavailable(format!("{error}. Stop that node first"))
             }
-            RecoverError::Dir(_) | RecoverError::Words(_) => Failure::Usage(error.to_string()),
+            RecoverError::Dir(_) | RecoverError::Words(_) => CliError::Usage(error.to_string()),
         }
     }
 }
 
 impl Recover {
-    pub(super) async fn run(self, global: GlobalArgs) -> Result<(), Failure> {
+    pub(super) async fn run(self, global: GlobalArgs) -> Result<(), CliError> {
         let console = global.console();
         let scratch = self.scratch.unwrap_or_else(std::env::temp_dir);
         let recovery = ClusterRecovery::read(&self.dirs, &scratch, self.damaged_log)?;
@@ -97,10 +97,10 @@ impl Recover {
                 console.line(&json!({"left": left, "survey": survey}).to_string());
             }
             let next = objection.as_deref().unwrap_or_else(|| next_step(&left));
-            return Err(Failure::Attention(format!("nothing was written. {next}")));
+            return Err(CliError::Attention(format!("nothing was written. {next}")));
         };
         if let Some(objection) = objection {
-            return Err(Failure::Usage(format!("nothing was written. {objection}")));
+            return Err(CliError::Usage(format!("nothing was written. {objection}")));
         }
         if would_write && !self.yes {
             prompt::confirm(console, "Are all other nodes gone for good?")?;

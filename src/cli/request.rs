@@ -4,21 +4,21 @@ use clap::Args;
 use http::Method;
 use serde_json::{Value, json};
 
-use super::Failure;
+use super::CliError;
 use super::json::JsonFields;
 use super::output::list_in;
 use crate::client::{Client, path_segment};
 
 /// Awaits a write with an idempotency key. Ctrl-C cannot cancel the write, so the failure names the
 /// key: a rerun without it would act twice.
-pub(super) async fn with_key<T>(key: &str, work: impl Future<Output = T>) -> Result<T, Failure> {
-    unless_interrupted(work).await.ok_or_else(|| Failure::unknown(key, "interrupted"))
+pub(super) async fn with_key<T>(key: &str, work: impl Future<Output = T>) -> Result<T, CliError> {
+    unless_interrupted(work).await.ok_or_else(|| CliError::unknown(key, "interrupted"))
 }
 
 /// Awaits a write that is safe to repeat without a key.
-pub(super) async fn repeatable<T>(work: impl Future<Output = T>) -> Result<T, Failure> {
+pub(super) async fn repeatable<T>(work: impl Future<Output = T>) -> Result<T, CliError> {
     unless_interrupted(work).await.ok_or_else(|| {
-        Failure::Unavailable(
+        CliError::Unavailable(
             "interrupted: it may still take effect. The command is safe to repeat".to_owned(),
         )
     })
@@ -40,7 +40,7 @@ pub(super) async fn send(
     method: Method,
     path: &str,
     body: Option<&Value>,
-) -> Result<Value, Failure> {
+) -> Result<Value, CliError> {
     Ok(repeatable(client.send(method, path, body, None, client.deadline())).await??.body)
 }
 
@@ -71,8 +71,8 @@ pub(super) fn availability_path(item: &str) -> String {
 pub(super) async fn for_each_listed(
     client: &Client,
     path: &str,
-    mut visit: impl AsyncFnMut(&Value) -> Result<(), Failure>,
-) -> Result<(), Failure> {
+    mut visit: impl AsyncFnMut(&Value) -> Result<(), CliError>,
+) -> Result<(), CliError> {
     let mut cursor = String::new();
     loop {
         let page = client.get(&format!("{path}{cursor}")).await?.body;
@@ -98,7 +98,7 @@ pub(super) async fn create_trial_item(
     item: &str,
     mut body: Value,
     ttl_ms: u64,
-) -> Result<TrialItem, Failure> {
+) -> Result<TrialItem, CliError> {
     body["hold"] = json!({
         "ttl_ms": ttl_ms,
         "max_ttl_ms": ttl_ms,

@@ -12,7 +12,7 @@ use tracing_subscriber::fmt;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 
-use super::Failure;
+use super::CliError;
 use super::credentials::CredentialArgs;
 use super::output::is_interactive;
 use super::parse::pair;
@@ -68,9 +68,9 @@ pub(super) struct Serve {
 }
 
 impl Serve {
-    pub(super) fn run(self, ca: Option<PathBuf>) -> Result<(), Failure> {
+    pub(super) fn run(self, ca: Option<PathBuf>) -> Result<(), CliError> {
         let config = NodeConfig::load(self.config.as_deref(), std::env::vars(), self.set)
-            .map_err(|e| Failure::Usage(e.to_string()))?;
+            .map_err(|e| CliError::Usage(e.to_string()))?;
         allocator::configure(&config.base);
         init_logging(&config.base)?;
         crate::node::install_panic_hook();
@@ -85,7 +85,7 @@ impl Serve {
 }
 
 /// Sends log output to stderr, with the configured level and format.
-fn init_logging(config: &Config) -> Result<(), Failure> {
+fn init_logging(config: &Config) -> Result<(), CliError> {
     let level = match config.log_output.level {
         LogLevel::Error => LevelFilter::ERROR,
         LogLevel::Warn => LevelFilter::WARN,
@@ -99,7 +99,7 @@ fn init_logging(config: &Config) -> Result<(), Failure> {
         LogFormat::Text => registry.with(layer.with_ansi(is_interactive())).try_init(),
         LogFormat::Json => registry.with(layer.json()).try_init(),
     };
-    begun.map_err(|e| Failure::Usage(format!("cannot set up logging: {e}")))
+    begun.map_err(|e| CliError::Usage(format!("cannot set up logging: {e}")))
 }
 
 /// Limits openraft to errors unless the level is debug or trace. It logs every state change and
@@ -121,7 +121,7 @@ fn run_node(
     join: Option<(Vec<String>, String, Credentials)>,
     stop_with_stdin: bool,
     stop_delay: Duration,
-) -> Result<(), Failure> {
+) -> Result<(), CliError> {
     super::block_on(async {
         if let Some(confession) = crate::planted::confession() {
             eprintln!("{confession}");
@@ -133,7 +133,7 @@ fn run_node(
         let mut signals = StopSignals::listen()?;
         let mut starting = Box::pin(Node::start_with(config));
         let node = tokio::select! {
-            started = &mut starting => started.map_err(|e| Failure::Unavailable(e.to_string()))?,
+            started = &mut starting => started.map_err(|e| CliError::Unavailable(e.to_string()))?,
             why = signals.next(false) => {
                 // Startup is safe to interrupt. Exiting here keeps the directory locked for as long
                 // as any thread writes to it.
@@ -169,7 +169,7 @@ fn run_node(
             }
         }
         tracing::info!("stopped");
-        why.map(|_| ()).map_err(Failure::Unavailable)
+        why.map(|_| ()).map_err(CliError::Unavailable)
     })
 }
 
@@ -196,10 +196,10 @@ impl StopSignals {
     ///
     /// # Errors
     ///
-    /// [`Failure::Unavailable`] if a handler cannot be installed.
-    fn listen() -> Result<StopSignals, Failure> {
+    /// [`CliError::Unavailable`] if a handler cannot be installed.
+    fn listen() -> Result<StopSignals, CliError> {
         let listen = |kind| {
-            let failed = |e| Failure::Unavailable(format!("cannot listen for signals: {e}"));
+            let failed = |e| CliError::Unavailable(format!("cannot listen for signals: {e}"));
             signal(kind).map_err(failed)
         };
         let (terminate, interrupt) = (SignalKind::terminate(), SignalKind::interrupt());
@@ -220,8 +220,8 @@ impl StopSignals {
 ///
 /// # Errors
 ///
-/// [`Failure::Unavailable`] if a handler cannot be installed.
-pub(super) async fn stop_signal() -> Result<&'static str, Failure> {
+/// [`CliError::Unavailable`] if a handler cannot be installed.
+pub(super) async fn stop_signal() -> Result<&'static str, CliError> {
     Ok(StopSignals::listen()?.next(false).await)
 }
 

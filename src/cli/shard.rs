@@ -6,7 +6,7 @@ use serde_json::json;
 
 use super::json::{JsonFields, without_nulls};
 use super::output::rows;
-use super::{Failure, GlobalArgs};
+use super::{CliError, GlobalArgs};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ShardVerb {
@@ -41,7 +41,7 @@ pub(super) enum ShardVerb {
 }
 
 impl ShardVerb {
-    pub(super) async fn run(self, global: GlobalArgs) -> Result<(), Failure> {
+    pub(super) async fn run(self, global: GlobalArgs) -> Result<(), CliError> {
         let (client, console) = (global.client()?, global.console());
         let (path, body, dry_run) = match self {
             ShardVerb::List => {

@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 use super::json::JsonFields;
 use super::output::format::{bar, listed, size, span, trouble};
 use super::output::{Console, cell, schema_range, table, width};
-use super::{Failure, GlobalArgs};
+use super::{CliError, GlobalArgs};
 use crate::collect::CollectTree;
 use crate::offline::recover::members_in;
 use crate::runtime::sleep;
@@ -53,9 +53,9 @@ const SECOND_POLL_DELAY: Duration = Duration::from_millis(1_200);
 const BAR_WIDTH: usize = 8;
 
 impl Status {
-    pub(super) async fn run(self, mut global: GlobalArgs) -> Result<(), Failure> {
+    pub(super) async fn run(self, mut global: GlobalArgs) -> Result<(), CliError> {
         if let Some(dir) = self.data_dir {
-            let members = members_in(&dir).map_err(|error| Failure::file(&dir, error))?;
+            let members = members_in(&dir).map_err(|error| CliError::file(&dir, error))?;
             global.url =
                 members.iter().map(|one| global.credentials.url_of(&one.http_addr)).collect();
         }
@@ -75,29 +75,29 @@ impl Status {
         }
         show(console, &cluster, &views, &troubles);
         if let Some(why) = cluster["stopped"].as_str() {
-            return Err(Failure::Unavailable(format!("this node takes no part: {why}")));
+            return Err(CliError::Unavailable(format!("this node takes no part: {why}")));
         }
         if !cluster.has("cluster_id") {
-            return Err(Failure::Unavailable(uninitialised(&cluster)));
+            return Err(CliError::Unavailable(uninitialised(&cluster)));
         }
         if from_other_member {
             let asked = listed(global.url.iter().map(|url| address_of(url)));
             let message = format!("{asked} is not serving: the above is from other members");
-            return Err(Failure::Unavailable(message));
+            return Err(CliError::Unavailable(message));
         }
         let outage = unavailable_shards(&cluster);
         if !outage.is_empty() {
-            return Err(Failure::Unavailable(format!("not serving: {}", outage.join(", "))));
+            return Err(CliError::Unavailable(format!("not serving: {}", outage.join(", "))));
         }
         if strays::are_two_clusters(&cluster) {
-            return Err(Failure::Attention(
+            return Err(CliError::Attention(
                 "these are nodes of TWO CLUSTERS: see above".to_owned(),
             ));
         }
         match troubles.len() {
             0 => Ok(()),
-            1 => Err(Failure::Attention("one problem needs attention".to_owned())),
-            more => Err(Failure::Attention(format!("{more} problems need attention"))),
+            1 => Err(CliError::Attention("one problem needs attention".to_owned())),
+            more => Err(CliError::Attention(format!("{more} problems need attention"))),
         }
     }
 }

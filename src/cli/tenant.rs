@@ -8,7 +8,7 @@ use super::access::report_change;
 use super::json::JsonFields;
 use super::output::{cell, table};
 use super::request::send;
-use super::{Failure, GlobalArgs};
+use super::{CliError, GlobalArgs};
 use crate::client::path_segment;
 
 const TENANTS: &str = "/admin/v1/tenants";
@@ -52,7 +52,7 @@ pub(super) struct LimitArgs {
 }
 
 impl TenantVerb {
-    pub(super) async fn run(self, global: GlobalArgs) -> Result<(), Failure> {
+    pub(super) async fn run(self, global: GlobalArgs) -> Result<(), CliError> {
         let (client, console) = (global.client()?, global.console());
         match self {
             TenantVerb::List => {

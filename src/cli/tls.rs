@@ -6,7 +6,7 @@ use clap::Subcommand;
 use rustls::pki_types::ServerName;
 use serde_json::json;
 
-use super::Failure;
+use super::CliError;
 use super::output::Console;
 use crate::api::Timestamp;
 use crate::clock::WallClock;
@@ -57,14 +57,14 @@ A running node loads changed files within seconds.")]
     },
 }
 
-impl From<TlsError> for Failure {
-    fn from(error: TlsError) -> Failure {
-        Failure::Usage(error.to_string())
+impl From<TlsError> for CliError {
+    fn from(error: TlsError) -> CliError {
+        CliError::Usage(error.to_string())
     }
 }
 
 impl TlsVerb {
-    pub(super) fn run(self, console: Console) -> Result<(), Failure> {
+    pub(super) fn run(self, console: Console) -> Result<(), CliError> {
         let (cert, key, validity) = match self {
             TlsVerb::Ca { dir, days } => {
                 let validity = valid_for(days);
@@ -74,10 +74,10 @@ impl TlsVerb {
             TlsVerb::Node { ca_dir, host, to, days, renew } => {
                 let (cert, key) = (to.join(NODE_CERT), to.join(NODE_KEY));
                 if host.len() > HOSTS_MAX {
-                    return Err(Failure::Usage(format!("--host takes at most {HOSTS_MAX} names")));
+                    return Err(CliError::Usage(format!("--host takes at most {HOSTS_MAX} names")));
                 }
                 if !renew && (cert.exists() || key.exists()) {
-                    return Err(Failure::file(&to, "pass --renew to replace its certificate"));
+                    return Err(CliError::file(&to, "pass --renew to replace its certificate"));
                 }
                 (cert, key, authority::issue(&ca_dir, &host, valid_for(days), &to)?)
             }

@@ -9,7 +9,7 @@ use super::access::report_change;
 use super::json::JsonFields;
 use super::output::{cell, rows};
 use super::request::send;
-use super::{Failure, GlobalArgs};
+use super::{CliError, GlobalArgs};
 use crate::access::secret;
 use crate::client::{CallError, path_segment};
 use crate::ledger::access::Scopes;
@@ -62,7 +62,7 @@ pub(super) struct NewToken {
 }
 
 impl TokenVerb {
-    pub(super) async fn run(self, global: GlobalArgs) -> Result<(), Failure> {
+    pub(super) async fn run(self, global: GlobalArgs) -> Result<(), CliError> {
         let (given, method, tail, done) = match self {
             TokenVerb::Create(new) => return new.create(&global).await,
             TokenVerb::List => return list(&global).await,
@@ -72,7 +72,7 @@ impl TokenVerb {
         let id = secret::split(given.trim()).map_or(given.trim(), |(id, _)| id);
         // Other text may be a secret, which must not reach a URL.
         if id.len() != secret::ID_CHARS {
-            return Err(Failure::Usage("that is not an id from `holdfast token list`".to_owned()));
+            return Err(CliError::Usage("that is not an id from `holdfast token list`".to_owned()));
         }
         let path = format!("{TOKENS}/{}{tail}", path_segment(id));
         let change = send(&global.client()?, method, &path, None).await?;
@@ -81,7 +81,7 @@ impl TokenVerb {
     }
 }
 
-async fn list(global: &GlobalArgs) -> Result<(), Failure> {
+async fn list(global: &GlobalArgs) -> Result<(), CliError> {
     let response = global.client()?.get(TOKENS).await?.body;
     let mut tokens = response.list("tokens").to_vec();
     for tenant in tokens.iter_mut().filter_map(|token| token.get_mut("tenant")) {
@@ -95,11 +95,11 @@ async fn list(global: &GlobalArgs) -> Result<(), Failure> {
 }
 
 impl NewToken {
-    async fn create(self, global: &GlobalArgs) -> Result<(), Failure> {
+    async fn create(self, global: &GlobalArgs) -> Result<(), CliError> {
         if self.all_tenants == global.tenant.is_some() {
             let message = "give either --tenant NAME (or HOLDFAST_TENANT) or --all-tenants. \
                            Callers that name no tenant use the tenant `default`";
-            return Err(Failure::Usage(message.to_owned()));
+            return Err(CliError::Usage(message.to_owned()));
         }
         let (client, console) = (global.client()?, global.console());
         let body = json!({
@@ -111,7 +111,7 @@ impl NewToken {
         });
         let sent = client.send_once(Method::POST, TOKENS, Some(&body), client.deadline()).await;
         if let Err(unknown @ CallError::Unknown { .. }) = &sent {
-            return Err(Failure::Unavailable(format!(
+            return Err(CliError::Unavailable(format!(
                 "{unknown}\nIf `holdfast token list` shows the token, revoke it. Then try again"
             )));
         }

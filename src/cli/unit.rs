@@ -10,7 +10,7 @@ use super::hall::{ChartRow, HallChart, SeatState, section_path};
 use super::item::sections::edit_section;
 use super::json::JsonFields;
 use super::output::{Console, rows};
-use super::{Failure, GlobalArgs};
+use super::{CliError, GlobalArgs};
 use crate::client::Client;
 
 #[derive(Debug, Subcommand)]
@@ -54,7 +54,7 @@ pub(super) struct BlockArgs {
 }
 
 impl UnitVerb {
-    pub(super) async fn run(self, global: GlobalArgs) -> Result<(), Failure> {
+    pub(super) async fn run(self, global: GlobalArgs) -> Result<(), CliError> {
         let (client, console) = (global.client()?, global.console());
         match self {
             UnitVerb::List { item, units, state, map } => {
@@ -82,7 +82,7 @@ impl UnitVerb {
 }
 
 /// Expands ids of units, rows and sections to unit ids. Fails if one matches nothing.
-fn select(chart: &HallChart, names: &[String]) -> Result<BTreeSet<String>, Failure> {
+fn select(chart: &HallChart, names: &[String]) -> Result<BTreeSet<String>, CliError> {
     let all: BTreeSet<_> = chart.rows.iter().flat_map(ChartRow::units).map(|(id, _)| id).collect();
     let mut chosen = BTreeSet::new();
     for name in names {
@@ -95,7 +95,7 @@ fn select(chart: &HallChart, names: &[String]) -> Result<BTreeSet<String>, Failu
             chosen.extend(within.cloned());
         } else {
             let example = all.first().map_or("", String::as_str);
-            return Err(Failure::Usage(format!(
+            return Err(CliError::Usage(format!(
                 "the item has no unit, row or section {name:?}. Its ids look like {example:?}"
             )));
         }
@@ -109,7 +109,7 @@ impl BlockArgs {
         client: &Client,
         console: Console,
         block: bool,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), CliError> {
         let mut chart = HallChart::read(client, &self.item).await?;
         let chosen = select(&chart, &self.units)?;
         let mut by_section: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();

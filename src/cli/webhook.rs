@@ -7,7 +7,7 @@ use serde_json::json;
 use super::json::JsonFields;
 use super::output::rows;
 use super::request::send;
-use super::{Failure, GlobalArgs};
+use super::{CliError, GlobalArgs};
 use crate::client::path_segment;
 
 const WEBHOOKS: &str = "/v1/webhooks";
@@ -55,7 +55,7 @@ pub(super) struct WebhookArgs {
 }
 
 impl WebhookVerb {
-    pub(super) async fn run(self, global: GlobalArgs) -> Result<(), Failure> {
+    pub(super) async fn run(self, global: GlobalArgs) -> Result<(), CliError> {
         match self {
             WebhookVerb::Set(arguments) => arguments.set(&global).await,
             WebhookVerb::List => list(&global).await,
@@ -69,7 +69,7 @@ impl WebhookVerb {
 }
 
 impl WebhookArgs {
-    async fn set(self, global: &GlobalArgs) -> Result<(), Failure> {
+    async fn set(self, global: &GlobalArgs) -> Result<(), CliError> {
         let (client, console, path) = (global.client()?, global.console(), path_of(&self.name));
         let old = match self.receiver {
             Some(url) => json!({ "url": url }),
@@ -93,7 +93,7 @@ impl WebhookArgs {
     }
 }
 
-async fn list(global: &GlobalArgs) -> Result<(), Failure> {
+async fn list(global: &GlobalArgs) -> Result<(), CliError> {
     let (console, response) = (global.console(), global.client()?.get(WEBHOOKS).await?.body);
     let hooks = response.list("webhooks");
     let columns =

@@ -39,12 +39,12 @@ const SUSPENSION: Duration = Duration::from_secs(10);
 
 /// The batches that a client and its clones are collecting.
 pub(super) struct CallBatcher {
-    queue: Mutex<CallQueue>,
+    queue: Mutex<BatchQueue>,
     window: Arc<Semaphore>,
 }
 
 #[derive(Default)]
-struct CallQueue {
+struct BatchQueue {
     open: Vec<OpenBatch>,
     next_id: u64,
     /// Whether the last batch had several calls. Their callers are likely to return together.
@@ -87,7 +87,7 @@ impl CallBatcher {
     }
 }
 
-impl CallQueue {
+impl BatchQueue {
     /// Adds a call to a suitable batch. Returns the batch's id if it is new.
     fn add(&mut self, node: &str, call: QueuedCall, at: Instant) -> Option<u64> {
         let (until, bytes) = (call.deadline.attempt, call.operation.json.len());

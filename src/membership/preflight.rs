@@ -16,7 +16,7 @@ use crate::ledger::{
 /// The smallest number of voters that survives one failure.
 const VOTERS_MIN: usize = 3;
 
-type Checked = Result<(), RuleViolation>;
+type RuleCheck = Result<(), RuleViolation>;
 
 /// Checks an order and returns its plan.
 ///
@@ -54,7 +54,7 @@ pub fn plan(order: &Order, view: &ClusterView) -> Result<OrderPlan, RuleViolatio
 }
 
 /// Requires a leader with a fresh quorum on every shard, so a minority can change nothing.
-pub(crate) fn every_shard_is_led(view: &ClusterView) -> Checked {
+pub(crate) fn every_shard_is_led(view: &ClusterView) -> RuleCheck {
     let mut leaderless = view.all_shards().filter(|shard| view.leader(*shard).is_none());
     let Some(shard) = leaderless.next() else { return Ok(()) };
     let message = format!(
@@ -65,7 +65,7 @@ pub(crate) fn every_shard_is_led(view: &ClusterView) -> Checked {
 }
 
 /// Allows one operation at a time, unless the order preempts the running one.
-fn no_other_operation(order: &Order, view: &ClusterView) -> Checked {
+fn no_other_operation(order: &Order, view: &ClusterView) -> RuleCheck {
     let Some((id, running)) = view.roster.running() else { return Ok(()) };
     // Invitations are queued.
     let is_invitation = matches!(order, Order::Add { .. } | Order::Replace { .. });
@@ -107,7 +107,7 @@ fn role_of(node: NodeId, view: &ClusterView) -> Result<RosterRole, RuleViolation
     }
 }
 
-fn require_voter(node: NodeId, view: &ClusterView) -> Checked {
+fn require_voter(node: NodeId, view: &ClusterView) -> RuleCheck {
     match role_of(node, view)? {
         RosterRole::Voter => Ok(()),
         RosterRole::Learner => violation("node-votes", format!("node {node} does not vote")),
@@ -117,7 +117,7 @@ fn require_voter(node: NodeId, view: &ClusterView) -> Checked {
     }
 }
 
-fn add(region: Option<&str>, view: &ClusterView, warnings: &mut Vec<String>) -> Checked {
+fn add(region: Option<&str>, view: &ClusterView, warnings: &mut Vec<String>) -> RuleCheck {
     let needs = SchemaVersion::REGION_INVITED;
     if let Some(region) = region.filter(|_| view.schema < needs) {
         let what = format!("an invitation for region {region}");
@@ -142,7 +142,7 @@ fn add(region: Option<&str>, view: &ClusterView, warnings: &mut Vec<String>) -> 
     Ok(())
 }
 
-fn promote(node: NodeId, view: &ClusterView, warnings: &mut Vec<String>) -> Checked {
+fn promote(node: NodeId, view: &ClusterView, warnings: &mut Vec<String>) -> RuleCheck {
     match role_of(node, view)? {
         RosterRole::Learner => {}
         RosterRole::Voter => return violation("node-learns", format!("node {node} votes already")),
@@ -168,7 +168,7 @@ fn promote(node: NodeId, view: &ClusterView, warnings: &mut Vec<String>) -> Chec
 }
 
 /// Checks a queued operation again just before it starts.
-pub(crate) fn check_queued(operation: &NodeOperation, view: &ClusterView) -> Checked {
+pub(crate) fn check_queued(operation: &NodeOperation, view: &ClusterView) -> RuleCheck {
     every_shard_is_led(view)?;
     if !matches!(operation.kind, OperationKind::Add | OperationKind::Replace) {
         return Ok(());
@@ -181,7 +181,7 @@ pub(crate) fn check_queued(operation: &NodeOperation, view: &ClusterView) -> Che
     has_live_quorum(&after, view)
 }
 
-fn has_live_quorum(voters: &BTreeSet<NodeId>, view: &ClusterView) -> Checked {
+fn has_live_quorum(voters: &BTreeSet<NodeId>, view: &ClusterView) -> RuleCheck {
     let (all, alive, needs) = (voters.len(), alive_of(voters, view), quorum(voters.len()));
     if alive < needs {
         let message = format!("would leave {alive} of {all} voters alive: needs {needs}");
@@ -240,7 +240,7 @@ fn check_vote_loss(
 }
 
 /// Checks whether a node can take over a shard's leadership.
-pub(crate) fn may_lead(node: NodeId, view: &ClusterView) -> Checked {
+pub(crate) fn may_lead(node: NodeId, view: &ClusterView) -> RuleCheck {
     require_voter(node, view)?;
     if view.is_drained(node) {
         let message =
@@ -260,7 +260,7 @@ pub(crate) fn may_lead(node: NodeId, view: &ClusterView) -> Checked {
     }
 }
 
-fn drain(node: NodeId, view: &ClusterView) -> Checked {
+fn drain(node: NodeId, view: &ClusterView) -> RuleCheck {
     require_voter(node, view)?;
     if view.is_drained(node) {
         return violation("node-leads", format!("node {node} is already drained"));
@@ -282,7 +282,7 @@ fn drain(node: NodeId, view: &ClusterView) -> Checked {
     Ok(())
 }
 
-fn undrain(node: NodeId, view: &ClusterView) -> Checked {
+fn undrain(node: NodeId, view: &ClusterView) -> RuleCheck {
     require_voter(node, view)?;
     if !view.is_drained(node) {
         return violation("node-is-drained", format!("node {node} is not drained: it may lead"));
@@ -290,7 +290,7 @@ fn undrain(node: NodeId, view: &ClusterView) -> Checked {
     Ok(())
 }
 
-fn remove(node: NodeId, fewer: bool, view: &ClusterView, warnings: &mut Vec<String>) -> Checked {
+fn remove(node: NodeId, fewer: bool, view: &ClusterView, warnings: &mut Vec<String>) -> RuleCheck {
     match role_of(node, view)? {
         RosterRole::Voter => warnings.push(check_vote_loss("removing", node, fewer, view)?),
         RosterRole::Invited | RosterRole::Learner => {}
@@ -310,7 +310,7 @@ fn remove(node: NodeId, fewer: bool, view: &ClusterView, warnings: &mut Vec<Stri
     Ok(())
 }
 
-fn replace(node: NodeId, view: &ClusterView, warnings: &mut Vec<String>) -> Checked {
+fn replace(node: NodeId, view: &ClusterView, warnings: &mut Vec<String>) -> RuleCheck {
     may_be_replaced(node, view)?;
     require_voter(node, view)?;
     let other = |one: &NodeOperation| one.replaces == Some(node) && !one.state.has_ended();

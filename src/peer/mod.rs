@@ -61,7 +61,7 @@ pub struct Network {
 
 /// State shared by all links, listeners and connections of one node.
 struct NetworkShared {
-    transport: transport::Transport,
+    transport: transport::PeerTransport,
     local: LocalIdentity,
     limits: PeerLimits,
     counters: Counters,
@@ -81,7 +81,7 @@ impl Network {
         limits: PeerLimits,
         tls: Option<Arc<crate::tls::port::PortTls>>,
     ) -> Network {
-        Network::new(tcp::Transport::new(&limits, tls), local, limits)
+        Network::new(tcp::PeerTransport::new(&limits, tls), local, limits)
     }
 
     /// Creates a simulated endpoint. [`SimNetwork::crash`] disables it permanently, so a restarted
@@ -96,7 +96,11 @@ impl Network {
         self.inner.transport.has_tls()
     }
 
-    fn new(transport: transport::Transport, local: LocalIdentity, limits: PeerLimits) -> Network {
+    fn new(
+        transport: transport::PeerTransport,
+        local: LocalIdentity,
+        limits: PeerLimits,
+    ) -> Network {
         let inner = NetworkShared { transport, local, limits, counters: Counters::default() };
         Network { inner: Arc::new(inner) }
     }

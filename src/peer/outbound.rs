@@ -31,7 +31,7 @@ pub(super) struct OutboundConnection<'a> {
     socket: Socket,
     reader: FrameReader,
     outbox: Outbox,
-    in_flight: BTreeMap<u64, SentCall>,
+    in_flight: BTreeMap<u64, UnansweredCall>,
     next_correlation: u64,
     timer: DeadlineTimer,
     /// No later than the earliest deadline in `in_flight`.
@@ -51,7 +51,7 @@ pub(super) struct OutboundConnection<'a> {
 }
 
 /// A call that awaits its answer.
-struct SentCall {
+struct UnansweredCall {
     /// The stream offset of the frame's end.
     end: u64,
     deadline: Instant,
@@ -176,7 +176,7 @@ impl<'a> OutboundConnection<'a> {
     /// Moves calls from the queue to the outbox, within the bound on calls in flight.
     fn load(&mut self) {
         let OutboundConnection { link, outbox, in_flight, next_correlation, earliest, .. } = self;
-        let room = |outbox: &Outbox, in_flight: &BTreeMap<u64, SentCall>| {
+        let room = |outbox: &Outbox, in_flight: &BTreeMap<u64, UnansweredCall>| {
             !outbox.is_full() && in_flight.len() < link.network.limits.in_flight_max
         };
         if !room(outbox, in_flight) {
@@ -188,7 +188,7 @@ impl<'a> OutboundConnection<'a> {
             *next_correlation += 1;
             let end = outbox.push(FrameRole::Call, kind, correlation, body);
             *earliest = earlier(*earliest, Some(deadline));
-            in_flight.insert(correlation, SentCall { end, deadline, answer });
+            in_flight.insert(correlation, UnansweredCall { end, deadline, answer });
             loaded += 1;
             room(outbox, in_flight)
         });

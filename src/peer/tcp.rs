@@ -22,16 +22,16 @@ const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The options of this node's connections.
 #[derive(Clone)]
-pub(super) struct Transport {
+pub(super) struct PeerTransport {
     tcp_user_timeout: Duration,
     keepalive_idle: Duration,
     tls: Option<Arc<PortTls>>,
 }
 
-impl Transport {
+impl PeerTransport {
     /// Takes the options from the node's limits.
-    pub(super) fn new(limits: &PeerLimits, tls: Option<Arc<PortTls>>) -> Transport {
-        Transport {
+    pub(super) fn new(limits: &PeerLimits, tls: Option<Arc<PortTls>>) -> PeerTransport {
+        PeerTransport {
             tcp_user_timeout: limits.tcp_user_timeout,
             keepalive_idle: limits.keepalive_idle,
             tls,
@@ -56,7 +56,7 @@ impl Transport {
 
 /// Connects to a peer with TLS if this node has a certificate. During a change-over it falls back
 /// to plain TCP if the peer hangs up, but not if a certificate is rejected.
-pub(super) async fn dial(transport: &Transport, _to: NodeId, addr: &str) -> io::Result<Socket> {
+pub(super) async fn dial(transport: &PeerTransport, _to: NodeId, addr: &str) -> io::Result<Socket> {
     if let Some(tls) = &transport.tls {
         let stream = transport.configure(TcpStream::connect(addr).await?)?;
         match Socket::dialled(stream, tls).await {
@@ -69,14 +69,14 @@ pub(super) async fn dial(transport: &Transport, _to: NodeId, addr: &str) -> io::
 }
 
 /// Binds an address.
-pub(super) async fn bind(transport: &Transport, addr: &str) -> io::Result<Acceptor> {
+pub(super) async fn bind(transport: &PeerTransport, addr: &str) -> io::Result<Acceptor> {
     Ok(Acceptor { listener: TcpListener::bind(addr).await?, transport: transport.clone() })
 }
 
 /// A bound address.
 pub(super) struct Acceptor {
     listener: TcpListener,
-    transport: Transport,
+    transport: PeerTransport,
 }
 
 impl Acceptor {
@@ -99,7 +99,7 @@ impl Acceptor {
 }
 
 /// Performs the TLS handshake of an accepted connection, if the caller begins one.
-pub(super) async fn negotiate(transport: &Transport, stream: RawSocket) -> io::Result<Socket> {
+pub(super) async fn negotiate(transport: &PeerTransport, stream: RawSocket) -> io::Result<Socket> {
     match &transport.tls {
         Some(tls) => Socket::accepted(stream, tls).await,
         None => Ok(Socket::plain(stream)),
@@ -113,7 +113,7 @@ mod tests {
     #[tokio::test]
     async fn both_ends_of_a_connection_have_every_option() {
         let limits = PeerLimits::default();
-        let transport = Transport::new(&limits, None);
+        let transport = PeerTransport::new(&limits, None);
         let mut acceptor = bind(&transport, "127.0.0.1:0").await.expect("binds");
         let addr = acceptor.local_addr().expect("bound");
         let (dialled, accepted) =

@@ -64,18 +64,18 @@ refusal_labels! {
 }
 
 #[derive(Debug)]
-struct Counters<const N: usize>([AtomicU64; N]);
+struct CounterArray<const N: usize>([AtomicU64; N]);
 
-impl<const N: usize> Default for Counters<N> {
+impl<const N: usize> Default for CounterArray<N> {
     fn default() -> Self {
-        Counters([const { AtomicU64::new(0) }; N])
+        CounterArray([const { AtomicU64::new(0) }; N])
     }
 }
 
 /// A histogram with `N` buckets, the last of which has no upper bound.
 #[derive(Debug, Default)]
 struct AtomicHistogram<const N: usize> {
-    counts: Counters<N>,
+    counts: CounterArray<N>,
     /// In millionths, so that it fits an integer.
     sum_millionths: AtomicU64,
 }
@@ -112,7 +112,7 @@ pub(crate) struct Meter {
     sheds_places: AtomicBool,
     granted: AtomicU64,
     replayed: AtomicU64,
-    refused: Counters<{ REFUSALS.len() }>,
+    refused: CounterArray<{ REFUSALS.len() }>,
     from_memory: AtomicU64,
     unknown: AtomicU64,
     paused: AtomicU64,

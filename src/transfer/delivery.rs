@@ -47,7 +47,7 @@ type BucketPair = (BucketRef, BucketId);
 
 /// The retry state of a duty.
 #[derive(Debug, Clone, Copy)]
-struct Attempt {
+struct DeliveryAttempt {
     /// The value to deliver, such as the units sent or a copy's revision. A change resets the
     /// backoff.
     version: u64,
@@ -59,7 +59,7 @@ struct Attempt {
 
 /// The retry states, bounded by the number of duties in the ledger.
 #[derive(Debug, Default)]
-struct Attempts(BTreeMap<DutyKey, Attempt>);
+struct Attempts(BTreeMap<DutyKey, DeliveryAttempt>);
 
 /// The task that performs one shard's duties to other shards. Every node runs one per shard.
 pub struct Delivery {
@@ -157,7 +157,7 @@ impl Attempts {
     fn is_due(&mut self, name: DutyKey, version: u64, now: Instant) -> bool {
         let waits = matches!(name, DutyKey::Deliver(_));
         let next = if waits { now + DELIVER_AFTER } else { now };
-        let begun = Attempt { version, next, pause: BACKOFF.0, is_seen: true };
+        let begun = DeliveryAttempt { version, next, pause: BACKOFF.0, is_seen: true };
         let attempt = self.0.entry(name).or_insert(begun);
         if attempt.version != version {
             *attempt = begun;

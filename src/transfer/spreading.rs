@@ -29,7 +29,7 @@ pub(crate) enum Spreading {
 
 /// The result of gathering stock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Gathered {
+pub(crate) struct GatheredStock {
     /// The units received.
     pub(crate) brought: u64,
     /// The units in all other buckets, if known.
@@ -192,8 +192,8 @@ impl StockExchange {
         bucket: BucketRef,
         missing: u64,
         deadline: Instant,
-    ) -> Gathered {
-        let nothing = Gathered { brought: 0, left: None };
+    ) -> GatheredStock {
+        let nothing = GatheredStock { brought: 0, left: None };
         let Some(layout) = self.layout_of(bucket) else { return nothing };
         let Some(shard) = self.router.directory.shard_of_bucket(bucket) else { return nothing };
         let Some(own) = &self.local_level(shard, bucket) else { return nothing };
@@ -203,7 +203,7 @@ impl StockExchange {
         let asked = TransferRequest { wanted: missing, waiting: missing, free: own.free, rank };
         let brought = self.pull_from(&layout, own, &survey, asked, 0, deadline).await;
         let left = survey.left_elsewhere(own, layout.buckets().len());
-        Gathered { brought, left }
+        GatheredStock { brought, left }
     }
 }
 

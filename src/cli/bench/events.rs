@@ -16,7 +16,7 @@ use super::{Bench, run};
 use crate::cli::hold::placed;
 use crate::cli::latency::Latencies;
 use crate::cli::output::format::millis;
-use crate::cli::{Failure, GlobalArgs};
+use crate::cli::{CliError, GlobalArgs};
 use crate::client::{Client, NewHold, path_segment};
 use crate::runtime::{Instant, now, sleep};
 
@@ -27,7 +27,7 @@ const PROBE: &str = "probe-";
 
 /// Reads an item's events. It searches pages as text, because parsing would cost more than serving.
 #[derive(Clone)]
-struct PageReader {
+struct EventPoller {
     client: Client,
     item: String,
     cursor: String,
@@ -35,9 +35,9 @@ struct PageReader {
     placements: u64,
 }
 
-impl PageReader {
+impl EventPoller {
     /// Returns the next page, and whether it was empty and the last.
-    async fn next(&mut self, wait_ms: u64) -> Result<(String, bool), Failure> {
+    async fn next(&mut self, wait_ms: u64) -> Result<(String, bool), CliError> {
         let (item, after) = (path_segment(&self.item), &self.cursor);
         let path = format!("/v1/events?item={item}&after={after}&limit=10000&wait_ms={wait_ms}");
         let page = self.client.get_text(&path).await?;
@@ -50,7 +50,7 @@ impl PageReader {
     }
 
     /// Reads until the load is over. Returns the arrival of each marked placement's event.
-    async fn follow(&mut self, is_over: &Cell<bool>) -> Result<BTreeMap<usize, Instant>, Failure> {
+    async fn follow(&mut self, is_over: &Cell<bool>) -> Result<BTreeMap<usize, Instant>, CliError> {
         let (mut arrivals, marker) = (BTreeMap::new(), format!("\"buyer\":\"{PROBE}"));
         loop {
             let was_over = is_over.get();
@@ -71,7 +71,7 @@ fn texts_after<'a>(page: &'a str, marker: &'a str) -> impl Iterator<Item = &'a s
 }
 
 /// Makes marked placements while the load is measured. Returns the time of each response.
-async fn probe(bench: &Bench, client: &Client, item: &str) -> Result<Vec<Instant>, Failure> {
+async fn probe(bench: &Bench, client: &Client, item: &str) -> Result<Vec<Instant>, CliError> {
     sleep(bench.warm_up).await;
     let (mut answered, until) = (Vec::new(), now() + bench.duration);
     while now() < until {
@@ -85,12 +85,12 @@ async fn probe(bench: &Bench, client: &Client, item: &str) -> Result<Vec<Instant
 }
 
 /// Runs the measurement.
-pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<(), Failure> {
+pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<(), CliError> {
     let mut testbed = Testbed::open(bench, global).await?;
     // Ids count from 1, so this is the node after the leader.
     let at = testbed.leader.unwrap_or(0) % testbed.urls.len();
     let (client, item) = (global.client_for(&testbed.urls[at..=at])?, testbed.item.clone());
-    let mut live = PageReader { client, item, cursor: "now".into(), events: 0, placements: 0 };
+    let mut live = EventPoller { client, item, cursor: "now".into(), events: 0, placements: 0 };
     live.next(0).await?;
     let (mut late, plan, is_over) = (live.clone(), testbed.plan(bench, global), Cell::new(false));
     let leader = testbed.leader.map_or(0, |id| id - 1);
@@ -110,7 +110,7 @@ pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<(), Failur
     if live.placements.min(late.placements) < holds || arrivals.len() != answered.len() {
         let (live, late) = (live.placements, late.placements);
         let message = format!("{holds} holds were placed; the readers saw {live} and {late}");
-        return Err(Failure::Broken(message));
+        return Err(CliError::Broken(message));
     }
     let mut delays = Latencies::default();
     for (answered, arrived) in answered.iter().zip(arrivals.values()) {

@@ -4,7 +4,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use http::Method;
 use serde_json::{Value, json};
 
-use crate::cli::Failure;
+use crate::cli::CliError;
 use crate::cli::hall::section_path;
 use crate::client::Client;
 
@@ -45,7 +45,7 @@ pub(super) fn seat_id(number: u64, seats: u64) -> String {
 }
 
 /// Gives an empty item `seats` seats, a multiple of [`ROW_SEATS`].
-pub(super) async fn build_hall(client: &Client, item: &str, seats: u64) -> Result<(), Failure> {
+pub(super) async fn build_hall(client: &Client, item: &str, seats: u64) -> Result<(), CliError> {
     let sections = seats.div_ceil(SECTION_SEATS);
     let add = |section: u64| async move {
         let rows = (seats - section * SECTION_SEATS).min(SECTION_SEATS) / ROW_SEATS;
@@ -53,7 +53,7 @@ pub(super) async fn build_hall(client: &Client, item: &str, seats: u64) -> Resul
         let body = json!({"rows": (0..rows).map(row).collect::<Value>()});
         let path = section_path(item, &section.to_string());
         client.send(Method::PUT, &path, Some(&body), None, client.deadline()).await?;
-        Ok::<(), Failure>(())
+        Ok::<(), CliError>(())
     };
     // Small halls are built many at a time, so only a large one adds concurrency of its own.
     let concurrency = sections.div_ceil(16) as usize;

@@ -4,7 +4,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use serde_json::{Value, json};
 
 use crate::cli::output::progress::bar;
-use crate::cli::{Failure, audit};
+use crate::cli::{CliError, audit};
 use crate::client::Client;
 
 /// Concurrent requests during set-up and audit: enough to share log entries and quorum reads.
@@ -19,8 +19,8 @@ pub(super) fn item_name(first: &str, index: u64) -> String {
 pub(super) async fn for_each<T>(
     count: u64,
     message: &'static str,
-    task: impl AsyncFn(u64) -> Result<T, Failure>,
-) -> Result<Vec<T>, Failure> {
+    task: impl AsyncFn(u64) -> Result<T, CliError>,
+) -> Result<Vec<T>, CliError> {
     let shown = bar(count, message);
     let results = stream::iter(0..count).map(|index| task(index)).buffered(CONCURRENCY);
     results.inspect(|_| shown.inc(1)).try_collect().await
@@ -30,8 +30,8 @@ pub(super) async fn for_each<T>(
 ///
 /// # Errors
 ///
-/// [`Failure::Broken`] if one of several items breaks a law, which their sums could hide.
-pub(super) async fn audit_all(client: &Client, first: &str, count: u64) -> Result<Value, Failure> {
+/// [`CliError::Broken`] if one of several items breaks a law, which their sums could hide.
+pub(super) async fn audit_all(client: &Client, first: &str, count: u64) -> Result<Value, CliError> {
     if count == 1 {
         return audit::read(client, first).await;
     }
@@ -39,7 +39,7 @@ pub(super) async fn audit_all(client: &Client, first: &str, count: u64) -> Resul
         let item = item_name(first, index);
         let audited = audit::read(client, &item).await?;
         match audit::violations(&audited, audit::sum(&audited, "total")).first() {
-            Some(fault) => Err(Failure::Broken(format!("{item}: {fault}"))),
+            Some(fault) => Err(CliError::Broken(format!("{item}: {fault}"))),
             None => Ok(["total", "held", "sold"].map(|name| audit::sum(&audited, name))),
         }
     };

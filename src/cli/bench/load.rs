@@ -20,7 +20,7 @@ use super::routes::BuyerRoutes;
 use super::tally::{IDS_MAX, LoadTally};
 use super::timeline::{SelloutTimer, Timeline};
 use super::{Bench, Workload, on_thread};
-use crate::cli::Failure;
+use crate::cli::CliError;
 use crate::client::Client;
 use crate::runtime::{Instant, now, spawn};
 use worker::Worker;
@@ -170,7 +170,7 @@ impl LoadState {
 }
 
 /// Starts the load on its own threads. The tally arrives when all connections have finished.
-pub(super) fn start(shared: &Arc<LoadState>) -> Result<Receiver<LoadTally>, Failure> {
+pub(super) fn start(shared: &Arc<LoadState>) -> Result<Receiver<LoadTally>, CliError> {
     let threads = shared.plan.threads.max(1);
     let running = (0..threads).map(|thread| {
         let connections = (shared.plan.connections + threads - 1 - thread) / threads;
@@ -192,8 +192,8 @@ pub(super) fn start(shared: &Arc<LoadState>) -> Result<Receiver<LoadTally>, Fail
 }
 
 /// Returns the failure of a load that ended without a tally.
-pub(super) fn died() -> Failure {
-    Failure::Unavailable("the load generator died".into())
+pub(super) fn died() -> CliError {
+    CliError::Unavailable("the load generator died".into())
 }
 
 async fn connect_all(

@@ -11,7 +11,7 @@ use super::{Bench, Workload, run};
 use crate::cli::output::format::millis;
 use crate::cli::output::progress::spinner;
 use crate::cli::request::availability_path;
-use crate::cli::{Failure, GlobalArgs, audit};
+use crate::cli::{CliError, GlobalArgs, audit};
 use crate::client::{NewHold, Placing};
 use crate::runtime::{now, sleep};
 
@@ -28,7 +28,7 @@ const REST_STEP: Duration = Duration::from_millis(500);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Places the holds and reports their memory. For `restart`, also restarts all nodes.
-pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<(), Failure> {
+pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<(), CliError> {
     let mut testbed = Testbed::open(bench, global).await?;
     let plan = testbed.plan(bench, global).preload(bench.holds);
     let requests = plan.requests.clone();
@@ -89,7 +89,7 @@ pub(super) fn resident(pids: &[u32]) -> Vec<u64> {
 }
 
 /// Kills and restarts all nodes. Returns the time until a linearizable read and a hold succeed.
-async fn restart_all(testbed: &mut Testbed) -> Result<Duration, Failure> {
+async fn restart_all(testbed: &mut Testbed) -> Result<Duration, CliError> {
     let cluster = testbed.cluster()?;
     cluster.ids().try_for_each(|id| cluster.kill(id))?;
     let begun = now();
@@ -102,7 +102,7 @@ async fn restart_all(testbed: &mut Testbed) -> Result<Duration, Failure> {
     let until = begun + SERVING_TIMEOUT;
     while client.get(&path).await.is_err() {
         if now() > until {
-            return Err(Failure::Unavailable("the cluster did not restart in time".into()));
+            return Err(CliError::Unavailable("the cluster did not restart in time".into()));
         }
         sleep(POLL_INTERVAL).await;
     }
@@ -110,12 +110,12 @@ async fn restart_all(testbed: &mut Testbed) -> Result<Duration, Failure> {
     match client.place(item, &new, &client.fresh_key(), until).await {
         Placing::Placed { .. } => {}
         Placing::Refused(problem) => {
-            return Err(Failure::Broken(format!("no grant after the restart: {problem}")));
+            return Err(CliError::Broken(format!("no grant after the restart: {problem}")));
         }
         Placing::GaveUp { last, .. } | Placing::Unresolved { last, .. } => {
-            return Err(Failure::Unavailable(format!("no grant after the restart: {last}")));
+            return Err(CliError::Unavailable(format!("no grant after the restart: {last}")));
         }
-        Placing::Invalid(message) => return Err(Failure::Usage(message)),
+        Placing::Invalid(message) => return Err(CliError::Usage(message)),
     }
     Ok(now() - begun)
 }

@@ -21,7 +21,7 @@ use crate::cli::output::format::{grouped, millis};
 use crate::cli::output::progress::spinner;
 use crate::cli::output::table;
 use crate::cli::request::{availability_path, leader_of_commit, send};
-use crate::cli::{Failure, GlobalArgs};
+use crate::cli::{CliError, GlobalArgs};
 use crate::client::CallError;
 use crate::runtime::{now, sleep};
 
@@ -53,7 +53,7 @@ impl ResizePhase {
 }
 
 /// Runs the measurement.
-pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<(), Failure> {
+pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<(), CliError> {
     let mut testbed = Testbed::open(bench, global).await?;
     let preload = testbed.plan(bench, global).preload(bench.holds);
     let filled = drive(bench, preload, &mut testbed, global).await?;
@@ -65,7 +65,7 @@ pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<(), Failur
     let plan = LoadPlan { duration: LOAD_TIMEOUT, ..testbed.plan(bench, global) };
     let requests = plan.requests.clone();
     let nodes = testbed.addresses()?;
-    let target = *nodes.first().ok_or_else(|| Failure::Usage("needs --cluster N".into()))?;
+    let target = *nodes.first().ok_or_else(|| CliError::Usage("needs --cluster N".into()))?;
     let shared = Arc::new(LoadState::new(plan, nodes, target));
     let running = load::start(&shared)?;
     let steps = async {
@@ -97,7 +97,7 @@ async fn steps(
     bench: &Bench,
     testbed: &mut Testbed,
     shared: &LoadState,
-) -> Result<Vec<ResizePhase>, Failure> {
+) -> Result<Vec<ResizePhase>, CliError> {
     sleep(bench.warm_up).await;
     let alone = phase(shared, "undisturbed", rest(bench.duration)).await?;
     let joined = phase(shared, "a machine joins", join(testbed)).await?;
@@ -109,7 +109,7 @@ async fn steps(
     Ok(vec![alone, joined, four, gone])
 }
 
-async fn rest(duration: Duration) -> Result<(), Failure> {
+async fn rest(duration: Duration) -> Result<(), CliError> {
     sleep(duration).await;
     Ok(())
 }
@@ -118,8 +118,8 @@ async fn rest(duration: Duration) -> Result<(), Failure> {
 async fn phase(
     shared: &LoadState,
     name: &'static str,
-    work: impl Future<Output = Result<(), Failure>>,
-) -> Result<ResizePhase, Failure> {
+    work: impl Future<Output = Result<(), CliError>>,
+) -> Result<ResizePhase, CliError> {
     let _spinner = spinner(name);
     let (begun, placed) = (now(), || shared.placed.load(Ordering::Relaxed));
     let first = placed();
@@ -137,7 +137,7 @@ async fn phase(
 }
 
 /// Adds a node and waits until it votes in every shard.
-async fn join(testbed: &mut Testbed) -> Result<(), Failure> {
+async fn join(testbed: &mut Testbed) -> Result<(), CliError> {
     let body = json!({"learner": false});
     let report = send(&testbed.client, Method::POST, "/admin/v1/nodes", Some(&body)).await?;
     testbed.cluster()?.start_new_node(report.text("token"))?;
@@ -145,9 +145,9 @@ async fn join(testbed: &mut Testbed) -> Result<(), Failure> {
 }
 
 /// Moves all leaderships to the node that leads the item's shard, and returns that node.
-async fn gather_leaderships(testbed: &Testbed) -> Result<usize, Failure> {
+async fn gather_leaderships(testbed: &Testbed) -> Result<usize, CliError> {
     let commit = testbed.client.get(&availability_path(&testbed.item)).await?.commit;
-    let nobody = || Failure::Unavailable("the leader of the item's shard is unknown".into());
+    let nobody = || CliError::Unavailable("the leader of the item's shard is unknown".into());
     let leader = commit.as_deref().and_then(leader_of_commit).ok_or_else(nobody)?;
     let until = now() + CHANGE_TIMEOUT;
     loop {
@@ -159,14 +159,14 @@ async fn gather_leaderships(testbed: &Testbed) -> Result<usize, Failure> {
             return Ok(leader);
         }
         if now() > until {
-            return Err(Failure::Unavailable(format!("cannot move all shards to node {leader}")));
+            return Err(CliError::Unavailable(format!("cannot move all shards to node {leader}")));
         }
         for shard in others {
             let path = format!("/admin/v1/shards/{}/leader", shard["shard"]);
             let body = json!({"node": leader});
             match send(&testbed.client, Method::POST, &path, Some(&body)).await {
                 // Refusals are transient here: a membership change or a lagging member.
-                Ok(_) | Err(Failure::Unavailable(_) | Failure::Refused(_)) => {}
+                Ok(_) | Err(CliError::Unavailable(_) | CliError::Refused(_)) => {}
                 Err(failure) => return Err(failure),
             }
         }
@@ -174,14 +174,14 @@ async fn gather_leaderships(testbed: &Testbed) -> Result<usize, Failure> {
     }
 }
 
-async fn remove(testbed: &Testbed, node: usize) -> Result<(), Failure> {
+async fn remove(testbed: &Testbed, node: usize) -> Result<(), CliError> {
     let path = format!("/admin/v1/nodes/{node}");
     let report = send(&testbed.client, Method::DELETE, &path, None).await?;
     until_done(testbed, &report).await
 }
 
 /// Waits until the operation has finished.
-async fn until_done(testbed: &Testbed, begun: &Value) -> Result<(), Failure> {
+async fn until_done(testbed: &Testbed, begun: &Value) -> Result<(), CliError> {
     let id = begun["operation"].count("id");
     let (path, until) = (format!("/admin/v1/operations/{id}"), now() + CHANGE_TIMEOUT);
     loop {
@@ -194,10 +194,10 @@ async fn until_done(testbed: &Testbed, begun: &Value) -> Result<(), Failure> {
         match report["state"].as_str() {
             Some("done") => return Ok(()),
             Some("cancelled") => {
-                return Err(Failure::Broken(format!("operation {id} was cancelled: {report}")));
+                return Err(CliError::Broken(format!("operation {id} was cancelled: {report}")));
             }
             _ if now() > until => {
-                return Err(Failure::Unavailable(format!("operation {id} is not done: {report}")));
+                return Err(CliError::Unavailable(format!("operation {id} is not done: {report}")));
             }
             _ => sleep(POLL_INTERVAL).await,
         }

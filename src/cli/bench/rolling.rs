@@ -22,7 +22,7 @@ use crate::cli::local_cluster::LocalCluster;
 use crate::cli::output::format::{grouped, millis};
 use crate::cli::output::progress::spinner;
 use crate::cli::output::table;
-use crate::cli::{Failure, GlobalArgs};
+use crate::cli::{CliError, GlobalArgs};
 use crate::client::{Client, NewHold, Placing};
 use crate::runtime::{Instant, now, sleep, spawn, timeout};
 
@@ -49,7 +49,7 @@ struct OpenLoad {
 }
 
 /// Runs the measurement.
-pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<(), Failure> {
+pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<(), CliError> {
     let mut testbed = Testbed::open(bench, global).await?;
     let config = global.with_timeout_ms(BUYER_TIMEOUT_MS).client_config(&testbed.urls);
     let client = Client::with_credentials(config, testbed.seller.clone())?;
@@ -77,7 +77,7 @@ pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<(), Failur
         restarts.push(restart(cluster, node, global, &buyers).await?);
     }
     buyers.over.store(true, Ordering::Release);
-    load.await.map_err(|_| Failure::Unavailable("the load generator died".into()))?;
+    load.await.map_err(|_| CliError::Unavailable("the load generator died".into()))?;
     shown.finish_and_clear();
     let seconds = (now() - begun).as_secs_f64();
     let tally = buyers.tally.lock().clone();
@@ -98,7 +98,7 @@ pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<(), Failur
     });
     global.console().data(&report, || rows(&report, &tally));
     if unresolved > 0 {
-        return Err(Failure::Broken(format!("{unresolved} outcomes stayed unknown")));
+        return Err(CliError::Broken(format!("{unresolved} outcomes stayed unknown")));
     }
     Ok(())
 }
@@ -155,10 +155,10 @@ async fn restart(
     node: usize,
     global: &GlobalArgs,
     buyers: &OpenLoad,
-) -> Result<Value, Failure> {
+) -> Result<Value, CliError> {
     let begun = now();
     local.terminate(node)?;
-    let late = |what: &str| Failure::Unavailable(format!("node {node} did not {what} in time"));
+    let late = |what: &str| CliError::Unavailable(format!("node {node} did not {what} in time"));
     while local.is_running(node)? {
         if now() - begun > STEP_TIMEOUT {
             return Err(late("stop"));

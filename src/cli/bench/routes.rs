@@ -11,7 +11,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::request::RequestWriter;
 use super::testbed::Testbed;
-use crate::cli::Failure;
+use crate::cli::CliError;
 use crate::cli::json::JsonFields;
 use crate::cli::request::item_path;
 
@@ -36,7 +36,7 @@ struct RegionRoute {
 impl BuyerRoutes {
     /// Reads the item's layout and the shard leaders. Assumes that the testbed lists its nodes by
     /// id, from 1; returns `None` if a leader or a region cannot be found.
-    pub(super) async fn read(testbed: &Testbed, regions: u16) -> Result<Option<Self>, Failure> {
+    pub(super) async fn read(testbed: &Testbed, regions: u16) -> Result<Option<Self>, CliError> {
         let nodes = testbed.addresses()?;
         let layout = testbed.client.get(&item_path(&testbed.item, "/layout")).await?.body;
         let cluster = testbed.client.get("/admin/v1/cluster").await?.body;

@@ -19,7 +19,7 @@ use super::timeline::SelloutTimer;
 use super::{Bench, Workload};
 use crate::cli::output::format::grouped;
 use crate::cli::output::progress::spinner;
-use crate::cli::{Failure, GlobalArgs};
+use crate::cli::{CliError, GlobalArgs};
 use crate::http;
 use crate::runtime::{now, sleep};
 
@@ -29,7 +29,7 @@ const TICK: Duration = Duration::from_millis(250);
 const AFTER_RUN_PAUSE: Duration = Duration::from_millis(100);
 
 /// Measures a workload that runs for a fixed duration.
-pub(super) async fn measure(bench: &Bench, global: &GlobalArgs) -> Result<(), Failure> {
+pub(super) async fn measure(bench: &Bench, global: &GlobalArgs) -> Result<(), CliError> {
     let report = Box::pin(verified(bench, global)).await?;
     global.console().data(&report.to_json(), || report.to_table());
     if report.disturbed() {
@@ -39,7 +39,7 @@ pub(super) async fn measure(bench: &Bench, global: &GlobalArgs) -> Result<(), Fa
 }
 
 /// Runs such a workload on a new testbed, and verifies it.
-async fn verified(bench: &Bench, global: &GlobalArgs) -> Result<BenchReport, Failure> {
+async fn verified(bench: &Bench, global: &GlobalArgs) -> Result<BenchReport, CliError> {
     let empty = if bench.compare_empty { Some(empty_report(bench).await?) } else { None };
     let mut testbed = Testbed::open(bench, global).await?;
     let plan = routed_plan(bench, &testbed, global).await?;
@@ -61,7 +61,7 @@ pub(super) async fn routed_plan(
     bench: &Bench,
     testbed: &Testbed,
     global: &GlobalArgs,
-) -> Result<LoadPlan, Failure> {
+) -> Result<LoadPlan, CliError> {
     let mut plan = testbed.plan(bench, global);
     if bench.spans_shards() && !bench.any_node {
         plan.routes = BuyerRoutes::read(testbed, bench.regions).await?.map(Arc::new);
@@ -78,14 +78,14 @@ pub(super) async fn routed_plan(
 }
 
 /// Measures the empty handler alone.
-pub(super) async fn empty_only(bench: &Bench, global: &GlobalArgs) -> Result<(), Failure> {
+pub(super) async fn empty_only(bench: &Bench, global: &GlobalArgs) -> Result<(), CliError> {
     let report = empty_report(bench).await?;
     global.console().data(&report.to_json(), || report.to_table());
     Ok(())
 }
 
 /// Measures the node's HTTP stack without a ledger. The server lives as long as the process.
-async fn empty_report(bench: &Bench) -> Result<BenchReport, Failure> {
+async fn empty_report(bench: &Bench) -> Result<BenchReport, CliError> {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
     let (address, runtime) = (listener.local_addr()?, crate::cli::event_loop()?);
     std::thread::Builder::new().name("empty-handler".into()).spawn(move || {
@@ -100,7 +100,7 @@ async fn empty_report(bench: &Bench) -> Result<BenchReport, Failure> {
     let tally = watch(&shared, load::start(&shared)?, "an empty handler").await?;
     let cpu = cpu.and_then(|before| Some(CpuReading::take(&[])?.since(&before)));
     if let Some(fault) = tally.faults.first() {
-        return Err(Failure::Unavailable(format!("the empty handler: {fault}")));
+        return Err(CliError::Unavailable(format!("the empty handler: {fault}")));
     }
     Ok(BenchReport {
         what: format!("an empty handler, {} connections", bench.connections),
@@ -118,7 +118,7 @@ pub(super) async fn drive(
     plan: LoadPlan,
     testbed: &mut Testbed,
     global: &GlobalArgs,
-) -> Result<BenchReport, Failure> {
+) -> Result<BenchReport, CliError> {
     let (warm_up, half) = (plan.warm_up, plan.warm_up + plan.duration / 2);
     let (urls, pids, what) = (testbed.urls.clone(), testbed.pids(), describe_run(bench));
     let begun = now();
@@ -134,7 +134,7 @@ pub(super) async fn drive(
             testbed.cluster()?.kill(leader)?;
             shared.killed.get_or_init(now);
         }
-        Ok::<(), Failure>(())
+        Ok::<(), CliError>(())
     };
     // Transfers count from the end of the warm-up, when the initial distribution is over.
     let settled = async {
@@ -176,7 +176,7 @@ pub(super) async fn watch(
     shared: &Arc<LoadState>,
     mut running: Receiver<LoadTally>,
     message: &str,
-) -> Result<LoadTally, Failure> {
+) -> Result<LoadTally, CliError> {
     struct StopOnDrop(Arc<LoadState>);
     impl Drop for StopOnDrop {
         fn drop(&mut self) {

@@ -23,7 +23,7 @@ use crate::cli::json::JsonFields;
 use crate::cli::latency::Latencies;
 use crate::cli::output::format::millis;
 use crate::cli::request::item_path;
-use crate::cli::{Failure, GlobalArgs};
+use crate::cli::{CliError, GlobalArgs};
 use crate::client::{Changed, Client, HoldOrder, NewHold, Selection, Step, path_segment};
 use crate::runtime::{now, sleep};
 
@@ -61,13 +61,13 @@ impl BenchPart {
     }
 }
 
-pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<(), Failure> {
+pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<(), CliError> {
     if bench.spans_shards() || bench.item.is_some() || bench.kill_leader || bench.compare_empty {
         let flags = "--item, --items, --buckets, --regions, --kill-leader and --compare-empty";
-        return Err(Failure::Usage(format!("`seats` and `carts` take none of {flags}")));
+        return Err(CliError::Usage(format!("`seats` and `carts` take none of {flags}")));
     }
     if !bench.only.iter().all(|part| part.applies_to(bench)) {
-        return Err(Failure::Usage("--only names a part that this run lacks: see --help".into()));
+        return Err(CliError::Usage("--only names a part that this run lacks: see --help".into()));
     }
     let parts = if bench.only.is_empty() { BenchPart::value_variants() } else { &bench.only };
     let seats = bench.total.min(HALL_SEATS_MAX).next_multiple_of(ROW_SEATS);
@@ -103,14 +103,14 @@ async fn rates(
     global: &GlobalArgs,
     mode: Workload,
     others: &[(&str, Goods)],
-) -> Result<Value, Failure> {
+) -> Result<Value, CliError> {
     let goods = [&[("counted", Goods::Counted)], others].concat();
     let loads = Vec::from_iter(goods.iter().map(|(_, it)| (variant(bench, mode, *it), global)));
     let (rates, mut all) = (Box::pin(turns::measure(&loads)).await?, json!({}));
     for ((name, goods), own) in goods.into_iter().zip(&rates) {
         if own.per_second() == 0.0 {
             let advice = "shorten --warm-up, or raise --total or --duration";
-            return Err(Failure::Usage(format!("{name}: no hold was measured: {advice}")));
+            return Err(CliError::Usage(format!("{name}: no hold was measured: {advice}")));
         }
         all[name] = figures(own.per_second(), &own.tally, own.disturbed);
         if goods != Goods::Counted {
@@ -128,7 +128,7 @@ fn figures(rate: f64, tally: &LoadTally, disturbed: bool) -> Value {
 }
 
 /// Reads a partly held hall: its whole map, and the change that one more hold made.
-async fn map(bench: &Bench, global: &GlobalArgs) -> Result<Value, Failure> {
+async fn map(bench: &Bench, global: &GlobalArgs) -> Result<Value, CliError> {
     let bench = &variant(bench, Workload::Unary, Goods::NamedSeats(ARENA_SEATS));
     let mut testbed = Testbed::open(bench, global).await?;
     let plan = testbed.plan(bench, global);
@@ -159,7 +159,7 @@ async fn map(bench: &Bench, global: &GlobalArgs) -> Result<Value, Failure> {
 }
 
 /// Measures the resident memory of empty halls, of counted holds, and of holds of one seat.
-async fn memory(bench: &Bench, global: &GlobalArgs) -> Result<Value, Failure> {
+async fn memory(bench: &Bench, global: &GlobalArgs) -> Result<Value, CliError> {
     let median = |mut nodes: Vec<f64>| {
         nodes.sort_by(f64::total_cmp);
         nodes[nodes.len() / 2]
@@ -189,7 +189,7 @@ async fn memory(bench: &Bench, global: &GlobalArgs) -> Result<Value, Failure> {
 }
 
 /// Confirms plain holds and carts in turn, one at a time.
-async fn confirm_latency(bench: &Bench, global: &GlobalArgs) -> Result<Value, Failure> {
+async fn confirm_latency(bench: &Bench, global: &GlobalArgs) -> Result<Value, CliError> {
     let mut testbed = Testbed::open(&variant(bench, Workload::Unary, Goods::Carts), global).await?;
     let (client, item) = (testbed.selling_client(bench, global).await?, &testbed.item);
     let plain = HoldOrder::new(Selection::any(1), "buyer");
@@ -214,13 +214,13 @@ async fn confirm_latency(bench: &Bench, global: &GlobalArgs) -> Result<Value, Fa
     Ok(json!({"counted_p50_ms": counted, "cart_p50_ms": cart, "of_counted": ratio}))
 }
 
-async fn confirm(client: &Client, hold: &str) -> Result<(), Failure> {
+async fn confirm(client: &Client, hold: &str) -> Result<(), CliError> {
     let step = Step::Confirm { quantity: None, reacquire: false, reference: None };
     match client.change(hold, &step, &client.fresh_key(), client.deadline()).await {
         Changed::Done { .. } => Ok(()),
-        Changed::Refused(problem) => Err(Failure::Refused(problem)),
+        Changed::Refused(problem) => Err(CliError::Refused(problem)),
         Changed::Unavailable(last) | Changed::Unresolved { last, .. } | Changed::Invalid(last) => {
-            Err(Failure::Unavailable(last))
+            Err(CliError::Unavailable(last))
         }
     }
 }

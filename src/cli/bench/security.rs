@@ -12,7 +12,7 @@ use super::{Bench, Workload};
 use crate::cli::credentials::CredentialArgs;
 use crate::cli::json::JsonFields;
 use crate::cli::tls::valid_for;
-use crate::cli::{Failure, GlobalArgs};
+use crate::cli::{CliError, GlobalArgs};
 use crate::client::{Client, Credentials, is_https};
 use crate::tls::authority::{self, CA_CERT, NODE_CERT, NODE_KEY};
 
@@ -30,16 +30,16 @@ impl Drop for SecretsDir {
 pub(super) fn prepare(
     bench: &mut Bench,
     global: &mut GlobalArgs,
-) -> Result<Option<SecretsDir>, Failure> {
+) -> Result<Option<SecretsDir>, CliError> {
     if bench.mode == Workload::Empty && (bench.tls || bench.token) {
-        return Err(Failure::Usage("the empty handler has neither TLS nor tokens".into()));
+        return Err(CliError::Usage("the empty handler has neither TLS nor tokens".into()));
     }
     if bench.cluster.is_none() {
         let tls = global.url.iter().any(|url| is_https(url));
         let token = global.credentials.token_file.is_some();
         if (bench.tls && !tls) || (bench.token && !token) {
             let rule = "without --cluster, --tls needs an https --url and --token a --token-file";
-            return Err(Failure::Usage(rule.into()));
+            return Err(CliError::Usage(rule.into()));
         }
         (bench.tls, bench.token) = (tls, token);
         return Ok(None);
@@ -50,7 +50,7 @@ pub(super) fn prepare(
     if !bench.tls && !bench.token {
         return Ok(None);
     }
-    fs::DirBuilder::new().mode(0o700).create(&dir).map_err(|error| Failure::file(&dir, error))?;
+    fs::DirBuilder::new().mode(0o700).create(&dir).map_err(|error| CliError::file(&dir, error))?;
     let secrets = SecretsDir(dir.clone());
     // Inserted in front, so that `--set` wins.
     let mut set = |key: &str, value: &str| bench.set.insert(0, (key.to_owned(), value.to_owned()));
@@ -78,7 +78,7 @@ pub(super) async fn seller(
     bench: &Bench,
     global: &GlobalArgs,
     operator: &Client,
-) -> Result<Credentials, Failure> {
+) -> Result<Credentials, CliError> {
     let credentials = global.credentials.load(&[])?;
     if !bench.token || bench.cluster.is_none() {
         return Ok(credentials);

@@ -18,7 +18,7 @@ use crate::cli::hold::placed;
 use crate::cli::json::JsonFields;
 use crate::cli::local_cluster::{LocalCluster, LocalSpec};
 use crate::cli::request::{TrialItem, create_trial_item, item_path, send};
-use crate::cli::{Failure, GlobalArgs, audit};
+use crate::cli::{CliError, GlobalArgs, audit};
 use crate::client::{Client, Credentials, NewHold};
 use crate::collect::CollectTree;
 
@@ -47,7 +47,7 @@ pub(super) struct Testbed {
 
 impl Testbed {
     /// Measures the disk, starts a local cluster if requested, and creates the item.
-    pub(super) async fn open(bench: &Bench, global: &GlobalArgs) -> Result<Testbed, Failure> {
+    pub(super) async fn open(bench: &Bench, global: &GlobalArgs) -> Result<Testbed, CliError> {
         let dir = bench.data.clone().or_else(|| bench.cluster.map(|_| std::env::temp_dir()));
         let sync_p50 = dir.as_deref().map(machine::fdatasync_p50).transpose()?;
         let mut local = None;
@@ -97,10 +97,10 @@ impl Testbed {
     }
 
     /// Returns the state of a load that begins at the item's leader.
-    pub(super) fn load_state(&self, plan: LoadPlan) -> Result<LoadState, Failure> {
+    pub(super) fn load_state(&self, plan: LoadPlan) -> Result<LoadState, CliError> {
         let nodes = self.addresses()?;
         let target = nodes.get(self.leader.map_or(0, |id| id - 1)).copied();
-        let target = target.ok_or_else(|| Failure::Usage("there is no node to measure".into()))?;
+        let target = target.ok_or_else(|| CliError::Usage("there is no node to measure".into()))?;
         Ok(LoadState::new(plan, nodes, target))
     }
 
@@ -109,7 +109,7 @@ impl Testbed {
         &self,
         bench: &Bench,
         global: &GlobalArgs,
-    ) -> Result<Client, Failure> {
+    ) -> Result<Client, CliError> {
         let mut urls = self.urls.clone();
         if !bench.any_node {
             urls.rotate_left(self.leader.map_or(0, |id| id - 1));
@@ -123,23 +123,23 @@ impl Testbed {
     }
 
     /// Returns the local cluster, for workloads that start and stop nodes.
-    pub(super) fn cluster(&mut self) -> Result<&mut LocalCluster, Failure> {
-        self.local.as_mut().ok_or_else(|| Failure::Usage("needs --cluster N".into()))
+    pub(super) fn cluster(&mut self) -> Result<&mut LocalCluster, CliError> {
+        self.local.as_mut().ok_or_else(|| CliError::Usage("needs --cluster N".into()))
     }
 
     pub(super) fn pids(&self) -> Vec<u32> {
         self.local.as_ref().map(LocalCluster::pids).unwrap_or_default()
     }
 
-    pub(super) fn addresses(&self) -> Result<Vec<SocketAddr>, Failure> {
+    pub(super) fn addresses(&self) -> Result<Vec<SocketAddr>, CliError> {
         self.urls
             .iter()
-            .map(|url| resolve(url).map_err(|e| Failure::Usage(format!("{url}: {e}"))))
+            .map(|url| resolve(url).map_err(|e| CliError::Usage(format!("{url}: {e}"))))
             .collect()
     }
 
     /// Stops a local cluster.
-    pub(super) async fn stop(&mut self) -> Result<(), Failure> {
+    pub(super) async fn stop(&mut self) -> Result<(), CliError> {
         match self.local.take() {
             Some(local) => local.stop().await,
             None => Ok(()),
@@ -150,13 +150,13 @@ impl Testbed {
     ///
     /// # Errors
     ///
-    /// [`Failure::Broken`] if a law is broken or an acknowledged hold is missing.
+    /// [`CliError::Broken`] if a law is broken or an acknowledged hold is missing.
     pub(super) async fn finish(
         &mut self,
         mode: Workload,
         requests: &RequestWriter,
         tally: &LoadTally,
-    ) -> Result<BenchVerdict, Failure> {
+    ) -> Result<BenchVerdict, CliError> {
         let mut verdict = BenchVerdict { before: self.before, ..BenchVerdict::default() };
         verdict.faults.clone_from(&tally.faults);
         verdict.look_up_unknown(self, requests, tally).await?;
@@ -170,13 +170,13 @@ impl Testbed {
 }
 
 /// Returns how many units of `count` items are held or sold.
-pub(super) async fn units_taken(client: &Client, first: &str, count: u64) -> Result<u64, Failure> {
+pub(super) async fn units_taken(client: &Client, first: &str, count: u64) -> Result<u64, CliError> {
     let audited = audit_all(client, first, count).await?;
     Ok(audit::sum(&audited, "held") + audit::sum(&audited, "sold"))
 }
 
 /// Creates the item and, for `sold-out`, takes its only unit.
-async fn create_item(bench: &Bench, client: &Client, item: &str) -> Result<TrialItem, Failure> {
+async fn create_item(bench: &Bench, client: &Client, item: &str) -> Result<TrialItem, CliError> {
     if let Some(seats) = bench.goods.hall_seats() {
         let created = create_trial_item(client, item, json!({"total": 0}), TTL_MS).await?;
         return build_hall(client, item, seats).await.map(|()| created);
@@ -204,7 +204,7 @@ async fn create_item(bench: &Bench, client: &Client, item: &str) -> Result<Trial
         match placed(client.place(item, &last, &client.fresh_key(), client.deadline()).await) {
             Ok(_) => {}
             // An item given by `--item` may be sold out already.
-            Err(Failure::Refused(problem)) if problem.slug == "sold-out" => {}
+            Err(CliError::Refused(problem)) if problem.slug == "sold-out" => {}
             Err(failure) => return Err(failure),
         }
     }

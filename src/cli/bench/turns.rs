@@ -19,7 +19,7 @@ use super::tally::LoadTally;
 use super::testbed::Testbed;
 use super::{Bench, Workload, run, security};
 use crate::cli::output::progress::bar;
-use crate::cli::{Failure, GlobalArgs};
+use crate::cli::{CliError, GlobalArgs};
 use crate::runtime::{now, sleep};
 
 /// The time for which a load may start requests.
@@ -77,7 +77,7 @@ impl Drop for PausedLoad {
 }
 
 impl PausedLoad {
-    async fn start(bench: &Bench, global: &GlobalArgs) -> Result<PausedLoad, Failure> {
+    async fn start(bench: &Bench, global: &GlobalArgs) -> Result<PausedLoad, CliError> {
         let testbed = Testbed::open(bench, global).await?;
         let gate = Arc::new(RwLock::new(()));
         let closed = Some(Arc::clone(&gate).write_owned().await);
@@ -102,7 +102,7 @@ impl PausedLoad {
     }
 
     /// Ends the load, and verifies it as any other run.
-    async fn finish(mut self, mode: Workload, disturbed: bool) -> Result<TurnRates, Failure> {
+    async fn finish(mut self, mode: Workload, disturbed: bool) -> Result<TurnRates, CliError> {
         self.shared.stop();
         self.closed = None;
         let tally = (&mut self.running).await.map_err(|_| load::died())?;
@@ -112,7 +112,7 @@ impl PausedLoad {
 }
 
 /// Gives each load the first one's warm-up and duration, or less if one has sold everything.
-pub(super) async fn measure(loads: &[(Bench, &GlobalArgs)]) -> Result<Vec<TurnRates>, Failure> {
+pub(super) async fn measure(loads: &[(Bench, &GlobalArgs)]) -> Result<Vec<TurnRates>, CliError> {
     let Some((first, _)) = loads.first() else { return Ok(Vec::new()) };
     let mut paused = Vec::new();
     for (bench, global) in loads {
@@ -150,7 +150,7 @@ pub(super) async fn compare(
     bench: &Bench,
     words: &str,
     global: &GlobalArgs,
-) -> Result<(), Failure> {
+) -> Result<(), CliError> {
     let (mut other, mut other_global) = (parse(words, bench)?, global.clone());
     let _secrets = security::prepare(&mut other, &mut other_global)?;
     let loads = [(bench.with_own_data(), global), (other.with_own_data(), &other_global)];
@@ -170,13 +170,13 @@ pub(super) async fn compare(
 }
 
 /// Reads the second workload. It takes `--cluster` and `--data` from the first unless it has them.
-fn parse(words: &str, first: &Bench) -> Result<Bench, Failure> {
+fn parse(words: &str, first: &Bench) -> Result<Bench, CliError> {
     let command = Bench::augment_args(Command::new("--against").no_binary_name(true));
     let matches = command.try_get_matches_from(words.split_whitespace());
     let other = matches.and_then(|matches| Bench::from_arg_matches(&matches)).map_err(|error| {
         let text = error.to_string();
         let cause = text.lines().next().unwrap_or_default().trim_start_matches("error: ");
-        Failure::Usage(format!("--against takes a workload and its flags: {cause}"))
+        CliError::Usage(format!("--against takes a workload and its flags: {cause}"))
     })?;
     let (cluster, data) = (other.cluster.or(first.cluster), other.data.clone());
     let other = Bench { cluster, data: data.or_else(|| first.data.clone()), ..other };
@@ -187,7 +187,7 @@ fn parse(words: &str, first: &Bench) -> Result<Bench, Failure> {
         if !is_steady || bench.kill_leader || bench.compare_empty || other.against.is_some() {
             let rule = "--against compares two of `unary`, `batch`, `sold-out`, `not-admitted` \
                         and `life-cycle`, without --kill-leader and --compare-empty";
-            return Err(Failure::Usage(rule.into()));
+            return Err(CliError::Usage(rule.into()));
         }
     }
     Ok(other)

@@ -14,7 +14,7 @@ use super::testbed::Testbed;
 use crate::cli::json::JsonFields;
 use crate::cli::output::progress::bar;
 use crate::cli::request::for_each_listed;
-use crate::cli::{Failure, audit};
+use crate::cli::{CliError, audit};
 use crate::client::{CallError, Client, path_segment};
 use crate::runtime::sleep;
 
@@ -55,7 +55,7 @@ impl BenchVerdict {
         testbed: &Testbed,
         requests: &RequestWriter,
         tally: &LoadTally,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), CliError> {
         let unknown = tally.unknown_keys();
         let shown = bar(unknown.min(UNKNOWN_LOOKUPS_MAX), "looking up unknown outcomes");
         self.unknown_left = unknown.saturating_sub(UNKNOWN_LOOKUPS_MAX);
@@ -83,7 +83,7 @@ impl BenchVerdict {
         &mut self,
         testbed: &Testbed,
         tally: &LoadTally,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), CliError> {
         if testbed.homes.len() == 1 && tally.placed + self.before <= LIST_MAX {
             return self.look_in_list(testbed, tally).await;
         }
@@ -109,7 +109,7 @@ impl BenchVerdict {
         Ok(())
     }
 
-    async fn look_in_list(&mut self, testbed: &Testbed, tally: &LoadTally) -> Result<(), Failure> {
+    async fn look_in_list(&mut self, testbed: &Testbed, tally: &LoadTally) -> Result<(), CliError> {
         let shown = bar(tally.placed, "looking for acknowledged holds");
         let mut found = std::collections::BTreeSet::new();
         let path = format!("/v1/holds?item={}&limit=1000", path_segment(&testbed.item));
@@ -161,7 +161,7 @@ impl BenchVerdict {
 }
 
 /// Returns whether a key created a hold. Waits while the key is in flight.
-async fn made_a_hold(client: &Client, path: &str) -> Result<bool, Failure> {
+async fn made_a_hold(client: &Client, path: &str) -> Result<bool, CliError> {
     for _ in 0..IN_FLIGHT_TRIES {
         let receipt = client.get(path).await?.body;
         match receipt["state"].as_str() {
@@ -169,16 +169,16 @@ async fn made_a_hold(client: &Client, path: &str) -> Result<bool, Failure> {
             Some("voided" | "not_found") => return Ok(false),
             Some("in_flight") => sleep(IN_FLIGHT_PAUSE).await,
             Some(_) | None => {
-                return Err(Failure::Unavailable(format!("a receipt without a state: {receipt}")));
+                return Err(CliError::Unavailable(format!("a receipt without a state: {receipt}")));
             }
         }
     }
-    Err(Failure::Unavailable("timed out waiting for a key that is in flight".into()))
+    Err(CliError::Unavailable("timed out waiting for a key that is in flight".into()))
 }
 
 /// Returns the failure of a run whose figures must not be reported.
-pub(super) fn invalid_run(faults: &[String]) -> Failure {
-    Failure::Broken(format!("the run does not count:\n{}", faults.join("\n")))
+pub(super) fn invalid_run(faults: &[String]) -> CliError {
+    CliError::Broken(format!("the run does not count:\n{}", faults.join("\n")))
 }
 
 #[cfg(test)]

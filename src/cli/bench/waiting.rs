@@ -16,7 +16,7 @@ use crate::cli::json::JsonFields;
 use crate::cli::output::format::millis;
 use crate::cli::output::progress;
 use crate::cli::request::{availability_path, create_trial_item, item_path};
-use crate::cli::{Failure, GlobalArgs, audit};
+use crate::cli::{CliError, GlobalArgs, audit};
 use crate::client::{Client, NewHold};
 use crate::runtime::{now, sleep};
 
@@ -27,7 +27,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const OFFERS_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Lets `--holds` holds wait, and adds units for half of them.
-pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<(), Failure> {
+pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<(), CliError> {
     let mut testbed = Testbed::open(bench, global).await?;
     let (client, item) = (&testbed.client, &format!("{}-waiting", testbed.item));
     let rules = json!({"total": 0, "limit_per_buyer": 1, "waiting": {"max": bench.holds}});
@@ -67,7 +67,7 @@ pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<(), Failur
 }
 
 /// Returns the ids of the waiting holds, in the order of the list.
-async fn fill(bench: &Bench, client: &Client, item: &str) -> Result<Vec<String>, Failure> {
+async fn fill(bench: &Bench, client: &Client, item: &str) -> Result<Vec<String>, CliError> {
     let bar = progress::bar(bench.holds, "waiting holds");
     let mut places = Vec::new();
     for first in (0..bench.holds).step_by(bench.batch as usize) {
@@ -78,7 +78,7 @@ async fn fill(bench: &Bench, client: &Client, item: &str) -> Result<Vec<String>,
         let body = json!({"operations": Value::from_iter(operations)});
         for result in send_batch(client, &body).await?.list("results") {
             if result["status"] != 202 {
-                return Err(Failure::Unavailable(format!(
+                return Err(CliError::Unavailable(format!(
                     "a hold did not join the list: {result}"
                 )));
             }
@@ -91,7 +91,7 @@ async fn fill(bench: &Bench, client: &Client, item: &str) -> Result<Vec<String>,
 }
 
 /// Sends a batch, and repeats it until the deadline while a result is undecided.
-async fn send_batch(client: &Client, body: &Value) -> Result<Value, Failure> {
+async fn send_batch(client: &Client, body: &Value) -> Result<Value, CliError> {
     let until = client.deadline();
     loop {
         let answer = client.send(Method::POST, "/v1/holds:batch", Some(body), None, until).await?;
@@ -104,14 +104,14 @@ async fn send_batch(client: &Client, body: &Value) -> Result<Value, Failure> {
 }
 
 /// Adds the units, and waits until all are held.
-async fn restock(client: &Client, item: &str, units: u64) -> Result<(), Failure> {
+async fn restock(client: &Client, item: &str, units: u64) -> Result<(), CliError> {
     let (path, body) =
         (item_path(item, "/adjustments"), json!({"delta": units, "reason": "bench"}));
     client.send(Method::POST, &path, Some(&body), Some("restock"), client.deadline()).await?;
     let until = now() + OFFERS_TIMEOUT;
     while client.get(&availability_path(item)).await?.body.count("held") < units {
         if now() > until {
-            return Err(Failure::Broken("units lie idle although holds wait".into()));
+            return Err(CliError::Broken("units lie idle although holds wait".into()));
         }
         sleep(POLL_INTERVAL).await;
     }
@@ -122,8 +122,8 @@ async fn restock(client: &Client, item: &str, units: u64) -> Result<(), Failure>
 async fn probe_during(
     client: &Client,
     item: &str,
-    work: impl Future<Output = Result<(), Failure>>,
-) -> Result<Value, Failure> {
+    work: impl Future<Output = Result<(), CliError>>,
+) -> Result<Value, CliError> {
     let is_done = Cell::new(false);
     let probes = try_join_all((0..PROBES).map(|_| probe(client, item, &is_done)));
     let (times, ()) = tokio::try_join!(probes, async { work.await.map(|()| is_done.set(true)) })?;
@@ -139,13 +139,13 @@ async fn probe(
     client: &Client,
     item: &str,
     is_done: &Cell<bool>,
-) -> Result<Vec<Duration>, Failure> {
+) -> Result<Vec<Duration>, CliError> {
     let mut times = Vec::new();
     while !is_done.get() {
         let (key, begun) = (client.fresh_key(), now());
         match placed(client.place(item, &NewHold::new(1, &key), &key, client.deadline()).await) {
-            Ok(_) => return Err(Failure::Broken("a newcomer passed the waiting list".into())),
-            Err(Failure::Refused(_)) => times.push(now() - begun),
+            Ok(_) => return Err(CliError::Broken("a newcomer passed the waiting list".into())),
+            Err(CliError::Refused(_)) => times.push(now() - begun),
             Err(failure) => return Err(failure),
         }
         let begun = now();

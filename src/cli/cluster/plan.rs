@@ -9,7 +9,7 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 
 use crate::api::ClusterSettings;
-use crate::cli::Failure;
+use crate::cli::CliError;
 use crate::cli::json::read_file;
 
 /// The identity and settings offered to the nodes.
@@ -25,7 +25,7 @@ pub(super) fn load_or_create(
     file: &Path,
     nodes: &[String],
     settings: ClusterSettings,
-) -> Result<InitPlan, Failure> {
+) -> Result<InitPlan, CliError> {
     if file.exists() {
         let plan: InitPlan = read_file(file)?;
         if plan.nodes != nodes || plan.settings.shards != settings.shards {
@@ -35,7 +35,7 @@ pub(super) fn load_or_create(
                 plan.nodes.join(","),
                 plan.settings.shards
             );
-            return Err(Failure::file(file, message));
+            return Err(CliError::file(file, message));
         }
         return Ok(plan);
     }
@@ -46,7 +46,7 @@ pub(super) fn load_or_create(
         created.write_all(&serde_json::to_vec_pretty(&plan)?)?;
         created.sync_all()
     };
-    write().map_err(|e| Failure::file(file, e))?;
+    write().map_err(|e| CliError::file(file, e))?;
     Ok(plan)
 }
 

@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use super::InitView;
 use crate::cli::status::strays::{NodeReply, address_of, other_known_urls};
-use crate::cli::{Failure, GlobalArgs};
+use crate::cli::{CliError, GlobalArgs};
 
 /// Refuses empty nodes whose address another known cluster lists as a member.
 ///
 /// # Errors
 ///
-/// [`Failure::Usage`] with the command that replaces the node.
-pub(super) async fn refuse_members(global: &GlobalArgs, nodes: &[String]) -> Result<(), Failure> {
+/// [`CliError::Usage`] with the command that replaces the node.
+pub(super) async fn refuse_members(global: &GlobalArgs, nodes: &[String]) -> Result<(), CliError> {
     let others =
         NodeReply::fetch_all(global, &other_known_urls(global, nodes), Duration::ZERO).await;
     for other in others {
@@ -30,7 +30,7 @@ pub(super) async fn refuse_members(global: &GlobalArgs, nodes: &[String]) -> Res
 }
 
 /// Finds an empty node whose address another of these nodes lists as a member.
-pub(super) fn lost_member(nodes: &[String], views: &[Option<InitView>]) -> Option<Failure> {
+pub(super) fn lost_member(nodes: &[String], views: &[Option<InitView>]) -> Option<CliError> {
     let has_cluster =
         |view: &Option<InitView>| view.as_ref().is_some_and(|v| v.cluster_id.is_some());
     let empty = nodes.iter().zip(views).filter(|(_, view)| !has_cluster(view));
@@ -41,9 +41,9 @@ pub(super) fn lost_member(nodes: &[String], views: &[Option<InitView>]) -> Optio
     })
 }
 
-fn lost(at: &str, node: u64, url: &str) -> Failure {
+fn lost(at: &str, node: u64, url: &str) -> CliError {
     let other = address_of(url);
-    Failure::Usage(format!(
+    CliError::Usage(format!(
         "{at} is the address of node {node} in the cluster of {other}, but it is empty: it was \
          wiped, or its disk is not mounted. Nothing was founded: a second cluster there would \
          answer the first one's buyers with `not-found`. To restore the node: holdfast node \

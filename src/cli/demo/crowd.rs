@@ -14,7 +14,7 @@ use crate::cli::local_cluster::LocalCluster;
 use crate::cli::output::format::{admitted_share, duration, grouped};
 use crate::cli::output::table;
 use crate::cli::request::{availability_path, create_trial_item, item_path, leader_of_commit};
-use crate::cli::{Failure, GlobalArgs, audit};
+use crate::cli::{CliError, GlobalArgs, audit};
 use crate::client::Client;
 use crate::clock::WallClock;
 use crate::ledger::draw::Numbering;
@@ -53,7 +53,7 @@ pub(super) struct CrowdSale<'a> {
 
 impl CrowdSale<'_> {
     /// Runs the sale and prints its report. Returns the item's name.
-    pub(super) async fn run(&self, cluster: &mut LocalCluster) -> Result<String, Failure> {
+    pub(super) async fn run(&self, cluster: &mut LocalCluster) -> Result<String, CliError> {
         let item = format!("sneakers-{:04x}", rand::random::<u16>());
         self.say(&format!("\nDashboard: {}\n", cluster.urls()[0]));
         let begun = now() + Duration::from_millis(OPENS_AFTER_MS);
@@ -84,11 +84,11 @@ impl CrowdSale<'_> {
         }
         let data = json!({"sale": sale, "audit": audited, "faults": faults});
         self.global.console().data(&data, || shown);
-        if faults.is_empty() { Ok(item) } else { Err(Failure::Broken(faults.join("\n"))) }
+        if faults.is_empty() { Ok(item) } else { Err(CliError::Broken(faults.join("\n"))) }
     }
 
     /// Creates the item and draws. Returns the rule for the buyers' numbers.
-    async fn announce(&self, item: &str) -> Result<Numbering, Failure> {
+    async fn announce(&self, item: &str) -> Result<Numbering, CliError> {
         let opens_at = Timestamp(WallClock::system().now().0 + OPENS_AFTER_MS);
         let rules = json!({"total": self.units, "limit_per_buyer": 1, "waiting": {},
             "sale": {"opens_at": opens_at}, "draw": {"source": "the demo's own dice"}});
@@ -112,7 +112,7 @@ impl CrowdSale<'_> {
     }
 
     /// Steps the crowd until every unit is sold or no buyer is left.
-    async fn sell(&self, item: &str, crowd: &mut Crowd<'_>) -> Result<(), Failure> {
+    async fn sell(&self, item: &str, crowd: &mut Crowd<'_>) -> Result<(), CliError> {
         let row = |cells: [String; 8]| self.say(&cells.map(|cell| format!("{cell:>9}")).join(" "));
         let header = ["time", "too early", "mark", "admitted", "free", "held", "waiting", "sold"];
         row(header.map(str::to_owned));
@@ -152,7 +152,7 @@ impl CrowdSale<'_> {
         &self,
         item: &str,
         cluster: &mut LocalCluster,
-    ) -> Result<Option<usize>, Failure> {
+    ) -> Result<Option<usize>, CliError> {
         if !self.kill {
             return Ok(None);
         }
@@ -180,16 +180,16 @@ impl CrowdSale<'_> {
     }
 }
 
-async fn read_draw(client: &Client, item: &str) -> Result<Value, Failure> {
+async fn read_draw(client: &Client, item: &str) -> Result<Value, CliError> {
     get(client, &item_path(item, "/draw?consistency=linearizable")).await
 }
 
-async fn get(client: &Client, path: &str) -> Result<Value, Failure> {
+async fn get(client: &Client, path: &str) -> Result<Value, CliError> {
     Ok(client.send::<()>(Method::GET, path, None, None, now() + CALL_TIMEOUT).await?.body)
 }
 
 /// Sends a request that is safe to repeat.
-async fn post(client: &Client, path: &str, body: &Value) -> Result<Value, Failure> {
+async fn post(client: &Client, path: &str, body: &Value) -> Result<Value, CliError> {
     let (key, deadline) = (client.fresh_key(), now() + CALL_TIMEOUT);
     Ok(client.send(Method::POST, path, Some(body), Some(&key), deadline).await?.body)
 }

@@ -7,7 +7,7 @@ use serde_json::json;
 
 use crate::cli::local_cluster::LocalCluster;
 use crate::cli::request::{create_trial_item, item_path};
-use crate::cli::{Failure, GlobalArgs};
+use crate::cli::{CliError, GlobalArgs};
 use crate::client::{Client, NewHold, Placing, Step};
 use crate::runtime::{now, sleep, spawn, timeout};
 
@@ -32,14 +32,14 @@ pub(super) async fn run(
     cluster: &mut LocalCluster,
     global: &GlobalArgs,
     kill: bool,
-) -> Result<(), Failure> {
+) -> Result<(), CliError> {
     tokio::select! {
         failed = sell(client) => failed,
         failed = kill_leaders(client, cluster, global), if kill => failed,
     }
 }
 
-async fn sell(client: &Client) -> Result<(), Failure> {
+async fn sell(client: &Client) -> Result<(), CliError> {
     loop {
         for (item, total, _) in ITEMS {
             // The item may be missing or still have a hold. The sale can go on in both cases.
@@ -83,7 +83,7 @@ async fn kill_leaders(
     client: &Client,
     cluster: &mut LocalCluster,
     global: &GlobalArgs,
-) -> Result<(), Failure> {
+) -> Result<(), CliError> {
     for id in cluster.ids().skip(1).cycle() {
         sleep(KILL_AFTER).await;
         // Skip a turn if the item is being recreated, or the victim cannot lead yet.

@@ -15,7 +15,7 @@ use crate::cli::local_cluster::LocalCluster;
 use crate::cli::output::format::millis;
 use crate::cli::output::progress::{bar, spinner};
 use crate::cli::request::{availability_path, create_trial_item};
-use crate::cli::{Failure, GlobalArgs, audit};
+use crate::cli::{CliError, GlobalArgs, audit};
 use crate::client::{Changed, Client, Hold, NewHold, Placing, Step};
 use crate::runtime::{Instant, now, sleep};
 
@@ -97,7 +97,7 @@ impl DemoSale {
         cluster: &mut LocalCluster,
         global: &GlobalArgs,
         kill: bool,
-    ) -> Result<SaleReport, Failure> {
+    ) -> Result<SaleReport, CliError> {
         let begun = now();
         let rules = json!({"total": self.units, "limit_per_buyer": 1, "buyer_required": true});
         let leader = create_trial_item(&self.client, &self.item, rules, TTL_MS).await?.leader;
@@ -184,7 +184,7 @@ impl DemoSale {
     }
 
     /// Sends in extra buyers until every unit is sold. Returns the total number of buyers.
-    async fn sell_remaining(&self) -> Result<u32, Failure> {
+    async fn sell_remaining(&self) -> Result<u32, CliError> {
         let _spinner = spinner("selling the leftover units");
         let until = now() + TAIL_TIMEOUT;
         let mut newcomer = self.buyers;

@@ -15,7 +15,7 @@ use crate::cli::local_cluster::LocalCluster;
 use crate::cli::output::progress::spinner;
 use crate::cli::output::{is_interactive, members};
 use crate::cli::request::create_trial_item;
-use crate::cli::{Failure, GlobalArgs, audit};
+use crate::cli::{CliError, GlobalArgs, audit};
 use crate::client::{Changed, Client, HoldOrder, Selection, Step};
 use crate::runtime::{now, sleep};
 
@@ -87,7 +87,7 @@ impl<'a> HallSale<'a> {
         global: &GlobalArgs,
         buyers: u32,
         kill: bool,
-    ) -> Result<String, Failure> {
+    ) -> Result<String, CliError> {
         let client = self.client;
         create_trial_item(client, &self.parking, json!({"total": PARKING_PLACES}), TTL_MS).await?;
         let created = create_trial_item(client, &self.hall, json!({"total": 0}), TTL_MS).await?;
@@ -133,7 +133,7 @@ impl<'a> HallSale<'a> {
     }
 
     /// Lets the crowd buy, then sends in extra buyers until every seat is sold.
-    async fn sell(&self, buyers: u32, seats: &[String]) -> Result<(), Failure> {
+    async fn sell(&self, buyers: u32, seats: &[String]) -> Result<(), CliError> {
         let visit = |buyer| self.buy(self.wish(buyer, seats), rand::random_range(0..10));
         stream::iter(0..buyers).map(Ok).try_for_each_concurrent(CONCURRENCY, visit).await?;
         let until = now() + TIMEOUT;
@@ -172,7 +172,7 @@ impl<'a> HallSale<'a> {
     }
 
     /// Places an order. By `dice`, from 0 to 9, the buyer then pays, releases or walks away.
-    async fn buy(&self, order: HoldOrder, dice: u8) -> Result<(), Failure> {
+    async fn buy(&self, order: HoldOrder, dice: u8) -> Result<(), CliError> {
         let (client, key) = (self.client, self.client.fresh_key());
         self.tally.lock().buyers += 1;
         let refused = |slug| {
@@ -182,7 +182,7 @@ impl<'a> HallSale<'a> {
         let (placing, details) =
             client.place_order(&self.hall, &order, &key, now() + TIMEOUT).await;
         let hold = match placed(placing) {
-            Err(Failure::Refused(problem)) => return refused(problem.slug),
+            Err(CliError::Refused(problem)) => return refused(problem.slug),
             result => result?.0,
         };
         let mean_ms = if is_interactive() { PAYING_MS } else { PAYING_MS / 10 };
@@ -205,7 +205,7 @@ impl<'a> HallSale<'a> {
             Changed::Refused(problem) => return refused(problem.slug),
             Changed::Unavailable(last)
             | Changed::Unresolved { last, .. }
-            | Changed::Invalid(last) => return Err(Failure::Unavailable(last)),
+            | Changed::Invalid(last) => return Err(CliError::Unavailable(last)),
         }
         Ok(())
     }
@@ -216,7 +216,7 @@ impl<'a> HallSale<'a> {
         global: &GlobalArgs,
         chart: &HallChart,
         killed: Option<usize>,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), CliError> {
         let audited = audit::read(self.client, &self.hall).await?;
         let parking = audit::read(self.client, &self.parking).await?;
         let tally = self.tally.lock();
@@ -242,6 +242,6 @@ impl<'a> HallSale<'a> {
         });
         let data = json!({"sale": sale, "audit": audited, "faults": faults});
         global.console().report(&data, || format!("\n{}\n\n{}", chart.draw(), members(&sale)));
-        if faults.is_empty() { Ok(()) } else { Err(Failure::Broken(faults.join("\n"))) }
+        if faults.is_empty() { Ok(()) } else { Err(CliError::Broken(faults.join("\n"))) }
     }
 }

@@ -4,7 +4,7 @@ use clap::Args;
 use serde_json::{Value, json};
 
 use super::placed;
-use crate::cli::Failure;
+use crate::cli::CliError;
 use crate::cli::json::{JsonFields, without_nulls};
 use crate::cli::output::Console;
 use crate::cli::parse::{quantity, span_ms, whole_ms};
@@ -70,7 +70,7 @@ fn line(text: &str) -> Result<OrderLine, String> {
 }
 
 impl PlaceArgs {
-    pub(super) async fn run(self, client: &Client, console: Console) -> Result<(), Failure> {
+    pub(super) async fn run(self, client: &Client, console: Console) -> Result<(), CliError> {
         let PlaceArgs { units, category, section, row, adjacent, .. } = self;
         let quantity = self.quantity.unwrap_or(units.len().max(1) as u64);
         let selection = Selection { quantity, units, category, section, row, adjacent };
@@ -86,7 +86,7 @@ impl PlaceArgs {
             Ok(raw) => raw,
             Err(failed) => return placed(*failed).map(drop),
         };
-        let hold: Value = raw.parse().map_err(Failure::Usage)?;
+        let hold: Value = raw.parse().map_err(CliError::Usage)?;
         let is_waiting = hold["state"] == "waiting";
         if !is_waiting {
             placed(raw.clone().into_placing())?;

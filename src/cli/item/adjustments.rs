@@ -5,7 +5,7 @@ use http::Method;
 use serde_json::{Value, json};
 
 use crate::api::{LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX};
-use crate::cli::Failure;
+use crate::cli::CliError;
 use crate::cli::json::without_nulls;
 use crate::cli::output::advice::shell_quote;
 use crate::cli::output::{Console, list_in, rows};
@@ -40,7 +40,7 @@ pub(in crate::cli) struct AdjustArgs {
 }
 
 impl AdjustArgs {
-    pub(super) async fn run(self, client: &Client) -> Result<Value, Failure> {
+    pub(super) async fn run(self, client: &Client) -> Result<Value, CliError> {
         let AdjustArgs { item, delta, region, set_total, if_match, reason, key } = self;
         let body = without_nulls(
             json!({"delta": delta, "region": region, "set_total": set_total, "reason": reason}),
@@ -57,7 +57,7 @@ impl AdjustArgs {
         };
         match with_key(&key, sent).await? {
             Err(CallError::Refused(problem)) => {
-                Err(Failure::Refused(with_quota_advice(problem, &item, region.is_some())))
+                Err(CliError::Refused(with_quota_advice(problem, &item, region.is_some())))
             }
             answered => Ok(answered?.body),
         }
@@ -95,7 +95,7 @@ pub(in crate::cli) struct ListAdjustments {
 }
 
 impl ListAdjustments {
-    pub(super) async fn run(self, client: &Client, console: Console) -> Result<(), Failure> {
+    pub(super) async fn run(self, client: &Client, console: Console) -> Result<(), CliError> {
         let cursor = self.cursor.map(|cursor| format!("&cursor={cursor}")).unwrap_or_default();
         let tail = format!("/adjustments?limit={}{cursor}", self.limit);
         let page = client.get(&item_path(&self.item, &tail)).await?.body;

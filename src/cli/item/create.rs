@@ -9,7 +9,7 @@ use serde_json::{Map, Value, json};
 
 use super::layout;
 use super::rules::RuleArgs;
-use crate::cli::Failure;
+use crate::cli::CliError;
 use crate::cli::json::JsonFields;
 use crate::cli::output::advice::shell_quote;
 use crate::cli::output::{Console, cell};
@@ -54,7 +54,7 @@ pub(in crate::cli) struct CreateArgs {
 }
 
 impl CreateArgs {
-    pub(super) async fn run(self, client: &Client, console: Console) -> Result<Value, Failure> {
+    pub(super) async fn run(self, client: &Client, console: Console) -> Result<Value, CliError> {
         let regions: Map<String, Value> = self.region.into_iter().collect_tree();
         let mut body = Map::new();
         body.insert("total".to_owned(), json!(self.total));
@@ -73,7 +73,7 @@ async fn create(
     console: Console,
     item: &str,
     asked: Value,
-) -> Result<Value, Failure> {
+) -> Result<Value, CliError> {
     let path = item_path(item, "");
     match client.get(&path).await {
         // The `PUT` below waits for the deletion to finish.
@@ -85,7 +85,7 @@ async fn create(
             let is_distinct =
                 asked["total"] != found["total"] && has_sections(client, item).await?;
             if let Some(message) = difference(item, &asked, &found, is_distinct) {
-                return Err(Failure::Broken(message));
+                return Err(CliError::Broken(message));
             }
             console.message(&format!("{item} exists already, as asked: nothing was changed"));
             return Ok(found);

@@ -4,7 +4,7 @@ use clap::Args;
 use http::Method;
 use serde_json::json;
 
-use crate::cli::Failure;
+use crate::cli::CliError;
 use crate::cli::json::JsonFields;
 use crate::cli::output::Console;
 use crate::cli::output::format::admitted_share;
@@ -27,7 +27,7 @@ pub(in crate::cli) struct DrawArgs {
 }
 
 impl DrawArgs {
-    pub(super) async fn run(self, client: &Client, console: Console) -> Result<(), Failure> {
+    pub(super) async fn run(self, client: &Client, console: Console) -> Result<(), CliError> {
         let path = item_path(&self.item, "/draw");
         if self.key {
             let draw = send(client, Method::POST, &format!("{path}/key"), None).await?;

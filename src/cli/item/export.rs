@@ -13,7 +13,7 @@ use super::sheet::cells::needs_apostrophe;
 use super::sheet::columns::{COLUMNS, STOCK_COLUMNS, with_buckets};
 use super::{concurrency, find};
 use crate::api::LIST_LIMIT_MAX;
-use crate::cli::Failure;
+use crate::cli::CliError;
 use crate::cli::json::JsonFields;
 use crate::cli::output::{Console, progress};
 use crate::cli::request::{availability_path, for_each_listed};
@@ -39,11 +39,11 @@ enum Delimiter {
 }
 
 impl ExportArgs {
-    pub(super) async fn run(self, client: &Client, console: Console) -> Result<(), Failure> {
+    pub(super) async fn run(self, client: &Client, console: Console) -> Result<(), CliError> {
         let rows = read_rows(client, console).await?;
         let text = if console.is_json() { to_json(rows) } else { to_csv(&rows, self.delimiter) };
         if self.file != Path::new("-") {
-            return std::fs::write(&self.file, text).map_err(|e| Failure::file(&self.file, e));
+            return std::fs::write(&self.file, text).map_err(|e| CliError::file(&self.file, e));
         }
         match std::io::stdout().write_all(text.as_bytes()) {
             Err(error) if error.kind() != ErrorKind::BrokenPipe => Err(error.into()),
@@ -58,7 +58,7 @@ fn header() -> Vec<&'static str> {
     ["item", "total"].into_iter().chain(STOCK_COLUMNS).chain(rules).collect()
 }
 
-async fn read_rows(client: &Client, console: Console) -> Result<Vec<Vec<Value>>, Failure> {
+async fn read_rows(client: &Client, console: Console) -> Result<Vec<Vec<Value>>, CliError> {
     let bar = progress::bar(0, "items");
     let (mut items, mut has_regions, mut has_settings) = (Vec::new(), false, false);
     let path = format!("/v1/items?limit={LIST_LIMIT_MAX}");

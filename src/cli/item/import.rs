@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 
 use super::concurrency;
 use super::sheet::{ERRORS_MAX, FILE_BYTES_MAX, Sheet, SheetRow};
-use crate::cli::Failure;
+use crate::cli::CliError;
 use crate::cli::output::{Console, escape_controls, progress};
 use crate::cli::request::repeatable;
 use crate::client::Client;
@@ -62,7 +62,7 @@ struct ReportedRow<'a> {
 }
 
 impl ImportArgs {
-    pub(super) async fn run(self, client: &Client, console: Console) -> Result<(), Failure> {
+    pub(super) async fn run(self, client: &Client, console: Console) -> Result<(), CliError> {
         let sheet = self.read_sheet(console)?;
         for note in &sheet.notes {
             console.message(&format!("note: {note}"));
@@ -83,8 +83,8 @@ impl ImportArgs {
         result
     }
 
-    fn read_sheet(&self, console: Console) -> Result<Sheet, Failure> {
-        let bytes = read_bounded(&self.file).map_err(|e| Failure::file(&self.file, e))?;
+    fn read_sheet(&self, console: Console) -> Result<Sheet, CliError> {
+        let bytes = read_bounded(&self.file).map_err(|e| CliError::file(&self.file, e))?;
         let spinner = progress::spinner("checking the file");
         let parsed = Sheet::parse(&bytes);
         spinner.finish_and_clear();
@@ -97,7 +97,7 @@ impl ImportArgs {
                 count @ ERRORS_MAX.. => format!("stopped checking after {count} errors"),
                 count => format!("{count} errors"),
             };
-            let failure = Failure::Usage(format!("{count} in the file; nothing was imported"));
+            let failure = CliError::Usage(format!("{count} in the file; nothing was imported"));
             if console.is_json() {
                 let (error, code) = (failure.to_string(), failure.exit_code());
                 console.object(&json!({"error": error, "exit_code": code, "errors": errors}));
@@ -111,7 +111,7 @@ impl ImportArgs {
         client: &Client,
         sheet: &'a Sheet,
         report: &mut ImportReport<'a>,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), CliError> {
         let bar = progress::bar(sheet.rows.len() as u64, "items");
         let mut outcomes = stream::iter(&sheet.rows)
             .map(|row| async move { (row, Box::pin(row::import(client, row, self)).await) })
@@ -151,13 +151,13 @@ impl<'a> ImportReport<'a> {
         }
     }
 
-    fn verdict(&self) -> Result<(), Failure> {
+    fn verdict(&self) -> Result<(), CliError> {
         let message = match (self.refused, self.different) {
             (0, 0) => return Ok(()),
             (0, _) => "items that differ from the file were left alone: --update changes them",
             _ => "some rows were refused: correct them and import the file again",
         };
-        Err(Failure::Broken(message.to_owned()))
+        Err(CliError::Broken(message.to_owned()))
     }
 
     fn print(&self, console: Console) {

@@ -8,7 +8,7 @@ use http::Method;
 use serde_json::{Map, Value, json};
 
 use super::ItemArg;
-use crate::cli::Failure;
+use crate::cli::CliError;
 use crate::cli::json::JsonFields;
 use crate::cli::output::progress::spinner;
 use crate::cli::output::{Console, cell, members, rows, table};
@@ -101,7 +101,7 @@ impl LayoutVerb {
         self,
         client: &Client,
         console: Console,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), CliError> {
         match self {
             LayoutVerb::Layout(ItemArg { item }) => {
                 let layout = read(client, &item).await?;
@@ -142,7 +142,7 @@ impl LayoutVerb {
     }
 }
 
-async fn read(client: &Client, item: &str) -> Result<Value, Failure> {
+async fn read(client: &Client, item: &str) -> Result<Value, CliError> {
     Ok(client.get(&item_path(item, "/layout")).await?.body)
 }
 
@@ -153,12 +153,12 @@ async fn change(
     set: Vec<(String, Value)>,
     dry_run: bool,
     if_match: Option<u64>,
-) -> Result<Value, Failure> {
+) -> Result<Value, CliError> {
     let layout = read(client, item).await?;
     let read = layout["revision"].as_u64();
     let revision = if_match
         .or(read)
-        .ok_or_else(|| Failure::Usage("the node's answer has no revision".to_owned()))?;
+        .ok_or_else(|| CliError::Usage("the node's answer has no revision".to_owned()))?;
     let regions: Map<String, Value> = set.into_iter().collect_tree();
     let body = json!({ "regions": regions });
     let tail = if dry_run { "/layout?dry_run=true" } else { "/layout" };
@@ -171,7 +171,7 @@ async fn change(
 }
 
 /// Shows a change's progress until it completes or the command times out. Returns the layout.
-async fn follow(client: &Client, item: &str, layout: &Value) -> Result<Value, Failure> {
+async fn follow(client: &Client, item: &str, layout: &Value) -> Result<Value, CliError> {
     let (number, version) = (layout.count("number"), layout.count("version"));
     let tail = item_path(item, &format!("/operations/{number}-{version}"));
     let shown = spinner("applying the change to the item's shards");

@@ -7,7 +7,7 @@ use clap::Args;
 use http::Method;
 use serde_json::{Value, json};
 
-use crate::cli::Failure;
+use crate::cli::CliError;
 use crate::cli::hall::section_path;
 use crate::cli::json::{JsonFields, read_input};
 use crate::cli::output::advice::shell_quote;
@@ -28,7 +28,7 @@ pub(in crate::cli) struct SectionsArgs {
 }
 
 impl SectionsArgs {
-    pub(super) async fn run(self, client: &Client, console: Console) -> Result<(), Failure> {
+    pub(super) async fn run(self, client: &Client, console: Console) -> Result<(), CliError> {
         if let Some(file) = &self.file {
             self.apply(client, console, file).await?;
         }
@@ -45,10 +45,10 @@ impl SectionsArgs {
         Ok(())
     }
 
-    async fn apply(&self, client: &Client, console: Console, file: &Path) -> Result<(), Failure> {
+    async fn apply(&self, client: &Client, console: Console, file: &Path) -> Result<(), CliError> {
         let hall = serde_json::from_str(&read_input(file)?)
-            .map_err(|error| Failure::file(file, format!("not valid JSON: {error}")))?;
-        let wanted = sections_in(&hall).map_err(|reason| Failure::file(file, reason))?;
+            .map_err(|error| CliError::file(file, format!("not valid JSON: {error}")))?;
+        let wanted = sections_in(&hall).map_err(|reason| CliError::file(file, reason))?;
         let before = client.get(&item_path(&self.item, "/sections")).await;
         if matches!(&before, Err(CallError::Refused(problem)) if problem.status == 404) {
             let item = shell_quote(&self.item);
@@ -131,7 +131,7 @@ pub(in crate::cli) async fn edit_section(
     client: &Client,
     path: &str,
     edit: impl Fn(&Value) -> Value,
-) -> Result<Value, Failure> {
+) -> Result<Value, CliError> {
     for _ in 0..EDIT_TRIES {
         let live = client.get(path).await?.body;
         let (body, revision) = (edit(&live), live.count("revision"));
@@ -140,5 +140,5 @@ pub(in crate::cli) async fn edit_section(
             result => return Ok(result?.body),
         }
     }
-    Err(Failure::Unavailable("others keep changing the section: run the command again".into()))
+    Err(CliError::Unavailable("others keep changing the section: run the command again".into()))
 }

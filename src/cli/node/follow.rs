@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use crate::cli::json::JsonFields;
 use crate::cli::output::progress::spinner;
 use crate::cli::output::{Console, is_interactive, members, rows};
-use crate::cli::{Failure, GlobalArgs};
+use crate::cli::{CliError, GlobalArgs};
 use crate::client::{CallError, Client, WAS_REMOVED};
 use crate::runtime::{now, sleep};
 
@@ -30,7 +30,7 @@ pub(super) struct OperationWatcher {
 
 impl OperationWatcher {
     /// Discovers the other members while the nodes of `--url` still serve.
-    pub(super) async fn find(global: &GlobalArgs) -> Result<OperationWatcher, Failure> {
+    pub(super) async fn find(global: &GlobalArgs) -> Result<OperationWatcher, CliError> {
         let client = |nodes: &[String]| global.impatient_client(nodes, UNREACHABLE_TIMEOUT);
         let asked = client(&global.url)?;
         let response = match asked.get("/admin/v1/cluster").await {
@@ -75,7 +75,7 @@ impl OperationWatcher {
         operation: u64,
         mut last: Value,
         within: Duration,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), CliError> {
         let (until, path) = (now() + within, format!("/admin/v1/operations/{operation}"));
         let bar = spinner("waiting for the cluster");
         let (mut printed, mut at) = (0, Value::Null);
@@ -128,7 +128,7 @@ impl OperationWatcher {
                 "cancelled" => {
                     let note = response.text("note");
                     let message = format!("operation {operation} was cancelled: {note}");
-                    return Err(Failure::Broken(message));
+                    return Err(CliError::Broken(message));
                 }
                 _ => {}
             }
@@ -139,7 +139,7 @@ impl OperationWatcher {
                     Some("") => "it has begun",
                     Some(detail) => detail,
                 };
-                return Err(Failure::Unavailable(format!(
+                return Err(CliError::Unavailable(format!(
                     "operation {operation} is still running ({at}). To follow it: `holdfast node \
                      wait {operation}`"
                 )));

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use crate::api::JoinInvitation;
 use crate::cli::json::JsonFields;
 use crate::cli::request::send;
-use crate::cli::{Failure, GlobalArgs};
+use crate::cli::{CliError, GlobalArgs};
 use crate::client::Client;
 
 /// A running node that belongs to no cluster.
@@ -20,14 +20,14 @@ pub(super) struct EmptyMachine {
 
 impl EmptyMachine {
     /// Checks that the node responds, accepts the caller's token and is empty.
-    pub(super) async fn find(global: &GlobalArgs, url: &str) -> Result<EmptyMachine, Failure> {
+    pub(super) async fn find(global: &GlobalArgs, url: &str) -> Result<EmptyMachine, CliError> {
         let client = global.client_for(&[url.to_owned()])?;
         let view = client.get("/admin/v1/cluster").await.inspect_err(|_| {
             global.console().message(&format!("cannot use the node at {url}; nothing was changed"));
         })?;
         let node = view.body.count("node");
         if node != 0 {
-            return Err(Failure::Broken(format!(
+            return Err(CliError::Broken(format!(
                 "refused: {url} is not empty: it has the data of node {node}. If that node was \
                  removed, start it again with an empty data directory. Nothing was changed"
             )));
@@ -41,7 +41,7 @@ impl EmptyMachine {
         cluster: &Client,
         operation: u64,
         token: &str,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), CliError> {
         let admitted = match self.request_admission(cluster, token).await {
             Ok(admitted) => admitted,
             Err(failure) => {
@@ -55,14 +55,14 @@ impl EmptyMachine {
         started.await.map(drop).map_err(|failure| self.stuck(&failure))
     }
 
-    async fn request_admission(&self, cluster: &Client, token: &str) -> Result<Value, Failure> {
+    async fn request_admission(&self, cluster: &Client, token: &str) -> Result<Value, CliError> {
         let body = json!(JoinInvitation { token: token.to_owned() });
         let claim = send(&self.client, Method::POST, "/admin/v1/invitation", Some(&body)).await?;
         send(cluster, Method::POST, "/admin/v1/join", Some(&claim)).await
     }
 
-    fn stuck(&self, failure: &Failure) -> Failure {
-        Failure::Unavailable(format!(
+    fn stuck(&self, failure: &CliError) -> CliError {
+        CliError::Unavailable(format!(
             "{} may not have joined: {failure}\nCheck `holdfast node list` first. If the \
              operation is stuck, cancel it or remove its node, and empty the machine",
             self.url

@@ -3,7 +3,7 @@
 use std::io::{BufRead, IsTerminal, Read, Write};
 
 use super::{Console, is_interactive};
-use crate::cli::Failure;
+use crate::cli::CliError;
 
 /// The longest answer that is read, in bytes: a terminal's line.
 const ANSWER_BYTES_MAX: u64 = 4_096;
@@ -12,8 +12,8 @@ const ANSWER_BYTES_MAX: u64 = 4_096;
 ///
 /// # Errors
 ///
-/// [`Failure::Usage`] for any other answer, and for the end of the input.
-pub(in crate::cli) fn confirm(console: Console, question: &str) -> Result<(), Failure> {
+/// [`CliError::Usage`] for any other answer, and for the end of the input.
+pub(in crate::cli) fn confirm(console: Console, question: &str) -> Result<(), CliError> {
     let input = std::io::stdin();
     if console.is_json() || !input.is_terminal() || !is_interactive() {
         return Ok(());
@@ -24,5 +24,5 @@ pub(in crate::cli) fn confirm(console: Console, question: &str) -> Result<(), Fa
     if ["y", "yes"].iter().any(|yes| answer.trim().eq_ignore_ascii_case(yes)) {
         return Ok(());
     }
-    Err(Failure::Usage("not confirmed: nothing was changed (--yes skips the question)".to_owned()))
+    Err(CliError::Usage("not confirmed: nothing was changed (--yes skips the question)".to_owned()))
 }

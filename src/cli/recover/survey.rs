@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::cli::output::escape_controls;
 use crate::cli::output::format::listed;
 use crate::cli::status::discovery;
-use crate::cli::{Failure, GlobalArgs};
+use crate::cli::{CliError, GlobalArgs};
 use crate::client::{Outgoing, Problem, Tcp, Transport};
 use crate::collect::CollectTree;
 use crate::http::LOADING;
@@ -65,7 +65,7 @@ impl OldClusterSurvey {
     pub(super) async fn take(
         recovery: &ClusterRecovery,
         global: &GlobalArgs,
-    ) -> Result<OldClusterSurvey, Failure> {
+    ) -> Result<OldClusterSurvey, CliError> {
         let transport = Tcp::trusting(global.credentials.load(&[])?);
         let (members, left) = (recovery.members(), recovery.left());
         let urls: Vec<String> =

@@ -8,7 +8,7 @@ use super::discovery::{ask_members, local_siblings, members_of};
 use super::strays::{self, NodeReply, address_of, other_known_urls};
 use super::{VIEW_TIMEOUT, all_troubles, takes_part, unavailable_shards};
 use crate::cli::json::JsonFields;
-use crate::cli::{Failure, GlobalArgs};
+use crate::cli::{CliError, GlobalArgs};
 
 /// How long to retry when none of the given nodes accepts a connection.
 const UNREACHABLE_TIMEOUT: Duration = Duration::from_millis(500);
@@ -25,7 +25,7 @@ pub(super) struct ClusterPoll {
 }
 
 impl ClusterPoll {
-    pub(super) async fn fetch(global: &GlobalArgs) -> Result<ClusterPoll, Failure> {
+    pub(super) async fn fetch(global: &GlobalArgs) -> Result<ClusterPoll, CliError> {
         let (first, named) = first_contact(global).await?;
         let (id, own) = (first["cluster_id"].as_str(), first["http_addr"].as_str());
         let urls = members_of(&global.credentials, &first);
@@ -59,7 +59,7 @@ impl ClusterPoll {
 }
 
 /// Returns a view to begin with, and the answers of the nodes that `--url` names.
-async fn first_contact(global: &GlobalArgs) -> Result<(Value, Vec<NodeReply>), Failure> {
+async fn first_contact(global: &GlobalArgs) -> Result<(Value, Vec<NodeReply>), CliError> {
     let mut named = match global.url.as_slice() {
         [_] => Vec::new(),
         several => NodeReply::fetch_all(global, several, VIEW_TIMEOUT).await,
@@ -101,9 +101,9 @@ async fn cluster_of(global: &GlobalArgs, nodes: &[NodeReply], urls: &[String]) -
     others.into_iter().find(|other| takes_part(&other.view) && lists(other)).map(|one| one.view)
 }
 
-fn with_next_steps(failure: Failure) -> Failure {
-    let Failure::Unavailable(why) = failure else { return failure };
-    Failure::Unavailable(format!(
+fn with_next_steps(failure: CliError) -> CliError {
+    let CliError::Unavailable(why) = failure else { return failure };
+    CliError::Unavailable(format!(
         "{why}\nThe other nodes may still serve. To find out more:\n  \
          holdfast status --url URL,URL,URL   asks the nodes that you name\n  \
          holdfast status --data-dir DIR      asks the members that a directory lists\n  \

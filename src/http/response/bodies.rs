@@ -63,7 +63,7 @@ pub(crate) struct ItemPage {
 #[derive(Debug)]
 pub(crate) struct HoldBody {
     pub(crate) hold: api::Hold,
-    note: Option<HoldNote>,
+    note: Option<NoteMember>,
     pub(crate) facts: Option<Box<FactMembers>>,
 }
 
@@ -133,7 +133,7 @@ impl From<HoldFacts> for FactMembers {
 
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "snake_case")]
-enum HoldNote {
+enum NoteMember {
     ConfirmReference(String),
     ReleaseReason(String),
 }
@@ -141,7 +141,8 @@ enum HoldNote {
 impl From<HoldView> for HoldBody {
     fn from(view: HoldView) -> HoldBody {
         let is_released = view.state == HoldState::Released;
-        let member = if is_released { HoldNote::ReleaseReason } else { HoldNote::ConfirmReference };
+        let member =
+            if is_released { NoteMember::ReleaseReason } else { NoteMember::ConfirmReference };
         let note = view.note().map(str::to_owned).map(member);
         let facts = view.facts().map(|facts| Box::new(facts.into()));
         HoldBody { note, facts, hold: response::hold(view) }
@@ -162,7 +163,7 @@ impl Serialize for HoldBody {
             #[serde(flatten)]
             hold: &'a api::Hold,
             #[serde(flatten)]
-            note: &'a Option<HoldNote>,
+            note: &'a Option<NoteMember>,
             #[serde(flatten)]
             facts: &'a Option<Box<FactMembers>>,
         }

@@ -30,7 +30,7 @@ use super::seats::{Hall, UnitShare};
 use super::slot::buyer_counts::BuyerShare;
 use super::slot::chunk::chunk_of;
 use super::slot::{HoldSlot, chunk};
-use super::waiting::WaitingHold;
+use super::waiting::WaitListEntry;
 use super::{BucketRef, RegionOrdinal};
 use crate::planted::{Fault, planted};
 
@@ -282,7 +282,7 @@ impl Bucket {
         }
         self.has_quoted_keys |= record.key.starts_with('"');
         if record.status == RecordStatus::Waiting {
-            let hold = WaitingHold::of(slot, sequence, record);
+            let hold = WaitListEntry::of(slot, sequence, record);
             self.fault |= !hold.is_some_and(|hold| books.waiting.insert(self.key, hold));
         }
         self.update_slot(slot, sequence, buyer, Contribution::default(), contribution, books);
@@ -324,7 +324,7 @@ impl Bucket {
         let Some(mut record) = HoldRecord::decode(bytes) else { return };
         let before = Contribution::of(&record);
         let units_before = UnitShare::of(&record);
-        let listed = WaitingHold::of(slot, sequence, &record);
+        let listed = WaitListEntry::of(slot, sequence, &record);
         let old = books.hash(name, |out| out.extend_from_slice(bytes));
         let mark = HoldMark::of(&record);
         let (keys, cart) = (OperationKeys::of(&record), CartShare::of(&record));

@@ -24,7 +24,7 @@ pub struct SetLayout {
 }
 
 #[derive(Debug, Clone)]
-pub(crate) struct LayoutPlan {
+pub(crate) struct LayoutChange {
     item: ItemKey,
     plans: BTreeMap<String, RegionPlan>,
     /// All regions after the change.
@@ -33,7 +33,7 @@ pub(crate) struct LayoutPlan {
 }
 
 impl Handler for SetLayout {
-    type Plan = LayoutPlan;
+    type Plan = LayoutChange;
 
     fn destination(set: &Self) -> Destination<'_> {
         Destination::Home(set.name.borrowed())
@@ -77,7 +77,7 @@ impl Handler for SetLayout {
         if plans == home.plans.to_tree() {
             return ledger.item_unchanged(key);
         }
-        Ok(LayoutPlan { item: key, plans, regions, layout })
+        Ok(LayoutChange { item: key, plans, regions, layout })
     }
 
     fn apply(_: &Self, plan: Self::Plan, ledger: &mut Ledger) -> Answer {

@@ -11,7 +11,7 @@ pub(super) const WAITING_UNITS_MAX: u8 = 100;
 
 /// The index entry of a waiting record, ordered by ticket.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(in crate::ledger) struct WaitingHold {
+pub(in crate::ledger) struct WaitListEntry {
     ticket: u64,
     pub(super) ends_at: u64,
     pub(super) sequence: u64,
@@ -19,7 +19,7 @@ pub(in crate::ledger) struct WaitingHold {
     pub(super) quantity: u8,
 }
 
-impl WaitingHold {
+impl WaitListEntry {
     /// Returns `None` unless the record is a well-formed waiting hold.
     #[inline]
     pub(in crate::ledger) fn of(slot: u16, sequence: u64, record: &HoldRecord<'_>) -> Option<Self> {
@@ -28,14 +28,14 @@ impl WaitingHold {
         }
         let ticket = record.parts.get::<HoldWait>()?.ticket;
         let quantity = u8::try_from(record.quantity).ok().filter(|quantity| *quantity > 0)?;
-        Some(WaitingHold { ticket, ends_at: record.expires_at, sequence, slot, quantity })
+        Some(WaitListEntry { ticket, ends_at: record.expires_at, sequence, slot, quantity })
     }
 }
 
 #[derive(Debug, Default)]
 pub(super) struct WaitList {
     /// Holds by quantity. No queue is empty.
-    queues: BTreeMap<u8, BTreeSet<WaitingHold>>,
+    queues: BTreeMap<u8, BTreeSet<WaitListEntry>>,
     /// The end of each wait, with its ticket and quantity.
     ends: BTreeSet<(u64, u64, u8)>,
     tickets: TicketSet,
@@ -46,14 +46,14 @@ pub(super) struct WaitList {
 
 impl WaitList {
     /// Returns whether the hold's ticket is new.
-    pub(super) fn insert(&mut self, hold: WaitingHold) -> bool {
+    pub(super) fn insert(&mut self, hold: WaitListEntry) -> bool {
         self.queues.entry(hold.quantity).or_default().insert(hold);
         self.ends.insert((hold.ends_at, hold.ticket, hold.quantity));
         self.totals.add(hold);
         self.tickets.insert(hold.ticket)
     }
 
-    pub(super) fn remove(&mut self, hold: WaitingHold) {
+    pub(super) fn remove(&mut self, hold: WaitListEntry) {
         let Some(queue) = self.queues.get_mut(&hold.quantity) else { return };
         queue.remove(&hold);
         if queue.is_empty() {
@@ -71,15 +71,15 @@ impl WaitList {
     }
 
     /// Returns the hold that has waited longest among those that `units` cover.
-    pub(super) fn first_covered_by(&self, units: u64) -> Option<WaitingHold> {
+    pub(super) fn first_covered_by(&self, units: u64) -> Option<WaitListEntry> {
         let covered = self.queues.range(..=u8::try_from(units).unwrap_or(u8::MAX));
         covered.filter_map(|(_, queue)| queue.first()).min().copied()
     }
 
     /// Returns the hold whose wait ends first.
-    pub(super) fn first_to_end(&self) -> Option<WaitingHold> {
+    pub(super) fn first_to_end(&self) -> Option<WaitListEntry> {
         let &(_, ticket, quantity) = self.ends.first()?;
-        let from = WaitingHold { ticket, ..WaitingHold::default() };
+        let from = WaitListEntry { ticket, ..WaitListEntry::default() };
         self.queues.get(&quantity)?.range(from..).next().copied()
     }
 

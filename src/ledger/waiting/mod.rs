@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use self::list::WaitList;
-pub(super) use self::list::WaitingHold;
+pub(super) use self::list::WaitListEntry;
 use super::books::reschedule;
 use super::item::lookup::first_bucket;
 use super::record::parts::{PartTag, RecordPart};
@@ -47,12 +47,12 @@ pub(crate) struct WaitingTotals {
 }
 
 impl WaitingTotals {
-    fn add(&mut self, hold: WaitingHold) {
+    fn add(&mut self, hold: WaitListEntry) {
         self.holds = self.holds.saturating_add(1);
         self.units = self.units.saturating_add(hold.quantity.into());
     }
 
-    fn subtract(&mut self, hold: WaitingHold) {
+    fn subtract(&mut self, hold: WaitListEntry) {
         self.holds = self.holds.saturating_sub(1);
         self.units = self.units.saturating_sub(hold.quantity.into());
     }
@@ -108,14 +108,14 @@ impl WaitLists {
     }
 
     /// Lists a new or loaded record. Returns false if its ticket is taken.
-    pub(super) fn insert(&mut self, bucket: BucketRef, hold: WaitingHold) -> bool {
+    pub(super) fn insert(&mut self, bucket: BucketRef, hold: WaitListEntry) -> bool {
         self.changed.insert(bucket);
         self.figures.totals.add(hold);
         self.lists.entry(bucket).or_default().insert(hold)
     }
 
     /// Removes a record that no longer waits.
-    pub(super) fn remove(&mut self, bucket: BucketRef, hold: WaitingHold) {
+    pub(super) fn remove(&mut self, bucket: BucketRef, hold: WaitListEntry) {
         let Some(list) = self.lists.get_mut(&bucket) else { return };
         list.remove(hold);
         self.figures.totals.subtract(hold);

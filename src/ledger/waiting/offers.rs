@@ -4,7 +4,7 @@
 //! changed record is one step of the entry's budget. Work that is left keeps the list's timer due,
 //! so the leader proposes another entry at once; `join.rs` guards the units meanwhile.
 
-use super::{HoldWait, WaitLists, WaitingHold};
+use super::{HoldWait, WaitListEntry, WaitLists};
 use crate::ledger::books::{Bookkeeping, reschedule};
 use crate::ledger::bucket::Bucket;
 use crate::ledger::record::RecordStatus;
@@ -21,8 +21,8 @@ const STEPS_AT_START: u32 = 128;
 const STEPS_PER_COMMAND: u32 = 4;
 
 enum ListStep {
-    Offer(WaitingHold),
-    End(WaitingHold),
+    Offer(WaitListEntry),
+    End(WaitListEntry),
 }
 
 impl Ledger {
@@ -105,7 +105,7 @@ impl Ledger {
 
 impl Bucket {
     /// Gives a waiting hold its units, which must be free.
-    fn offer(&mut self, hold: WaitingHold, books: &mut Bookkeeping) {
+    fn offer(&mut self, hold: WaitListEntry, books: &mut Bookkeeping) {
         while self.stock.available < hold.quantity.into() && self.sweep_first(books) {
             books.waiting.steps = books.waiting.steps.saturating_add(1);
         }
@@ -123,7 +123,7 @@ impl Bucket {
     }
 
     /// Ends a wait that has run out, or whose item will never sell again.
-    fn end_wait(&mut self, hold: WaitingHold, books: &mut Bookkeeping) {
+    fn end_wait(&mut self, hold: WaitListEntry, books: &mut Bookkeeping) {
         let (now, revision) = (books.now.0, books.index.0);
         self.update(hold.slot, hold.sequence, None, books, |record| {
             record.status = RecordStatus::Expired;

@@ -27,7 +27,7 @@ use crate::runtime;
 use connection::{Side, SimConnection};
 
 pub(super) use socket::{
-    Acceptor, Socket, Socket as RawSocket, Transport, attach, attach as detach, bind, dial,
+    Acceptor, PeerTransport, Socket, Socket as RawSocket, attach, attach as detach, bind, dial,
     negotiate,
 };
 
@@ -208,12 +208,12 @@ impl SimNetwork {
     }
 
     /// Adds an endpoint.
-    pub(super) fn join(&self, node: NodeId, user_timeout: Duration) -> Transport {
+    pub(super) fn join(&self, node: NodeId, user_timeout: Duration) -> PeerTransport {
         let mut state = self.lock();
         let endpoint = state.number();
         state.alive.insert(endpoint, node);
         drop(state);
-        Transport { network: self.clone(), endpoint, node, user_timeout }
+        PeerTransport { network: self.clone(), endpoint, node, user_timeout }
     }
 
     fn lock(&self) -> MutexGuard<'_, SimState> {

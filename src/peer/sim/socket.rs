@@ -19,14 +19,14 @@ use crate::runtime;
 const BACKLOG: usize = 128;
 
 /// One node's simulated endpoint.
-pub(crate) struct Transport {
+pub(crate) struct PeerTransport {
     pub(super) network: SimNetwork,
     pub(super) endpoint: u64,
     pub(super) node: NodeId,
     pub(super) user_timeout: Duration,
 }
 
-impl Transport {
+impl PeerTransport {
     pub(crate) fn has_tls(&self) -> bool {
         false
     }
@@ -34,8 +34,8 @@ impl Transport {
 
 /// Connects in one round trip, retrying for as long as a partition lasts. Fails if the address has
 /// no listener or this node has crashed.
-pub(crate) async fn dial(transport: &Transport, to: NodeId, addr: &str) -> io::Result<Socket> {
-    let Transport { network, endpoint, node, .. } = transport;
+pub(crate) async fn dial(transport: &PeerTransport, to: NodeId, addr: &str) -> io::Result<Socket> {
+    let PeerTransport { network, endpoint, node, .. } = transport;
     let mut pause = RETRANSMIT_MIN;
     let mut held = false;
     loop {
@@ -63,7 +63,7 @@ pub(crate) async fn dial(transport: &Transport, to: NodeId, addr: &str) -> io::R
 
 fn connect(
     state: &mut SimState,
-    transport: &Transport,
+    transport: &PeerTransport,
     server: NodeId,
     addr: &str,
 ) -> io::Result<Socket> {
@@ -91,8 +91,8 @@ fn connect(
 }
 
 /// Binds an address. Fails if the address is in use or this node has crashed.
-pub(crate) async fn bind(transport: &Transport, addr: &str) -> io::Result<Acceptor> {
-    let Transport { network, endpoint, .. } = transport;
+pub(crate) async fn bind(transport: &PeerTransport, addr: &str) -> io::Result<Acceptor> {
+    let PeerTransport { network, endpoint, .. } = transport;
     let mut state = network.lock();
     state.check_alive(*endpoint)?;
     if state.listeners.contains_key(addr) {
@@ -160,7 +160,7 @@ pub(crate) struct Socket {
 }
 
 /// Returns the socket unchanged: the simulator has no TLS.
-pub(crate) async fn negotiate(_: &Transport, socket: Socket) -> io::Result<Socket> {
+pub(crate) async fn negotiate(_: &PeerTransport, socket: Socket) -> io::Result<Socket> {
     Ok(socket)
 }
 

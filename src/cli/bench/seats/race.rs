@@ -18,7 +18,7 @@ use crate::cli::bench::{Bench, Workload};
 use crate::cli::hold::placed;
 use crate::cli::json::JsonFields;
 use crate::cli::output::format::millis;
-use crate::cli::{Failure, GlobalArgs, audit};
+use crate::cli::{CliError, GlobalArgs, audit};
 use crate::client::{HoldOrder, Selection};
 use crate::runtime::{now, sleep};
 
@@ -28,7 +28,7 @@ const SEATS: u64 = 100;
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Runs the race. Fails if a buyer gets no definite answer, or the sales differ from the answers.
-pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<Value, Failure> {
+pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<Value, CliError> {
     let items = if bench.mode == Workload::Carts { 2 } else { 1 };
     let halls = Bench { items, ..variant(bench, Workload::Unary, Goods::NamedSeats(SEATS)) };
     let mut testbed = Testbed::open(&halls, global).await?;
@@ -49,7 +49,7 @@ pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<Value, Fai
         match placed(placing) {
             Ok((hold, _)) => confirm(&client, &hold.id).await.map(|()| (took, Some((seat, buyer)))),
             // The retry of a refused cart finds that cart released.
-            Err(Failure::Refused(problem))
+            Err(CliError::Refused(problem))
                 if matches!(&*problem.slug, "units-taken" | "hold-released") =>
             {
                 Ok((took, None))
@@ -79,7 +79,7 @@ async fn verify(
     testbed: &Testbed,
     halls: u64,
     winners: &BTreeSet<(String, String)>,
-) -> Result<Vec<String>, Failure> {
+) -> Result<Vec<String>, CliError> {
     let (client, until) = (&testbed.client, testbed.client.deadline());
     let mut audited = audit_all(client, &testbed.item, halls).await?;
     while audit::sum(&audited, "held") > 0 && now() < until {

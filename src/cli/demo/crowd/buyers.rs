@@ -10,7 +10,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::post;
-use crate::cli::Failure;
+use crate::cli::CliError;
 use crate::cli::json::JsonFields;
 use crate::cli::request::for_each_listed;
 use crate::client::Client;
@@ -105,7 +105,7 @@ impl<'a> Crowd<'a> {
     }
 
     /// Calls in the buyers below `mark`, and makes the calls that are due.
-    pub(super) async fn step(&mut self, mark: u64) -> Result<(), Failure> {
+    pub(super) async fn step(&mut self, mark: u64) -> Result<(), CliError> {
         if mark < std::mem::replace(&mut self.mark, mark) {
             self.fault("the mark fell");
         }
@@ -126,7 +126,7 @@ impl<'a> Crowd<'a> {
     }
 
     /// Takes the remaining buyers off the waiting list.
-    pub(super) async fn dismiss(&mut self) -> Result<(), Failure> {
+    pub(super) async fn dismiss(&mut self) -> Result<(), CliError> {
         self.tried = self.buyers.len();
         let waiting = std::mem::take(&mut self.waiting);
         self.planned = waiting.into_iter().map(|hold| (now(), BuyerCall::Release(hold))).collect();
@@ -136,7 +136,7 @@ impl<'a> Crowd<'a> {
 
     /// Sends the calls that are due, and fills the batch with early tries. Returns whether there
     /// was any call.
-    async fn send_batch(&mut self) -> Result<bool, Failure> {
+    async fn send_batch(&mut self) -> Result<bool, CliError> {
         // Payments go first, or on a slow machine their holds would expire behind the placements.
         self.planned.sort_by_key(|(_, call)| matches!(call, BuyerCall::Place(_)));
         let now = now();
@@ -200,7 +200,7 @@ impl<'a> Crowd<'a> {
     }
 
     /// Finds the waiting holds that have got their unit. A real shop reads `hold.placed` events.
-    async fn find_offers(&mut self) -> Result<(), Failure> {
+    async fn find_offers(&mut self) -> Result<(), CliError> {
         if self.waiting.is_empty() {
             return Ok(());
         }

@@ -8,7 +8,7 @@ use crate::client::{CallError, Problem};
 
 /// The reason for a non-zero exit code.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Failure {
+pub(super) enum CliError {
     /// The cluster definitely refused the request.
     #[error("refused: {}", advice::describe(.0))]
     Refused(Problem),
@@ -26,39 +26,39 @@ pub(super) enum Failure {
     Attention(String),
 }
 
-impl Failure {
+impl CliError {
     pub(super) fn exit_code(&self) -> u8 {
         match self {
-            Failure::Refused(_) | Failure::Broken(_) => 1,
-            Failure::Usage(_) => 2,
-            Failure::Unavailable(_) => 3,
-            Failure::Attention(_) => 4,
+            CliError::Refused(_) | CliError::Broken(_) => 1,
+            CliError::Usage(_) => 2,
+            CliError::Unavailable(_) => 3,
+            CliError::Attention(_) => 4,
         }
     }
 
     /// Reports a file that cannot be read, parsed or written.
-    pub(super) fn file(path: &Path, error: impl Display) -> Failure {
-        Failure::Usage(format!("{}: {error}", path.display()))
+    pub(super) fn file(path: &Path, error: impl Display) -> CliError {
+        CliError::Usage(format!("{}: {error}", path.display()))
     }
 
     /// Reports an unknown outcome, with the key that makes a retry safe.
-    pub(super) fn unknown(key: &str, last: &str) -> Failure {
+    pub(super) fn unknown(key: &str, last: &str) -> CliError {
         let key = advice::shell_quote(key);
-        Failure::Unavailable(format!(
+        CliError::Unavailable(format!(
             "the outcome is unknown: {last}\nIt may still take effect. \
              Run the same command again with --key {key}"
         ))
     }
 }
 
-impl From<CallError> for Failure {
-    fn from(error: CallError) -> Failure {
+impl From<CallError> for CliError {
+    fn from(error: CallError) -> CliError {
         match error {
-            CallError::Refused(problem) => Failure::Refused(problem),
-            CallError::Invalid(message) => Failure::Usage(message),
-            CallError::Unavailable(_) => Failure::Unavailable(error.to_string()),
-            CallError::Unknown { key: Some(key), last } => Failure::unknown(&key, &last),
-            CallError::Unknown { key: None, .. } => Failure::Unavailable(format!(
+            CallError::Refused(problem) => CliError::Refused(problem),
+            CallError::Invalid(message) => CliError::Usage(message),
+            CallError::Unavailable(_) => CliError::Unavailable(error.to_string()),
+            CallError::Unknown { key: Some(key), last } => CliError::unknown(&key, &last),
+            CallError::Unknown { key: None, .. } => CliError::Unavailable(format!(
                 "{error}\nIt may still take effect. Run the same command again: it is safe to \
                  repeat"
             )),
@@ -66,8 +66,8 @@ impl From<CallError> for Failure {
     }
 }
 
-impl From<std::io::Error> for Failure {
-    fn from(error: std::io::Error) -> Failure {
-        Failure::Usage(error.to_string())
+impl From<std::io::Error> for CliError {
+    fn from(error: std::io::Error) -> CliError {
+        CliError::Usage(error.to_string())
     }
 }
