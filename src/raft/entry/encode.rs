@@ -147,6 +147,8 @@ impl EntryBuilder {
             let budget = EntryBudget::proposed(usize::try_from(self.count).unwrap_or(usize::MAX));
             codec::encode_into(&mut self.bytes, &budget).expect("three integers fit a record");
         }
+        // The log's cache keeps the buffer, and counts only its length.
+        self.bytes.shrink_to_fit();
         Payload(Bytes::from(self.bytes))
     }
 
@@ -378,6 +380,16 @@ mod tests {
         orphan.terms = Some(PackedPlace::of(placing().asked()));
         assert!(orphan.push(&packed(Command::Place(placing()))));
         assert!(orphan.finish(UnixMs(1)).batch().is_err());
+    }
+
+    #[test]
+    fn small_entry_keeps_no_spare_memory() {
+        for writes in FORMS {
+            let mut builder = EntryBuilder::new(256 << 10, writes);
+            assert!(builder.push(&packed(Command::Place(placing()))));
+            let buffer = Vec::from(builder.finish(UnixMs(1)).0);
+            assert_eq!(buffer.capacity(), buffer.len());
+        }
     }
 
     #[test]
