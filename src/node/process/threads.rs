@@ -17,7 +17,7 @@ use tokio::sync::watch;
 
 use super::certificates::{self, CertificateWatcher};
 use super::descriptors::DescriptorBudget;
-use super::memory::warm;
+use super::memory::{release_unused, warm};
 use super::startup_log::log_startup;
 use crate::clock::WallClock;
 use crate::config::{Config, NodeConfig};
@@ -200,6 +200,7 @@ impl Node {
             return Err(error);
         }
         control(Box::pin(vital::task("webhooks", sending.run(Arc::downgrade(&node.controller)))));
+        control(Box::pin(release_unused(Arc::downgrade(&node.controller))));
         control(Box::pin(log_startup(Arc::downgrade(&node.controller))));
         control(Box::pin(
             budget.enforce(Arc::downgrade(&node.controller), node.front.connections()),
