@@ -54,6 +54,16 @@ async fn creation_of_a_hall_is_repeatable_after_its_sections() {
 }
 
 #[tokio::test]
+async fn export_warns_that_it_omits_a_halls_sections() {
+    let office = BoxOffice::open().await;
+    office.run("item create parking --total 1", 0);
+    let export = holdfast(&["item", "export", "--url", &office.0.url(1)]);
+    assert_eq!(export.code, Some(0), "{}", export.words());
+    let note = "sections are not exported (items that have some: 1)";
+    assert!(export.words().contains(note), "{}", export.words());
+}
+
+#[tokio::test]
 async fn hall_file_is_repeatable_and_never_unblocks() {
     let office = BoxOffice::open().await;
     office.run("unit block hall a.1.1 b", 0);

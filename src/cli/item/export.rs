@@ -75,8 +75,12 @@ async fn read_rows(client: &Client, console: Console) -> Result<Vec<Vec<Value>>,
     let mut rows = Vec::with_capacity(items.len());
     let reads = stream::iter(items).map(|(item, rules)| read_row(client, item, rules));
     let mut reads = reads.buffered(concurrency(client).await);
+    let mut halls = 0;
     while let Some(row) = reads.next().await {
-        rows.extend(row?);
+        if let Some((row, is_hall)) = row? {
+            rows.push(row);
+            halls += u64::from(is_hall);
+        }
         bar.inc(1);
     }
     bar.finish_and_clear();
@@ -86,19 +90,26 @@ async fn read_rows(client: &Client, console: Console) -> Result<Vec<Vec<Value>>,
     if has_settings {
         console.message("note: waiting lists and draws are not exported");
     }
+    if halls > 0 {
+        console.message(&format!(
+            "note: sections are not exported (items that have some: {halls}). Create such items \
+             with `holdfast item sections` before an import elsewhere, or they get counted units"
+        ));
+    }
     Ok(rows)
 }
 
-/// Joins an item's stock and rules. Returns `None` if the item was deleted after it was listed.
+/// Joins an item's stock and rules, and returns whether its units have names. Returns `None` if the
+/// item was deleted after it was listed.
 async fn read_row(
     client: &Client,
     item: String,
     rules: Vec<Value>,
-) -> Result<Option<Vec<Value>>, CallError> {
+) -> Result<Option<(Vec<Value>, bool)>, CallError> {
     let Some(stock) = find(client, &availability_path(&item)).await? else { return Ok(None) };
     let figures = STOCK_COLUMNS.map(|name| stock[name].clone());
     let first = [Value::from(item), stock["total"].clone()];
-    Ok(Some(first.into_iter().chain(figures).chain(rules).collect()))
+    Ok(Some((first.into_iter().chain(figures).chain(rules).collect(), stock.has("named_units"))))
 }
 
 fn to_json(rows: Vec<Vec<Value>>) -> String {

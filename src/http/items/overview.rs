@@ -85,16 +85,18 @@ fn stock_of(front: &Front, name: NameRef<'_>, shards: u16) -> Option<StockBody> 
     let mut parts: Vec<_> =
         others.into_iter().filter_map(|shard| Some((shard, read(shard)?.0))).collect();
     // A lagging replica may still have a deleted item of the same name.
-    parts.retain(|(_, part)| part.number == at_home.number);
+    let number = at_home.number;
+    parts.retain(|(_, part)| part.number == number);
     parts.push((home, at_home.clone()));
     let mut stock = sum_stock(name.item.to_owned(), at_home, &parts, false);
     // A lagging donor still counts units that their receiver already has.
     let taken = stock.held.saturating_add(stock.sold).saturating_add(stock.earmarked);
     stock.available = stock.available.min(stock.total.saturating_sub(taken));
-    let (list, mark) = front.read_local(home, |ledger| {
-        (ledger.waiting_for(name), ledger.draw_named(name).map(|draw| draw.mark().level))
+    let (list, mark, named_units) = front.read_local(home, |ledger| {
+        let mark = ledger.draw_named(name).map(|draw| draw.mark().level);
+        (ledger.waiting_for(name), mark, ledger.has_named_units(name, number))
     })?;
     let mut body = StockBody::new(stock, list);
-    body.mark = mark;
+    (body.mark, body.named_units) = (mark, named_units);
     Some(body)
 }

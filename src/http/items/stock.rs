@@ -9,11 +9,11 @@ use axum::response::Response;
 use super::spread;
 use crate::api::{self, SaleState};
 use crate::http::front::Front;
-use crate::http::items;
 use crate::http::problem::{HttpError, Origin, not_found};
 use crate::http::request::HttpCall;
 use crate::http::response::bodies::StockBody;
 use crate::http::response::{self, HandlerResult};
+use crate::http::{items, seats};
 use crate::ledger::{Availability, Found, Mode, Query, ShardId};
 use crate::shard::Consistency;
 
@@ -55,7 +55,8 @@ pub(crate) async fn availability(front: &Front, call: &HttpCall) -> HandlerResul
         let lags = front.still_lags(&home_origin, call.deadline()?).await;
         list = local().filter(|_| !lags);
     }
-    let answer = StockBody::new(sum_stock(name.item, at_home.clone(), &read, detail), list);
+    let mut answer = StockBody::new(sum_stock(name.item, at_home.clone(), &read, detail), list);
+    answer.named_units = seats::is_distinct(front, &item);
     Ok(response::json(StatusCode::OK, &answer, &home_origin))
 }
 

@@ -41,7 +41,7 @@ const PLACEMENTS: &[&str] = &["PlaceHold", "PlaceOperation"];
 const FINISHES: &[&str] = &["ConfirmHold", "ConfirmOperation", "ReturnHold", "ReturnOperation"];
 
 /// Schemas, member and description.
-const MEMBERS: [(&[&str], &str, &str); 9] = [
+const MEMBERS: [(&[&str], &str, &str); 10] = [
     (PLACEMENTS, "units", "Holds these units, all or none. Without it, `quantity` is required."),
     (PLACEMENTS, "category", "Chooses the best units of this category."),
     (PLACEMENTS, "section", "Chooses the best units of this section."),
@@ -50,6 +50,7 @@ const MEMBERS: [(&[&str], &str, &str); 9] = [
     (FINISHES, "units", "The named units to act on; all when absent."),
     (&["Hold"], "units", "The named units. A sold hold lists those that it still has."),
     (&["Hold"], "adjacent", "With `units`: whether they lie side by side."),
+    (&["Availability"], "named_units", "Present and true if the item has sections."),
     (&["Problem"], "units", "With `units-taken`: the units that are not free."),
 ];
 
@@ -63,7 +64,7 @@ impl SchemaRegistry {
                     Schema::Array(list.min_items(Some(1)).max_items(Some(HOLD_UNITS_MAX)).build())
                         .into()
                 }
-                "adjacent" => bool::schema(),
+                "adjacent" | "named_units" => bool::schema(),
                 _ => text(),
             };
             if let RefOr::T(Schema::Object(plain)) = &mut member {

@@ -31,7 +31,7 @@ impl From<ItemView> for ItemBody {
     }
 }
 
-/// An [`api::Availability`] with the size of the item's waiting list and the mark of its draw.
+/// An [`api::Availability`] with the item's waiting list, draw and kind of units.
 #[derive(Debug, Serialize)]
 pub(crate) struct StockBody {
     #[serde(flatten)]
@@ -42,12 +42,14 @@ pub(crate) struct StockBody {
     waiting_holds: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) mark: Option<u64>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) named_units: bool,
 }
 
 impl StockBody {
     pub(crate) fn new(stock: api::Availability, list: Option<WaitingTotals>) -> StockBody {
         let (waiting, waiting_holds) = list.map(|list| (list.units, list.holds)).unzip();
-        StockBody { stock, waiting, waiting_holds, mark: None }
+        StockBody { stock, waiting, waiting_holds, mark: None, named_units: false }
     }
 }
 

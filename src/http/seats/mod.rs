@@ -71,11 +71,11 @@ pub(super) async fn holder(
 /// Refuses a change of stock or layout if this node knows that the item is distinct. The ledger has
 /// the same rule; this check covers requests that end before they reach it.
 pub(super) fn require_counted(front: &Front, item: &ItemView) -> Result<(), HttpError> {
-    let is_distinct = |ledger: &Ledger| {
-        ledger.hall_view(item.name.borrowed()).is_ok_and(|hall| hall.belongs_to(item.number))
-    };
-    if front.read_local(item.home, is_distinct) == Some(true) {
-        return Err(problems::units_are_named());
-    }
-    Ok(())
+    if is_distinct(front, item) { Err(problems::units_are_named()) } else { Ok(()) }
+}
+
+/// Returns whether this node's replica has a section of the item.
+pub(super) fn is_distinct(front: &Front, item: &ItemView) -> bool {
+    let read = |ledger: &Ledger| ledger.has_named_units(item.name.borrowed(), item.number);
+    front.read_local(item.home, read) == Some(true)
 }

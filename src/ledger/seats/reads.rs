@@ -53,11 +53,6 @@ impl HallView<'_> {
         self.sections.iter().map(|section| &section.record)
     }
 
-    /// Returns whether the item is distinct and has this number.
-    pub(crate) fn belongs_to(&self, item: ItemNumber) -> bool {
-        self.item == item && !self.sections.is_empty()
-    }
-
     /// Returns a text that changes whenever any section's record does.
     pub(crate) fn plan_tag(&self) -> String {
         let sum = self.records().fold(0_u64, |sum, record| sum.wrapping_add(record.revision));
@@ -86,6 +81,11 @@ impl Ledger {
         let history = recovered.wrapping_add(item.record.created_at.0) as u32;
         let sections = self.hall(key).map(|hall| hall.sections.as_slice()).unwrap_or_default();
         Ok(HallView { sections, item: key.1, history })
+    }
+
+    /// Returns whether the item is distinct and has this number.
+    pub(crate) fn has_named_units(&self, name: NameRef<'_>, number: ItemNumber) -> bool {
+        self.named(name).is_some_and(|(key, _)| key.1 == number && self.hall(key).is_some())
     }
 
     /// Returns the hold that has a unit now, held or sold.
