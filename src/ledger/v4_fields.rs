@@ -4,6 +4,8 @@
 //! an existing field that is invalid in versions 1 to 3. Only this file knows those ranges; all
 //! other code uses the accessors.
 
+use std::fmt::Write;
+
 use super::validate::REFERENCE_BYTES_MAX;
 use super::{Definition, Delete, HoldView, ItemName, ItemNumber, QUANTITY_MAX};
 
@@ -69,6 +71,12 @@ const NOTE_OFFSET: usize = LENGTH_DIGITS + REFERENCE_BYTES_MAX;
 /// The longest result of [`join_texts`].
 pub(super) const JOINED_BYTES_MAX: usize = NOTE_OFFSET + REFERENCE_BYTES_MAX;
 
+/// Spaces for the longest padding: that before a hold's facts.
+const PADDING: &str = match str::from_utf8(&[b' '; LENGTH_DIGITS + JOINED_BYTES_MAX]) {
+    Ok(spaces) => spaces,
+    Err(_) => unreachable!(),
+};
+
 /// Builds [`HoldView::reference`]. With a note the layout is: length, padded reference, note.
 pub(super) fn join_texts(reference: Option<&str>, note: Option<&str>) -> Option<String> {
     let Some(note) = note else { return reference.map(str::to_owned) };
@@ -77,9 +85,13 @@ pub(super) fn join_texts(reference: Option<&str>, note: Option<&str>) -> Option<
 
 /// Writes `first` with its length, padded to `offset`, and then `second`.
 pub(super) fn append_at(first: Option<&str>, offset: usize, second: &str) -> String {
-    let head = first.map(|text| format!("{:0LENGTH_DIGITS$}{text}", text.len()));
-    let head = head.as_deref().unwrap_or_default();
-    [head, " ".repeat(offset.saturating_sub(head.len())).as_str(), second].concat()
+    let mut field = String::with_capacity(offset.saturating_add(second.len()));
+    if let Some(text) = first {
+        write!(field, "{:0LENGTH_DIGITS$}{text}", text.len()).expect("a String takes every write");
+    }
+    field.push_str(&PADDING[..offset.saturating_sub(field.len())]);
+    field.push_str(second);
+    field
 }
 
 /// Returns the first text of [`append_at`], or all of `field` if it ends before `offset`.

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::ledger::bucket::Bucket;
 use crate::ledger::cart::{CartPart, LinePart};
 use crate::ledger::envelope::{pack, unpack};
+use crate::ledger::page::value;
 use crate::ledger::record::HoldRecord;
 use crate::ledger::v4_fields::{JOINED_BYTES_MAX, LENGTH_DIGITS, append_at, text_before};
 use crate::ledger::{HoldView, HoldWait, Ledger};
@@ -51,6 +52,17 @@ impl HoldView {
     #[inline]
     pub(crate) fn facts(&self) -> Option<HoldFacts> {
         unpack(self.reference.as_deref()?.get(FACTS_OFFSET..)?)
+    }
+
+    /// Returns the hold's wait, if its placement had one.
+    #[inline]
+    pub(in crate::ledger) fn wait(&self) -> Option<HoldWait> {
+        /// The fields of [`HoldFacts`] up to the tag of `units`.
+        type FactsHead = (Option<CartPart>, bool, Option<LinePart>, Option<()>);
+        let packed = self.reference.as_deref()?.get(FACTS_OFFSET..)?;
+        // Named units cannot be waited for, and decoding them would allocate.
+        let head = value::decode_head::<FactsHead>(packed.as_bytes()).filter(|_| packed.is_ascii());
+        if head.is_some_and(|(.., units)| units.is_some()) { None } else { self.facts()?.wait }
     }
 
     /// Adds or replaces the facts. A line shows its cart's latest deadline as its own.

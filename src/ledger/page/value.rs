@@ -4,6 +4,7 @@ use bincode::Options;
 use serde::{Deserialize, Serialize};
 
 use super::PAGE_VERSION;
+use super::varint::put_u64;
 
 fn options() -> impl Options {
     bincode::DefaultOptions::new()
@@ -15,12 +16,26 @@ fn options() -> impl Options {
 /// Appends a value. Validation keeps stored values below the size limit; a larger one is written
 /// empty, which fails the next load.
 pub(crate) fn encode<T: Serialize>(record: &T, out: &mut Vec<u8>) {
-    out.extend(to_bytes(record).unwrap_or_default());
+    // The size is checked before the first byte is written.
+    options().serialize_into(out, record).ok();
+}
+
+/// Appends a value after its length, like `put_bytes`. A value above the limit is written empty.
+pub(crate) fn encode_with_length<T: Serialize>(value: &T, out: &mut Vec<u8>) {
+    let length = options().serialized_size(value).unwrap_or(0);
+    out.reserve((length as usize).saturating_add(3));
+    put_u64(out, length);
+    encode(value, out);
 }
 
 /// Decodes a value from exactly these bytes.
 pub(crate) fn decode<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Option<T> {
     options().deserialize(bytes).ok()
+}
+
+/// Decodes the first fields of a value, and ignores the others.
+pub(crate) fn decode_head<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Option<T> {
+    options().allow_trailing_bytes().deserialize(bytes).ok()
 }
 
 /// Encodes a page that consists of one value.

@@ -3,11 +3,16 @@
 //! Parts follow a record's other fields. Each is a tag, a length and a bincode value, in ascending
 //! order of tags. A record without parts is encoded as in earlier versions.
 
+use std::cmp::Ordering;
+
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::ledger::page::value;
 use crate::ledger::page::varint::{VarintReader, put_bytes};
+
+/// The room reserved for a new part, which usually suffices.
+const PART_BYTES_USUAL: usize = 32;
 
 /// Identifies a part. The numbers belong to the page format.
 #[derive(Debug, Clone, Copy)]
@@ -57,15 +62,17 @@ impl<'a> RecordParts<'a> {
 
     /// Returns a copy in which `part` is added or replaced.
     pub(crate) fn with<P: RecordPart>(self, part: &P) -> OwnedParts {
-        let (own, encoded) = (P::TAG as u8, value::to_bytes(part).unwrap_or_default());
-        let all: RecordParts<'_> = self;
-        let before = all.entries().filter(|(tag, _)| *tag < own);
-        let after = all.entries().filter(|(tag, _)| *tag > own);
-        let mut out = Vec::new();
-        for (tag, bytes) in before.chain([(own, encoded.as_slice())]).chain(after) {
-            out.push(tag);
-            put_bytes(&mut out, bytes);
-        }
+        let mut out = Vec::with_capacity(self.0.len().saturating_add(PART_BYTES_USUAL));
+        let copy = |out: &mut Vec<u8>, side| {
+            for (tag, bytes) in self.entries().filter(|it| it.0.cmp(&(P::TAG as u8)) == side) {
+                out.push(tag);
+                put_bytes(out, bytes);
+            }
+        };
+        copy(&mut out, Ordering::Less);
+        out.push(P::TAG as u8);
+        value::encode_with_length(part, &mut out);
+        copy(&mut out, Ordering::Greater);
         OwnedParts(out)
     }
 

@@ -7,6 +7,7 @@
 
 mod best;
 mod holds;
+mod names;
 mod pages;
 pub(crate) mod plan;
 mod ranking;
@@ -19,8 +20,11 @@ pub(super) use self::rules::UnitPlan;
 pub(crate) use self::rules::{HOLD_UNITS_MAX, UnitChoice, UnitFilter, UnitIds};
 pub(crate) use self::section::Section;
 
+use std::ops::Range;
+
 use serde::{Deserialize, Serialize};
 
+use self::names::SectionNames;
 use self::plan::SECTION_UNITS_MAX;
 use self::ranking::RowRanking;
 use super::LogIndex;
@@ -51,8 +55,7 @@ impl UnitNumber {
 pub(super) struct Hall {
     /// In order of creation.
     sections: Vec<Section>,
-    /// The sections' numbers, sorted by name.
-    by_name: Vec<u16>,
+    names: SectionNames,
     ranking: RowRanking,
     counts: UnitCounts,
 }
@@ -72,7 +75,7 @@ enum UnitState {
 impl Hall {
     /// Returns the number of the section with this name, and the section.
     pub(super) fn section(&self, name: &str) -> Option<(usize, &Section)> {
-        let number = usize::from(self.by_name[self.search(name).ok()?]);
+        let number = self.names.find(name, &self.sections)?;
         Some((number, &self.sections[number]))
     }
 
@@ -91,36 +94,57 @@ impl Hall {
         self.counts[UnitState::Blocked as usize]
     }
 
+    /// Returns a hall of sections without buyers, or `None` if two have the same name.
+    fn of(sections: Vec<Section>) -> Option<Hall> {
+        let mut hall = Hall { sections: Vec::with_capacity(sections.len()), ..Hall::default() };
+        for section in sections {
+            if hall.section(&section.record.name).is_some() {
+                return None;
+            }
+            hall.push(section);
+        }
+        hall.list(0..hall.sections.len());
+        Some(hall)
+    }
+
     /// Adds a section, or replaces the plan of the section with that name.
     fn put(&mut self, mut section: Section, index: LogIndex) {
         section.changed = index;
-        let number = match self.search(&section.record.name) {
-            Ok(at) => {
-                let number = usize::from(self.by_name[at]);
+        let number = match self.section(&section.record.name) {
+            Some((number, _)) => {
                 self.unlist(number);
                 section.take_buyers_from(&mut self.sections[number]);
                 self.sections[number] = section;
                 number
             }
-            Err(at) => {
-                let number = self.sections.len();
-                self.by_name.insert(at, number as u16);
-                self.sections.reserve_exact(1);
-                self.sections.push(section);
-                number
-            }
+            None => self.push(section),
         };
-        let section = &self.sections[number];
-        self.counts.iter_mut().zip(section.counts()).for_each(|(sum, count)| *sum += count);
-        self.ranking.insert(number, section);
+        self.list(number..number + 1);
+    }
+
+    /// Gives a section the next number.
+    fn push(&mut self, section: Section) -> usize {
+        let number = self.sections.len();
+        self.names.insert(&section.record.name, number);
+        self.sections.reserve_exact(1);
+        self.sections.push(section);
+        number
     }
 
     /// Removes the newest section.
     fn pop(&mut self) {
         let Some(number) = self.sections.len().checked_sub(1) else { return };
         self.unlist(number);
-        self.by_name.retain(|other| usize::from(*other) != number);
+        self.names.remove(&self.sections[number].record.name, number);
         self.sections.pop();
+    }
+
+    /// Adds sections to the counts and the ranking.
+    fn list(&mut self, numbers: Range<usize>) {
+        for section in &self.sections[numbers.clone()] {
+            self.counts.iter_mut().zip(section.counts()).for_each(|(sum, count)| *sum += count);
+        }
+        self.ranking.insert(numbers, &self.sections);
     }
 
     /// Takes a section out of the counts and the ranking.
@@ -128,11 +152,6 @@ impl Hall {
         let counts = self.sections[number].counts();
         self.counts.iter_mut().zip(counts).for_each(|(sum, count)| *sum -= count);
         self.ranking.remove(number);
-    }
-
-    fn search(&self, name: &str) -> Result<usize, usize> {
-        let name_of = |number: &u16| self.sections[usize::from(*number)].record.name.as_str();
-        self.by_name.binary_search_by_key(&name, name_of)
     }
 
     /// Finds a unit by its id. Each unit has exactly one spelling.

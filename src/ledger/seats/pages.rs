@@ -108,16 +108,18 @@ fn load_hall(
 ) -> Option<()> {
     // The index of each section's last change is not stored, so all count as changed now.
     let index = if planted(Fault::MapUnchangedAtLoad) { LogIndex(0) } else { books.index };
-    let (mut hall, item) = (Hall::default(), (bucket.key.home, bucket.key.item));
+    let (mut sections, item) = (Vec::new(), (bucket.key.home, bucket.key.item));
     for (number, (page, record)) in pages.iter_mut().enumerate() {
         let is_next = *page == PageId::of_item(PageKind::Section, item, number as u64);
-        if !is_next || number >= SECTIONS_MAX || hall.section(&record.name).is_some() {
+        if !is_next || number >= SECTIONS_MAX {
             return None;
         }
-        let section = Section::new(std::mem::take(record)).ok()?;
+        let mut section = Section::new(std::mem::take(record)).ok()?;
         books.add_to_digest(*page, |out| value::encode(&section.record, out));
-        hall.put(section, index);
+        section.changed = index;
+        sections.push(section);
     }
+    let mut hall = Hall::of(sections)?;
     for number in 0..books.settings.slots {
         for (sequence, record) in bucket.slot(number).iter().flat_map(|slot| slot.records_from(0)) {
             if record.parts.get::<HoldUnits>().is_some_and(|part| !part.is_valid_in(&hall)) {

@@ -2,6 +2,8 @@
 //!
 //! A summary of every [`BLOCK`] rows lets a search skip the part of the hall that is full.
 
+use std::ops::Range;
+
 use super::HOLD_UNITS_MAX;
 use super::section::{NameTag, Section};
 
@@ -19,6 +21,8 @@ pub(super) struct RowRanking {
     rows: Vec<RankedRow>,
     /// The union of [`RankedRow::sizes`] over each block.
     blocks: Vec<GroupSizes>,
+    /// The key of each block's first row. A search here stays in the CPU cache.
+    first_keys: Vec<u64>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -32,36 +36,61 @@ pub(super) struct RankedRow {
 }
 
 impl RankedRow {
-    fn key(&self) -> (u16, u16, u8) {
-        (self.rank, self.section, self.row)
+    fn key(&self) -> u64 {
+        sort_key(self.rank, self.section.into(), self.row.into())
     }
 
-    /// Returns the sizes that fit without leaving a single free unit. The largest is the longest
-    /// run, and only the size below it can be missing.
     fn sizes(&self) -> GroupSizes {
-        let longest: GroupSizes = 1 << (self.space / 2);
-        let all = 2 * longest - 1;
-        if self.space % 2 == 1 { all } else { all - longest / 2 }
+        SIZES[usize::from(self.space)]
     }
 }
+
+/// Orders rows by rank, section and position.
+fn sort_key(rank: u16, section: usize, row: usize) -> u64 {
+    u64::from(rank) << 32 | (section as u64) << 16 | row as u64
+}
+
+/// For each [`RankedRow::space`], the sizes that fit without leaving a single free unit. The
+/// largest is the longest run, and only the size below it can be missing.
+static SIZES: [GroupSizes; 2 * RUN_MAX + 2] = {
+    let (mut sizes, mut space) = ([0; 2 * RUN_MAX + 2], 0);
+    while space < sizes.len() {
+        let longest: GroupSizes = 1 << (space / 2);
+        let all = 2 * longest - 1;
+        sizes[space] = if space % 2 == 1 { all } else { all - longest / 2 };
+        space += 1;
+    }
+    sizes
+};
 
 impl RowRanking {
     pub(super) fn len(&self) -> usize {
         self.rows.len()
     }
 
-    pub(super) fn insert(&mut self, number: usize, section: &Section) {
-        let count = section.rows().len();
-        self.rows.reserve_exact(count);
-        self.rows.extend((0..count).map(|row| RankedRow {
-            rank: section.rank(row),
-            section: number as u16,
-            row: row as u8,
-            category: NameTag::of(section.category(row)),
-            space: space_in(section, row),
-        }));
-        // The stable sort merges the new rows into the sorted ones in linear time.
-        self.rows.sort_by_key(RankedRow::key);
+    /// Adds the rows of the sections with these numbers.
+    pub(super) fn insert(&mut self, numbers: Range<usize>, sections: &[Section]) {
+        let mut added = Vec::new();
+        for (section, number) in sections[numbers.clone()].iter().zip(numbers) {
+            added.extend((0..section.rows().len()).map(|row| RankedRow {
+                rank: section.rank(row),
+                section: number as u16,
+                row: row as u8,
+                category: NameTag::of(section.category(row)),
+                space: space_in(section, row),
+            }));
+        }
+        added.sort_unstable_by_key(RankedRow::key);
+        // Merges from the back, which moves each old row at most once.
+        let mut old = self.rows.len();
+        self.rows.reserve_exact(added.len());
+        self.rows.extend_from_slice(&added);
+        for (earlier, row) in added.into_iter().enumerate().rev() {
+            let at = self.rows[..old].partition_point(|other| other.key() < row.key());
+            self.rows.copy_within(at..old, at + earlier + 1);
+            self.rows[at + earlier] = row;
+            old = at;
+        }
         self.summarise();
     }
 
@@ -72,11 +101,13 @@ impl RowRanking {
 
     /// Updates a row after its units have changed.
     pub(super) fn refresh(&mut self, number: usize, section: &Section, row: usize) {
-        let key = (section.rank(row), number as u16, row as u8);
-        let Ok(at) = self.rows.binary_search_by_key(&key, RankedRow::key) else { return };
+        let key = sort_key(section.rank(row), number, row);
+        let block = self.first_keys.partition_point(|first| *first <= key).saturating_sub(1);
+        let Some(rows) = self.rows.chunks_mut(BLOCK).nth(block) else { return };
+        let Some(ranked) = rows.iter_mut().find(|ranked| ranked.key() == key) else { return };
         let space = space_in(section, row);
-        if std::mem::replace(&mut self.rows[at].space, space) != space {
-            self.blocks[at / BLOCK] = self.rows.chunks(BLOCK).nth(at / BLOCK).map_or(0, union);
+        if std::mem::replace(&mut ranked.space, space) != space {
+            self.blocks[block] = union(rows);
         }
     }
 
@@ -95,6 +126,7 @@ impl RowRanking {
 
     fn summarise(&mut self) {
         self.blocks = self.rows.chunks(BLOCK).map(union).collect();
+        self.first_keys = self.rows.iter().step_by(BLOCK).map(RankedRow::key).collect();
     }
 }
 

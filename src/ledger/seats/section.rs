@@ -85,8 +85,16 @@ impl Section {
     }
 
     pub(super) fn row(&self, row: usize) -> RowPlan<'_> {
-        let mut reader = VarintReader::new(&self.record.rows[self.rows[row].offset.into()..]);
-        reader.bytes().and_then(value::decode).unwrap_or_default()
+        self.encoded_row(row).and_then(value::decode).unwrap_or_default()
+    }
+
+    /// Returns a row's name and places: the first fields of its plan.
+    fn names_in(&self, row: usize) -> (Option<&str>, RowPlaces<'_>) {
+        self.encoded_row(row).and_then(value::decode_head).unwrap_or_default()
+    }
+
+    fn encoded_row(&self, row: usize) -> Option<&[u8]> {
+        VarintReader::new(&self.record.rows[self.rows[row].offset.into()..]).bytes()
     }
 
     pub(super) fn row_at(&self, position: usize) -> usize {
@@ -113,26 +121,26 @@ impl Section {
     /// Finds a unit by `row.place`, or by `place` if the only row has no name.
     pub(crate) fn position_of(&self, id: &str) -> Option<usize> {
         if self.rows.len() == 1
-            && let RowPlan { name: None, places, .. } = self.row(0)
+            && let (None, places) = self.names_in(0)
         {
             return places.offset_of(id);
         }
         let (name, place) = id.split_once('.')?;
         let tag = NameTag::of(Some(name));
         (0..self.rows.len()).filter(|row| self.rows[*row].name == tag).find_map(|row| {
-            let plan = Some(self.row(row)).filter(|plan| plan.name == Some(name))?;
-            Some(self.positions(row).start + plan.places.offset_of(place)?)
+            let (_, places) = Some(self.names_in(row)).filter(|names| names.0 == Some(name))?;
+            Some(self.positions(row).start + places.offset_of(place)?)
         })
     }
 
     /// Appends the text that [`Section::position_of`] reads.
     pub(crate) fn write_id(&self, position: usize, out: &mut String) {
         let row = self.row_at(position);
-        let plan = self.row(row);
-        if let Some(name) = plan.name {
+        let (name, places) = self.names_in(row);
+        if let Some(name) = name {
             out.extend([name, "."]);
         }
-        plan.places.write_name(position - self.positions(row).start, out);
+        places.write_name(position - self.positions(row).start, out);
     }
 
     /// Returns whether each position has the same id in both sections. Aisles may differ.
@@ -166,8 +174,9 @@ impl Section {
 
     pub(super) fn holder(&self, position: usize) -> Option<Holder> {
         let word = &self.words[position / WORD];
-        let holder = word.holders.as_ref()?[position % WORD];
-        ((word.held | word.sold) & bit(position) != 0).then_some(holder)
+        let holders =
+            word.holders.as_ref().filter(|_| (word.held | word.sold) & bit(position) != 0);
+        Some(holders?[position % WORD])
     }
 
     pub(super) fn occupy(&mut self, position: usize, holder: Holder, is_sold: bool) {

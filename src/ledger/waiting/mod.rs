@@ -167,6 +167,6 @@ impl HoldView {
     /// Returns whether the hold joined a list, and has got no units from it.
     #[inline]
     pub(crate) fn lacks_offer(&self) -> bool {
-        self.facts().and_then(|facts| facts.wait).is_some_and(|wait| wait.offered_at.is_none())
+        self.wait().is_some_and(|wait| wait.offered_at.is_none())
     }
 }
