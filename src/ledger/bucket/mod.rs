@@ -105,6 +105,8 @@ pub(super) struct Bucket {
     pub(super) has_quoted_keys: bool,
     /// The last epoch in which the bucket registered dirty pages. Only an optimisation.
     tracked_epoch: u32,
+    /// The last epoch in which the counters' page was marked dirty. Only an optimisation.
+    marked_epoch: u32,
 }
 
 /// One record's contribution to the bucket's sums.
@@ -173,8 +175,10 @@ impl Bucket {
     #[cold]
     fn touch_first(&mut self, books: &mut Bookkeeping) {
         self.touched = true;
-        let name = PageId::of_bucket(PageKind::Bucket, self.key, 0, 0);
-        books.pages.touch(name, || Some(self.encode_page()));
+        if std::mem::replace(&mut self.marked_epoch, books.pages.epoch) != books.pages.epoch {
+            let name = PageId::of_bucket(PageKind::Bucket, self.key, 0, 0);
+            books.pages.touch(name, || Some(self.encode_page()));
+        }
         books.touched_buckets.push(self.key);
         if let Some(events) = &mut books.events {
             events.before_bucket(self);

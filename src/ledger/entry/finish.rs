@@ -50,7 +50,8 @@ impl Ledger {
     /// Checks conservation and updates the digest for everything that the entry changed.
     pub(in crate::ledger) fn finish_entry(&mut self) {
         self.expect_next_entry();
-        for key in std::mem::take(&mut self.books.touched_buckets) {
+        let mut touched = std::mem::take(&mut self.books.touched_buckets);
+        for key in touched.drain(..) {
             self.summarise_bucket(key);
             let Ledger { buckets, items, books, .. } = self;
             let Some(bucket) = buckets.get_mut(&key) else { continue };
@@ -69,6 +70,7 @@ impl Ledger {
                 item.record.invariant_broken = true;
             }
         }
+        self.books.touched_buckets = touched;
         for key in std::mem::take(&mut self.books.touched_items) {
             self.summarise_item(key);
             let Ledger { items, books, .. } = self;

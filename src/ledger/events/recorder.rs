@@ -3,7 +3,7 @@
 //! A placement in a run appends about seven bytes and its buyer to a reused buffer. Idempotency
 //! keys and receipts are never written.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
 use super::{EventKind, tag};
@@ -86,13 +86,14 @@ pub(in crate::ledger) struct EventRecorder {
     has_events: bool,
     /// The records in `holds` whose facts must still be looked up.
     with_parts: BTreeMap<BucketRef, Vec<Range<usize>>>,
-    buckets_before: BTreeMap<BucketRef, [u64; 3]>,
+    /// In the order of their first changes, in which the entry also summarises them.
+    buckets_before: VecDeque<(BucketRef, [u64; 3])>,
     items_before: BTreeMap<ItemKey, ItemMark>,
 }
 
 impl EventRecorder {
     pub(in crate::ledger) fn before_bucket(&mut self, bucket: &Bucket) {
-        self.buckets_before.insert(bucket.key, figures(bucket));
+        self.buckets_before.push_back((bucket.key, figures(bucket)));
     }
 
     pub(in crate::ledger) fn before_item(&mut self, key: ItemKey, record: &ItemRecord) {
@@ -197,10 +198,10 @@ impl Ledger {
         for range in events.with_parts.remove(&key).unwrap_or_default() {
             let record = events.holds.get(range.clone()).and_then(HoldRecord::decode);
             let Some((bucket, record)) = self.buckets.get(&key).zip(record) else { continue };
-            let Some(facts) = value::to_bytes(&self.facts_of(bucket, &record)) else { continue };
+            let facts = self.facts_of(bucket, &record);
             events.holds.push(tag::FACTS);
             put_u64(&mut events.holds, range.end as u64);
-            put_bytes(&mut events.holds, &facts);
+            value::encode_with_length(&facts, &mut events.holds);
         }
         self.books.events = Some(events);
     }
@@ -209,7 +210,8 @@ impl Ledger {
     pub(in crate::ledger) fn summarise_bucket(&mut self, key: BucketRef) {
         self.note_facts(key);
         let Some(events) = &mut self.books.events else { return };
-        let before = events.buckets_before.remove(&key);
+        let at = events.buckets_before.iter().position(|(bucket, _)| *bucket == key);
+        let before = at.and_then(|at| events.buckets_before.remove(at)).map(|before| before.1);
         let found = self.buckets.get(&key).zip(self.items.get(&(key.home, key.item)));
         let Some((bucket, item)) = found else { return };
         let (out, name) = (&mut events.summaries, &item.record.name);
