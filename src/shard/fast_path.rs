@@ -23,6 +23,10 @@ impl ShardHandle {
             Question::Query { query, .. } if consistency == Consistency::Local => {
                 return Some(self.read(query, consistency));
             }
+            // Looking up named units costs too much to do it here and in the gate for every grant.
+            Question::Command(command) if command.has_options() && self.meter.expects_grant() => {
+                return None;
+            }
             Question::Command(command) if command.is_place() => command,
             Question::Query { .. } | Question::Command(_) => return None,
         };

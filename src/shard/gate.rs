@@ -195,7 +195,7 @@ impl Gate {
     /// Every command passes here on its way to the log.
     #[inline]
     fn veto(&mut self, command: &PackedCommand, state: &AppliedState) -> Option<Reply> {
-        if matches!(command, PackedCommand::Place(place) if place.has_options())
+        if command.has_options()
             && let Some(reply) = self.veto_schema(SchemaVersion::ENVELOPES)
         {
             return Some(reply);

@@ -105,12 +105,17 @@ pub(crate) struct LaneLimits {
     pub(crate) kept_for_finishes: usize,
 }
 
+/// The number of grants in a row from which a refusal is unlikely.
+const GRANTS_IN_ROW_MIN: u64 = 64;
+
 /// One shard's meter.
 #[derive(Debug, Default)]
 pub(crate) struct Meter {
     /// Whether new placements are shed because the disk is full.
     sheds_places: AtomicBool,
     granted: AtomicU64,
+    /// Holds with facts that were granted since the last refusal or answer from memory.
+    grants_in_row: AtomicU64,
     replayed: AtomicU64,
     refused: CounterArray<{ REFUSALS.len() }>,
     from_memory: AtomicU64,
@@ -192,6 +197,9 @@ impl Meter {
         if from_memory {
             self.from_memory.fetch_add(1, Ordering::Relaxed);
         }
+        if from_memory || matches!(answer, Answer::Refused(_)) {
+            self.grants_in_row.store(0, Ordering::Relaxed);
+        }
         if let Answer::Placed(_) = answer {
             self.granted.fetch_add(1, Ordering::Relaxed);
         } else if let Answer::Refused(refusal) = answer {
@@ -210,6 +218,12 @@ impl Meter {
     /// Counts a new hold whose answer is a whole view instead of `Answer::Placed`.
     pub(crate) fn granted_with_facts(&self) {
         self.granted.fetch_add(1, Ordering::Relaxed);
+        self.grants_in_row.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Returns whether the next placement with options will probably be granted too.
+    pub(crate) fn expects_grant(&self) -> bool {
+        self.grants_in_row.load(Ordering::Relaxed) >= GRANTS_IN_ROW_MIN
     }
 
     pub(crate) fn forwarded(&self, questions: usize) {

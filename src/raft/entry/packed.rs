@@ -234,6 +234,12 @@ impl PackedCommand {
         matches!(self, PackedCommand::Place(_))
     }
 
+    /// Returns whether the command is a placement with options.
+    #[inline]
+    pub(crate) fn has_options(&self) -> bool {
+        matches!(self, PackedCommand::Place(place) if place.has_options())
+    }
+
     /// As [`CommandOf::scope`].
     pub fn scope(&self) -> Scope<'_> {
         match self {
