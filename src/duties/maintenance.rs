@@ -70,7 +70,12 @@ impl Maintenance {
     pub async fn run(self) {
         let schedule =
             CheckpointSchedule::new(self.shard.group().clone(), self.config, self.stop.clone());
-        futures_util::future::join(schedule.run(), self.poll_loop()).await;
+        let group = self.shard.group().clone();
+        tokio::select! {
+            biased;
+            _ = futures_util::future::join(schedule.run(), self.poll_loop()) => {}
+            () = group.request_held_appends() => {}
+        }
     }
 
     async fn poll_loop(mut self) {

@@ -17,7 +17,7 @@ use crate::runtime::{self, Instant};
 use crate::shard::{Consistency, Hop, Question, Reply, Request};
 
 /// The interval at which a lagging replica is polled.
-const POLL_INTERVAL: Duration = Duration::from_millis(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// The longest wait for the local replica. Beyond it, another node would respond sooner.
 const CATCH_UP_MAX: Duration = Duration::from_millis(500);
@@ -169,6 +169,7 @@ impl Front {
                 Some(_) if runtime::now() + POLL_INTERVAL < deadline => {}
                 Some(_) | None => return false,
             }
+            self.node.hasten_replica(commit.shard);
             runtime::sleep(POLL_INTERVAL).await;
         }
     }

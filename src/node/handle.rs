@@ -135,6 +135,14 @@ impl NodeApi for NodeHandle {
         read(&state.ledger, state.applied.map_or(LogIndex(0), |at| at.index));
     }
 
+    fn hasten_replica(&self, shard: ShardId) {
+        if let Some(running) = self.0.running()
+            && let Some(handle) = running.service.router.shard(shard)
+        {
+            handle.replica.awaited.notify_one();
+        }
+    }
+
     fn log_sync_seconds(&self) -> Option<Histogram> {
         self.0.running().map(|running| sync_seconds(&running))
     }

@@ -38,6 +38,10 @@ pub trait NodeApi: Send + Sync + 'static {
     /// Without this method adjustments cannot be listed, and every shortage counts as retryable.
     fn read_replica(&self, _shard: ShardId, _read: &mut dyn FnMut(&Ledger, LogIndex)) {}
 
+    /// Notes that a request waits for this node's replica of a shard. The node then asks the leader
+    /// for the entries that it holds back under load.
+    fn hasten_replica(&self, _shard: ShardId) {}
+
     /// Returns the durations of the log's syncs since the start, in seconds; `None` without a log.
     fn log_sync_seconds(&self) -> Option<Histogram> {
         None

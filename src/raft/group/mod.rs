@@ -55,7 +55,7 @@ pub(super) struct GroupContext {
     pub(super) page_worker: PageWorker,
     pub(super) network: Network,
     pub(super) options: StartOptions,
-    /// Connections on which replicas compare digests, by node.
+    /// Connections for requests that are not Raft's own, by node.
     pub(super) links: Mutex<BTreeMap<NodeId, Link>>,
     pub(super) electable: AtomicBool,
 }

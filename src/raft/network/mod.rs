@@ -20,4 +20,5 @@ pub(crate) mod kind {
     pub(crate) const DIGEST: u16 = 10;
     pub(crate) const ACCUSE: u16 = 11;
     pub(crate) const FETCH_ENTRIES: u16 = 12;
+    pub(crate) const RELEASE: u16 = 13;
 }

@@ -4,19 +4,28 @@
 //! once, and the others get several entries in one append, with one sync. A commit index waits for
 //! the next entry. No message is held longer than [`HOLD_MAX`], so to Raft this is network delay.
 //! If a prompt voter stalls, another one overtakes it after that time and takes its place.
+//!
+//! A follower on which a request waits for an entry asks the leader to end its hold.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::task::Context;
+use std::task::{Context, Waker};
 use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 
+use super::kind;
+use crate::codec;
+use crate::raft::group::Group;
 use crate::runtime::{self, Instant};
 
 /// The longest time that an append is held back after the previous one.
 const HOLD_MAX: Duration = Duration::from_millis(20);
+
+/// The timeout of a follower's request to end its hold.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The pacing of one shard's replication streams. Clones share the state.
 #[derive(Debug, Clone, Default)]
@@ -27,6 +36,10 @@ struct PacingState {
     is_busy: bool,
     /// Voters and their acknowledged indexes, highest first. The earlier of two equals leads.
     ranking: Vec<(u64, u64)>,
+    /// The streams that were held last, by target.
+    held: BTreeMap<u64, Waker>,
+    /// The targets whose next append is not held.
+    released: BTreeSet<u64>,
 }
 
 impl Pacing {
@@ -35,9 +48,35 @@ impl Pacing {
         self.0.lock().is_busy = is_busy;
     }
 
+    /// Lets the next append to `target` go at once.
+    pub(super) fn release(&self, target: u64) {
+        let mut state = self.0.lock();
+        state.released.insert(target);
+        if let Some(stream) = state.held.remove(&target) {
+            stream.wake();
+        }
+    }
+
     /// Starts pacing a stream to `target`.
     pub(super) fn stream(&self, target: u64) -> StreamPacer {
         StreamPacer { shard: self.clone(), target, needed: None, held_until: None, timer: None }
+    }
+}
+
+impl Group {
+    /// Asks the leader for its held append whenever a request waits for this replica. Never ends.
+    pub(crate) async fn request_held_appends(&self) {
+        let own = self.context.options.node;
+        loop {
+            self.replica.awaited.notified().await;
+            let leader = self.leader().filter(|leader| *leader != own);
+            if let Some(link) = leader.and_then(|leader| self.control_link(leader))
+                && let Ok(body) = codec::encode(&own)
+            {
+                // After a failure, or the refusal of an older build, the hold ends by its timer.
+                link.send(kind::RELEASE, body.into(), runtime::now() + RELEASE_TIMEOUT).await.ok();
+            }
+        }
     }
 }
 
@@ -56,8 +95,9 @@ impl StreamPacer {
     /// Records an append. With `needed`, the number of followers in a majority, the next may wait.
     pub(super) fn sent(&mut self, needed: Option<usize>) {
         self.needed = needed;
-        let holds = needed.is_some() && self.shard.0.lock().is_busy;
-        self.held_until = holds.then(|| runtime::now() + HOLD_MAX);
+        let mut state = self.shard.0.lock();
+        state.released.remove(&self.target);
+        self.held_until = (needed.is_some() && state.is_busy).then(|| runtime::now() + HOLD_MAX);
     }
 
     /// Records that the target has synced the log up to `index`.
@@ -79,6 +119,12 @@ impl StreamPacer {
         if has_entries && self.is_prompt() {
             return false;
         }
+        let mut state = self.shard.0.lock();
+        if state.released.contains(&self.target) {
+            return false;
+        }
+        state.held.insert(self.target, cx.waker().clone());
+        drop(state);
         while self.timer.as_mut().is_none_or(|timer| timer.poll_unpin(cx).is_ready()) {
             if runtime::now() >= until {
                 (self.held_until, self.timer) = (None, None);
@@ -98,14 +144,17 @@ impl StreamPacer {
 
 impl Drop for StreamPacer {
     fn drop(&mut self) {
-        self.shard.0.lock().ranking.retain(|(voter, _)| *voter != self.target);
+        let mut state = self.shard.0.lock();
+        state.ranking.retain(|(voter, _)| *voter != self.target);
+        state.held.remove(&self.target);
     }
 }
 
 #[cfg(test)]
 mod tests {
     use std::future::poll_fn;
-    use std::task::{Poll, Waker};
+    use std::sync::atomic::{AtomicBool, Ordering};
+    use std::task::{Poll, Wake};
 
     use super::*;
     use crate::raft::fixtures::run;
@@ -152,6 +201,32 @@ mod tests {
             learner.acknowledged(8);
             assert!(!learner.holds(false, &mut Context::from_waker(Waker::noop())));
             assert_eq!(prompt(&streams), [2, 3]);
+        });
+    }
+
+    #[test]
+    fn release_wakes_one_stream_for_one_append() {
+        struct Woken(AtomicBool);
+        impl Wake for Woken {
+            fn wake(self: Arc<Self>) {
+                self.0.store(true, Ordering::Relaxed);
+            }
+        }
+        run(async {
+            let (shard, mut streams) = followers();
+            let woken = Arc::new(Woken(AtomicBool::new(false)));
+            let waker = Waker::from(Arc::clone(&woken));
+            let cx = &mut Context::from_waker(&waker);
+            // A hold that cannot end by its timer, however slow the machine is.
+            let later = Some(runtime::now() + Duration::from_secs(3_600));
+            streams.iter_mut().for_each(|stream| stream.held_until = later);
+            assert!(streams[3].holds(true, cx));
+            shard.release(5);
+            assert!(woken.0.load(Ordering::Relaxed) && !streams[3].holds(true, cx));
+            assert!(streams[2].holds(true, cx), "another follower stays held");
+            streams[3].sent(Some(2));
+            streams[3].held_until = later;
+            assert!(streams[3].holds(true, cx));
         });
     }
 

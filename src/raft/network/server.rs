@@ -15,7 +15,7 @@ use tokio::sync::mpsc;
 use super::kind;
 use super::wire::{WireAppendResult, WireVoteRequest, WireVoteResponse};
 use crate::codec;
-use crate::ledger::{LogIndex, PageKey};
+use crate::ledger::{LogIndex, NodeId, PageKey};
 use crate::peer::{Conversation, ReplyTo};
 use crate::raft::checkpoint::snapshot::{
     IncomingSnapshot, Snapshot, SnapshotHandle, WireEntry, WirePage, chunk_bytes, meta_of, to_wire,
@@ -166,6 +166,12 @@ impl Conversation for RaftConversation {
             kind::ACCUSE => {
                 if let Some((accusation, reply)) = parsed::<DigestMismatch>(&body, reply) {
                     self.group.replica().accuse(accusation);
+                    answer(reply, &());
+                }
+            }
+            kind::RELEASE => {
+                if let Some((follower, reply)) = parsed::<NodeId>(&body, reply) {
+                    self.group.pacing.release(follower.0);
                     answer(reply, &());
                 }
             }

@@ -61,7 +61,7 @@ impl Group {
     }
 
     async fn digest_of(&self, node: NodeId, index: LogIndex, deadline: Instant) -> Option<u128> {
-        let link = self.compare_link(node)?;
+        let link = self.control_link(node)?;
         let body = codec::encode(&index).ok()?;
         while runtime::now() < deadline {
             let answer = link.send(kind::DIGEST, body.clone().into(), deadline).await;
@@ -90,14 +90,14 @@ impl Group {
             self.replica.accuse(accusation);
             return Ok(());
         }
-        let link = self.compare_link(node).ok_or("the node is not a member")?;
+        let link = self.control_link(node).ok_or("the node is not a member")?;
         let body = codec::encode(&accusation).map_err(|error| error.to_string())?;
         let sent = link.send(kind::ACCUSE, body.into(), deadline).await;
         sent.map(|_| ()).map_err(|error| error.to_string())
     }
 
-    /// Returns the connection for digest requests to `node`.
-    fn compare_link(&self, node: NodeId) -> Option<Link> {
+    /// Returns the connection to `node` for requests that are not Raft's own.
+    pub(crate) fn control_link(&self, node: NodeId) -> Option<Link> {
         let member = self.replica.read().member(node)?;
         let to = Address { node, log_uuid: member.log_uuid, addr: member.peer_addr };
         let mut links = self.context.links.lock();

@@ -20,7 +20,7 @@ use std::time::Duration;
 use openraft::type_config::alias::StoredMembershipOf;
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use serde::{Deserialize, Serialize};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 use self::active_schema::ActiveSchema;
 use self::leader_contact::LeaderContact;
@@ -94,6 +94,8 @@ pub struct Replica {
     settings: Settings,
     state: RwLock<AppliedState>,
     progress: watch::Sender<Option<LogPosition>>,
+    /// Notified when a request waits for an entry that this replica has not applied.
+    pub(crate) awaited: Notify,
     /// Commands applied since the start, for the rule that makes checkpoints due.
     commands: AtomicU64,
     /// Bytes of entries applied since the start, for the same rule.
@@ -149,6 +151,7 @@ impl Replica {
             settings,
             state: RwLock::new(state),
             progress: watch::Sender::new(applied),
+            awaited: Notify::new(),
             commands: AtomicU64::new(0),
             bytes: AtomicU64::new(0),
             leader_contact: Arc::default(),
