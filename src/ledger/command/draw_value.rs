@@ -23,6 +23,7 @@ pub(crate) enum DrawReply {
 
 impl Enveloped for DrawValue {
     const KIND: u16 = 60;
+    const SINCE: SchemaVersion = SchemaVersion::ENVELOPES;
     type Reply = DrawReply;
 }
 

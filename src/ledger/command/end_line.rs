@@ -16,6 +16,7 @@ pub(crate) struct EndLine {
 
 impl Enveloped for EndLine {
     const KIND: u16 = 41;
+    const SINCE: SchemaVersion = SchemaVersion::ENVELOPES;
     type Reply = ();
 }
 

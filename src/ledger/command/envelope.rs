@@ -39,6 +39,9 @@ const BUCKET: u16 = 4;
 pub(crate) trait Enveloped: Handler + Serialize + DeserializeOwned + 'static {
     /// Identifies the command in the log. Never reused; changed fields need a new kind.
     const KIND: u16;
+    /// The first schema version that has the command. It must be one that is not released yet: a
+    /// replica that does not know the kind refuses it, and diverges from those that do.
+    const SINCE: SchemaVersion;
     /// The outcomes that no published `Answer` can express, refusals included.
     type Reply: Serialize + DeserializeOwned;
 
@@ -77,7 +80,7 @@ pub(crate) trait Enveloped: Handler + Serialize + DeserializeOwned + 'static {
                 closes_at: None,
                 metadata: texts.collect_tree(),
             },
-            revision: Self::since(self).max(SchemaVersion::ENVELOPES).0.into(),
+            revision: Self::SINCE.0.into(),
         }))
     }
 

@@ -12,6 +12,7 @@ pub(crate) struct SetLabel {
 
 impl Enveloped for SetLabel {
     const KIND: u16 = u16::MAX;
+    const SINCE: SchemaVersion = SchemaVersion::ENVELOPES;
     /// The previous label.
     type Reply = Option<String>;
 }
@@ -100,6 +101,7 @@ mod tests {
         struct SendTo(usize);
         impl Enveloped for SendTo {
             const KIND: u16 = 0;
+            const SINCE: SchemaVersion = SchemaVersion::ENVELOPES;
             type Reply = ();
         }
         impl Handler for SendTo {
@@ -122,9 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn kinds_are_unique() {
-        for one in ENVELOPED {
-            assert_eq!(ENVELOPED.iter().filter(|other| other.kind == one.kind).count(), 1);
-        }
+    fn kinds_ascend() {
+        assert!(ENVELOPED.is_sorted_by(|one, next| one.kind < next.kind));
     }
 }

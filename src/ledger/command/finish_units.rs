@@ -14,6 +14,7 @@ pub(crate) enum FinishUnits {
 
 impl Enveloped for FinishUnits {
     const KIND: u16 = 31;
+    const SINCE: SchemaVersion = SchemaVersion::ENVELOPES;
     type Reply = ();
 }
 

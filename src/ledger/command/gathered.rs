@@ -17,6 +17,7 @@ pub(crate) struct Gathered {
 
 impl Enveloped for Gathered {
     const KIND: u16 = 40;
+    const SINCE: SchemaVersion = SchemaVersion::ENVELOPES;
     type Reply = ();
 }
 

@@ -16,6 +16,7 @@ pub(crate) struct LinesEnded {
 
 impl Enveloped for LinesEnded {
     const KIND: u16 = 42;
+    const SINCE: SchemaVersion = SchemaVersion::ENVELOPES;
     type Reply = ();
 }
 

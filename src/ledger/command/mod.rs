@@ -11,7 +11,9 @@
 //!
 //! 1. Create a module here, after the model of `example.rs`. Implement [`Handler`] and
 //!    [`envelope::Enveloped`].
-//! 2. Add one line to [`ENVELOPED`].
+//! 2. Add one line to the end of [`ENVELOPED`]. The command's `KIND` follows that of the last.
+//! 3. Set its `SINCE` to a schema version that is not released, which may need a new one in
+//!    `../schema.rs`. A version is released once `tests/formats` has its data.
 //!
 //! Callers propose `command.wrap()?` like any other command. Routing, the gate, forwarding and the
 //! log need no change.
@@ -97,21 +99,21 @@ use self::move_stock::MoveStock;
 use super::validate::Checked;
 use super::{Answer, Demand, Ledger, Precheck, SchemaVersion};
 
-/// The commands that travel in envelopes.
+/// The commands that travel in envelopes, in the order of their kinds.
 const ENVELOPED: &[EnvelopeKind] = &[
-    EnvelopeKind::of::<SetSection>(),
-    EnvelopeKind::of::<FinishUnits>(),
-    EnvelopeKind::of::<DrawValue>(),
-    EnvelopeKind::of::<SetMark>(),
     EnvelopeKind::of::<SetAccess>(),
     EnvelopeKind::of::<RecordActions>(),
+    EnvelopeKind::of::<SetWebhook>(),
+    EnvelopeKind::of::<RemoveWebhook>(),
+    EnvelopeKind::of::<WebhookReached>(),
+    EnvelopeKind::of::<SetSection>(),
+    EnvelopeKind::of::<FinishUnits>(),
     EnvelopeKind::of::<Gathered>(),
     EnvelopeKind::of::<EndLine>(),
     EnvelopeKind::of::<LinesEnded>(),
     EnvelopeKind::of::<ReadLine>(),
-    EnvelopeKind::of::<SetWebhook>(),
-    EnvelopeKind::of::<RemoveWebhook>(),
-    EnvelopeKind::of::<WebhookReached>(),
+    EnvelopeKind::of::<DrawValue>(),
+    EnvelopeKind::of::<SetMark>(),
     #[cfg(test)]
     EnvelopeKind::of::<example::SetLabel>(),
 ];

@@ -12,6 +12,7 @@ pub(crate) struct ReadLine(pub(crate) LineRef);
 
 impl Enveloped for ReadLine {
     const KIND: u16 = 43;
+    const SINCE: SchemaVersion = SchemaVersion::ENVELOPES;
     type Reply = ();
 }
 

@@ -10,6 +10,7 @@ pub(crate) struct RecordActions(pub Vec<ActionRecord>);
 
 impl Enveloped for RecordActions {
     const KIND: u16 = 2;
+    const SINCE: SchemaVersion = SchemaVersion::ENVELOPES;
     type Reply = ();
 }
 

@@ -10,6 +10,7 @@ pub(crate) struct RemoveWebhook(pub WebhookId);
 
 impl Enveloped for RemoveWebhook {
     const KIND: u16 = 21;
+    const SINCE: SchemaVersion = SchemaVersion::ENVELOPES;
     type Reply = ();
 }
 

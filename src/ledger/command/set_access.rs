@@ -41,6 +41,7 @@ pub(crate) enum AccessWrite {
 
 impl Enveloped for SetAccess {
     const KIND: u16 = 1;
+    const SINCE: SchemaVersion = SchemaVersion::ENVELOPES;
     type Reply = AccessReply;
 }
 

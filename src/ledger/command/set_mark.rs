@@ -17,6 +17,7 @@ pub(crate) struct SetMark {
 
 impl Enveloped for SetMark {
     const KIND: u16 = 61;
+    const SINCE: SchemaVersion = SchemaVersion::ENVELOPES;
     type Reply = ();
 }
 

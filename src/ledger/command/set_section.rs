@@ -38,6 +38,7 @@ pub(crate) struct SectionChange {
 
 impl Enveloped for SetSection {
     const KIND: u16 = 30;
+    const SINCE: SchemaVersion = SchemaVersion::ENVELOPES;
     type Reply = SectionReply;
 }
 

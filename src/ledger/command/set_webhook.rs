@@ -28,6 +28,7 @@ pub(crate) enum WebhookReply {
 
 impl Enveloped for SetWebhook {
     const KIND: u16 = 20;
+    const SINCE: SchemaVersion = SchemaVersion::ENVELOPES;
     type Reply = WebhookReply;
 }
 

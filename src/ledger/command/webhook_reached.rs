@@ -14,6 +14,7 @@ pub(crate) struct WebhookReached {
 
 impl Enveloped for WebhookReached {
     const KIND: u16 = 22;
+    const SINCE: SchemaVersion = SchemaVersion::ENVELOPES;
     type Reply = ();
 }
 
