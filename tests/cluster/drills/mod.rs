@@ -5,6 +5,7 @@ mod carts;
 mod certificates;
 mod clients;
 mod clock;
+mod comparison;
 mod dashboard;
 mod deletion;
 mod disk;
