@@ -19,6 +19,7 @@ pub(crate) struct Section {
     /// The entry that last changed a unit, or at which the section was loaded.
     pub(super) changed: LogIndex,
     rows: Box<[RowIndex]>,
+    /// Empty while no unit is held or sold.
     words: Box<[UnitWord]>,
 }
 
@@ -70,8 +71,7 @@ impl Section {
         if let Some(last) = record.blocked.last_mut() {
             *last &= u64::MAX >> (units.next_multiple_of(WORD) - units);
         }
-        let words = record.blocked.iter().map(|_| UnitWord::default()).collect();
-        Ok(Section { record, changed: LogIndex(0), rows: rows.into(), words })
+        Ok(Section { record, changed: LogIndex(0), rows: rows.into(), words: Box::default() })
     }
 
     // The plan.
@@ -159,8 +159,12 @@ impl Section {
         self.record.blocked[position / WORD] |= bit(position);
     }
 
+    fn word(&self, at: usize) -> &UnitWord {
+        self.words.get(at).unwrap_or(&UnitWord { held: 0, sold: 0, holders: None })
+    }
+
     pub(super) fn state(&self, position: usize) -> UnitState {
-        let word = &self.words[position / WORD];
+        let word = self.word(position / WORD);
         if word.held & bit(position) != 0 {
             UnitState::Held
         } else if word.sold & bit(position) != 0 {
@@ -173,13 +177,16 @@ impl Section {
     }
 
     pub(super) fn holder(&self, position: usize) -> Option<Holder> {
-        let word = &self.words[position / WORD];
+        let word = self.word(position / WORD);
         let holders =
             word.holders.as_ref().filter(|_| (word.held | word.sold) & bit(position) != 0);
         Some(holders?[position % WORD])
     }
 
     pub(super) fn occupy(&mut self, position: usize, holder: Holder, is_sold: bool) {
+        if self.words.is_empty() {
+            self.words = self.record.blocked.iter().map(|_| UnitWord::default()).collect();
+        }
         let word = &mut self.words[position / WORD];
         *(if is_sold { &mut word.sold } else { &mut word.held }) |= bit(position);
         let holders = word.holders.get_or_insert_with(|| Box::new([Holder::default(); WORD]));
@@ -187,11 +194,14 @@ impl Section {
     }
 
     pub(super) fn vacate(&mut self, position: usize) {
-        let word = &mut self.words[position / WORD];
+        let Some(word) = self.words.get_mut(position / WORD) else { return };
         word.held &= !bit(position);
         word.sold &= !bit(position);
         if word.held | word.sold == 0 {
             word.holders = None;
+            if self.words.iter().all(|word| word.holders.is_none()) {
+                self.words = Box::default();
+            }
         }
     }
 
@@ -209,8 +219,8 @@ impl Section {
 
     /// Returns the disjoint bitmaps of held, sold and blocked units, word by word.
     pub(super) fn bitmaps(&self) -> impl Iterator<Item = [u64; 3]> {
-        let words = self.words.iter().zip(&self.record.blocked);
-        words.map(|(UnitWord { held, sold, .. }, blocked)| {
+        self.record.blocked.iter().enumerate().map(|(at, blocked)| {
+            let UnitWord { held, sold, .. } = self.word(at);
             [*held, sold & !held, blocked & !(held | sold)]
         })
     }
@@ -229,7 +239,7 @@ impl Section {
     fn first_in(&self, Range { mut start, end }: Range<usize>, is_free: bool) -> usize {
         while start < end {
             let at = start / WORD;
-            let taken = self.words[at].held | self.words[at].sold | self.record.blocked[at];
+            let taken = self.word(at).held | self.word(at).sold | self.record.blocked[at];
             let matches = (if is_free { !taken } else { taken }) >> (start % WORD);
             if matches != 0 {
                 return end.min(start + matches.trailing_zeros() as usize);
