@@ -80,12 +80,17 @@ impl Maintenance {
 
     async fn poll_loop(mut self) {
         while !*self.stop.borrow() {
+            let began = runtime::now();
             let swept_to_the_limit = self.advance_time().await;
             self.move_leadership().await;
-            if swept_to_the_limit {
-                runtime::yield_now().await;
-            } else {
+            if !swept_to_the_limit {
                 runtime::sleep(POLL_INTERVAL).await;
+            } else if self.shard.replica().read().ledger.has_list_backlog() {
+                // Offers are costly. Without a rest, the slowest replica would fall ever further
+                // behind, and so would the requests that wait for it.
+                runtime::sleep((runtime::now() - began).min(POLL_INTERVAL)).await;
+            } else {
+                runtime::yield_now().await;
             }
         }
     }

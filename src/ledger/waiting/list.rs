@@ -76,6 +76,11 @@ impl WaitList {
         covered.filter_map(|(_, queue)| queue.first()).min().copied()
     }
 
+    /// Iterates over the holds that most offers go to, in their order.
+    pub(super) fn oldest_of_smallest_quantity(&self) -> impl Iterator<Item = &WaitListEntry> {
+        self.queues.values().take(1).flatten()
+    }
+
     /// Returns the hold whose wait ends first.
     pub(super) fn first_to_end(&self) -> Option<WaitListEntry> {
         let &(_, ticket, quantity) = self.ends.first()?;

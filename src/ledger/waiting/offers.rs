@@ -2,12 +2,17 @@
 //!
 //! Lists are served at the start of an entry and after each command that changes their item. Each
 //! changed record is one step of the entry's budget. Work that is left keeps the list's timer due,
-//! so the leader proposes another entry at once; `join.rs` guards the units meanwhile.
+//! so the leader soon proposes another entry; `join.rs` guards the units meanwhile.
+
+use std::hint::black_box;
+
+use smallvec::SmallVec;
 
 use super::{HoldWait, WaitListEntry, WaitLists};
 use crate::ledger::books::{Bookkeeping, reschedule};
 use crate::ledger::bucket::Bucket;
 use crate::ledger::record::RecordStatus;
+use crate::ledger::slot::chunk::chunk_of;
 use crate::ledger::{BucketRef, Ledger, Mode};
 use crate::planted::{Fault, planted};
 
@@ -19,6 +24,7 @@ const STEPS_AT_START: u32 = 128;
 /// The budget grows by this much with each command, so a large restock does not delay the offers of
 /// other items. Part of the log format.
 const STEPS_PER_COMMAND: u32 = 4;
+const CACHE_LINE_BYTES: usize = 64;
 
 enum ListStep {
     Offer(WaitListEntry),
@@ -53,6 +59,7 @@ impl Ledger {
 
     fn serve_lists(&mut self, budget: u32) {
         while let Some(key) = self.books.waiting.changed.first().copied() {
+            self.prefetch_offers(key, budget.saturating_sub(self.books.waiting.steps));
             while self.books.waiting.steps < budget
                 && let Some(step) = self.next_step(key)
                 && let Some(bucket) = self.buckets.get_mut(&key)
@@ -62,7 +69,7 @@ impl Ledger {
                     ListStep::End(hold) => bucket.end_wait(hold, &mut self.books),
                 }
                 self.books.waiting.steps = self.books.waiting.steps.saturating_add(1);
-                // The leader repeats `Advance` without a pause while this count is above zero.
+                // The leader repeats `Advance` while this count is above zero.
                 self.books.swept = self.books.swept.saturating_add(1);
             }
             let timer = self.next_visit(key);
@@ -72,6 +79,23 @@ impl Ledger {
                 reschedule(timers, key, std::mem::replace(&mut list.timer, timer), timer);
             }
         }
+    }
+
+    /// Reads the records that a restock is about to rewrite, so that their cache misses overlap.
+    fn prefetch_offers(&self, key: BucketRef, steps: u32) {
+        let found = self.books.waiting.lists.get(&key).zip(self.buckets.get(&key));
+        let Some((list, bucket)) = found else { return };
+        let count = bucket.stock.available.min(steps.into()) as usize;
+        let holds = list.oldest_of_smallest_quantity().take(count);
+        let chunks = holds.filter_map(|it| bucket.slot(it.slot)?.chunk(chunk_of(it.sequence)));
+        let chunks: SmallVec<[_; STEPS_AT_START as usize]> = chunks.collect();
+        let lines = chunks.iter().flat_map(|chunk| chunk.iter().step_by(CACHE_LINE_BYTES));
+        black_box(lines.fold(0, |sum, byte| sum ^ byte));
+    }
+
+    /// Returns whether a list has more work than the last entry could do.
+    pub(crate) fn has_list_backlog(&self) -> bool {
+        self.books.waiting.next_due().is_some_and(|at| at <= self.books.now.0)
     }
 
     fn next_step(&self, key: BucketRef) -> Option<ListStep> {

@@ -12,7 +12,7 @@ use std::time::Duration;
 use crate::runtime::Instant;
 
 /// The number of commands that cost as much as the entry itself.
-const WELL_FILLED: usize = 24;
+pub(super) const WELL_FILLED: usize = 24;
 /// At this size an entry's own cost is negligible and its commands still fit the CPU cache, so it
 /// never waits for an entry in flight.
 const AMPLE: usize = 1_000;
