@@ -126,7 +126,8 @@ impl RaftNetworkFactory<TypeConfig> for RaftClientFactory {
     }
 
     async fn new_heartbeat_client(&mut self, target: u64, node: &Member) -> RaftClient {
-        self.client(target, node, Lane::Vote)
+        // Each heartbeat is a stream of its own, which must not take the follower's rank away.
+        RaftClient { pacing: Pacing::default(), ..self.client(target, node, Lane::Vote) }
     }
 }
 

@@ -42,6 +42,17 @@ struct PacingState {
     released: BTreeSet<u64>,
 }
 
+impl PacingState {
+    /// Takes a voter out of the ranking. A held stream may now be needed for a majority.
+    fn unrank(&mut self, target: u64) {
+        let before = self.ranking.len();
+        self.ranking.retain(|(voter, _)| *voter != target);
+        if self.ranking.len() < before {
+            std::mem::take(&mut self.held).into_values().for_each(Waker::wake);
+        }
+    }
+}
+
 impl Pacing {
     /// Sets whether the shard has so many callers that another entry will follow soon.
     pub(crate) fn set_busy(&self, is_busy: bool) {
@@ -102,12 +113,13 @@ impl StreamPacer {
 
     /// Records that the target has synced the log up to `index`.
     pub(super) fn acknowledged(&self, index: u64) {
-        let ranking = &mut self.shard.0.lock().ranking;
-        if self.needed.is_some() && ranking.contains(&(self.target, index)) {
-            return;
+        let mut state = self.shard.0.lock();
+        if self.needed.is_none() {
+            return state.unrank(self.target);
         }
-        ranking.retain(|(voter, _)| *voter != self.target);
-        if self.needed.is_some() {
+        let ranking = &mut state.ranking;
+        if !ranking.contains(&(self.target, index)) {
+            ranking.retain(|(voter, _)| *voter != self.target);
             let rank = ranking.partition_point(|(_, reached)| *reached >= index);
             ranking.insert(rank, (self.target, index));
         }
@@ -145,8 +157,8 @@ impl StreamPacer {
 impl Drop for StreamPacer {
     fn drop(&mut self) {
         let mut state = self.shard.0.lock();
-        state.ranking.retain(|(voter, _)| *voter != self.target);
         state.held.remove(&self.target);
+        state.unrank(self.target);
     }
 }
 
@@ -204,29 +216,51 @@ mod tests {
         });
     }
 
+    #[derive(Default)]
+    struct Woken(AtomicBool);
+
+    impl Wake for Woken {
+        fn wake(self: Arc<Self>) {
+            self.0.store(true, Ordering::Relaxed);
+        }
+    }
+
+    impl Woken {
+        /// Returns whether a stream holds its entries back, given a timer that never ends.
+        fn is_held(self: &Arc<Self>, stream: &mut StreamPacer) -> bool {
+            stream.held_until = Some(runtime::now() + Duration::from_secs(3_600));
+            stream.holds(true, &mut Context::from_waker(&Waker::from(Arc::clone(self))))
+        }
+
+        fn take(&self) -> bool {
+            self.0.swap(false, Ordering::Relaxed)
+        }
+    }
+
     #[test]
     fn release_wakes_one_stream_for_one_append() {
-        struct Woken(AtomicBool);
-        impl Wake for Woken {
-            fn wake(self: Arc<Self>) {
-                self.0.store(true, Ordering::Relaxed);
-            }
-        }
         run(async {
-            let (shard, mut streams) = followers();
-            let woken = Arc::new(Woken(AtomicBool::new(false)));
-            let waker = Waker::from(Arc::clone(&woken));
-            let cx = &mut Context::from_waker(&waker);
-            // A hold that cannot end by its timer, however slow the machine is.
-            let later = Some(runtime::now() + Duration::from_secs(3_600));
-            streams.iter_mut().for_each(|stream| stream.held_until = later);
-            assert!(streams[3].holds(true, cx));
+            let ((shard, mut streams), task) = (followers(), Arc::new(Woken::default()));
+            assert!(task.is_held(&mut streams[3]));
             shard.release(5);
-            assert!(woken.0.load(Ordering::Relaxed) && !streams[3].holds(true, cx));
-            assert!(streams[2].holds(true, cx), "another follower stays held");
+            assert!(task.take() && !task.is_held(&mut streams[3]));
+            assert!(task.is_held(&mut streams[2]), "another follower stays held");
             streams[3].sent(Some(2));
-            streams[3].held_until = later;
-            assert!(streams[3].holds(true, cx));
+            assert!(task.is_held(&mut streams[3]));
+        });
+    }
+
+    #[test]
+    fn held_stream_is_woken_when_a_prompt_voter_leaves_the_ranking() {
+        run(async {
+            let ((_, mut streams), task) = (followers(), Arc::new(Woken::default()));
+            assert!(task.is_held(&mut streams[2]));
+            streams[0].sent(None);
+            streams[0].acknowledged(8);
+            assert!(task.take() && !task.is_held(&mut streams[2]));
+            assert!(task.is_held(&mut streams[3]));
+            streams.remove(1);
+            assert!(task.take() && !task.is_held(&mut streams[2]), "node 5 follows node 3");
         });
     }
 
