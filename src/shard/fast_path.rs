@@ -24,7 +24,9 @@ impl ShardHandle {
                 return Some(self.read(query, consistency));
             }
             // Looking up named units costs too much to do it here and in the gate for every grant.
-            Question::Command(command) if command.has_options() && self.meter.expects_grant() => {
+            Question::Command(command)
+                if command.has_options() && self.meter.expects_grant() && self.leads() =>
+            {
                 return None;
             }
             Question::Command(command) if command.is_place() => command,

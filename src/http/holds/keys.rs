@@ -63,7 +63,7 @@ fn names(scope: Scope<'_>) -> [&str; 3] {
 
 /// Returns whether a command needs no [`prepare`]. True for nearly all of them.
 pub(crate) fn is_ready(front: &Front, command: &PackedCommand) -> bool {
-    if has_options(command) && front.node.schema() < SchemaVersion::ENVELOPES {
+    if command.has_options() && front.node.schema() < SchemaVersion::ENVELOPES {
         return false;
     }
     let scope = command.scope();
@@ -75,10 +75,6 @@ pub(crate) fn is_ready(front: &Front, command: &PackedCommand) -> bool {
         return false;
     }
     front.stores(&names(scope))
-}
-
-fn has_options(command: &PackedCommand) -> bool {
-    matches!(command, PackedCommand::Place(place) if place.has_options())
 }
 
 fn matches_both_spellings(front: &Front, name: NameRef<'_>) -> bool {
@@ -97,7 +93,7 @@ pub(crate) async fn prepare(
     deadline: Instant,
 ) -> Result<(), HttpError> {
     front.require_storable(&names(command.scope()), deadline).await?;
-    if has_options(command) {
+    if command.has_options() {
         let feature = "a hold with named units, lines or a wait";
         front.require_schema(feature, SchemaVersion::ENVELOPES, deadline).await?;
     }
