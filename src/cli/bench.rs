@@ -185,7 +185,7 @@ pub(super) struct Bench {
     #[arg(long, value_name = "WORKLOAD", allow_hyphen_values = true)]
     against: Option<String>,
     /// Number of open dashboards whose requests the leader serves beside the load.
-    #[arg(long, default_value_t = 0, conflicts_with = "token",
+    #[arg(long, default_value_t = 0, conflicts_with_all = ["token", "kill_leader"],
         value_parser = clap::value_parser!(u16).range(..=10_000))]
     dashboards: u16,
     /// Kill the leader (kill -9) half-way. Report the time to the next grant and the share of

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::oneshot::Receiver;
-use tokio::sync::{RwLock, RwLockReadGuard};
+use tokio::sync::{RwLock, RwLockReadGuard, watch};
 
 use super::connection::LoadTls;
 use super::request::{BuyerMix, RequestWriter, TTL_MS};
@@ -96,6 +96,8 @@ pub(super) struct LoadState {
     stop: AtomicBool,
     pub(super) measure_from: Instant,
     until: Instant,
+    /// Excludes responses from the figures, for a warm-up that does not end at `measure_from`.
+    pub(super) is_warming_up: AtomicBool,
     /// Decisions so far, for the display.
     pub(super) decided: AtomicU64,
     /// Holds placed so far.
@@ -123,6 +125,7 @@ impl LoadState {
             stop: AtomicBool::new(false),
             measure_from,
             until,
+            is_warming_up: AtomicBool::new(false),
             decided: AtomicU64::new(0),
             placed: AtomicU64::new(0),
             killed: OnceLock::new(),
@@ -184,9 +187,13 @@ pub(super) fn start(shared: &Arc<LoadState>) -> Result<Receiver<LoadTally>, CliE
     on_thread(async move {
         let count = shared.plan.dashboards;
         let phases = (0..count).map(|at| f64::from(at) / f64::from(count));
-        let open = |phase| spawn(Worker::new(shared.clone(), 0, 0).watch_sale(phase));
-        let (mut tally, viewers) = tokio::join!(sum(running), sum(phases.map(open).collect()));
-        tally.add(viewers);
+        let (is_selling, sale_ended) = watch::channel(());
+        let open =
+            |phase| spawn(Worker::new(shared.clone(), 0, 0).watch_sale(phase, sale_ended.clone()));
+        let viewers = phases.map(open).collect();
+        let mut tally = sum(running).await;
+        drop(is_selling);
+        tally.add(sum(viewers).await);
         tally
     })
 }

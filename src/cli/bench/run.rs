@@ -94,7 +94,12 @@ async fn empty_report(bench: &Bench) -> Result<BenchReport, CliError> {
         runtime.block_on(http::serve(listener, router, limits, connections, never))
     })?;
     let requests = RequestWriter::new("empty", None, bench.buyers, 1, TTL_MS);
-    let plan = LoadPlan { mode: Workload::Empty, requests, ..LoadPlan::new(bench, "", None) };
+    let plan = LoadPlan {
+        mode: Workload::Empty,
+        requests,
+        dashboards: 0,
+        ..LoadPlan::new(bench, "", None)
+    };
     let shared = Arc::new(LoadState::new(plan, vec![address], address));
     let cpu = CpuReading::take(&[]);
     let tally = watch(&shared, load::start(&shared)?, "an empty handler").await?;

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use clap::parser::ValueSource;
 use clap::{Args, Command, FromArgMatches};
 use serde_json::json;
 use tokio::sync::oneshot::Receiver;
@@ -20,12 +21,14 @@ use super::testbed::Testbed;
 use super::{Bench, Workload, run, security};
 use crate::cli::output::progress::bar;
 use crate::cli::{CliError, GlobalArgs};
-use crate::runtime::{now, sleep};
+use crate::runtime::{now, sleep, timeout};
 
 /// The time for which a load may start requests.
 const TURN: Duration = Duration::from_millis(250);
 /// The pause after a turn, in which lagging followers finish their work.
 const SETTLE: Duration = Duration::from_millis(30);
+/// The longest wait for the last responses of a turn.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// The interval between checks whether a load has sold everything.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -77,28 +80,36 @@ impl Drop for PausedLoad {
 }
 
 impl PausedLoad {
-    async fn start(bench: &Bench, global: &GlobalArgs) -> Result<PausedLoad, CliError> {
+    /// Opens the testbed of a load that may take turns for `lasts`.
+    async fn start(
+        bench: &Bench,
+        lasts: Duration,
+        global: &GlobalArgs,
+    ) -> Result<PausedLoad, CliError> {
         let testbed = Testbed::open(bench, global).await?;
         let gate = Arc::new(RwLock::new(()));
         let closed = Some(Arc::clone(&gate).write_owned().await);
         let plan = run::routed_plan(bench, &testbed, global).await?;
-        let plan = LoadPlan { gate: Some(Arc::clone(&gate)), ..plan.open_ended() };
+        let mut plan = LoadPlan { gate: Some(Arc::clone(&gate)), ..plan.open_ended() };
+        plan.duration += lasts;
         let shared = Arc::new(testbed.load_state(plan)?);
         let running = load::start(&shared)?;
         Ok(PausedLoad { testbed, shared, running, gate, closed, turns: Vec::new() })
     }
 
     /// Lets the load send for `length`, and waits for its last responses.
-    async fn take_turn(&mut self, length: Duration) -> (u64, Duration) {
+    async fn take_turn(&mut self, length: Duration) -> Result<(u64, Duration), CliError> {
         let (before, begun) = (self.shared.decided.load(Ordering::Relaxed), now());
         self.closed = None;
         while now() - begun < length && !self.shared.is_over() {
             sleep(POLL_INTERVAL).await;
         }
-        self.closed = Some(Arc::clone(&self.gate).write_owned().await);
+        let closed = timeout(DRAIN_TIMEOUT, Arc::clone(&self.gate).write_owned()).await;
+        let silent = |_| CliError::Unavailable("a cluster stopped responding to its load".into());
+        self.closed = Some(closed.map_err(silent)?);
         let turn = (self.shared.decided.load(Ordering::Relaxed) - before, now() - begun);
         sleep(SETTLE).await;
-        turn
+        Ok(turn)
     }
 
     /// Ends the load, and verifies it as any other run.
@@ -114,12 +125,15 @@ impl PausedLoad {
 /// Gives each load the first one's warm-up and duration, or less if one has sold everything.
 pub(super) async fn measure(loads: &[(Bench, &GlobalArgs)]) -> Result<Vec<TurnRates>, CliError> {
     let Some((first, _)) = loads.first() else { return Ok(Vec::new()) };
+    let lasts = (first.warm_up + 2 * first.duration) * loads.len() as u32;
     let mut paused = Vec::new();
     for (bench, global) in loads {
-        paused.push(Box::pin(PausedLoad::start(bench, global)).await?);
+        paused.push(Box::pin(PausedLoad::start(bench, lasts, global)).await?);
     }
     for load in paused.iter_mut().filter(|_| !first.warm_up.is_zero()) {
-        load.take_turn(first.warm_up).await;
+        load.shared.is_warming_up.store(true, Ordering::Relaxed);
+        load.take_turn(first.warm_up).await?;
+        load.shared.is_warming_up.store(false, Ordering::Relaxed);
     }
     let pids: Vec<u32> = paused.iter().flat_map(|load| load.testbed.pids()).collect();
     let cpu = CpuReading::take(&pids).filter(|_| !pids.is_empty());
@@ -130,7 +144,7 @@ pub(super) async fn measure(loads: &[(Bench, &GlobalArgs)]) -> Result<Vec<TurnRa
             break;
         }
         for load in &mut paused {
-            let turn = load.take_turn(TURN).await;
+            let turn = load.take_turn(TURN).await?;
             load.turns.push(turn);
         }
         shown.inc(1);
@@ -172,12 +186,18 @@ pub(super) async fn compare(
 /// Reads the second workload. It takes `--cluster` and `--data` from the first unless it has them.
 fn parse(words: &str, first: &Bench) -> Result<Bench, CliError> {
     let command = Bench::augment_args(Command::new("--against").no_binary_name(true));
-    let matches = command.try_get_matches_from(words.split_whitespace());
-    let other = matches.and_then(|matches| Bench::from_arg_matches(&matches)).map_err(|error| {
+    let malformed = |error: clap::Error| {
         let text = error.to_string();
         let cause = text.lines().next().unwrap_or_default().trim_start_matches("error: ");
         CliError::Usage(format!("--against takes a workload and its flags: {cause}"))
-    })?;
+    };
+    let matches = command.try_get_matches_from(words.split_whitespace()).map_err(malformed)?;
+    let is_given = |id| matches.value_source(id) == Some(ValueSource::CommandLine);
+    if is_given("duration") || is_given("warm_up") {
+        let rule = "both workloads share --duration and --warm-up: give them outside --against";
+        return Err(CliError::Usage(rule.into()));
+    }
+    let other = Bench::from_arg_matches(&matches).map_err(malformed)?;
     let (cluster, data) = (other.cluster.or(first.cluster), other.data.clone());
     let other = Bench { cluster, data: data.or_else(|| first.data.clone()), ..other };
     other.check_flags()?;

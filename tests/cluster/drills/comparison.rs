@@ -15,7 +15,11 @@ fn comparison_reports_a_ratio_and_refuses_workloads_without_a_rate() {
     let report: Value = serde_json::from_str(&done.stdout).expect("the output is JSON");
     assert!(report["turns"] == 4 && report["ratio"].as_f64() > Some(0.0), "{report}");
     assert!(report["what"].as_str().is_some_and(|what| what.contains("20 dashboards")));
-    for (against, cause) in [("unary --itmes 3", "--itmes"), ("restart", "compares two of")] {
+    for (against, cause) in [
+        ("unary --itmes 3", "--itmes"),
+        ("restart", "compares two of"),
+        ("--duration 9", "outside"),
+    ] {
         let refused = compare(&[], against);
         assert!(refused.code == Some(2) && refused.words().contains(cause), "{}", refused.words());
     }

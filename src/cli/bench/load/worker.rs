@@ -197,7 +197,9 @@ impl Worker {
 
     fn measure(&mut self, time: &Range<Instant>, decisions: u64) -> bool {
         self.shared.decided.fetch_add(decisions, Ordering::Relaxed);
-        let within = time.start >= self.shared.measure_from && time.end <= self.shared.until;
+        let within = time.start >= self.shared.measure_from
+            && time.end <= self.shared.until
+            && !self.shared.is_warming_up.load(Ordering::Relaxed);
         if within {
             self.tally.measured(time.end - time.start, decisions);
         }

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use tokio::sync::watch;
+
 use super::Worker;
 use crate::cli::bench::tally::LoadTally;
 use crate::runtime::{now, sleep_until};
@@ -12,15 +14,19 @@ const STOCK: &str = "/v1/stock?limit=20&order=name";
 const CLUSTER: &str = "/admin/v1/cluster";
 
 impl Worker {
-    /// Polls until the load is over. `phase`, from 0 to 1, spreads the pages over two polls.
-    pub(in crate::cli::bench::load) async fn watch_sale(mut self, phase: f64) -> LoadTally {
+    /// Polls until `ended` closes. `phase`, from 0 to 1, spreads the pages over two polls.
+    pub(in crate::cli::bench::load) async fn watch_sale(
+        mut self,
+        phase: f64,
+        mut ended: watch::Receiver<()>,
+    ) -> LoadTally {
         let offset = 2.0 * phase;
         let mut due = now() + POLL_INTERVAL.mul_f64(offset.fract());
         for paths in [&[STOCK, CLUSTER][..], &[STOCK]].into_iter().cycle().skip(offset as usize) {
-            sleep_until(due).await;
-            due += POLL_INTERVAL;
-            if self.shared.is_over() {
-                break;
+            tokio::select! {
+                biased;
+                _ = ended.changed() => break,
+                () = sleep_until(due) => due += POLL_INTERVAL,
             }
             // A poll that is postponed to the load's next turn would double the rate there.
             if self.shared.plan.gate.as_ref().is_some_and(|gate| gate.try_read().is_err()) {
