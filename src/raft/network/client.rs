@@ -126,8 +126,10 @@ impl RaftNetworkFactory<TypeConfig> for RaftClientFactory {
     }
 
     async fn new_heartbeat_client(&mut self, target: u64, node: &Member) -> RaftClient {
-        // Each heartbeat is a stream of its own, which must not take the follower's rank away.
-        RaftClient { pacing: Pacing::default(), ..self.client(target, node, Lane::Vote) }
+        // Each heartbeat is a stream of its own. In the shared state it would take the place of the
+        // follower's replication stream, which would then miss its wake-up for the next entry.
+        let (pacing, appended) = (Pacing::default(), LogEnd::default());
+        RaftClient { pacing, appended, ..self.client(target, node, Lane::Vote) }
     }
 }
 
