@@ -18,14 +18,15 @@ CANDIDATES = ["conditional-update", "bucket-rows", "skip-locked", "holdfast"]
 # A sale also confirms or releases each hold, which is a second write.
 HEADROOM = 2
 RACE_UNITS = 100
-RACE_SECONDS_MAX = 30
+# On a busy machine, opening the connections alone can take longer than a short round.
+RACE_ROUND_SECONDS = [1, 2, 4, 8, 16]
 
 
 def race(seller: Seller, connections: int) -> int:
     """Sells a small stock to the end. Returns the number of holds granted."""
     seller.stock(RACE_UNITS)
-    for _ in range(RACE_SECONDS_MAX):
-        seller.sell(connections, 1)
+    for seconds in RACE_ROUND_SECONDS:
+        seller.sell(connections, seconds)
         if (books := seller.audit()).available <= 0:
             break
     return books.holds
