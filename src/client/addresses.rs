@@ -14,6 +14,7 @@ use crate::collect::CollectTree;
 /// The most routes (items) with a hint. One more clears the cache.
 const HINTS_MAX: usize = 4_096;
 
+#[derive(Default)]
 pub(super) struct NodeAddresses {
     nodes: Vec<String>,
     turn: AtomicUsize,
@@ -29,13 +30,7 @@ impl NodeAddresses {
             return Err(CallError::Invalid("a client needs the URL of at least one node".into()));
         }
         let nodes = nodes.iter().map(|node| base_url(node)).collect::<Result<_, _>>()?;
-        Ok(NodeAddresses {
-            nodes,
-            turn: AtomicUsize::new(0),
-            plain: Mutex::default(),
-            hints: Mutex::default(),
-            by_id: Mutex::default(),
-        })
+        Ok(NodeAddresses { nodes, ..NodeAddresses::default() })
     }
 
     /// Returns the route's last known leader, or else the current node of the rotation.

@@ -7,8 +7,10 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use http::Uri;
+use http_body_util::Full;
+use hyper_util::client::legacy;
 use hyper_util::client::legacy::connect::{Connected, Connection, HttpConnector};
-use hyper_util::rt::TokioIo;
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tower::{BoxError, Service};
@@ -27,6 +29,9 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_millis(1_800);
 const HANDSHAKES_MAX: usize = 4;
 /// Marks a failure that a retry at the same node cannot cure.
 pub(crate) const TLS_REJECTED: &str = "TLS failed: ";
+
+/// An HTTP/1.1 client that reuses its connections.
+pub(crate) type Pool = legacy::Client<Connector, Full<bytes::Bytes>>;
 
 #[derive(Debug, Clone)]
 pub(crate) struct Connector {
@@ -53,13 +58,14 @@ impl Connector {
         tcp.enforce_http(false);
         tcp.set_nodelay(true);
         tcp.set_connect_timeout(Some(connect_timeout));
-        Connector {
-            tcp,
-            credentials,
-            connect_timeout,
-            handshake_timeout,
-            handshakes: Arc::default(),
-        }
+        let handshakes = Arc::default();
+        Connector { tcp, credentials, connect_timeout, handshake_timeout, handshakes }
+    }
+
+    /// Creates an empty pool that keeps an unused connection for `idle_timeout`.
+    pub(crate) fn into_pool(self, idle_timeout: Duration) -> Pool {
+        let mut pool = legacy::Client::builder(TokioExecutor::new());
+        pool.pool_idle_timeout(idle_timeout).pool_timer(TokioTimer::new()).build(self)
     }
 
     async fn connect(mut self, uri: Uri) -> Result<TokioIo<MaybeTls>, BoxError> {

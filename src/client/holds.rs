@@ -14,7 +14,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::batcher::BatchOperation;
-use super::retry::{ClientRequest, RetryEnd};
+use super::retry::{ClientRequest, RetryOutcome};
 use super::{CallError, Client, Hold, Incoming, NewHold, Problem, path_segment, to_json};
 use crate::planted::{Fault, planted};
 use crate::runtime::{Instant, now};
@@ -219,14 +219,6 @@ impl RawHold {
     }
 }
 
-/// An attempt that may still create a hold, so that its key must be voided.
-struct OpenAttempt {
-    /// Whether the attempt belongs to this call rather than an earlier one.
-    by_this_call: bool,
-    /// The failure of the last attempt.
-    last: String,
-}
-
 #[derive(Serialize)]
 struct VoidBody<'a> {
     item: &'a str,
@@ -278,46 +270,41 @@ impl Client {
         let request = ClientRequest::new(Method::POST, &path, Some(key), body);
         let operation =
             (!call.is_cart).then(|| BatchOperation::new("place", item, key, &request.body));
-        let outcome = self.retry_batched(&request, operation, until).await;
-        let failed = match outcome.end {
-            RetryEnd::Answered(answer) => {
+        let RetryOutcome { result, unanswered } =
+            self.retry_batched(&request, operation, until).await;
+        let gave_up = |last| Placing::GaveUp { key: key.to_owned(), last };
+        let (last, voided) = match result {
+            Ok(answer) => {
                 let is_old = answer.status == http::StatusCode::OK;
                 let raw = RawHold::of(answer);
                 return Ok(RawHold { replayed: raw.replayed || is_old, ..raw });
             }
-            RetryEnd::Refused(problem)
-                if !outcome.unanswered
-                    || settles_placement(&problem)
-                    || planted(Fault::ClientForgetsDoubt) =>
-            {
-                Placing::Refused(problem)
+            Err(CallError::Refused(problem)) => {
+                if !unanswered || settles_placement(&problem) || planted(Fault::ClientForgetsDoubt)
+                {
+                    return Err(Box::new(Placing::Refused(problem)));
+                }
+                (problem.to_string(), Placing::Refused(problem))
             }
-            RetryEnd::Refused(problem) => {
-                let open = OpenAttempt { by_this_call: true, last: problem.to_string() };
-                return self.resolve(call, deadline, open, Placing::Refused(problem)).await;
+            Err(CallError::Unavailable(last)) if !key_was_used => return Err(gave_up(last).into()),
+            Err(CallError::Unavailable(last) | CallError::Unknown { last, .. }) => {
+                (last.clone(), gave_up(last))
             }
-            RetryEnd::OutOfTime(last) if !outcome.unanswered && !key_was_used => {
-                Placing::GaveUp { key: key.to_owned(), last }
-            }
-            RetryEnd::OutOfTime(last) => {
-                let gave_up = Placing::GaveUp { key: key.to_owned(), last: last.clone() };
-                let open = OpenAttempt { by_this_call: outcome.unanswered, last };
-                return self.resolve(call, deadline, open, gave_up).await;
-            }
-            RetryEnd::Invalid(reason) => Placing::Invalid(reason),
+            Err(CallError::Invalid(reason)) => return Err(Box::new(Placing::Invalid(reason))),
         };
-        Err(Box::new(failed))
+        self.resolve(call, deadline, unanswered, last, voided).await
     }
 
-    /// Voids the key after an unanswered attempt. Returns `voided` if the key created no hold.
+    /// Voids the key after an unanswered attempt, made by this call or an earlier one. `last` is
+    /// the failure of the last attempt. Returns `voided` if the key created no hold.
     async fn resolve(
         &self,
         call: PlaceCall<'_>,
         deadline: Instant,
-        open: OpenAttempt,
+        by_this_call: bool,
+        last: String,
         voided: Placing,
     ) -> Result<RawHold, Box<Placing>> {
-        let OpenAttempt { by_this_call, last } = open;
         let PlaceCall { item, buyer, region, key, .. } = call;
         let failed = match self.void_raw(item, buyer, region, key, deadline).await {
             Ok(None) => voided,
@@ -340,15 +327,12 @@ impl Client {
             Err(CallError::Refused(problem)) if settles_placement(&problem) => {
                 Placing::Refused(problem)
             }
-            // The placement and the void failed for the same reason, so report it once.
-            Err(_) if !by_this_call => {
+            Err(e) => {
+                // After an earlier call's attempt, placement and void fail alike: report it once.
+                let last =
+                    if by_this_call { format!("{last}; and the void failed: {e}") } else { last };
                 Placing::Unresolved { key: key.to_owned(), by_this_call, last }
             }
-            Err(e) => Placing::Unresolved {
-                key: key.to_owned(),
-                by_this_call,
-                last: format!("{last}; and the void failed: {e}"),
-            },
         };
         Err(Box::new(failed))
     }
@@ -395,14 +379,10 @@ impl Client {
         let body = VoidBody { item, buyer, region };
         let request = ClientRequest::new(Method::POST, &path, Some(key), to_json(&body)?);
         // A void is idempotent, so the first response is final.
-        match self.retry(&request, deadline).await.end {
-            RetryEnd::Answered(answer) => read_void(&answer),
-            RetryEnd::Refused(problem) if problem.slug == "key-voided" => Ok(None),
-            RetryEnd::Refused(problem) => Err(CallError::Refused(problem)),
-            RetryEnd::OutOfTime(last) => {
-                Err(CallError::Unknown { key: Some(key.to_owned()), last })
-            }
-            RetryEnd::Invalid(reason) => Err(CallError::Invalid(reason)),
+        match self.retry(&request, deadline).await.result {
+            Err(CallError::Refused(problem)) if problem.slug == "key-voided" => Ok(None),
+            Err(CallError::Unavailable(last)) => Err(CallError::Unknown { key: request.key, last }),
+            result => read_void(&result?),
         }
     }
 
@@ -431,15 +411,14 @@ impl Client {
         let request = ClientRequest::new(Method::POST, &path, Some(key), body);
         let outcome = self.retry_batched(&request, Some(operation), deadline).await;
         let unresolved = |last: String| Changed::Unresolved { key: key.to_owned(), last };
-        let failed = match outcome.end {
-            RetryEnd::Answered(answer) => return Ok(RawHold::of(answer)),
-            RetryEnd::Refused(problem) if !outcome.unanswered || step.settled_by(&problem) => {
-                Changed::Refused(problem)
-            }
-            RetryEnd::Refused(problem) => unresolved(problem.to_string()),
-            RetryEnd::OutOfTime(last) if !outcome.unanswered => Changed::Unavailable(last),
-            RetryEnd::OutOfTime(last) => unresolved(last),
-            RetryEnd::Invalid(reason) => Changed::Invalid(reason),
+        let is_final = |problem: &Problem| !outcome.unanswered || step.settled_by(problem);
+        let failed = match outcome.result {
+            Ok(answer) => return Ok(RawHold::of(answer)),
+            Err(CallError::Refused(problem)) if is_final(&problem) => Changed::Refused(problem),
+            Err(CallError::Refused(problem)) => unresolved(problem.to_string()),
+            Err(CallError::Unavailable(last)) => Changed::Unavailable(last),
+            Err(CallError::Unknown { last, .. }) => unresolved(last),
+            Err(CallError::Invalid(reason)) => Changed::Invalid(reason),
         };
         Err(Box::new(failed))
     }

@@ -49,7 +49,7 @@ use addresses::NodeAddresses;
 use backoff::ClientRng;
 use batcher::CallBatcher;
 use encoding::to_json;
-use retry::{ClientRequest, RetryEnd};
+use retry::{ClientRequest, RetryOutcome};
 
 /// The addresses, timeouts and backoff of a client.
 #[derive(Debug, Clone)]
@@ -267,12 +267,8 @@ impl Client {
     /// [`CallError`] as [`Client::get`].
     pub async fn get_text(&self, path: &str) -> Result<String, CallError> {
         let request = ClientRequest::new(Method::GET, path, None, Bytes::new());
-        match self.retry(&request, self.deadline()).await.end {
-            RetryEnd::Answered(answer) => Ok(String::from_utf8_lossy(&answer.body).into_owned()),
-            RetryEnd::Refused(problem) => Err(CallError::Refused(problem)),
-            RetryEnd::OutOfTime(last) => Err(CallError::Unavailable(last)),
-            RetryEnd::Invalid(reason) => Err(CallError::Invalid(reason)),
-        }
+        let answer = self.retry(&request, self.deadline()).await.result?;
+        Ok(String::from_utf8_lossy(&answer.body).into_owned())
     }
 
     /// Sends a change with its key, retrying with the same key until the deadline.
@@ -367,21 +363,13 @@ impl Client {
         request: ClientRequest,
         deadline: Instant,
     ) -> Result<Answered, CallError> {
-        let safe = request.method == Method::GET;
-        let outcome = self.retry(&request, deadline).await;
-        match outcome.end {
-            RetryEnd::Answered(answer) => answered(&answer, outcome.unanswered),
-            RetryEnd::Refused(problem) if safe || !outcome.unanswered || problem.settles() => {
-                Err(CallError::Refused(problem))
-            }
-            RetryEnd::Refused(problem) => {
+        let RetryOutcome { result, unanswered } = self.retry(&request, deadline).await;
+        let may_still_apply = unanswered && request.method != Method::GET;
+        match result {
+            Err(CallError::Refused(problem)) if may_still_apply && !problem.settles() => {
                 Err(CallError::Unknown { key: request.key, last: problem.to_string() })
             }
-            RetryEnd::OutOfTime(last) if safe || !outcome.unanswered => {
-                Err(CallError::Unavailable(last))
-            }
-            RetryEnd::OutOfTime(last) => Err(CallError::Unknown { key: request.key, last }),
-            RetryEnd::Invalid(reason) => Err(CallError::Invalid(reason)),
+            result => answered(&result?, unanswered),
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The retry loop: repeats a request until it succeeds, is refused or reaches its deadline.
 //!
 //! Every attempt has the same body and key. The loop records whether any attempt went unanswered
-//! ([`RetryOutcome::unanswered`]) and leaves the consequences to its caller.
+//! ([`RetryOutcome::unanswered`]) and leaves its caller to judge a refusal that follows one.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -24,7 +24,7 @@ const REDIRECTS_MAX: u32 = 3;
 const ATTEMPT_FLOOR: Duration = Duration::from_millis(2);
 
 /// One request, the same in every attempt.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct ClientRequest {
     pub(super) method: Method,
     pub(super) path: String,
@@ -44,15 +44,8 @@ impl ClientRequest {
             .strip_prefix("/v1/items/")
             .and_then(|rest| rest.split(['/', '?']).next())
             .map(str::to_owned);
-        ClientRequest {
-            method,
-            path: path.to_owned(),
-            key: key.map(str::to_owned),
-            body,
-            route,
-            if_match: None,
-            at_most_once: false,
-        }
+        let (path, key) = (path.to_owned(), key.map(str::to_owned));
+        ClientRequest { method, path, key, body, route, ..ClientRequest::default() }
     }
 }
 
@@ -70,29 +63,18 @@ impl AttemptDeadline {
     }
 }
 
-/// The result of the last attempt.
-#[derive(Debug)]
-pub(super) enum RetryEnd {
-    /// A 2xx response.
-    Answered(Incoming),
-    /// A definite refusal of the last attempt.
-    Refused(Problem),
-    /// The deadline passed, or further attempts cannot help. Holds the last failure.
-    OutOfTime(String),
-    /// The request cannot be sent at all.
-    Invalid(String),
-}
-
 /// The final result, and whether an earlier attempt may still take effect.
 #[derive(Debug)]
 pub(super) struct RetryOutcome {
-    pub(super) end: RetryEnd,
+    /// A 2xx response, or the failure. `Refused` covers only the last attempt. When the attempts
+    /// run out, a write with an unanswered attempt is `Unknown`, and all else is `Unavailable`.
+    pub(super) result: Result<Incoming, CallError>,
     pub(super) unanswered: bool,
 }
 
 /// The result of one attempt.
 enum Attempt {
-    Done(RetryEnd),
+    Done(Result<Incoming, CallError>),
     Redirect(String),
     Retry {
         last: String,
@@ -119,27 +101,26 @@ impl Client {
         until: Instant,
     ) -> RetryOutcome {
         let config = &self.shared.config;
-        let patience = config.unreachable_within;
         let (mut unanswered, mut redirects, mut failures) = (false, 0, 0_u32);
         let mut node = self.shared.addresses.first(request.route.as_deref());
         let mut last = "the deadline left no time for an attempt".to_owned();
         let (started, mut reached) = (now(), false);
         let mut wrong_endpoints = BTreeSet::new();
-        let end = loop {
+        loop {
             let at = now();
             if at + ATTEMPT_FLOOR > until {
-                break RetryEnd::OutOfTime(last);
+                break;
             }
             let attempt = until.min(at + config.attempt_within);
             let deadline = AttemptDeadline { attempt, overall: until };
+            let mut retry_after = None;
             match self.attempt(request, operation.take(), &node, deadline).await {
-                Attempt::Done(end) => break end,
-                Attempt::Unreachable(reason) if !reached && now() - started >= patience => {
-                    break RetryEnd::OutOfTime(reason);
-                }
+                Attempt::Done(result) => return RetryOutcome { result, unanswered },
                 Attempt::Unreachable(reason) => {
                     last = reason;
-                    node = self.shared.addresses.after_failure_of(&node);
+                    if !reached && now() - started >= config.unreachable_within {
+                        break;
+                    }
                 }
                 Attempt::WrongEndpoint(reason) => {
                     reached = true;
@@ -147,9 +128,8 @@ impl Client {
                     wrong_endpoints.insert(node.clone());
                     // No configured address can ever serve the request.
                     if self.shared.addresses.are_all_in(&wrong_endpoints) {
-                        break RetryEnd::OutOfTime(last);
+                        break;
                     }
-                    node = self.shared.addresses.after_failure_of(&node);
                 }
                 Attempt::Redirect(leader) if redirects < REDIRECTS_MAX => {
                     reached = true;
@@ -161,27 +141,31 @@ impl Client {
                 }
                 Attempt::Redirect(leader) => {
                     last = format!("redirected in circles, last to {leader}");
-                    node = self.shared.addresses.after_failure_of(&node);
                 }
                 Attempt::Retry { last: reason, pause, unanswered: this_one } => {
                     reached = true;
                     unanswered |= this_one;
-                    last = reason;
+                    (last, retry_after) = (reason, pause);
                     if unanswered && request.at_most_once {
-                        break RetryEnd::OutOfTime(last);
-                    }
-                    node = self.shared.addresses.after_failure_of(&node);
-                    if let Some(pause) = pause {
-                        self.wait(pause.min(config.backoff_max), until).await;
+                        break;
                     }
                 }
             }
+            node = self.shared.addresses.after_failure_of(&node);
             redirects = 0;
             let (first, max) = (config.backoff_first, config.backoff_max);
+            if let Some(pause) = retry_after {
+                self.wait(pause.min(max), until).await;
+            }
             self.wait(self.shared.rng.pause(failures, first, max), until).await;
             failures += 1;
+        }
+        let error = if unanswered && request.method != Method::GET {
+            CallError::Unknown { key: request.key.clone(), last }
+        } else {
+            CallError::Unavailable(last)
         };
-        RetryOutcome { end, unanswered }
+        RetryOutcome { result: Err(error), unanswered }
     }
 
     async fn wait(&self, pause: Duration, until: Instant) {
@@ -212,7 +196,7 @@ impl Client {
             Batched::Sent(result) => result,
             Batched::Alone(_permit) => match self.transmit(request, node, deadline) {
                 Ok(sending) => sending.await,
-                Err(e) => return Attempt::Done(RetryEnd::Invalid(e.to_string())),
+                Err(invalid) => return Attempt::Done(Err(invalid)),
             },
         };
         match result {
@@ -281,7 +265,7 @@ impl Client {
             self.shared.addresses.learn(request.route.as_deref(), leader);
         }
         if answer.status.is_success() {
-            return Attempt::Done(RetryEnd::Answered(answer));
+            return Attempt::Done(Ok(answer));
         }
         let problem = Problem::read(&answer);
         if problem.comes_from_the_wrong_place() {
@@ -296,7 +280,7 @@ impl Client {
             let last = format!("{node}: {}", problem.reason());
             return Attempt::Retry { last, pause, unanswered };
         }
-        Attempt::Done(RetryEnd::Refused(problem))
+        Attempt::Done(Err(CallError::Refused(problem)))
     }
 
     fn headers(

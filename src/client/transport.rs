@@ -9,10 +9,8 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use http_body_util::{BodyExt, Full, Limited};
-use hyper_util::client::legacy::Client as Pool;
-use hyper_util::rt::{TokioExecutor, TokioTimer};
 
-use super::connector::Connector;
+use super::connector::{Connector, Pool};
 use super::{CallError, Credentials};
 use crate::runtime::{Instant, timeout_at};
 
@@ -86,7 +84,7 @@ pub trait Transport: Send + Sync + 'static {
 /// HTTP/1.1 over TCP, with a connection pool.
 #[derive(Debug, Clone)]
 pub struct Tcp {
-    pool: Pool<Connector, Full<Bytes>>,
+    pool: Pool,
 }
 
 impl Default for Tcp {
@@ -103,11 +101,7 @@ impl Tcp {
 
     /// Creates a transport whose `https` trusts the authorities of `credentials`.
     pub(crate) fn trusting(credentials: Credentials) -> Tcp {
-        let pool = Pool::builder(TokioExecutor::new())
-            .pool_idle_timeout(IDLE_TIMEOUT)
-            .pool_timer(TokioTimer::new())
-            .build(Connector::new(credentials));
-        Tcp { pool }
+        Tcp { pool: Connector::new(credentials).into_pool(IDLE_TIMEOUT) }
     }
 }
 
@@ -136,15 +130,10 @@ fn build(request: Outgoing) -> Result<http::Request<Full<Bytes>>, Failure> {
     Ok(built)
 }
 
-async fn exchange(
-    pool: Pool<Connector, Full<Bytes>>,
-    request: http::Request<Full<Bytes>>,
-) -> Result<Incoming, Failure> {
-    let answer = match pool.request(request).await {
-        Ok(answer) => answer,
-        Err(e) if e.is_connect() => return Err(Failure::NotSent(chain(&e))),
-        Err(e) => return Err(Failure::Unanswered(chain(&e))),
-    };
+async fn exchange(pool: Pool, request: http::Request<Full<Bytes>>) -> Result<Incoming, Failure> {
+    let answer = pool.request(request).await.map_err(|e| {
+        if e.is_connect() { Failure::NotSent(chain(&e)) } else { Failure::Unanswered(chain(&e)) }
+    })?;
     let (head, body) = answer.into_parts();
     let body = Limited::new(body, ANSWER_BYTES_MAX)
         .collect()

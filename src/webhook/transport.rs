@@ -7,11 +7,10 @@ use bytes::Bytes;
 use http::header::RETRY_AFTER;
 use http::{Request, StatusCode};
 use http_body_util::{BodyExt, Full, Limited};
-use hyper_util::client::legacy::{self, Client as Pool};
-use hyper_util::rt::{TokioExecutor, TokioTimer};
+use hyper_util::client::legacy;
 
 use crate::client::Credentials;
-use crate::client::connector::{Connector, TLS_REJECTED};
+use crate::client::connector::{Connector, Pool, TLS_REJECTED};
 use crate::ledger::webhooks::WebhookTrouble;
 use crate::runtime;
 
@@ -41,15 +40,12 @@ pub(crate) enum PostOutcome {
 }
 
 #[derive(Debug, Clone)]
-pub(crate) struct WebhookTransport(Pool<Connector, Full<Bytes>>);
+pub(crate) struct WebhookTransport(Pool);
 
 impl WebhookTransport {
     pub(crate) fn trusting(authorities: Credentials) -> WebhookTransport {
-        let pool = Pool::builder(TokioExecutor::new())
-            .pool_idle_timeout(IDLE_TIMEOUT)
-            .pool_timer(TokioTimer::new())
-            .build(Connector::with_timeouts(authorities, CONNECT_TIMEOUT, HANDSHAKE_TIMEOUT));
-        WebhookTransport(pool)
+        let connector = Connector::with_timeouts(authorities, CONNECT_TIMEOUT, HANDSHAKE_TIMEOUT);
+        WebhookTransport(connector.into_pool(IDLE_TIMEOUT))
     }
 
     pub(crate) async fn post(&self, request: Request<Bytes>) -> PostOutcome {
