@@ -3,7 +3,7 @@
 use super::coordinator::Coordinator;
 use super::member_rpc::member_spec;
 use super::operation::cancel;
-use super::order::{ATTEMPTS_MAX, OrderError, RuleViolation, violation};
+use super::order::{ATTEMPTS_MAX, OrderError, RuleViolation, require, violation};
 use super::progress::enter_step;
 use super::token::{read_token, token_fingerprint};
 use crate::ledger::{
@@ -51,13 +51,13 @@ pub(crate) fn admit(
     now: UnixMs,
 ) -> Result<(NodeId, Option<(Roster, UnixMs)>), RuleViolation> {
     const ANOTHER: &str = "run `holdfast node add` for a new token";
-    let Some(known) = roster.operations.get(&operation) else {
-        return violation("token-is-known", format!("the cluster knows no such token: {ANOTHER}"));
-    };
+    let unknown =
+        || violation("token-is-known", format!("the cluster knows no such token: {ANOTHER}"));
     let used = || violation("token-is-new", format!("the token was used or given up: {ANOTHER}"));
+    let Some(known) = roster.operations.get(&operation) else { return unknown() };
     let Some(ticket) = known.ticket else { return used() };
     if ticket.print != print {
-        return violation("token-is-known", format!("the cluster knows no such token: {ANOTHER}"));
+        return unknown();
     }
     if !claim.reads.has(active) {
         return violation("schema-version", claim.reads.beyond(active));
@@ -72,9 +72,8 @@ pub(crate) fn admit(
     if known.state != OperationState::Waiting {
         return used();
     }
-    if now >= ticket.expires_at {
-        return violation("token-is-valid", format!("the token has expired: {ANOTHER}"));
-    }
+    let message = format!("the token has expired: {ANOTHER}");
+    require(now < ticket.expires_at, "token-is-valid", message)?;
     if let Some(seat) = seat.filter(|seat| !seat.region.is_empty() && seat.region != claim.region) {
         let message = format!(
             "the token is for region {}, but this machine is in region {}: set node.region, or \
@@ -154,12 +153,10 @@ impl Coordinator {
         deadline: Instant,
     ) -> Result<Admission, OrderError> {
         let Some((operation, token)) = read_token(&claim.token) else {
-            return Err(OrderError::rule(
-                "token-is-known",
-                "this is no token: `holdfast node add` prints one",
-            ));
+            let message = "this is no token: `holdfast node add` prints one";
+            return Err(OrderError::rule("token-is-known", message));
         };
-        self.advance_roster(deadline).await.map_err(OrderError::Unavailable)?;
+        self.advance_roster(deadline).await?;
         for _ in 0..ATTEMPTS_MAX {
             let (roster, now) =
                 self.read_roster(deadline).await.map_err(OrderError::Unavailable)?;

@@ -61,10 +61,8 @@ impl Coordinator {
         let question = Question::query(Query::Roster, Some(ROSTER_SHARD));
         let outcome = self.router.ask_shard(ROSTER_SHARD, question, deadline).await.outcome;
         let Outcome::Found(Found::Roster { roster, now }) = outcome else {
-            return Err(format!(
-                "the roster cannot be read now ({}): try again",
-                describe(&outcome)
-            ));
+            let cause = describe(&outcome);
+            return Err(format!("the roster cannot be read now ({cause}): try again"));
         };
         let is_new = roster.revision == 0;
         Ok((if is_new { first_roster(&self.router.members(), now) } else { *roster }, now))
@@ -87,32 +85,26 @@ impl Coordinator {
         command: Command,
         deadline: Instant,
     ) -> Result<bool, OrderError> {
-        let question = Question::from(command);
-        let reply = self.router.ask_shard(ROSTER_SHARD, question, deadline).await;
-        if let Outcome::Answered(Answer::Refused(Refusal::Invalid { field, rule })) = &reply.outcome
-        {
+        let outcome = self.router.ask_shard(ROSTER_SHARD, command.into(), deadline).await.outcome;
+        if let Outcome::Answered(Answer::Refused(Refusal::Invalid { field, rule })) = &outcome {
             return Err(OrderError::rule("roster-law", format!("{field} {rule}")));
         }
-        if let Outcome::Answered(Answer::Refused(Refusal::RevisionMismatch { .. })) = reply.outcome
-        {
+        if let Outcome::Answered(Answer::Refused(Refusal::RevisionMismatch { .. })) = outcome {
             return Ok(false);
         }
-        if reply.outcome == Outcome::Answered(Answer::Noted) {
+        if outcome == Outcome::Answered(Answer::Noted) {
             return Ok(true);
         }
-        if reply.outcome == Outcome::Unknown {
+        if outcome == Outcome::Unknown {
             let message = "the outcome of the change is unknown: check `holdfast node list`";
             return Err(OrderError::Unknown(message.to_owned()));
         }
-        let cause = describe(&reply.outcome);
+        let cause = describe(&outcome);
         Err(OrderError::Unavailable(format!("nothing was changed ({cause}): try again")))
     }
 
     pub(crate) fn tag_key(&self) -> [u8; 16] {
-        self.router
-            .shard(ROSTER_SHARD)
-            .map(|handle| handle.replica.settings().tag_key)
-            .unwrap_or_default()
+        self.router.shard(ROSTER_SHARD).map_or([0; 16], |handle| handle.replica.settings().tag_key)
     }
 
     /// Returns the applied schema version, and the cluster's version if this node cannot read it.

@@ -41,7 +41,7 @@ impl Coordinator {
         if order == Order::Upgrade {
             return self.upgrade(dry_run, deadline).await;
         }
-        self.advance_roster(deadline).await.map_err(OrderError::Unavailable)?;
+        self.advance_roster(deadline).await?;
         for _ in 0..ATTEMPTS_MAX {
             // A repeated order returns the running operation: the first response may have been
             // lost.

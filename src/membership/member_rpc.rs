@@ -146,11 +146,6 @@ impl Coordinator {
         self.ask_all(of, MemberRequest::Report, report).await
     }
 
-    fn others(&self) -> impl Iterator<Item = MemberSpec> + use<> {
-        let own = self.router.own();
-        self.router.members().into_iter().filter(move |member| member.node != own)
-    }
-
     /// Collects a report from every node of a roster.
     pub(crate) async fn poll_nodes(&self, roster: Roster) -> ClusterView {
         let told = self.ask_reports(present(&roster)).await;
@@ -190,10 +185,8 @@ impl Coordinator {
         if (&seat.peer_addr, &seat.http_addr) != (&member.peer_addr, &member.http_addr) {
             seat.peer_addr = member.peer_addr;
             seat.http_addr = member.http_addr;
-            match self.set_roster(roster, None, deadline).await {
-                Ok(true) => {}
-                Ok(false) => return Err("another change came first".to_owned()),
-                Err(why) => return Err(why.to_string()),
+            if !self.set_roster(roster, None, deadline).await.map_err(|why| why.to_string())? {
+                return Err("another change came first".to_owned());
             }
         }
         Ok("moved".to_owned())
@@ -203,7 +196,7 @@ impl Coordinator {
     pub(crate) async fn announce_move(&self, own: MemberSpec) -> Result<(), String> {
         // Try locally first: if this node leads shard 0, no other member can reach the leader.
         let Err(mut last) = self.update_addresses(own.clone()).await else { return Ok(()) };
-        for member in self.others() {
+        for member in self.router.others() {
             let deadline = runtime::now() + MOVE_TIMEOUT;
             let request = MemberRequest::Moved(own.clone());
             match self.send_request(&member, request, deadline).await {
@@ -218,13 +211,10 @@ impl Coordinator {
     /// Returns the reason for this node's removal, if another member knows of one.
     pub(crate) async fn poll_removal(&self) -> Option<String> {
         let ended = |reply| {
-            if let MemberResponse::Status(MemberStatus::Ended(why)) = reply {
-                Some(why)
-            } else {
-                None
-            }
+            let MemberResponse::Status(MemberStatus::Ended(why)) = reply else { return None };
+            Some(why)
         };
-        let told = self.ask_all(self.others(), MemberRequest::Status, ended).await;
+        let told = self.ask_all(self.router.others(), MemberRequest::Status, ended).await;
         told.into_values().next()
     }
 
@@ -232,7 +222,7 @@ impl Coordinator {
     pub(crate) async fn poll_roster(&self) -> Option<Roster> {
         let roster =
             |reply| if let MemberResponse::Roster(roster) = reply { Some(*roster) } else { None };
-        let told = self.ask_all(self.others(), MemberRequest::Roster, roster).await;
+        let told = self.ask_all(self.router.others(), MemberRequest::Roster, roster).await;
         told.into_values().max_by_key(|roster| roster.revision)
     }
 }

@@ -211,6 +211,11 @@ pub(crate) fn violation<T>(
     Err(RuleViolation { name, words: words.into() })
 }
 
+/// Fails with the named rule unless it `holds`.
+pub(super) fn require(holds: bool, name: &'static str, words: String) -> Result<(), RuleViolation> {
+    if holds { Ok(()) } else { violation(name, words) }
+}
+
 impl OrderError {
     pub(super) fn rule(name: &'static str, words: impl Into<String>) -> OrderError {
         OrderError::Rule(RuleViolation { name, words: words.into() })

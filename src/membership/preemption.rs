@@ -8,7 +8,7 @@
 //! This module changes only the roster. Before a shard's leader changes its Raft group, it checks
 //! that a quorum of the new voters is alive.
 
-use super::order::{Order, RuleViolation, violation};
+use super::order::{Order, RuleViolation, require};
 use super::progress::{enter_step, votes};
 use super::report::{ClusterView, quorum};
 use crate::ledger::{
@@ -56,14 +56,12 @@ fn losing_vote(running: &NodeOperation) -> Option<NodeId> {
 /// voters have no quorum without it, or it must catch up on some shard before it can vote.
 fn waits_for(running: &NodeOperation, node: NodeId, view: &ClusterView) -> bool {
     let Some(leaver) = losing_vote(running) else { return false };
-    let mut left = view.voters();
-    left.remove(&leaver);
+    let left = view.voters_without(leaver);
     if running.step == OperationStep::Tell || view.is_alive(node) || !left.contains(&node) {
         return false;
     }
-    let alive = left.iter().filter(|voter| view.is_alive(**voter)).count();
     let lacks_it = |shard| view.leader(shard).is_some_and(|(_, leader)| !votes(leader, node));
-    alive < quorum(left.len()) || view.all_shards().any(lacks_it)
+    view.count_alive(&left) < quorum(left.len()) || view.all_shards().any(lacks_it)
 }
 
 /// Returns whether a node can regain its vote without waiting for a dead node. A node that votes in
@@ -136,12 +134,8 @@ pub(crate) fn collateral_removal(
 impl RuleViolation {
     /// Appends the order's side effect to the message.
     pub(crate) fn with_side_effect(self, side_effect: Option<&str>) -> RuleViolation {
-        match side_effect {
-            None => self,
-            Some(side_effect) => {
-                RuleViolation { words: format!("{}. Also, {side_effect}", self.words), ..self }
-            }
-        }
+        let Some(side_effect) = side_effect else { return self };
+        RuleViolation { words: format!("{}. Also, {side_effect}", self.words), ..self }
     }
 }
 
@@ -149,22 +143,18 @@ impl RuleViolation {
 /// stay queued behind it for ever.
 pub(crate) fn may_be_replaced(node: NodeId, view: &ClusterView) -> Result<(), RuleViolation> {
     let learns = view.roster.nodes.get(&node).is_some_and(|seat| seat.role == RosterRole::Learner);
-    if learns {
-        let words = format!(
-            "node {node} does not vote: `holdfast node remove {node}` takes it out, and `holdfast \
-             node add` adds a new node"
-        );
-        return violation("node-votes", words);
-    }
+    let words = format!(
+        "node {node} does not vote: `holdfast node remove {node}` takes it out, and `holdfast node \
+         add` adds a new node"
+    );
+    require(!learns, "node-votes", words)?;
     let Some((id, running)) = view.roster.running() else { return Ok(()) };
-    if !brings_in(running) || running.node != node || view.is_alive(node) {
-        return Ok(());
-    }
+    let is_awaited = brings_in(running) && running.node == node && !view.is_alive(node);
     let words = format!(
         "operation {id} is adding node {node} and waits for it: `holdfast node remove {node}` ends \
          both. Then check `holdfast node list`"
     );
-    violation("one-operation-at-a-time", words)
+    require(!is_awaited, "one-operation-at-a-time", words)
 }
 
 #[cfg(test)]

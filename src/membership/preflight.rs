@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use super::order::{Order, OrderPlan, RuleViolation, violation};
+use super::order::{Order, OrderPlan, RuleViolation, require, violation};
 use super::preemption::{after_preemption, collateral_removal, may_be_replaced};
 use super::progress::{describe_step, steps_of};
 use super::report::{ClusterView, quorum};
@@ -69,18 +69,13 @@ fn no_other_operation(order: &Order, view: &ClusterView) -> RuleCheck {
     let Some((id, running)) = view.roster.running() else { return Ok(()) };
     // Invitations are queued.
     let is_invitation = matches!(order, Order::Add { .. } | Order::Replace { .. });
-    if is_invitation || order.supersedes(running, view) {
-        return Ok(());
-    }
-    violation(
-        "one-operation-at-a-time",
-        format!(
-            "operation {id} ({} of node {}) is running: wait for it (`holdfast node wait {id}`), \
-             or remove the node that blocks it",
-            operation_name(running.kind),
-            running.node
-        ),
-    )
+    let message = format!(
+        "operation {id} ({} of node {}) is running: wait for it (`holdfast node wait {id}`), or \
+         remove the node that blocks it",
+        operation_name(running.kind),
+        running.node
+    );
+    require(is_invitation || order.supersedes(running, view), "one-operation-at-a-time", message)
 }
 
 /// Returns the API name of an operation kind.
@@ -133,30 +128,22 @@ fn add(region: Option<&str>, view: &ClusterView, warnings: &mut Vec<String>) -> 
     }
     let waiting = view.roster.operations.values();
     let waiting = waiting.filter(|one| one.state == OperationState::Waiting).count();
-    if waiting >= 4 {
-        let message = format!(
-            "{waiting} invited machines have not joined: start them, or cancel their operations"
-        );
-        return violation("few-invitations", message);
-    }
-    Ok(())
+    let message = format!(
+        "{waiting} invited machines have not joined: start them, or cancel their operations"
+    );
+    require(waiting < 4, "few-invitations", message)
 }
 
 fn promote(node: NodeId, view: &ClusterView, warnings: &mut Vec<String>) -> RuleCheck {
+    let no_learner = |why: &str| violation("node-learns", format!("node {node} {why}"));
     match role_of(node, view)? {
         RosterRole::Learner => {}
-        RosterRole::Voter => return violation("node-learns", format!("node {node} votes already")),
-        RosterRole::Invited => {
-            return violation("node-learns", format!("node {node} has not joined yet"));
-        }
-        RosterRole::Leaving | RosterRole::Removed => {
-            return violation("node-learns", format!("node {node} was removed"));
-        }
+        RosterRole::Voter => return no_learner("votes already"),
+        RosterRole::Invited => return no_learner("has not joined yet"),
+        RosterRole::Leaving | RosterRole::Removed => return no_learner("was removed"),
     }
-    if !view.is_alive(node) {
-        let message = format!("node {node} does not answer: promoting it would weaken the quorum");
-        return violation("node-answers", message);
-    }
+    let message = format!("node {node} does not answer: promoting it would weaken the quorum");
+    require(view.is_alive(node), "node-answers", message)?;
     let mut voters = view.voters();
     voters.insert(node);
     has_live_quorum(&voters, view)?;
@@ -182,16 +169,9 @@ pub(crate) fn check_queued(operation: &NodeOperation, view: &ClusterView) -> Rul
 }
 
 fn has_live_quorum(voters: &BTreeSet<NodeId>, view: &ClusterView) -> RuleCheck {
-    let (all, alive, needs) = (voters.len(), alive_of(voters, view), quorum(voters.len()));
-    if alive < needs {
-        let message = format!("would leave {alive} of {all} voters alive: needs {needs}");
-        return violation("quorum", message);
-    }
-    Ok(())
-}
-
-fn alive_of(voters: &BTreeSet<NodeId>, view: &ClusterView) -> usize {
-    voters.iter().filter(|voter| view.is_alive(**voter)).count()
+    let (all, alive, needs) = (voters.len(), view.count_alive(voters), quorum(voters.len()));
+    let message = format!("would leave {alive} of {all} voters alive: needs {needs}");
+    require(alive >= needs, "quorum", message)
 }
 
 /// Checks the voters that remain when `node` loses its vote, and returns a warning.
@@ -202,36 +182,27 @@ fn check_vote_loss(
     view: &ClusterView,
 ) -> Result<String, RuleViolation> {
     require_voter(node, view)?;
-    let mut left = view.voters();
-    left.remove(&node);
-    let (after, alive, needs) = (left.len(), alive_of(&left, view), quorum(left.len()));
-    if after == 0 {
-        return violation("quorum", format!("{doing} node {node} would leave no voter"));
-    }
-    if alive < needs {
-        let message = format!(
-            "{doing} node {node} would leave {alive} of {after} voters alive: needs {needs}. Start \
-             the others first"
-        );
-        return violation("quorum", message);
-    }
-    if after < VOTERS_MIN && view.voters().len() >= VOTERS_MIN && !fewer {
-        let message = format!(
-            "{doing} node {node} would leave {after} voters, which survive no death: needs \
-             {VOTERS_MIN}. Use `holdfast node replace {node}` to add another machine, or \
-             --allow-fewer to proceed anyway"
-        );
-        return violation("three-voters", message);
-    }
-    let may_lead = |voter: &&NodeId| !view.is_drained(**voter);
-    let leading = left.iter().filter(may_lead).count();
-    if leading < needs {
-        let message = format!(
-            "{doing} node {node} would leave {leading} of {after} voters that may lead: needs \
-             {needs}. `holdfast node undrain` lets a drained one lead again"
-        );
-        return violation("somebody-may-lead", message);
-    }
+    let left = view.voters_without(node);
+    let (after, alive, needs) = (left.len(), view.count_alive(&left), quorum(left.len()));
+    require(after > 0, "quorum", format!("{doing} node {node} would leave no voter"))?;
+    let message = format!(
+        "{doing} node {node} would leave {alive} of {after} voters alive: needs {needs}. Start the \
+         others first"
+    );
+    require(alive >= needs, "quorum", message)?;
+    let becomes_fragile = after < VOTERS_MIN && view.voters().len() >= VOTERS_MIN;
+    let message = format!(
+        "{doing} node {node} would leave {after} voters, which survive no death: needs \
+         {VOTERS_MIN}. Use `holdfast node replace {node}` to add another machine, or --allow-fewer \
+         to proceed anyway"
+    );
+    require(fewer || !becomes_fragile, "three-voters", message)?;
+    let leading = left.iter().filter(|voter| !view.is_drained(**voter)).count();
+    let message = format!(
+        "{doing} node {node} would leave {leading} of {after} voters that may lead: needs {needs}. \
+         `holdfast node undrain` lets a drained one lead again"
+    );
+    require(leading >= needs, "somebody-may-lead", message)?;
     let spare = alive - needs;
     Ok(format!(
         "{after} voters are left, {alive} of them alive: {spare} more may fail before the quorum \
@@ -242,29 +213,21 @@ fn check_vote_loss(
 /// Checks whether a node can take over a shard's leadership.
 pub(crate) fn may_lead(node: NodeId, view: &ClusterView) -> RuleCheck {
     require_voter(node, view)?;
-    if view.is_drained(node) {
-        let message =
-            format!("node {node} is drained: `holdfast node undrain {node}` lets it lead again");
-        return violation("node-leads", message);
-    }
-    match view.told.get(&node) {
-        None => violation(
-            "node-answers",
-            format!("node {node} does not answer, so it cannot be elected"),
-        ),
-        Some(report) if !report.stands => violation(
-            "node-stands",
-            format!("node {node} does not stand for election now: `holdfast status` says why"),
-        ),
-        Some(_) => Ok(()),
-    }
+    let message =
+        format!("node {node} is drained: `holdfast node undrain {node}` lets it lead again");
+    require(!view.is_drained(node), "node-leads", message)?;
+    let Some(report) = view.told.get(&node) else {
+        let message = format!("node {node} does not answer, so it cannot be elected");
+        return violation("node-answers", message);
+    };
+    let message =
+        format!("node {node} does not stand for election now: `holdfast status` says why");
+    require(report.stands, "node-stands", message)
 }
 
 fn drain(node: NodeId, view: &ClusterView) -> RuleCheck {
     require_voter(node, view)?;
-    if view.is_drained(node) {
-        return violation("node-leads", format!("node {node} is already drained"));
-    }
+    require(!view.is_drained(node), "node-leads", format!("node {node} is already drained"))?;
     let voters = view.voters();
     let stands = |voter: &&NodeId| {
         **voter != node
@@ -274,32 +237,23 @@ fn drain(node: NodeId, view: &ClusterView) -> RuleCheck {
     let (eligible, all) = (voters.iter().filter(stands).count(), voters.len());
     // With fewer eligible voters, one more failure could leave a quorum without a leader.
     let needs = quorum(all);
-    if eligible < needs {
-        let message =
-            format!("would leave {eligible} of {all} voters that may lead: needs {needs}");
-        return violation("somebody-may-lead", message);
-    }
-    Ok(())
+    let message = format!("would leave {eligible} of {all} voters that may lead: needs {needs}");
+    require(eligible >= needs, "somebody-may-lead", message)
 }
 
 fn undrain(node: NodeId, view: &ClusterView) -> RuleCheck {
     require_voter(node, view)?;
-    if !view.is_drained(node) {
-        return violation("node-is-drained", format!("node {node} is not drained: it may lead"));
-    }
-    Ok(())
+    let message = format!("node {node} is not drained: it may lead");
+    require(view.is_drained(node), "node-is-drained", message)
 }
 
 fn remove(node: NodeId, fewer: bool, view: &ClusterView, warnings: &mut Vec<String>) -> RuleCheck {
+    let gone = |why: &str| violation("node-is-there", format!("node {node} {why}"));
     match role_of(node, view)? {
         RosterRole::Voter => warnings.push(check_vote_loss("removing", node, fewer, view)?),
         RosterRole::Invited | RosterRole::Learner => {}
-        RosterRole::Leaving => {
-            return violation("node-is-there", format!("node {node} is already being removed"));
-        }
-        RosterRole::Removed => {
-            return violation("node-is-there", format!("node {node} was removed already"));
-        }
+        RosterRole::Leaving => return gone("is already being removed"),
+        RosterRole::Removed => return gone("was removed already"),
     }
     if !view.is_alive(node) {
         warnings.push(format!(
@@ -318,17 +272,13 @@ fn replace(node: NodeId, view: &ClusterView, warnings: &mut Vec<String>) -> Rule
         let message = format!("operation {id} already replaces node {node}: cancel it first");
         return violation("one-replacement", message);
     }
-    let mut left = view.voters();
-    left.remove(&node);
+    let left = view.voters_without(node);
     // The old and the new voter set each need a quorum without the replaced node.
-    let (all, alive) = (left.len() + 1, alive_of(&left, view));
+    let (all, alive) = (left.len() + 1, view.count_alive(&left));
     let needs = quorum(all);
-    if alive < needs && !view.is_alive(node) {
-        let message = format!(
-            "only {alive} of {all} voters are alive: needs {needs}. Start the others first"
-        );
-        return violation("quorum", message);
-    }
+    let message =
+        format!("only {alive} of {all} voters are alive: needs {needs}. Start the others first");
+    require(alive >= needs || view.is_alive(node), "quorum", message)?;
     if view.is_alive(node) {
         warnings.push(format!(
             "node {node} still answers: it keeps serving until the new node has replaced it"

@@ -162,15 +162,8 @@ impl Reconciler {
         coordinator: Arc<Coordinator>,
         stop: watch::Receiver<bool>,
     ) -> Reconciler {
-        let targets = ReplicationTargets::default();
-        Reconciler {
-            shard,
-            coordinator,
-            stop,
-            driven_at: None,
-            targets,
-            last_logged: String::new(),
-        }
+        let (driven_at, targets, last_logged) = Default::default();
+        Reconciler { shard, coordinator, stop, driven_at, targets, last_logged }
     }
 
     /// Reconciles the shard's membership until the node stops.
@@ -385,8 +378,7 @@ impl Reconciler {
     /// Starts the oldest queued operation if it is still safe.
     async fn next_in_the_queue(&mut self, mut roster: Roster, now: UnixMs) -> Option<Roster> {
         let mut all = roster.operations.iter();
-        let (id, _) = all.find(|(_, one)| one.state == OperationState::Queued)?;
-        let id = *id;
+        let (&id, _) = all.find(|(_, one)| one.state == OperationState::Queued)?;
         drop_stale_replacement(&mut roster, id);
         let operation = roster.operations.get(&id)?.clone();
         let view = self.coordinator.poll_nodes(roster.clone()).await;

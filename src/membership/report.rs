@@ -95,6 +95,16 @@ impl ClusterView {
         Some(leader.committed.0.saturating_sub(replica.applied.0))
     }
 
+    /// Returns the voters that remain when a node loses its vote.
+    pub(super) fn voters_without(&self, node: NodeId) -> BTreeSet<NodeId> {
+        self.roster.seated(RosterRole::Voter).filter(|voter| *voter != node).collect_tree()
+    }
+
+    /// Returns how many of these nodes answered.
+    pub(super) fn count_alive(&self, nodes: &BTreeSet<NodeId>) -> usize {
+        nodes.iter().filter(|node| self.is_alive(**node)).count()
+    }
+
     /// Returns whether the roster lists a node as drained.
     pub(super) fn is_drained(&self, node: NodeId) -> bool {
         self.roster.nodes.get(&node).is_some_and(|seat| seat.drained)

@@ -44,11 +44,8 @@ pub(crate) fn next_version(view: &ClusterView) -> Result<Option<SchemaVersion>, 
             format!("node {node} does not answer: start it, or run `holdfast node remove {node}`")
         }
     };
-    let rule = "every-node-reads-it";
-    violation(
-        rule,
-        format!("{count} of {all} nodes read schema version {next}: needs {all}. {why}"),
-    )
+    let message = format!("{count} of {all} nodes read schema version {next}: needs {all}. {why}");
+    violation("every-node-reads-it", message)
 }
 
 impl Coordinator {

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use futures_util::future::join;
+
 use super::coordinator::{Coordinator, describe};
 use super::member_rpc::REPORT_TIMEOUT;
 use super::order::{OrderError, RuleViolation};
@@ -25,9 +27,7 @@ impl Coordinator {
         let read = self.read_roster(deadline).await;
         let (roster, now) = read.map_err(OrderError::Unavailable)?;
         let schema = self.schema_of(&roster, deadline).await?;
-        let (seen, reads) =
-            futures_util::future::join(self.poll_nodes(roster.clone()), self.ask_schemas(&roster))
-                .await;
+        let (seen, reads) = join(self.poll_nodes(roster.clone()), self.ask_schemas(&roster)).await;
         Ok((ClusterView { schema, reads, ..seen }, now))
     }
 
@@ -52,7 +52,7 @@ impl Coordinator {
     }
 
     /// Advances the ledger time of shard 0, from which token deadlines are computed.
-    pub(crate) async fn advance_roster(&self, deadline: Instant) -> Result<(), String> {
+    pub(crate) async fn advance_roster(&self, deadline: Instant) -> Result<(), OrderError> {
         let until = retry_until(deadline);
         loop {
             let question = Question::from(Command::Advance);
@@ -66,7 +66,8 @@ impl Coordinator {
                 continue;
             }
             let why = describe(&outcome);
-            return Err(format!("shard {ROSTER_SHARD} does not answer now ({why}): try again"));
+            let message = format!("shard {ROSTER_SHARD} does not answer now ({why}): try again");
+            return Err(OrderError::Unavailable(message));
         }
     }
 }

@@ -121,9 +121,6 @@ impl Directory {
 
     /// Returns all cached layouts.
     pub(crate) fn all(&self) -> Vec<Arc<SpreadLayout>> {
-        if self.is_empty() {
-            return Vec::new();
-        }
         self.known.read().by_number.values().cloned().collect()
     }
 

@@ -76,6 +76,11 @@ impl Router {
         self.members.read().values().cloned().collect()
     }
 
+    /// Returns the members except this node, in the order of their ids.
+    pub(crate) fn others(&self) -> Vec<MemberSpec> {
+        self.members.read().values().filter(|member| member.node != self.node).cloned().collect()
+    }
+
     /// Replaces the known members and the leader preference.
     pub(crate) fn follow_members(&self, members: Vec<MemberSpec>, preference: LeaderPreference) {
         let members: BTreeMap<NodeId, MemberSpec> =

@@ -2,14 +2,10 @@
 
 use super::directory::Directory;
 use crate::ledger::{
-    BucketRef, Destination, ItemName, NameRef, Placement, Query, ROSTER_SHARD, ShardId, home_shard,
+    BucketRef, Destination, NameRef, Placement, Query, ROSTER_SHARD, ShardId, home_shard,
 };
 use crate::raft::{PackedCommand, PackedPlace};
 use crate::shard::Question;
-
-fn home(name: &ItemName) -> Destination<'_> {
-    Destination::Home(name.borrowed())
-}
 
 fn named(question: &Question) -> Destination<'_> {
     match question {
@@ -22,7 +18,7 @@ fn named(question: &Question) -> Destination<'_> {
             | Query::Audit(name)
             | Query::Sums(name)
             | Query::Recount { name, .. }
-            | Query::Holds { name, .. } => home(name),
+            | Query::Holds { name, .. } => Destination::Home(name.borrowed()),
             Query::Levels(item) | Query::Copy { item, .. } => Destination::Shard(item.home),
             Query::Items { .. } | Query::SoldOut { .. } | Query::Duties { .. } => {
                 Destination::Unspecified
@@ -102,11 +98,5 @@ pub(crate) fn item_of_key_lookup(question: &Question) -> Option<NameRef<'_>> {
 
 /// Returns the item of a question that is routed by its buyer or key.
 pub(crate) fn item_routed_by_buyer(question: &Question) -> Option<NameRef<'_>> {
-    match named(question) {
-        Destination::Owner(scope) => Some(scope.name),
-        Destination::Shard(_)
-        | Destination::Home(_)
-        | Destination::Bucket(_)
-        | Destination::Unspecified => None,
-    }
+    if let Destination::Owner(scope) = named(question) { Some(scope.name) } else { None }
 }
