@@ -108,8 +108,7 @@ impl Delivery {
         exchange: Arc<StockExchange>,
         stop: watch::Receiver<bool>,
     ) -> Delivery {
-        let (attempts, at, scan) =
-            (Attempts::default(), DutyCursor::default(), LayoutScan::default());
+        let (attempts, at, scan) = Default::default();
         Delivery { shard, exchange, stop, attempts, at, scan }
     }
 

@@ -11,14 +11,12 @@
 
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
-
 use crate::ledger::BucketId;
 use crate::planted::{Fault, planted};
 use crate::routing::StockFinding;
 
 /// One bucket's figures at one applied entry.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Reading {
     /// The available and expired units that the bucket could give to the region.
     pub(crate) free: u64,

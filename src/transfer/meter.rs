@@ -1,7 +1,6 @@
 //! Transfer metrics and the sales rate of each bucket.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -25,50 +24,42 @@ struct Rate {
 /// One node's meter of transfers.
 #[derive(Debug, Default)]
 pub(crate) struct StockMeter {
-    sends: AtomicU64,
-    units_sent: AtomicU64,
-    accepts: AtomicU64,
-    units_accepted: AtomicU64,
-    pulls_empty: AtomicU64,
-    collects: AtomicU64,
-    verdicts: AtomicU64,
-    waited: AtomicU64,
-    waited_in_vain: AtomicU64,
+    traffic: Mutex<StockTraffic>,
     rates: Mutex<BTreeMap<BucketRef, Rate>>,
-}
-
-fn add(count: &AtomicU64, units: u64) {
-    count.fetch_add(units, Ordering::Relaxed);
 }
 
 impl StockMeter {
     /// Counts a send that is applied.
     pub(crate) fn sent(&self, units: u64) {
-        add(&self.sends, 1);
-        add(&self.units_sent, units);
+        let mut traffic = self.traffic.lock();
+        traffic.sends += 1;
+        traffic.units_sent = traffic.units_sent.wrapping_add(units);
     }
 
     /// Counts an accept that is applied.
     pub(crate) fn accepted(&self, units: u64) {
-        add(&self.accepts, 1);
-        add(&self.units_accepted, units);
+        let mut traffic = self.traffic.lock();
+        traffic.accepts += 1;
+        traffic.units_accepted = traffic.units_accepted.wrapping_add(units);
     }
 
     /// Counts a pull that obtained no units.
     pub(crate) fn pulled_nothing(&self) {
-        add(&self.pulls_empty, 1);
+        self.traffic.lock().pulls_empty += 1;
     }
 
     /// Counts a double collect.
     pub(crate) fn collected(&self, sold_out: bool) {
-        add(&self.collects, 1);
-        add(&self.verdicts, u64::from(sold_out));
+        let mut traffic = self.traffic.lock();
+        traffic.collects += 1;
+        traffic.sold_out_verdicts += u64::from(sold_out);
     }
 
     /// Counts a request that waited for stock.
     pub(crate) fn waited(&self, in_vain: bool) {
-        add(&self.waited, 1);
-        add(&self.waited_in_vain, u64::from(in_vain));
+        let mut traffic = self.traffic.lock();
+        traffic.waited += 1;
+        traffic.waited_in_vain += u64::from(in_vain);
     }
 
     /// Updates a bucket's sales rate from its current sum of held and sold units.
@@ -94,19 +85,7 @@ impl StockMeter {
 
     /// Returns the counts so far.
     pub(crate) fn traffic(&self) -> StockTraffic {
-        let of = |count: &AtomicU64| count.load(Ordering::Relaxed);
-        StockTraffic {
-            sends: of(&self.sends),
-            units_sent: of(&self.units_sent),
-            accepts: of(&self.accepts),
-            units_accepted: of(&self.units_accepted),
-            pulls_empty: of(&self.pulls_empty),
-            collects: of(&self.collects),
-            sold_out_verdicts: of(&self.verdicts),
-            waited: of(&self.waited),
-            waited_in_vain: of(&self.waited_in_vain),
-            ..StockTraffic::default()
-        }
+        *self.traffic.lock()
     }
 }
 

@@ -16,7 +16,6 @@ use super::waiters::{QueueSummary, StockWaiters};
 use crate::ledger::{AcceptStock, Answer, BucketRef, Command, Level, SettleStock, ShardId};
 use crate::routing::{BucketRequest, BucketResponse, Pull, SpreadLayout, TransferRequest};
 use crate::runtime::{self, Instant};
-use crate::shard::Question;
 
 /// The timeout for a request to another leader.
 const RPC_TIMEOUT: Duration = Duration::from_millis(200);
@@ -155,9 +154,8 @@ impl StockExchange {
             let settle = SettleStock { from: pull.from, to: pull.to, accepted };
             let router = Arc::clone(&self.router);
             runtime::spawn(async move {
-                let question = Question::from(Command::SettleStock(settle));
                 // If this is lost, the donor's delivery task repeats the transfer.
-                router.ask_shard(donor_shard, question, deadline).await;
+                router.ask_shard(donor_shard, Command::SettleStock(settle).into(), deadline).await;
             });
         }
         came

@@ -36,17 +36,16 @@ impl StockPolicy for SalesRatePolicy {
 
     fn gives(&self, donor: &Donor, asked: &TransferRequest) -> u64 {
         let most = donor.lendable.min(donor.room);
+        let even = donor.lendable.saturating_sub(asked.free) / EVEN_SPLIT;
         if asked.waiting == 0 {
             // For a refill, the donor keeps its own expected demand, and at least as much as the
             // requester will have.
             let own = sold_within(donor.per_second, AHEAD_MS);
             let spare = donor.lendable.saturating_sub(own.max(donor.waiting));
-            let even = donor.lendable.saturating_sub(asked.free) / EVEN_SPLIT;
             return asked.wanted.min(spare).min(even).min(most);
         }
         if donor.waiting == 0 {
             // Only the requester has waiters. Cover them, or share evenly if that gives more.
-            let even = donor.lendable.saturating_sub(asked.free) / EVEN_SPLIT;
             return asked.wanted.min(even.max(asked.waiting)).min(most);
         }
         if donor.servable > 0 {

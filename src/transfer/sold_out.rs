@@ -27,10 +27,9 @@ impl StockExchange {
         let asked_at = runtime::now();
         let cell = self.verdicts.cell((item, region));
         let mut last = runtime::timeout_at(deadline, cell.lock()).await.ok()?;
-        let limits = self.waiters.limits;
         let now = runtime::now();
         if let Some(verdict) = last.as_ref()
-            && verdict.serves(asked_at, now, limits.sold_out_age_max, limits.collect_every)
+            && verdict.serves(asked_at, now, &self.waiters.limits)
         {
             return Some(verdict.response(now));
         }

@@ -13,7 +13,6 @@ use crate::ledger::{
 };
 use crate::routing::{Rank, SpreadLayout, TransferRequest, item_of};
 use crate::runtime::{self, Instant};
-use crate::shard::{Outcome, Question};
 
 /// The maximum number of transfers before a distribution yields to other work.
 const SENDS_PER_TURN: usize = 32;
@@ -157,13 +156,10 @@ impl StockExchange {
         if same_shard {
             return true;
         }
-        let to_ref = layout.bucket(to);
-        let accept = AcceptStock { to: to_ref, from: own.bucket, sent, floor_sent };
-        let accept = Question::from(Command::AcceptStock(accept));
-        let accepted = self.router.ask_shard(place.shard, accept, deadline).await;
-        let Outcome::Answered(Answer::Accepted { accepted }) = accepted.outcome else {
-            return false;
-        };
+        let accept = AcceptStock { to: layout.bucket(to), from: own.bucket, sent, floor_sent };
+        let accept = Command::AcceptStock(accept);
+        let reply = self.router.ask_shard(place.shard, accept.into(), deadline).await;
+        let Some(Answer::Accepted { accepted }) = reply.into_answer() else { return false };
         let settle = Command::SettleStock(SettleStock { from, to, accepted });
         self.router.command_on(shard, settle, deadline).await;
         true

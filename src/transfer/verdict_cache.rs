@@ -7,6 +7,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::Mutex as AsyncMutex;
 
+use super::waiters::TransferLimits;
 use crate::ledger::{BucketId, ItemRef, RegionOrdinal};
 use crate::routing::{BucketResponse, StockFinding};
 use crate::runtime::{Instant, suspend};
@@ -58,20 +59,16 @@ impl CachedVerdict {
     }
 
     /// Returns whether this verdict may answer a request that arrived at `asked_at`.
-    pub(super) fn serves(
-        &self,
-        asked_at: Instant,
-        now: Instant,
-        age_max: Duration,
-        every: Duration,
-    ) -> bool {
+    pub(super) fn serves(&self, asked_at: Instant, now: Instant, limits: &TransferLimits) -> bool {
         if self.began >= asked_at {
             return true;
         }
         match self.finding {
-            StockFinding::SoldOut { .. } => self.age(now) <= age_max / 2,
+            StockFinding::SoldOut { .. } => self.age(now) <= limits.sold_out_age_max / 2,
             // These findings promise nothing. Reusing them only limits the rate of checks.
-            StockFinding::SomeLeft { .. } | StockFinding::Unclear => now - self.began < every,
+            StockFinding::SomeLeft { .. } | StockFinding::Unclear => {
+                now - self.began < limits.collect_every
+            }
         }
     }
 }
