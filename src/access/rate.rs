@@ -15,13 +15,8 @@ impl RateLimiter {
     pub(super) fn admit(&self, now: Duration, cost: Duration) -> Result<(), Duration> {
         let [now, cost] = [now, cost].map(|time| time.as_nanos().try_into().unwrap_or(u64::MAX));
         let wait = |paid: u64| paid.saturating_sub(now + BURST_NS.saturating_sub(cost));
-        let mut paid = self.0.load(Relaxed);
-        while wait(paid) == 0 {
-            match self.0.compare_exchange_weak(paid, paid.max(now) + cost, Relaxed, Relaxed) {
-                Ok(_) => return Ok(()),
-                Err(newer) => paid = newer,
-            }
-        }
-        Err(Duration::from_nanos(wait(paid)))
+        let pay = |paid: u64| (wait(paid) == 0).then(|| paid.max(now) + cost);
+        let admitted = self.0.try_update(Relaxed, Relaxed, pay);
+        admitted.map(drop).map_err(|paid| Duration::from_nanos(wait(paid)))
     }
 }

@@ -151,11 +151,16 @@ impl Comparison {
         is_new || replica.volume().0 != self.commands || replica.read().ledger.next_due().is_some()
     }
 
-    async fn compare(&mut self, leader: LeaderId, index: LogIndex) {
-        let group = self.shard.group().clone();
+    /// Collects and judges the voters' digests at an index.
+    async fn collect(&self, index: LogIndex) -> (DigestVerdict, BTreeMap<NodeId, u128>) {
+        let group = self.shard.group();
         let reported = group.digests_at(index, runtime::now() + COLLECT_TIMEOUT).await;
-        let voters = group.state().voters.len();
-        match judge(voters, &reported) {
+        (judge(group.state().voters.len(), &reported), reported)
+    }
+
+    async fn compare(&mut self, leader: LeaderId, index: LogIndex) {
+        let (verdict, reported) = self.collect(index).await;
+        match verdict {
             DigestVerdict::TooFew => {}
             DigestVerdict::Alike => self.note_alike(index),
             DigestVerdict::Differ { digest, wrong } => {
@@ -198,8 +203,13 @@ impl Comparison {
              until an operator decides which replica is correct",
             digests.join(", ")
         );
+        self.stop_answering(PauseReason::Invariant, words);
+    }
+
+    /// Reports a mismatch and bars this node from answering, even if it still leads.
+    fn stop_answering(&self, reason: PauseReason, words: String) {
         tracing::error!(shard = %self.shard.shard(), "{words}");
-        self.shard.bar(FenceCause::Digest, Some(PauseReason::Invariant));
+        self.shard.bar(FenceCause::Digest, Some(reason));
         self.shard.note_digests(|digests| {
             digests.mismatches += 1;
             digests.trouble = Some(words);
@@ -219,22 +229,15 @@ impl Comparison {
 
     /// Collects the digests independently, and rebuilds this replica if it does differ.
     async fn verify_accusation(&mut self, accusation: DigestMismatch) {
-        let DigestMismatch { index, .. } = accusation;
-        let group = self.shard.group().clone();
-        let reported = group.digests_at(index, runtime::now() + COLLECT_TIMEOUT).await;
-        match judge(group.state().voters.len(), &reported) {
-            DigestVerdict::Differ { digest, wrong } if wrong.contains(&self.config.own) => {
-                let right = reported.into_iter().filter(|(_, other)| *other == digest);
-                let right: BTreeSet<NodeId> = right.map(|(node, _)| node).collect_tree();
-                self.rebuild(index, digest, &right).await;
-            }
-            DigestVerdict::Differ { .. }
-            | DigestVerdict::Alike
-            | DigestVerdict::TooFew
-            | DigestVerdict::NoMajority => {
-                let shard = self.shard.shard();
-                tracing::info!(%shard, %index, "this replica is not known to differ");
-            }
+        let (shard, index) = (self.shard.shard(), accusation.index);
+        if let (DigestVerdict::Differ { digest, wrong }, reported) = self.collect(index).await
+            && wrong.contains(&self.config.own)
+        {
+            let right = reported.into_iter().filter(|(_, other)| *other == digest);
+            let right: BTreeSet<NodeId> = right.map(|(node, _)| node).collect_tree();
+            self.rebuild(index, digest, &right).await;
+        } else {
+            tracing::info!(%shard, %index, "this replica is not known to differ");
         }
     }
 
@@ -242,13 +245,7 @@ impl Comparison {
         let shard = self.shard.shard();
         let words =
             format!("this replica differs from a majority at index {index}: it is built anew");
-        tracing::error!(%shard, "{words}");
-        // Stop answering now, even if this node still leads.
-        self.shard.bar(FenceCause::Digest, Some(PauseReason::Restoring));
-        self.shard.note_digests(|digests| {
-            digests.mismatches += 1;
-            digests.trouble = Some(words);
-        });
+        self.stop_answering(PauseReason::Restoring, words);
         self.shard.stand(FenceCause::Digest, false);
         let group = self.shard.group().clone();
         while !*self.stop.borrow() {
@@ -262,9 +259,7 @@ impl Comparison {
                     "this replica still differs after a rebuild from checkpoint and log: the \
                      ledger is not deterministic, and an operator must investigate"
                 ),
-                Err(error) => {
-                    tracing::error!(%shard, %error, "cannot rebuild the replica")
-                }
+                Err(error) => tracing::error!(%shard, %error, "cannot rebuild the replica"),
             }
             runtime::sleep(REBUILD_RETRY_DELAY).await;
         }

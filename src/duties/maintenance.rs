@@ -55,22 +55,14 @@ impl Maintenance {
         config: MaintenanceConfig,
         stop: watch::Receiver<bool>,
     ) -> Maintenance {
-        let now = runtime::now();
-        Maintenance {
-            shard,
-            router,
-            config,
-            stop,
-            tenure: Tenure { led: None, since: now },
-            timed: None,
-        }
+        let tenure = Tenure { led: None, since: runtime::now() };
+        Maintenance { shard, router, config, stop, tenure, timed: None }
     }
 
     /// Maintains the shard until the node stops.
     pub async fn run(self) {
-        let schedule =
-            CheckpointSchedule::new(self.shard.group().clone(), self.config, self.stop.clone());
         let group = self.shard.group().clone();
+        let schedule = CheckpointSchedule::new(group.clone(), self.config, self.stop.clone());
         tokio::select! {
             biased;
             _ = futures_util::future::join(schedule.run(), self.poll_loop()) => {}

@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 
-use super::peers::{FeedPeers, FeedQuestion, FeedRequest, FeedResponse};
+use super::peers::{FeedPeers, FeedRequest, FeedResponse};
 use crate::ledger::ShardId;
 use crate::runtime::{self, Instant};
 use crate::shard::ShardHandle;
@@ -75,7 +75,7 @@ impl Freshness {
             *last.lock() = LeaderPoll::default();
             return;
         };
-        let request = FeedRequest(FeedQuestion::Leading(shard.shard()));
+        let request = FeedRequest::Leading(shard.shard());
         let leading_at = match self.peers.ask(&leader, &request, POLL_INTERVAL).await {
             FeedResponse::Leading(index) => index,
             // An older build cannot tell.

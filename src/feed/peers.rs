@@ -30,10 +30,7 @@ const SILENCE_REMEMBERED: Duration = Duration::from_secs(3_600);
 
 /// Part of the peer format.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct FeedRequest(pub(super) FeedQuestion);
-
-#[derive(Debug, Serialize, Deserialize)]
-pub(super) enum FeedQuestion {
+pub(crate) enum FeedRequest {
     Spans,
     Scan(ScanRequest),
     Leading(ShardId),
@@ -71,8 +68,8 @@ impl FeedPeers {
 
     /// Runs a scan on the first member that has its events.
     pub(super) async fn scan(&self, request: ScanRequest) -> Result<ScanOutcome, FeedError> {
-        let (shard, request) = (request.shard, FeedRequest(FeedQuestion::Scan(request)));
-        let (mut members, mut awaited, mut answers) = (self.others(), None, 0);
+        let (shard, request) = (request.shard, FeedRequest::Scan(request));
+        let (mut members, mut awaited, mut answers) = (self.router.others(), None, 0);
         let silent = self.silent_since.lock().clone();
         members.sort_by_key(|member| silent.contains_key(&(member.node, shard)));
         for member in &members {
@@ -105,9 +102,8 @@ impl FeedPeers {
 
     /// Returns the spans of every other member, or `None` for one that does not answer.
     pub(super) async fn spans(&self, within: Duration) -> Vec<(NodeId, Option<KeptSpans>)> {
-        join_all(self.others().into_iter().map(|member| async move {
-            let request = FeedRequest(FeedQuestion::Spans);
-            let spans = match self.ask(&member, &request, within).await {
+        join_all(self.router.others().into_iter().map(|member| async move {
+            let spans = match self.ask(&member, &FeedRequest::Spans, within).await {
                 FeedResponse::Spans(spans) => Some(spans),
                 FeedResponse::Off => Some(Vec::new()),
                 FeedResponse::Scan(_) | FeedResponse::Leading(_) | FeedResponse::Failed => None,
@@ -123,12 +119,6 @@ impl FeedPeers {
         let now = runtime::now();
         silent_since.retain(|_, since| now - *since < SILENCE_REMEMBERED);
         now - *silent_since.entry((node, shard)).or_insert(now)
-    }
-
-    fn others(&self) -> Vec<MemberSpec> {
-        let mut members = self.router.members();
-        members.retain(|member| member.node != self.router.own());
-        members
     }
 
     pub(super) async fn ask(

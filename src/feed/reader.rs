@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use super::freshness::Freshness;
 use super::page::{EventPage, FeedError, FeedQuery, FeedStart};
-use super::peers::{FeedPeers, FeedQuestion, FeedRequest, FeedResponse, KeptSpans, require_half};
+use super::peers::{FeedPeers, FeedRequest, FeedResponse, KeptSpans, require_half};
 use super::readers::ReaderLimit;
 use super::retention::{complete_after, loss_warning};
 use super::scan::{EventEncoder, EventScanner, ScanOutcome, ScanRequest};
@@ -104,14 +104,10 @@ impl EventFeed {
                 read => read,
             },
         };
-        match &read {
-            Ok(page) => {
-                self.served.fetch_add(page.events.len() as u64, Ordering::Relaxed);
-            }
-            Err(FeedError::TooOld | FeedError::OtherCluster) => {
-                self.expired.fetch_add(1, Ordering::Relaxed);
-            }
-            Err(FeedError::Off | FeedError::Unavailable(_)) => {}
+        if let Ok(page) = &read {
+            self.served.fetch_add(page.events.len() as u64, Ordering::Relaxed);
+        } else if let Err(FeedError::TooOld | FeedError::OtherCluster) = read {
+            self.expired.fetch_add(1, Ordering::Relaxed);
         }
         read
     }
@@ -160,7 +156,7 @@ impl EventFeed {
 
     /// Scans each shard once. Returns the number of shards that have more entries.
     async fn fill(&self, page: &mut EventPage, query: &FeedQuery) -> Result<usize, FeedError> {
-        let (ends, mut failure) = (self.now().shards, None);
+        let ends = self.now().shards;
         // The first shard varies with the cursor, so that a busy shard cannot starve the others.
         let first = xxhash_rust::xxh3::xxh3_64(page.next.to_string().as_bytes()) as usize;
         for at in (0..ends.len()).cycle().skip(first % ends.len()).take(ends.len()) {
@@ -181,20 +177,14 @@ impl EventFeed {
                     page.next.shards[at] = next;
                 }
                 Ok(ScanOutcome::NotYet | ScanOutcome::Missing) => {}
-                Err(error @ FeedError::Unavailable(_)) => {
-                    failure = Some(error);
-                    break;
-                }
+                Err(FeedError::Unavailable(_)) if !page.events.is_empty() => break,
                 Err(error) => return Err(error),
             }
             if page.events.len() >= query.limit && page.next.shards[at] < ends[at] {
                 break;
             }
         }
-        match failure {
-            Some(error) if page.events.is_empty() => Err(error),
-            _ => Ok(page.next.shards.iter().zip(&ends).filter(|(at, end)| at < end).count()),
-        }
+        Ok(page.next.shards.iter().zip(&ends).filter(|(at, end)| at < end).count())
     }
 
     /// Scans this node's record, or else a peer's.
@@ -246,10 +236,10 @@ impl EventFeed {
 
     /// Answers another member.
     pub(crate) async fn serve(&self, request: FeedRequest) -> impl Serialize + Send + use<> {
-        match request.0 {
-            FeedQuestion::Spans => FeedResponse::Spans(self.spans()),
-            FeedQuestion::Leading(shard) => FeedResponse::Leading(self.freshness.leading_at(shard)),
-            FeedQuestion::Scan(request) => {
+        match request {
+            FeedRequest::Spans => FeedResponse::Spans(self.spans()),
+            FeedRequest::Leading(shard) => FeedResponse::Leading(self.freshness.leading_at(shard)),
+            FeedRequest::Scan(request) => {
                 self.scanner.scan(&request).await.map_or(FeedResponse::Failed, FeedResponse::Scan)
             }
         }

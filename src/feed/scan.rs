@@ -30,7 +30,7 @@ pub(crate) type EventEncoder = fn(EventSource, LedgerEvent<'_>, &mut Vec<u8>);
 
 /// Requests the next events of a shard. Part of the peer format.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct ScanRequest {
+pub(crate) struct ScanRequest {
     pub(super) shard: ShardId,
     pub(super) from: EventPosition,
     pub(super) filter: EventFilter,

@@ -46,13 +46,8 @@ impl Service {
         let router = Arc::new(Router::new(node, shards.to_vec(), members, network));
         let exchange = Arc::new(StockExchange::new(Arc::clone(&router), limits, policy));
         let coordinator = Arc::new(Coordinator::new(Arc::clone(&router)));
-        Arc::new(Service {
-            router,
-            exchange,
-            coordinator,
-            feed: OnceLock::new(),
-            access: OnceLock::new(),
-        })
+        let (feed, access) = (OnceLock::new(), OnceLock::new());
+        Arc::new(Service { router, exchange, coordinator, feed, access })
     }
 
     /// Returns the tasks to spawn on a shard's runtime. They end when `stop` becomes true.

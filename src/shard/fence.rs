@@ -88,15 +88,8 @@ impl Pause {
 
 impl Fence {
     pub(crate) fn new(group: Group, pause_after: Duration, lease: Duration) -> Fence {
-        Fence {
-            group,
-            pause_after,
-            lease,
-            closed: Mutex::new(None),
-            pause: Mutex::new(None),
-            barred: Mutex::new([None; 2]),
-            abstains: Mutex::default(),
-        }
+        let (closed, pause, barred, abstains) = Default::default();
+        Fence { group, pause_after, lease, closed, pause, barred, abstains }
     }
 
     /// Returns this node's leadership, fresh or not.

@@ -50,8 +50,7 @@ impl ShardHandle {
         if self.successors(own, false).is_empty() {
             return Err("no eligible voter has answered within two heartbeats".to_owned());
         }
-        let kept = self.group.keep_members();
-        let _kept = kept.ok_or_else(|| "a membership change is in progress".to_owned())?;
+        let _kept = self.group.keep_members().ok_or("a membership change is in progress")?;
         let Some(closed) = self.fence.close() else { return Ok(()) };
         let mut gate = ReopenGuard { fence: &self.fence, leadership: closed, is_armed: true };
         let Some(to) = self.caught_up(own, to).await else {
@@ -90,8 +89,7 @@ impl ShardHandle {
     ///
     /// Fails if this node remains the leader. The gate then reopens.
     pub async fn give_up(&self, vote: NodeId) -> Result<(), String> {
-        let kept = self.group.keep_members();
-        let _kept = kept.ok_or_else(|| "a membership change is in progress".to_owned())?;
+        let _kept = self.group.keep_members().ok_or("a membership change is in progress")?;
         let Some(closed) = self.fence.close() else { return Ok(()) };
         // If an earlier proposal is appended meanwhile, openraft keeps the leadership.
         let _gate = ReopenGuard { fence: &self.fence, leadership: closed, is_armed: true };
