@@ -237,33 +237,24 @@ impl Bench {
 
     /// Refuses flags that the workload cannot honour.
     fn check_flags(&self) -> Result<(), CliError> {
-        use Workload::{Empty, Resize, Rolling, SoldOut, Tail, Unary};
-        if self.items > 1 && matches!(self.mode, Tail | Empty | Rolling | Resize) {
-            return Err(CliError::Usage("this measurement uses one item: omit --items".into()));
-        }
-        if self.client_batching && !matches!(self.mode, Unary | SoldOut | Tail) {
-            let message = "--client-batching works with `unary`, `sold-out` and `tail`";
-            return Err(CliError::Usage(message.into()));
-        }
-        if self.dashboards > 0 && matches!(self.mode, Empty | Rolling | Workload::Waiting) {
-            return Err(CliError::Usage("this measurement takes no --dashboards".into()));
-        }
-        if !self.only.is_empty() && !matches!(self.mode, Workload::Seats | Workload::Carts) {
-            return Err(CliError::Usage("--only works with `seats` and `carts`".into()));
-        }
-        let needs_cluster = matches!(
-            self.mode,
-            Workload::Preload | Workload::Restart | Workload::Rolling | Workload::Resize
-        );
-        if needs_cluster && self.cluster.is_none() {
-            return Err(CliError::Usage("this measurement needs --cluster N".into()));
-        }
-        if self.mode == Workload::Tail && self.total > TAIL_UNITS_MAX {
-            let message =
-                format!("`tail` sells every unit: set --total to at most {TAIL_UNITS_MAX}");
-            return Err(CliError::Usage(message));
-        }
-        Ok(())
+        use Workload::{Carts, Empty, Preload, Resize, Restart, Rolling, Seats, SoldOut, Tail};
+        let mode = self.mode;
+        let rule = if self.items > 1 && matches!(mode, Tail | Empty | Rolling | Resize) {
+            "this measurement uses one item: omit --items"
+        } else if self.client_batching && !matches!(mode, Workload::Unary | SoldOut | Tail) {
+            "--client-batching works with `unary`, `sold-out` and `tail`"
+        } else if self.dashboards > 0 && matches!(mode, Empty | Rolling | Workload::Waiting) {
+            "this measurement takes no --dashboards"
+        } else if !self.only.is_empty() && !matches!(mode, Seats | Carts) {
+            "--only works with `seats` and `carts`"
+        } else if self.cluster.is_none() && matches!(mode, Preload | Restart | Rolling | Resize) {
+            "this measurement needs --cluster N"
+        } else if mode == Tail && self.total > TAIL_UNITS_MAX {
+            &format!("`tail` sells every unit: set --total to at most {TAIL_UNITS_MAX}")
+        } else {
+            return Ok(());
+        };
+        Err(CliError::Usage(rule.to_owned()))
     }
 
     pub(super) async fn run(mut self, mut global: GlobalArgs) -> Result<(), CliError> {

@@ -10,6 +10,7 @@ use std::time::Duration;
 use memchr::memmem;
 use serde_json::json;
 
+use super::report::per_second;
 use super::request::TTL_MS;
 use super::testbed::Testbed;
 use super::{Bench, run};
@@ -92,12 +93,12 @@ pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<(), CliErr
     let (client, item) = (global.client_for(&testbed.urls[at..=at])?, testbed.item.clone());
     let mut live = EventPoller { client, item, cursor: "now".into(), events: 0, placements: 0 };
     live.next(0).await?;
-    let (mut late, plan, is_over) = (live.clone(), testbed.plan(bench, global), Cell::new(false));
+    let (mut late, plan, is_over) = (live.clone(), testbed.plan(), Cell::new(false));
     let leader = testbed.leader.map_or(0, |id| id - 1);
     let seller = global.client_for(&testbed.urls[leader..=leader])?;
     let requests = plan.requests.clone();
     let load = async {
-        let sale = Box::pin(run::drive(bench, plan, &mut testbed, global));
+        let sale = Box::pin(run::drive(&mut testbed, plan));
         let both = tokio::try_join!(sale, Box::pin(probe(bench, &seller, &late.item)));
         is_over.set(true);
         both
@@ -117,15 +118,14 @@ pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<(), CliErr
         delays.record(*arrived.max(answered) - *answered);
     }
     testbed.before += answered.len() as u64;
-    testbed.finish(bench.mode, &requests, &sale.tally).await?;
-    let rate = |count: u64, time: Duration| (count as f64 / time.as_secs_f64().max(1e-9)) as u64;
+    testbed.finish(&requests, &sale.tally).await?;
     global.console().object(&json!({
         "what": sale.what,
-        "granted_per_s": rate(sale.tally.placed, sale.ran_for),
+        "granted_per_s": per_second(sale.tally.placed, sale.ran_for) as u64,
         "answer_to_event_ms": delays.to_json(),
         "samples": answered.len(),
         "events": late.events,
-        "catch_up_events_per_s": rate(late.events, catch_up),
+        "catch_up_events_per_s": per_second(late.events, catch_up) as u64,
         "fdatasync_p50_ms": testbed.sync_p50.map(millis),
     }));
     Ok(())

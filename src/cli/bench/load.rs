@@ -12,10 +12,11 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::oneshot::Receiver;
+use tokio::sync::oneshot::error::RecvError;
 use tokio::sync::{RwLock, RwLockReadGuard, watch};
 
 use super::connection::LoadTls;
-use super::request::{BuyerMix, RequestWriter, TTL_MS};
+use super::request::RequestWriter;
 use super::routes::BuyerRoutes;
 use super::tally::{IDS_MAX, LoadTally};
 use super::timeline::{SelloutTimer, Timeline};
@@ -53,13 +54,13 @@ pub(super) struct LoadPlan {
 
 impl LoadPlan {
     pub(super) fn new(bench: &Bench, item: &str, tenant: Option<&str>) -> LoadPlan {
-        let requests = RequestWriter::new(item, tenant, bench.buyers, bench.batch, TTL_MS)
-            .over_items(bench.items)
-            .selling(bench.goods);
-        let mix = BuyerMix { regions: bench.regions.into(), skew: bench.skew.into() };
+        let mut requests = RequestWriter::new(item, tenant, bench.buyers, bench.batch);
+        if bench.is_spread() {
+            requests = requests.spread(bench.regions.into(), bench.skew.into());
+        }
         LoadPlan {
             mode: bench.mode,
-            requests: if bench.is_spread() { requests.spread(mix) } else { requests },
+            requests: requests.selling(bench.goods, bench.items),
             connections: bench.connections as usize,
             threads: usize::from(bench.threads),
             warm_up: bench.warm_up,
@@ -114,9 +115,9 @@ pub(super) struct LoadState {
 impl LoadState {
     pub(super) fn new(plan: LoadPlan, nodes: Vec<SocketAddr>, target: SocketAddr) -> LoadState {
         let measure_from = now() + plan.warm_up;
-        let until = measure_from + plan.duration;
-        let timeline = Timeline::of(plan.warm_up + plan.duration);
         LoadState {
+            until: measure_from + plan.duration,
+            timeline: Timeline::of(plan.warm_up + plan.duration),
             plan,
             nodes,
             target: Mutex::new(target),
@@ -124,14 +125,12 @@ impl LoadState {
             next_key: AtomicU64::new(0),
             stop: AtomicBool::new(false),
             measure_from,
-            until,
             is_warming_up: AtomicBool::new(false),
             decided: AtomicU64::new(0),
             placed: AtomicU64::new(0),
             killed: OnceLock::new(),
             granted_again: OnceLock::new(),
             tail: SelloutTimer::default(),
-            timeline,
         }
     }
 
@@ -177,11 +176,8 @@ pub(super) fn start(shared: &Arc<LoadState>) -> Result<Receiver<LoadTally>, CliE
     let threads = shared.plan.threads.max(1);
     let running = (0..threads).map(|thread| {
         let connections = (shared.plan.connections + threads - 1 - thread) / threads;
-        on_thread(connect_all(
-            shared.clone(),
-            connections,
-            shared.plan.clients.get(thread).cloned(),
-        ))
+        let client = shared.plan.clients.get(thread).cloned();
+        on_thread(connect_all(shared.clone(), connections, client))
     });
     let (running, shared) = (running.collect::<Result<_, _>>()?, shared.clone());
     on_thread(async move {
@@ -199,18 +195,14 @@ pub(super) fn start(shared: &Arc<LoadState>) -> Result<Receiver<LoadTally>, CliE
 }
 
 /// Returns the failure of a load that ended without a tally.
-pub(super) fn died() -> CliError {
+pub(super) fn died(_: RecvError) -> CliError {
     CliError::Unavailable("the load generator died".into())
 }
 
-async fn connect_all(
-    shared: Arc<LoadState>,
-    connections: usize,
-    client: Option<Client>,
-) -> LoadTally {
+async fn connect_all(shared: Arc<LoadState>, count: usize, client: Option<Client>) -> LoadTally {
     let ids_each = IDS_MAX / shared.plan.connections.max(1) + 1;
     let start = |number| spawn(Worker::new(shared.clone(), number, ids_each).run(client.clone()));
-    sum((0..connections).map(start).collect()).await
+    sum((0..count).map(start).collect()).await
 }
 
 /// Waits for threads or tasks and adds up their tallies.
@@ -283,7 +275,7 @@ mod tests {
     fn run(mode: Workload, connections: usize, holds: u64, target: SocketAddr) -> LoadTally {
         let plan = LoadPlan {
             mode,
-            requests: RequestWriter::new("x", None, 100, 10, TTL_MS),
+            requests: RequestWriter::new("x", None, 100, 10),
             connections,
             threads: 1,
             warm_up: Duration::ZERO,

@@ -74,13 +74,14 @@ impl CpuReading {
         Some(CpuReading { at: now(), busy_ticks, ours_ticks: local + nodes })
     }
 
-    /// Returns the CPU use since `earlier`.
-    pub(super) fn since(&self, earlier: &CpuReading) -> CpuUse {
-        let seconds = (self.at - earlier.at).as_secs_f64().max(1e-9);
+    /// Returns the CPU use between this reading and now.
+    pub(super) fn used_since(&self, nodes: &[u32]) -> Option<CpuUse> {
+        let later = CpuReading::take(nodes)?;
+        let seconds = (later.at - self.at).as_secs_f64().max(1e-9);
         let cores = |ticks: u64| ticks as f64 / TICKS_PER_SECOND / seconds;
-        let busy = self.busy_ticks.saturating_sub(earlier.busy_ticks);
-        let ours = self.ours_ticks.saturating_sub(earlier.ours_ticks);
-        CpuUse { ours: cores(ours), others: cores(busy.saturating_sub(ours)) }
+        let busy = later.busy_ticks.saturating_sub(self.busy_ticks);
+        let ours = later.ours_ticks.saturating_sub(self.ours_ticks);
+        Some(CpuUse { ours: cores(ours), others: cores(busy.saturating_sub(ours)) })
     }
 }
 
@@ -101,10 +102,10 @@ fn process_ticks(stat: &str) -> Option<u64> {
     Some(user + system)
 }
 
-/// Returns the resident memory of a process.
-pub(super) fn resident_bytes(pid: u32) -> Option<u64> {
-    let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
-    resident_in(&status)
+/// Returns the resident bytes of each process; 0 if they are unknown.
+pub(super) fn resident(pids: &[u32]) -> Vec<u64> {
+    let read = |pid| resident_in(&fs::read_to_string(format!("/proc/{pid}/status")).ok()?);
+    pids.iter().map(|pid| read(pid).unwrap_or(0)).collect()
 }
 
 fn resident_in(status: &str) -> Option<u64> {

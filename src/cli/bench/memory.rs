@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use super::machine::resident_bytes;
+use super::machine::resident;
 use super::request::TTL_MS;
 use super::testbed::Testbed;
 use super::{Bench, Workload, run};
@@ -30,18 +30,18 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// Places the holds and reports their memory. For `restart`, also restarts all nodes.
 pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<(), CliError> {
     let mut testbed = Testbed::open(bench, global).await?;
-    let plan = testbed.plan(bench, global).preload(bench.holds);
+    let plan = testbed.plan().preload(bench.holds);
     let requests = plan.requests.clone();
     let pids = testbed.pids();
     let before = if bench.items > 1 { at_rest(&pids).await } else { resident(&pids) };
-    let result = run::drive(bench, plan, &mut testbed, global).await?;
+    let result = run::drive(&mut testbed, plan).await?;
     let placed = result.tally.placed.max(1);
     let at_once = resident(&testbed.pids());
     let after = at_rest(&testbed.pids()).await;
     let each = |after: &[u64]| growth_each(&before, after, placed);
     let restarted =
         if bench.mode == Workload::Restart { Some(restart_all(&mut testbed).await?) } else { None };
-    let verdict = testbed.finish(bench.mode, &requests, &result.tally).await?;
+    let verdict = testbed.finish(&requests, &result.tally).await?;
     let mut report = json!({
         "what": result.what,
         "holds": placed,
@@ -84,12 +84,8 @@ pub(super) async fn at_rest(pids: &[u32]) -> Vec<u64> {
     least
 }
 
-pub(super) fn resident(pids: &[u32]) -> Vec<u64> {
-    pids.iter().map(|pid| resident_bytes(*pid).unwrap_or(0)).collect()
-}
-
 /// Kills and restarts all nodes. Returns the time until a linearizable read and a hold succeed.
-async fn restart_all(testbed: &mut Testbed) -> Result<Duration, CliError> {
+async fn restart_all(testbed: &mut Testbed<'_>) -> Result<Duration, CliError> {
     let cluster = testbed.cluster()?;
     cluster.ids().try_for_each(|id| cluster.kill(id))?;
     let begun = now();

@@ -14,9 +14,7 @@ const MOVED: &str = "holdfast_stock_units_sent_total";
 
 /// Counters summed over nodes and labels.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub(super) struct MetricSums {
-    sums: BTreeMap<String, f64>,
-}
+pub(super) struct MetricSums(BTreeMap<String, f64>);
 
 /// Log entries and commands proposed between two readings.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -51,13 +49,13 @@ impl MetricSums {
             let Some((series, value)) = line.rsplit_once(' ') else { continue };
             let name = series.split('{').next().unwrap_or(series);
             if let Ok(value) = value.parse::<f64>() {
-                *self.sums.entry(name.to_owned()).or_default() += value;
+                *self.0.entry(name.to_owned()).or_default() += value;
             }
         }
     }
 
     fn grown(&self, earlier: &MetricSums, name: &str) -> Option<f64> {
-        Some(self.sums.get(name)? - earlier.sums.get(name)?)
+        Some(self.0.get(name)? - earlier.0.get(name)?)
     }
 
     /// Returns the transfers since `earlier`, or `None` if a counter is missing or was reset.

@@ -23,6 +23,11 @@ pub(super) fn rounded(value: f64) -> f64 {
     (value * 1_000.0).round() / 1_000.0
 }
 
+/// Returns the rate of `count` events in `time`.
+pub(super) fn per_second(count: u64, time: Duration) -> f64 {
+    count as f64 / time.as_secs_f64().max(1e-9)
+}
+
 /// The results of one run.
 #[derive(Default)]
 pub(super) struct BenchReport {

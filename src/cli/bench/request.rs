@@ -1,11 +1,10 @@
 //! Writes the load's requests from prepared heads, and scans response bodies without a JSON parser.
 
-use std::collections::BTreeMap;
 use std::io::Write;
 
 use super::goods::{Goods, seat_id};
 use super::items::item_name;
-use super::tally::KeyRange;
+use super::tally::{KeyRange, LoadTally};
 use crate::client::{Credentials, NewHold, path_segment};
 
 /// Lifetime of the bench's holds, in ms: none may expire before the audit.
@@ -32,28 +31,15 @@ pub(super) struct RequestWriter {
     buyers: u64,
     /// Operations per batch.
     pub(super) batch: u64,
-    ttl_ms: u64,
-    mix: BuyerMix,
-}
-
-/// The distribution of placements over buyers and regions.
-#[derive(Debug, Clone, Copy, Default)]
-pub(super) struct BuyerMix {
-    /// Number of regions, assigned round-robin. With fewer than two, requests name no region.
-    pub(super) regions: u64,
+    /// Number of regions, assigned round-robin. With only one, requests name no region.
+    regions: u64,
     /// Percentage of placements that come from a single buyer.
-    pub(super) skew: u64,
+    skew: u64,
 }
 
 impl RequestWriter {
     /// Prepares the heads. `buyers` and `batch` are at least 1.
-    pub(super) fn new(
-        item: &str,
-        tenant: Option<&str>,
-        buyers: u64,
-        batch: u64,
-        ttl_ms: u64,
-    ) -> RequestWriter {
+    pub(super) fn new(item: &str, tenant: Option<&str>, buyers: u64, batch: u64) -> RequestWriter {
         let tenant = tenant.map(|name| format!("holdfast-tenant: {name}\r\n")).unwrap_or_default();
         let head = format!(
             " HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/json\r\n\
@@ -69,17 +55,16 @@ impl RequestWriter {
             goods: Goods::Counted,
             head,
             key_prefix: format!("bench-{:08x}", rand::random::<u32>()),
-            buyers: buyers.max(1),
-            batch: batch.max(1),
-            ttl_ms,
-            mix: BuyerMix::default(),
+            buyers,
+            batch,
+            regions: 1,
+            skew: 0,
         }
     }
 
-    /// Sets the buyer mix, and lets nodes forward requests instead of redirecting them.
-    pub(super) fn spread(mut self, mix: BuyerMix) -> RequestWriter {
-        self.mix = mix;
-        self.forwarded()
+    /// Sets the regions and the skew, and lets nodes forward requests instead of redirecting them.
+    pub(super) fn spread(self, regions: u64, skew: u64) -> RequestWriter {
+        RequestWriter { regions, skew, ..self.forwarded() }
     }
 
     /// Lets nodes forward requests instead of redirecting them.
@@ -87,13 +72,9 @@ impl RequestWriter {
         RequestWriter { head: self.head.replace("prefer: redirect\r\n", ""), ..self }
     }
 
-    /// Distributes the operations over `items` items.
-    pub(super) fn over_items(self, items: u64) -> RequestWriter {
-        RequestWriter { items, ..self }
-    }
-
-    pub(super) fn selling(self, goods: Goods) -> RequestWriter {
-        RequestWriter { goods, ..self }
+    /// Sets the goods, and distributes the operations over `items` items.
+    pub(super) fn selling(self, goods: Goods, items: u64) -> RequestWriter {
+        RequestWriter { goods, items, ..self }
     }
 
     /// Returns the number of lines in each placement.
@@ -133,7 +114,7 @@ impl RequestWriter {
 
     /// Returns placement `number` for the client library.
     pub(super) fn new_hold(&self, number: u64) -> NewHold {
-        let (ttl_ms, region) = (Some(self.ttl_ms), self.region(number));
+        let (ttl_ms, region) = (Some(TTL_MS), self.region(number));
         NewHold { ttl_ms, region, ..NewHold::new(1, self.buyer(number)) }
     }
 
@@ -143,19 +124,17 @@ impl RequestWriter {
     }
 
     fn buyer_number(&self, number: u64) -> u64 {
-        if number % 100 < self.mix.skew { 0 } else { number % self.buyers }
+        if number % 100 < self.skew { 0 } else { number % self.buyers }
     }
 
     /// Returns the region name of operation `number`, if there are several regions.
     pub(super) fn region(&self, number: u64) -> Option<String> {
-        let regions = self.mix.regions;
-        (regions > 1).then(|| format!("r{}", self.buyer_number(number) % regions))
+        (self.regions > 1).then(|| format!("r{}", self.region_at(number)))
     }
 
     /// Returns the region index of operation `number`.
     pub(super) fn region_at(&self, number: u64) -> usize {
-        let regions = self.mix.regions.max(1);
-        usize::try_from(self.buyer_number(number) % regions).unwrap_or(0)
+        (self.buyer_number(number) % self.regions) as usize
     }
 
     /// Returns the body's `region`, `units` or `lines` with a leading comma, or an empty string.
@@ -181,7 +160,7 @@ impl RequestWriter {
     /// Writes a placement of one unit.
     pub(super) fn place(&self, number: u64, out: &mut Vec<u8>) {
         let (buyer, extra) = (self.buyer_number(number), self.extra_member(number));
-        let length = PLACE_BODY_BYTES + digits(buyer) + digits(self.ttl_ms) + extra.len();
+        let length = PLACE_BODY_BYTES + digits(buyer) + digits(TTL_MS) + extra.len();
         out.clear();
         out.extend_from_slice(b"POST /v1/items/");
         out.extend_from_slice(self.item_segment.as_bytes());
@@ -189,8 +168,8 @@ impl RequestWriter {
         write!(
             out,
             "/holds{}idempotency-key: {}-{number}\r\ncontent-length: {length}\r\n\r\n\
-             {{\"quantity\":1,\"buyer\":\"b{buyer}\",\"ttl_ms\":{}{extra}}}",
-            self.head, self.key_prefix, self.ttl_ms
+             {{\"quantity\":1,\"buyer\":\"b{buyer}\",\"ttl_ms\":{TTL_MS}{extra}}}",
+            self.head, self.key_prefix
         )
         .expect("a Vec takes every write");
     }
@@ -210,7 +189,7 @@ impl RequestWriter {
         // The loop avoids `write!`: the generator competes with local nodes for the CPU.
         let before_key = format!("{{\"op\":\"place\",\"key\":\"{}-", self.key_prefix);
         let item = format!("\",\"item\":{}", self.item_json);
-        let behind_buyer = format!("\",\"ttl_ms\":{}", self.ttl_ms);
+        let behind_buyer = format!("\",\"ttl_ms\":{TTL_MS}");
         let mut digits = itoa::Buffer::new();
         for number in first..first + self.batch {
             if number > first {
@@ -276,29 +255,22 @@ fn id_of(rest: &str) -> Option<&str> {
     }
 }
 
-/// The outcomes of one batch.
+/// The number of results in the response to one batch.
 #[derive(Debug, Default)]
-pub(super) struct BatchTally {
+pub(super) struct BatchCounts {
     pub(super) count: u64,
     pub(super) granted: u64,
-    pub(super) refused: BTreeMap<String, u64>,
-    pub(super) unknown: Vec<KeyRange>,
-    pub(super) ids: Vec<String>,
+    pub(super) unknown: u64,
 }
 
-impl BatchTally {
-    pub(super) fn unknown_count(&self) -> u64 {
-        self.unknown.iter().map(|range| range.count).sum()
-    }
-}
-
-/// Scans the compact JSON results of a batch whose first key is `first`.
+/// Scans the compact JSON results of a batch whose first key is `first`, and records their ids,
+/// refusals and unknown keys in `tally`.
 ///
 /// A result looks like `{"status":201,"hold":{…}}` or `{"status":409,"problem":{…,"status":409}}`:
 /// only a `status` that opens an object is a result's own.
-pub(super) fn results_of(body: &str, first: u64, keep_ids: bool) -> BatchTally {
+pub(super) fn scan_results(body: &str, first: u64, tally: &mut LoadTally) -> BatchCounts {
     const MARK: &str = "{\"status\":";
-    let mut results = BatchTally::default();
+    let mut results = BatchCounts::default();
     for at in memchr::memmem::find_iter(body.as_bytes(), MARK) {
         let rest = &body[at + MARK.len()..];
         let status: u16 = rest.get(..3).and_then(|text| text.parse().ok()).unwrap_or(0);
@@ -307,15 +279,20 @@ pub(super) fn results_of(body: &str, first: u64, keep_ids: bool) -> BatchTally {
         match status {
             200 | 201 => {
                 results.granted += 1;
-                if keep_ids && let Some(id) = id_of(&rest[3..]) {
-                    results.ids.push(id.to_owned());
+                if tally.has_room()
+                    && let Some(id) = id_of(&rest[3..])
+                {
+                    tally.keep(id);
                 }
             }
             503 | 429 | 400..=428 => {
                 let slug = slug_of(&rest[..rest.find(MARK).unwrap_or(rest.len())]);
-                *results.refused.entry(slug.to_owned()).or_default() += 1;
+                tally.refused(slug, 1);
             }
-            _ => results.unknown.push(KeyRange { first: number, count: 1 }),
+            _ => {
+                results.unknown += 1;
+                tally.unknown.push(KeyRange { first: number, count: 1 });
+            }
         }
     }
     results
@@ -326,7 +303,7 @@ mod tests {
     use super::*;
 
     fn requests(batch: u64) -> RequestWriter {
-        RequestWriter::new("it \"em", Some("shop"), 1_000, batch, 60_000)
+        RequestWriter::new("it \"em", Some("shop"), 1_000, batch)
     }
 
     fn split(bytes: &[u8]) -> (String, serde_json::Value) {
@@ -357,7 +334,7 @@ mod tests {
 
     #[test]
     fn spread_buyers_name_their_regions_and_ask_any_node() {
-        let spread = requests(2).spread(BuyerMix { regions: 3, skew: 50 });
+        let spread = requests(2).spread(3, 50);
         let mut out = Vec::new();
         for number in [7, 70, 171] {
             spread.place(number, &mut out);
@@ -388,7 +365,7 @@ mod tests {
 
     #[test]
     fn operations_take_the_items_in_turn() {
-        let (requests, mut out) = (requests(4).over_items(3), Vec::new());
+        let (requests, mut out) = (requests(4).selling(Goods::Counted, 3), Vec::new());
         requests.place_batch(0, &mut out);
         for (number, item) in ["it \"em", "it \"em-1", "it \"em-2", "it \"em"].iter().enumerate() {
             assert_eq!(split(&out).1["operations"][number]["item"], *item);
@@ -405,12 +382,13 @@ mod tests {
             {"status":504,"problem":{"type":"/problems/outcome-unknown","status":504}},
             {"status":201,"hold":{"id":"hld_2"}},
             {"status":503,"problem":{"type":"/problems/item-paused"}}]}"#;
-        let results = results_of(body, 40, true);
-        assert_eq!((results.count, results.granted), (5, 2));
-        assert_eq!(results.refused["sold-out"], 1);
-        assert_eq!(results.refused["item-paused"], 1);
-        assert_eq!(results.unknown, [KeyRange { first: 42, count: 1 }]);
-        assert_eq!(results.ids, ["hld_1", "hld_2"]);
+        let mut tally = LoadTally::new(10);
+        let results = scan_results(body, 40, &mut tally);
+        assert_eq!((results.count, results.granted, results.unknown), (5, 2, 1));
+        assert_eq!(tally.refused["sold-out"], 1);
+        assert_eq!(tally.refused["item-paused"], 1);
+        assert_eq!(tally.unknown, [KeyRange { first: 42, count: 1 }]);
+        assert_eq!(tally.ids, ["hld_1", "hld_2"]);
     }
 
     #[test]

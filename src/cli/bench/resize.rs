@@ -6,16 +6,17 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use comfy_table::Table;
+use futures_util::FutureExt;
 use http::Method;
 use serde_json::{Value, json};
 
 use super::Bench;
 use super::load::{self, LoadPlan, LoadState};
-use super::report::verdict_text;
+use super::report::{per_second, verdict_text};
 use super::run::{drive, watch};
 use super::testbed::{Testbed, units_taken};
 use super::timeline::GrantGaps;
-use super::verdict::invalid_run;
+use super::verdict::require_no_faults;
 use crate::cli::json::JsonFields;
 use crate::cli::output::format::{grouped, millis};
 use crate::cli::output::progress::spinner;
@@ -46,36 +47,28 @@ struct ResizePhase {
     gap: Duration,
 }
 
-impl ResizePhase {
-    fn per_second(&self) -> f64 {
-        self.grants as f64 / self.took.as_secs_f64().max(1e-9)
-    }
-}
-
 /// Runs the measurement.
 pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<(), CliError> {
     let mut testbed = Testbed::open(bench, global).await?;
-    let preload = testbed.plan(bench, global).preload(bench.holds);
-    let filled = drive(bench, preload, &mut testbed, global).await?;
-    if !filled.tally.faults.is_empty() {
-        return Err(invalid_run(&filled.tally.faults));
-    }
+    let preload = testbed.plan().preload(bench.holds);
+    let filled = drive(&mut testbed, preload).await?;
+    require_no_faults(&filled.tally.faults)?;
     testbed.before = units_taken(&testbed.client, &testbed.item, 1).await?;
 
-    let plan = LoadPlan { duration: LOAD_TIMEOUT, ..testbed.plan(bench, global) };
+    let plan = LoadPlan { duration: LOAD_TIMEOUT, ..testbed.plan() };
     let requests = plan.requests.clone();
     let nodes = testbed.addresses()?;
     let target = *nodes.first().ok_or_else(|| CliError::Usage("needs --cluster N".into()))?;
     let shared = Arc::new(LoadState::new(plan, nodes, target));
     let running = load::start(&shared)?;
     let steps = async {
-        let made = steps(bench, &mut testbed, &shared).await;
+        let made = steps(&mut testbed, &shared).await;
         shared.stop();
         made
     };
     let (tally, phases) = tokio::join!(watch(&shared, running, &filled.what), steps);
     let (tally, phases) = (tally?, phases?);
-    let verdict = testbed.finish(bench.mode, &requests, &tally).await?;
+    let verdict = testbed.finish(&requests, &tally).await?;
     let report = json!({
         "what": filled.what,
         "item": testbed.item,
@@ -93,25 +86,18 @@ pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<(), CliErr
 }
 
 /// Runs the phases in order.
-async fn steps(
-    bench: &Bench,
-    testbed: &mut Testbed,
-    shared: &LoadState,
-) -> Result<Vec<ResizePhase>, CliError> {
+async fn steps(testbed: &mut Testbed<'_>, load: &LoadState) -> Result<Vec<ResizePhase>, CliError> {
+    let bench = testbed.bench;
+    let rest = || sleep(bench.duration).map(Ok);
     sleep(bench.warm_up).await;
-    let alone = phase(shared, "undisturbed", rest(bench.duration)).await?;
-    let joined = phase(shared, "a machine joins", join(testbed)).await?;
+    let alone = phase(load, "undisturbed", rest()).await?;
+    let joined = phase(load, "a machine joins", join(testbed)).await?;
     sleep(SETTLED).await;
-    let four = phase(shared, "with one node more", rest(bench.duration)).await?;
+    let four = phase(load, "with one node more", rest()).await?;
     let leader = gather_leaderships(testbed).await?;
     sleep(SETTLED).await;
-    let gone = phase(shared, "the leader of every shard goes", remove(testbed, leader)).await?;
+    let gone = phase(load, "the leader of every shard goes", remove(testbed, leader)).await?;
     Ok(vec![alone, joined, four, gone])
-}
-
-async fn rest(duration: Duration) -> Result<(), CliError> {
-    sleep(duration).await;
-    Ok(())
 }
 
 /// Counts the grants until `work` is done.
@@ -137,7 +123,7 @@ async fn phase(
 }
 
 /// Adds a node and waits until it votes in every shard.
-async fn join(testbed: &mut Testbed) -> Result<(), CliError> {
+async fn join(testbed: &mut Testbed<'_>) -> Result<(), CliError> {
     let body = json!({"learner": false});
     let report = send(&testbed.client, Method::POST, "/admin/v1/nodes", Some(&body)).await?;
     testbed.cluster()?.start_new_node(report.text("token"))?;
@@ -145,7 +131,7 @@ async fn join(testbed: &mut Testbed) -> Result<(), CliError> {
 }
 
 /// Moves all leaderships to the node that leads the item's shard, and returns that node.
-async fn gather_leaderships(testbed: &Testbed) -> Result<usize, CliError> {
+async fn gather_leaderships(testbed: &Testbed<'_>) -> Result<usize, CliError> {
     let commit = testbed.client.get(&availability_path(&testbed.item)).await?.commit;
     let nobody = || CliError::Unavailable("the leader of the item's shard is unknown".into());
     let leader = commit.as_deref().and_then(leader_of_commit).ok_or_else(nobody)?;
@@ -174,14 +160,14 @@ async fn gather_leaderships(testbed: &Testbed) -> Result<usize, CliError> {
     }
 }
 
-async fn remove(testbed: &Testbed, node: usize) -> Result<(), CliError> {
+async fn remove(testbed: &Testbed<'_>, node: usize) -> Result<(), CliError> {
     let path = format!("/admin/v1/nodes/{node}");
     let report = send(&testbed.client, Method::DELETE, &path, None).await?;
     until_done(testbed, &report).await
 }
 
 /// Waits until the operation has finished.
-async fn until_done(testbed: &Testbed, begun: &Value) -> Result<(), CliError> {
+async fn until_done(testbed: &Testbed<'_>, begun: &Value) -> Result<(), CliError> {
     let id = begun["operation"].count("id");
     let (path, until) = (format!("/admin/v1/operations/{id}"), now() + CHANGE_TIMEOUT);
     loop {
@@ -205,13 +191,13 @@ async fn until_done(testbed: &Testbed, begun: &Value) -> Result<(), CliError> {
 }
 
 fn report(phases: &[ResizePhase]) -> Vec<Value> {
-    let undisturbed = phases.first().map_or(0.0, ResizePhase::per_second);
+    let undisturbed = phases.first().map_or(0.0, |first| per_second(first.grants, first.took));
     let report = |one: &ResizePhase| {
         json!({
             "stretch": one.name,
             "took_s": one.took.as_secs_f64(),
-            "grants_per_s": one.per_second(),
-            "of_undisturbed": one.per_second() / undisturbed.max(1e-9),
+            "grants_per_s": per_second(one.grants, one.took),
+            "of_undisturbed": per_second(one.grants, one.took) / undisturbed.max(1e-9),
             "longest_without_a_grant_ms": millis(one.gap),
         })
     };
@@ -222,8 +208,7 @@ fn rows(report: &Value) -> Table {
     let mut shown = table(&[]);
     let mut row = |name: &str, value: String| _ = shown.add_row([name, &value]);
     row("run", report.text("what").to_owned());
-    let held = report.float("holds_before");
-    row("held before", grouped(held));
+    row("held before", grouped(report.float("holds_before")));
     for one in report.list("stretches") {
         let (took, rate) = (one.float("took_s"), grouped(one.float("grants_per_s")));
         let (share, gap) = (one.float("of_undisturbed"), one.float("longest_without_a_grant_ms"));

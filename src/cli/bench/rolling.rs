@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::Bench;
-use super::request::{RequestWriter, TTL_MS};
+use super::request::RequestWriter;
 use super::tally::{KeyRange, LoadTally};
 use super::testbed::Testbed;
 use super::timeline::GrantGaps;
@@ -23,7 +23,7 @@ use crate::cli::output::format::{grouped, millis};
 use crate::cli::output::progress::spinner;
 use crate::cli::output::table;
 use crate::cli::{CliError, GlobalArgs};
-use crate::client::{Client, NewHold, Placing};
+use crate::client::{Client, Placing};
 use crate::runtime::{Instant, now, sleep, spawn, timeout};
 
 /// How long a buyer tries to place one unit, including retries.
@@ -40,7 +40,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// State shared by all buyers.
 struct OpenLoad {
     client: Client,
-    item: String,
     requests: RequestWriter,
     tally: Mutex<LoadTally>,
     buying: AtomicU64,
@@ -60,8 +59,7 @@ pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<(), CliErr
     let (begun, tenant) = (now(), global.tenant.as_deref());
     let buyers = Arc::new(OpenLoad {
         client,
-        item: testbed.item.clone(),
-        requests: RequestWriter::new(&testbed.item, tenant, bench.buyers, 1, TTL_MS),
+        requests: RequestWriter::new(&testbed.item, tenant, bench.buyers, 1),
         tally: Mutex::new(LoadTally::new(super::tally::IDS_MAX)),
         buying: AtomicU64::new(0),
         over: AtomicBool::new(false),
@@ -77,11 +75,11 @@ pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<(), CliErr
         restarts.push(restart(cluster, node, global, &buyers).await?);
     }
     buyers.over.store(true, Ordering::Release);
-    load.await.map_err(|_| CliError::Unavailable("the load generator died".into()))?;
+    load.await.map_err(super::load::died)?;
     shown.finish_and_clear();
     let seconds = (now() - begun).as_secs_f64();
     let tally = buyers.tally.lock().clone();
-    let verdict = testbed.finish(bench.mode, &buyers.requests, &tally).await?;
+    let verdict = testbed.finish(&buyers.requests, &tally).await?;
     let unresolved = tally.unknown_keys();
     let report = json!({
         "what": format!("rolling restart under {} unary requests/s", bench.rate),
@@ -106,9 +104,9 @@ pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<(), CliErr
 impl OpenLoad {
     /// Places one unit, with retries.
     async fn buy(&self, number: u64, due: Instant) {
-        let new = NewHold { ttl_ms: Some(TTL_MS), ..NewHold::new(1, self.requests.buyer(number)) };
-        let key = self.requests.key(number);
-        let placing = self.client.place(&self.item, &new, &key, self.client.deadline()).await;
+        let (item, key) = (self.requests.item(number), self.requests.key(number));
+        let new = self.requests.new_hold(number);
+        let placing = self.client.place(&item, &new, &key, self.client.deadline()).await;
         let mut tally = self.tally.lock();
         match placing {
             Placing::Placed { hold, .. } => {

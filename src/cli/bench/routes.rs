@@ -29,20 +29,20 @@ pub(super) struct BuyerRoutes {
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct RegionRoute {
     seed: u64,
-    /// The shard of each bucket in the region.
+    /// The shard of each bucket in the region. Never empty.
     shards: Vec<usize>,
 }
 
 impl BuyerRoutes {
     /// Reads the item's layout and the shard leaders. Assumes that the testbed lists its nodes by
     /// id, from 1; returns `None` if a leader or a region cannot be found.
-    pub(super) async fn read(testbed: &Testbed, regions: u16) -> Result<Option<Self>, CliError> {
+    pub(super) async fn read(testbed: &Testbed<'_>) -> Result<Option<Self>, CliError> {
         let nodes = testbed.addresses()?;
         let layout = testbed.client.get(&item_path(&testbed.item, "/layout")).await?.body;
         let cluster = testbed.client.get("/admin/v1/cluster").await?.body;
-        let names: Vec<String> = match regions {
+        let names: Vec<String> = match testbed.bench.regions {
             1 => vec![layout.text("default_region").to_owned()],
-            _ => (0..regions).map(|at| format!("r{at}")).collect(),
+            regions => (0..regions).map(|at| format!("r{at}")).collect(),
         };
         let regions: Option<Vec<RegionRoute>> =
             names.iter().map(|name| region_of(&layout, name)).collect();
@@ -93,21 +93,18 @@ impl BuyerRoutes {
 
 impl RegionRoute {
     fn shard_of(&self, buyer: &str) -> usize {
-        let count = self.shards.len().max(1) as u64;
-        let place = xxh3_64_with_seed(buyer.as_bytes(), self.seed) % count;
-        self.shards.get(usize::try_from(place).unwrap_or(0)).copied().unwrap_or(0)
+        let place = xxh3_64_with_seed(buyer.as_bytes(), self.seed) % self.shards.len() as u64;
+        self.shards[place as usize]
     }
 }
 
 fn region_of(layout: &Value, name: &str) -> Option<RegionRoute> {
     let seed = layout["regions"][name]["buyers_seed"].as_str()?;
     let seed = u64::from_str_radix(seed, 16).ok()?;
-    let buckets = layout["buckets"].as_array()?.iter();
-    let shards = buckets.filter(|bucket| bucket["region"] == name);
-    let shards: Option<Vec<usize>> = shards
-        .map(|bucket| bucket["shard"].as_u64().and_then(|shard| usize::try_from(shard).ok()))
-        .collect();
-    Some(RegionRoute { seed, shards: shards? }).filter(|region| !region.shards.is_empty())
+    let buckets = layout.list("buckets").iter().filter(|bucket| bucket["region"] == name);
+    let shard = |bucket: &Value| usize::try_from(bucket["shard"].as_u64()?).ok();
+    let shards: Vec<usize> = buckets.map(shard).collect::<Option<_>>()?;
+    (!shards.is_empty()).then_some(RegionRoute { seed, shards })
 }
 
 #[cfg(test)]

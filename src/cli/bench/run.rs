@@ -10,8 +10,8 @@ use tokio::sync::oneshot::Receiver;
 use super::load::{self, LoadPlan, LoadState};
 use super::machine::CpuReading;
 use super::metrics::MetricSums;
-use super::report::{BenchReport, describe_run};
-use super::request::{RequestWriter, TTL_MS};
+use super::report::{BenchReport, describe_run, per_second};
+use super::request::RequestWriter;
 use super::routes::BuyerRoutes;
 use super::tally::LoadTally;
 use super::testbed::Testbed;
@@ -42,36 +42,32 @@ pub(super) async fn measure(bench: &Bench, global: &GlobalArgs) -> Result<(), Cl
 async fn verified(bench: &Bench, global: &GlobalArgs) -> Result<BenchReport, CliError> {
     let empty = if bench.compare_empty { Some(empty_report(bench).await?) } else { None };
     let mut testbed = Testbed::open(bench, global).await?;
-    let plan = routed_plan(bench, &testbed, global).await?;
+    let plan = routed_plan(&testbed).await?;
     let requests = plan.requests.clone();
     let counters = MetricSums::read(global, &testbed.urls).await;
-    let mut report = drive(bench, plan, &mut testbed, global).await?;
+    let mut report = drive(&mut testbed, plan).await?;
     report.proposed = MetricSums::read(global, &testbed.urls).await.since(&counters);
     report.empty_per_second = empty.map(|empty| empty.per_second(empty.tally.requests));
     if let Some(killed) = testbed.leader.filter(|_| bench.kill_leader) {
         testbed.cluster()?.restart(killed, global).await?;
         sleep(AFTER_RUN_PAUSE).await;
     }
-    report.verdict = Some(testbed.finish(bench.mode, &requests, &report.tally).await?);
+    report.verdict = Some(testbed.finish(&requests, &report.tally).await?);
     Ok(report)
 }
 
 /// Returns the testbed's plan, with the routes and clients that the flags ask for.
-pub(super) async fn routed_plan(
-    bench: &Bench,
-    testbed: &Testbed,
-    global: &GlobalArgs,
-) -> Result<LoadPlan, CliError> {
-    let mut plan = testbed.plan(bench, global);
+pub(super) async fn routed_plan(testbed: &Testbed<'_>) -> Result<LoadPlan, CliError> {
+    let (bench, mut plan) = (testbed.bench, testbed.plan());
     if bench.spans_shards() && !bench.any_node {
-        plan.routes = BuyerRoutes::read(testbed, bench.regions).await?.map(Arc::new);
+        plan.routes = BuyerRoutes::read(testbed).await?.map(Arc::new);
     }
     if bench.spans_shards() && plan.routes.is_none() {
         plan.requests = plan.requests.forwarded();
     }
     if bench.client_batching {
         for _ in 0..bench.threads {
-            plan.clients.push(testbed.selling_client(bench, global).await?);
+            plan.clients.push(testbed.selling_client().await?);
         }
     }
     Ok(plan)
@@ -93,23 +89,18 @@ async fn empty_report(bench: &Bench) -> Result<BenchReport, CliError> {
         let (connections, never) = (http::Connections::default(), std::future::pending());
         runtime.block_on(http::serve(listener, router, limits, connections, never))
     })?;
-    let requests = RequestWriter::new("empty", None, bench.buyers, 1, TTL_MS);
-    let plan = LoadPlan {
-        mode: Workload::Empty,
-        requests,
-        dashboards: 0,
-        ..LoadPlan::new(bench, "", None)
-    };
+    let (mode, requests) = (Workload::Empty, RequestWriter::new("empty", None, bench.buyers, 1));
+    let plan = LoadPlan { mode, requests, dashboards: 0, ..LoadPlan::new(bench, "", None) };
     let shared = Arc::new(LoadState::new(plan, vec![address], address));
     let cpu = CpuReading::take(&[]);
     let tally = watch(&shared, load::start(&shared)?, "an empty handler").await?;
-    let cpu = cpu.and_then(|before| Some(CpuReading::take(&[])?.since(&before)));
+    let cpu = cpu.and_then(|before| before.used_since(&[]));
     if let Some(fault) = tally.faults.first() {
         return Err(CliError::Unavailable(format!("the empty handler: {fault}")));
     }
     Ok(BenchReport {
         what: format!("an empty handler, {} connections", bench.connections),
-        mode: Workload::Empty,
+        mode,
         seconds: bench.duration.as_secs_f64(),
         tally,
         cpu,
@@ -119,11 +110,10 @@ async fn empty_report(bench: &Bench) -> Result<BenchReport, CliError> {
 
 /// Runs the load against the leader. With `--kill-leader`, kills the leader half-way.
 pub(super) async fn drive(
-    bench: &Bench,
+    testbed: &mut Testbed<'_>,
     plan: LoadPlan,
-    testbed: &mut Testbed,
-    global: &GlobalArgs,
 ) -> Result<BenchReport, CliError> {
+    let (bench, global) = (testbed.bench, testbed.global);
     let (warm_up, half) = (plan.warm_up, plan.warm_up + plan.duration / 2);
     let (urls, pids, what) = (testbed.urls.clone(), testbed.pids(), describe_run(bench));
     let begun = now();
@@ -167,7 +157,7 @@ pub(super) async fn drive(
         tally: tally?,
         sync_p50: testbed.sync_p50,
         ran_for: now() - begun,
-        cpu: cpu.and_then(|before| Some(CpuReading::take(&pids)?.since(&before))),
+        cpu: cpu.and_then(|before| before.used_since(&pids)),
         failover: bench.kill_leader.then_some(failover),
         around: killed.and_then(|at| shared.timeline.around(shared.measure_from, at)),
         moved,
@@ -193,13 +183,10 @@ pub(super) async fn watch(
     let mut last = (now(), 0);
     loop {
         tokio::select! {
-            ended = &mut running => {
-                return ended.map_err(|_| load::died());
-            }
+            ended = &mut running => return ended.map_err(load::died),
             () = sleep(TICK) => {
                 let decided = shared.decided.load(Ordering::Relaxed);
-                let seconds = (now() - last.0).as_secs_f64();
-                let rate = (decided - last.1) as f64 / seconds.max(1e-9);
+                let rate = per_second(decided - last.1, now() - last.0);
                 shown.set_message(format!("{message}: {}/s", grouped(rate)));
                 last = (now(), decided);
             }

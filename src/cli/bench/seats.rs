@@ -16,7 +16,7 @@ use super::memory::{at_rest, growth_each};
 use super::report::rounded;
 use super::tally::LoadTally;
 use super::testbed::Testbed;
-use super::verdict::invalid_run;
+use super::verdict::require_no_faults;
 use super::{Bench, Workload, run, turns};
 use crate::cli::hold::placed;
 use crate::cli::json::JsonFields;
@@ -131,9 +131,9 @@ fn figures(rate: f64, tally: &LoadTally, disturbed: bool) -> Value {
 async fn map(bench: &Bench, global: &GlobalArgs) -> Result<Value, CliError> {
     let bench = &variant(bench, Workload::Unary, Goods::NamedSeats(ARENA_SEATS));
     let mut testbed = Testbed::open(bench, global).await?;
-    let plan = testbed.plan(bench, global);
+    let plan = testbed.plan();
     let filling = LoadPlan { connections: 1, ..plan.clone() }.preload(ARENA_SEATS / 50);
-    run::drive(bench, filling, &mut testbed, global).await?;
+    run::drive(&mut testbed, filling).await?;
     let (client, whole) = (testbed.client.clone(), item_path(&testbed.item, "/units"));
     let before = client.get(&format!("{whole}?consistency=leader")).await?.body;
     let changes = format!("{whole}?since={}", path_segment(before.text("revision")));
@@ -142,10 +142,8 @@ async fn map(bench: &Bench, global: &GlobalArgs) -> Result<Value, CliError> {
     let (mut all, mut baseline) = (json!({}), None);
     for (name, path) in [("availability", counted), ("whole", whole), ("changes", changes)] {
         let reading = LoadPlan { read: Some(plan.requests.get(&path)), ..plan.clone() };
-        let report = run::drive(bench, reading, &mut testbed, global).await?;
-        if !report.tally.faults.is_empty() {
-            return Err(invalid_run(&report.tally.faults));
-        }
+        let report = run::drive(&mut testbed, reading).await?;
+        require_no_faults(&report.tally.faults)?;
         let rate = report.per_second(report.tally.requests);
         all[name] = figures(rate, &report.tally, report.disturbed());
         all[name]["bytes"] = json!(client.get_text(&path).await?.len());
@@ -165,19 +163,20 @@ async fn memory(bench: &Bench, global: &GlobalArgs) -> Result<Value, CliError> {
         nodes[nodes.len() / 2]
     };
     let arena = variant(bench, Workload::Preload, Goods::NamedSeats(ARENA_SEATS));
-    let mut testbed = Testbed::open(&Bench { items: bench.halls, ..arena }, global).await?;
+    let arenas = Bench { items: bench.halls, ..arena };
+    let mut testbed = Testbed::open(&arenas, global).await?;
     let halls = median(growth_each(&testbed.resident_empty, &at_rest(&testbed.pids()).await, 1));
     testbed.stop().await?;
     let mut bytes_a_hold = Vec::new();
     for goods in [Goods::Counted, Goods::NamedSeats(HALL_SEATS_MAX)] {
         let bench = &variant(bench, Workload::Preload, goods);
         let mut testbed = Testbed::open(bench, global).await?;
-        let plan = testbed.plan(bench, global).preload(bench.holds.min(HALL_SEATS_MAX));
+        let plan = testbed.plan().preload(bench.holds.min(HALL_SEATS_MAX));
         let (requests, before) = (plan.requests.clone(), at_rest(&testbed.pids()).await);
-        let tally = run::drive(bench, plan, &mut testbed, global).await?.tally;
+        let tally = run::drive(&mut testbed, plan).await?.tally;
         let after = at_rest(&testbed.pids()).await;
         bytes_a_hold.push(median(growth_each(&before, &after, tally.placed.max(1))));
-        testbed.finish(bench.mode, &requests, &tally).await?;
+        testbed.finish(&requests, &tally).await?;
     }
     Ok(json!({
         "halls": bench.halls,
@@ -190,8 +189,9 @@ async fn memory(bench: &Bench, global: &GlobalArgs) -> Result<Value, CliError> {
 
 /// Confirms plain holds and carts in turn, one at a time.
 async fn confirm_latency(bench: &Bench, global: &GlobalArgs) -> Result<Value, CliError> {
-    let mut testbed = Testbed::open(&variant(bench, Workload::Unary, Goods::Carts), global).await?;
-    let (client, item) = (testbed.selling_client(bench, global).await?, &testbed.item);
+    let bench = &variant(bench, Workload::Unary, Goods::Carts);
+    let mut testbed = Testbed::open(bench, global).await?;
+    let (client, item) = (testbed.selling_client().await?, &testbed.item);
     let plain = HoldOrder::new(Selection::any(1), "buyer");
     let add_line = |cart: HoldOrder, at| cart.with_line(item_name(item, at), Selection::any(1));
     let cart = (1..CART_ITEMS).fold(plain.clone(), add_line);

@@ -9,11 +9,11 @@ use super::connection::{LoadTls, authority_of, resolve};
 use super::goods::build_hall;
 use super::items::{audit_all, for_each, item_name};
 use super::load::{LoadPlan, LoadState};
-use super::memory::resident;
+use super::machine::{fdatasync_p50, resident};
 use super::request::{RequestWriter, TTL_MS};
 use super::tally::LoadTally;
-use super::verdict::{BenchVerdict, invalid_run};
-use super::{Bench, Workload, machine, security};
+use super::verdict::{BenchVerdict, require_no_faults};
+use super::{Bench, Workload, security};
 use crate::cli::hold::placed;
 use crate::cli::json::JsonFields;
 use crate::cli::local_cluster::{LocalCluster, LocalSpec};
@@ -23,7 +23,9 @@ use crate::client::{Client, Credentials, NewHold};
 use crate::collect::CollectTree;
 
 /// The cluster under test and the item that it sells.
-pub(super) struct Testbed {
+pub(super) struct Testbed<'a> {
+    pub(super) bench: &'a Bench,
+    pub(super) global: &'a GlobalArgs,
     /// The cluster's processes, if `--cluster` started them.
     pub(super) local: Option<LocalCluster>,
     pub(super) urls: Vec<String>,
@@ -45,11 +47,11 @@ pub(super) struct Testbed {
     pub(super) sync_p50: Option<Duration>,
 }
 
-impl Testbed {
+impl<'a> Testbed<'a> {
     /// Measures the disk, starts a local cluster if requested, and creates the item.
-    pub(super) async fn open(bench: &Bench, global: &GlobalArgs) -> Result<Testbed, CliError> {
+    pub(super) async fn open(bench: &'a Bench, global: &'a GlobalArgs) -> Result<Self, CliError> {
         let dir = bench.data.clone().or_else(|| bench.cluster.map(|_| std::env::temp_dir()));
-        let sync_p50 = dir.as_deref().map(machine::fdatasync_p50).transpose()?;
+        let sync_p50 = dir.as_deref().map(fdatasync_p50).transpose()?;
         let mut local = None;
         if let Some(nodes) = bench.cluster {
             let (data, set) = (bench.data.clone(), bench.set.clone());
@@ -76,6 +78,8 @@ impl Testbed {
             tls = Some(LoadTls { config: seller.tls(), hosts: host_names(&client, &urls).await });
         }
         Ok(Testbed {
+            bench,
+            global,
             local,
             urls,
             client,
@@ -91,8 +95,8 @@ impl Testbed {
     }
 
     /// Returns a plan for selling the item, with a key prefix of its own.
-    pub(super) fn plan(&self, bench: &Bench, global: &GlobalArgs) -> LoadPlan {
-        let plan = LoadPlan::new(bench, &self.item, global.tenant.as_deref());
+    pub(super) fn plan(&self) -> LoadPlan {
+        let plan = LoadPlan::new(self.bench, &self.item, self.global.tenant.as_deref());
         LoadPlan { requests: plan.requests.authorized(&self.seller), tls: self.tls.clone(), ..plan }
     }
 
@@ -105,12 +109,8 @@ impl Testbed {
     }
 
     /// Returns a client with the load's credentials. It follows leaders unless `--any-node` is set.
-    pub(super) async fn selling_client(
-        &self,
-        bench: &Bench,
-        global: &GlobalArgs,
-    ) -> Result<Client, CliError> {
-        let mut urls = self.urls.clone();
+    pub(super) async fn selling_client(&self) -> Result<Client, CliError> {
+        let (bench, global, mut urls) = (self.bench, self.global, self.urls.clone());
         if !bench.any_node {
             urls.rotate_left(self.leader.map_or(0, |id| id - 1));
         }
@@ -132,10 +132,8 @@ impl Testbed {
     }
 
     pub(super) fn addresses(&self) -> Result<Vec<SocketAddr>, CliError> {
-        self.urls
-            .iter()
-            .map(|url| resolve(url).map_err(|e| CliError::Usage(format!("{url}: {e}"))))
-            .collect()
+        let parse = |url: &String| resolve(url).map_err(|e| CliError::Usage(format!("{url}: {e}")));
+        self.urls.iter().map(parse).collect()
     }
 
     /// Stops a local cluster.
@@ -153,7 +151,6 @@ impl Testbed {
     /// [`CliError::Broken`] if a law is broken or an acknowledged hold is missing.
     pub(super) async fn finish(
         &mut self,
-        mode: Workload,
         requests: &RequestWriter,
         tally: &LoadTally,
     ) -> Result<BenchVerdict, CliError> {
@@ -163,9 +160,9 @@ impl Testbed {
         verdict.look_up_acknowledged(self, tally).await?;
         verdict.audit = audit_all(&self.client, &self.item, self.homes.len() as u64).await?;
         verdict.before += requests.lines_each() * (tally.placed + verdict.unknown_made);
-        verdict.compare(mode, tally);
+        verdict.compare(self.bench.mode, tally);
         self.stop().await?;
-        if verdict.passed() { Ok(verdict) } else { Err(invalid_run(&verdict.faults)) }
+        require_no_faults(&verdict.faults).map(|()| verdict)
     }
 }
 

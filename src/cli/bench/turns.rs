@@ -15,7 +15,7 @@ use tokio::sync::{OwnedRwLockWriteGuard, RwLock};
 
 use super::load::{self, LoadPlan, LoadState};
 use super::machine::CpuReading;
-use super::report::{OTHERS_MAX, describe_run, rounded};
+use super::report::{OTHERS_MAX, describe_run, per_second, rounded};
 use super::tally::LoadTally;
 use super::testbed::Testbed;
 use super::{Bench, Workload, run, security};
@@ -46,7 +46,7 @@ impl TurnRates {
     /// Returns the decisions per second over all turns.
     pub(super) fn per_second(&self) -> f64 {
         let decisions = self.turns.iter().map(|turn| turn.0).sum();
-        rate((decisions, self.turns.iter().map(|turn| turn.1).sum()))
+        per_second(decisions, self.turns.iter().map(|turn| turn.1).sum())
     }
 
     /// Returns the ratio of the two rates, and twice its standard error if there are several turns.
@@ -54,18 +54,15 @@ impl TurnRates {
         let (own, base) = (self.per_second(), other.per_second().max(1e-9));
         let (ratio, count) = (own / base, self.turns.len() as f64);
         let pairs = self.turns.iter().zip(&other.turns);
-        let squares: f64 = pairs.map(|(a, b)| (rate(*a) - ratio * rate(*b)).powi(2)).sum();
+        let rate = |&(decisions, time): &(u64, Duration)| per_second(decisions, time);
+        let squares: f64 = pairs.map(|(a, b)| (rate(a) - ratio * rate(b)).powi(2)).sum();
         (ratio, (count > 1.0).then(|| 2.0 * (squares / (count * (count - 1.0))).sqrt() / base))
     }
 }
 
-fn rate((decisions, time): (u64, Duration)) -> f64 {
-    decisions as f64 / time.as_secs_f64().max(1e-9)
-}
-
 /// A load that waits for its next turn. Dropping it ends the load.
-struct PausedLoad {
-    testbed: Testbed,
+struct PausedLoad<'a> {
+    testbed: Testbed<'a>,
     shared: Arc<LoadState>,
     running: Receiver<LoadTally>,
     gate: Arc<RwLock<()>>,
@@ -73,23 +70,18 @@ struct PausedLoad {
     turns: Vec<(u64, Duration)>,
 }
 
-impl Drop for PausedLoad {
+impl Drop for PausedLoad<'_> {
     fn drop(&mut self) {
         self.shared.stop();
     }
 }
 
-impl PausedLoad {
-    /// Opens the testbed of a load that may take turns for `lasts`.
-    async fn start(
-        bench: &Bench,
-        lasts: Duration,
-        global: &GlobalArgs,
-    ) -> Result<PausedLoad, CliError> {
-        let testbed = Testbed::open(bench, global).await?;
+impl<'a> PausedLoad<'a> {
+    /// Starts a load that may take turns for `lasts`.
+    async fn start(testbed: Testbed<'a>, lasts: Duration) -> Result<Self, CliError> {
         let gate = Arc::new(RwLock::new(()));
         let closed = Some(Arc::clone(&gate).write_owned().await);
-        let plan = run::routed_plan(bench, &testbed, global).await?;
+        let plan = run::routed_plan(&testbed).await?;
         let mut plan = LoadPlan { gate: Some(Arc::clone(&gate)), ..plan.open_ended() };
         plan.duration += lasts;
         let shared = Arc::new(testbed.load_state(plan)?);
@@ -113,11 +105,11 @@ impl PausedLoad {
     }
 
     /// Ends the load, and verifies it as any other run.
-    async fn finish(mut self, mode: Workload, disturbed: bool) -> Result<TurnRates, CliError> {
+    async fn finish(mut self, disturbed: bool) -> Result<TurnRates, CliError> {
         self.shared.stop();
         self.closed = None;
-        let tally = (&mut self.running).await.map_err(|_| load::died())?;
-        self.testbed.finish(mode, &self.shared.plan.requests, &tally).await?;
+        let tally = (&mut self.running).await.map_err(load::died)?;
+        self.testbed.finish(&self.shared.plan.requests, &tally).await?;
         Ok(TurnRates { turns: std::mem::take(&mut self.turns), tally, disturbed })
     }
 }
@@ -128,7 +120,8 @@ pub(super) async fn measure(loads: &[(Bench, &GlobalArgs)]) -> Result<Vec<TurnRa
     let lasts = (first.warm_up + 2 * first.duration) * loads.len() as u32;
     let mut paused = Vec::new();
     for (bench, global) in loads {
-        paused.push(Box::pin(PausedLoad::start(bench, lasts, global)).await?);
+        let testbed = Box::pin(Testbed::open(bench, global)).await?;
+        paused.push(Box::pin(PausedLoad::start(testbed, lasts)).await?);
     }
     for load in paused.iter_mut().filter(|_| !first.warm_up.is_zero()) {
         load.shared.is_warming_up.store(true, Ordering::Relaxed);
@@ -150,11 +143,11 @@ pub(super) async fn measure(loads: &[(Bench, &GlobalArgs)]) -> Result<Vec<TurnRa
         shown.inc(1);
     }
     drop(shown);
-    let cpu = cpu.and_then(|before| Some(CpuReading::take(&pids)?.since(&before)));
+    let cpu = cpu.and_then(|before| before.used_since(&pids));
     let disturbed = cpu.is_some_and(|cpu| cpu.others > OTHERS_MAX);
     let mut rates = Vec::new();
-    for (load, (bench, _)) in paused.into_iter().zip(loads) {
-        rates.push(Box::pin(load.finish(bench.mode, disturbed)).await?);
+    for load in paused {
+        rates.push(Box::pin(load.finish(disturbed)).await?);
     }
     Ok(rates)
 }

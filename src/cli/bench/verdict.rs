@@ -46,13 +46,9 @@ pub(super) struct BenchVerdict {
 }
 
 impl BenchVerdict {
-    pub(super) fn passed(&self) -> bool {
-        self.faults.is_empty()
-    }
-
     pub(super) async fn look_up_unknown(
         &mut self,
-        testbed: &Testbed,
+        testbed: &Testbed<'_>,
         requests: &RequestWriter,
         tally: &LoadTally,
     ) -> Result<(), CliError> {
@@ -70,9 +66,7 @@ impl BenchVerdict {
                 requests.buyer(number),
                 region.unwrap_or_default()
             );
-            if made_a_hold(&testbed.client, &path).await? {
-                self.unknown_made += 1;
-            }
+            self.unknown_made += u64::from(made_a_hold(&testbed.client, &path).await?);
         }
         Ok(())
     }
@@ -81,7 +75,7 @@ impl BenchVerdict {
     /// otherwise an evenly spaced sample.
     pub(super) async fn look_up_acknowledged(
         &mut self,
-        testbed: &Testbed,
+        testbed: &Testbed<'_>,
         tally: &LoadTally,
     ) -> Result<(), CliError> {
         if testbed.homes.len() == 1 && tally.placed + self.before <= LIST_MAX {
@@ -109,7 +103,11 @@ impl BenchVerdict {
         Ok(())
     }
 
-    async fn look_in_list(&mut self, testbed: &Testbed, tally: &LoadTally) -> Result<(), CliError> {
+    async fn look_in_list(
+        &mut self,
+        testbed: &Testbed<'_>,
+        tally: &LoadTally,
+    ) -> Result<(), CliError> {
         let shown = bar(tally.placed, "looking for acknowledged holds");
         let mut found = std::collections::BTreeSet::new();
         let path = format!("/v1/holds?item={}&limit=1000", path_segment(&testbed.item));
@@ -176,9 +174,12 @@ async fn made_a_hold(client: &Client, path: &str) -> Result<bool, CliError> {
     Err(CliError::Unavailable("timed out waiting for a key that is in flight".into()))
 }
 
-/// Returns the failure of a run whose figures must not be reported.
-pub(super) fn invalid_run(faults: &[String]) -> CliError {
-    CliError::Broken(format!("the run does not count:\n{}", faults.join("\n")))
+/// Fails a run that has faults, so that its figures are not reported.
+pub(super) fn require_no_faults(faults: &[String]) -> Result<(), CliError> {
+    if faults.is_empty() {
+        return Ok(());
+    }
+    Err(CliError::Broken(format!("the run does not count:\n{}", faults.join("\n"))))
 }
 
 #[cfg(test)]
@@ -203,29 +204,29 @@ mod tests {
     fn one_acknowledged_hold_that_is_not_there_fails_the_run() {
         let mut tally = LoadTally::new(0);
         tally.placed = 500;
-        assert!(compared(Workload::Batch, &tally, 500, 0, 0).passed());
-        assert!(compared(Workload::Batch, &tally, 503, 0, 3).passed());
-        assert!(!compared(Workload::Batch, &tally, 499, 0, 0).passed());
-        assert!(!compared(Workload::Batch, &tally, 501, 0, 0).passed());
+        assert!(compared(Workload::Batch, &tally, 500, 0, 0).faults.is_empty());
+        assert!(compared(Workload::Batch, &tally, 503, 0, 3).faults.is_empty());
+        assert!(!compared(Workload::Batch, &tally, 499, 0, 0).faults.is_empty());
+        assert!(!compared(Workload::Batch, &tally, 501, 0, 0).faults.is_empty());
     }
 
     #[test]
     fn a_grant_of_a_sold_out_item_fails_the_run() {
         let mut tally = LoadTally::new(0);
-        assert!(compared(Workload::SoldOut, &tally, 0, 0, 0).passed());
+        assert!(compared(Workload::SoldOut, &tally, 0, 0, 0).faults.is_empty());
         tally.placed = 1;
-        assert!(!compared(Workload::SoldOut, &tally, 1, 0, 0).passed());
+        assert!(!compared(Workload::SoldOut, &tally, 1, 0, 0).faults.is_empty());
     }
 
     #[test]
     fn a_life_cycle_is_judged_by_its_sales_and_what_is_still_open() {
         let mut tally = LoadTally::new(0);
         (tally.placed, tally.confirmed, tally.released) = (30, 19, 9);
-        assert!(compared(Workload::LifeCycle, &tally, 2, 19, 0).passed());
-        assert!(!compared(Workload::LifeCycle, &tally, 2, 18, 0).passed());
-        assert!(!compared(Workload::LifeCycle, &tally, 1, 19, 0).passed());
+        assert!(compared(Workload::LifeCycle, &tally, 2, 19, 0).faults.is_empty());
+        assert!(!compared(Workload::LifeCycle, &tally, 2, 18, 0).faults.is_empty());
+        assert!(!compared(Workload::LifeCycle, &tally, 1, 19, 0).faults.is_empty());
         tally.unknown_changes = 1;
-        assert!(compared(Workload::LifeCycle, &tally, 1, 20, 0).passed());
+        assert!(compared(Workload::LifeCycle, &tally, 1, 20, 0).faults.is_empty());
     }
 
     #[test]
@@ -233,6 +234,6 @@ mod tests {
         let audit = json!({"conserved": false, "total": 10, "held": 0, "sold": 0});
         let mut verdict = BenchVerdict { audit, ..BenchVerdict::default() };
         verdict.compare(Workload::Unary, &LoadTally::new(0));
-        assert!(!verdict.passed());
+        assert!(!verdict.faults.is_empty());
     }
 }

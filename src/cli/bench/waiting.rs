@@ -3,6 +3,7 @@
 use std::cell::Cell;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use futures_util::future::try_join_all;
 use http::Method;
 use serde_json::{Value, json};
@@ -10,7 +11,7 @@ use serde_json::{Value, json};
 use super::Bench;
 use super::request::TTL_MS;
 use super::testbed::Testbed;
-use super::verdict::invalid_run;
+use super::verdict::require_no_faults;
 use crate::cli::hold::placed;
 use crate::cli::json::JsonFields;
 use crate::cli::output::format::millis;
@@ -34,11 +35,7 @@ pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<(), CliErr
     create_trial_item(client, item, rules, TTL_MS).await?;
     let ids = fill(bench, client, item).await?;
     let units = bench.holds.div_ceil(2);
-    let idle = async {
-        sleep(bench.warm_up).await;
-        Ok(())
-    };
-    let before = Box::pin(probe_during(client, item, idle)).await?;
+    let before = Box::pin(probe_during(client, item, sleep(bench.warm_up).map(Ok))).await?;
     let begun = now();
     let during = Box::pin(probe_during(client, item, restock(client, item, units))).await?;
     let took = now() - begun;
@@ -49,12 +46,8 @@ pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<(), CliErr
             faults.push(format!("the list was served out of order: {hold}"));
         }
     }
-    if let Some(local) = testbed.local.take() {
-        local.stop().await?;
-    }
-    if !faults.is_empty() {
-        return Err(invalid_run(&faults));
-    }
+    testbed.stop().await?;
+    require_no_faults(&faults)?;
     global.console().object(&json!({
         "holds_waiting": bench.holds,
         "units_added": units,
@@ -78,9 +71,8 @@ async fn fill(bench: &Bench, client: &Client, item: &str) -> Result<Vec<String>,
         let body = json!({"operations": Value::from_iter(operations)});
         for result in send_batch(client, &body).await?.list("results") {
             if result["status"] != 202 {
-                return Err(CliError::Unavailable(format!(
-                    "a hold did not join the list: {result}"
-                )));
+                let message = format!("a hold did not join the list: {result}");
+                return Err(CliError::Unavailable(message));
             }
             places.push((result["hold"].count("ahead"), result["hold"].text("id").to_owned()));
             bar.inc(1);

@@ -12,7 +12,7 @@ use std::time::Duration;
 use super::LoadState;
 use crate::cli::bench::Workload;
 use crate::cli::bench::connection::{ExchangeError, HttpConnection, ResponseHead};
-use crate::cli::bench::request::{field, results_of, slug_of};
+use crate::cli::bench::request::{field, scan_results, slug_of};
 use crate::cli::bench::routes::BuyerRoutes;
 use crate::cli::bench::tally::{KeyRange, LoadTally};
 use crate::client::Client;
@@ -46,15 +46,8 @@ impl Worker {
     pub(super) fn new(shared: Arc<LoadState>, number: usize, ids_max: usize) -> Worker {
         let round_robin = shared.plan.round_robin.then_some(number);
         let (connection, parked, request, shard) = (None, Vec::new(), Vec::new(), None);
-        Worker {
-            shared,
-            connection,
-            parked,
-            request,
-            tally: LoadTally::new(ids_max),
-            round_robin,
-            shard,
-        }
+        let tally = LoadTally::new(ids_max);
+        Worker { shared, connection, parked, request, tally, round_robin, shard }
     }
 
     /// Sends requests until the load is over, and returns their tally.
@@ -64,26 +57,16 @@ impl Worker {
             return self.tally;
         }
         let shared = Arc::clone(&self.shared);
+        let mode = shared.plan.mode;
         while let Some(_permit) = shared.next_request().await {
-            match self.shared.plan.mode {
-                _ if self.shared.plan.read.is_some() => self.read().await,
-                Workload::Unary
-                | Workload::Events
-                | Workload::SoldOut
-                | Workload::NotAdmitted
-                | Workload::Tail
-                | Workload::Empty
-                | Workload::Rolling
-                | Workload::Seats
-                | Workload::Carts
-                | Workload::Waiting
-                | Workload::Resize => {
-                    if let Some(id) = self.place().await {
-                        self.tally.keep(&id);
-                    }
-                }
-                Workload::Batch | Workload::Preload | Workload::Restart => self.place_batch().await,
-                Workload::LifeCycle => self.life_cycle().await,
+            if shared.plan.read.is_some() {
+                self.read().await;
+            } else if matches!(mode, Workload::Batch | Workload::Preload | Workload::Restart) {
+                self.place_batch().await;
+            } else if mode == Workload::LifeCycle {
+                self.life_cycle().await;
+            } else if let Some(id) = self.place().await {
+                self.tally.keep(&id);
             }
         }
         self.tally
@@ -206,7 +189,16 @@ impl Worker {
         within
     }
 
-    fn granted(&mut self, time: &Range<Instant>, units: u64, within: bool) {
+    /// Records a response with one refusal.
+    fn refused(&mut self, time: &Range<Instant>, slug: &str) {
+        if self.measure(time, 1) {
+            self.tally.refused(slug, 1);
+        }
+    }
+
+    /// Records a response with `decisions` decisions, of which `units` are grants.
+    fn granted(&mut self, time: &Range<Instant>, decisions: u64, units: u64) {
+        let within = self.measure(time, decisions);
         self.tally.placed += units;
         self.shared.timeline.granted(units, time.end);
         let placed = self.shared.placed.fetch_add(units, Ordering::Relaxed) + units;
@@ -237,8 +229,7 @@ impl Worker {
             }
             200 | 201 => {
                 let id = field(self.body(&sent), "id").map(str::to_owned);
-                let within = self.measure(&sent.time, 1);
-                self.granted(&sent.time, 1, within);
+                self.granted(&sent.time, 1, 1);
                 if id.is_none() {
                     self.tally.fault("a granted hold has no id".into());
                 }
@@ -246,9 +237,7 @@ impl Worker {
             }
             409 => {
                 let slug = slug_of(self.body(&sent)).to_owned();
-                if self.measure(&sent.time, 1) {
-                    self.tally.refused(&slug, 1);
-                }
+                self.refused(&sent.time, &slug);
             }
             _ => self.record_failure(keys, &sent).await,
         }
@@ -284,20 +273,13 @@ impl Worker {
         if sent.head.status != 200 {
             return self.record_failure(keys, &sent).await;
         }
-        let results = results_of(self.body(&sent), first, self.tally.has_room());
+        let body = self.connection.as_ref().map_or("", |open| open.body(&sent.head));
+        let results = scan_results(body, first, &mut self.tally);
         if results.count != count {
             let message = format!("{} results for {count} operations", results.count);
             self.tally.fault(message);
         }
-        let within = self.measure(&sent.time, results.count - results.unknown_count());
-        self.granted(&sent.time, results.granted, within);
-        for (reason, times) in &results.refused {
-            self.tally.refused(reason, *times);
-        }
-        self.tally.unknown.extend(results.unknown);
-        for id in results.ids {
-            self.tally.keep(&id);
-        }
+        self.granted(&sent.time, results.count - results.unknown, results.granted);
     }
 
     /// Places and extends a hold, then confirms it (two in three) or releases it.
@@ -305,14 +287,11 @@ impl Worker {
         let Some(id) = self.place().await else { return };
         self.change(&id, "extend").await;
         let sells = !self.tally.placed.is_multiple_of(3);
-        let done = self.change(&id, if sells { "confirm" } else { "release" }).await;
-        match (done, sells) {
-            (true, true) => {
-                self.tally.confirmed += 1;
-                self.tally.keep(&id);
-            }
-            (true, false) => self.tally.released += 1,
-            (false, _) => {}
+        if sells && self.change(&id, "confirm").await {
+            self.tally.confirmed += 1;
+            self.tally.keep(&id);
+        } else if !sells && self.change(&id, "release").await {
+            self.tally.released += 1;
         }
     }
 
@@ -342,11 +321,7 @@ impl Worker {
                     }
                 }
                 500.. => self.tally.unknown_changes += 1,
-                409 | 410 | 422 => {
-                    if self.measure(&sent.time, 1) {
-                        self.tally.refused(&slug, 1);
-                    }
-                }
+                409 | 410 | 422 => self.refused(&sent.time, &slug),
                 status => self.tally.fault(format!("{verb} failed with {status} {slug}")),
             }
             return false;

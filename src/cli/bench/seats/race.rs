@@ -13,7 +13,7 @@ use super::{confirm, variant};
 use crate::cli::bench::goods::{Goods, seat_id};
 use crate::cli::bench::items::{audit_all, for_each, item_name};
 use crate::cli::bench::testbed::Testbed;
-use crate::cli::bench::verdict::invalid_run;
+use crate::cli::bench::verdict::require_no_faults;
 use crate::cli::bench::{Bench, Workload};
 use crate::cli::hold::placed;
 use crate::cli::json::JsonFields;
@@ -62,9 +62,7 @@ pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<Value, Cli
     let winners = BTreeSet::from_iter(results.into_iter().filter_map(|(_, won)| won));
     let faults = verify(&testbed, items, &winners).await?;
     testbed.stop().await?;
-    if !faults.is_empty() {
-        return Err(invalid_run(&faults));
-    }
+    require_no_faults(&faults)?;
     Ok(json!({
         "buyers": buyers,
         "seats": SEATS,
@@ -76,7 +74,7 @@ pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<Value, Cli
 
 /// Compares each hall's sales with the winners, which are pairs of a seat and a buyer.
 async fn verify(
-    testbed: &Testbed,
+    testbed: &Testbed<'_>,
     halls: u64,
     winners: &BTreeSet<(String, String)>,
 ) -> Result<Vec<String>, CliError> {
@@ -97,12 +95,8 @@ async fn verify(
     }
     for hall in (0..halls).map(|at| item_name(&testbed.item, at)) {
         let list = client.get(&format!("/v1/holds?item={hall}&state=sold&limit=1000")).await?.body;
-        let sales = list.list("holds").iter().map(|hold| {
-            (
-                hold["units"][0].as_str().unwrap_or_default().to_owned(),
-                hold.text("buyer").to_owned(),
-            )
-        });
+        let seat = |hold: &Value| hold["units"][0].as_str().unwrap_or_default().to_owned();
+        let sales = list.list("holds").iter().map(|it| (seat(it), it.text("buyer").to_owned()));
         if BTreeSet::from_iter(sales) != *winners {
             faults.push(format!("the sales of {hall} differ from the buyers' answers"));
         }

@@ -18,14 +18,11 @@ impl Worker {
             let time = begun..now();
             match placing {
                 Placing::Placed { hold, .. } => {
-                    let within = self.measure(&time, 1);
-                    self.granted(&time, 1, within);
+                    self.granted(&time, 1, 1);
                     self.tally.keep(&hold.id);
                 }
                 Placing::Refused(problem) if problem.status == 409 => {
-                    if self.measure(&time, 1) {
-                        self.tally.refused(&problem.slug, 1);
-                    }
+                    self.refused(&time, &problem.slug);
                 }
                 Placing::Refused(problem) => {
                     return self.tally.fault(format!("a placement failed with {problem}"));
