@@ -4,13 +4,15 @@
 //! never outlive the parent. A busy port is reported and replaced by a free one, unless it was
 //! requested. A directory that already holds a cluster is restarted with its stored layout.
 
-use std::fs::{self, File};
+mod process;
+
+use std::fs;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
-use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::time::Duration;
 
+use rustix::process::Signal;
 use serde::{Deserialize, Serialize};
 
 use super::credentials::CredentialArgs;
@@ -19,6 +21,7 @@ use super::output::Console;
 use super::output::progress::spinner;
 use super::{CliError, GlobalArgs, cluster};
 use crate::runtime::{now, sleep};
+use process::{NodeProcess, free_addresses, read_log};
 
 /// The default HTTP port of node 1. Further nodes count up.
 const HTTP_PORT_FIRST: u16 = 7101;
@@ -30,6 +33,8 @@ const UP_TIMEOUT: Duration = Duration::from_secs(60);
 const DOWN_TIMEOUT: Duration = Duration::from_secs(10);
 /// The interval between polls of a starting or stopping node.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// The lines of its log that are shown for a node that exited.
+const LOG_TAIL_LINES: usize = 15;
 /// The file in the data directory that records the shard count and the ports.
 const LAYOUT_FILE: &str = "local-cluster.json";
 
@@ -66,7 +71,7 @@ pub(super) struct LocalCluster {
     temporary: bool,
     credentials: CredentialArgs,
     set: Vec<(String, String)>,
-    children: Vec<Option<Child>>,
+    children: Vec<Option<NodeProcess>>,
 }
 
 impl LocalCluster {
@@ -130,7 +135,7 @@ impl LocalCluster {
 
     /// Returns the process ids of the running nodes.
     pub(super) fn pids(&self) -> Vec<u32> {
-        self.children.iter().flatten().map(Child::id).collect()
+        self.children.iter().flatten().map(|child| child.0.id()).collect()
     }
 
     fn dir(&self, id: usize) -> PathBuf {
@@ -150,12 +155,9 @@ impl LocalCluster {
 
     /// Starts an additional node, which joins through node 1.
     pub(super) fn start_new_node(&mut self, token: &str) -> Result<(), CliError> {
-        // Binding both at once guarantees distinct ports.
-        let (http, peer) = (free_listener()?, free_listener()?);
-        let ports = NodePorts { http: http.local_addr()?, peer: peer.local_addr()? };
-        drop((http, peer));
+        let free = free_addresses(Ipv4Addr::LOCALHOST.into(), 2)?;
         let first = self.urls().swap_remove(0);
-        self.layout.nodes.push(ports);
+        self.layout.nodes.push(NodePorts { http: free[0], peer: free[1] });
         self.layout.write(&self.data)?;
         self.children.push(None);
         self.spawn(self.layout.nodes.len(), &["--join", &first, "--token", token])
@@ -168,10 +170,8 @@ impl LocalCluster {
         let config = dir.join("node.toml");
         let ports = &self.layout.nodes[id - 1];
         fs::write(&config, node_config(ports, &dir, self.layout.shards)).map_err(cannot)?;
-        let log =
-            File::options().create(true).append(true).open(dir.join("node.log")).map_err(cannot)?;
         let mut command = Command::new(std::env::current_exe().map_err(cannot)?);
-        command.arg("serve").arg("--config").arg(&config).arg("--stop-with-stdin").args(more);
+        command.arg("serve").arg("--config").arg(&config).args(more).env_remove("HOLDFAST_CA");
         // The nodes share this machine's cores.
         let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
         let threads = (cores / self.layout.nodes.len().max(1)).max(1);
@@ -180,16 +180,7 @@ impl LocalCluster {
         for (key, value) in &self.set {
             command.arg("--set").arg(format!("{key}={value}"));
         }
-        // With separate process groups, Ctrl-C reaches only the parent, which stops the children.
-        let child = command
-            .env_remove("HOLDFAST_CA")
-            .stdin(Stdio::piped())
-            .stdout(Stdio::null())
-            .stderr(log)
-            .process_group(0)
-            .spawn()
-            .map_err(cannot)?;
-        self.children[id - 1] = Some(child);
+        self.children[id - 1] = Some(NodeProcess::spawn(&mut command, &dir).map_err(cannot)?);
         Ok(())
     }
 
@@ -203,12 +194,13 @@ impl LocalCluster {
         let until = now() + UP_TIMEOUT;
         while now() < until {
             if let Some(child) = self.children[id - 1].as_mut()
-                && let Some(status) = child.try_wait()?
+                && let Some(status) = child.0.try_wait()?
             {
-                return Err(CliError::Unavailable(format!(
-                    "node {id} stopped ({status}); the end of its log:\n{}",
-                    log_tail(&self.dir(id))
-                )));
+                let log = read_log(&self.dir(id));
+                let lines: Vec<_> = log.lines().collect();
+                let tail = lines[lines.len().saturating_sub(LOG_TAIL_LINES)..].join("\n");
+                let message = format!("node {id} stopped ({status}); the end of its log:\n{tail}");
+                return Err(CliError::Unavailable(message));
             }
             // `/livez` would answer before the data is loaded.
             if client.get_text("/").await.is_ok() {
@@ -221,27 +213,18 @@ impl LocalCluster {
 
     /// Kills one node with SIGKILL.
     pub(super) fn kill(&mut self, id: usize) -> Result<(), CliError> {
-        if let Some(mut child) = self.children[id - 1].take() {
-            child.kill()?;
-            child.wait()?;
-        }
-        Ok(())
+        Ok(self.children[id - 1].take().map_or(Ok(()), |mut child| child.kill())?)
     }
 
     /// Sends SIGTERM to one node.
     pub(super) fn terminate(&self, id: usize) -> Result<(), CliError> {
-        if let Some(child) = &self.children[id - 1] {
-            let pid = rustix::process::Pid::from_child(child);
-            rustix::process::kill_process(pid, rustix::process::Signal::TERM)
-                .map_err(std::io::Error::from)?;
-        }
-        Ok(())
+        Ok(self.children[id - 1].as_ref().map_or(Ok(()), |child| child.signal(Signal::TERM))?)
     }
 
     /// Returns whether a node's process is still running.
     pub(super) fn is_running(&mut self, id: usize) -> Result<bool, CliError> {
         let Some(child) = &mut self.children[id - 1] else { return Ok(false) };
-        if child.try_wait()?.is_some() {
+        if child.0.try_wait()?.is_some() {
             self.children[id - 1] = None;
             return Ok(false);
         }
@@ -252,7 +235,7 @@ impl LocalCluster {
     pub(super) async fn stop(mut self) -> Result<(), CliError> {
         let _spinner = spinner("stopping the nodes");
         for child in self.children.iter_mut().flatten() {
-            drop(child.stdin.take());
+            drop(child.0.stdin.take());
         }
         let until = now() + DOWN_TIMEOUT;
         for id in self.ids() {
@@ -266,11 +249,8 @@ impl LocalCluster {
 
 impl Drop for LocalCluster {
     fn drop(&mut self) {
-        for child in self.children.iter_mut().flatten() {
-            // An error means that the child has already exited.
-            let _ = child.kill();
-            let _ = child.wait();
-        }
+        // The nodes must be gone before their directories are.
+        self.children.clear();
         if self.temporary {
             let _ = fs::remove_dir_all(&self.data);
         }
@@ -317,7 +297,7 @@ impl LocalLayout {
                     )));
                 }
                 Err(e) => {
-                    let free = free_listener()?;
+                    let free = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
                     let port = free.local_addr()?.port();
                     console.message(&format!("port {wanted} is taken ({e}): using {port}"));
                     free
@@ -327,19 +307,13 @@ impl LocalLayout {
             open.push(listener);
             Ok(address)
         };
-        let nodes = (0..nodes)
-            .map(|n| {
-                let port = http_port.unwrap_or(HTTP_PORT_FIRST) + n;
-                let http = choose(port, http_port.is_some())?;
-                Ok(NodePorts { http, peer: choose(port + PEER_PORT_OFFSET, false)? })
-            })
-            .collect::<Result<Vec<_>, CliError>>()?;
-        Ok(LocalLayout { shards, nodes })
+        let mut layout = LocalLayout { shards, nodes: Vec::new() };
+        for port in (0..nodes).map(|n| http_port.unwrap_or(HTTP_PORT_FIRST) + n) {
+            let http = choose(port, http_port.is_some())?;
+            layout.nodes.push(NodePorts { http, peer: choose(port + PEER_PORT_OFFSET, false)? });
+        }
+        Ok(layout)
     }
-}
-
-fn free_listener() -> std::io::Result<TcpListener> {
-    TcpListener::bind((Ipv4Addr::LOCALHOST, 0))
 }
 
 /// Returns the text of a node's configuration file.
@@ -350,14 +324,6 @@ fn node_config(ports: &NodePorts, dir: &Path, shards: u16) -> String {
          hosts = \"localhost\"\n\n[peer]\nlisten = \"{}\"\n",
         ports.http, ports.peer
     )
-}
-
-/// Returns the last lines of a node's log.
-fn log_tail(dir: &Path) -> String {
-    const LINES: usize = 15;
-    let text = fs::read_to_string(dir.join("node.log")).unwrap_or_default();
-    let lines: Vec<_> = text.lines().collect();
-    lines[lines.len().saturating_sub(LINES)..].join("\n")
 }
 
 #[cfg(test)]

@@ -1,18 +1,18 @@
 //! Starts, kills, freezes, resumes and stops the processes of one cluster.
 
-use std::fs::{self, File};
+use std::fs;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
-use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, ExitStatus, Stdio};
+use std::process::ExitStatus;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::command::{command, holdfast};
+use super::process::{NodeProcess, free_addresses, read_log};
 use super::turn::Turn;
 use super::view::{Digests, NodeView, ShardView};
 use super::wire::{Answer, Caller, Lost, Sent};
@@ -72,7 +72,7 @@ struct Place {
     http: SocketAddr,
     peer: SocketAddr,
     dir: PathBuf,
-    child: Option<Child>,
+    child: Option<NodeProcess>,
     /// Configuration of this node alone.
     set: Vec<(String, String)>,
     /// Environment of this node alone.
@@ -84,6 +84,7 @@ struct Place {
 /// A cluster of processes, all killed on drop.
 #[derive(Debug)]
 pub(crate) struct Fleet {
+    /// The first field, so that the processes end before `dir` is removed and the turn passes.
     places: Vec<Place>,
     plan: Plan,
     dir: tempfile::TempDir,
@@ -152,14 +153,10 @@ impl Fleet {
         let turn = Turn::wait(plan.undisturbed);
         let dir = tempfile::Builder::new().prefix("holdfast-cluster-").tempdir();
         let dir = dir.expect("a temporary directory");
-        let own = own_address();
-        // Keep every listener open until all ports are chosen, so that they differ.
-        let open = || TcpListener::bind((own, 0)).expect("a free port");
-        let listeners: Vec<_> = (0..plan.nodes).map(|_| (open(), open())).collect();
-        let address = |listener: &TcpListener| listener.local_addr().expect("it is bound");
-        let places = listeners.iter().zip(1..).map(|((http, peer), id)| Place {
-            http: address(http),
-            peer: address(peer),
+        let free = free_addresses(own_address(), 2 * plan.nodes).expect("free ports");
+        let places = free.chunks(2).zip(1..).map(|(free, id)| Place {
+            http: free[0],
+            peer: free[1],
             dir: dir.path().join(format!("n{id}")),
             child: None,
             set: Vec::new(),
@@ -224,12 +221,9 @@ impl Fleet {
 
     /// Gives a node other addresses, for its next start.
     pub(crate) fn move_node(&mut self, id: usize) {
-        let own = self.places[id - 1].http.ip();
-        let open = || TcpListener::bind((own, 0)).expect("a free port");
-        let (http, peer) = (open(), open());
-        let address = |listener: &TcpListener| listener.local_addr().expect("it is bound");
-        self.places[id - 1].http = address(&http);
-        self.places[id - 1].peer = address(&peer);
+        let place = &mut self.places[id - 1];
+        let free = free_addresses(place.http.ip(), 2).expect("free ports");
+        (place.http, place.peer) = (free[0], free[1]);
     }
 
     pub(crate) fn caller(&self, id: usize) -> Caller {
@@ -274,22 +268,13 @@ impl Fleet {
         let place = &mut self.places[id - 1];
         assert!(place.child.is_none(), "node {id} runs already");
         fs::create_dir_all(&place.dir).expect("a directory for a node");
-        let log = File::options().create(true).append(true).open(place.dir.join("node.log"));
         let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
         let mut serve = command(&arguments);
         if let Some(limits) = place.open_files {
             serve = super::command::with_open_files(&serve, limits);
         }
-        let child = serve
-            .arg("--stop-with-stdin")
-            .envs(place.environment.iter().cloned())
-            .stdin(Stdio::piped())
-            .stdout(Stdio::null())
-            .stderr(log.expect("a file for a node's words"))
-            .process_group(0)
-            .spawn()
-            .expect("the binary starts");
-        place.child = Some(child);
+        serve.envs(place.environment.iter().cloned());
+        place.child = Some(NodeProcess::spawn(&mut serve, &place.dir).expect("the binary starts"));
     }
 
     /// Runs a node that must refuse to start. Returns its exit status and output.
@@ -302,9 +287,7 @@ impl Fleet {
 
     /// Returns a node's stderr since its first start.
     pub(crate) fn words(&self, id: usize) -> String {
-        let file = self.places[id - 1].dir.join("node.log");
-        let bytes = fs::read(file).unwrap_or_default();
-        String::from_utf8_lossy(&bytes).into_owned()
+        read_log(&self.places[id - 1].dir)
     }
 
     /// Waits until a node has loaded its data and answers.
@@ -316,7 +299,7 @@ impl Fleet {
                 return;
             }
             let child = self.places[id - 1].child.as_mut().expect("it was started");
-            let ended = child.try_wait().expect("a child of ours");
+            let ended = child.0.try_wait().expect("a child of ours");
             let words = self.words(id);
             assert!(ended.is_none(), "node {id} ended ({ended:?}): {words}");
             assert!(Instant::now() < deadline, "node {id} is not up ({up:?}): {words}");
@@ -341,22 +324,21 @@ impl Fleet {
         }
     }
 
-    fn pid(&self, id: usize) -> Pid {
+    fn signal(&self, id: usize, signal: Signal) {
         let child = self.places[id - 1].child.as_ref();
-        Pid::from_child(child.unwrap_or_else(|| panic!("node {id} does not run")))
+        let child = child.unwrap_or_else(|| panic!("node {id} does not run"));
+        child.signal(signal).expect("a child of ours");
     }
 
     /// Kills a node with SIGKILL.
     pub(crate) fn kill(&mut self, id: usize) {
-        let mut child = self.places[id - 1].child.take().expect("it runs");
-        child.kill().expect("a child of ours");
-        child.wait().expect("a child of ours");
+        self.places[id - 1].child.take().expect("it runs").kill().expect("a child of ours");
     }
 
     /// Kills several nodes, signalling all before waiting for any.
     pub(crate) fn kill_all(&mut self, ids: &[usize]) {
         for id in ids {
-            kill_process(self.pid(*id), Signal::KILL).expect("a child of ours");
+            self.signal(*id, Signal::KILL);
         }
         for id in ids {
             self.kill(*id);
@@ -365,17 +347,17 @@ impl Fleet {
 
     /// Freezes a node with SIGSTOP, like a long pause of its machine.
     pub(crate) fn freeze(&self, id: usize) {
-        kill_process(self.pid(id), Signal::STOP).expect("a child of ours");
+        self.signal(id, Signal::STOP);
     }
 
     /// Resumes a frozen node.
     pub(crate) fn thaw(&self, id: usize) {
-        kill_process(self.pid(id), Signal::CONT).expect("a child of ours");
+        self.signal(id, Signal::CONT);
     }
 
     /// Sends SIGTERM to a node.
     pub(crate) fn terminate(&self, id: usize) {
-        kill_process(self.pid(id), Signal::TERM).expect("a child of ours");
+        self.signal(id, Signal::TERM);
     }
 
     /// Waits for the end of a node's process.
@@ -383,7 +365,7 @@ impl Fleet {
         let deadline = Instant::now() + within;
         loop {
             let child = self.places[id - 1].child.as_mut().expect("it was started");
-            if let Some(status) = child.try_wait().expect("a child of ours") {
+            if let Some(status) = child.0.try_wait().expect("a child of ours") {
                 self.places[id - 1].child = None;
                 return status;
             }
@@ -601,13 +583,6 @@ impl Drop for Fleet {
                 let from = words.len().saturating_sub(3_000);
                 let from = (from..words.len()).find(|at| words.is_char_boundary(*at));
                 println!("--- the end of node {id}'s words\n{}", &words[from.unwrap_or(0)..]);
-            }
-        }
-        for place in &mut self.places {
-            if let Some(mut child) = place.child.take() {
-                // The child may have exited already.
-                let _ = child.kill();
-                let _ = child.wait();
             }
         }
     }

@@ -12,6 +12,8 @@ mod command;
 mod fleet;
 mod metrics;
 mod nodes;
+#[path = "../../../src/cli/local_cluster/process.rs"]
+mod process;
 mod sluice;
 pub(crate) mod tls;
 mod turn;
