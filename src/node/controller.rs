@@ -186,17 +186,24 @@ impl NodeController {
         self.parts.disk.as_ref()
     }
 
-    /// Opens the log of a node without a member list. A node that has already participated has lost
-    /// that list and must not be initialised again.
+    pub(super) fn open_log(&self, identity: &Identity) -> Result<NodeLog, NodeError> {
+        let (disk, options) = (Arc::clone(&self.parts.disk), limits::log_options(&self.config));
+        Ok(NodeLog::open(disk, &self.dir().join("log"), identity.log_uuid, options)?)
+    }
+
+    /// Opens the log of a node without a member list. A node that has ever voted or stored shard
+    /// data has lost that list and must not be initialised again.
     fn check_log(&self) -> Result<(), NodeError> {
         let mut phase = self.phase.lock();
         if let NodePhase::Adopted { identity, log, .. } = &mut *phase
             && log.is_none()
         {
-            let disk = Arc::clone(&self.parts.disk);
-            let options = limits::log_options(&self.config);
-            let opened = NodeLog::open(disk, &self.dir().join("log"), identity.log_uuid, options)?;
-            if has_participated(self.disk(), self.dir(), identity, &opened)? {
+            let opened = self.open_log(identity)?;
+            let names = self.disk().list(self.dir());
+            let names = names.map_err(|error| NodeError::io("the data directory", error))?;
+            let is_used = |shard| opened.shard(ShardId(shard)).state() != ShardLogState::default();
+            let has_pages = names.iter().any(|name| name.starts_with("shard-"));
+            if has_pages || (0..identity.settings.shards).any(is_used) {
                 return Err(NodeError::MembersLost { dir: self.dir().to_owned() });
             }
             *log = Some(opened);
@@ -229,18 +236,8 @@ impl NodeController {
                 return Err(NodeError::Mismatch("this node has no identity yet".to_owned()));
             }
         };
-        let startup = NodeStartup {
-            access: Arc::clone(&self.access),
-            config: self.config.clone(),
-            events: self.events_config.get().cloned().unwrap_or_default(),
-            parts: self.parts.clone(),
-            identity: identity.clone(),
-            members,
-            is_new,
-            log,
-            front: Arc::clone(&self.front),
-        };
-        match Box::pin(startup.open()).await {
+        let startup = NodeStartup { controller: self, identity, members, is_new };
+        match Box::pin(startup.open(log)).await {
             Ok(running) => {
                 let running = Arc::new(running);
                 *self.phase.lock() = NodePhase::Running(Arc::clone(&running));
@@ -251,9 +248,9 @@ impl NodeController {
                 Ok(running)
             }
             Err(error) => {
-                *self.phase.lock() = StoppedNode::because(error.to_string());
-                self.failure
-                    .send_replace(Some(StopReason { why: error.to_string(), is_fatal: false }));
+                let why = error.to_string();
+                *self.phase.lock() = StoppedNode::because(&why);
+                self.failure.send_replace(Some(StopReason { why, is_fatal: false }));
                 Err(error)
             }
         }
@@ -294,8 +291,8 @@ impl NodeController {
 
     /// Stops serving because the node cannot continue safely. The process stays up and `/readyz`
     /// reports the reason. No acknowledged write is lost.
-    pub(super) async fn end(&self, why: String, is_fatal: bool) {
-        self.halt(why, is_fatal, false).await;
+    pub(super) async fn end(&self, why: String) {
+        self.halt(why, false, false).await;
     }
 
     /// Stops the shards. Returns whether the node was running.
@@ -370,8 +367,9 @@ impl NodeController {
         }
     }
 
-    pub(super) fn unavailable(&self) -> OrderError {
-        OrderError::Unavailable(self.unavailable_reason())
+    /// Returns the running components, or the refusal of an order.
+    pub(super) fn require_running(&self) -> Result<Arc<RunningNode>, OrderError> {
+        self.running().ok_or_else(|| OrderError::Unavailable(self.unavailable_reason()))
     }
 
     pub(super) fn not_serving(&self) -> Reply {
@@ -381,15 +379,12 @@ impl NodeController {
 
     fn unavailable_reason(&self) -> String {
         match &*self.phase.lock() {
-            NodePhase::Empty | NodePhase::Adopted { .. } => {
-                let dir = self.dir();
-                format!(
-                    "this node belongs to no cluster yet: there is nothing in {}. `holdfast \
-                     cluster init` makes a new cluster; a node whose directory was wiped comes \
-                     back with `holdfast node replace ID` on another node",
-                    dir.display()
-                )
-            }
+            NodePhase::Empty | NodePhase::Adopted { .. } => format!(
+                "this node belongs to no cluster yet: there is nothing in {}. `holdfast cluster \
+                 init` makes a new cluster; a node whose directory was wiped comes back with \
+                 `holdfast node replace ID` on another node",
+                self.dir().display()
+            ),
             NodePhase::Running(_) => "the node has just started: try again".to_owned(),
             NodePhase::Stopped(end) => {
                 format!("this node takes no part: {}. Ask another node of its cluster", end.why)
@@ -398,25 +393,10 @@ impl NodeController {
     }
 }
 
-/// Returns whether the node has ever voted or stored shard data.
-fn has_participated(
-    disk: &dyn Disk,
-    dir: &Path,
-    identity: &Identity,
-    log: &NodeLog,
-) -> Result<bool, NodeError> {
-    let names = disk.list(dir).map_err(|error| NodeError::io("the data directory", error))?;
-    if names.iter().any(|name| name.starts_with("shard-")) {
-        return Ok(true);
-    }
-    let mut shards = (0..identity.settings.shards).map(ShardId);
-    Ok(shards.any(|shard| log.shard(shard).state() != ShardLogState::default()))
-}
-
 /// Waits up to two seconds for all other references to be dropped.
 async fn into_exclusive(mut running: Arc<RunningNode>) -> Option<RunningNode> {
     const TRIES: u32 = 400;
-    const PAUSE: std::time::Duration = std::time::Duration::from_millis(5);
+    const PAUSE: Duration = Duration::from_millis(5);
     for _ in 0..TRIES {
         match Arc::try_unwrap(running) {
             Ok(alone) => return Some(alone),

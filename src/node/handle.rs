@@ -1,5 +1,6 @@
 //! Implements the API that the HTTP layer calls, in every phase of the node.
 
+use std::future::ready;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
@@ -16,7 +17,9 @@ use crate::ledger::{Ledger, LogIndex, SchemaVersion, ShardId, UnixMs};
 use crate::membership::{ClusterView, JoinClaim, Order, OrderError, OrderOutcome};
 use crate::routing::{MemberSpec, uuid_hex};
 use crate::runtime::{self, Instant};
-use crate::service::{Adopt, Adopted, JoinGrant, NodeApi, NodeStatus, SchemaStatus, Timers};
+use crate::service::{
+    Adopt, Adopted, JoinGrant, NodeApi, NodeStatus, SchemaStatus, Service, Timers,
+};
 use crate::shard::{Histogram, Reply, Request};
 
 /// The HTTP layer's handle to a node.
@@ -24,6 +27,11 @@ use crate::shard::{Histogram, Reply, Request};
 pub struct NodeHandle(pub Arc<NodeController>);
 
 impl NodeHandle {
+    /// Returns the service alone, so that a pending request does not delay the node's shutdown.
+    fn service(&self) -> Option<Arc<Service>> {
+        self.0.running().map(|running| Arc::clone(&running.service))
+    }
+
     /// Runs a phase change in its own task, so that a disconnecting client cannot cancel it
     /// halfway.
     fn run_to_completion<T, F>(
@@ -44,28 +52,16 @@ impl NodeHandle {
 
 impl NodeApi for NodeHandle {
     fn ask(&self, request: Request) -> BoxFuture<'static, Reply> {
-        match self.0.running() {
-            Some(running) => {
-                let service = Arc::clone(&running.service);
-                Box::pin(async move { service.answer(request).await })
-            }
-            None => {
-                let reply = self.0.not_serving();
-                Box::pin(async move { reply })
-            }
+        match self.service() {
+            Some(service) => Box::pin(async move { service.answer(request).await }),
+            None => Box::pin(ready(self.0.not_serving())),
         }
     }
 
     fn ask_many(&self, requests: Vec<Request>) -> BoxFuture<'static, Vec<Reply>> {
-        match self.0.running() {
-            Some(running) => {
-                let service = Arc::clone(&running.service);
-                Box::pin(async move { service.answer_all(requests).await })
-            }
-            None => {
-                let replies = vec![self.0.not_serving(); requests.len()];
-                Box::pin(async move { replies })
-            }
+        match self.service() {
+            Some(service) => Box::pin(async move { service.answer_all(requests).await }),
+            None => Box::pin(ready(vec![self.0.not_serving(); requests.len()])),
         }
     }
 
@@ -164,7 +160,7 @@ impl NodeApi for NodeHandle {
         with_anonymous: bool,
         deadline: Instant,
     ) -> BoxFuture<'static, AccessSurvey> {
-        let service = self.0.running().map(|running| Arc::clone(&running.service));
+        let service = self.service();
         Box::pin(async move {
             let Some(service) = service else { return AccessSurvey::default() };
             service.survey_access(with_anonymous, deadline).await
@@ -191,7 +187,7 @@ impl NodeApi for NodeHandle {
     }
 
     fn sight(&self, deadline: Instant) -> BoxFuture<'static, Result<ClusterView, OrderError>> {
-        let running = self.0.running().ok_or_else(|| self.0.unavailable());
+        let running = self.0.require_running();
         Box::pin(async move {
             let service = Arc::clone(&running?.service);
             Ok(service.coordinator.view(deadline).await?.0)
@@ -204,7 +200,7 @@ impl NodeApi for NodeHandle {
         rehearsal: bool,
         deadline: Instant,
     ) -> BoxFuture<'static, Result<OrderOutcome, OrderError>> {
-        let running = self.0.running().ok_or_else(|| self.0.unavailable());
+        let running = self.0.require_running();
         let secret = (self.0.parts.random)();
         Box::pin(async move {
             let (service, feed) = running.map(|node| (node.service.clone(), node.feed.clone()))?;
@@ -229,7 +225,7 @@ impl NodeApi for NodeHandle {
         claim: JoinClaim,
         deadline: Instant,
     ) -> BoxFuture<'static, Result<JoinGrant, OrderError>> {
-        let running = self.0.running().ok_or_else(|| self.0.unavailable());
+        let running = self.0.require_running();
         Box::pin(async move {
             let running = running?;
             let (cluster_id, settings) =

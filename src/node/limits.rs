@@ -18,6 +18,10 @@ pub(super) fn ms(milliseconds: u64) -> Duration {
     Duration::from_millis(milliseconds)
 }
 
+fn bytes(count: u64) -> usize {
+    usize::try_from(count).unwrap_or(usize::MAX)
+}
+
 /// Returns the schema versions that a node with this configuration supports.
 pub(crate) fn supported_schemas(config: &Config) -> SchemaRange {
     SchemaRange::up_to(SchemaVersion(config.node.schema_max).min(SchemaVersion::NEWEST))
@@ -26,10 +30,8 @@ pub(crate) fn supported_schemas(config: &Config) -> SchemaRange {
 pub(crate) fn log_options(config: &Config) -> LogOptions {
     LogOptions {
         segment_bytes: config.log.segment_bytes,
-        payload_bytes_max: usize::try_from(config.log.segment_bytes / 2)
-            .unwrap_or(usize::MAX)
-            .min(16 << 20),
-        tail_bytes_max: usize::try_from(config.log.memory_tail_bytes).unwrap_or(usize::MAX),
+        payload_bytes_max: bytes(config.log.segment_bytes / 2).min(16 << 20),
+        tail_bytes_max: bytes(config.log.memory_tail_bytes),
         queue_requests_max: config.log.queue_max,
         ..LogOptions::default()
     }
@@ -74,13 +76,11 @@ pub(super) fn maintenance(config: &Config, own: NodeId) -> MaintenanceConfig {
 }
 
 pub(super) fn peer(config: &Config) -> PeerLimits {
-    let bytes = |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX);
     let peer = &config.peer;
     /// Bytes allowed for the framing around a message's entries or pages.
     const FRAME_OVERHEAD: u64 = 64 << 10;
     /// The longest entry that any node's `batch.entry_bytes_max` lets into the log.
     const ENTRY_MAX: u64 = 4 << 20;
-    let lanes = PeerLimits::default().frame_bytes_max;
     PeerLimits {
         frame_bytes_max: LaneBytes {
             // A lower local limit must not reject the larger messages of other nodes.
@@ -88,7 +88,7 @@ pub(super) fn peer(config: &Config) -> PeerLimits {
             // This lane carries entries too, for a node that has lost its pages.
             snapshot: bytes(peer.chunk_bytes_max.max(ENTRY_MAX) + FRAME_OVERHEAD),
             forward: bytes(peer.frame_bytes_max),
-            ..lanes
+            ..PeerLimits::default().frame_bytes_max
         },
         chunk_bytes_max: bytes(peer.chunk_bytes_max),
         connect_timeout: ms(peer.connect_timeout_ms),
@@ -105,7 +105,7 @@ pub(super) fn peer(config: &Config) -> PeerLimits {
 pub(super) fn http(config: &Config) -> http::Limits {
     let http = &config.http;
     http::Limits {
-        body_bytes_max: usize::try_from(http.body_bytes_max).unwrap_or(usize::MAX),
+        body_bytes_max: bytes(http.body_bytes_max),
         body_timeout: ms(http.body_timeout_ms),
         header_timeout: ms(http.header_timeout_ms),
         idle_timeout: ms(http.idle_timeout_ms),

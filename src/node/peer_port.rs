@@ -24,18 +24,15 @@ impl ConnectionHandler for PeerService {
     fn open(&self, hello: &Hello) -> Result<AcceptedConnection, String> {
         if !self.directory.knows(&hello.from) && !planted(Fault::ForeignLog) {
             // Until it becomes a member, an unknown peer may only query its membership.
-            let (service, peer) = (Arc::clone(&self.service), hello.from);
             if hello.lane != Lane::Forward {
-                return Err(service.coordinator.rejection_message(&peer));
+                return Err(self.service.coordinator.rejection_message(&hello.from));
             }
             let (directory, clocks) = (self.directory.clone(), Arc::clone(&self.clocks));
-            let (inside, from) = (Arc::clone(&service), peer);
+            let (service, peer) = (Arc::clone(&self.service), hello.from);
             let let_in =
-                move || directory.knows(&from).then(|| node_conversation(&clocks, &inside));
-            return Ok(AcceptedConnection {
-                conversation: Box::new(Lobby::new(service, peer, let_in)),
-                spawner: Arc::clone(&self.front),
-            });
+                move || directory.knows(&peer).then(|| node_conversation(&clocks, &service));
+            let conversation = Box::new(Lobby::new(Arc::clone(&self.service), peer, let_in));
+            return Ok(AcceptedConnection { conversation, spawner: Arc::clone(&self.front) });
         }
         let shard = hello.shard.map(|shard| usize::from(shard.0));
         match (hello.lane, shard) {
@@ -64,5 +61,5 @@ impl ConnectionHandler for PeerService {
 
 fn node_conversation(clocks: &Arc<Clocks>, service: &Arc<Service>) -> Box<dyn Conversation> {
     let forward = ForwardConversation::new(Arc::clone(service));
-    Box::new(NodeConversation::new(Arc::clone(clocks), forward))
+    Box::new(NodeConversation { clocks: Arc::clone(clocks), forward })
 }

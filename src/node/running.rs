@@ -1,7 +1,6 @@
 //! The components of a running node, and its control over elections and shutdown.
 
 use std::collections::BTreeMap;
-use std::future::Future;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -12,7 +11,7 @@ use tokio::sync::{oneshot, watch};
 use super::health::clocks::Clocks;
 use crate::collect::CollectTree;
 use crate::feed::EventFeed;
-use crate::ledger::{NodeId, ShardId};
+use crate::ledger::NodeId;
 use crate::peer::{Listener, Network, Spawner};
 use crate::raft::{Group, Member, PeerDirectory};
 use crate::routing::{LeaderPreference, MemberSpec, uuid_bytes};
@@ -79,21 +78,14 @@ pub(crate) fn member_of(spec: &MemberSpec) -> Option<(NodeId, Member)> {
     Some((spec.node, member))
 }
 
-/// Returns the preferred leader of a shard.
-pub(crate) fn preferred(members: &[MemberSpec], shard: ShardId) -> NodeId {
-    LeaderPreference::of(members.iter().map(|member| member.node))
-        .preferred(shard)
-        .unwrap_or_default()
-}
-
 impl RunningNode {
     /// Initialises the shards whose preferred leader is this node. Idempotent.
     pub(super) async fn found(&self, members: &[MemberSpec]) -> Result<(), String> {
         let voters: BTreeMap<NodeId, Member> = members.iter().filter_map(member_of).collect_tree();
-        for shard in &self.shards {
-            if preferred(members, shard.shard()) == self.identity.node {
+        let preference = LeaderPreference::of(members.iter().map(|member| member.node));
+        for (shard, spawner) in self.shards.iter().zip(&self.spawners) {
+            if preference.preferred(shard.shard()).unwrap_or_default() == self.identity.node {
                 let (group, voters) = (shard.group().clone(), voters.clone());
-                let spawner = &self.spawners[usize::from(shard.shard().0)];
                 let founded = run_on(spawner, async move { group.found(voters).await });
                 founded.await.map_err(|error| error.to_string())??;
             }
@@ -138,11 +130,6 @@ impl RunningNode {
     pub(super) fn publish_electability(&self) {
         let stands = self.abstains.lock().is_none() && !self.disk_full.load(Ordering::Relaxed);
         self.clocks.set_electable(stands);
-    }
-
-    /// Returns whether any shard lacks a reachable leader.
-    pub(super) fn is_leaderless(&self) -> bool {
-        self.shards.iter().any(ShardHandle::is_leaderless)
     }
 
     /// Stops standing for election permanently and transfers all leaderships.

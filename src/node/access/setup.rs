@@ -24,10 +24,8 @@ impl NodeController {
         self.reset_access(mark).map_err(|error| NodeError::io("the access mode", error))?;
         self.access.set_lacks_replica(!has_members);
         let hosts = server.http.hosts.as_deref().map(|list| {
-            list.split(',')
-                .chain(self.config.http.advertise.as_deref())
-                .map(|host| host_name(host.trim()).to_owned())
-                .collect::<Vec<_>>()
+            let hosts = list.split(',').chain(self.config.http.advertise.as_deref());
+            hosts.map(|host| host_name(host.trim()).to_owned()).collect::<Vec<_>>()
         });
         let local = LocalAccess {
             operator_hash: self.operator_hash(server)?,

@@ -28,8 +28,7 @@ pub(in crate::node) fn start(controller: &Arc<NodeController>, running: &Arc<Run
 
 async fn follow(controller: Weak<NodeController>, running: Weak<RunningNode>) {
     let (mut has_started, mut has_failed) = (false, false);
-    loop {
-        let Some((controller, live)) = controller.upgrade().zip(running.upgrade()) else { return };
+    while let Some((controller, live)) = controller.upgrade().zip(running.upgrade()) {
         let access = Arc::clone(&controller.access);
         live.service.follow_access();
         if access.is_in_use() {

@@ -15,8 +15,8 @@ use crate::client::{CallError, Client, ClientConfig, Credentials};
 use crate::ledger::access::AccessMark;
 use crate::ledger::{NodeId, Settings};
 use crate::node::controller::{NodeController, NodePhase};
-use crate::node::files;
-use crate::node::limits;
+use crate::node::running::run_on;
+use crate::node::{files, limits};
 use crate::routing::{MemberSpec, uuid_bytes, uuid_hex};
 use crate::runtime;
 use crate::service::Adopt;
@@ -125,10 +125,8 @@ impl NodeController {
             match asked.await {
                 Ok(answer) => break answer.body,
                 Err(CallError::Refused(problem)) if problem.status < 500 => {
-                    return Err(format!(
-                        "the cluster did not let this node in: {}",
-                        problem.detail
-                    ));
+                    let why = problem.detail;
+                    return Err(format!("the cluster did not let this node in: {why}"));
                 }
                 Err(error) => {
                     tracing::warn!(%error, "the join request failed; retrying");
@@ -136,12 +134,7 @@ impl NodeController {
                 }
             }
         };
-        let controller = Arc::clone(self);
-        let joined =
-            crate::node::running::run_on(
-                &self.front,
-                async move { controller.enter(admitted).await },
-            );
+        let joined = run_on(&self.front, Arc::clone(self).enter(admitted));
         joined.await.map_err(|error| error.to_string())?
     }
 

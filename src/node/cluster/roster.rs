@@ -8,7 +8,6 @@
 //! A node learns of its removal from the replicated roster, from the node that removed it, or from
 //! that poll. The removal is stored before the node stops, so it survives a restart.
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -16,7 +15,7 @@ use tokio::sync::Mutex;
 
 use super::duplicate;
 use crate::collect::CollectTree;
-use crate::ledger::{NodeId, OperationKind, Roster, RosterNode, RosterRole, SchemaVersion};
+use crate::ledger::{NodeId, OperationKind, Roster, RosterRole, SchemaVersion};
 use crate::membership::member_spec;
 use crate::node::NodeError;
 use crate::node::controller::NodeController;
@@ -29,17 +28,6 @@ use crate::runtime::{self, vital};
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Time between membership polls, and between address checks.
 const QUERY_INTERVAL: Duration = Duration::from_millis(500);
-
-/// The parts of a roster that a node acts on.
-#[derive(Debug, Default, PartialEq, Eq)]
-struct RosterView {
-    /// The members.
-    members: Vec<MemberSpec>,
-    /// The inputs for choosing preferred leaders.
-    preference: LeaderPreference,
-    /// The members that must not lead.
-    ban: BTreeMap<NodeId, LeadershipBan>,
-}
 
 /// The reason a node must not lead.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -60,7 +48,8 @@ impl LeadershipBan {
 }
 
 /// Returns the reason `node` must not lead, if any.
-fn ban(roster: &Roster, node: NodeId, seat: &RosterNode) -> Option<LeadershipBan> {
+fn ban(roster: &Roster, node: NodeId) -> Option<LeadershipBan> {
+    let seat = roster.nodes.get(&node)?;
     let leaves = seat.role == RosterRole::Leaving;
     if !seat.drained && !leaves {
         return None;
@@ -75,23 +64,23 @@ fn ban(roster: &Roster, node: NodeId, seat: &RosterNode) -> Option<LeadershipBan
     })
 }
 
-fn view(roster: &Roster) -> RosterView {
-    let mut view = RosterView::default();
+/// Returns the members, and the inputs for choosing preferred leaders.
+fn members_of(roster: &Roster) -> (Vec<MemberSpec>, LeaderPreference) {
+    let (mut members, mut preference) = (Vec::new(), LeaderPreference::default());
     for (node, seat) in &roster.nodes {
         match seat.role {
             RosterRole::Invited | RosterRole::Removed => continue,
             RosterRole::Voter => {
-                view.preference.voters.insert(*node);
+                preference.voters.insert(*node);
                 if seat.drained {
-                    view.preference.drained.insert(*node);
+                    preference.drained.insert(*node);
                 }
             }
             RosterRole::Learner | RosterRole::Leaving => {}
         }
-        view.ban.extend(ban(roster, *node, seat).map(|why| (*node, why)));
-        view.members.push(member_spec(*node, seat));
+        members.push(member_spec(*node, seat));
     }
-    view
+    (members, preference)
 }
 
 /// Starts the roster tasks, which end when the node stops.
@@ -113,10 +102,7 @@ pub(crate) fn start(controller: &Arc<NodeController>, running: &Arc<RunningNode>
 /// duplicate responds, this node stops.
 async fn publish_addresses(controller: Weak<NodeController>, running: Weak<RunningNode>) {
     let mut vacated_addr = running.upgrade().and_then(|live| live.vacated_addr.clone());
-    loop {
-        let (Some(controller), Some(live)) = (controller.upgrade(), running.upgrade()) else {
-            return;
-        };
+    while let Some((controller, live)) = controller.upgrade().zip(running.upgrade()) {
         let members = live.service.router.members();
         let (peer_addr, http_addr) =
             (controller.config.peer.advertised(), controller.config.http.advertised());
@@ -130,22 +116,16 @@ async fn publish_addresses(controller: Weak<NodeController>, running: Weak<Runni
             {
                 drop(live);
                 let why = NodeError::Twin { node: own.node, addr };
-                return controller.end(why.to_string(), false).await;
+                return controller.end(why.to_string()).await;
             }
             if is_here {
                 vacated_addr = None;
             }
             if !is_here || own.http_addr != http_addr {
-                match live
-                    .service
-                    .coordinator
-                    .announce_move(MemberSpec { peer_addr, http_addr, ..own })
-                    .await
-                {
+                let moved = MemberSpec { peer_addr, http_addr, ..own };
+                match live.service.coordinator.announce_move(moved).await {
                     Ok(()) => tracing::info!("reported this node's new addresses"),
-                    Err(why) => {
-                        tracing::warn!(why, "could not report this node's new addresses");
-                    }
+                    Err(why) => tracing::warn!(why, "could not report this node's new addresses"),
                 }
             }
         }
@@ -161,14 +141,10 @@ async fn follow(
     applied_revision: Arc<Mutex<u64>>,
 ) {
     let mut schema = SchemaVersion::FIRST;
-    loop {
-        let Some((controller, live)) = controller.upgrade().zip(running.upgrade()) else { return };
+    while let Some((controller, live)) = controller.upgrade().zip(running.upgrade()) {
         let mut known = applied_revision.lock().await;
-        let read = live
-            .service
-            .coordinator
-            .with_roster(|roster| (roster.revision > *known).then(|| roster.clone()));
-        if let Some(roster) = read {
+        let newer = |roster: &Roster| (roster.revision > *known).then(|| roster.clone());
+        if let Some(roster) = live.service.coordinator.with_roster(newer) {
             apply_roster(&controller, &live, &roster);
             *known = roster.revision;
         }
@@ -183,13 +159,12 @@ async fn follow(
         if let Some(beyond) = beyond {
             let why = limits::supported_schemas(&controller.config).beyond(beyond);
             drop(live);
-            return controller.end(why, false).await;
+            return controller.end(why).await;
         }
         let reported = live.service.coordinator.dismissed().borrow().clone();
         drop(live);
         if let Some(why) = reported {
-            controller.leave_cluster(why).await;
-            return;
+            return controller.leave_cluster(why).await;
         }
         drop(controller);
         runtime::sleep(POLL_INTERVAL).await;
@@ -205,14 +180,14 @@ fn apply_roster(controller: &NodeController, live: &RunningNode, roster: &Roster
         Some(RosterRole::Invited) | None => return,
         Some(RosterRole::Learner | RosterRole::Voter | RosterRole::Leaving) => {}
     }
-    let view = view(roster);
-    live.directory.replace(view.members.iter().filter_map(member_of).collect_tree());
-    live.service.router.follow_members(view.members.clone(), view.preference.clone());
-    *live.drained.lock() = view.ban.get(&own).map(|why| why.message().to_owned());
-    if let Err(error) = controller.save_members(&view.members) {
+    let (members, preference) = members_of(roster);
+    live.directory.replace(members.iter().filter_map(member_of).collect_tree());
+    live.service.router.follow_members(members.clone(), preference);
+    *live.drained.lock() = ban(roster, own).map(|why| why.message().to_owned());
+    if let Err(error) = controller.save_members(&members) {
         tracing::error!(%error, "could not store the members; retrying at the next change");
     }
-    let nodes = view.members.len();
+    let nodes = members.len();
     tracing::info!(revision = roster.revision, nodes, "the roster of nodes has changed");
 }
 
@@ -224,9 +199,8 @@ async fn poll_membership(
     applied_revision: Arc<Mutex<u64>>,
 ) {
     let mut first = true;
-    loop {
-        let Some(live) = running.upgrade() else { return };
-        if first || live.is_leaderless() {
+    while let Some(live) = running.upgrade() {
+        if first || live.shards.iter().any(|shard| shard.is_leaderless()) {
             let ended = live.service.coordinator.poll_removal().await;
             if let Some(why) = ended {
                 drop(live);
@@ -253,7 +227,7 @@ async fn poll_membership(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ledger::{NodeOperation, OperationState, OperationStep, UnixMs};
+    use crate::ledger::{NodeOperation, OperationState, OperationStep, RosterNode, UnixMs};
 
     /// A node that is being removed must not advise the operator to undrain it.
     #[test]
@@ -281,7 +255,7 @@ mod tests {
             (Some(OperationKind::Remove), RosterRole::Voter, LeadershipBan::Removed),
             (None, RosterRole::Leaving, LeadershipBan::Removed),
         ] {
-            let reported = view(&roster(kind, role)).ban.get(&NodeId(2)).copied();
+            let reported = ban(&roster(kind, role), NodeId(2));
             assert_eq!(reported, Some(expected), "{kind:?} {role:?}");
         }
         assert!(!LeadershipBan::Removed.message().contains("drain"));

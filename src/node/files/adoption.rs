@@ -26,34 +26,28 @@ pub(crate) fn end(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
 /// Rolls back an interrupted adoption by removing its log. Does nothing without a marker. On a disk
 /// error the marker stays.
 pub(crate) fn undo(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
-    if !has(disk, &dir.join(MARKER))? {
+    let has = |name: &str| list(disk, dir).map(|names| names.iter().any(|known| known == name));
+    if !has(MARKER)? {
         return Ok(());
     }
-    if !has(disk, &dir.join(IDENTITY_FILE))? {
+    if !has(IDENTITY_FILE)? {
         tracing::warn!("`cluster init` was interrupted: this node is empty again");
         let log = dir.join("log");
-        let names = match disk.list(&log) {
-            Ok(names) => names,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
-            Err(error) => return Err(error),
-        };
-        for name in names {
+        for name in list(disk, &log)? {
             disk.remove(&log.join(name))?;
         }
-        if has(disk, &log)? {
+        if has("log")? {
             disk.sync_dir(&log)?;
         }
     }
     end(disk, dir)
 }
 
-/// Returns whether `path` exists.
-fn has(disk: &dyn Disk, path: &Path) -> io::Result<bool> {
-    let (Some(dir), Some(name)) = (path.parent(), path.file_name()) else { return Ok(false) };
+/// Lists a directory. A missing one is empty.
+fn list(disk: &dyn Disk, dir: &Path) -> io::Result<Vec<String>> {
     match disk.list(dir) {
-        Ok(names) => Ok(names.iter().any(|known| name == known.as_str())),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
-        Err(error) => Err(error),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+        listed => listed,
     }
 }
 

@@ -211,13 +211,11 @@ impl Clocks {
     }
 
     fn record_miss(&self, member: &MemberSpec, why: &str) {
-        let missed = {
-            let mut missed = self.missed.lock();
-            let missed = missed.entry(member.node).or_default();
-            *missed = missed.saturating_add(1);
-            *missed
-        };
-        if missed == SILENT_AFTER {
+        let mut missed = self.missed.lock();
+        let times = missed.entry(member.node).or_default();
+        *times = times.saturating_add(1);
+        if *times == SILENT_AFTER {
+            drop(missed);
             let addr = &member.peer_addr;
             tracing::warn!(node = %member.node, %addr, why, "a node does not answer");
         }
@@ -291,10 +289,6 @@ impl Clocks {
         links.insert(member.node, link.clone());
         Some(link)
     }
-
-    fn report(&self) -> ClockReport {
-        ClockReport { wall: self.wall.now(), electable: self.electable.load(Ordering::Relaxed) }
-    }
 }
 
 fn signed(wall: UnixMs) -> i64 {
@@ -303,23 +297,18 @@ fn signed(wall: UnixMs) -> i64 {
 
 /// Serves the node-level lane: forwarded requests and time requests.
 pub(crate) struct NodeConversation {
-    clocks: Arc<Clocks>,
-    forward: ForwardConversation,
-}
-
-impl NodeConversation {
-    pub(crate) fn new(clocks: Arc<Clocks>, forward: ForwardConversation) -> NodeConversation {
-        NodeConversation { clocks, forward }
-    }
+    pub(crate) clocks: Arc<Clocks>,
+    pub(crate) forward: ForwardConversation,
 }
 
 impl Conversation for NodeConversation {
     fn frame(&mut self, kind: u16, body: Bytes, reply: ReplyTo) {
         if kind != CLOCK_FRAME {
-            self.forward.frame(kind, body, reply);
-            return;
+            return self.forward.frame(kind, body, reply);
         }
-        match codec::encode(&self.clocks.report()) {
+        let wall = self.clocks.wall.now();
+        let electable = self.clocks.electable.load(Ordering::Relaxed);
+        match codec::encode(&ClockReport { wall, electable }) {
             Ok(bytes) => reply.send(Bytes::from(bytes)),
             Err(error) => reply.refuse(error.to_string()),
         }

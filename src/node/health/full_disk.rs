@@ -60,8 +60,7 @@ pub(crate) fn release_ballast_for_start(config: &Config, parts: &Parts) {
 
 /// Checks the free space until the node stops.
 pub(super) async fn watch_space(running: Weak<RunningNode>, limits: SpaceLimits) {
-    loop {
-        let Some(live) = running.upgrade() else { return };
+    while let Some(live) = running.upgrade() {
         let ballast = Arc::clone(&live.ballast);
         let probed =
             live.page_worker.run(move || Ok((ballast.free_bytes()?, ballast.is_there()))).await;
@@ -137,10 +136,7 @@ async fn recover(live: &RunningNode, was_full: bool) {
     let ballast = Arc::clone(&live.ballast);
     match live.page_worker.run(move || ballast.restore()).await.flatten() {
         Ok(held) => live.ballast_released.store(!held, Ordering::Relaxed),
-        Err(error) => {
-            tracing::warn!(%error, "the ballast could not be restored");
-            return;
-        }
+        Err(error) => return tracing::warn!(%error, "the ballast could not be restored"),
     }
     if was_full {
         tracing::warn!("there is room on the disk again: new holds are accepted");

@@ -79,16 +79,15 @@ pub(crate) fn start(controller: &Arc<NodeController>, running: &Arc<RunningNode>
 }
 
 async fn watch_clocks(running: Weak<RunningNode>) {
-    loop {
-        let Some(live) = running.upgrade() else { return };
+    while let Some(live) = running.upgrade() {
         let (clocks, network) = (Arc::clone(&live.clocks), live.network.clone());
         let members = live.service.router.members();
         drop(live);
         clocks.poll_members(members, &network).await;
         // After a full restart the first leaders wait for clock agreement, so poll faster until
         // then.
-        runtime::sleep(if clocks.agreed().is_some() { QUERY_INTERVAL } else { RETRY_INTERVAL })
-            .await;
+        let pause = if clocks.agreed().is_some() { QUERY_INTERVAL } else { RETRY_INTERVAL };
+        runtime::sleep(pause).await;
     }
 }
 
@@ -116,9 +115,7 @@ async fn watch_health(
             );
             Some((message, false))
         } else if is_dead {
-            let message =
-                format!("the disk hangs: an append has waited for {} ms", age.as_millis());
-            Some((message, true))
+            Some((format!("the disk hangs: an append has waited for {} ms", age.as_millis()), true))
         } else {
             None
         };
@@ -140,10 +137,8 @@ async fn watch_health(
         } else if is_hung {
             Some("the disk hangs: it takes too long to sync the log".to_owned())
         } else if live.clocks.is_skewed() {
-            let offset_ms_max = live.clocks.status().offset_ms_max;
-            Some(format!(
-                "its clock is more than {offset_ms_max} ms from a majority of the members"
-            ))
+            let max = config.clock.offset_ms_max;
+            Some(format!("its clock is more than {max} ms from a majority of the members"))
         } else {
             live.drained.lock().clone()
         };

@@ -1,6 +1,6 @@
 //! Logs the progress of a start: the node's identity, then its readiness.
 
-use std::sync::{Arc, Weak};
+use std::sync::Weak;
 use std::time::Duration;
 
 use crate::http;
@@ -15,10 +15,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Logs the node's identity whenever it changes, until the node is first ready.
 pub(crate) async fn log_startup(controller: Weak<NodeController>) {
     let mut logged = None;
-    loop {
-        let Some(controller) = controller.upgrade() else { return };
-        let status = NodeHandle(Arc::clone(&controller)).status();
-        drop(controller);
+    while let Some(status) = controller.upgrade().map(|node| NodeHandle(node).status()) {
         let line = match (&status.cluster_id, &status.stopped) {
             (Some(cluster), None) => Some(format!("node {} of cluster {cluster}", status.node)),
             (None, None) => {

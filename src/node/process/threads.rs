@@ -5,13 +5,12 @@
 //! shards share threads, which saves cross-thread wake-ups. `storage` owns the threads for the log
 //! and the pages.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use socket2::{Domain, Protocol, Socket, Type};
+use socket2::Socket;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::watch;
 
@@ -22,13 +21,12 @@ use super::startup_log::log_startup;
 use crate::clock::WallClock;
 use crate::config::{Config, NodeConfig};
 use crate::http::{self, ServiceStage};
-use crate::ledger::ShardId;
 use crate::node::NodeError;
 use crate::node::controller::{NodeController, StopReason};
 use crate::node::handle::NodeHandle;
 use crate::node::health::full_disk;
 use crate::node::limits;
-use crate::node::parts::{NetworkOf, Parts, sled_pages};
+use crate::node::parts::{NetworkOf, Parts, PlaceOf, sled_pages};
 use crate::node::webhooks::WebhookDuty;
 use crate::peer::{Network, PeerLimits, Spawner};
 #[cfg(feature = "sim")]
@@ -91,25 +89,17 @@ fn shard_thread_count(wanted: u16, shards: u16) -> u16 {
     wanted.min(shards).max(1)
 }
 
-/// The shard threads, each started on first use.
-struct ShardThreads {
-    threads: u16,
-    /// Bytes that each thread pre-faults.
-    warm_bytes: u64,
-    started: Mutex<BTreeMap<u16, Spawner>>,
-}
-
-impl ShardThreads {
-    fn of(&self, shard: ShardId) -> std::io::Result<Spawner> {
-        let at = shard.0 % self.threads;
-        let mut started = self.started.lock();
-        if let Some(thread) = started.get(&at) {
-            return Ok(Arc::clone(thread));
+/// Returns the placement of shards on `threads` threads. Each starts on first use, and pre-faults
+/// `warm_bytes`.
+fn shard_threads(threads: u16, warm_bytes: u64) -> PlaceOf {
+    let started = Mutex::new(vec![None; usize::from(threads)]);
+    Arc::new(move |shard| {
+        let at = usize::from(shard.0 % threads);
+        match &mut started.lock()[at] {
+            Some(thread) => Ok(Spawner::clone(thread)),
+            vacant => Ok(vacant.insert(thread(format!("shard-{at}"), warm_bytes)?).clone()),
         }
-        let thread = thread(format!("shard-{at}"), self.warm_bytes)?;
-        started.insert(at, Arc::clone(&thread));
-        Ok(thread)
-    }
+    })
 }
 
 fn spawner(handle: Handle) -> Spawner {
@@ -156,15 +146,13 @@ impl Node {
         let page_worker =
             PageWorker::start().map_err(|e| NodeError::io("starting the page worker", e))?;
         let limits = limits::peer(&config);
-        let warm_bytes = config.memory.warm_bytes / u64::from(threads);
-        let shard_threads = ShardThreads { threads, warm_bytes, started: Mutex::default() };
         let parts = Parts {
             disk,
             pages: Arc::new(sled_pages),
             desk: page_worker,
             network: network_factory(limits, tls.peer.clone()),
             clock: WallClock::system(),
-            place: Arc::new(move |shard| shard_threads.of(shard)),
+            place: shard_threads(threads, config.memory.warm_bytes / u64::from(threads)),
             random: Arc::new(rand::random),
         };
         let (stop, stopped) = watch::channel(false);
@@ -199,12 +187,11 @@ impl Node {
             node.shutdown().await;
             return Err(error);
         }
-        control(Box::pin(vital::task("webhooks", sending.run(Arc::downgrade(&node.controller)))));
-        control(Box::pin(release_unused(Arc::downgrade(&node.controller))));
-        control(Box::pin(log_startup(Arc::downgrade(&node.controller))));
-        control(Box::pin(
-            budget.enforce(Arc::downgrade(&node.controller), node.front.connections()),
-        ));
+        let weak = Arc::downgrade(&node.controller);
+        control(Box::pin(vital::task("webhooks", sending.run(weak.clone()))));
+        control(Box::pin(release_unused(weak.clone())));
+        control(Box::pin(log_startup(weak.clone())));
+        control(Box::pin(budget.enforce(weak, node.front.connections())));
         Ok(node)
     }
 
@@ -278,19 +265,16 @@ fn serve_http(
             let stop = async move {
                 stopped.wait_for(|stop| *stop).await.ok();
             };
-            if let Err(error) =
-                http::serve_with(socket, dispatcher, limits, connections, tls, stop).await
-            {
+            let served = http::serve_with(socket, dispatcher, limits, connections, tls, stop).await;
+            if let Err(error) = served {
                 vital::report(format!("an HTTP thread ended: {error}"));
             }
         };
-        let spawned =
-            std::thread::Builder::new().name(format!("http-{at}")).spawn(
-                move || match event_loop() {
-                    Ok(runtime) => runtime.block_on(vital::task("an HTTP thread", work)),
-                    Err(error) => vital::report(format!("an HTTP thread did not start: {error}")),
-                },
-            );
+        let run = move || match event_loop() {
+            Ok(runtime) => runtime.block_on(vital::task("an HTTP thread", work)),
+            Err(error) => vital::report(format!("an HTTP thread did not start: {error}")),
+        };
+        let spawned = std::thread::Builder::new().name(format!("http-{at}")).spawn(run);
         threads.push(spawned.map_err(|e| NodeError::io("an HTTP thread", e))?);
     }
     Ok(threads)
@@ -320,17 +304,10 @@ fn listen_error(key: &str, address: SocketAddr, error: std::io::Error) -> NodeEr
 /// port only later, when it enters a cluster.
 fn addresses(config: &Config) -> Result<Socket, NodeError> {
     let (peer, http) = (config.peer.listen, config.http.listen);
-    let tried = bind_only(peer).map_err(|error| listen_error("peer.listen", peer, error))?;
+    // It does not listen, so that no peer is accepted and then dropped.
+    let tried = http::bind(peer).map_err(|error| listen_error("peer.listen", peer, error))?;
     let socket = http::bind(http).map_err(|error| listen_error("http.listen", http, error))?;
     tracing::info!("peers on {peer}, advertised as {}", config.peer.advertised());
     drop(tried);
-    Ok(socket)
-}
-
-/// Binds without listening, so that no peer is accepted and then dropped.
-fn bind_only(address: SocketAddr) -> std::io::Result<Socket> {
-    let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
-    socket.set_reuse_address(true)?;
-    socket.bind(&address.into())?;
     Ok(socket)
 }
