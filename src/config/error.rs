@@ -79,20 +79,13 @@ pub enum ConfigFault {
 }
 
 /// All errors in a configuration, in the order of their sources.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("the configuration is not valid{}", bullet_list(.faults))]
 pub struct ConfigError {
     /// The faults; at least one.
     pub faults: Vec<ConfigFault>,
 }
 
-impl fmt::Display for ConfigError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("the configuration is not valid")?;
-        for fault in &self.faults {
-            write!(f, "\n  - {fault}")?;
-        }
-        Ok(())
-    }
+fn bullet_list(faults: &[ConfigFault]) -> String {
+    faults.iter().map(|fault| format!("\n  - {fault}")).collect()
 }
-
-impl std::error::Error for ConfigError {}

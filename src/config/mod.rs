@@ -79,26 +79,19 @@ impl NodeConfig {
         env: impl IntoIterator<Item = (String, String)>,
         flags: impl IntoIterator<Item = (String, String)>,
     ) -> Result<NodeConfig, ConfigError> {
-        let mut config = NodeConfig::default();
-        let mut faults = Vec::new();
+        let mut loader = ConfigLoader::default();
         if let Some(text) = toml {
-            read_file(&mut config, text, &mut faults);
+            loader.read_file(text);
         }
-        read_environment(&mut config, env, &mut faults);
+        loader.read_environment(env);
         for (name, text) in flags {
             match all_keys().find(|key| key.path() == name) {
-                Some(key) => key.set_value(
-                    &mut config,
-                    key.rule.parse(&text),
-                    ConfigSource::Flag,
-                    &mut faults,
-                ),
-                None => faults.push(unknown(ConfigSource::Flag, &name)),
+                Some(key) => loader.set(key, key.rule.parse(&text), ConfigSource::Flag),
+                None => loader.faults.push(unknown(ConfigSource::Flag, &name)),
             }
         }
-        if faults.is_empty() {
-            faults.extend(contradictions(&config.base));
-        }
+        let ConfigLoader { config, faults } = loader;
+        let faults = if faults.is_empty() { contradictions(&config.base) } else { faults };
         if faults.is_empty() { Ok(config) } else { Err(ConfigError { faults }) }
     }
 
@@ -299,68 +292,65 @@ impl ConfigKey {
             () => "",
         }
     }
+}
 
-    fn set_value(
-        &self,
-        config: &mut NodeConfig,
-        value: Result<Value, String>,
-        origin: ConfigSource,
-        faults: &mut Vec<ConfigFault>,
-    ) {
+/// Applies one source after another, and collects their faults.
+#[derive(Default)]
+struct ConfigLoader {
+    config: NodeConfig,
+    faults: Vec<ConfigFault>,
+}
+
+impl ConfigLoader {
+    /// Sets a key. An `Err` holds a value of a wrong type, as it was written.
+    fn set(&mut self, key: &ConfigKey, value: Result<Value, String>, origin: ConfigSource) {
         let found = match value {
-            Ok(value) if self.rule.allows(&value) && (self.set)(config, &value) => return,
+            Ok(value) if key.rule.allows(&value) && (key.set)(&mut self.config, &value) => return,
             Ok(value) => value.to_string(),
             Err(found) => found,
         };
-        let rule = format!("{}{}", self.rule, self.unit());
-        faults.push(ConfigFault::Invalid { origin, key: self.path(), found, rule });
+        let rule = format!("{}{}", key.rule, key.unit());
+        self.faults.push(ConfigFault::Invalid { origin, key: key.path(), found, rule });
     }
-}
 
-fn read_file(config: &mut NodeConfig, text: &str, faults: &mut Vec<ConfigFault>) {
-    let table = match toml::from_str::<toml::Table>(text) {
-        Ok(table) => table,
-        Err(error) => {
-            return faults.push(ConfigFault::Syntax(error.to_string().trim_end().to_owned()));
-        }
-    };
-    for (section, content) in table {
-        let is_known = sections().any(|(name, _)| *name == section);
-        let Some(keys) = content.as_table().filter(|_| is_known) else {
-            faults.push(unknown(ConfigSource::File, &section));
-            continue;
-        };
-        for (name, value) in keys {
-            match all_keys().find(|key| key.section == section && key.name == name) {
-                Some(key) => {
-                    key.set_value(config, Value::from_toml(value), ConfigSource::File, faults)
+    fn read_file(&mut self, text: &str) {
+        let origin = ConfigSource::File;
+        let table = toml::from_str::<toml::Table>(text).unwrap_or_else(|error| {
+            self.faults.push(ConfigFault::Syntax(error.to_string().trim_end().to_owned()));
+            toml::Table::new()
+        });
+        for (section, content) in table {
+            let is_known = sections().any(|(name, _)| *name == section);
+            let Some(keys) = content.as_table().filter(|_| is_known) else {
+                self.faults.push(unknown(origin, &section));
+                continue;
+            };
+            for (name, value) in keys {
+                match all_keys().find(|key| key.section == section && key.name == name) {
+                    Some(key) => self.set(key, Value::from_toml(value), origin),
+                    None => self.faults.push(unknown(origin, &format!("{section}.{name}"))),
                 }
-                None => faults.push(unknown(ConfigSource::File, &format!("{section}.{name}"))),
             }
         }
     }
-}
 
-fn read_environment(
-    config: &mut NodeConfig,
-    env: impl IntoIterator<Item = (String, String)>,
-    faults: &mut Vec<ConfigFault>,
-) {
-    let ours: BTreeMap<String, String> = env
-        .into_iter()
-        .filter(|(name, text)| name.starts_with(ENV_PREFIX) && !is_foreign_variable(name, text))
-        .collect_tree();
-    let mut seen = Vec::new();
-    for (variable, text) in ours {
-        let Some(key) = all_keys().find(|key| key.is_named_by(&variable)) else {
-            faults.push(unknown(ConfigSource::Environment, &variable));
-            continue;
-        };
-        if seen.contains(&key.path()) {
-            faults.push(ConfigFault::Twice { origin: ConfigSource::Environment, key: key.path() });
+    fn read_environment(&mut self, env: impl IntoIterator<Item = (String, String)>) {
+        let ours: BTreeMap<String, String> = env
+            .into_iter()
+            .filter(|(name, text)| name.starts_with(ENV_PREFIX) && !is_foreign_variable(name, text))
+            .collect_tree();
+        let (origin, mut seen) = (ConfigSource::Environment, Vec::new());
+        for (variable, text) in ours {
+            let Some(key) = all_keys().find(|key| key.is_named_by(&variable)) else {
+                self.faults.push(unknown(origin, &variable));
+                continue;
+            };
+            if seen.contains(&key.path()) {
+                self.faults.push(ConfigFault::Twice { origin, key: key.path() });
+            }
+            seen.push(key.path());
+            self.set(key, key.rule.parse(&text), origin);
         }
-        seen.push(key.path());
-        key.set_value(config, key.rule.parse(&text), ConfigSource::Environment, faults);
     }
 }
 
