@@ -278,12 +278,8 @@ pub struct OperationResult {
     #[schema(nullable = false)]
     pub commit: Option<String>,
     /// Whether this is a replay, which changed nothing.
-    #[serde(default, skip_serializing_if = "is_false")]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub replayed: bool,
-}
-
-fn is_false(flag: &bool) -> bool {
-    !flag
 }
 
 /// The `detail` of a receipt whose state is `voided`.
