@@ -62,11 +62,11 @@ pub(crate) fn list_tokens() -> RouteDoc {
 }
 
 pub(crate) fn revoke_token() -> RouteDoc {
-    change("Revokes a token permanently").or(&[K::NotFound])
+    change("Revokes a token permanently")
 }
 
 pub(crate) fn resume_token() -> RouteDoc {
-    change("Activates a token that a recovery suspended").or(&[K::NotFound])
+    change("Activates a token that a recovery suspended")
 }
 
 pub(crate) fn list_tenants() -> RouteDoc {
@@ -74,14 +74,13 @@ pub(crate) fn list_tenants() -> RouteDoc {
 }
 
 pub(crate) fn read_tenant() -> RouteDoc {
-    read::<TenantBody>("Reads a tenant's limits").or(&[K::NotFound])
+    read::<TenantBody>("Reads a tenant's limits")
 }
 
 pub(crate) fn put_tenant() -> RouteDoc {
     change("Replaces a tenant's limits; `{}` removes them")
         .body::<LimitsBody>(Required::True)
         .example(json!({"calls_per_second": 5_000, "buyer_attempts_per_minute": 30}))
-        .or(&[K::NotFound])
 }
 
 pub(crate) fn read_access() -> RouteDoc {

@@ -4,7 +4,6 @@
 //! `docs/openapi.json` equal to the generated document.
 
 mod access;
-mod carts;
 mod draws;
 mod events;
 mod members;
@@ -13,7 +12,6 @@ pub(super) mod route_doc;
 pub(super) mod routes;
 mod schemas;
 mod seats;
-mod waiting;
 mod webhooks;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -64,14 +62,12 @@ pub fn document() -> OpenApi {
     for &route in Route::ALL {
         paths.add_path_operation(route.path(), vec![method(route)], registry.operation(route));
     }
+    registry.name_operations();
     registry.add_members();
-    registry.add_waiting();
     for mut body in std::mem::take(&mut registry.bodies) {
         registry.allow_null(&mut body);
     }
-    registry.name_operations();
-    registry.add_unit_members();
-    registry.add_cart_members();
+    registry.complete_placements();
     let components = ComponentsBuilder::new()
         .schemas_from_iter(registry.schemas)
         .security_scheme(access::SCHEME, access::scheme())
@@ -122,7 +118,11 @@ pub(super) struct SchemaRegistry {
 
 impl SchemaRegistry {
     fn operation(&mut self, route: Route) -> Operation {
-        let doc = access::guarded(route);
+        let mut doc = access::guarded(route);
+        // Any name in a path may be unknown.
+        if route.path().contains('{') {
+            doc = doc.or(&[api::ProblemKind::NotFound]);
+        }
         self.schemas.extend(doc.schemas);
         let advice = advice::action_of(route).map(|action| advice::advice(action).1);
         let v1 = route.path().starts_with("/v1/");
@@ -138,11 +138,8 @@ impl SchemaRegistry {
         let mut parameters = doc.parameters;
         let header = |name, schema, text| parameter(name, ParameterIn::Header, false, schema, text);
         if v1 {
-            parameters.push(header(
-                "Holdfast-Tenant",
-                id(),
-                "The tenant; when absent, the token's or `default`.",
-            ));
+            let about = "The tenant; when absent, the token's or `default`.";
+            parameters.push(header("Holdfast-Tenant", id(), about));
             let about = "The caller's timeout in ms; 2,000 by default. Nothing is proposed later.";
             let range = integer(1, api::DEADLINE_MS_MAX);
             parameters.push(header("Holdfast-Deadline-Ms", range, about));

@@ -43,7 +43,7 @@ pub(crate) fn put_item() -> RouteDoc {
         .returns::<api::Item>(200, "Updated or unchanged.")
         .returns::<api::Item>(201, "Created.")
         .returns::<api::Item>(202, PROPAGATING)
-        .or(&[K::UseAdjustments, K::NotFound, K::NotImplemented])
+        .or(&[K::UseAdjustments, K::NotImplemented])
 }
 
 pub(crate) fn list_items() -> RouteDoc {
@@ -58,7 +58,7 @@ pub(crate) fn delete_item() -> RouteDoc {
     RouteDoc::change("items", "Deletes an item that has no open holds")
         .conditional()
         .returns::<api::DeletedItem>(200, "Deleted.")
-        .or(&[K::NotFound, K::StockCommitted, K::Validation])
+        .or(&[K::StockCommitted, K::Validation])
 }
 
 pub(crate) fn adjust_item() -> RouteDoc {
@@ -69,14 +69,13 @@ pub(crate) fn adjust_item() -> RouteDoc {
         .body::<api::AdjustItem>(Required::True)
         .example(json!({"delta": 50, "reason": "second batch"}))
         .returns::<api::Item>(200, "Changed.")
-        .or(&[K::NotFound, K::StockCommitted, K::PreconditionRequired, K::NotImplemented])
+        .or(&[K::StockCommitted, K::PreconditionRequired, K::NotImplemented])
 }
 
 pub(crate) fn list_adjustments() -> RouteDoc {
     RouteDoc::read("items", "Lists the changes of an item's total, newest first")
         .paged()
         .returns::<api::AdjustmentList>(200, "A page.")
-        .or(&[K::NotFound])
 }
 
 pub(crate) fn pause_item() -> RouteDoc {
@@ -113,13 +112,12 @@ pub(crate) fn put_layout() -> RouteDoc {
         .example(json!({"regions": regions}))
         .returns_or_plans::<api::ItemLayout, api::LayoutPlan>()
         .returns::<api::ItemLayout>(202, "Still propagating; `Location` names the operation.")
-        .or(&[K::NotFound, K::PreconditionRequired, K::StockCommitted])
+        .or(&[K::PreconditionRequired, K::StockCommitted])
 }
 
 pub(crate) fn read_item_operation() -> RouteDoc {
     RouteDoc::read("layout", "Tracks the propagation of a change to an item's shards")
         .returns::<api::ItemOperation>(200, "The progress. Operations survive node failures.")
-        .or(&[K::NotFound])
 }
 
 pub(crate) fn list_transfers() -> RouteDoc {
@@ -134,7 +132,7 @@ pub(crate) fn move_stock() -> RouteDoc {
         .example(json!({"from": 0, "to": 1, "quantity": 5}))
         .returns::<api::MovedStock>(200, "Moved.")
         .returns::<api::MovedStock>(202, "Sent; the transfer completes automatically.")
-        .or(&[K::NotFound, K::StockCommitted])
+        .or(&[K::StockCommitted])
 }
 
 pub(crate) fn list_sold_out() -> RouteDoc {
@@ -164,10 +162,8 @@ pub(crate) fn place_hold() -> RouteDoc {
         .returns::<api::Hold>(201, "Placed.")
         .returns::<api::Hold>(200, "A replay: the hold that this key placed.")
         .returns::<api::Hold>(202, "With `wait_ms`: the hold is `waiting` and has no units yet.")
-        .or(&[WAITING_LIST_FULL])
-        .or(&[K::NotFound, K::KeyVoided, K::SaleNotOpen])
-        .or(&[UNITS_TAKEN, NOT_ADJACENT, UNITS_ARE_NAMED])
-        .or(&[NOT_ADMITTED])
+        .or(&[K::KeyVoided, K::SaleNotOpen])
+        .or(&[UNITS_TAKEN, NOT_ADJACENT, UNITS_ARE_NAMED, NOT_ADMITTED, WAITING_LIST_FULL])
         .or(&NO_STOCK)
         .or(&ENDED)
 }
@@ -179,10 +175,9 @@ pub(crate) fn list_holds() -> RouteDoc {
         .with(query("buyer", unicode_name(), "Filters by buyer."))
         .with(query("state", states, "Filters by state."))
         .with(query("unit", unicode_name(), "Finds the hold that has this named unit now."))
-        .or(&[K::Validation])
         .paged()
         .returns::<api::HoldList>(200, "A page.")
-        .or(&[K::NotFound])
+        .or(&[K::NotFound, K::Validation])
 }
 
 pub(crate) fn read_hold() -> RouteDoc {
@@ -192,18 +187,15 @@ pub(crate) fn read_hold() -> RouteDoc {
 pub(crate) fn extend_hold() -> RouteDoc {
     transition::<api::ExtendHold>("Extends a hold within its budget")
         .example(json!({"ttl_ms": 300_000}))
-        .or(&[HOLD_WAITING])
         .or(&ENDED)
         .or(&[K::ExtendBudgetSpent])
-        .or(&[HOLD_GATHERING, PART_OF_CART])
+        .or(&[HOLD_WAITING, HOLD_GATHERING, PART_OF_CART])
 }
 
 pub(crate) fn confirm_hold() -> RouteDoc {
     transition::<api::ConfirmHold>("Sells a hold's units")
         .example(json!({"reference": "payment-81"}))
-        .or(&[UNITS_TAKEN])
-        .or(&[HOLD_WAITING])
-        .or(&[HOLD_GATHERING, PART_OF_CART])
+        .or(&[UNITS_TAKEN, HOLD_WAITING, HOLD_GATHERING, PART_OF_CART])
         .or(&ENDED)
         .or(&NO_STOCK)
 }
@@ -240,7 +232,6 @@ pub(crate) fn read_receipt() -> RouteDoc {
         .with(query("buyer", unicode_name(), "The buyer that the placement named."))
         .with(query("region", id(), "The region that the placement named."))
         .returns::<api::Receipt>(200, "The receipt.")
-        .or(&[K::NotFound])
 }
 
 pub(crate) fn void_key() -> RouteDoc {
@@ -248,7 +239,7 @@ pub(crate) fn void_key() -> RouteDoc {
         .body::<api::VoidKey>(Required::True)
         .example(json!({"item": "ticket", "buyer": "ann"}))
         .returns::<api::Receipt>(200, "Voided, or the hold that the key had already made.")
-        .or(&[K::NotFound, K::KeyReused])
+        .or(&[K::KeyReused])
 }
 
 pub(crate) fn read_cluster() -> RouteDoc {
@@ -343,13 +334,12 @@ pub(crate) fn list_operations() -> RouteDoc {
 }
 
 pub(crate) fn read_operation() -> RouteDoc {
-    membership_read::<api::NodeOperation>("Reads an operation and its progress").or(&[K::NotFound])
+    membership_read::<api::NodeOperation>("Reads an operation and its progress")
 }
 
 pub(crate) fn cancel_operation() -> RouteDoc {
     RouteDoc::change("nodes", "Cancels an operation whose machine has not joined")
         .returns::<api::NodeDone>(200, "Cancelled.")
-        .or(&[K::NotFound])
 }
 
 pub(crate) fn livez() -> RouteDoc {
@@ -357,12 +347,9 @@ pub(crate) fn livez() -> RouteDoc {
 }
 
 pub(crate) fn readyz() -> RouteDoc {
+    let verbose = "Adds a table of the shards. Needs the same token as /metrics.";
     RouteDoc::new("node", "Checks that every shard has a leader, is not paused, and runs here")
-        .with(query(
-            "verbose",
-            text(),
-            "Adds a table of the shards. Needs the same token as /metrics.",
-        ))
+        .with(query("verbose", text(), verbose))
         .returns_text(200, "Ready.")
         .returns_text(503, "Not ready, with the reasons.")
 }
@@ -383,7 +370,6 @@ pub(crate) fn list_problems() -> RouteDoc {
 pub(crate) fn read_problem() -> RouteDoc {
     RouteDoc::new("node", "Explains a problem type")
         .returns_text(200, "The page.")
-        .or(&[K::NotFound])
 }
 
 pub(crate) fn openapi() -> RouteDoc {
@@ -393,14 +379,14 @@ pub(crate) fn openapi() -> RouteDoc {
 }
 
 pub(super) fn lookup<T: ToSchema>(tag: &'static str, summary: &'static str) -> RouteDoc {
-    RouteDoc::read(tag, summary).with(consistency()).returns::<T>(200, "Found.").or(&[K::NotFound])
+    RouteDoc::read(tag, summary).with(consistency()).returns::<T>(200, "Found.")
 }
 
 fn mode_change(summary: &'static str) -> RouteDoc {
     RouteDoc::change("items", summary)
         .returns::<api::Item>(200, "The updated item.")
         .returns::<api::Item>(202, PROPAGATING)
-        .or(&[K::NotFound, K::ItemClosed, K::Validation])
+        .or(&[K::ItemClosed, K::Validation])
 }
 
 fn transition<B: ToSchema>(summary: &'static str) -> RouteDoc {
@@ -408,7 +394,6 @@ fn transition<B: ToSchema>(summary: &'static str) -> RouteDoc {
         .keyed()
         .body::<B>(Required::False)
         .returns::<api::Hold>(200, "The hold's current state.")
-        .or(&[K::NotFound])
 }
 
 fn init_step<B: ToSchema, T: ToSchema>(summary: &'static str) -> RouteDoc {

@@ -60,7 +60,7 @@ impl SchemaRegistry {
     }
 }
 
-pub(super) fn or_null(field: &mut RefOr<Schema>) {
+fn or_null(field: &mut RefOr<Schema>) {
     if let RefOr::T(Schema::Object(object)) = field {
         if let SchemaType::Type(only) = &object.schema_type {
             object.schema_type = SchemaType::Array(vec![only.clone(), Type::Null]);

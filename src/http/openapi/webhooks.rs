@@ -4,7 +4,6 @@ use serde_json::json;
 use utoipa::openapi::Required;
 
 use super::route_doc::RouteDoc;
-use crate::api::ProblemKind as K;
 use crate::http::events::CURSOR_EXPIRED;
 use crate::http::webhooks::bodies::*;
 
@@ -14,7 +13,6 @@ pub(crate) fn put_webhook() -> RouteDoc {
         .example(json!({"url": "https://shop.example.com/holdfast", "type": "hold.confirmed"}))
         .returns::<WebhookWithSecret>(200, "Changed. A failed delivery is retried at once.")
         .returns::<WebhookWithSecret>(201, "Created.")
-        .or(&[K::NotFound])
         .or(&[CURSOR_EXPIRED])
 }
 
@@ -25,11 +23,9 @@ pub(crate) fn list_webhooks() -> RouteDoc {
 pub(crate) fn read_webhook() -> RouteDoc {
     RouteDoc::read("webhooks", "Reads a webhook's settings, lag and last status")
         .returns::<WebhookBody>(200, "The webhook, without its secret.")
-        .or(&[K::NotFound])
 }
 
 pub(crate) fn remove_webhook() -> RouteDoc {
     RouteDoc::change("webhooks", "Removes a webhook")
         .returns::<RemovedWebhook>(200, "Removed. A delivery under way may still arrive.")
-        .or(&[K::NotFound])
 }
