@@ -1,6 +1,6 @@
 //! Collects metric values by family and encodes them as Prometheus text.
 
-use std::fmt::Error;
+use std::fmt::{Display, Error};
 
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet, prometheus_text};
@@ -57,6 +57,18 @@ impl Scrape {
             add(self, &T::default());
             self.declares_only = outer;
         }
+    }
+
+    /// As [`Scrape::each`], for values that differ in one label.
+    pub(super) fn by<L: Display + Default, T: Default>(
+        &mut self,
+        label: &'static str,
+        rows: &[(L, T)],
+        add: impl Fn(&mut Self, &T),
+    ) {
+        self.each(rows, |scrape, (name, value)| {
+            scrape.labelled(&[(label, &name.to_string())], |scrape| add(scrape, value));
+        });
     }
 
     pub(super) fn counter(&mut self, name: &'static str, help: &'static str, value: u64) {

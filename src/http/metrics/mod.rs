@@ -45,10 +45,8 @@ pub(crate) async fn read(front: &Front, call: &HttpCall) -> HandlerResult {
     webhook_metrics(&mut scrape, front);
     let traces = front.tracer.get().map(|tracer| tracer.counters.clone());
     trace_metrics(&mut scrape, &traces.unwrap_or_default());
-    scrape.each(&health::certificates::seconds_left(front, &status), |m, (port, left)| {
-        m.labelled(&[("port", port)], |m| {
-            m.float("certificate_expiry_seconds", "Time until the certificate expires", *left);
-        });
+    scrape.by("port", &health::certificates::seconds_left(front, &status), |m, left| {
+        m.float("certificate_expiry_seconds", "Time until the certificate expires", *left);
     });
     scrape.each(&status.shards, |scrape, shard| {
         scrape.labelled(&[("shard", &shard.shard.to_string())], |scrape| {
@@ -89,10 +87,8 @@ fn http_metrics(m: &mut Scrape, http: &HttpCounters) {
             m.counter("http_requests", "Requests answered, by route and status", *count);
         });
     });
-    m.each(&durations, |m, (route, times)| {
-        m.labelled(&[("route", route)], |m| {
-            m.histogram("http_request_duration_seconds", "Time from head to response", times);
-        });
+    m.by("route", &durations, |m, times| {
+        m.histogram("http_request_duration_seconds", "Time from head to response", times);
     });
     let in_flight = http.in_flight.load(Ordering::Relaxed).max(0).unsigned_abs();
     m.gauge("http_requests_in_flight", "Requests in progress", in_flight);
@@ -129,10 +125,8 @@ fn node_metrics(m: &mut Scrape, status: &NodeStatus) {
     m.flag("clock_wild", "Whether the clock is too far from a majority", clocks.wild);
     let help = "The largest clock offset at which a node may lead";
     m.millis("clock_offset_allowed_seconds", help, clocks.offset_ms_max);
-    m.each(&clocks.offset_ms, |m, (peer, ms)| {
-        m.labelled(&[("peer", &peer.to_string())], |m| {
-            m.float("clock_offset_seconds", "A peer's clock minus this node's", *ms as f64 / 1e3);
-        });
+    m.by("peer", &clocks.offset_ms, |m, ms| {
+        m.float("clock_offset_seconds", "A peer's clock minus this node's", *ms as f64 / 1e3);
     });
 }
 
@@ -181,11 +175,9 @@ fn log_metrics(m: &mut Scrape, log: &LogStatus, syncs: Option<Histogram>) {
     m.flag("disk_full", "Whether placements are shed for lack of disk space", log.disk_full);
     m.flag("ballast_released", "Whether the ballast file was released", log.ballast_released);
     let quantiles = [("0.5", log.sync_p50_us), ("0.99", log.sync_p99_us), ("1", log.sync_max_us)];
-    for (quantile, us) in quantiles {
-        m.labelled(&[("quantile", quantile)], |m| {
-            m.float("log_sync_duration_seconds", "Sync duration since startup", us as f64 / 1e6);
-        });
-    }
+    m.by("quantile", &quantiles, |m, us| {
+        m.float("log_sync_duration_seconds", "Sync duration since startup", *us as f64 / 1e6);
+    });
     m.each(syncs.as_slice(), |m, syncs| m.histogram("log_sync_seconds", "Sync duration", syncs));
 }
 
@@ -218,11 +210,9 @@ fn replica_metrics(m: &mut Scrape, shard: &ShardStatus) {
     m.each(shard.quorum_age_ms.as_slice(), |m, &age| {
         m.millis("shard_quorum_age_seconds", "Time since a quorum acknowledged this leader", age);
     });
-    for reason in [QuorumLost, Operator, Moving, Invariant, Restoring] {
-        m.labelled(&[("reason", reason.word())], |m| {
-            m.flag("shard_paused", "Whether the shard is paused", shard.paused == Some(reason));
-        });
-    }
+    let reasons = [QuorumLost, Operator, Moving, Invariant, Restoring];
+    let paused = reasons.map(|reason| (reason.word(), shard.paused == Some(reason)));
+    m.by("reason", &paused, |m, is| m.flag("shard_paused", "Whether the shard is paused", *is));
     m.flag("shard_failed", "Whether the replica has failed", shard.failed.is_some());
     m.millis("shard_ledger_time_seconds", "Ledger time since 1970", shard.ledger_now.0);
     m.gauge("checkpoint_index", "The index of the last checkpoint", shard.checkpoint.0);
@@ -241,9 +231,7 @@ fn traffic_metrics(m: &mut Scrape, shard: &ShardStatus) {
     let traffic = &shard.traffic;
     m.counter("grants", "Holds granted", traffic.granted);
     m.counter("replays", "Idempotent replays", traffic.replayed);
-    m.each(&traffic.refused, |m, (reason, count)| {
-        m.labelled(&[("reason", reason)], |m| m.counter("refusals", "Definite refusals", *count));
-    });
+    m.by("reason", &traffic.refused, |m, count| m.counter("refusals", "Definite refusals", *count));
     m.counter("answered_from_memory", "Answers that needed no log write", traffic.from_memory);
     m.counter("unknown_outcomes", "Requests answered with outcome-unknown", traffic.unknown);
     m.counter("paused_refusals", "Requests refused because the shard was paused", traffic.paused);
@@ -278,13 +266,9 @@ fn ledger_metrics(m: &mut Scrape, shard: &ShardStatus) {
     let f = &shard.figures;
     m.gauge("items", "Existing items", f.items);
     let holds = [("held", f.holds_held), ("sold", f.holds_sold), ("ended", f.holds_ended)];
-    for (state, count) in holds {
-        m.labelled(&[("state", state)], |m| m.gauge("holds", "Retained holds, by state", count));
-    }
+    m.by("state", &holds, |m, count| m.gauge("holds", "Retained holds, by state", *count));
     let units = [("available", f.units_available), ("held", f.units_held), ("sold", f.units_sold)];
-    for (state, count) in units {
-        m.labelled(&[("state", state)], |m| m.gauge("units", "Units, by state", count));
-    }
+    m.by("state", &units, |m, count| m.gauge("units", "Units, by state", *count));
     m.counter("expiries", "Holds that expired since the ledger was loaded", f.expired);
     m.gauge("pages_dirty", "Pages that the next checkpoint will write", f.pages_dirty);
     m.gauge("invariant_failures", "Items paused by an invariant violation", f.invariant_broken);
