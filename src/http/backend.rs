@@ -7,11 +7,13 @@ use std::time::Duration;
 use super::front::Front;
 use super::health;
 use super::holds::keys;
-use super::problem::{HttpError, Origin, map_answer, map_found, not_found};
+use super::problem::advice::unknown_as_late;
+use super::problem::{HttpError, Origin, map_answer, map_found, map_reply};
 use super::request::HttpCall;
 use crate::api::ProblemKind;
 use crate::ledger::{
-    Answer, Command, CommitPoint, Found, ItemName, ItemView, Ledger, Query, SchemaVersion, ShardId,
+    Answer, Command, CommitPoint, Found, ItemName, ItemView, Ledger, NameRef, Query, SchemaVersion,
+    ShardId, home_shard,
 };
 use crate::runtime::{self, Instant};
 use crate::shard::{Consistency, Hop, Question, Reply, Request};
@@ -21,6 +23,11 @@ const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// The longest wait for the local replica. Beyond it, another node would respond sooner.
 const CATCH_UP_MAX: Duration = Duration::from_millis(500);
+
+/// Returns the home shard of an item, given every shard of the cluster.
+pub(super) fn home_among(name: NameRef<'_>, shards: &[ShardId]) -> ShardId {
+    home_shard(name, u16::try_from(shards.len()).unwrap_or(u16::MAX))
+}
 
 impl Front {
     /// Sends one question with the request's deadline and redirect preference.
@@ -91,9 +98,7 @@ impl Front {
     ) -> Result<(Box<ItemView>, Origin), HttpError> {
         match self.find(call, Query::Item(name.clone()), consistency).await? {
             (Found::Item(item), origin) => Ok((item, origin)),
-            (Found::NotFound, origin) => {
-                Err(HttpError::from(not_found("item")).with_origin(origin))
-            }
+            (Found::NotFound, origin) => Err(origin.not_found("item")),
             (other, _) => Err(HttpError::unexpected(&other)),
         }
     }
@@ -138,11 +143,26 @@ impl Front {
     /// `not-serving` before `cluster init`, and after the node has stopped.
     pub(crate) fn all_shards(&self) -> Result<Vec<ShardId>, HttpError> {
         let shards = self.node.shards();
-        if shards.is_empty() {
-            let detail = health::not_serving_detail(&self.node.status());
-            return Err(HttpError::new(ProblemKind::NotServing, detail));
-        }
-        Ok(shards)
+        if shards.is_empty() { Err(self.not_serving()) } else { Ok(shards) }
+    }
+
+    /// Returns the failure of a node that has no shards.
+    pub(super) fn not_serving(&self) -> HttpError {
+        HttpError::new(ProblemKind::NotServing, health::not_serving_detail(&self.node.status()))
+    }
+
+    /// Asks the roster's leader for its log position, and returns [`Front::still_lags`] for it.
+    pub(super) async fn roster_lags(&self, deadline: Instant) -> Result<bool, HttpError> {
+        let roster = Question::query(Query::Roster, None);
+        let reply = self.forward(roster, Consistency::Leader, deadline).await;
+        let (_, origin) = map_reply(unknown_as_late(reply))?;
+        Ok(self.still_lags(&origin, deadline).await)
+    }
+
+    /// Waits until the local replica has reached `origin`, so that a read may continue there.
+    pub(super) async fn reach(&self, origin: &Origin, deadline: Instant) -> Result<(), HttpError> {
+        let Some(commit) = origin.commit else { return Ok(()) };
+        if self.catch_up(commit, deadline).await { Ok(()) } else { Err(HttpError::late_read()) }
     }
 
     /// Waits briefly for the local replica to reach `origin`. Returns whether it still lags.

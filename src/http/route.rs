@@ -12,7 +12,7 @@ use super::front::Front;
 use super::holds::{self, HoldAction, receipts};
 use super::items::{self, adjustments, audit, layout, operation, overview, stock, transfers};
 use super::openapi::route_doc::RouteDoc;
-use super::problem::pages;
+use super::problem::{advice, pages};
 use super::request::HttpCall;
 use super::response::HandlerResult;
 use super::seats::{map, sections};
@@ -162,18 +162,8 @@ routes! {
 
 impl Route {
     /// Returns whether the request, or each operation in it, has an idempotency key.
-    pub(crate) const fn has_keys(self) -> bool {
-        matches!(
-            self,
-            Route::PlaceHold
-                | Route::BatchHolds
-                | Route::ExtendHold
-                | Route::ConfirmHold
-                | Route::ReleaseHold
-                | Route::ReturnHold
-                | Route::VoidKey
-                | Route::AdjustItem
-                | Route::MoveStock
-        )
+    pub(crate) fn has_keys(self) -> bool {
+        advice::action_of(self).is_some()
+            || matches!(self, Route::BatchHolds | Route::AdjustItem | Route::MoveStock)
     }
 }

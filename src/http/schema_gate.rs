@@ -3,13 +3,11 @@
 use std::sync::atomic::Ordering;
 
 use super::front::Front;
-use super::problem::advice::unknown_as_late;
-use super::problem::{HttpError, map_reply};
+use super::problem::HttpError;
 use crate::api::ProblemKind;
-use crate::ledger::{Query, SchemaVersion};
+use crate::ledger::SchemaVersion;
 use crate::printable::is_printable;
 use crate::runtime::Instant;
-use crate::shard::{Consistency, Question};
 
 impl Front {
     /// Returns whether this node knows that the cluster stores wide names. Versions never go back.
@@ -72,10 +70,7 @@ impl Front {
         if self.node.schema() >= version {
             return Ok(true);
         }
-        let roster = Question::query(Query::Roster, None);
-        let reply = self.forward(roster, Consistency::Leader, deadline).await;
-        let (_, origin) = map_reply(unknown_as_late(reply))?;
-        if self.still_lags(&origin, deadline).await && self.node.schema() < version {
+        if self.roster_lags(deadline).await? && self.node.schema() < version {
             let detail = "This node is catching up; nothing was taken. Ask another node.";
             return Err(HttpError::new(ProblemKind::NotServing, detail));
         }

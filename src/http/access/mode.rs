@@ -45,9 +45,7 @@ pub(crate) async fn read(front: &Front, call: &HttpCall) -> HandlerResult {
 /// `PUT /admin/v1/access`
 pub(crate) async fn put(front: &Front, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
-    let mut fields = call.fields()?;
-    let mode = fields.required().text("mode", 16);
-    let mode = match &*fields.finish_with(mode)? {
+    let mode = match &*call.fields()?.parse(|fields| fields.required().text("mode", 16))? {
         "open" => ModeName::Open,
         "required" => ModeName::Required,
         _ => return Err(HttpError::invalid("mode", "must be `open` or `required`")),

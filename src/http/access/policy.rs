@@ -41,15 +41,13 @@ impl Route {
             }
             ListItems | ReadItem | Availability | Audit | ReadLayout | ReadItemOperation
             | ListTransfers | SoldOut | ListHolds | ReadHold | ReadReceipt | ListAdjustments
-            | ListStock | ListEvents | ReadSelf => Permission::Tenant(Scopes::READ),
+            | ListStock | ListEvents | ReadSelf | ReadSection | ListSections | ReadUnits
+            | ReadDraw | ListWebhooks | ReadWebhook => Permission::Tenant(Scopes::READ),
             PlaceHold | ExtendHold | ConfirmHold | ReleaseHold | ReturnHold | BatchHolds
             | VoidKey => Permission::Tenant(Scopes::SELL),
             PutItem | DeleteItem | AdjustItem | PauseItem | ResumeItem | CloseItem | PutLayout
-            | MoveStock => Permission::Tenant(Scopes::CONFIGURE),
-            ReadSection | ListSections | ReadUnits | ReadDraw => Permission::Tenant(Scopes::READ),
-            PutSection | SetDrawValue | RevealDrawKey => Permission::Tenant(Scopes::CONFIGURE),
-            ListWebhooks | ReadWebhook => Permission::Tenant(Scopes::READ),
-            PutWebhook | RemoveWebhook => Permission::Tenant(Scopes::CONFIGURE),
+            | MoveStock | PutSection | SetDrawValue | RevealDrawKey | PutWebhook
+            | RemoveWebhook => Permission::Tenant(Scopes::CONFIGURE),
             Metrics | Cluster | Digest | ListNodes | ListShards | ListOperations
             | ReadOperation | ListTokens | ListTenants | ReadTenant | ReadAccess | ListActions => {
                 Permission::Cluster(Scopes::READ)

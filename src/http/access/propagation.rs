@@ -9,7 +9,6 @@ use super::bodies::AccessChange;
 use crate::access::AccessSurvey;
 use crate::api::ProblemKind;
 use crate::http::front::Front;
-use crate::http::health;
 use crate::http::problem::{HttpError, Origin};
 use crate::http::request::HttpCall;
 use crate::http::response::{self, HandlerResult};
@@ -26,9 +25,8 @@ const WAIT_FOR_ALL: Duration = Duration::from_secs(1);
 impl Front {
     /// Reads this node's replica, so that it works without a quorum.
     pub(super) fn read_access<T>(&self, read: impl Fn(&AccessPages) -> T) -> Result<T, HttpError> {
-        self.read_local(ROSTER_SHARD, |ledger| read(ledger.access())).ok_or_else(|| {
-            HttpError::new(ProblemKind::NotServing, health::not_serving_detail(&self.node.status()))
-        })
+        let found = self.read_local(ROSTER_SHARD, |ledger| read(ledger.access()));
+        found.ok_or_else(|| self.not_serving())
     }
 
     pub(super) async fn survey(&self, with_anonymous: bool, deadline: Instant) -> AccessSurvey {

@@ -1,6 +1,6 @@
 //! Token routes: create, list, revoke, resume, and a caller's view of itself.
 
-use axum::http::{HeaderValue, StatusCode, header};
+use axum::http::StatusCode;
 
 use super::audit::AuditDetail;
 use super::bodies::{CallerBody, CreatedToken, TokenBody, TokenList, TokenRequest};
@@ -46,7 +46,7 @@ pub(crate) async fn create(front: &Front, call: &HttpCall) -> HandlerResult {
     let (change, _) = front.propagate(call, SetAccess::CreateToken(record)).await?;
     let created = CreatedToken { token, about, pending_nodes: change.pending_nodes };
     let mut response = response::json(StatusCode::CREATED, &created, &Origin::default());
-    response.headers_mut().insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    response::set_caching(&mut response, "no-store");
     response.extensions_mut().insert(AuditDetail(detail));
     Ok(response)
 }

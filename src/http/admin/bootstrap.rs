@@ -24,17 +24,8 @@ const TEXT_BYTES_MAX: usize = 255;
 /// `POST /admin/v1/adopt`
 pub(crate) async fn adopt(front: &Front, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
-    let mut fields = call.fields()?;
-    let offer = read_offer(&mut fields);
-    let offer = fields.finish_with(offer)?;
-    let adopted = front.node.adopt(offer).await.map_err(refused)?;
-    let adopted = api::Adopted {
-        log_uuid: adopted.log_uuid,
-        peer_addr: adopted.peer_addr,
-        http_addr: adopted.http_addr,
-        region: adopted.region,
-    };
-    response::ok(&adopted)
+    let offer = call.fields()?.parse(read_offer)?;
+    response::ok(&front.node.adopt(offer).await.map_err(refused)?)
 }
 
 fn read_offer(fields: &mut Fields<'_>) -> Option<Adopt> {
@@ -69,9 +60,9 @@ pub(crate) async fn begin(front: &Front, call: &HttpCall) -> HandlerResult {
     fields.reject_unread();
     let members = read_members(&mut fields, listed);
     fields.finish()?;
-    let count = u64::try_from(members.len()).unwrap_or(u64::MAX);
+    let begun = api::Begun { members: members.len() as u64 };
     front.node.begin(members).await.map_err(refused)?;
-    response::ok(&api::Begun { members: count })
+    response::ok(&begun)
 }
 
 fn read_members<'a>(fields: &mut Fields<'a>, listed: Vec<Json<'a>>) -> Vec<MemberSpec> {
@@ -121,9 +112,7 @@ struct JoinedBody {
 /// `POST /admin/v1/join`
 pub(crate) async fn join(front: &Front, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
-    let mut fields = call.fields()?;
-    let claim = read_claim(&mut fields);
-    let claim = fields.finish_with(claim)?;
+    let claim = call.fields()?.parse(read_claim)?;
     let admitted = front.node.admit(claim, call.deadline()?).await?;
     let settings = admitted.settings;
     let members = admitted.admission.members.into_iter().map(|member| api::Member {
@@ -172,10 +161,8 @@ fn read_claim(fields: &mut Fields<'_>) -> Option<JoinClaim> {
 /// `POST /admin/v1/invitation`
 pub(crate) async fn invitation(front: &Front, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
-    let mut fields = call.fields()?;
-    let token = fields.required().text("token", TEXT_BYTES_MAX).map(Cow::into_owned);
-    let token = fields.finish_with(token)?;
-    response::ok(&front.node.accept_invitation(token).await.map_err(refused)?)
+    let token = call.fields()?.parse(|fields| fields.required().text("token", TEXT_BYTES_MAX))?;
+    response::ok(&front.node.accept_invitation(token.into_owned()).await.map_err(refused)?)
 }
 
 /// `POST /admin/v1/admission`
@@ -189,7 +176,6 @@ pub(crate) async fn admission(front: &Front, call: &HttpCall) -> HandlerResult {
     let members = read_members(&mut fields, listed);
     fields.finish_with(offer)?;
     let body = serde_json::from_slice(&call.body).map_err(|error| refused(error.to_string()))?;
-    let count = u64::try_from(members.len()).unwrap_or(u64::MAX);
     front.node.accept_admission(body).await.map_err(refused)?;
-    response::ok(&api::Begun { members: count })
+    response::ok(&api::Begun { members: members.len() as u64 })
 }

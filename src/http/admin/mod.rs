@@ -104,15 +104,11 @@ fn answers(status: &NodeStatus, node: NodeId) -> bool {
 
 fn node(member: &MemberSpec, status: &NodeStatus) -> api::Node {
     let leads = |shard: &&ShardStatus| shard.leader.is_some_and(|l| l.node == member.node);
-    let lag = status
-        .shards
-        .iter()
-        .filter(|shard| shard.role == Role::Leader)
-        .filter_map(|shard| {
+    let lags =
+        status.shards.iter().filter(|shard| shard.role == Role::Leader).filter_map(|shard| {
             let (_, matched) = shard.matched.iter().find(|(node, _)| *node == member.node)?;
             Some(shard.last_log.0.saturating_sub(matched.0))
-        })
-        .max();
+        });
     let offset = status.clocks.offset_ms.iter().find(|(node, _)| *node == member.node);
     api::Node {
         clock_offset_ms: offset.map(|(_, ms)| *ms),
@@ -122,7 +118,7 @@ fn node(member: &MemberSpec, status: &NodeStatus) -> api::Node {
         region: member.region.clone(),
         answers: answers(status, member.node),
         leads: status.shards.iter().filter(leads).map(|shard| shard.shard.0).collect(),
-        lag,
+        lag: lags.max(),
     }
 }
 

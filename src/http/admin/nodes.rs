@@ -64,8 +64,7 @@ pub(crate) async fn list(front: &Front, call: &HttpCall) -> HandlerResult {
 pub(crate) async fn operations(front: &Front, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
     let cluster = front.node.sight(call.deadline()?).await?;
-    let list = api::OperationList { operations: operations_of(&cluster) };
-    response::ok(&list)
+    response::ok(&api::OperationList { operations: operations_of(&cluster) })
 }
 
 /// `GET /admin/v1/operations/{id}`
@@ -82,16 +81,11 @@ pub(crate) async fn shards(front: &Front, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
     let cluster = front.node.sight(call.deadline()?).await?;
     let known = front.node.status().shards;
-    let preferred = |shard: ShardId| {
-        let known = known.iter().find(|known| known.shard == shard)?;
-        known.preferred.map(|node| node.0)
-    };
-    let shards = cluster.all_shards().map(|shard| api::ShardMembers {
-        preferred: preferred(shard),
-        ..shard_of(shard, &cluster)
+    let shards = cluster.all_shards().map(|shard| {
+        let preferred = known.iter().find(|it| it.shard == shard).and_then(|it| it.preferred);
+        shard_of(shard, preferred, &cluster)
     });
-    let shards = shards.collect();
-    response::ok(&api::ShardList { shards })
+    response::ok(&api::ShardList { shards: shards.collect() })
 }
 
 /// `POST /admin/v1/nodes`
@@ -109,10 +103,8 @@ pub(crate) async fn add(front: &Front, call: &HttpCall) -> HandlerResult {
 pub(crate) async fn replace(front: &Front, call: &HttpCall) -> HandlerResult {
     let parameters = call.query(&["dry_run"])?;
     let node = NodeId(number(call, "node")?);
-    let mut fields = call.optional_fields()?;
-    let valid = token_lifetime(&mut fields);
-    let order = fields.finish_with(Some(Order::Replace { node, valid }))?;
-    submit(front, call, order, parameters.flag("dry_run")?).await
+    let valid = call.optional_fields()?.parse(|fields| Some(token_lifetime(fields)))?;
+    submit(front, call, Order::Replace { node, valid }, parameters.flag("dry_run")?).await
 }
 
 /// `POST /admin/v1/nodes/{id}/promote`, `/demote`, `/drain`, `/undrain`, `DELETE …/{id}`
@@ -146,10 +138,8 @@ pub(crate) async fn cancel(front: &Front, call: &HttpCall) -> HandlerResult {
 pub(crate) async fn move_leader(front: &Front, call: &HttpCall) -> HandlerResult {
     let parameters = call.query(&["dry_run"])?;
     let shard = ShardId(number(call, "shard")?);
-    let mut fields = call.optional_fields()?;
-    let to = fields.units("node").map(NodeId);
-    let order = fields.finish_with(Some(Order::Transfer { shard, to }))?;
-    submit(front, call, order, parameters.flag("dry_run")?).await
+    let to = call.optional_fields()?.parse(|fields| Some(fields.units("node").map(NodeId)))?;
+    submit(front, call, Order::Transfer { shard, to }, parameters.flag("dry_run")?).await
 }
 
 /// `POST /admin/v1/shards/{shard}/checkpoint`
@@ -286,7 +276,7 @@ fn operation_of(id: u64, operation: &NodeOperation, cluster: &ClusterView) -> ap
     }
 }
 
-fn shard_of(shard: ShardId, cluster: &ClusterView) -> api::ShardMembers {
+fn shard_of(shard: ShardId, preferred: Option<NodeId>, cluster: &ClusterView) -> api::ShardMembers {
     let leader = cluster.leader(shard);
     let replicas = cluster.told.iter().filter_map(|(node, report)| {
         let replica = report.replica(shard)?;
@@ -299,14 +289,13 @@ fn shard_of(shard: ShardId, cluster: &ClusterView) -> api::ShardMembers {
     let mut shown = api::ShardMembers {
         shard: shard.0,
         leader: leader.map(|(node, _)| node.0),
+        preferred: preferred.map(|node| node.0),
         replicas: replicas.collect(),
         ..api::ShardMembers::default()
     };
     if let Some((_, one)) = leader {
-        let votes = |node: &NodeId| one.voters.iter().any(|set| set.contains(node));
-        shown.voters = one.members.iter().filter(|node| votes(node)).map(|node| node.0).collect();
-        shown.learners =
-            one.members.iter().filter(|node| !votes(node)).map(|node| node.0).collect();
+        let votes = |node: &u64| one.voters.iter().any(|set| set.contains(&NodeId(*node)));
+        (shown.voters, shown.learners) = one.members.iter().map(|node| node.0).partition(votes);
         shown.changing = one.voters.len() > 1 || !one.settled;
         shown.committed = one.committed.0;
     }

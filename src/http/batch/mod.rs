@@ -45,9 +45,7 @@ pub(crate) async fn run(front: &Front, call: &HttpCall) -> HandlerResult {
     if call.body.trim_ascii_start().first() == Some(&b'[') {
         return Err(HttpError::invalid("body", "must be an object, as in {\"operations\": [...]}"));
     }
-    let mut fields = call.fields()?;
-    let operations = fields.required().list("operations");
-    let operations = fields.finish_with(operations)?;
+    let operations = call.fields()?.parse(|fields| fields.required().list("operations"))?;
     if operations.len() > BATCH_OPERATIONS_MAX {
         let detail = format!(
             "The batch has {} operations; the limit is {BATCH_OPERATIONS_MAX}. Split it.",

@@ -1,5 +1,6 @@
 //! Reads the request for a cart, and finds the buckets of its lines.
 
+use crate::http::backend::home_among;
 use crate::http::front::Front;
 use crate::http::holds::PlaceFields;
 use crate::http::problem::advice::unknown_as_late;
@@ -9,7 +10,7 @@ use crate::http::request::json::Json;
 use crate::ledger::cart::{CartOrder, CartSurvey, LINES_MAX, LineSite, OrderedHold};
 use crate::ledger::{
     Answer, BucketRef, Found, HoldRefusal, Ledger, NameRef, Place, Precheck, Query, Refusal,
-    ShardId, home_shard,
+    ShardId,
 };
 use crate::runtime::Instant;
 use crate::shard::{Consistency, Question};
@@ -64,7 +65,8 @@ pub(super) async fn survey(
 ) -> Result<CartSurvey, HttpError> {
     let (shards, name) = (front.all_shards()?, order.cart.place.name.borrowed());
     let own = |ledger: &Ledger| (ledger.opening_of(name), is_sold_out(ledger, &order.cart));
-    let (opens_at, is_hopeless) = front.read_local(home_of(name, &shards), own).unwrap_or_default();
+    let home = home_among(name, &shards);
+    let (opens_at, is_hopeless) = front.read_local(home, own).unwrap_or_default();
     let mut survey = CartSurvey {
         sites: Vec::with_capacity(order.lines.len()),
         life_ms: u64::MAX,
@@ -106,13 +108,9 @@ fn would_grant(ledger: &Ledger, line: &OrderedHold) -> bool {
         && ledger.foresee(&line.probe()) == Precheck::Answer(Answer::Noted)
 }
 
-fn home_of(name: NameRef<'_>, shards: &[ShardId]) -> ShardId {
-    home_shard(name, u16::try_from(shards.len()).unwrap_or(u16::MAX))
-}
-
 fn local_site(front: &Front, shards: &[ShardId], line: &OrderedHold) -> Option<(LineSite, u64)> {
     let name = line.place.name.borrowed();
-    let home = home_of(name, shards);
+    let home = home_among(name, shards);
     let site_on = |shard| front.read_local(shard, |ledger| ledger.site_of(line)).flatten();
     // Another shard may still have a copy of a deleted item of this name.
     let is_current = |(site, _): &(LineSite, u64)| {

@@ -5,21 +5,20 @@ mod stream;
 
 use std::time::Duration;
 
-use axum::http::StatusCode;
-use axum::http::header::{self, HeaderName, HeaderValue};
+use axum::http::{HeaderName, StatusCode};
 
 use super::access::problems::FORBIDDEN;
+use super::backend::home_among;
 use super::front::Front;
-use super::health;
 use super::problem::catalog::ProblemType;
 use super::problem::{HttpError, Origin};
-use super::request::{HttpCall, Parameters, digits, explain};
+use super::request::{HttpCall, Parameters, explain};
 use super::response::{self, HandlerResult};
 use super::route::Route;
 use crate::api::ProblemKind;
 use crate::feed::{FeedError, FeedQuery, FeedStart, PAGE_BYTES_MAX};
+use crate::ledger::NameRef;
 use crate::ledger::events::{EventFilter, EventKinds};
-use crate::ledger::{NameRef, home_shard};
 
 pub(super) const LIMIT_MAX: u32 = 10_000;
 const LIMIT_DEFAULT: u32 = 500;
@@ -76,9 +75,7 @@ pub(crate) async fn read(front: &Front, call: &HttpCall) -> HandlerResult {
     // Only validated: `wait_ms` decides how long this call takes.
     call.deadline()?;
     refuse_hidden_positions(call)?;
-    let feed = front.node.events().ok_or_else(|| {
-        HttpError::new(ProblemKind::NotServing, health::not_serving_detail(&front.node.status()))
-    })?;
+    let feed = front.node.events().ok_or_else(|| front.not_serving())?;
     let permit = feed.readers.admit(call.clearance.principal.tenant()).ok_or_else(|| {
         let detail = "This node has as many readers of events as `events.readers_max` allows; one \
                       tenant gets half. Ask another node with the same cursor.";
@@ -95,7 +92,7 @@ pub(crate) async fn read(front: &Front, call: &HttpCall) -> HandlerResult {
         body.push(b'}');
         response::json_bytes(StatusCode::OK, body, &Origin::default())
     };
-    response.headers_mut().insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    response::set_caching(&mut response, "no-store");
     Ok(response)
 }
 
@@ -105,7 +102,7 @@ fn parameters_of(front: &Front, call: &HttpCall) -> Result<Parameters, HttpError
     let (spaced, tenant) = (call.query(&known)?, call.tenant()?);
     let exists = |item: &str| {
         let name = NameRef { tenant, item };
-        let home = home_shard(name, front.node.shards().len().max(1) as u16);
+        let home = home_among(name, &front.node.shards());
         item.contains('+')
             && front.read_local(home, |ledger| ledger.default_region(name).is_some()) == Some(true)
     };
@@ -134,14 +131,12 @@ fn start_of(call: &HttpCall, parameters: &Parameters) -> Result<FeedStart, HttpE
 fn query_of(call: &HttpCall, parameters: &Parameters) -> Result<FeedQuery, HttpError> {
     let kinds = parameters.text("type").map_or(Some(EventKinds::ALL), EventKinds::parse);
     let kinds = kinds.ok_or_else(|| parameters.wrong("type", EventKinds::RULE))?;
-    let wait_ms = parameters.text("wait_ms").map_or(Some(0), |text| digits(text.as_bytes()));
-    let wrong = || parameters.wrong("wait_ms", &format!("an integer from 0 to {WAIT_MS_MAX}"));
     let (tenant, item) = (call.tenant()?.to_owned(), parameters.id("item")?);
     Ok(FeedQuery {
         filter: EventFilter { tenant, item, kinds },
         limit: parameters.limit_to(LIMIT_MAX, LIMIT_DEFAULT)? as usize,
         bytes_max: PAGE_BYTES_MAX,
-        wait: Duration::from_millis(wait_ms.filter(|ms| *ms <= WAIT_MS_MAX).ok_or_else(wrong)?),
+        wait: Duration::from_millis(parameters.integer("wait_ms", 0, WAIT_MS_MAX)?.unwrap_or(0)),
     })
 }
 

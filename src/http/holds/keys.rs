@@ -8,13 +8,14 @@
 use futures_util::future::join;
 
 use crate::api::{Problem, ProblemKind};
+use crate::http::backend::home_among;
 use crate::http::front::Front;
 use crate::http::problem::advice::unknown_as_late;
 use crate::http::problem::{HttpError, Origin, map_reply};
 use crate::http::response;
 use crate::ledger::{
     Answer, Command, Found, KeyScope, KeyUse, Ledger, NameRef, PlaceRef, Query, Receipt,
-    SchemaVersion, Scope, Void, home_shard, respelled, unquoted,
+    SchemaVersion, Scope, Void, respelled, unquoted,
 };
 use crate::raft::{PackedCommand, PackedPlace};
 use crate::runtime::Instant;
@@ -78,8 +79,7 @@ pub(crate) fn is_ready(front: &Front, command: &PackedCommand) -> bool {
 }
 
 fn matches_both_spellings(front: &Front, name: NameRef<'_>) -> bool {
-    let home = home_shard(name, u16::try_from(front.node.shards().len()).unwrap_or(u16::MAX));
-    front.read_local(home, Ledger::has_v4_rules) == Some(true)
+    front.read_local(home_among(name, &front.node.shards()), Ledger::has_v4_rules) == Some(true)
 }
 
 /// Checks that the cluster stores a command's names, and chooses the spelling of a placing key.

@@ -13,7 +13,7 @@ use super::carts;
 use super::front::Front;
 use super::items::spread;
 use super::problem::refusals::require_held;
-use super::problem::{HttpError, Origin, not_found};
+use super::problem::{HttpError, Origin};
 use super::request::fields::Fields;
 use super::request::{HttpCall, Parameters, explain};
 use super::response::bodies::{HoldBody, HoldPage};
@@ -221,7 +221,7 @@ pub(crate) async fn read(front: &Front, call: &HttpCall) -> HandlerResult {
             let lines = carts::lines::read(front, &hold, consistency, call.deadline()?).await?;
             Ok(response::json(StatusCode::OK, &HoldBody::from(*hold).with_lines(lines), &origin))
         }
-        (Found::NotFound, origin) => Err(HttpError::from(not_found("hold")).with_origin(origin)),
+        (Found::NotFound, origin) => Err(origin.not_found("hold")),
         (other, _) => Err(HttpError::unexpected(&other)),
     }
 }
@@ -301,11 +301,7 @@ async fn page(
 fn state_of(word: &str) -> Result<HoldState, HttpError> {
     use HoldState::{Expired, Held, Released, Returned, Sold};
     let states = [Held, Sold, Released, Expired, Returned];
-    states.into_iter().find(|state| state.word() == word).ok_or_else(|| {
-        explain::wrong(
-            "state",
-            "waiting, held, sold, released, expired or returned",
-            word.as_bytes(),
-        )
-    })
+    let rule = "waiting, held, sold, released, expired or returned";
+    let state = states.into_iter().find(|state| state.word() == word);
+    state.ok_or_else(|| explain::wrong("state", rule, word.as_bytes()))
 }

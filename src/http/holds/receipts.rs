@@ -9,7 +9,7 @@ use super::{HoldAction, classify};
 use crate::api::{self, ReceiptState};
 use crate::http::carts;
 use crate::http::front::Front;
-use crate::http::problem::{HttpError, Origin, Success, map_answer, map_reply, not_found};
+use crate::http::problem::{HttpError, Origin, Success, map_answer, map_reply};
 use crate::http::request::fields::Fields;
 use crate::http::request::{HttpCall, Parameters};
 use crate::http::response::bodies::WithHold;
@@ -86,9 +86,7 @@ pub(crate) async fn read(front: &Front, call: &HttpCall) -> HandlerResult {
             Receipt::Voided => (ReceiptState::Voided, None),
             Receipt::Unknown => (ReceiptState::NotFound, None),
         },
-        Success::Found(Found::NotFound) => {
-            return Err(HttpError::from(not_found("item")).with_origin(origin));
-        }
+        Success::Found(Found::NotFound) => return Err(origin.not_found("item")),
         Success::Found(_) | Success::Answer(_) => return Err(HttpError::unexpected(&success)),
     };
     Ok(respond(state, hold, &origin))
@@ -106,9 +104,7 @@ pub(crate) fn void_scope(fields: &mut Fields<'_>, tenant: String, key: String) -
 pub(crate) async fn void(front: &Front, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
     let (tenant, key) = (call.tenant()?.to_owned(), call.id_in_path(2, "key")?);
-    let mut fields = call.fields()?;
-    let scope = void_scope(&mut fields, tenant, key);
-    let scope = fields.finish_with(scope)?;
+    let scope = call.fields()?.parse(|fields| void_scope(fields, tenant, key))?;
     let command = Command::Void(Void { scope: scope.clone() });
     let (mut answer, mut origin) = front.change(call, command).await?;
     if let Answer::Voided { replayed } = answer

@@ -6,12 +6,13 @@
 use std::time::Duration;
 
 use crate::api::Problem;
+use crate::http::backend::home_among;
 use crate::http::front::Front;
 use crate::http::items::spread::shards_of;
 use crate::http::problem::HttpError;
 use crate::http::request::HttpCall;
 use crate::ledger::{
-    Command, CommitPoint, Confirm, Found, ItemRef, NameRef, PlaceRef, Query, ShardId, home_shard,
+    Command, CommitPoint, Confirm, Found, ItemRef, NameRef, PlaceRef, Query, ShardId,
 };
 use crate::runtime::{self, Instant};
 
@@ -130,7 +131,7 @@ fn find(front: &Front, shard: ShardId, query: &Query) -> Option<Found> {
 
 /// Returns the total of a spread item less its sales and the floors of other regions.
 fn across_buckets(front: &Front, name: NameRef<'_>, region: Option<&str>) -> Option<u64> {
-    let home = home_shard(name, u16::try_from(front.node.shards().len()).ok()?);
+    let home = home_among(name, &front.node.shards());
     let Found::Item(item) = find(front, home, &Query::Item(name.owned()))? else { return None };
     let query = Query::Levels(ItemRef { home, item: item.number });
     let mut buckets = Vec::new();

@@ -25,16 +25,11 @@ pub(crate) async fn list(front: &Front, call: &HttpCall) -> HandlerResult {
     let consistency = parameters.consistency(Consistency::Leader)?;
     let name = call.item()?;
     let (item, origin) = front.find_item(call, &name, consistency).await?;
-    let missing = || HttpError::from(not_found("item")).with_origin(origin);
-    if let Some(commit) = origin.commit
-        && !front.catch_up(commit, call.deadline()?).await
-    {
-        return Err(HttpError::new(ProblemKind::DeadlinePassed, "").for_read());
-    }
+    front.reach(&origin, call.deadline()?).await?;
     // One extra entry shows whether there is a next page.
     let wanted = limit as usize + 1;
     let read = front.read_local(item.home, |ledger| ledger.adjustments(&name, before, wanted));
-    let mut views = read.flatten().ok_or_else(missing)?;
+    let mut views = read.flatten().ok_or_else(|| origin.not_found("item"))?;
     let next_cursor =
         response::truncate_page(&mut views, limit).map(|last| last.number.to_string());
     let adjustments = views.into_iter().map(adjustment).collect();

@@ -1,12 +1,11 @@
 //! Draw routes: read a draw or a buyer's number, set the value, and reveal the key.
 
 use axum::http::StatusCode;
-use axum::http::header::{self, HeaderValue};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::stock::cache_for_a_second;
 use crate::api::ProblemKind;
+use crate::http::backend::home_among;
 use crate::http::front::Front;
 use crate::http::problem::draws::ALREADY_DRAWN;
 use crate::http::problem::{HttpError, Origin};
@@ -15,7 +14,7 @@ use crate::http::request::fields::Fields;
 use crate::http::response::{self, HandlerResult};
 use crate::ledger::draw::{DRAW_TEXT_BYTES_MAX, DrawRef, DrawRules};
 use crate::ledger::envelope::Enveloped;
-use crate::ledger::{DrawReply, DrawValue, ItemName, home_shard};
+use crate::ledger::{DrawReply, DrawValue, ItemName};
 use crate::shard::Consistency;
 
 /// Admits buyers in a random order that anyone can check. Every placement then needs a `buyer`.
@@ -26,7 +25,7 @@ use crate::shard::Consistency;
 pub(crate) struct DrawSource {
     /// Names a public random value that nobody knows yet, such as a round of a beacon.
     #[schema(min_length = 1, max_length = 256)]
-    pub(super) source: String,
+    pub(crate) source: String,
 }
 
 /// The request that draws.
@@ -104,7 +103,7 @@ pub(crate) async fn read(front: &Front, call: &HttpCall) -> HandlerResult {
     let detail = DrawDetail { buyer: buyer.as_deref(), key: false };
     let mut response = show(front, call, &name, origin, detail).await?;
     if consistency == Consistency::Local && buyer.is_none() {
-        cache_for_a_second(&mut response, call);
+        response::cache_for_a_second(&mut response, call);
     }
     Ok(response)
 }
@@ -148,13 +147,8 @@ async fn show(
     origin: Origin,
     detail: DrawDetail<'_>,
 ) -> HandlerResult {
-    if let Some(commit) = origin.commit
-        && !front.catch_up(commit, call.deadline()?).await
-    {
-        return Err(HttpError::new(ProblemKind::DeadlinePassed, "").for_read());
-    }
-    let shards = u16::try_from(front.all_shards()?.len()).unwrap_or(u16::MAX);
-    let found = front.read_local(home_shard(name.borrowed(), shards), |ledger| {
+    front.reach(&origin, call.deadline()?).await?;
+    let found = front.read_local(home_among(name.borrowed(), &front.all_shards()?), |ledger| {
         let draw = ledger.draw_named(name.borrowed())?;
         Some((Draw::of(draw, detail), draw.item, draw.copies()))
     });
@@ -164,7 +158,7 @@ async fn show(
         body.available = body.available.saturating_sub(copy.flatten().unwrap_or_default().taken());
     }
     let mut response = response::json(StatusCode::OK, &body, &origin);
-    response.headers_mut().insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    response::set_caching(&mut response, "no-store");
     Ok(response)
 }
 

@@ -84,19 +84,16 @@ pub(crate) async fn put(front: &Front, call: &HttpCall) -> HandlerResult {
     let define = Define { name, total, regions, definition, if_revision };
     let (item, created, origin) = loop {
         // A definition applied during a deletion would vanish. Wait, then create the item again.
-        match front.change(call, spread::define(front, define.clone())?).await {
-            Ok((Answer::Item { item, .. }, _)) if item.deleting => {
-                multi_step::await_deletion(front, call, &item).await?;
-            }
+        let deleted = match front.change(call, spread::define(front, define.clone())?).await {
+            Ok((Answer::Item { item, .. }, _)) if item.deleting => item,
             Ok((Answer::Item { item, created, .. }, origin)) => break (item, created, origin),
             Ok((other, _)) => return Err(HttpError::unexpected(&other)),
             Err(refused) => match spread::read(front, call, &define.name).await {
-                Ok(Some(item)) if item.deleting => {
-                    multi_step::await_deletion(front, call, &item).await?;
-                }
+                Ok(Some(item)) if item.deleting => item,
                 Ok(_) | Err(_) => return Err(refused),
             },
-        }
+        };
+        multi_step::await_deletion(front, call, &deleted).await?;
     };
     let (item, status) = spread::await_propagation(front, call, item).await?;
     let status = if created && status == StatusCode::OK { StatusCode::CREATED } else { status };
@@ -235,10 +232,8 @@ pub(crate) async fn delete(front: &Front, call: &HttpCall) -> HandlerResult {
     let name = call.item()?;
     let item = name.item.clone();
     carts::lines::wait_before_deletion(front, name.borrowed(), call.deadline()?).await;
-    let (number, origin) = match conditions::revision(front, call).await? {
-        Some(revision) => multi_step::delete_at(front, call, name, revision).await?,
-        None => multi_step::delete(front, call, name).await?,
-    };
+    let if_revision = conditions::revision(front, call).await?;
+    let (number, origin) = multi_step::delete(front, call, name, if_revision).await?;
     let gone = api::DeletedItem { item, number: number.0 };
     Ok(response::json(StatusCode::OK, &gone, &origin))
 }

@@ -12,25 +12,36 @@ use crate::ledger::{
     Adjust, Answer, Change, Command, Delete, Found, ItemName, ItemNumber, ItemRef, ItemView,
     LowerBegin, Query, Refusal, Retire, SchemaVersion, UnixMs,
 };
-use crate::runtime;
+use crate::runtime::{self, Instant};
 use crate::shard::{Consistency, Outcome, Question};
 
-/// Proposes a command. Returns a refusal unmapped, because it determines the next step.
+/// Proposes a command. Returns a refusal as an answer, because it determines the next step.
 async fn ask(
     front: &Front,
     call: &HttpCall,
     command: Command,
-) -> Result<(Result<Answer, Refusal>, Origin), HttpError> {
+) -> Result<(Answer, Origin), HttpError> {
     let reply = front.ask(call, Question::from(command), Consistency::Leader).await?;
     let origin = Origin::of(&reply);
-    if let Outcome::Answered(Answer::Refused(refused)) = reply.outcome {
-        return Ok((Err(refused), origin));
+    if let Outcome::Answered(answer) = reply.outcome {
+        return Ok((answer, origin));
     }
-    Ok((Ok(map_answer(reply)?.0), origin))
+    map_answer(reply)
 }
 
-fn refused(why: Refusal, origin: Origin) -> HttpError {
+/// Returns the failure for an answer that leads to no further step.
+fn failure((answer, origin): (Answer, Origin)) -> HttpError {
+    let Answer::Refused(why) = answer else { return HttpError::unexpected(&answer) };
     HttpError::from(why).with_origin(origin)
+}
+
+/// Waits before the next poll. Fails with `outcome-unknown` if the deadline is too near.
+async fn pause(deadline: Instant) -> Result<(), HttpError> {
+    if runtime::now() + RESPONSE_MARGIN >= deadline {
+        return Err(HttpError::unknown());
+    }
+    runtime::sleep(POLL_INTERVAL).await;
+    Ok(())
 }
 
 /// Changes a total. Lowering the total of a spread item gathers the units first.
@@ -40,14 +51,13 @@ pub(crate) async fn adjust(
     adjust: Adjust,
 ) -> Result<(Box<ItemView>, bool, Origin), HttpError> {
     match ask(front, call, Command::Adjust(adjust.clone())).await? {
-        (Ok(Answer::Item { item, replayed, .. }), origin) if item.deleting => {
+        (Answer::Item { item, replayed, .. }, origin) if item.deleting => {
             let item = await_deletion(front, call, &item).await?;
             Ok((item.ok_or_else(|| not_found("item"))?, replayed, origin))
         }
-        (Ok(Answer::Item { item, replayed, .. }), origin) => Ok((item, replayed, origin)),
-        (Ok(other), _) => Err(HttpError::unexpected(&other)),
-        (Err(Refusal::LowerInSteps), _) => lower(front, call, adjust).await,
-        (Err(why), origin) => Err(refused(why, origin)),
+        (Answer::Item { item, replayed, .. }, origin) => Ok((item, replayed, origin)),
+        (Answer::Refused(Refusal::LowerInSteps), _) => lower(front, call, adjust).await,
+        other => Err(failure(other)),
     }
 }
 
@@ -66,10 +76,9 @@ async fn lower(
     let wall = front.node.status().wall_clock;
     let until = UnixMs(wall.0.saturating_add(left_ms));
     let begin = LowerBegin { name, item: item.number, key, change, reason, until };
-    match ask(front, call, Command::LowerBegin(begin)).await? {
-        (Ok(Answer::Item { .. }), _) => {}
-        (Ok(other), _) => return Err(HttpError::unexpected(&other)),
-        (Err(why), origin) => return Err(refused(why, origin)),
+    let begun = ask(front, call, Command::LowerBegin(begin)).await?;
+    if !matches!(begun.0, Answer::Item { .. }) {
+        return Err(failure(begun));
     }
     // The lowering continues on its own, so a failed read must not be reported as a refusal.
     loop {
@@ -82,20 +91,17 @@ async fn lower(
             // A completed lowering replays under its key. An aborted one leaves no receipt.
             let retried = ask(front, call, Command::Adjust(adjust.clone())).await;
             return match retried.map_err(|_| HttpError::unknown())? {
-                (Ok(Answer::Item { item, .. }), origin) => Ok((item, false, origin)),
-                (Ok(other), _) => Err(HttpError::unexpected(&other)),
+                (Answer::Item { item, .. }, origin) => Ok((item, false, origin)),
                 // Starting the lowering changed the revision, so a `set_total` no longer matches.
-                (Err(Refusal::LowerInSteps | Refusal::RevisionMismatch { .. }), origin) => {
-                    Err(stock_committed(front, call, &adjust).await?.with_origin(origin))
-                }
-                (Err(why), origin) => Err(refused(why, origin)),
+                (
+                    Answer::Refused(Refusal::LowerInSteps | Refusal::RevisionMismatch { .. }),
+                    origin,
+                ) => Err(stock_committed(front, call, &adjust).await?.with_origin(origin)),
+                other => Err(failure(other)),
             };
         }
-        if runtime::now() + RESPONSE_MARGIN >= deadline {
-            // The lowering may still complete. A retry with the same key finds out.
-            return Err(HttpError::unknown());
-        }
-        runtime::sleep(POLL_INTERVAL).await;
+        // The lowering may outlast the deadline. A retry with the same key finds out.
+        pause(deadline).await?;
     }
 }
 
@@ -128,40 +134,31 @@ async fn stock_committed(
     Ok(Refusal::StockCommitted { needed, available, held, sold }.into())
 }
 
-/// Deletes an item. A spread item is first paused on all its shards.
+/// Deletes an item, if it has `if_revision`. A spread item is first paused on all its shards.
 pub(crate) async fn delete(
     front: &Front,
     call: &HttpCall,
     name: ItemName,
+    if_revision: Option<u64>,
 ) -> Result<(ItemNumber, Origin), HttpError> {
+    if let Some(revision) = if_revision {
+        if front.has_schema(SchemaVersion::DELETE_AT_REVISION, call.deadline()?).await? {
+            return run_deletion(front, call, Delete::at_revision(name, revision)).await;
+        }
+        // An older schema cannot carry the condition in the entry, so it is checked just before.
+        let item = spread::read(front, call, &name).await?.ok_or_else(|| not_found("item"))?;
+        if item.revision != revision {
+            return Err(Refusal::RevisionMismatch { revision: item.revision }.into());
+        }
+    }
     match ask(front, call, Command::Retire(Retire { name: name.clone() })).await? {
-        (Ok(Answer::Retired { item }), origin) => return Ok((item, origin)),
-        (Ok(other), _) => return Err(HttpError::unexpected(&other)),
+        (Answer::Retired { item }, origin) => return Ok((item, origin)),
         // An item of several buckets is deleted in steps.
-        (Err(Refusal::Invalid { field, .. }), _) if field == "item" => {}
-        (Err(why), origin) => return Err(refused(why, origin)),
+        (Answer::Refused(Refusal::Invalid { field, .. }), _) if field == "item" => {}
+        other => return Err(failure(other)),
     }
     let item = spread::read(front, call, &name).await?.ok_or_else(|| not_found("item"))?;
-    let delete = Delete { name: name.clone(), item: item.number };
-    run_deletion(front, call, delete).await
-}
-
-/// Deletes an item only if it has this revision.
-pub(crate) async fn delete_at(
-    front: &Front,
-    call: &HttpCall,
-    name: ItemName,
-    revision: u64,
-) -> Result<(ItemNumber, Origin), HttpError> {
-    if front.has_schema(SchemaVersion::DELETE_AT_REVISION, call.deadline()?).await? {
-        return run_deletion(front, call, Delete::at_revision(name, revision)).await;
-    }
-    // An older schema cannot carry the condition in the entry, so it is checked just before.
-    match spread::read(front, call, &name).await? {
-        None => Err(not_found("item").into()),
-        Some(item) if item.revision == revision => delete(front, call, name).await,
-        Some(item) => Err(Refusal::RevisionMismatch { revision: item.revision }.into()),
-    }
+    run_deletion(front, call, Delete { name, item: item.number }).await
 }
 
 /// Proposes `DeleteBegin` and waits for the end of the deletion.
@@ -171,16 +168,15 @@ async fn run_deletion(
     delete: Delete,
 ) -> Result<(ItemNumber, Origin), HttpError> {
     let (item, origin) = match ask(front, call, Command::DeleteBegin(delete)).await? {
-        (Ok(Answer::Retired { item }), origin) => return Ok((item, origin)),
-        (Ok(Answer::Item { item, .. }), origin) => (item, origin),
-        (Ok(other), _) => return Err(HttpError::unexpected(&other)),
-        (Err(why), origin) => return Err(refused(why, origin)),
+        (Answer::Retired { item }, origin) => return Ok((item, origin)),
+        (Answer::Item { item, .. }, origin) => (item, origin),
+        other => return Err(failure(other)),
     };
     match await_deletion(front, call, &item).await? {
         None => Ok((item.number, origin)),
         Some(now) => {
             let held = now.copies.iter().fold(0_u64, |sum, copy| sum.saturating_add(copy.held));
-            Err(refused(Refusal::OpenHolds { held: held.max(1) }, origin))
+            Err(HttpError::from(Refusal::OpenHolds { held: held.max(1) }).with_origin(origin))
         }
     }
 }
@@ -207,10 +203,7 @@ pub(crate) async fn await_deletion(
             // A failed read does not mean that the deletion failed.
             Ok(_) | Err(_) => {}
         }
-        if runtime::now() + RESPONSE_MARGIN >= deadline {
-            return Err(HttpError::unknown());
-        }
-        runtime::sleep(POLL_INTERVAL).await;
+        pause(deadline).await?;
     }
 }
 

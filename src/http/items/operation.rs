@@ -35,8 +35,7 @@ pub(crate) async fn read(front: &Front, call: &HttpCall) -> HandlerResult {
     if item.number.0 != number || item.config < version {
         return Err(unknown());
     }
-    let shown = progress(&item, operation, version);
-    response::ok(&shown)
+    response::ok(&progress(&item, operation, version))
 }
 
 fn progress(item: &ItemView, id: String, version: u64) -> api::ItemOperation {

@@ -11,12 +11,13 @@ use utoipa::ToSchema;
 
 use super::stock::sum_stock;
 use crate::api;
+use crate::http::backend::home_among;
 use crate::http::front::Front;
 use crate::http::problem::HttpError;
 use crate::http::request::HttpCall;
 use crate::http::response::bodies::StockBody;
 use crate::http::response::{self, HandlerResult};
-use crate::ledger::{Ledger, NameRef, ShardId, home_shard};
+use crate::ledger::{Ledger, NameRef, ShardId};
 
 /// A page of items with their stock.
 #[derive(Serialize, ToSchema)]
@@ -53,8 +54,7 @@ pub(crate) async fn list(front: &Front, call: &HttpCall) -> HandlerResult {
         Some(_) => return Err(parameters.wrong("order", "`name` or `busy`")),
     };
     let next_cursor = response::truncate_page(&mut names, limit).cloned();
-    let count = u16::try_from(shards.len()).unwrap_or(u16::MAX);
-    let items = names.iter().filter_map(|item| stock_of(front, NameRef { tenant, item }, count));
+    let items = names.iter().filter_map(|item| stock_of(front, NameRef { tenant, item }, &shards));
     response::ok(&StockList { items: items.collect(), next_cursor })
 }
 
@@ -78,9 +78,9 @@ fn busiest(front: &Front, shards: &[ShardId], tenant: &str, limit: usize) -> Vec
 }
 
 /// Sums an item's buckets. Returns `None` if the item has just been deleted.
-fn stock_of(front: &Front, name: NameRef<'_>, shards: u16) -> Option<StockBody> {
+fn stock_of(front: &Front, name: NameRef<'_>, shards: &[ShardId]) -> Option<StockBody> {
     let read = |shard| front.read_local(shard, |ledger| ledger.stock_here(name)).flatten();
-    let home = home_shard(name, shards);
+    let home = home_among(name, shards);
     let (at_home, others) = read(home)?;
     let mut parts: Vec<_> =
         others.into_iter().filter_map(|shard| Some((shard, read(shard)?.0))).collect();

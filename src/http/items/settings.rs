@@ -3,7 +3,7 @@
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::draw::{self, DrawSource};
+use super::draw;
 use crate::http::request::fields::Fields;
 use crate::ledger::{Definition, ItemSettings, WaitingRules};
 
@@ -24,24 +24,6 @@ fn read_waiting(waiting: &mut Fields<'_>) -> WaitingRules {
     WaitingRules {
         max: waiting.integer("max", 1, WaitingRules::HOLDS_MAX).unwrap_or(defaults.max),
         longest_ms: waiting.ttl("longest_ms").unwrap_or(defaults.longest_ms),
-    }
-}
-
-/// The settings as members of an item's body.
-#[derive(Debug, Serialize)]
-pub(crate) struct SettingsBody {
-    #[serde(skip_serializing_if = "Option::is_none")]
-    draw: Option<DrawSource>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    waiting: Option<WaitingList>,
-}
-
-impl From<ItemSettings> for SettingsBody {
-    fn from(settings: ItemSettings) -> SettingsBody {
-        SettingsBody {
-            draw: settings.draw.map(|draw| DrawSource { source: draw.source }),
-            waiting: settings.waiting.map(WaitingList::from),
-        }
     }
 }
 

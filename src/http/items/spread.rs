@@ -6,12 +6,12 @@ use std::time::Duration;
 use axum::http::StatusCode;
 
 use crate::collect::CollectTree;
+use crate::http::backend::home_among;
 use crate::http::front::Front;
 use crate::http::problem::HttpError;
 use crate::http::request::HttpCall;
 use crate::ledger::{
     Command, Define, DefineSpread, Found, ItemName, ItemView, Query, RegionPlan, ShardId,
-    home_shard,
 };
 use crate::runtime;
 use crate::service::NodeStatus;
@@ -105,8 +105,7 @@ pub(crate) fn define(front: &Front, define: Define) -> Result<Command, HttpError
     if buckets <= 1 {
         return Ok(Command::Define(define));
     }
-    let shards = front.all_shards()?;
-    let home = home_shard(define.name.borrowed(), u16::try_from(shards.len()).unwrap_or(u16::MAX));
+    let home = home_among(define.name.borrowed(), &front.all_shards()?);
     let places = shard_locations(&front.node.status());
     let shards = choose_shards(home, &places, &define.regions, &[], false);
     Ok(Command::DefineSpread(DefineSpread { define, shards }))

@@ -3,13 +3,11 @@
 use std::collections::BTreeMap;
 
 use axum::http::StatusCode;
-use axum::http::header::{self, HeaderValue};
-use axum::response::Response;
 
 use super::spread;
 use crate::api::{self, SaleState};
 use crate::http::front::Front;
-use crate::http::problem::{HttpError, Origin, not_found};
+use crate::http::problem::HttpError;
 use crate::http::request::HttpCall;
 use crate::http::response::bodies::StockBody;
 use crate::http::response::{self, HandlerResult};
@@ -44,7 +42,7 @@ pub(crate) async fn availability(front: &Front, call: &HttpCall) -> HandlerResul
         home_origin.commit = None;
     }
     let Some((_, at_home)) = read.iter().find(|(shard, _)| *shard == home) else {
-        return Err(HttpError::from(not_found("item")).with_origin(home_origin));
+        return Err(home_origin.not_found("item"));
     };
     // The query's result has no room for the list, so the local replica supplies it.
     let local = || front.read_local(home, |ledger| ledger.waiting_for(name.borrowed())).flatten();
@@ -118,19 +116,13 @@ fn sale_state(home: &Availability, within_reach: u64) -> (SaleState, Option<Stri
     if home.invariant_broken {
         return (SaleState::Paused, Some("invariant".to_owned()));
     }
-    match home.mode {
+    let state = match home.mode {
         Mode::Paused => return (SaleState::Paused, Some("operator".to_owned())),
-        Mode::Closed => return (SaleState::Closed, None),
-        Mode::Open => {}
-    }
-    let state = if home.opens_at.is_some_and(|at| home.as_of < at) {
-        SaleState::Scheduled
-    } else if home.closes_at.is_some_and(|at| home.as_of >= at) {
-        SaleState::Over
-    } else if within_reach == 0 {
-        SaleState::SoldOut
-    } else {
-        SaleState::OnSale
+        Mode::Closed => SaleState::Closed,
+        Mode::Open if home.opens_at.is_some_and(|at| home.as_of < at) => SaleState::Scheduled,
+        Mode::Open if home.closes_at.is_some_and(|at| home.as_of >= at) => SaleState::Over,
+        Mode::Open if within_reach == 0 => SaleState::SoldOut,
+        Mode::Open => SaleState::OnSale,
     };
     (state, None)
 }
@@ -154,28 +146,10 @@ pub(crate) async fn sold_out(front: &Front, call: &HttpCall) -> HandlerResult {
     }
     items.sort_by(|a, b| a.item.cmp(&b.item));
     let next_cursor = response::truncate_page(&mut items, limit).map(|item| item.item.clone());
-    let page = api::SoldOut { items, next_cursor };
-    let body = serde_json::to_vec(&page).expect("our own types serialise");
+    let body = response::to_json(&api::SoldOut { items, next_cursor });
     // The tag is a hash of the body, so equal lists have equal tags on every node.
-    let etag = format!("\"{:032x}\"", xxhash_rust::xxh3::xxh3_128(&body));
-    let etag = HeaderValue::try_from(etag).expect("hexadecimal digits in quotes");
-    let mut response = if call.matches_if_none_match(etag.as_bytes()) {
-        response::empty(StatusCode::NOT_MODIFIED)
-    } else {
-        response::json_bytes(StatusCode::OK, body, &Origin::default())
-    };
-    response.headers_mut().insert(header::ETAG, etag);
-    cache_for_a_second(&mut response, call);
+    let tag = format!("{:032x}", xxhash_rust::xxh3::xxh3_128(&body));
+    let mut response = response::tagged(call, &tag, || body);
+    response::cache_for_a_second(&mut response, call);
     Ok(response)
-}
-
-/// Lets caches keep a tenant's response for one second.
-pub(super) fn cache_for_a_second(response: &mut Response, call: &HttpCall) {
-    let headers = response.headers_mut();
-    // A shared cache that ignores `Vary` would show the body to callers without the token.
-    let is_public = call.clearance.principal.is_anonymous();
-    let caching = if is_public { "public, max-age=1" } else { "private, max-age=1" };
-    headers.insert(header::CACHE_CONTROL, HeaderValue::from_static(caching));
-    // The body depends on the tenant, which comes from a header.
-    headers.insert(header::VARY, HeaderValue::from_static("Holdfast-Tenant, Authorization"));
 }

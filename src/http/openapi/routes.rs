@@ -368,8 +368,7 @@ pub(crate) fn list_problems() -> RouteDoc {
 }
 
 pub(crate) fn read_problem() -> RouteDoc {
-    RouteDoc::new("node", "Explains a problem type")
-        .returns_text(200, "The page.")
+    RouteDoc::new("node", "Explains a problem type").returns_text(200, "The page.")
 }
 
 pub(crate) fn openapi() -> RouteDoc {

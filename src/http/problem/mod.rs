@@ -48,6 +48,11 @@ impl Origin {
         Origin { commit: reply.commit.as_deref().copied(), leader: reply.leader }
     }
 
+    /// Returns the failure for a resource that did not exist at this position.
+    pub(crate) fn not_found(self, what: &str) -> HttpError {
+        HttpError::from(not_found(what)).with_origin(self)
+    }
+
     /// Sets the `Holdfast-Commit` and `Holdfast-Leader` headers.
     pub(crate) fn put(&self, response: &mut Response) {
         if let Some(commit) = self.commit {
@@ -98,6 +103,11 @@ impl HttpError {
         HttpError::new(ProblemKind::OutcomeUnknown, advice::REPEAT)
     }
 
+    /// The failure for a read that did not complete before the deadline.
+    pub(crate) fn late_read() -> HttpError {
+        HttpError::new(ProblemKind::DeadlinePassed, "").for_read()
+    }
+
     pub(crate) fn malformed(detail: impl Into<Cow<'static, str>>) -> HttpError {
         HttpError::new(ProblemKind::Malformed, detail)
     }
@@ -119,7 +129,7 @@ impl HttpError {
             // A read has no effect, so its outcome cannot be unknown.
             **problem = Problem::new(ProblemKind::DeadlinePassed, "");
         }
-        let detail = match ProblemKind::by_slug(problem.slug()) {
+        problem.detail = match ProblemKind::by_slug(problem.slug()) {
             Some(ProblemKind::ItemPaused) => {
                 let reason = problem.reason.as_deref().unwrap_or_default();
                 format!("{} Read it again later.", why_paused(reason)).into()
@@ -134,7 +144,6 @@ impl HttpError {
             }
             Some(_) | None => problem.detail.clone(),
         };
-        problem.detail = detail;
         problem.retry_same_key = false;
         self
     }
@@ -183,19 +192,15 @@ impl HttpError {
             None => problem_response(&self.problem),
         };
         self.origin.put(&mut response);
-        access::problems::add_headers(
-            &self.problem,
-            self.throttled.as_deref(),
-            response.headers_mut(),
-        );
+        let throttled = self.throttled.as_deref();
+        access::problems::add_headers(&self.problem, throttled, response.headers_mut());
         if let Some(refusal) = &self.not_admitted {
             draws::complete(&mut response, &self.problem, refusal);
         }
         if self.members.is_some() {
             let HttpError { members, not_admitted, .. } = self;
             let body = ProblemBody { problem: Some(self.problem), members, not_admitted };
-            *response.body_mut() =
-                serde_json::to_vec(&body).expect("our own types serialise").into();
+            *response.body_mut() = response::to_json(&body).into();
         }
         if self.close {
             response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
@@ -237,7 +242,7 @@ thread_local! {
     };
     /// A sold-out item produces the same problem for every request.
     static LAST_PROBLEM: Memo<Problem, Bytes> = const {
-        Memo::new(|problem| serde_json::to_vec(problem).expect("our own types serialise").into())
+        Memo::new(|problem| response::to_json(problem).into())
     };
 }
 
@@ -318,10 +323,8 @@ pub(crate) fn map_reply(reply: Reply) -> Result<(Success, Origin), HttpError> {
 
 /// Returns the problem for a missing resource.
 pub(crate) fn not_found(what: &str) -> Problem {
-    Problem::new(
-        ProblemKind::NotFound,
-        format!("There is no such {what}, or it belongs to another tenant."),
-    )
+    let detail = format!("There is no such {what}, or it belongs to another tenant.");
+    Problem::new(ProblemKind::NotFound, detail)
 }
 
 /// Whether a rule is a predicate whose subject is its field.

@@ -274,6 +274,15 @@ impl<'a> Fields<'a> {
         self.finish_with(Some(()))
     }
 
+    /// Reads the whole object with `read`, and ends the reading as [`Fields::finish_with`] does.
+    pub(crate) fn parse<T>(
+        mut self,
+        read: impl FnOnce(&mut Self) -> Option<T>,
+    ) -> Result<T, HttpError> {
+        let value = read(&mut self);
+        self.finish_with(value)
+    }
+
     /// As [`Fields::finish`], and unwraps a value that was built from required fields.
     pub(crate) fn finish_with<T>(mut self, value: Option<T>) -> Result<T, HttpError> {
         self.reject_unread();

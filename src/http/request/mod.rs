@@ -33,6 +33,7 @@ const DEADLINE: HeaderName = HeaderName::from_static(api::HEADER_DEADLINE);
 const PREFER: HeaderName = HeaderName::from_static("prefer");
 
 /// A request with its complete body.
+#[derive(Clone)]
 pub(crate) struct HttpCall {
     pub parts: Parts,
     pub body: Bytes,
@@ -63,11 +64,8 @@ impl HttpCall {
 
     /// Returns the hold id in `/v1/holds/{id}…`. A malformed id is a 404.
     pub(crate) fn hold(&self) -> Result<HoldId, HttpError> {
-        let raw = self.segment(2)?;
-        std::str::from_utf8(&raw)
-            .ok()
-            .and_then(|text| text.parse().ok())
-            .ok_or_else(|| not_found("hold").into())
+        let id = std::str::from_utf8(&self.segment(2)?).ok().and_then(|text| text.parse().ok());
+        id.ok_or_else(|| not_found("hold").into())
     }
 
     /// Returns the values of a header. Requests have few headers, so a scan beats hashing.
@@ -118,12 +116,7 @@ impl HttpCall {
     pub(crate) fn deadline(&self) -> Result<Instant, HttpError> {
         let ms = match self.header(&DEADLINE)? {
             None => api::DEADLINE_MS_DEFAULT,
-            Some(value) => digits(value)
-                .filter(|ms| (1..=api::DEADLINE_MS_MAX).contains(ms))
-                .ok_or_else(|| {
-                    let rule = format!("an integer from 1 to {}", api::DEADLINE_MS_MAX);
-                    explain::wrong("Holdfast-Deadline-Ms", &rule, value)
-                })?,
+            Some(value) => integer("Holdfast-Deadline-Ms", value, 1, api::DEADLINE_MS_MAX)?,
         };
         Ok(self.arrived + Duration::from_millis(ms))
     }
@@ -148,14 +141,9 @@ impl HttpCall {
     /// Returns a copy without `Prefer: redirect`. A request that needs several leaders in turn
     /// would otherwise be redirected in a loop.
     pub(crate) fn without_redirect(&self) -> HttpCall {
-        let mut parts = self.parts.clone();
-        parts.headers.remove(&PREFER);
-        HttpCall {
-            parts,
-            body: self.body.clone(),
-            arrived: self.arrived,
-            clearance: self.clearance.clone(),
-        }
+        let mut call = self.clone();
+        call.parts.headers.remove(&PREFER);
+        call
     }
 
     /// Returns whether `If-None-Match` matches an entity tag.
@@ -284,13 +272,12 @@ impl Parameters {
 
     /// Returns the requested page size, for a list with its own maximum and default.
     pub(crate) fn limit_to(&self, max: u32, default: u32) -> Result<u32, HttpError> {
-        match self.text("limit") {
-            None => Ok(default),
-            Some(text) => digits(text.as_bytes())
-                .and_then(|n| u32::try_from(n).ok())
-                .filter(|n| (1..=max).contains(n))
-                .ok_or_else(|| self.wrong("limit", &format!("an integer from 1 to {max}"))),
-        }
+        Ok(self.integer("limit", 1, max.into())?.map_or(default, |limit| limit as u32))
+    }
+
+    /// Returns an integer from `min` to `max`.
+    pub(crate) fn integer(&self, name: &str, min: u64, max: u64) -> Result<Option<u64>, HttpError> {
+        self.text(name).map(|text| integer(name, text.as_bytes(), min, max)).transpose()
     }
 
     /// Returns the requested read consistency.
@@ -314,6 +301,11 @@ fn id_of(
     text.and_then(|text| rule.read(text.into())).map_err(|rule| {
         HttpError::malformed(format!("{} {rule}; got {}.", what(), explain::quoted(id)))
     })
+}
+
+fn integer(name: &str, text: &[u8], min: u64, max: u64) -> Result<u64, HttpError> {
+    let value = digits(text).filter(|value| (min..=max).contains(value));
+    value.ok_or_else(|| explain::wrong(name, &format!("an integer from {min} to {max}"), text))
 }
 
 pub(super) fn digits(text: &[u8]) -> Option<u64> {

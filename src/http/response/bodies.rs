@@ -5,9 +5,10 @@
 use serde::{Serialize, Serializer};
 
 use crate::api;
-use crate::http::items::settings::SettingsBody;
+use crate::http::items::draw::DrawSource;
+use crate::http::items::settings::WaitingList;
 use crate::http::response;
-use crate::ledger::{HoldFacts, HoldState, HoldView, ItemView, WaitingTotals};
+use crate::ledger::{HoldFacts, HoldState, HoldView, ItemSettings, ItemView, WaitingTotals};
 use crate::shard::NotAdmitted;
 
 /// An [`api::Item`] with `buyer_required` and the settings.
@@ -17,15 +18,19 @@ pub(crate) struct ItemBody {
     item: api::Item,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     buyer_required: bool,
-    #[serde(flatten)]
-    settings: SettingsBody,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    draw: Option<DrawSource>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    waiting: Option<WaitingList>,
 }
 
 impl From<ItemView> for ItemBody {
     fn from(view: ItemView) -> ItemBody {
+        let ItemSettings { draw, waiting } = view.definition.settings();
         ItemBody {
             buyer_required: view.definition.buyer_required(),
-            settings: view.definition.settings().into(),
+            draw: draw.map(|draw| DrawSource { source: draw.source }),
+            waiting: waiting.map(WaitingList::from),
             item: response::item(view),
         }
     }
@@ -72,8 +77,14 @@ pub(crate) struct HoldBody {
 /// The members that show [`HoldFacts`].
 #[derive(Debug, Serialize)]
 pub(crate) struct FactMembers {
-    #[serde(flatten)]
-    cart: CartMembers,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    cart: Option<String>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    gathering: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    line_count: Option<usize>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lines: Option<Vec<HoldBody>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     units: Option<Vec<String>>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -86,44 +97,28 @@ pub(crate) struct FactMembers {
     offered_at: Option<api::Timestamp>,
 }
 
-/// The members of a cart or a line.
-#[derive(Debug, Serialize)]
-struct CartMembers {
-    #[serde(skip_serializing_if = "Option::is_none")]
-    cart: Option<String>,
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    gathering: bool,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    line_count: Option<usize>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    lines: Option<Vec<HoldBody>>,
-}
-
-impl CartMembers {
-    fn of(facts: &HoldFacts) -> CartMembers {
-        CartMembers {
-            cart: facts.line.map(|line| line.cart.to_string()),
-            gathering: facts.is_gathering,
-            line_count: facts.cart.as_ref().map(|cart| cart.terms.sites.len()),
-            lines: None,
-        }
-    }
-}
-
 impl HoldBody {
     /// Adds a cart's lines, which come from their own shards.
     pub(crate) fn with_lines(mut self, lines: Option<Vec<HoldView>>) -> HoldBody {
         if let (Some(facts), Some(lines)) = (&mut self.facts, lines) {
-            facts.cart.lines = Some(lines.into_iter().map(HoldBody::from).collect());
+            facts.lines = Some(lines.into_iter().map(HoldBody::from).collect());
         }
         self
+    }
+
+    fn is_waiting(&self) -> bool {
+        let lacks_offer = |it: &FactMembers| it.wait_ms.is_some() && it.offered_at.is_none();
+        self.hold.state == api::HoldState::Held && self.facts.as_deref().is_some_and(lacks_offer)
     }
 }
 
 impl From<HoldFacts> for FactMembers {
     fn from(facts: HoldFacts) -> FactMembers {
         FactMembers {
-            cart: CartMembers::of(&facts),
+            cart: facts.line.map(|line| line.cart.to_string()),
+            gathering: facts.is_gathering,
+            line_count: facts.cart.as_ref().map(|cart| cart.terms.sites.len()),
+            lines: None,
             units: facts.units,
             adjacent: facts.adjacent,
             ahead: facts.ahead,
@@ -148,13 +143,6 @@ impl From<HoldView> for HoldBody {
         let note = view.note().map(str::to_owned).map(member);
         let facts = view.facts().map(|facts| Box::new(facts.into()));
         HoldBody { note, facts, hold: response::hold(view) }
-    }
-}
-
-impl HoldBody {
-    fn is_waiting(&self) -> bool {
-        let lacks_offer = |it: &FactMembers| it.wait_ms.is_some() && it.offered_at.is_none();
-        self.hold.state == api::HoldState::Held && self.facts.as_deref().is_some_and(lacks_offer)
     }
 }
 

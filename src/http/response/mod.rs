@@ -10,6 +10,7 @@ use axum::response::Response;
 use serde::Serialize;
 
 use super::problem::{HttpError, Origin, REPLAYED};
+use super::request::HttpCall;
 use crate::api::{self, Timestamp};
 use crate::collect::CollectTree;
 use crate::ledger::{HoldState, HoldView, ItemView, Mode, RegionPlan, UnixMs};
@@ -46,8 +47,12 @@ pub(crate) fn set_location(response: &mut Response, path: String) {
 
 /// Builds a JSON response with the headers of its origin.
 pub(crate) fn json<T: Serialize>(status: StatusCode, value: &T, origin: &Origin) -> Response {
-    let body = serde_json::to_vec(value).expect("our own types serialise");
-    json_bytes(status, body, origin)
+    json_bytes(status, to_json(value), origin)
+}
+
+/// Serialises a body.
+pub(crate) fn to_json<T: Serialize>(value: &T) -> Vec<u8> {
+    serde_json::to_vec(value).expect("our own types serialise")
 }
 
 /// As [`json`], for a body that is already serialised.
@@ -69,6 +74,33 @@ pub(crate) fn text(status: StatusCode, text: String) -> Response {
     response
 }
 
+/// Responds with a JSON body and its entity tag, or with 304 if the caller has that tag.
+pub(crate) fn tagged(call: &HttpCall, tag: &str, body: impl FnOnce() -> Vec<u8>) -> Response {
+    let etag = HeaderValue::try_from(format!("\"{tag}\"")).expect("plain ASCII in quotes");
+    let mut response = if call.matches_if_none_match(etag.as_bytes()) {
+        empty(StatusCode::NOT_MODIFIED)
+    } else {
+        json_bytes(StatusCode::OK, body(), &Origin::default())
+    };
+    response.headers_mut().insert(header::ETAG, etag);
+    response
+}
+
+/// Sets `Cache-Control`.
+pub(crate) fn set_caching(response: &mut Response, directives: &'static str) {
+    response.headers_mut().insert(header::CACHE_CONTROL, HeaderValue::from_static(directives));
+}
+
+/// Lets caches keep a tenant's response for one second.
+pub(crate) fn cache_for_a_second(response: &mut Response, call: &HttpCall) {
+    // A shared cache that ignores `Vary` would show the body to callers without the token.
+    let is_public = call.clearance.principal.is_anonymous();
+    set_caching(response, if is_public { "public, max-age=1" } else { "private, max-age=1" });
+    // The body depends on the tenant, which comes from a header.
+    let vary = HeaderValue::from_static("Holdfast-Tenant, Authorization");
+    response.headers_mut().insert(header::VARY, vary);
+}
+
 /// Sets `Idempotent-Replayed` if the response is a replay.
 pub(crate) fn mark_replayed(response: &mut Response, replayed: bool) {
     if replayed {
@@ -87,7 +119,7 @@ pub(crate) fn time(at: UnixMs) -> Timestamp {
 }
 
 /// The state of a hold.
-pub(crate) fn hold_state(state: HoldState) -> api::HoldState {
+fn hold_state(state: HoldState) -> api::HoldState {
     match state {
         HoldState::Held => api::HoldState::Held,
         HoldState::Sold => api::HoldState::Sold,
@@ -103,13 +135,8 @@ pub(crate) fn hold(view: HoldView) -> api::Hold {
         HoldState::Held => view.expires_at.0.saturating_sub(view.now.0),
         HoldState::Sold | HoldState::Released | HoldState::Expired | HoldState::Returned => 0,
     };
-    let reference = match view.note() {
-        Some(note) => {
-            let of_confirm = (view.state != HoldState::Released).then_some(note);
-            view.placement_reference().or(of_confirm).map(str::to_owned)
-        }
-        None => view.placement_reference().map(str::to_owned),
-    };
+    let of_confirm = view.note().filter(|_| view.state != HoldState::Released);
+    let reference = view.placement_reference().or(of_confirm).map(str::to_owned);
     api::Hold {
         id: view.id.to_string(),
         item: view.name.item,

@@ -1,12 +1,11 @@
 //! `GET /v1/items/{item}/units`: the map of a hall, from this node's memory.
 
-use axum::http::header::{self, HeaderValue};
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 
-use super::{read_at_home, tagged};
+use super::read_at_home;
 use crate::http::front::Front;
 use crate::http::request::HttpCall;
-use crate::http::response::HandlerResult;
+use crate::http::response::{self, HandlerResult, tagged};
 use crate::ledger::Ledger;
 use crate::ledger::seats::reads::{MapRevision, UnitMap};
 use crate::shard::Consistency;
@@ -27,16 +26,10 @@ pub(crate) async fn read(front: &Front, call: &HttpCall) -> HandlerResult {
     } else {
         tagged(call, &map.revision.to_string(), || body(&map))
     };
-    let caching = if consistency != Consistency::Local {
-        "no-cache"
-    } else if call.clearance.principal.is_anonymous() {
-        "public, max-age=1"
-    } else {
-        "private, max-age=1"
-    };
-    let headers = response.headers_mut();
-    headers.insert(header::CACHE_CONTROL, HeaderValue::from_static(caching));
-    headers.insert(header::VARY, HeaderValue::from_static("Holdfast-Tenant, Authorization"));
+    response::cache_for_a_second(&mut response, call);
+    if consistency != Consistency::Local {
+        response::set_caching(&mut response, "no-cache");
+    }
     Ok(response)
 }
 

@@ -6,17 +6,12 @@ pub(super) mod map;
 pub(super) mod problems;
 pub(super) mod sections;
 
-use axum::http::StatusCode;
-use axum::http::header::{self, HeaderValue};
-use axum::response::Response;
-
+use super::backend::home_among;
 use super::front::Front;
 use super::problem::{HttpError, Origin};
 use super::request::{HttpCall, Parameters};
-use super::response;
 use super::response::bodies::{HoldBody, HoldPage};
-use crate::api::ProblemKind;
-use crate::ledger::{HoldView, ItemName, ItemView, Ledger, Refusal, home_shard};
+use crate::ledger::{HoldView, ItemName, ItemView, Ledger, Refusal};
 use crate::shard::Consistency;
 
 /// Reads this node's replica of an item's home shard, once it is as fresh as `consistency` asks.
@@ -29,27 +24,12 @@ async fn read_at_home<T>(
     read: impl Fn(&Ledger) -> Result<T, Refusal>,
 ) -> Result<T, HttpError> {
     let deadline = call.deadline()?;
-    let late = || HttpError::new(ProblemKind::DeadlinePassed, "").for_read();
-    if consistency != Consistency::Local
-        && let Some(commit) = front.find_item(call, name, consistency).await?.1.commit
-        && !front.catch_up(commit, deadline).await
-    {
-        return Err(late());
+    if consistency != Consistency::Local {
+        let (_, origin) = front.find_item(call, name, consistency).await?;
+        front.reach(&origin, deadline).await?;
     }
-    let shards = u16::try_from(front.all_shards()?.len()).unwrap_or(u16::MAX);
-    Ok(front.read_local(home_shard(name.borrowed(), shards), read).ok_or_else(late)??)
-}
-
-/// Responds with a JSON body and its entity tag, or with 304 if the caller has that tag.
-fn tagged(call: &HttpCall, tag: &str, body: impl FnOnce() -> Vec<u8>) -> Response {
-    let etag = HeaderValue::try_from(format!("\"{tag}\"")).expect("digits and dots in quotes");
-    let mut response = if call.matches_if_none_match(etag.as_bytes()) {
-        response::empty(StatusCode::NOT_MODIFIED)
-    } else {
-        response::json_bytes(StatusCode::OK, body(), &Origin::default())
-    };
-    response.headers_mut().insert(header::ETAG, etag);
-    response
+    let home = home_among(name.borrowed(), &front.all_shards()?);
+    Ok(front.read_local(home, read).ok_or_else(HttpError::late_read)??)
 }
 
 /// `GET /v1/holds?item=…&unit=…`: the hold that has the unit, if it passes the other filters.

@@ -3,11 +3,10 @@
 use std::borrow::Cow;
 
 use axum::http::{StatusCode, header};
-use serde::Serialize;
 
 use super::bodies::{SectionBody, SectionList};
 use super::choice::{lines, name};
-use super::{read_at_home, tagged};
+use super::read_at_home;
 use crate::api::ProblemKind;
 use crate::http::front::Front;
 use crate::http::items::conditions::IfMatch;
@@ -16,7 +15,7 @@ use crate::http::request::fields::{Fields, whole_number};
 use crate::http::request::json::Json;
 use crate::http::request::names::NameRule;
 use crate::http::request::{HttpCall, percent_encode};
-use crate::http::response::{self, HandlerResult};
+use crate::http::response::{self, HandlerResult, tagged, to_json};
 use crate::ledger::envelope::Enveloped;
 use crate::ledger::seats::Section;
 use crate::ledger::seats::plan::*;
@@ -90,10 +89,6 @@ pub(crate) async fn list(front: &Front, call: &HttpCall) -> HandlerResult {
     let (tag, records) = read_at_home(front, call, &name, call.consistency()?, read).await?;
     let sections = records.into_iter().map(SectionBody::from);
     Ok(tagged(call, &tag, || to_json(&SectionList { sections: sections.collect() })))
-}
-
-fn to_json(body: &impl Serialize) -> Vec<u8> {
-    serde_json::to_vec(body).expect("our own types serialise")
 }
 
 fn read_section(section: String, mut fields: Fields<'_>) -> Result<SectionRecord, HttpError> {

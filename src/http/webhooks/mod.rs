@@ -4,14 +4,13 @@ pub(super) mod bodies;
 
 use std::time::Duration;
 
-use axum::http::{HeaderValue, StatusCode, header};
+use axum::http::StatusCode;
 
 use self::bodies::{RemovedWebhook, WebhookBody, WebhookList, WebhookRequest, WebhookWithSecret};
 use super::access::audit::AuditDetail;
 use super::events::refuse_hidden_positions;
 use super::front::Front;
-use super::problem::advice::unknown_as_late;
-use super::problem::{HttpError, map_reply};
+use super::problem::HttpError;
 use super::request::HttpCall;
 use super::response::{self, HandlerResult};
 use crate::api::ProblemKind;
@@ -19,8 +18,7 @@ use crate::feed::{FeedQuery, FeedStart};
 use crate::ledger::envelope::Enveloped;
 use crate::ledger::events::{EventCursor, EventKinds};
 use crate::ledger::webhooks::*;
-use crate::ledger::{Ledger, Query, ROSTER_SHARD, RemoveWebhook, SetWebhook, WebhookReply};
-use crate::shard::{Consistency, Question};
+use crate::ledger::{Ledger, ROSTER_SHARD, RemoveWebhook, SetWebhook, WebhookReply};
 use crate::webhook::WebhookSecret;
 
 const SECRET_VERSION_MAX: u32 = 1_000_000_000;
@@ -49,7 +47,7 @@ pub(crate) async fn put(front: &Front, call: &HttpCall) -> HandlerResult {
     let secret = WebhookSecret::derive(&cluster_key, &hook, hook.secret_version).reveal();
     let body = WebhookWithSecret { secret, about: WebhookBody::new(hook, front.access.now()) };
     let mut response = response::json(status, &body, &origin);
-    response.headers_mut().insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    response::set_caching(&mut response, "no-store");
     response.extensions_mut().insert(AuditDetail(detail));
     Ok(response)
 }
@@ -117,10 +115,7 @@ async fn named(front: &Front, call: &HttpCall) -> Result<WebhookRecord, HttpErro
 async fn of_tenant(front: &Front, call: &HttpCall) -> Result<Vec<WebhookRecord>, HttpError> {
     call.query(&[])?;
     let (tenant, deadline) = (call.tenant()?, call.deadline()?);
-    let roster = Question::query(Query::Roster, None);
-    let reply = front.forward(roster, Consistency::Leader, deadline).await;
-    let (_, origin) = map_reply(unknown_as_late(reply))?;
-    if front.still_lags(&origin, deadline).await {
+    if front.roster_lags(deadline).await? {
         return Err(not_ready());
     }
     let hooks = front.read_local(ROSTER_SHARD, |ledger| {
